@@ -36,14 +36,15 @@ func (gen *generation) catchUpForWaitCommand(ctx context.Context, answer *record
 		}
 	}
 	gen.store.caughtUp.Store(answer.CatchUp)
-	// The error can be ignored, because every later status report also includes the completed ID.
+	// Tell the leader at once that 'store wait' may return. An error can be ignored, because every
+	// later status report repeats this information.
 	_, _ = gen.store.sendStatusToLeader(ctx, record.Report{})
 	return nil
 }
 
-// drainTopicForShutdown lets a node that runs its own in-process Kafka broker stop without losing
-// messages. It waits until all messages in the topic have been applied to the live index, and then
-// reports the node's request ID (record.Answer.Drain) to the leader as completed.
+// drainTopicForShutdown lets a node with an embedded Kafka broker stop without losing messages.
+// Before such a node stops, it asks the store to apply all messages in the topic to the live index.
+// This function waits until they are applied, and then confirms that to the leader.
 //
 // It does not refresh the index: acknowledged writes are durable, and a busy search engine may
 // queue a refresh for longer than the node waits.
@@ -59,12 +60,13 @@ func (gen *generation) drainTopicForShutdown(ctx context.Context, answer *record
 	return err
 }
 
-// awaitMessagesHandled waits until the messages now in the topic are handled. Unlike
-// consumer.Barrier, it does not wait for the next offset commit of this process's own partitions.
+// awaitMessagesHandled waits until the messages that are now in the topic have been handled. If
+// this process consumes all non-empty partitions, it watches its own consumer's progress. Otherwise
+// it waits for the consumer group's committed offsets, which is slower.
 func (gen *generation) awaitMessagesHandled(ctx context.Context) error {
 	endOffsets, err := gen.store.cfg.Client.Ends(ctx, gen.group)
 	if err != nil || len(endOffsets) == 0 {
-		return gen.awaitConsumerGroupCaughtUp(ctx) // the barrier retries, or returns a better error
+		return gen.awaitConsumerGroupCaughtUp(ctx) // this call retries, or returns a clearer error
 	}
 	foreign := false
 	err = wait.Until(ctx, func() (bool, error) {

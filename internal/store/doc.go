@@ -14,23 +14,24 @@
 //  1. Planned: a process checks that the target belongs to no other store, and creates the index.
 //  2. Created: the leader sets the consumer group's offsets, and starts a backfill.
 //  3. Backfilling: the leader waits until the backfill has published all rows.
-//  4. Sent: a process deletes the documents that have no row, and records that by raising Swept to
-//     Sweep. It then moves the alias, and the generation becomes Record.Served.
+//  4. Sent: a process purges the documents whose rows no longer exist. It then points the alias at
+//     the new index, and the generation becomes Record.Served.
 //
 // Stages 3 and 4 wait for an operator if the result would have less than half of the previous
 // documents. This safety limit on mass deletes is called the delete guard.
 //
 // These fields of record.Generation change the normal course:
 //
-//   - Outdated is set by data loss or by 'store rebuild', and never cleared. A reindex replaces the
-//     generation.
-//   - Resending is set when the embedded broker restarts, and may have lost messages. The leader or
-//     the purge after a backfill clears it: see leader/restart.go.
-//   - MoreRefused is set if over 100 documents were rejected. Only 100 are listed and retried. Once
-//     those succeed, a backfill resends all rows, which clears the field.
-//   - Passes requests a full comparison of the target with the query, after a change that has no
-//     Kafka message: see pass.go.
-//   - Drift is set if a background comparison finds stale documents that no change explains.
-//     Comparisons then run more often, until they have found none for an hour.
-//   - Adopt is set by 'store adopt', and lifts the delete guard. A broker restart clears it.
+//   - Outdated: the target has lost data, or an operator has run 'store rebuild'. The field is
+//     never cleared, and a reindex replaces the generation.
+//   - Resending: the embedded Kafka broker has restarted, and may have lost messages. The field is
+//     cleared once the index has recovered: see leader/restart.go.
+//   - MoreRefused: over 100 documents were rejected. Only 100 are listed and retried. Once those
+//     succeed, a backfill resends all rows, which clears the field.
+//   - Passes: a change has no Kafka message, so the whole target must be compared with the query.
+//     See pass.go.
+//   - Drift: a background comparison has found stale documents that no change explains. Comparisons
+//     then run more often, until they have found none for an hour.
+//   - Adopt: an operator has run 'store adopt', which lifts the safety limit on mass deletes. A
+//     broker restart clears the field.
 package store

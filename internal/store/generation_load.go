@@ -33,18 +33,21 @@ func (gen *generation) createPlannedIndex(ctx context.Context, answer *record.An
 // purgeStaleDocsAndSwitchIndex finishes a backfill: it removes the documents whose rows no longer
 // exist and, if the index is new, switches applications to it.
 //
-// Both steps wait until every partition has consumed the backfill. The purge reloads each document
-// that is older than the backfill to see whether its row exists, so an earlier purge would
-// needlessly reload all documents that the backfill has not rewritten yet.
+// It first waits until the consumer group has handled all of the backfill's messages. To find the
+// deleted rows, it queries the database for each document that the backfill has not rewritten.
+// Without the wait, that would needlessly include the documents whose messages are still in Kafka.
 func (gen *generation) purgeStaleDocsAndSwitchIndex(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	isNew := known == answer.Record.Next
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
 	}
-	// If the target cannot be read back, postpone the purge while a reconciliation is running or
-	// withholds deletes. The exception is the backfill after a restart of the embedded broker
-	// (Resending), where waiting would deadlock: reconciliation pauses until that backfill is
-	// finished, and only the purge finishes it.
+	// A write-only target is reconciled by a backfill, after which all documents that were not
+	// resent are deleted. Postpone those deletes while the reconciliation is running, or while an
+	// operator has yet to approve a mass delete.
+	//
+	// Do not postpone them while the index recovers from a restart of the embedded broker
+	// (known.Resending). That would deadlock: reconciliation waits for the recovery to end, and the
+	// recovery ends only with these deletes.
 	if gen.target.Reader == nil && !known.Resending && known.Passes.BlocksStaleDocumentPurge() {
 		return nil
 	}
@@ -59,9 +62,10 @@ func (gen *generation) purgeStaleDocsAndSwitchIndex(ctx context.Context, answer 
 			return err
 		}
 	}
-	// Fetch the leader's current state, to see whether another purge is pending. The last message
-	// of a backfill requests a purge, and a process passes that request to the leader before it
-	// commits the offset. All offsets are committed by now, so the leader has every request.
+	// Another backfill may have ended meanwhile. Its stale documents must also be deleted before
+	// the new index goes live, so fetch the leader's current state. That state is complete, because
+	// a consumer reports the end of a backfill before it commits the offset, and all offsets are
+	// committed by now.
 	answer, err := gen.store.sendStatusToLeader(ctx, record.Report{})
 	if err != nil {
 		return err
@@ -94,8 +98,9 @@ func (gen *generation) purgeStaleDocsByVersion(ctx context.Context, version int6
 	}
 	switch known := answer.Record.Generation(gen.name); {
 	case known == nil, 2*known.Swept >= version:
-		// The purge is obsolete. Either a reindex has replaced this index meanwhile, or the leader
-		// has started another backfill to retry the rejected documents.
+		// These deletes are no longer needed. Either a reindex has replaced this index, or the
+		// leader is resending all rows to retry rejected documents. In the second case, the stale
+		// documents are deleted after that resend.
 		return nil
 	case known.MoreRefused && (known != answer.Record.Next || !known.Adopt):
 		return &kafkasync.Fault{
@@ -120,9 +125,9 @@ func (gen *generation) makeThisIndexLive(ctx context.Context, answer *record.Ans
 		if err := gen.checkNewIndexMayReplaceOld(ctx, next, former); err != nil {
 			return err
 		}
-		// Switch only once all embeddings are computed, or vector searches would miss documents.
-		// Waiting is not an error here: if the embedding provider is down, checkEmbeddingProviders
-		// reports that.
+		// Point the alias at the new index only once all embeddings are computed, or vector
+		// searches would miss documents. Return no error while waiting, because
+		// checkEmbeddingProviders already reports an outage of the embedding provider.
 		if waiting, err := gen.hasDocsAwaitingEmbedding(ctx); err != nil || waiting && !next.Adopt {
 			return err
 		}

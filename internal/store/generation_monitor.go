@@ -15,15 +15,16 @@ const (
 	// counted.
 	checkInterval = 5 * time.Second
 	// An idle store checks its target for data loss less often, because each check sends three
-	// requests. Its interval is checkCost times the number of stores in the process, up to
-	// maxCheckInterval.
+	// requests. The interval grows by checkCost for each store in the process, up to
+	// maxCheckInterval. With 100 stores, for example, it is 20 s.
 	checkCost, maxCheckInterval = 200 * time.Millisecond, 30 * time.Second
-	// markInterval is how often the counter that both the target and Raft hold (see Marker) is
-	// incremented. Restoring a backup of the target sets the target's counter back, which reveals
-	// the restore. A backup that was taken after the last increment goes undetected.
+	// markInterval is how often the store increments a counter that it keeps both in the target and
+	// in Raft (see Marker). If the target is restored from a backup, its copy of the counter falls
+	// behind, which reveals the restore. Only the restore of a backup that is newer than the last
+	// increment goes undetected.
 	markInterval = time.Minute
-	// countPause is the minimum time between two counts of a table, as a multiple of their
-	// duration.
+	// countPause limits how often the rows of a SQL target table are counted. If a count query
+	// takes 1 s, the next one starts at least countPause seconds later.
 	countPause = 50
 )
 

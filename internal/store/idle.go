@@ -14,9 +14,10 @@ const (
 	// initial load or reindex. It is shorter than the usual record.ReportEvery, because the leader
 	// moves the load to its next stage only when it receives a status report.
 	loadReportInterval = 200 * time.Millisecond
-	// loadReportCost limits a process to about 100 status reports per second if all of its stores
-	// load at once: the interval is at least loadReportCost times the number of stores, up to
-	// record.ReportEvery.
+	// loadReportCost is each store's contribution to the time between status reports during an
+	// initial load or reindex. In a process with 50 stores, for example, each store reports every
+	// 500 ms, so the process sends about 100 reports per second. The result is kept between
+	// loadReportInterval and record.ReportEvery.
 	loadReportCost = 10 * time.Millisecond
 )
 

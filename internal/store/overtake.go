@@ -38,16 +38,17 @@ type smallTxnQueues struct {
 	queues   map[int32]*smallTxnQueue
 }
 
-// smallTxnQueue holds one partition's changes that are to be written ahead of its backlog.
+// smallTxnQueue holds the messages of one partition's newest small transactions. While the consumer
+// lags, the store applies these messages to the target before the partition's older messages.
 type smallTxnQueue struct {
-	arrived chan struct{} // signaled when an edit is added to waiting
+	arrived chan struct{} // signaled when a message is queued
 
-	// The fields below are guarded by smallTxnQueues.mu. pos and committed together identify the
-	// transaction of the last message.
+	// The fields below are guarded by smallTxnQueues.mu. The last three describe the newest
+	// transaction in the partition, so that only its first few messages are queued.
 	waiting   []kafkasync.Message
-	pos       string // the log position; "" for a row republished because another row changed
+	pos       string // its WAL or binlog position; "" if its messages carry none
 	committed time.Time
-	seen      int // messages of that transaction
+	seen      int // how many of its messages were read
 }
 
 // queueFor returns the queue of a partition. The caller holds e.mu.
@@ -80,9 +81,9 @@ func (e *smallTxnQueues) add(m *kafkasync.Message) {
 	}
 }
 
-// takeQueuedMessages empties a partition's queue, and returns the changes at or after minOffset.
-// Changes to the documents in beingWritten stay queued for a later call. arrived is signaled when
-// another change is queued.
+// takeQueuedMessages removes and returns a partition's queued messages, and discards those before
+// minOffset. A message stays queued if its document is being written right now. The returned
+// channel is signaled when another message is queued.
 func (e *smallTxnQueues) takeQueuedMessages(partition int32, minOffset int64, beingWritten []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -154,13 +155,15 @@ func (gen *generation) isReadByApplications() bool {
 	return gen.def.InPlace || served != nil && served.Name == gen.name
 }
 
-// startPrioritizingSmallTxns lets new small transactions overtake a large batch. If the batch shows
-// that its partition lags, a goroutine writes the small transactions from the end of that partition
-// until stop is called. It skips the documents in beingWritten.
+// startPrioritizingSmallTxns lets new small transactions overtake a large batch. If the batch's
+// size shows that the consumer lags, it starts a goroutine that applies the partition's newest
+// small transactions. The goroutine skips the documents that the caller is writing. The returned
+// function stops the goroutine, and waits for its last write.
 //
-// Only the goroutine that handles the partition calls this function, and stop waits for the last
-// write, so a document never has two writers at once. An independent writer could load a row, stall
-// while the partition's handler applies a truncate, and then write the deleted row back.
+// Only the partition's message handler may call this function, and it must stop the goroutine
+// before it moves on. That way a document never has two writers at once. Otherwise the goroutine
+// could load a row, stall while the handler applies a truncate, and then write the deleted row
+// back.
 func (gen *generation) startPrioritizingSmallTxns(ctx context.Context, batch []kafkasync.Message, beingWritten []Document) (stop func()) {
 	// A medium-sized batch also counts as lagging if there was a large batch recently. It may be
 	// the remainder of a bulk change, and must wait for a writer slot behind the large batches of
@@ -170,7 +173,8 @@ func (gen *generation) startPrioritizingSmallTxns(ctx context.Context, batch []k
 		return func() {}
 	}
 	var writer sync.WaitGroup
-	// cancel interrupts only the waits; a write in progress completes.
+	// Canceling this context ends the goroutine's wait for the semaphore or for new messages. It
+	// does not interrupt a write, which uses the parent context.
 	running, cancel := context.WithCancel(ctx)
 	writer.Go(func() {
 		for running.Err() == nil {

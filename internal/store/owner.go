@@ -40,10 +40,10 @@ func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer)
 		return nil, nil
 	}
 	claims, err := s.cfg.Target.Owners.ListIndexOwners(ctx)
-	// Drop the indexes that are no conflict. Another store's index that applications do not read,
-	// because it is still loading or has lost its alias, is a conflict only as long as there is no
-	// live index. Otherwise, after this store has taken over the target with 'store adopt', the
-	// previous owner's leftover index would block every reindex.
+	// Return only the indexes that conflict with this store. Once the target has a live index,
+	// whoever owns it, ignore other stores' indexes that have no alias. Otherwise, after this store
+	// has taken over the target with 'store adopt', an unused index of the previous owner would
+	// block every reindex.
 	established := known.Served != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Served })
 	return slices.DeleteFunc(claims, func(c Claim) bool {
 		if c.Generation == "" { // once served: the store's own rows, whose state tables were lost
@@ -116,9 +116,10 @@ func (gen *generation) createIndexIfTargetIsOurs(ctx context.Context, answer *re
 		return gen.ownerConflict
 	}
 	if gen.def.InPlace && len(foreign) > 0 && foreign[0].Generation > gen.name {
-		// Indexes are named after their start time, and a target that is overwritten in place
-		// accepts only a name that sorts after its current one. The previous owner's name is later
-		// than ours, so return ErrLost, which makes the leader start over with a new name.
+		// This store is taking over another store's target, and will overwrite it in place. Each
+		// initial load or reindex is named after its start time, and such a target refuses a load
+		// that started before the one that it holds. This store's load did start earlier, so return
+		// ErrLost, which makes the leader start a new load.
 		return ErrLost
 	}
 	gen.removeIndexesOfEphemeralRuns(ctx, slices.DeleteFunc(foreign, func(c Claim) bool { return c.Served }))

@@ -46,9 +46,9 @@ type reconciliation struct {
 	drift       *record.Drift      // includes this pass's findings; nil if there are none
 
 	suspects map[string]comparison // the documents that seemed to differ
-	// held has the IDs of up to maxSuspects deletes that the mass-delete guard has withheld. It
-	// avoids counting a document twice if both the table scan and the listing of the target find
-	// it.
+	// held is the set of documents that were not deleted because of the safety limit on mass
+	// deletes. It keeps a document that is found twice from being counted twice in progress.Held.
+	// It has at most maxSuspects entries.
 	held           map[string]bool
 	flushed, saved time.Time
 	unthrottled    *pacer
@@ -110,10 +110,11 @@ func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *
 	}
 	current := passes.Current
 	if gen.pass == nil || gen.pass.isAbortedOrReassigned() {
-		// Abort an interrupted pass if it has finished the table scan, or is a background pass and
-		// those are now disabled. After the table scan, a pass lists all IDs in the target, and
-		// that phase saves no position. Resuming would restart the listing after each deployment,
-		// and a large store might never get to another table scan.
+		// Abort an interrupted reconciliation, instead of resuming it, in two cases. The first is
+		// that it has finished scanning the table. Its remaining phase lists all IDs in the target,
+		// and starts over after each restart. With frequent deployments, a large store might never
+		// finish that phase, and so never scan its table again. The second case is a background
+		// reconciliation after those have been disabled.
 		if current.Walked || current.IsRoutineDriftCheck() && gen.store.backgroundPacer == nil {
 			end := &record.ReconciliationEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
 			return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Pass: end, RequestPass: current.Why})
@@ -260,8 +261,9 @@ func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string
 		if one.want.exists && !p.walked {
 			p.progress.Checked++
 		}
-		// If other programs may write to the target, a background reconciliation does not touch the
-		// documents that they wrote. The weekly automatic run of 'store verify' deals with those.
+		// A background reconciliation does not overwrite or delete a document that another program
+		// has written, unless the store is meant to be the target's only writer. The weekly
+		// automatic run of 'store verify' checks such documents instead.
 		leave := one.changedByOtherProgram() && p.stored.IsRoutineDriftCheck() && p.generation.target.Watcher == nil
 		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.held[id] && !leave {
 			p.suspects[id] = one

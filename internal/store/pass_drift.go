@@ -49,11 +49,12 @@ func (p *reconciliation) findUnexplainedStaleDocs(ctx context.Context) (found dr
 			wait.For(ctx, checkInterval+time.Second)
 		}
 		if p.staleDocumentsAreExpected() || p.generation.store.cfg.CatchUp(ctx) != nil || p.staleDocumentsAreExpected() {
-			// Messages may still explain the differences, so raise no alarm, and leave the deletes
-			// to a later reconciliation. If the pipeline lags, deleting now could trip the safety
-			// limit on mass deletes needlessly. If the pipeline has missed changes, deleting now
-			// would bypass that limit, which is checked when the backfill for the missed changes
-			// ends.
+			// The documents may differ from the query only because changes have not reached the
+			// store yet. So do not report them as stale, and leave all deletes to a later
+			// reconciliation. There are two reasons not to delete now. If the pipeline merely lags,
+			// the deletes could needlessly trip the safety limit on mass deletes. If it has missed
+			// changes, a backfill follows, and only the end of that backfill can check the limit
+			// against the full number of deletes.
 			maps.DeleteFunc(p.suspects, func(_ string, one comparison) bool { return !one.want.exists })
 			clear(found.documents)
 		} else if versions == nil {
@@ -85,9 +86,9 @@ func (p *reconciliation) staleDocumentsAreExpected() bool {
 		known.HasUnhandledSchemaChange() || passes.Regular != "" || passes.Requested != nil || p.progress.Held > 0
 }
 
-// readVersions returns the versions that the given documents have in the target. If the target
-// shows that another program has deleted a document, readVersions removes that ID from the
-// documents map, so that it raises no alarm.
+// readVersions returns the versions that the given documents have in the target. It also removes
+// from the given map each document that another program has deleted from the target. Such a
+// document must not be reported as a change that kafkasync has missed.
 func (p *reconciliation) readVersions(ctx context.Context, documents map[string]comparison) (map[string]int64, error) {
 	versions := map[string]int64{}
 	return versions, p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d Document) {
@@ -150,9 +151,10 @@ func exampleIDs(documents map[string]comparison) []string {
 	return slices.Sorted(maps.Keys(documents))[:min(len(documents), maxExamples)]
 }
 
-// recordDrift runs after a repair. It logs the documents that were stale although no message was
-// pending for them, counts those that the repair has not fixed, and adds both numbers to p.drift,
-// which the next saveProgress sends to the leader.
+// recordDrift reports documents that were stale although no Kafka message was pending for them. The
+// caller has just tried to rewrite them. recordDrift logs a warning, and adds two counts to
+// p.drift: how many were stale, and how many still are. The next saveProgress sends p.drift to the
+// leader.
 func (p *reconciliation) recordDrift(ctx context.Context, found drift) error {
 	known := p.generation.cachedRaftState()
 	rejected := rejectionReasons(known)

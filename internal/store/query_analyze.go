@@ -13,16 +13,18 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ErrUnknownTables is wrapped by Config.CheckQuery if the database accepts the query, but does not
-// reveal which tables the query reads.
+// ErrUnknownTables means that a store's SQL query is valid, but the database does not reveal which
+// tables the query reads. Config.CheckQuery may return an error that wraps it.
 var ErrUnknownTables = errors.New("kafkasync cannot determine which tables the query reads")
 
 var errNotAnalyzed = errors.New("the query has not been analyzed yet")
 
-// checkQuery decides whether the query may run, and updates the warnings about it.
+// checkQuery analyzes the store's SQL query, and updates the warnings about it. If the analysis
+// finds an error, such as a full scan of a large table for each document, the store stops running
+// the query.
 func (s *Store) checkQuery(ctx context.Context) error {
 	found, err := s.cfg.CheckQuery(ctx)
-	defer s.wakeTasks.Broadcast() // the generations wait for the result
+	defer s.wakeTasks.Broadcast() // the tasks that load documents wait for the result
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -30,8 +32,9 @@ func (s *Store) checkQuery(ctx context.Context) error {
 	case !errors.Is(err, ErrUnknownTables), ctx.Err() != nil:
 		return err
 	case s.queryErr != nil && !errors.Is(s.queryErr, errNotAnalyzed):
-		// An earlier check has forbidden the query to run, and this check is inconclusive. Keep the
-		// query forbidden: it may itself be why the database does not respond.
+		// This analysis of the store's query has failed, and an earlier one has blocked the query
+		// as harmful. Keep the query blocked, because the load that it caused may be why the
+		// database does not respond now.
 		return s.queryErr
 	default:
 		found = []kafkasync.Finding{kafkasync.FindingOf("S05", err)}
@@ -63,10 +66,10 @@ func (s *Store) whyQueryMustNotRun(query string) error {
 	if query != s.cfg.Definition.Query {
 		return nil
 	}
-	// With the embedded broker, let the live index's query run before checkQuery has approved it,
-	// if the store's definition is unchanged. The stores' queries are checked one at a time, so
-	// after a restart the last of many stores would wait for seconds. And with the embedded broker,
-	// there is no other process that could do the store's work meanwhile.
+	// Normally a query must pass checkQuery before it runs. But queries are checked one at a time,
+	// so after a restart the last of many stores waits for seconds. With the embedded Kafka broker,
+	// no other process can do the store's work meanwhile. In that setup, do not wait for the check
+	// if the live index was built with the same query and settings.
 	known := &s.answer.Load().Record
 	if errors.Is(s.queryErr, errNotAnalyzed) && known.Broker != "" && known.Served != nil && known.Served.Definition.Hash == s.cfg.Definition.Hash {
 		return nil

@@ -19,10 +19,10 @@ type queryTrial struct {
 	hold    error // nil if the new query has passed
 }
 
-// indexOverwrittenByNewQuery returns the state of the existing documents if the config file has a
-// changed query or table that would overwrite them in place, as in a target without aliases. It
-// returns nil if nothing would be overwritten, or an operator has approved the change with 'store
-// adopt'.
+// indexOverwrittenByNewQuery returns the existing index if a change of the store's query or table
+// in the config file would overwrite it. That happens in a target without aliases, where a reindex
+// writes in place. It returns nil if nothing would be overwritten, or if an operator has approved
+// the change with 'store adopt'.
 func (s *Store) indexOverwrittenByNewQuery(known *record.Record) *record.Generation {
 	own, newest := &s.cfg.Definition, known.NewestIndex()
 	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.runsWithEphemeralFlag() {
@@ -53,10 +53,10 @@ func (s *Store) mayReindexWithChangedQuery() (allowed, wouldDeleteMost bool) {
 	return compared && s.queryTrial.hold == nil, compared && s.queryTrial.hold != nil
 }
 
-// blockDestructiveQueryChange prevents a wrong WHERE clause from emptying a target that is
-// reindexed in place. There, a reindex deletes documents from its first page on, so the new query's
-// documents are counted before the reindex starts. Meanwhile the previous query keeps the target up
-// to date.
+// blockDestructiveQueryChange prevents a wrong WHERE clause in a changed query from emptying a
+// target that is reindexed in place. Such a reindex starts to delete documents right away, so this
+// function counts the new query's results beforehand. If there are too few, it returns an error,
+// and the previous query keeps the target up to date.
 func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 	known := &s.answer.Load().Record
 	if err := s.refuseUnsafeEmbeddingModelChange(known); err != nil {
@@ -84,8 +84,10 @@ func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 	return last.hold
 }
 
-// checkNewQueryKeepsMostDocs sets tooFew if the new query would delete most of the documents.
-// tableRows is the table's last known size.
+// checkNewQueryKeepsMostDocs compares the number of results of the config file's changed query with
+// the number of existing documents. The first error is non-nil if the change would delete more than
+// half of the documents. The second error means that counting has failed. tableRows is the last
+// known row count of the source table.
 func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.Generation, tableRows int64) (tooFew, err error) {
 	had, reader := tableRows, s.cfg.Target.Reader
 	if reader != nil {
@@ -95,8 +97,9 @@ func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.G
 	}
 	has, err := s.countDocuments(ctx, s.cfg.Definition, (had+1)/2)
 	if err == nil && reader == nil && (has == 0 || record.WouldDeleteOverHalf(had, has, 0)) {
-		// The target holds what the previous query returns. If a migration has broken that query,
-		// the size of the table is the best estimate.
+		// The target is write-only, so count its documents by running the query that produced them.
+		// If a schema migration has broken that query, assume one document for each row of the
+		// source table.
 		had, err = s.countDocuments(ctx, former.Definition, 2*has+1)
 		if _, broken := errors.AsType[*source.QueryError](err); broken {
 			had, err = tableRows, nil

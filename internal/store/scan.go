@@ -35,10 +35,10 @@ func (s *scan) runThrottledQuery(ctx context.Context, step func() (rows int, err
 	return err
 }
 
-// runRecheckQuery runs a database query that reloads the few documents that seem to differ from
-// the target. The query is throttled like the rest of the scan, except in a background
-// reconciliation, whose pauses would delay the repair by minutes. There the query runs at once, and
-// its duration lengthens the scan's next pause.
+// runRecheckQuery runs a database query that takes a second look at a few possibly stale documents.
+// Normally the query is throttled like the rest of the scan. A background reconciliation, however,
+// can pause for minutes between queries, and the documents would stay stale that long. In that case
+// the query runs at once, and the scan makes up for it with a longer pause later.
 func (s *scan) runRecheckQuery(ctx context.Context, query func() (rows int, err error)) error {
 	if !s.pacer().background {
 		return s.runThrottledQuery(ctx, query)
@@ -94,7 +94,7 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 		return nil
 	}
 	began := time.Now()
-	err := s.generation.makeWritesSearchable(ctx) // Reader.Hashes may see only refreshed writes
+	err := s.generation.makeWritesSearchable(ctx) // Reader.DocumentHashes may see only refreshed writes
 	if s.recordTargetRequestTime(began); err != nil {
 		return err
 	}
@@ -104,12 +104,13 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 	defer cancel()
 	pages, cursor := make(chan tablePage, pagesAhead), s.cursor
 	helpers.Go(func() { s.loadPages(ctx, cursor, pages) })
-	// If the scan is not throttled, collect the target's IDs while the table is being read. A
-	// throttled scan collects them at its end instead. It takes so long that many rows would be
-	// inserted after an early listing, and each such row makes listDocsMissedByTableScan query a
-	// whole bucket of IDs again (see idChecksums).
+	// To find documents without a row, the scan compares checksums of the IDs in the table and in
+	// the target (see idChecksums). A fast scan computes the target's checksums now, in parallel. A
+	// throttled scan computes them at its end instead. It runs so long that new rows would make
+	// early checksums differ, and each difference causes extra database queries.
 	if s.pacer().atFullSpeed() && s.listed == nil {
-		// After an error, listDocsMissedByTableScan lists again.
+		// An error can be ignored: s.listed stays nil, so listDocsMissedByTableScan computes the
+		// checksums later.
 		helpers.Go(func() { s.listed, _ = s.checksumTargetIDs(ctx) })
 	}
 	for !s.walked {
@@ -169,7 +170,7 @@ func (page *tablePage) load(ctx context.Context, from *generation, cursor string
 	return len(keys), err
 }
 
-// listTargetIDs calls each for all IDs in the target.
+// listTargetIDs passes the IDs of all documents in the target to the callback, page by page.
 func (s *scan) listTargetIDs(ctx context.Context, each func(ids []string) error) error {
 	began := time.Now()
 	return s.generation.listIDsBelowVersion(ctx, math.MaxInt64, func(ids []string) error {
@@ -198,8 +199,9 @@ func (s *scan) checksumTargetIDs(ctx context.Context) (*idChecksums, error) {
 	return &sums, nil
 }
 
-// listDocsMissedByTableScan calls each for the documents of the target that the table scan may not
-// have seen.
+// listDocsMissedByTableScan looks for documents whose rows no longer exist, which a scan of the
+// table cannot find. It uses checksums to narrow down the candidates (see idChecksums). It passes
+// each candidate's hashes, from the query and from the target, to the callback.
 func (s *scan) listDocsMissedByTableScan(ctx context.Context, each func(map[string]comparison) error) (err error) {
 	if s.listed == nil {
 		s.listed, err = s.checksumTargetIDs(ctx)
@@ -235,8 +237,8 @@ func (s *scan) listDocsMissedByTableScan(ctx context.Context, each func(map[stri
 	})
 }
 
-// listIDsBelowVersion calls each with pages of the IDs of all documents whose version is lower than
-// below.
+// listIDsBelowVersion passes the IDs of all documents with a lower version than the given one to
+// the callback, page by page.
 func (gen *generation) listIDsBelowVersion(ctx context.Context, below int64, each func(ids []string) error) error {
 	for after := ""; ; {
 		ids, next, err := gen.target.Reader.List(ctx, gen.name, below, after)
@@ -253,14 +255,16 @@ func (gen *generation) listIDsBelowVersion(ctx context.Context, below int64, eac
 	}
 }
 
-// rechecks is how often a document that seems to differ is compared again. Once would be enough,
-// except for a row that is changed and changed back in between.
+// rechecks is how many more times a document that differs from its row is compared before it counts
+// as wrong. Once would be enough, except for a row that is changed and changed back between two
+// comparisons.
 const rechecks = 2
 
-// recheckMismatches lets the consumer catch up, compares the suspects again, and keeps only those
-// whose row and document are both unchanged. These documents are really wrong. If either side has
-// changed, the row was updated, and the Kafka message for that update rewrites the whole document
-// anyway.
+// recheckMismatches takes documents that have differed from their rows, and removes the false
+// alarms from the map. It calls catchUp to wait for pending Kafka messages, and then compares the
+// documents again. A document stays in the map only if neither it nor its row has changed since the
+// first comparison. If either has changed, the row was updated, and the message for that update
+// rewrites the whole document anyway.
 func (s *scan) recheckMismatches(ctx context.Context, suspects map[string]comparison, catchUp func(context.Context) error) error {
 	for i := 0; i < rechecks && len(suspects) > 0; i++ {
 		if err := catchUp(ctx); err != nil {

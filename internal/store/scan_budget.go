@@ -67,17 +67,19 @@ func newScanTimeBudget(timeFraction float64) *timeBudget {
 	return &timeBudget{share: timeFraction, debts: map[*pacer]time.Duration{}}
 }
 
-// recordQueryTime adds a query's duration to the work time that p must still make up for by pausing
-// (its debt). It then reduces the debts of all pacers by the work time that has been earned since
-// the last call: the elapsed time multiplied by b.share.
+// recordQueryTime adds a query's duration to the given scan's debt, which is the query time that
+// the scan must still make up for by pausing. It also reduces the debts of all scans for the time
+// that has passed since the last call. With a share of 0.1, for example, 10 s of elapsed time
+// cancel 1 s of debt in total.
 func (b *timeBudget) recordQueryTime(p *pacer, cost time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.debts[p] += cost
 	credit := time.Duration(float64(min(time.Since(b.settled), math.MaxInt64/2)) * b.share)
 	b.settled = time.Now()
-	// Split the accrued time equally among the scans. What one scan does not need goes to the
-	// others.
+	// Each scan owes pauses for its past queries, and the elapsed time pays off part of that debt.
+	// Split this credit equally among the scans. If a scan owes less than its part, the remainder
+	// goes to the others.
 	left := time.Duration(len(b.debts))
 	for _, debt := range slices.Sorted(maps.Values(b.debts)) {
 		if debt > credit/left {
@@ -95,13 +97,13 @@ func (b *timeBudget) recordQueryTime(p *pacer, cost time.Duration) {
 	}
 }
 
-// requiredPause returns how long p must pause before its next query. That is the time until the
-// work that p has not yet made up for by pausing has fallen to allowed.
-func (b *timeBudget) requiredPause(p *pacer, allowed time.Duration) time.Duration {
+// requiredPause returns how long a scan must pause to make up for the time that its past queries
+// took. The scan need not make up for query time of up to allowedDebt.
+func (b *timeBudget) requiredPause(p *pacer, allowedDebt time.Duration) time.Duration {
 	b.recordQueryTime(p, 0)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	due, total := max(0, b.debts[p]-allowed), time.Duration(0)
+	due, total := max(0, b.debts[p]-allowedDebt), time.Duration(0)
 	for _, debt := range b.debts {
 		total += min(debt, due)
 	}
@@ -142,9 +144,9 @@ func (p *pacer) atFullSpeed() bool {
 	return p.burst >= waitBurst || p.budget.share == 1 && (p.rate == 0 || p.rate >= requestedRate)
 }
 
-// awaitTurn returns once the next step may run.
+// awaitTurn sleeps until the throttle allows the scan's next query, for at most maxPause.
 func (p *pacer) awaitTurn(ctx context.Context) error {
-	for deadline := time.Now().Add(maxPause); ; { // new debts of other pacers prolong the pause
+	for deadline := time.Now().Add(maxPause); ; { // other scans' queries can prolong the pause
 		pause := min(p.budget.requiredPause(p, p.burst), time.Until(deadline))
 		if pause < time.Millisecond || !wait.For(ctx, pause) {
 			return context.Cause(ctx)
@@ -161,9 +163,10 @@ func (p *pacer) runPaced(ctx context.Context, step func() (rows int, err error))
 	return p.runAndTimeQueryNow(step)
 }
 
-// runAndTimeQueryNow runs a step at once, charges its cost, and returns its duration.
+// runAndTimeQueryNow runs a query without pausing first, and returns its duration. The query still
+// counts against the throttle, so it lengthens the scan's next pause.
 func (p *pacer) runAndTimeQueryNow(step func() (rows int, err error)) (time.Duration, error) {
-	p.budget.recordQueryTime(p, 0) // drops the credit for idle time, which must not offset the step
+	p.budget.recordQueryTime(p, 0) // idle time before the query must not shorten the pause after it
 	began := time.Now()
 	rows, err := step()
 	took := min(time.Since(began), maxStep)

@@ -43,8 +43,8 @@ func (gen *generation) hashDocumentsFromQuery(ctx context.Context, ids []string)
 	})
 }
 
-// readTargetHashes reads the hashes that the documents have in the target, and sets the got side of
-// each comparison.
+// readTargetHashes reads each document's hash from the target, and stores it in the document's
+// comparison, next to the hash of the query's result.
 func (gen *generation) readTargetHashes(ctx context.Context, pairs map[string]comparison) error {
 	want := make(map[string]uint64, len(pairs))
 	for id, p := range pairs {

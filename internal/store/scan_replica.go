@@ -45,9 +45,9 @@ type replicaFailure struct {
 	at  time.Time
 }
 
-// queryPreferringReplica calls step, throttled, to query the read replica if possible, and
-// otherwise the primary. step must load its documents through from. It may be called several times,
-// and must not write.
+// queryPreferringReplica runs a throttled database query on the read replica if possible, and
+// otherwise on the primary. The callback performs the query, and must use its argument to reach the
+// chosen server. The callback may be called several times, and must not write.
 func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *generation) (rows int, err error)) error {
 	r := &s.replica
 	for replicated, ok := s.generation.documents.(source.Replicated); ok && r.mayWait != nil; {

@@ -46,13 +46,14 @@ type Config struct {
 	CheckQuery func(ctx context.Context) ([]kafkasync.Finding, error)
 	// Trace derives the dependencies of a query.
 	Trace func(ctx context.Context, q source.Query) (*source.Trace, error)
-	// Report sends a report to the leader. Calls never overlap.
+	// Report sends the store's status to the cluster's leader, which responds with the store's
+	// current state. Calls never overlap.
 	Report func(ctx context.Context, r *record.Report) (record.Answer, error)
-	// Listen long-polls the leader until the store's state there has another revision
-	// (record.Answer.News) than the given one, or until the timeout. renewed is set if nothing has
-	// changed and the leader has counted the poll as a heartbeat, so that the store need not send a
-	// status report to stay alive: see api.AllStoresLongPoll.
-	Listen func(ctx context.Context, news int64, timeout time.Duration) (renewed bool, err error)
+	// Listen long-polls the leader until the store's state changes, or until the timeout. The
+	// caller passes the revision number of the state that it already has. Listen returns true if
+	// nothing has changed and the leader has counted the poll as a heartbeat. The store can then
+	// skip its next status report.
+	Listen func(ctx context.Context, knownRevision int64, timeout time.Duration) (renewed bool, err error)
 	// Warnings returns the warnings about the whole process. It may be nil.
 	Warnings func() []kafkasync.Fault
 	// CatchUp returns nil once the store reflects every transaction that was committed before the
@@ -273,10 +274,10 @@ func (s *Store) fillStatusReport(r *record.Report) {
 // maxErrorBytes limits the length of a reported error.
 const maxErrorBytes = 2000
 
-// startAndStopIndexWorkers makes this process maintain the indexes that the store's Raft state
-// lists: the live index, and the one being built. It starts the goroutines for each new index that
-// has this process's target and pipeline, and stops those of an index that was replaced or whose
-// query has changed.
+// startAndStopIndexWorkers runs a set of goroutines for each index that the store's Raft state
+// lists: the live index, and the one being built. It skips an index that was created for a
+// different target or pipeline than this process's config file names. It stops the goroutines of an
+// index that was replaced, or whose query has changed.
 func (s *Store) startAndStopIndexWorkers(ctx context.Context, tasks *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -324,12 +325,14 @@ func (s *Store) probeTarget(ctx context.Context) error {
 	return err
 }
 
-// removeReplacedIndexes deletes the index generations that a reindex has replaced.
+// removeReplacedIndexes deletes the old indexes after a reindex, and removes their names from the
+// Raft state.
 func (s *Store) removeReplacedIndexes(ctx context.Context) error {
 	answer := s.answer.Load()
-	// A target that is reindexed in place carries the name of the previous load until the new load
-	// has been created in it. Keep the old name in the Raft state until then. If the target has no
-	// owner label, only that name tells indexesOfOtherStores that the data is this store's.
+	// Do nothing while an in-place reindex is planned but has not started. Until it starts, the
+	// data in the target is still tagged with the old index name, so the Raft state must keep that
+	// name. If the target does not record which store owns it, that name is the only proof that the
+	// data is this store's (see indexesOfOtherStores).
 	if next := answer.Record.Next; !answer.InCharge || next != nil && next.Definition.InPlace && next.Stage == record.Planned {
 		return nil
 	}

@@ -59,8 +59,9 @@ type Writer interface {
 // the target's counter is missing or lower than Raft's, the target was emptied or restored from a
 // backup.
 type Marker interface {
-	// Create creates the index or key space with the given name, and sets its counter to 0. It does
-	// nothing if the index exists, and returns ErrLost if the existing index has another owner.
+	// Create creates the index or key space with the given name, along with the counter that
+	// detects data loss, which starts at 0. It does nothing if the index exists, and returns
+	// ErrLost if the existing index has another owner.
 	Create(ctx context.Context, generation string, owner Owner) error
 	// CheckAndRaiseDataLossCounter returns ErrLost if the index's counter is missing or lower than
 	// least. Otherwise it raises the counter to next.
@@ -101,13 +102,14 @@ type Owners interface {
 
 // Reader reads back what a target holds.
 type Reader interface {
-	// DocumentHashes returns the Hash of each listed document that exists. The hash is 0 if another
-	// program wrote or changed the document.
+	// DocumentHashes returns the content hash (see Hash) of each of the given documents that
+	// exists. The hash is 0 if another program wrote or changed the document.
 	DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error)
-	// List returns one page of the IDs of documents whose version is missing or lower than below.
-	// after is "" for the first page, and then the previous call's next; next is "" on the last
-	// page. A document that is not written during the listing is returned at least once.
-	List(ctx context.Context, generation string, below int64, after string) (ids []string, next string, err error)
+	// List returns one page of the IDs of the documents that have no version, or a lower one than
+	// belowVersion. Pass an empty cursor for the first page, and the returned cursor for each
+	// further page. The last page returns an empty cursor. A document that is not written during
+	// the listing is returned at least once.
+	List(ctx context.Context, generation string, belowVersion int64, cursor string) (ids []string, nextCursor string, err error)
 	// Count returns the number of documents.
 	Count(ctx context.Context, generation string) (int64, error)
 }
@@ -122,7 +124,7 @@ type Stored struct {
 // redundant writes, so a lookup must be cheaper than a write.
 type VersionReader interface {
 	// DocumentVersions returns the version and hash of each listed document that exists, by ID.
-	// Unlike Reader.Hashes, it sees every acknowledged write.
+	// Unlike Reader.DocumentHashes, it sees every acknowledged write.
 	DocumentVersions(ctx context.Context, generation string, ids []string) (map[string]Stored, error)
 }
 
@@ -195,8 +197,8 @@ type Document struct {
 	Version int64  // above 0 and below 2^54
 	Body    []byte // a single-line JSON object; nil deletes the document
 
-	// Vectors has an entry for each field in the store's embed setting. Only an Embedder sets these
-	// two fields.
+	// Vectors has one embedding for each entry under 'embed' in the store's config. Only an
+	// Embedder sets Vectors and VectorState.
 	Vectors     []Vector
 	VectorState VectorState
 }

@@ -32,8 +32,8 @@ type verifier struct {
 	had      int64 // documents in the target after the walk
 	withheld bool  // the delete guard has blocked a delete
 	suspects map[string]comparison
-	// wrong holds the IDs of the extra documents found so far, because a listing may return an ID
-	// twice.
+	// wrong is the set of documents found so far that are in the target but have no row. It keeps
+	// them from being counted twice, because Reader.List may return an ID twice.
 	wrong map[string]bool
 }
 
@@ -47,7 +47,9 @@ func (gen *generation) verifyTargetAgainstQuery(ctx context.Context, answer *rec
 	if known != answer.Record.Served || gen.target.Reader == nil || !answer.Record.Verification.IsRunning() {
 		return nil
 	}
-	// Resume after an error; otherwise a large table might never finish.
+	// Create a verifier only for a new request. A retry after an error reuses the existing
+	// verifier, which continues where it stopped. Otherwise a large table might never be verified
+	// completely.
 	if wanted := answer.Record.Verification; gen.verifier == nil || gen.verifier.result.ID != wanted.ID {
 		gen.verifier = &verifier{generation: gen, result: *wanted, suspects: map[string]comparison{}, wrong: map[string]bool{}}
 		pace := newRatePacer(requestedRate)
@@ -92,8 +94,9 @@ func (v *verifier) run(ctx context.Context) (err error) {
 	return v.confirmMismatches(ctx)
 }
 
-// isAbortedOrReassigned reports whether a newer verification is requested, or another process is in
-// charge.
+// isAbortedOrReassigned reports whether this process must stop its run of 'store verify'. That is
+// the case if the leader has ended the run, has started a newer one, or has assigned the work to
+// another process.
 func (v *verifier) isAbortedOrReassigned() bool {
 	a := v.store.answer.Load()
 	return !a.InCharge || !a.Record.Verification.IsRunning() || a.Record.Verification.ID != v.result.ID
@@ -152,9 +155,10 @@ func (v *verifier) confirmMismatches(ctx context.Context) error {
 			r.Examples = append(r.Examples, truncateText(id, maxReason))
 		}
 	}
-	// Estimate how many documents have no row, for the safety limit on mass deletes: the target's
-	// count minus the table scan's count. If rows were deleted after the table scan, the number
-	// found so far can be higher, so take the larger of the two.
+	// The safety limit on mass deletes needs the total number of documents that have no row.
+	// Estimate it as the documents in the target minus the documents that the query has returned.
+	// That estimate misses rows that were deleted after the table scan, so never go below r.Extra,
+	// the number of such documents already confirmed.
 	extra, guard := max(r.Extra, v.had-r.Checked), v.cachedRaftState().Passes.DeleteGuardForNewScan(time.Now(), v.had)
 	if v.withheld = r.Automatic && r.Extra > 0 && !guard.AllowsDeleting(extra, v.had-extra); v.withheld {
 		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
@@ -181,11 +185,11 @@ func (v *verifier) repair(ctx context.Context, ids []string) error {
 }
 
 // awaitAllChangesApplied waits until the index reflects all changes committed so far. First the
-// pipeline must publish those changes, and the parent rows that they republish. Then the consumers
-// must handle those messages.
+// pipeline must publish those changes. It must also publish the rows that they affect indirectly,
+// such as all products of a renamed brand. Then the consumers must handle all of those messages.
 func (v *verifier) awaitAllChangesApplied(ctx context.Context) error {
-	// The pipeline computes its lag from a slightly old response of the database server, so the
-	// true lag can be higher. margin covers the difference.
+	// The pipeline's reported lag can be too low, because its knowledge of where the WAL or binlog
+	// ends is always slightly out of date. The margin covers that error.
 	const margin = time.Second
 	began := time.Now()
 	published := func(a *record.Answer) bool { return a.Unpublished >= 0 && a.Unpublished+margin < time.Since(began) }

@@ -97,9 +97,10 @@ func (gen *generation) applyBatch(ctx context.Context, batch []kafkasync.Message
 		return gen.forwardMessagesToQueueTarget(ctx, batch)
 	}
 	w := gen.planWritesForMessages(batch)
-	// A target that cannot be read back cannot be compared with the query, so it is reconciled by a
-	// backfill that rewrites every row. Backfill messages name no transaction to wait for. So also
-	// wait until the transaction that made the reconciliation necessary is visible to queries.
+	// A committed transaction can reach Kafka before queries see it, so rows are loaded only once
+	// the batch's transactions are visible. While a write-only target is being reconciled, also
+	// wait for the transaction that triggered the reconciliation. Such a target is reconciled by a
+	// backfill of all rows, and backfill messages do not name that transaction.
 	if pass := gen.cachedRaftState().Passes.Current; pass != nil && gen.target.Reader == nil {
 		w.commits = append(w.commits, pass.CommitsToAwait()...)
 	}
@@ -134,8 +135,9 @@ func (gen *generation) loadAndWriteBatchDocuments(ctx context.Context, batch []k
 		return nil
 	}
 	var express chan struct{}
-	// Let a small batch use the extra writer slot, because the regular slots may all be taken by a
-	// reindex or by the backlog of other partitions.
+	// A semaphore limits how many batches are written at once, and a reindex or the backlog of
+	// other partitions can take all of its slots. A small batch may therefore also use one extra
+	// slot, which is reserved for small transactions.
 	if len(docs) <= smallTxnMessages && gen.isReadByApplications() {
 		express = gen.store.smallTxnWriter
 	}

@@ -22,8 +22,10 @@ func isRedundantWrite(d *Document, stored Stored) bool {
 // dropRedundantWrites returns docs without the delayed redeliveries that would change nothing in
 // the target. Deletes are always written, because they leave their version in the target.
 //
-// The first check reads the target as of its last index refresh, so it can miss a newer write. That
-// adds no risk: even with an up-to-date read, the same write could arrive just after the check.
+// It checks the documents with a cheap search first, and then fetches the remaining ones by ID. The
+// search sees the target as of its last index refresh, so it can miss another process's recent
+// write. That adds no risk, because the other process could just as well write right after the
+// check.
 func (gen *generation) dropRedundantWrites(ctx context.Context, docs []Document) ([]Document, error) {
 	reader, ok := gen.target.Reader.(VersionReader)
 	if !ok {

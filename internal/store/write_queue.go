@@ -37,9 +37,9 @@ func (gen *generation) forwardMessagesToQueueTarget(ctx context.Context, batch [
 			docs = append(docs, Document{ID: string(m.Key), Version: consumer.Version(m), Body: m.Value})
 		}
 	}
-	// Forward a truncate of the table before the other messages. Any error makes the consumer retry
-	// the whole batch, so a truncate that failed after the messages were appended would append them
-	// again with each retry.
+	// Send a truncate to the queue first, and append the batch's other messages afterwards. Any
+	// error makes the consumer retry the whole batch. In the opposite order, each failure of the
+	// truncate would add another copy of those messages to the queue.
 	if truncate > 0 {
 		if err := gen.target.Writer.DeleteBelowVersion(ctx, gen.name, truncate); err != nil {
 			return err

@@ -32,8 +32,9 @@ const (
 )
 
 // ContentHashForTarget returns the hash that a target keeps for the document. It excludes the
-// vectors, so that comparisons need no embedding provider. A document whose text the provider has
-// rejected always differs from its row, like any other rejected document.
+// vectors, so that comparisons need no embedding provider. If the provider has rejected the
+// document's text, the hash is deliberately altered. A comparison with the query then reports the
+// document as different, as it does for any other rejected document.
 func (d *Document) ContentHashForTarget() uint64 {
 	if d.VectorState == VectorsRefused {
 		return Hash(d.Body) ^ 2
@@ -95,9 +96,11 @@ type Embedder interface {
 	// tokens were used, and tests whether an embedding API that has failed works again. It returns
 	// why an API is unavailable, or nil.
 	CheckProvidersAndSaveUsage(ctx context.Context, leader Leader) error
-	// CanEmbedNow reports whether EmbedAndWrite can compute all of these vectors now.
+	// CanEmbedNow reports whether an embedding provider is available right now for each of the
+	// given vector fields.
 	CanEmbedNow(leader Leader, embeds []record.Embed) bool
-	// Counts returns the counters since the Embedder was built.
+	// Counts returns usage totals since the Embedder was created, such as the number of tokens
+	// spent and of texts embedded.
 	Counts() record.EmbedCounts
 }
 

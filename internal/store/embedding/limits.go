@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	// requestsPerMinute limits the size of a request: one request may use at most
-	// 1/requestsPerMinute of the tokens_per_minute limit.
+	// requestsPerMinute is how many requests of the maximum size fit into the tokens_per_minute
+	// limit. With a limit of 100,000 tokens, for example, one request may have 5,000 tokens.
 	requestsPerMinute = 20
-	// smallWriteHeadStart is how much earlier than the rate limit allows a write of a few documents
-	// may send its request. It is twice the delay that one full-size request causes, so such a
-	// write never waits behind bulk writes.
+	// smallWriteHeadStart shortens the wait for the rate limiter if a write has only a few
+	// documents. The value is twice the wait that one full-size request causes, so a small write
+	// never waits behind bulk writes.
 	smallWriteHeadStart = 2 * time.Minute / requestsPerMinute
 	// maxRequestTokens is a third of OpenAI's limit, because tokens are only estimated.
 	maxRequestTokens = 100_000

@@ -130,7 +130,8 @@ func (p *provider) recordOutage(err error) {
 	p.limits.setOutage(p.client.faultWithSuggestedFix(err))
 }
 
-// sendWithinLimits sends texts when their turn has come, and repeats them after status 429.
+// sendWithinLimits sends the texts to the embedding API as soon as the concurrency limit and the
+// rate limit allow. After HTTP status 429, it retries the request until the write's deadline.
 func (p *provider) sendWithinLimits(ctx context.Context, c writeContext, texts []*text) error {
 	tokens := EstimateTokens(Probe)
 	for _, t := range texts {

@@ -23,8 +23,8 @@ const (
 	// maxAge is the longest allowed time between loading a document and writing it. A later write
 	// could resurrect a deleted document. Package store has the same limit.
 	maxAge = time.Minute
-	// maxSmallWriteDocuments is the most documents that a write may have to count as small (an
-	// edit), and get priority.
+	// A write of at most maxSmallWriteDocuments documents is probably a user's edit, so it gets its
+	// embeddings ahead of bulk writes.
 	maxSmallWriteDocuments = 10
 	// maxChunkBytes bounds the size of the vectors in one chunk of documents.
 	maxChunkBytes = 2 << 20
@@ -70,9 +70,9 @@ func New(target store.Target, configs []Config) (*Embedder, error) {
 	return s, nil
 }
 
-// providerForField returns the provider that computes the vector field e. It returns nil if the
-// config file no longer has e's model, as happens for the old index during a reindex with a new
-// model.
+// providerForField returns the provider that computes the embeddings for the given vector field. It
+// returns nil if the field's model is no longer in the config file. That happens to the old index
+// during a reindex with a new model.
 func (s *Embedder) providerForField(e record.Embed) (found *provider) {
 	for _, p := range s.providers {
 		if p.model == e.Model && (found == nil || p.client.cfg.To == e.To) {

@@ -78,7 +78,8 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 // changes the query's result.
 const Misplaced = "S11"
 
-// ForeignRows is the id of the finding about rows of a query that the store's table lacks.
+// ForeignRows identifies the warning that the query can return rows whose key is not in the store's
+// main source table, as a UNION or FULL JOIN can. Such rows get no document.
 const ForeignRows = "S17"
 
 // suggestedCreateIndexSQL returns the first CREATE INDEX statement that is advised for a table, or
@@ -95,9 +96,10 @@ func suggestedCreateIndexSQL(d *source.Dependency) (index string) {
 // adviceToAvoidTableScan returns advice on how to rewrite the query so that loading one document
 // does not scan all of table d. key is the number of columns in a document's key.
 func adviceToAvoidTableScan(q source.Query, d *source.Dependency, key int) string {
-	// The simplest remedy is to filter the table by the keys of the documents being loaded, which
-	// the user marks with an /*ids*/ placeholder. That filter is safe only if each row of the table
-	// holds a document's key, and affects no other document. Otherwise give general advice.
+	// The simplest way to avoid scanning d.Table is a WHERE clause that selects only the rows of
+	// the documents being loaded. kafkasync inserts those documents' keys at an /*ids*/
+	// placeholder. Such a clause is safe only if each row of d.Table holds one document's key, and
+	// affects no other document. Otherwise give general advice.
 	at := slices.IndexFunc(d.Lookups, func(l source.Lookup) bool { return l.Direct })
 	if at < 0 || d.Untraced != "" || len(d.Lookups) > 1 || d.Table == q.Table {
 		return "rewrite the query so that it can use an index to find a document's rows in " + d.Table +

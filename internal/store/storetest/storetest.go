@@ -56,8 +56,8 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 	}
 }
 
-// generation is the target under test, with the name of the index generation that a test reads and
-// writes.
+// generation is one index or key space in the target under test. A test reads and writes its
+// documents.
 type generation struct {
 	store.Target
 	name string

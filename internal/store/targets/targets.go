@@ -81,8 +81,8 @@ type Key struct {
 	Check func(path, value, quoted string) (what, fix string)
 }
 
-// Opened is a target that is ready to use, with the values that identify it in the store's
-// definition. A change of the definition reindexes the store.
+// Opened is a target that is ready to use, together with a description of its configuration. If
+// Place or Settings differs from the store's previous run, the store is reindexed.
 type Opened struct {
 	Target store.Target
 	// Place says where on the server the documents are kept, such as "index products". Settings
@@ -128,10 +128,11 @@ type Config struct {
 	// Columns returns the columns of the store's query. It does not come from the config file:
 	// package worker sets it just before it opens the target.
 	Columns func(ctx context.Context) ([]source.ResultColumn, error) `json:"-"`
-	// Vectors names the embedding fields from the store's embed setting. The worker sets it for
-	// Kind.Open.
+	// Vectors names the fields that hold embeddings. Package worker sets it just before it opens
+	// the target.
 	Vectors []string `json:"-"`
-	// Keys formats and parses the IDs of documents. The worker sets it for Kind.Open.
+	// Keys formats and parses the IDs of documents. It does not come from the config file: package
+	// worker sets it just before it opens the target.
 	Keys source.KeyCodec `json:"-"`
 }
 

@@ -106,8 +106,9 @@ func (l *leaderPoller) notifySubscribedStores(bulletin *record.Bulletin, failed 
 }
 
 // awaitStoreStateChange waits until the store's state on the leader is newer than knownRevision, or
-// until the timeout. renewed is set if nothing has changed and the shared long poll has served as
-// the store's heartbeat. It implements store.Config.Listen.
+// until the timeout. The process learns of changes through one long poll for all of its stores. The
+// result is true if nothing has changed and the leader has counted that poll as this store's
+// heartbeat. The method implements store.Config.Listen.
 func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision int64, timeout time.Duration) (renewed bool, err error) {
 	timer := time.NewTimer(wait.ClockAlignedPause(timeout))
 	defer timer.Stop()
@@ -119,10 +120,10 @@ func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision 
 		switch {
 		case timedOut:
 			return polled == knownRevision && !failed, nil
-		// Wake the store only if the long poll has seen a newer revision than the store has. An
-		// older one means only that the poll lags behind. After a change of leader, revisions are
-		// not comparable and an old one can look newer, so each revision wakes the store at most
-		// once.
+		// Return early if the long poll has seen a newer revision of the store's state than the
+		// caller has. Do so only once for each revision number. Different leaders number their
+		// revisions independently, so a previous leader's number can keep looking newer, and the
+		// caller would spin.
 		case polled > knownRevision && polled != s.delivered:
 			s.delivered = polled
 			return false, nil

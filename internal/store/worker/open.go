@@ -1,6 +1,6 @@
-// Package worker is the process `kafkasync stores`. It builds each store of the config file from a
-// loader, a target and a definition, and runs the stores. check uses the same parts to test the
-// stores.
+// Package worker implements the command `kafkasync stores`. For each store in the config file, it
+// connects to the source database and the target, and runs the store. The command `kafkasync check`
+// also uses this package, to test the stores without running them.
 package worker
 
 import (
@@ -138,10 +138,12 @@ func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalS
 	return one, nil
 }
 
-// checkQuery returns the problems of a store's query. It omits the findings that the status shows
-// in its list of tables.
+// checkQuery returns the errors in a store's query, and the warnings that its documents may be
+// wrong or missing. It omits the findings about individual source tables, such as a missing
+// database index, unless they are errors. The store's status already shows those next to each
+// table.
 func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
-	if o.Definition.Queue { // a queue loads nothing
+	if o.Definition.Queue { // the target is a message queue, so the store runs no query
 		return nil, nil
 	}
 	if err := o.ValidateQuery(ctx); err != nil {

@@ -12,8 +12,9 @@ import (
 // repeatedly.
 const sessionIdle = 5 * time.Second
 
-// serialQueryAnalyzer analyzes one query at a time, because all stores of a process request
-// analyses at the same moments.
+// serialQueryAnalyzer analyzes one query at a time, so that the stores of a pipeline can share one
+// database connection for that. The stores start together and repeat the analysis at the same
+// interval, so they would otherwise all open a connection at once.
 type serialQueryAnalyzer struct {
 	source.Tracer
 
