@@ -99,9 +99,10 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 	return result, err
 }
 
-// retryRejectedDocuments makes the rejected documents due for a retry. If more were rejected than
-// the Raft state can list, a successful retry clears the list, and backfillIfManyDocsRejected then
-// resends all rows.
+// retryRejectedDocuments implements 'store retry': it schedules an immediate retry of the documents
+// that the target has rejected. The Raft state keeps at most record.MaxRefused of their IDs. If
+// more were rejected, the command discards the IDs, and backfillIfManyDocsRejected resends all rows
+// instead.
 func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, error) {
 	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
 	for _, gen := range o.known.ActiveIndexes() {
@@ -161,8 +162,8 @@ func (s *Leader) faultOfActionAwaitingApproval(name string, known *record.Record
 	h, live := s.storeStateAndLiveReports(name, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// The stored errors are refreshed only by a process's next status report. Until then, ignore
-	// the errors of actions that the operator has already approved.
+	// An action that the operator has just approved still shows as blocked until the store process
+	// sends its next status report. Ignore such outdated errors.
 	foreign := known.Next != nil && !s.mayOverwriteForeignTarget(name, known)
 	adopted := known.NewestIndex() != nil && known.NewestIndex().Adopt
 	if hold, ok := errors.AsType[record.NeedsApprovalError](h.lastError); ok && !adopted {

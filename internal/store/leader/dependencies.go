@@ -23,8 +23,9 @@ import (
 // all documents must be compared with the query afterwards.
 const tableCaptureTimeout = 10 * time.Second
 
-// decodedRecords caches the stores' records for readers that do not change them. The pipeline reads
-// all records after each change of any.
+// decodedRecords caches the decoded Raft state of each store. Whenever one store's state changes,
+// the pipeline rereads the state of all stores, and the cache avoids decoding the unchanged ones
+// again. Callers must not modify the cached values.
 type decodedRecords struct {
 	mu     sync.Mutex
 	byText map[string]*record.Record
@@ -68,7 +69,8 @@ func (s *Leader) IndexesOfPipeline(pipeline string) (all []dependency.Generation
 // TablesWrittenByStores returns the tables of a pipeline's database that the configured stores
 // write.
 func (s *Leader) TablesWrittenByStores(pipeline string) []string {
-	cfg := config.Config{Pipelines: s.cfg.Pipelines, Stores: s.currentConfig().Stores} // a reload has only stores
+	// A config reload updates only the stores, so take the pipelines from the startup config.
+	cfg := config.Config{Pipelines: s.cfg.Pipelines, Stores: s.currentConfig().Stores}
 	return cfg.TablesWrittenByStores(pipeline)
 }
 
@@ -76,16 +78,16 @@ func (s *Leader) TablesWrittenByStores(pipeline string) []string {
 // store.
 func (s *Leader) StoreStateChanged() <-chan struct{} { return s.changed.Next() }
 
-// RequestReconciliation requests a full comparison of an index with its query. The comparison
-// starts once the source transaction after is visible to queries. RequestReconciliation returns
-// when the request is stored in Raft.
-func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, after source.Commit) error {
+// RequestReconciliation requests a full comparison of an index with its query, and returns once the
+// request is stored in Raft. The comparison does not start until queries can see the given
+// transaction.
+func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, txn source.Commit) error {
 	h, _ := s.storeStateAndLiveReports(gen.Store, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	_, err := s.updateStoreRaftState(ctx, gen.Store, func(known *record.Record) {
 		if same := known.Generation(gen.Name); same != nil {
-			same.RequestReconciliation(why, after)
+			same.RequestReconciliation(why, txn)
 		}
 	})
 	return err
@@ -113,9 +115,9 @@ func (s *Leader) ignoreDependenciesIfNodeOutdated(ctx context.Context, name stri
 	}
 }
 
-// recordIfPipelineTracksQueryTables notes in the store's state when the running pipeline has
-// switched to the latest analysis of the query. From then on, the pipeline maps changes in the
-// query's tables to the affected documents.
+// recordIfPipelineTracksQueryTables checks whether the running pipeline tracks the tables that the
+// store's query currently reads, and if so records that in the store's state. Tracking a table
+// means that the pipeline finds the documents affected by each change to the table.
 func (s *Leader) recordIfPipelineTracksQueryTables(name string, known *record.Record) {
 	for _, gen := range known.ActiveIndexes() {
 		if m := s.pipelines.Find(gen.Definition.Pipeline); m != nil && gen.Trace != nil {
@@ -126,10 +128,10 @@ func (s *Leader) recordIfPipelineTracksQueryTables(name string, known *record.Re
 	}
 }
 
-// mustWaitForQueryTableCapture reports whether an index must not start loading yet, because the
-// pipeline does not yet map changes in the query's tables to the affected documents. A change that
-// the pipeline reads before then would never reach a document that is already loaded. r is the
-// status report of the process that runs the store's singleton tasks.
+// mustWaitForQueryTableCapture reports whether the loading of an index must wait for the pipeline
+// to track the tables that the query reads. A change to an untracked table would never reach the
+// documents that are already loaded. The report r comes from the process that is in charge of the
+// store (see chooseProcessInChargeOfStore).
 func (s *Leader) mustWaitForQueryTableCapture(name string, gen *record.Generation, r *record.Report, m *supervisor.Pipeline) bool {
 	if gen.Trace == nil {
 		return r.Derives && gen.Passes.Regular == ""
@@ -141,9 +143,9 @@ func (s *Leader) mustWaitForQueryTableCapture(name string, gen *record.Generatio
 	covered := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered)
 	joins := func(table string) bool { return m.Captures(table) && !slices.Contains(covered, table) }
 	joining := joins(gen.Definition.Table) || slices.ContainsFunc(gen.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
-	// Also wait until the store's Raft state shows the tables as captured. If that were recorded
-	// after the load has started, RecordQueryTablesTracked would request a needless
-	// reconciliation.
+	// It is not enough that the pipeline captures the tables: the store's Raft state must say so
+	// too. If the index started loading first, the later update of that state would trigger a
+	// needless full comparison with the query (see RecordQueryTablesTracked).
 	outdated := gen.Passes.Regular != dependency.WhyCDCMissesQueryResultChanges(gen.Trace, s.syncModesOfQueryTables(gen, m))
 	return (joining || outdated) && time.Since(since) < tableCaptureTimeout
 }

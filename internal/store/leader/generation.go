@@ -53,9 +53,9 @@ func (d *storeCoordinator) updateIndexState(ctx context.Context, generation stri
 	return err
 }
 
-// advanceIndexLoadStage takes the next step for an index that needs all rows: a new index, or the
-// live index after a broker restart. In the stage Created it starts the backfill. In the stage
-// Backfilling it checks whether the backfill has finished.
+// advanceIndexLoadStage starts the backfill that loads an index, or checks whether that backfill
+// has finished. It acts on the index being built. It also acts on the live index after a restart of
+// the embedded Kafka broker, because the restart loses all unread messages.
 func (d *storeCoordinator) advanceIndexLoadStage(ctx context.Context, gen *record.Generation) error {
 	switch {
 	case gen != d.known.Next && !gen.Resending:
@@ -123,8 +123,9 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 	return d.backfillAllRowsToIndex(ctx, gen, (*record.Generation).RecordBackfillStarted)
 }
 
-// finishBackfill checks whether the backfill has published all rows of an index to Kafka. If so, it
-// sets the stage record.Sent, which lets the store purge its stale documents.
+// finishBackfill checks whether the backfill that loads a search index or other target has
+// published all rows to Kafka. If so, it sets gen.Stage to Sent. The store may then delete the
+// documents whose rows no longer exist.
 func (d *storeCoordinator) finishBackfill(ctx context.Context, gen *record.Generation) error {
 	view, table, id := d.pipeline.Backfills.View(), gen.Definition.Table, gen.Backfill
 	if id == 0 { // the generation relies on the pipeline's initial snapshot, unless that has ended early
@@ -149,10 +150,11 @@ func (d *storeCoordinator) finishBackfill(ctx context.Context, gen *record.Gener
 }
 
 // mayPurgeStaleDocuments reports whether the documents that a backfill did not resend may be
-// deleted. rows is how many rows the backfill sent. If that is less than half of the previous
-// number, an operator must confirm the deletes. For an in-place reindex, the target's current size
-// counts if it is known and smaller, so a store that has already applied a TRUNCATE needs no
-// confirmation.
+// deleted. The parameter rows is how many rows the backfill sent. If that is less than half of what
+// the previous complete backfill sent, an operator must confirm the deletes.
+//
+// An in-place reindex needs no confirmation if it sent at least half as many rows as the target now
+// has documents. That is the case if the store has already applied a TRUNCATE.
 func (d *storeCoordinator) mayPurgeStaleDocuments(gen *record.Generation, rows int64) (bool, error) {
 	had, minimum := d.known.Rows, int64(0)
 	p, runs := d.report.Generations[gen.Name]

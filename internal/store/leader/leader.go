@@ -197,7 +197,8 @@ func (s *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api
 	if err != nil {
 		return api.Result{}, err
 	}
-	// Until the node is ready, the record may be stale.
+	// Reject the report until this node has caught up with the Raft log, because its copy of the
+	// store's state may be stale.
 	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
 		return api.Result{}, err
 	}

@@ -68,9 +68,10 @@ func (s *Leader) LongPollAllStores(ctx context.Context, o api.AllStoresLongPoll)
 	return result, err
 }
 
-// heartbeatAndListChangedStores records a heartbeat of the polling process for each of its stores,
-// so that the process does not count as dead. It returns the current revision number of each store
-// for which the process has sent an outdated number.
+// heartbeatAndListChangedStores handles a long poll from a 'kafkasync stores' process. It counts
+// the poll as a heartbeat for each store that the process runs. The poll says which revision of
+// each store's state the process last saw. The result maps each store that has changed since then
+// to its current revision number.
 func (s *Leader) heartbeatAndListChangedStores(o api.AllStoresLongPoll) map[string]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,7 +80,9 @@ func (s *Leader) heartbeatAndListChangedStores(o api.AllStoresLongPoll) map[stri
 		var news int64
 		if h := s.stores[name]; h != nil {
 			s.forgetDeadProcesses(h)
-			// A store whose reports keep failing must not look alive forever.
+			// Count the poll as a heartbeat only if the process has also sent a status report for
+			// this store recently. Otherwise a store whose status reports no longer arrive would
+			// look alive for as long as the process keeps polling.
 			if r, live := h.reports[o.Process]; live && now.Sub(r.received) < 2*record.IdleReportEvery {
 				r.at, news = now, h.news
 				h.reports[o.Process] = r

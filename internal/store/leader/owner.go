@@ -22,8 +22,9 @@ type Ownership interface {
 }
 
 const (
-	// installationKey holds the installation's random id. No value from the config file or the
-	// database would work, because staging is cloned from production.
+	// installationKey holds a random id that identifies this kafkasync installation as the owner of
+	// its targets. An id derived from the config file or the database would not be unique, because
+	// staging is often cloned from production.
 	installationKey = "installation"
 	// The key takeoverKey + store name holds an operator's permission to overwrite a target that
 	// belongs to another store or installation. The value names the target, such as "index

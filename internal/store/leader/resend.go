@@ -15,10 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// backfillAllRowsToIndex starts a backfill of the whole table that only the consumer group of index
-// gen applies. It is used for a reindex, after too many rejected documents, and to reconcile or
-// repair a write-only target such as an HTTP endpoint. recordBackfill saves the backfill's ID in
-// the index's Raft state.
+// backfillAllRowsToIndex starts a backfill that sends the whole table to one index. Only that
+// index's consumer group applies the messages. Such a backfill is used for a reindex, after too
+// many rejected documents, and to repair a target that cannot be read back, such as an HTTP
+// endpoint. The callback recordBackfill saves the backfill's ID in the index's Raft state.
 func (d *storeCoordinator) backfillAllRowsToIndex(ctx context.Context, gen *record.Generation, recordBackfill func(*record.Generation, uint64)) error {
 	if err := d.pipeline.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return err
@@ -95,11 +95,12 @@ func (s *Leader) cancelBackfills(ctx context.Context, name string, generations [
 }
 
 const (
-	// resendInterval is the minimum time between two periodic resends of all rows to a write-only
-	// target.
+	// resendInterval is the minimum time between two periodic resends of all rows. Only a target
+	// whose documents cannot be read back, such as an HTTP endpoint, gets such resends.
 	resendInterval = time.Hour
-	// maxWorkPerRow limits the pause after a resend of all rows. The pause is proportional to how
-	// long the resend took, but at most this much time is counted for each row.
+	// maxWorkPerRow limits the pause between two resends of all rows. The pause is proportional to
+	// the duration of the last resend. For that calculation, the duration is capped at about
+	// maxWorkPerRow times the number of rows.
 	maxWorkPerRow = time.Millisecond
 	// caughtUpLag is the consumer lag below which the store is taken to have written all rows of a
 	// finished backfill.
@@ -118,9 +119,10 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 		if !isTimeToResendAllRows(gen, cmp.Or(r.PassShare, record.DefaultShare), now) {
 			return nil
 		}
-		// Record the reconciliation now, and start its backfill on the next call. The purge of
-		// stale documents after the backfill waits for the mass-delete check only if a running
-		// reconciliation is recorded.
+		// Only record the reconciliation as running. The next call of this method starts the
+		// backfill. The order matters: after a backfill, the store deletes all documents that were
+		// not resent. A running reconciliation holds those deletes back until they have been
+		// checked against the safety limit on mass deletes.
 		return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Passes.Apply(event, now) })
 	}
 	b, err := d.checkOrRestartBackfill(ctx, gen, gen.Passes.Current.Backfill, func(gen *record.Generation, id uint64) {
@@ -148,8 +150,8 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 // followed by a pause of 19 minutes.
 func isTimeToResendAllRows(gen *record.Generation, timeShare float64, now time.Time) bool {
 	p := &gen.Passes
-	// Let the purge of stale documents after the last resend finish first, because a new resend
-	// would postpone that purge.
+	// After all rows were resent, the store deletes the documents whose rows no longer exist. Wait
+	// for those deletes, because resending the rows again would postpone them.
 	if !p.IsRunDue(now) || gen.Sweep > gen.Swept && p.DeletesAwaitingApproval() == 0 {
 		return false
 	}

@@ -64,20 +64,22 @@ func (s *Leader) lockAndUpdateStoreRaftState(ctx context.Context, name string, e
 	return err
 }
 
-// recoverIndexOnNewBroker sets the offsets of a store's consumer group after the broker was
+// recoverIndexOnNewBroker sets the offsets of a store's consumer group after the Kafka broker was
 // restarted or replaced. After a clean shutdown, the store simply continues. Otherwise unread
-// messages may have been lost, so the store compares all documents with the query, or has all rows
-// resent.
+// messages may have been lost. The store then compares all documents with the query. If the target
+// cannot be read, all rows are resent instead.
 func (d *storeCoordinator) recoverIndexOnNewBroker(ctx context.Context, gen *record.Generation) error {
-	// The code below needs to know whether this index's documents can be read back. A process that
-	// is configured with another target cannot tell.
+	// The recovery depends on whether the index's target can be read, which the store process
+	// reports in d.report.Verifiable. If the config file of that process names a different target
+	// by now, the flag says nothing about this index, so wait for another report.
 	if d.report.Definition.Place != gen.Definition.Place {
 		return nil
 	}
 	group, topic := record.ConsumerGroupName(d.cfg.Name, d.name, gen.Name), gen.Definition.Topic
-	// If possible, read the new topic from its beginning, where the pipeline has already published
-	// the changes made during the downtime. Reconciliation would find those changes too, but it
-	// would block a mass delete for confirmation, even one that really is in the WAL or binlog.
+	// If possible, consume the topic on the new broker from its beginning. The pipeline has already
+	// published there the changes made during the downtime. A full comparison with the query would
+	// find those changes too. But it would need an operator's confirmation to delete most of the
+	// documents, even if the WAL or binlog shows that the rows were deleted.
 	replays := d.cfg.BrokerID != "" && (gen.Resuming || d.report.Verifiable)
 	if replays {
 		lags, err := d.groups.Reset(ctx, group, topic, consumer.Earliest())

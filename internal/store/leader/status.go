@@ -207,8 +207,9 @@ func addIndexProgressToStatus(one *api.Store, known *record.Record, live []recor
 	}
 }
 
-// mergeProgress combines what a store's processes report about one index: the highest lag of any
-// process, and the counts of the process in charge.
+// mergeProgress combines what a store's processes report about one index. The lag is the highest
+// lag of any process. The document counts come from the one process that the leader has chosen to
+// count documents and run reconciliation (see chooseProcessInChargeOfStore).
 func mergeProgress(generation string, known *record.Record, live []record.Report) record.Progress {
 	all := record.Progress{Documents: -1}
 	for i := range live {

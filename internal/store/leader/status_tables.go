@@ -34,11 +34,11 @@ func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 	}
 }
 
-// delays holds the measurements that make up the time that a table's change takes to reach the
-// documents.
+// delays holds the measurements for estimating how long a change to a table takes to reach the
+// store's documents.
 type delays struct {
 	lag        time.Duration // of the store
-	queued     time.Duration // the age of the pipeline's oldest pending lookup or pass request
+	queued     time.Duration // longest wait of a change for its affected documents to be found
 	generation *record.Generation
 	now        time.Time
 }

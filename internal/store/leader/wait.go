@@ -19,12 +19,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// waits is the state that all 'store wait' calls for one store share, so that concurrent calls do
-// not repeat each other's work. Leader.mu guards all fields except turn.
+// waits is the state that concurrent 'store wait' calls for one store share, so that they do not
+// repeat each other's work. Leader.mu guards all fields except the turn channel.
 type waits struct {
 	turn chan struct{} // a lock, held by the call that runs a phase of Leader.Wait
-	// published is when the last completed wait for the pipeline to publish began. searchable is
-	// when the last completed wait for the documents to become searchable began.
+	// These fields hold the start times of the last successful runs of two phases of Leader.Wait:
+	// waiting until changes are published to Kafka, and waiting until they are searchable.
 	published, searchable time.Time
 	step                  string // what the running phase is waiting for
 

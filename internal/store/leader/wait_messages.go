@@ -22,9 +22,10 @@ import (
 // backfill is always running.
 const maxBackfillCascade = 5
 
-// awaitIndexLoaded waits until the store's index is completely loaded, and matches the query and
-// settings in the config file of the store's processes. It also waits for the end of a reindex, and
-// of a recovery from a broker restart.
+// awaitIndexLoaded waits until the store's live index is completely loaded and no reindex is
+// running. The index must have been built with the query and settings that are now in the config
+// file. If a restart of the embedded Kafka broker has lost messages, the index must also have been
+// repaired.
 func (w *catchUpWaiter) awaitIndexLoaded(ctx context.Context) error {
 	w.served = nil
 	return w.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
@@ -81,10 +82,10 @@ func (w *catchUpWaiter) sendRequestToProcesses(requestField *int64) int64 {
 	return token
 }
 
-// awaitQuerySchemaCheck waits until a store process has checked again which tables the query reads,
-// and the pipeline uses the result. If the check has found a schema change, a reconciliation is
-// requested by then. The check is needed because the WAL does not show that a view was replaced.
-// requestID is the result of sendRequestToProcesses.
+// awaitQuerySchemaCheck waits until a store process has checked again which tables the query reads.
+// The check is needed because the WAL does not show that a view was replaced. If the check finds a
+// schema change, the method also waits until the pipeline tracks the new set of tables, and a full
+// comparison with the query has been requested. requestID is the result of sendRequestToProcesses.
 func (w *catchUpWaiter) awaitQuerySchemaCheck(ctx context.Context, requestID int64) error {
 	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
 		r := w.statusOfProcessInChargeOfStore(known)
@@ -112,9 +113,9 @@ func (w *catchUpWaiter) statusOfProcessInChargeOfStore(known *record.Record) *re
 	return &live[slices.IndexFunc(live, func(r record.Report) bool { return r.Process == process })]
 }
 
-// updateLiveIndexRecord applies edit to the Raft state of the live index. It first calls
-// recordIfPipelineTracksQueryTables, which would otherwise run only at a process's next status
-// report.
+// updateLiveIndexRecord changes the Raft state of the live index by calling the edit function. The
+// same update records whether the pipeline now tracks the tables that the query reads. Otherwise
+// 'store wait' would not learn that until a store process sends its next status report.
 func (w *catchUpWaiter) updateLiveIndexRecord(ctx context.Context, edit func(*record.Generation)) error {
 	h, _ := w.storeStateAndLiveReports(w.name, nil)
 	h.recordMu.Lock()
@@ -151,9 +152,9 @@ func (w *catchUpWaiter) awaitCheckpointAtLogEnd(ctx context.Context, m *supervis
 	})
 }
 
-// awaitBackfills waits for two kinds of backfill: those that republish rows after a change in
-// another table, such as all products of a renamed brand, and those that resend table after the
-// pipeline has missed changes.
+// awaitBackfills waits for two kinds of backfill. The first republishes rows after a change in
+// another table, such as all products of a renamed brand. The second resends the given table after
+// the pipeline has missed changes.
 func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
 	open := func(b backfill.Backfill) bool {
 		return b.Why == backfill.Touched && (b.State == backfill.Running || b.State == backfill.Paused)
@@ -177,7 +178,8 @@ func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeli
 		for _, g := range m.Backfills.View().Gaps {
 			switch {
 			case g.Table != table || g.Cause == source.Existing:
-				// Nothing to wait for: the initial load or reindex has already sent the existing
+				// Ignore the gaps of other tables. Also ignore this table's pending initial
+				// snapshot, because the store's own initial load or reindex has already sent all
 				// rows.
 			case !m.Backfills.Mode.StartsBackfillFor(g):
 				return false, w.needsOperatorError(table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+table)
@@ -210,9 +212,9 @@ func (w *catchUpWaiter) awaitChangesSearchable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// While catching up, the store may have read the last message of a backfill, which starts a
-		// purge of stale documents. Sweep has then changed, and the loop repeats, because those
-		// deletes need another index refresh.
+		// While catching up, the store may have read the last message of a backfill, which makes it
+		// delete stale documents. Those deletes need another index refresh, so repeat the whole
+		// wait in that case. Served.Sweep holds the sequence number of the latest such message.
 		known, err := decodeStoreRaftState(w.records.EncodedStoreState(w.name))
 		if err != nil || known.Served == nil {
 			return cmp.Or(err, errReplaced)

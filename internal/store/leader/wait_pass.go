@@ -13,15 +13,16 @@ import (
 )
 
 const (
-	// maxQuickReconciliation is the longest that a comparison of all documents with the query may
-	// take, without throttling, for 'store wait' to wait for it. With --strict, the command waits
-	// in any case.
+	// maxQuickReconciliation limits which comparisons of all documents with the query 'store wait'
+	// waits for. If a comparison is expected to take longer even at full speed, the command skips
+	// it, unless --strict is given.
 	maxQuickReconciliation = 5 * time.Second
-	// quickRows is the most rows for which a reconciliation pass counts as quick if its duration
-	// was never measured.
+	// quickRows replaces maxQuickReconciliation if there is no measured duration: the comparison
+	// then counts as quick if the table has at most this many rows.
 	quickRows = 10_000
-	// maxNeededPasses is how many awaited reconciliation passes are remembered: the running pass,
-	// the next pass, and the last pass for a client that retries.
+	// maxNeededPasses is how many of the comparisons that 'store wait' has requested are
+	// remembered: the running one, the next one, and the most recently finished one. The finished
+	// one is kept so that a client that repeats its request does not start another comparison.
 	maxNeededPasses = 3
 )
 
@@ -43,8 +44,9 @@ func (w *waits) lastAwaitedReconciliationID(liveIndex *record.Generation) int {
 	return 0
 }
 
-// awaitReconciliation waits for a reconciliation pass that began after the changes were published,
-// if the store needs one.
+// awaitReconciliation waits for a full comparison of the store's documents with the query, if Kafka
+// messages alone cannot bring the store up to date. The comparison must see all changes that were
+// committed before the 'store wait' call.
 func (w *catchUpWaiter) awaitReconciliation(ctx context.Context, m *supervisor.Pipeline) error {
 	if w.request.SkipPass || w.served.Definition.Queue {
 		return nil
@@ -93,8 +95,9 @@ func (w *catchUpWaiter) whyReconciliationNeeded(gen *record.Generation, m *super
 	case polls && poller.LastCatalogPollTime().Before(traced):
 		return "a table that the query reads may have been replaced", true
 	case gen.Trace != nil && dependency.WhyCDCMissesQueryResultChanges(gen.Trace, w.syncModesOfQueryTables(gen, m)) != "":
-		// The table has only just stopped being captured: the Raft state does not ask for
-		// continuous reconciliation yet, so the first case has not matched.
+		// A table that the query reads has only just stopped being captured. Once the Raft state
+		// reflects that, gen.Passes.Regular is set, and the first case of this switch matches
+		// instead.
 		return "a table that the query reads is not captured", true
 	}
 	return gen.Passes.RequestedRunReason(), false

@@ -25,8 +25,9 @@ const aliasesKey = "kafkasync_aliases"
 // loading, those aliases would return every hit twice.
 type aliasPlan struct {
 	Aliases aliases `json:"aliases"` // from the settings file and from index templates
-	// Unchecked is set on a new index until Create has checked whether index templates gave it any
-	// aliases, and has moved those from the index to Aliases.
+	// Unchecked is set while a new index may still have aliases that an index template added on
+	// creation. Create clears the flag after it has removed those aliases from the index and saved
+	// them in this plan.
 	Unchecked bool `json:"unchecked,omitempty"`
 }
 
@@ -61,8 +62,9 @@ func (x *Index) updateAliases(ctx context.Context, actions []aliasAction) error 
 	return x.client.send(ctx, http.MethodPost, "/_aliases", map[string]any{"actions": actions}, nil)
 }
 
-// postponeAliasesUntilIndexIsLive moves the aliases that index templates have put on a new index
-// into its aliasPlan, so that they take effect only when the index goes live.
+// postponeAliasesUntilIndexIsLive removes the aliases that index templates have put on a new index.
+// It saves them in the index's _meta, so that MakeLive can add them back once the index is fully
+// loaded.
 func (x *Index) postponeAliasesUntilIndexIsLive(ctx context.Context, generation string) error {
 	index, err := x.fetchIndexInfo(ctx, generation)
 	if err != nil {
@@ -104,8 +106,8 @@ func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 }
 
 // MakeLive implements store.Switch. It points the store's alias at the new index. The other aliases
-// of the previous index move in the same atomic request. Unless adopt is set, Serve refuses to
-// replace an index that is newer, or that kafkasync did not create.
+// of the previous index move in the same atomic request. MakeLive refuses to replace an index that
+// is newer, or that kafkasync did not create, unless the adopt argument is true.
 func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) error {
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()
@@ -160,11 +162,11 @@ func (x *Index) checkMayMoveAliasFrom(previous *indexInfo, own string) error {
 	}
 }
 
-// detachAliases returns the actions that remove the aliases from the previous index. It adds those
-// that someone created by hand to wanted, so that they move to the new index. Aliases from the
-// settings file or an index template are not carried over: the new index gets those from the
-// current file and templates, from which the user may have removed an alias.
-func (x *Index) detachAliases(previous *indexInfo, wanted aliases) (actions []aliasAction) {
+// detachAliases returns the actions that remove the aliases from the previous index. It also copies
+// each manually created alias into the map newAliases, so that the new index gets that alias.
+// Aliases from the settings file or an index template are not copied, because the user may have
+// removed them there. The new index gets such aliases from the current file and templates.
+func (x *Index) detachAliases(previous *indexInfo, newAliases aliases) (actions []aliasAction) {
 	planned := previous.plannedAliases().Aliases
 	for _, name := range slices.Sorted(maps.Keys(previous.Aliases)) {
 		if name == previous.name+writeSuffix {
@@ -172,8 +174,8 @@ func (x *Index) detachAliases(previous *indexInfo, wanted aliases) (actions []al
 		}
 		actions = append(actions, removeAlias(previous.name, name))
 		_, wasPlanned := planned[name]
-		if _, isWanted := wanted[name]; !wasPlanned && !isWanted {
-			wanted[name] = previous.Aliases[name]
+		if _, isWanted := newAliases[name]; !wasPlanned && !isWanted {
+			newAliases[name] = previous.Aliases[name]
 		}
 	}
 	if previous.name == x.alias { // an index and an alias cannot share a name
@@ -182,10 +184,11 @@ func (x *Index) detachAliases(previous *indexInfo, wanted aliases) (actions []al
 	return actions
 }
 
-// addAliasActions returns the actions that give an index the store's alias and the wanted ones.
-func (x *Index) addAliasActions(index *indexInfo, wanted aliases) (actions []aliasAction) {
+// addAliasActions returns the actions that add the store's own alias and extraAliases to an index.
+// It skips the aliases that the index already has.
+func (x *Index) addAliasActions(index *indexInfo, extraAliases aliases) (actions []aliasAction) {
 	all := aliases{x.alias: nil}
-	maps.Copy(all, wanted)
+	maps.Copy(all, extraAliases)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if _, has := index.Aliases[name]; !has {
 			actions = append(actions, addAlias(index.name, name, all[name]))
@@ -198,7 +201,7 @@ func (x *Index) addAliasActions(index *indexInfo, wanted aliases) (actions []ali
 // deleted ones. If the store's alias points to some other index, Watch returns an error and changes
 // nothing, because an operator may have moved the alias on purpose, as a rollback.
 func (x *Index) Watch(ctx context.Context, generation, next string) error {
-	// Without the lock, Serve could move the alias between the read and the restore, which would
+	// Without the lock, MakeLive could move the alias between the read and the restore, which would
 	// put the alias on two indexes.
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()
@@ -211,7 +214,7 @@ func (x *Index) Watch(ctx context.Context, generation, next string) error {
 		switch index.name {
 		case x.indexName(generation):
 			own = index
-		case x.indexName(next): // Serve has run, but the record does not show it yet
+		case x.indexName(next): // MakeLive has run, but the Raft state does not show it yet
 			return nil
 		default:
 			return x.aliasMovedError(index.name, x.indexName(generation))

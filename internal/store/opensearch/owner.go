@@ -15,8 +15,9 @@ import (
 // whole value.
 const ownerKey = "kafkasync_owner"
 
-// generationName distinguishes the alias's own indexes from those of a longer alias, such as
-// products-archive.
+// generationName matches the timestamp that follows the alias in an index name, as in
+// products-20261121-103000. The wildcard products-* alone would also match the indexes of another
+// alias, such as products-archive.
 var generationName = regexp.MustCompile(`^\d{8}-\d{6}$`)
 
 func (i *indexInfo) owner() (owner store.Owner) {

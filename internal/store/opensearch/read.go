@@ -242,8 +242,9 @@ func (x *Index) DocumentVersions(ctx context.Context, generation string, ids []s
 	})
 }
 
-// multiGet calls each for the documents that exist, and sees every acknowledged write.
-func (x *Index) multiGet(ctx context.Context, generation string, ids []string, query string, each func(id string, version int64, source json.RawMessage)) error {
+// multiGet fetches documents by ID, and calls the callback for each one that exists. Unlike a
+// search, it sees every acknowledged write without an index refresh.
+func (x *Index) multiGet(ctx context.Context, generation string, ids []string, query string, callback func(id string, version int64, source json.RawMessage)) error {
 	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) }); len(ids) == 0 {
 		return nil
 	}
@@ -266,7 +267,7 @@ func (x *Index) multiGet(ctx context.Context, generation string, ids []string, q
 		case doc.Error.Type != "":
 			return fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexName(generation), doc.Error.text())
 		case doc.Found:
-			each(doc.ID, doc.Version, doc.Source)
+			callback(doc.ID, doc.Version, doc.Source)
 		}
 	}
 	return nil

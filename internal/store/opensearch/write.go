@@ -17,10 +17,11 @@ import (
 )
 
 const (
-	// maxIDBytes is the engine's limit for an ID. A longer ID, or an empty one, fails the whole
-	// bulk request.
+	// maxIDBytes is the search engine's limit on the length of a document ID. A longer ID, or an
+	// empty one, fails the whole bulk request.
 	maxIDBytes = 512
-	// maxBulkSize is the number of documents in a bulk request, until one times out.
+	// maxBulkSize is the maximum number of documents in a bulk request. Write uses smaller requests
+	// after a request has timed out.
 	maxBulkSize = 10_000
 )
 
@@ -36,8 +37,9 @@ func (x *Index) Write(ctx context.Context, generation string, docs []store.Docum
 		switch err := x.writeBulk(ctx, generation, docs[:n], rejections); {
 		case isTimeout(err):
 			x.bulkSize.CompareAndSwap(limit, max(n/2, 1))
-			// Let the store reload the documents, so that no retry writes a body that is several
-			// timeouts old.
+			// Return the timeout instead of retrying here, so that the caller loads the documents
+			// from the database again. After several timeouts in a row, their content could be
+			// stale.
 			return rejections, err
 		case err != nil:
 			return rejections, err
@@ -159,10 +161,12 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 	var failed error
 	for _, actions := range all.Items {
 		for _, item := range actions {
-			// Detect that the index was deleted. require_alias does not apply to deletes, so the
-			// engine then creates a new index with the alias's name for the tombstones. Remove that
-			// index, and report the loss. Only a successful item proves this case, because
-			// Elasticsearch puts the alias's name in every failed item too.
+			// Detect that someone has deleted the index, and with it the alias. A delete action
+			// ignores require_alias, so it makes the search engine create a new index under the
+			// alias's name. Remove that stray index, and report the data loss.
+			//
+			// Check only successful items, because Elasticsearch also names the alias as the index
+			// of every failed item.
 			if item.Index == alias && item.Error.Type == "" {
 				return cmp.Or(x.client.send(ctx, http.MethodDelete, indexPath(alias, ""), nil, nil), store.ErrLost)
 			}
@@ -184,7 +188,8 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 func (i *bulkItem) isDocumentRejected() bool {
 	return i.Error.hasType("fail_processor_exception") || // status 500
 		i.Status == http.StatusBadRequest && i.Error.Type != "" && i.Error.Type != indexClosed &&
-			// OpenSearch, for a model that is not deployed.
+			// OpenSearch also returns status 400 while the ML model of an ingest pipeline is not
+			// deployed. That is not the document's fault.
 			!strings.HasPrefix(i.Error.Reason, "Model not ready")
 }
 

@@ -58,19 +58,20 @@ func encodeOwnerAsJSON(owner store.Owner) string {
 	return string(text)
 }
 
-// requireLatestLoad checks that the caller writes for the table's latest initial load or
-// reindex. generation names the caller's load, and stored names the load that the database has
-// recorded. If stored is older, the database has lost data. If it is newer, the caller is outdated.
-func (t *target) requireLatestLoad(generation, stored string) error {
+// requireLatestLoad returns an error unless the caller and the database agree on which initial load
+// or reindex is the table's latest. Both arguments are names of such loads, and sort by start time.
+// If the database has the older name, it has lost data. If it has the newer name, the caller is
+// outdated.
+func (t *target) requireLatestLoad(callerLoad, storedLoad string) error {
 	switch {
-	case stored == generation:
+	case storedLoad == callerLoad:
 		return nil
-	case stored < generation: // newer generations have higher names
+	case storedLoad < callerLoad:
 		return t.dataLostError()
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  fmt.Sprintf("the table belongs to a newer reindex (fill %s); this process is still writing for an older reindex (fill %s)", stored, generation),
+		What:  fmt.Sprintf("the table belongs to a newer reindex (fill %s); this process is still writing for an older reindex (fill %s)", storedLoad, callerLoad),
 		Fix: "if a new config file is being rolled out, wait; otherwise two stores probably share the table: " +
 			"give each store its own table, and run 'kafkasync store rebuild'",
 	}
@@ -134,25 +135,25 @@ func (t *target) createStateTables(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
-// CheckAndRaiseDataLossCounter implements store.Marker. The mark is a counter in the metadata
-// table. If it is below least, the database was restored from a backup, and the error is
-// store.ErrLost. Otherwise the counter is raised to next.
+// CheckAndRaiseDataLossCounter implements store.Marker. It checks a counter in the metadata table
+// that only ever grows. If the counter is below minValue, the database was restored from a backup,
+// and the error is store.ErrLost. Otherwise the counter is raised to newValue.
 //
 // Raising the counter also removes the tombstones of rows that were deleted over an hour ago. A
 // tombstone only has to stop a delayed older write, and no write arrives an hour late.
-func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
+func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, minValue, newValue int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
 		err = t.requireLatestLoad(generation, l.generation.Name)
 	}
 	switch {
 	case err != nil:
-	case l.generation.Mark < least:
+	case l.generation.Mark < minValue:
 		err = t.dataLostError()
-	case l.generation.Mark < next:
+	case l.generation.Mark < newValue:
 		err = t.exec(ctx, fmt.Sprintf(`WITH expired AS (DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
 				SELECT ctid FROM %[1]s WHERE deleted < now() - interval '1 hour' LIMIT 200000 FOR UPDATE SKIP LOCKED)))
-			UPDATE %s SET mark = greatest(mark, $3) WHERE name = $1 AND mark >= $2`, t.versionsTable(), t.generationTableName()), generation, least, next)
+			UPDATE %s SET mark = greatest(mark, $3) WHERE name = $1 AND mark >= $2`, t.versionsTable(), t.generationTableName()), generation, minValue, newValue)
 	}
 	return t.wrapWithRemedy("checking for lost writes in", err)
 }
@@ -211,7 +212,9 @@ func (t *target) tableFingerprint(ctx context.Context, conn *pgx.Conn, l *column
 func (t *target) Watch(ctx context.Context, generation string, requestPass func(why string) error) error {
 	const doing = "checking for a TRUNCATE of"
 	l, err := t.reloadLayout(ctx)
-	if err != nil || l.generation.Name != generation { // CheckAndRaiseDataLossCounter reports another generation
+	// If the database has recorded a different initial load or reindex than the caller's, do
+	// nothing. Reporting that mismatch is the job of CheckAndRaiseDataLossCounter.
+	if err != nil || l.generation.Name != generation {
 		return t.wrapWithRemedy(doing, err)
 	}
 	var identity string

@@ -36,11 +36,12 @@ type Config struct {
 	URL, Password, AWSRegion string // as in postgres.Config
 	Table                    string // schema.table
 
-	// Columns returns the columns of the store's query, for source.Query.Exact.
+	// Columns returns the result columns of the store's query, with their Postgres types. The
+	// target table is checked against them.
 	Columns func(ctx context.Context) ([]source.ResultColumn, error)
 	// Keys converts between document IDs and the values of the key columns.
 	Keys source.KeyCodec
-	// Vectors names the columns that hold embedding vectors, from the embed key in the config file.
+	// Vectors names the columns that hold embedding vectors, from the store's embed setting.
 	Vectors []string
 }
 
@@ -64,9 +65,9 @@ type target struct {
 	table        string // with quotes
 	// prefix begins the names of the target's objects, and needs no quotes.
 	prefix string
-	// lockID is the key of the table's advisory lock. Writes hold the lock in shared mode. Starting
-	// a reindex and raising the lowest writable version take it exclusively, so they wait for the
-	// writes in progress.
+	// lockID is the key of the table's advisory lock. Writes hold the lock in shared mode. Create
+	// and DeleteBelowVersion take it exclusively, because they change which writes are accepted,
+	// and so must wait for the writes in progress.
 	lockID int64
 
 	layout atomic.Pointer[columnLayout] // the latest one; nil before the first

@@ -69,8 +69,9 @@ func (t *target) readRows(ctx context.Context, ids []string, withValues bool, vi
 	}, func(store.Document, error) {})) // no row has an invalid key
 }
 
-// columnTextOutputSQL returns the expression for a column's text output, from which a cast to text
-// can differ.
+// columnTextOutputSQL returns an SQL expression that formats a column the way Postgres prints it.
+// It uses concat, because a cast to text can give a different result, such as "true" instead of
+// "t".
 func columnTextOutputSQL(i int, c column) string {
 	return fmt.Sprintf("CASE WHEN num_nulls(%s) = 0 THEN concat(%[1]s) END", tableColumnRef(i, c))
 }

@@ -13,10 +13,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// A vector is written like a column of the query, because pgvector's text format is a JSON array.
-// The versions table keeps the hashes of a row's embedded texts (sources), and whether the vectors
-// still have to be computed (pending). Both are passed as fields of the document, under names that
-// the embed setting does not allow.
+// These are the names of two extra JSON fields that pass a row's embedding metadata to the SQL
+// function that writes a batch. sourcesField holds the hashes of the embedded texts, and
+// pendingField says whether the vectors still have to be computed. The names cannot collide with a
+// vector field, because the embed setting does not allow them. The function stores both values in
+// the metadata table NAME_versions.
+//
+// The vectors themselves are written like any other column, because pgvector's text format is a
+// JSON array.
 const (
 	sourcesField = `"kafkasync sources"`
 	pendingField = `"kafkasync pending"`

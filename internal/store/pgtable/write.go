@@ -16,12 +16,17 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// writeBody is the body of the function that writes a batch. The parameters are the generation, and
-// the arrays of a batch. A batch is one call, so a frozen client holds no locks.
+// writeBody is the body of the PL/pgSQL function that writes a batch of documents. $1 names the
+// caller's initial load or reindex, and the other parameters hold the documents (see batchArgs). A
+// batch takes a single call, so a frozen client holds no locks.
 //
-// The upsert into the versions table locks the keys in order, and returns those whose version wins.
-// The DELETE must be a separate statement: its snapshot has to include the rows of the writers that
-// the upsert has waited for. ON CONFLICT sees those rows anyway.
+// The function first upserts each document's version into the versions table, which locks the keys
+// in order. It skips a document if the stored version is newer. It then upserts or deletes the rows
+// of the other documents in the target table.
+//
+// The DELETE must be a separate statement, so that it gets a new snapshot. Otherwise it would miss
+// rows that a concurrent writer committed while this call waited for the locks. The upsert needs no
+// new snapshot, because ON CONFLICT also sees such rows.
 const writeBody = `#variable_conflict use_column
 <<f>> DECLARE name text; floor bigint; gone text[];
 BEGIN
@@ -62,11 +67,12 @@ func (t *target) buildWriteFunction(l *columnLayout) (name, definition string) {
 		name, strings.Repeat(", text[]", len(l.key)), quoteText(body))
 }
 
-// batchArgsToRowsSQL returns the query that turns the parameters from $first on into typed rows:
-// see batchArgs.
+// batchArgsToRowsSQL returns a query that turns the SQL parameters built by batchArgs into one
+// typed row per document. firstParam is the number of the first placeholder, such as 2 for $2.
 func (l *columnLayout) batchArgsToRowsSQL(firstParam int) string {
 	typed := joinFormatted(l.columns, func(i int, c column) string {
-		if c.KeyOrder > 0 { // a delete has only the ID
+		// A deleted document has no fields, so its key columns fall back to the values from its ID.
+		if c.KeyOrder > 0 {
 			return fmt.Sprintf("coalesce(d.field%d, d.c%[1]d)::%s AS c%[1]d", i, c.Unlimited)
 		}
 		return fmt.Sprintf("d.field%d::%s AS c%[1]d", i, c.Unlimited)
@@ -190,15 +196,16 @@ func (t *target) callWriteFunction(ctx context.Context, l *columnLayout, generat
 	})
 }
 
-// bisectOnBadRow calls do for documents. One bad value fails the whole statement, so it then
-// bisects the documents, and calls reject for each that fails alone.
-func (t *target) bisectOnBadRow(ctx context.Context, l *columnLayout, docs []store.Document, do func(*columnLayout, []store.Document) error,
+// bisectOnBadRow passes the documents to runStatement. One bad value fails the whole SQL statement.
+// In that case bisectOnBadRow splits the batch in halves recursively, and passes each document that
+// fails on its own to the reject callback.
+func (t *target) bisectOnBadRow(ctx context.Context, l *columnLayout, docs []store.Document, runStatement func(*columnLayout, []store.Document) error,
 	reject func(store.Document, error),
 ) error {
 	if len(docs) == 0 {
 		return nil
 	}
-	err := do(l, docs)
+	err := runStatement(l, docs)
 	if !isBadRowError(err) && (sqlState(err) == "" || sqlState(err) == lockNotAvailable) {
 		return err
 	}
@@ -207,7 +214,7 @@ func (t *target) bisectOnBadRow(ctx context.Context, l *columnLayout, docs []sto
 	}
 	var bisect func(docs []store.Document) error
 	bisect = func(docs []store.Document) error {
-		switch err, half := do(l, docs), len(docs)/2; {
+		switch err, half := runStatement(l, docs), len(docs)/2; {
 		case half > 0 && (isBadRowError(err) || sqlState(err) == canceled):
 			if err := bisect(docs[:half]); err != nil {
 				return err

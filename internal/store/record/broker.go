@@ -21,8 +21,9 @@ type CleanStop struct {
 // The reasons for comparing all documents with the query after a restart of the embedded broker.
 const (
 	whyDelayed = "delay messages were pending when the node stopped"
-	// WhyRepair is also the reason that the status shows for a write-only target, which recovers by
-	// receiving all rows again.
+	// WhyRepair is the reason if the restart may have lost messages. The store's status shows this
+	// text during the repair, even if the target cannot be read and is repaired by resending all
+	// rows.
 	WhyRepair = "the embedded broker was restarted or replaced before the store had applied all messages"
 )
 
@@ -55,8 +56,9 @@ func (r *Record) ResetIfBrokerChanged(id string, since time.Time, epoch func(pip
 	}
 }
 
-// ResumeWithoutBackfill ends the recovery from a broker restart, and marks the index as fully
-// loaded. No rows are resent: the index's consumer group starts at the new broker's first offset.
+// ResumeWithoutBackfill marks the index as fully loaded again after a restart of the embedded Kafka
+// broker, which starts with empty topics. No rows are resent: the index's consumer group just
+// consumes its topic from the beginning.
 func (gen *Generation) ResumeWithoutBackfill() {
 	gen.Stage, gen.Resending, gen.Resuming = Sent, false, false
 }
@@ -66,7 +68,9 @@ func (gen *Generation) ResumeWithoutBackfill() {
 // the query. The target must therefore support reading documents back.
 func (gen *Generation) RequestRepairAfterMessageLoss() {
 	gen.ResumeWithoutBackfill()
-	if gen.Passes.Current != nil { // it may have passed the rows of the lost messages
+	// Abort a running comparison. It may have checked a row before the row changed, and the message
+	// for that change may be lost.
+	if gen.Passes.Current != nil {
 		gen.Passes.AbortCurrentRun()
 	}
 	gen.RequestReconciliation(WhyRepair, source.Commit{})
@@ -75,9 +79,10 @@ func (gen *Generation) RequestRepairAfterMessageLoss() {
 
 // RecordBackfillStarted records the ID of the backfill that sends all rows to this index.
 //
-// A write-only target is also reconciled by backfills. After a broker restart, the new backfill
-// supersedes them, and is itself checked against the limit on mass deletes. So a running
-// reconciliation of that kind is dropped, and so are the deletes that the last one withheld.
+// A target that cannot be read, such as an HTTP endpoint, may already have an earlier backfill that
+// was started to reconcile it. The new backfill replaces that one, and gets its own check against
+// the safety limit on mass deletes. The method therefore forgets such a reconciliation if it is
+// still running, and any deletes that it left waiting for an operator's approval.
 func (gen *Generation) RecordBackfillStarted(backfill uint64) {
 	gen.Stage, gen.Backfill, gen.Resuming = Backfilling, backfill, false
 	if pass := gen.Passes.Current; pass != nil && pass.Backfill != 0 {

@@ -40,17 +40,21 @@ func (gen *Generation) RecordQueryTablesTracked(whyContinuous string) {
 }
 
 // queryTablesAlteredByDDL reports whether DDL that can change documents has run on the query's
-// tables since the last RecordQueryTablesTracked. It compares fingerprints of the tables
-// (Identity). The first fingerprint never counts as a change. Otherwise an upgrade from a release
-// without fingerprints would make every store with an HTTP target resend all rows.
+// tables. It compares the current fingerprint of the table definitions with the one saved in
+// gen.Identity.
+//
+// If none was saved, as after an upgrade from a release without fingerprints, it returns false.
+// Otherwise the upgrade would reconcile every store, which for an HTTP target means resending all
+// rows.
 func (gen *Generation) queryTablesAlteredByDDL() bool {
 	now := gen.Trace.Identity
 	return gen.Identity != "" && now != "" && now != gen.Identity && !slices.Contains(gen.Trace.Earlier, gen.Identity)
 }
 
-// HasUnhandledSchemaChange reports whether the latest analysis of the query (gen.Trace) shows a
-// schema change that has not been handled yet. RecordQueryTablesTracked handles the change by
-// requesting a reconciliation, but runs only after the pipeline has switched to that analysis.
+// HasUnhandledSchemaChange reports whether a table, view or function that the query uses has
+// changed, and the change has not been handled yet. It is handled once the pipeline tracks the
+// tables that the query now reads: RecordQueryTablesTracked then requests a full comparison of the
+// index with the query.
 func (gen *Generation) HasUnhandledSchemaChange() bool {
 	return gen.Trace != nil && (gen.Followed != cmp.Or(gen.Trace.Fingerprint, "none") || gen.queryTablesAlteredByDDL())
 }

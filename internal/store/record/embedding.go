@@ -18,7 +18,8 @@ type Embed struct {
 // Embedding is the replicated state of a store's embeddings. It outlives a reindex, because the new
 // index reuses the vectors of the previous index.
 type Embedding struct {
-	// Probes holds, by Embed.Model, a fingerprint of the model's first vector for a fixed text.
+	// Probes holds a fingerprint of each embedding model, keyed by Embed.Model. The fingerprint is
+	// computed from the vector that the model returned for a fixed text when it was first used.
 	Probes map[string][]byte `json:"probes,omitempty"`
 	// Spent holds the embedding provider's tokens that were used on Day, by vector field. Only the
 	// tokens of fields with a daily limit are counted.
@@ -65,9 +66,9 @@ func (r *Record) VectorFieldWithChangedModel(d *Definition) string {
 	}
 	for _, old := range newest.Definition.Embeds {
 		replaced := slices.ContainsFunc(d.Embeds, func(e Embed) bool { return e.To == old.To && e.Model != old.Model })
-		// A model's probe is stored when the model first returns a vector. Without a probe the old
-		// model has never worked, as after a typo in its name, so it has left no vectors to
-		// protect.
+		// Probes has an entry for each model that has ever returned a vector. If the old model has
+		// none, as after a typo in its name, the target has no old vectors that could get mixed
+		// with the new ones.
 		if replaced && r.Embedding.Probes[old.Model] != nil {
 			return old.To
 		}

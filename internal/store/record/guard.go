@@ -45,17 +45,21 @@ type DeleteGuard struct {
 	Deleted int64     `json:"deleted,omitempty"` // by passes since then
 }
 
-// AllowsDeleting reports whether n more documents may be deleted, after which left documents
-// remain. It returns false only if the deletes in the window exceed half of Peak, and fewer than
-// half of Peak remain. Either condition alone can be normal: a store of the last hour's orders
-// deletes many times its size in a day, and an application may delete most of a table.
-func (g *DeleteGuard) AllowsDeleting(n, left int64) bool {
-	return !WouldDeleteOverHalf(g.Peak, max(g.Peak-g.Deleted-n, left), MinGuarded)
+// AllowsDeleting reports whether n more documents may be deleted. The parameter remaining is how
+// many documents the target would then have.
+//
+// It returns false only if two conditions hold: the deletes of the current 24 hours exceed half of
+// the highest document count in that time (g.Peak), and fewer than half of that count would remain.
+// Either condition alone can be normal. A store of the last hour's orders deletes many times its
+// size in a day, and an application may delete most of a table.
+func (g *DeleteGuard) AllowsDeleting(n, remaining int64) bool {
+	return !WouldDeleteOverHalf(g.Peak, max(g.Peak-g.Deleted-n, remaining), MinGuarded)
 }
 
-// DeleteGuardForNewScan returns the counts against which a scan that starts now checks its deletes.
-// documents is the target's current size. The counts restart after 24 hours, unless deletes are
-// waiting for an operator's confirmation.
+// DeleteGuardForNewScan returns the state of the safety limit on mass deletes for a new comparison
+// of the target with the query. That state is the peak document count and the number of deletes so
+// far. Both restart after 24 hours, unless deletes are waiting for an operator's confirmation. The
+// parameter documents is the target's current document count.
 func (p *ReconciliationState) DeleteGuardForNewScan(now time.Time, documents int64) DeleteGuard {
 	g := p.Guard
 	if now.Sub(g.Since) >= 24*time.Hour && p.DeletesAwaitingApproval() == 0 {

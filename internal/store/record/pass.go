@@ -22,8 +22,9 @@ type ReconciliationState struct {
 
 	Current *Pass `json:"current,omitempty"` // nil between passes
 	Last    *Pass `json:"last,omitempty"`    // the last complete pass
-	// Rewritten is when the last complete reconciliation began that also rewrote the documents that
-	// differ on every load, such as those that contain now().
+	// Some documents are different each time the query runs, such as those that contain now(). Only
+	// some reconciliations rewrite them. Rewritten is the start time of the last one that did so
+	// and ran to completion.
 	Rewritten time.Time   `json:"rewritten,omitzero"`
 	Guard     DeleteGuard `json:"guard,omitzero"`
 }
@@ -47,8 +48,8 @@ func (r *Request) CommitsToAwait() []source.Commit {
 	return []source.Commit{{Pos: r.Pos, Xid: r.Xid, At: r.Committed}}
 }
 
-// Pass is one reconciliation pass: a comparison of all documents with the query. A background pass
-// has no Why.
+// Pass is one run of reconciliation: a comparison of all documents with the query. Request.Why
+// holds the reason for the run, and is empty for a routine background check.
 type Pass struct {
 	ID int `json:"id"`
 	Request
@@ -73,8 +74,8 @@ type PassProgress struct {
 	Written int64 `json:"written,omitempty"`
 	Deleted int64 `json:"deleted,omitempty"`
 	Held    int64 `json:"held,omitempty"` // deletes that the DeleteGuard has withheld
-	// Unstable counts the documents that differ on every load, and UnstableField names one such
-	// field.
+	// Unstable counts the documents for which two runs of the query returned different content, as
+	// happens with now(). UnstableField names one of the fields that differed.
 	Unstable      int64  `json:"unstable,omitempty"`
 	UnstableField string `json:"unstable_field,omitempty"`
 	// Work is the time that the reconciliation has spent in the database and the target. It
@@ -89,8 +90,9 @@ type ReconciliationEvent struct {
 	Documents int64         `json:"documents,omitempty"`
 	Progress  *PassProgress `json:"progress,omitempty"` // nil starts the pass
 	Ended     bool          `json:"ended,omitempty"`
-	// Began tells this reconciliation from an aborted one, whose ID it has inherited. Earlier
-	// releases leave Began zero.
+	// Began is the reconciliation's start time. The ID of an aborted reconciliation is reused for
+	// the next one, so the start time is needed to tell their events apart. Earlier releases leave
+	// the field zero.
 	Began time.Time `json:"began,omitzero"`
 	// Aborted is set together with Ended if the reconciliation stopped before it was complete.
 	Aborted bool `json:"aborted,omitempty"`
@@ -108,8 +110,9 @@ const (
 )
 
 // RequestReconciliation requests a full comparison of the index with the query. The comparison
-// starts after this call, and only once the source transaction commit is visible to queries. commit
-// may be zero. All requests that arrive before the comparison starts are merged into one.
+// starts after this call. If the commit argument is not zero, the comparison also waits until
+// queries can see that transaction. All requests that arrive before the comparison starts are
+// merged into one.
 func (gen *Generation) RequestReconciliation(why string, commit source.Commit) {
 	if gen.Definition.Queue { // its consumers load the rows
 		return

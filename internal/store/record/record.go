@@ -48,10 +48,10 @@ type Definition struct {
 	Table    string `json:"table"`
 	Topic    string `json:"topic"`
 	Query    string `json:"query,omitempty"`
-	// Booleans are the fields that the target expects as true or false.
+	// Booleans names the document fields that must be written as true or false.
 	Booleans []string `json:"booleans,omitempty"`
-	// Place identifies the target without address and credentials: "index products", "redis
-	// products:".
+	// Place names the target, without its address and credentials. It holds the kind of target and,
+	// for example, the index name or Redis key prefix, as in "index products".
 	Place string `json:"place"`
 	// InPlace is set if a reindex overwrites the existing documents instead of building a new
 	// index.
@@ -70,10 +70,10 @@ type Stage string
 
 // The stages of loading an index, in order.
 const (
-	Planned     Stage = "planned" // a process must create the generation in the target
-	Created     Stage = "created" // the leader must set the offsets and start the backfill
+	Planned     Stage = "planned" // a store process must create the index in the target
+	Created     Stage = "created" // the leader must set the consumer offsets and start a backfill
 	Backfilling Stage = "filling" // the backfill is publishing the rows
-	Sent        Stage = "sent"    // Kafka has all rows, followed by the sweep
+	Sent        Stage = "sent"    // Kafka has all rows, and the message to purge stale documents
 )
 
 // Generation is one complete set of a store's documents, built by an initial load or a reindex,
@@ -91,19 +91,22 @@ type Generation struct {
 	// 'store adopt'. The index may then go live even if it has far fewer documents than
 	// applications see now.
 	Adopt bool `json:"adopt,omitempty"`
-	// Resending is set while the live index recovers from a restart of the embedded broker. The
-	// recovery ends when the index's consumer group has new offsets. If all rows have to be resent,
-	// it ends only once they are written and the stale documents are purged. Resuming is set as
-	// well if the shutdown was clean, so that no messages were lost.
+	// Resending is set while the live index recovers from a restart of the embedded Kafka broker,
+	// which loses all messages and consumer offsets. It is normally cleared once the leader has
+	// reset the offsets of the index's consumer group. If the recovery needs a backfill, it is
+	// cleared only after all rows are written and the stale documents are deleted.
+	//
+	// Resuming is set in addition if the shutdown was clean, so that no unread messages were lost.
 	Resending bool `json:"resending,omitempty"`
 	Resuming  bool `json:"resuming,omitempty"`
-	// CleanStop is set if the live index had applied all messages when the node shut down, so that
-	// the restart needs no repair. It is cleared when the next embedded broker starts.
+	// CleanStop is set at shutdown if the live index has applied all messages. The embedded Kafka
+	// broker loses its messages when it stops, so without CleanStop the index would need a repair
+	// at the next start. The field is cleared at that start.
 	CleanStop *CleanStop `json:"clean_stop,omitempty"`
 	// Outdated is the reason why this index must be rebuilt; "" if it need not be.
 	Outdated string `json:"outdated,omitempty"`
-	// Losses counts the consecutive earlier index generations that lost data within an hour
-	// of their start.
+	// Losses counts how many times in a row the target has lost data within an hour after an
+	// initial load or reindex began. The higher the count, the longer the next reindex is delayed.
 	Losses int `json:"losses,omitempty"`
 
 	// Mark is the watermark that the target last confirmed, at Marked. A target with a lower
@@ -136,12 +139,14 @@ type Generation struct {
 	// Trace describes the tables that the query reads. It is nil until a store process has analyzed
 	// the query. A leader of an earlier release drops this field when it saves the store's state.
 	Trace *source.Trace `json:"trace,omitempty"`
-	// Followed identifies the analysis of the query (Trace.Fingerprint) that the pipeline was last
-	// seen to use for finding the documents that a changed row affects; "" if there is none.
+	// Followed is the fingerprint (Trace.Fingerprint) of the query's dependencies as the pipeline
+	// last tracked them. If Trace has a different fingerprint, something that the query uses, such
+	// as a view, has been redefined since. It is "" until the pipeline tracks the query's tables.
 	Followed string `json:"followed,omitempty"`
-	// Identity is the value of Trace.Identity, a fingerprint of the query's table definitions, at
-	// the last RecordQueryTablesTracked. It is "" until a store process has reported one. A
-	// leader of an earlier release drops this field when it saves the store's state.
+	// Identity is the last saved fingerprint of the definitions of the query's tables. If
+	// Trace.Identity differs from it, DDL has run since. It is "" until a store process has
+	// computed a fingerprint. A leader of an earlier release drops this field when it saves the
+	// store's state.
 	Identity string `json:"identity,omitempty"`
 }
 
@@ -262,9 +267,12 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 
 const nameLayout = "20060102-150405"
 
-// scheduleGenerationDeletion adds a generation to those that await deletion. gen may be nil.
+// scheduleGenerationDeletion adds a replaced index to the list of indexes to delete. It does
+// nothing if gen is nil.
 func (r *Record) scheduleGenerationDeletion(gen *Generation) {
-	const maxRetired = 20 // more means that deletion always fails, as without the privilege
+	// Cap the list. It grows this long only if every deletion fails, for example because the store
+	// has no permission to delete indexes.
+	const maxRetired = 20
 	if gen == nil {
 		return
 	}

@@ -11,8 +11,9 @@ import (
 // running.
 const ReportEvery = time.Second
 
-// IdleReportEvery is how often a process reports an idle store whose status does not change.
-// Between two reports, the process's long poll keeps the store alive: see api.AllStoresLongPoll.
+// IdleReportEvery is how often a process sends the leader the unchanged status of an idle store.
+// Between two reports, the process's long poll to the leader serves as its heartbeat (see
+// api.AllStoresLongPoll).
 const IdleReportEvery = 10 * time.Second
 
 // ProcessTimeout is how long a process may go without reporting before the leader considers it
@@ -35,12 +36,12 @@ type Report struct {
 	Derives bool `json:"derives,omitempty"`
 	// Started is when the process last loaded its config file, by its own clock.
 	Started time.Time `json:"started,omitzero"`
-	// PassShare is the fraction of one database connection's time that the store may spend on
-	// comparing its documents with the query; 0 means DefaultShare.
+	// PassShare throttles the comparison of the store's documents with the query. At 0.05, the
+	// comparison may keep one database connection busy for 5% of the time. 0 means DefaultShare.
 	PassShare float64 `json:"pass_share,omitempty"`
-	// Shrinks is set while a changed query would delete more than half of the documents that
-	// applications are reading, in a target that a reindex overwrites. Ready stays false until an
-	// operator consents with 'store adopt'.
+	// Shrinks is set if a reindex with the changed query would delete more than half of the live
+	// documents. It applies only to targets that are reindexed in place, such as Redis. The process
+	// reports itself as not ready until an operator consents with 'store adopt'.
 	Shrinks bool `json:"shrinks,omitempty"`
 
 	// Held is set if LastError says that a risky action, such as a mass delete, is blocked until an
@@ -63,11 +64,13 @@ type Report struct {
 
 	// Event is stored in Raft before the leader answers. It may be nil.
 	Event *Event `json:"event,omitempty"`
-	// CaughtUp echoes Answer.CatchUp once this process has seen that all messages in Kafka are
-	// applied and searchable. The command 'store wait' waits for that.
+	// CaughtUp acknowledges the leader's request to catch up for a 'store wait' command. The
+	// process copies the request's ID (Answer.CatchUp) here once all messages in Kafka are applied
+	// and the documents are searchable.
 	CaughtUp int64 `json:"caught_up,omitempty"`
-	// Drained echoes Answer.Drain once this process has seen that all messages in Kafka are
-	// applied. A node with the embedded broker waits for that before it shuts down.
+	// Drained acknowledges the leader's request to apply all remaining messages before the embedded
+	// Kafka broker shuts down. The process copies the request's ID (Answer.Drain) here once they
+	// are applied.
 	Drained int64 `json:"drained,omitempty"`
 	// Analyzed echoes Answer.Analyze once this process has checked again which tables the query
 	// reads. A process of an earlier release leaves it nil. The leader then knows that the process
@@ -142,12 +145,12 @@ type Answer struct {
 	Installation string `json:"installation,omitempty"`
 	// Ephemeral is set under 'run --ephemeral'.
 	Ephemeral bool `json:"ephemeral,omitempty"`
-	// TakeOver is set if an operator has allowed the index being built to replace documents that
-	// another store or another kafkasync installation has written.
+	// TakeOver is set if an operator has allowed this store to overwrite a target that belongs to
+	// another store or another kafkasync installation.
 	TakeOver bool `json:"take_over,omitempty"`
 
-	// Position is the pipeline's checkpoint, which also identifies the primary server that the
-	// pipeline reads. After a failover, the process uses it to load documents from that server.
+	// Position is the pipeline's checkpoint, which also identifies the primary database server that
+	// the pipeline reads. After a failover, it tells the store which server to load documents from.
 	Position source.Position `json:"position"`
 	// Unpublished is the age of the oldest change that Kafka does not have yet; -1 while the
 	// pipeline is not streaming.
@@ -155,13 +158,14 @@ type Answer struct {
 	// TouchBackfills are the IDs of the running backfills that republish rows because a row of
 	// another table has changed, such as all products of a renamed brand.
 	TouchBackfills []uint64 `json:"lookups,omitempty"`
-	// CatchUp is a request ID that changes with each 'store wait' command. The process in charge
-	// then waits until the live index has applied all messages that Kafka has, and makes them
-	// searchable.
+	// CatchUp is the ID of the latest request from a 'store wait' command. A new ID asks the store
+	// to apply all messages that Kafka has, and to make the documents searchable. The store
+	// acknowledges the request in Report.CaughtUp.
 	CatchUp int64 `json:"catch_up,omitempty"`
-	// Drain is set while a node with the embedded broker shuts down. It asks the process in charge
-	// to wait until all messages in Kafka are applied, and then to echo this ID in Report.Drained.
-	// Unlike with CatchUp, the documents need not be searchable or have their vectors.
+	// Drain is the ID of a request that the leader makes before the embedded Kafka broker shuts
+	// down; otherwise it is 0. It asks the store to apply all remaining messages, and then to
+	// return the ID in Report.Drained. The documents need not be searchable yet, or have their
+	// embedding vectors.
 	Drain int64 `json:"drain,omitempty"`
 	// Analyze is a request ID. It is not 0 while a 'store wait' command needs a new analysis of
 	// which tables the live index's query reads.
@@ -176,18 +180,19 @@ type Answer struct {
 	// of the fields Record, CatchUp, Drain and Analyze changes: see api.StoreLongPoll. A leader of
 	// an earlier release leaves it 0.
 	News int64 `json:"news,omitempty"`
-	// Seq is the sequence number that Report.Number asked for; 0 while the pipeline is not
-	// streaming. All messages published so far have lower numbers. Any change that is committed
-	// after this answer is published with a higher number.
+	// Seq is a message sequence number that the leader has reserved for the store process, if the
+	// process asked for one by setting Report.Number. It is 0 while the pipeline is not streaming.
+	// All messages published so far have lower numbers, and all changes committed later get higher
+	// ones.
 	Seq int64 `json:"seq,omitempty"`
 }
 
-// Bulletin is the leader's response to a process's long poll for all of its stores
-// (api.AllStoresLongPoll).
+// Bulletin is the leader's response to the long poll with which a 'kafkasync stores' process waits
+// for changes to the state of its stores (api.AllStoresLongPoll).
 type Bulletin struct {
-	// News lists the stores whose state has changed since the process last heard from the leader,
-	// each with its new revision number (see Answer.News). The number is 0 if the leader has no
-	// recent status report for the store from this process.
+	// News maps the name of each store whose state has changed to the new revision number of that
+	// state (see Answer.News). As a special case, 0 means that the leader has no recent status
+	// report for the store from the polling process.
 	News      map[string]int64           `json:"news,omitempty"`
 	Positions map[string]source.Position `json:"positions"` // Answer.Position, by pipeline
 }

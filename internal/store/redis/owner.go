@@ -36,8 +36,9 @@ local named, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if named == ARGV[1] and ARGV[mine] ~= '' and owner and owner ~= ARGV[mine] and owner:sub(1, #named) == named then return '' end
 `
 
-// claimScript records which installation and store own the keys (ARGV[2]), unless an owner is
-// already recorded. It does nothing unless ARGV[1] names the latest initial load or reindex.
+// claimScript records which store, in which kafkasync deployment, owns the documents in Redis.
+// ARGV[1] is the name of an initial load or reindex, and ARGV[2] is the owner. The script does
+// nothing if that load is not the latest, or already has an owner.
 const claimScript = `
 local fill, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if fill == ARGV[1] and (owner or ''):sub(1, #fill) ~= fill then redis.call('HSET', KEYS[1], 'owner', ARGV[2]) end

@@ -35,9 +35,10 @@ func (t *target) DocumentHashes(ctx context.Context, _ string, ids []string) (ma
 	})
 }
 
-// readValuesAndScores calls each with the value and the score of every ID. Either is nil if Redis
-// has none.
-func (t *target) readValuesAndScores(ctx context.Context, ids []string, each func(id string, body []byte, score any)) error {
+// readValuesAndScores reads the body and the version of each document, and passes them to the
+// callback. The version is the ID's score in the sorted set of versions. The body or the score is
+// nil if Redis does not have it.
+func (t *target) readValuesAndScores(ctx context.Context, ids []string, callback func(id string, body []byte, score any)) error {
 	for some := range slices.Chunk(ids, readBatchSize) {
 		keys, members := make([]string, len(some)), []any{"ZMSCORE", t.versionsKey()}
 		for i, id := range some {
@@ -59,7 +60,7 @@ func (t *target) readValuesAndScores(ctx context.Context, ids []string, each fun
 			if value, exists := bodies.Val()[i].(string); exists {
 				body = []byte(value)
 			}
-			each(id, body, versions[i])
+			callback(id, body, versions[i])
 		}
 	}
 	return nil

@@ -13,19 +13,25 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// Each call sends the whole script with EVAL. A script is small compared to a batch, and the server
-// need not have cached it.
+// The Lua scripts below are sent in full with EVAL on each call. A script is small compared to a
+// batch of documents, and unlike EVALSHA, EVAL does not depend on the server's script cache.
 //
 // Every key that a script uses is in KEYS. Redis recommends that, and Dragonfly enforces it.
 //
 // Lua prints numbers with 14 digits, and a version has 16. So the scripts only compare numbers, and
 // store the original strings.
 
-// generationPrelude begins each script that works on a generation. KEYS begins with the generation
-// hash and the sorted set of versions, and ARGV[1] is the generation's name. If Redis has another
-// generation, the script returns that generation's name, or "" if there is none. It also returns ""
-// if Redis has counted fewer writes than the last ARGV: Redis has restarted from a snapshot, or has
-// failed over to a lagging replica.
+// generationPrelude is Lua code that ends a script early if the caller is outdated or Redis has
+// lost data. It takes:
+//
+//	KEYS[1]     the Redis hash with the store's metadata
+//	KEYS[2]     the sorted set of document versions
+//	ARGV[1]     the name of the caller's initial load or reindex
+//	last ARGV   the highest write count that the caller has seen in Redis (see writeCounter)
+//
+// If Redis has recorded a different load, the script returns that load's name, or "" if Redis has
+// none. It also returns "" if the write count in Redis is lower than the caller's. Redis has then
+// restarted from a snapshot, or has failed over to a lagging replica.
 const generationPrelude = `
 local fill, mark, floor, writes = unpack(redis.call('HMGET', KEYS[1], 'name', 'mark', 'floor', 'writes'))
 if fill ~= ARGV[1] then return fill or '' end
@@ -83,9 +89,9 @@ return redis.call('HINCRBY', KEYS[1], 'writes', 1)`
 // ARGV[2] is the limit as a sorted-set score, the following ARGV are the IDs, and KEYS has their
 // keys. It returns how many documents below the limit are left for further calls.
 //
-// The script saves the limit in the field floor. Writes with a lower version are ignored from then
-// on, so the deletes need no tombstones. The field is set last, because a full Redis rejects a
-// script that adds data before it deletes any.
+// The script also saves the limit in the metadata hash, under the name "floor". Writes with a lower
+// version are ignored from then on, so the deletes need no tombstones. The limit is saved last,
+// because a full Redis rejects a script that adds data before it deletes any.
 const deleteOlderScript = generationPrelude + `
 for i = 3, #KEYS do
 	local stored = redis.call('ZSCORE', KEYS[2], ARGV[i])
@@ -97,9 +103,11 @@ end
 if tonumber(ARGV[2]) > floor then redis.call('HSET', KEYS[1], 'floor', ARGV[2]) end
 return redis.call('ZCOUNT', KEYS[2], '-inf', '(' .. ARGV[2])`
 
-// tryScript writes a key of each type that the store uses. It adds data first, so that a full Redis
-// rejects the script. The first key expires, in case the user may not delete it. The other KEYS
-// make a sharding proxy reject the script, as it would reject a write.
+// tryScript tests whether Redis would accept the store's writes. It creates and deletes a test key
+// once with each data type that the store uses. Its first command adds data, so that the test fails
+// on a full Redis. That command also sets an expiry, in case the Redis user has no permission to
+// delete the key. The caller passes additional, unused KEYS, so that the test fails on a sharding
+// proxy, as a real write would.
 const tryScript = `
 for _, command in ipairs({{'SET', KEYS[1], '', 'PX', 1}, {'ZADD', KEYS[1], 0, ''}, {'HSET', KEYS[1], '', ''}}) do
 	redis.call(unpack(command))
@@ -122,19 +130,21 @@ const (
 // -2^53 to 2^53, and versions go up to 2^54.
 func versionToScore(version int64) int64 { return version - 1<<53 }
 
-// writeCounter detects that Redis has lost recent writes, as in a failover. Redis counts the
-// batches that it has applied, and writeCounter remembers the highest count that this process has
-// seen. A lower count in Redis means a loss. CheckAndRaiseDataLossCounter alone would miss the loss
-// of the last few writes, because its counter is raised only once a minute.
+// writeCounter detects that Redis has lost recent writes, as in a failover. Each written batch
+// increments a count in Redis, and writeCounter remembers the highest count that this process has
+// seen. If Redis later has a lower count, it has lost writes. The periodic check in
+// CheckAndRaiseDataLossCounter is not enough, because it can miss the loss of the last minute's
+// writes.
 type writeCounter struct {
 	mu         sync.Mutex
-	generation string // the newest generation; its count may restart in an empty Redis
+	generation string // the newest initial load or reindex; only its writes are tracked
 	highest    int64
 }
 
-// updateHighestWriteCount notes how many batches Redis says it has applied, and returns the highest
-// such count so far. Each initial load or reindex (generation) is tracked afresh, and the result
-// for an older one is 0.
+// updateHighestWriteCount records a write count that Redis has returned, and returns the highest
+// count so far. The parameter generation names the caller's initial load or reindex. A newer load
+// resets the highest count, because that load may have started in an empty Redis. A call for a load
+// that has since been replaced returns 0.
 func (w *writeCounter) updateHighestWriteCount(generation string, count int64) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()

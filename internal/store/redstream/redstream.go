@@ -55,12 +55,11 @@ type streams struct {
 	keys    []string // the KEYS of each script: the generation hash, then the streams
 	process string   // the hash field that counts this process's writes
 
-	// scriptLock is a lock that lets this process run only one script at a time. It also guards the
-	// fields below. Each write increments a counter in Redis, and a count that is too low reveals a
-	// lost write. With two concurrent writes, the second one's increment could hide the loss of the
-	// first.
+	// scriptLock lets this process run only one script at a time, and guards the fields below. Each
+	// write increments a counter in Redis, and a count that is too low reveals a lost write. With
+	// two concurrent writes, the second one's increment could hide the loss of the first.
 	scriptLock chan struct{}
-	generation string // the load for which the field writes counts
+	generation string // the initial load or reindex that the count below belongs to
 	writes     int64  // the last write count that Redis returned
 }
 

@@ -20,17 +20,20 @@ import (
 // If Redis has recorded a different load, a script returns that load's name. If Redis has lost
 // data, it returns "".
 
-// lossCheck is the script prelude that detects data loss. A fully trimmed stream still exists, so a
-// missing stream was deleted.
+// lossCheck is Lua code that begins a script and detects data loss. A missing stream counts as data
+// loss, because Redis keeps a stream even after all its entries have been trimmed.
 const lossCheck = `
 local fill, mark, writes = unpack(redis.call('HMGET', KEYS[1], 'name', 'mark', ARGV[2]))
 if fill ~= ARGV[1] then return fill or '' end
 if (tonumber(writes) or 0) < tonumber(ARGV[3]) or redis.call('EXISTS', unpack(KEYS)) < #KEYS then return '' end
 `
 
-// createScript records the start of the initial load or reindex ARGV[1], unless Redis has already
-// recorded that load or a newer one. ARGV[4] says which installation and store started it. The
-// script creates missing streams by creating and destroying a consumer group, which adds no entry.
+// createScript records the start of an initial load or reindex. ARGV[1] is the load's name, and
+// ARGV[4] identifies the store and the kafkasync deployment that started it. The script changes
+// nothing if Redis has already recorded that load or a newer one.
+//
+// To create a missing stream without adding an entry, the script creates a consumer group with
+// MKSTREAM, and then destroys the group.
 const createScript = `local mine = 4` + redis.RequireOwner + `
 if (named or '') < ARGV[1] then
 	for i = 2, #KEYS do
@@ -71,9 +74,10 @@ for i = 5, #ARGV, 2 do
 end
 return redis.call('HINCRBY', KEYS[1], ARGV[2], 1)`
 
-// runScript runs a script, and returns its integer result. Only writeScript returns a positive
-// number: how many writes Redis has counted for this process. runScript passes that count to later
-// scripts, which report data loss if Redis has a lower one.
+// runScript runs a Lua script, and returns its integer result. It also helps to detect lost writes.
+// Each successful writeScript increments a counter in Redis, and returns the new value. runScript
+// remembers that value and passes it to later scripts. If the counter in Redis is then lower, Redis
+// has lost a write.
 func (s *streams) runScript(ctx context.Context, doing, script, generation string, args ...any) (int64, error) {
 	select {
 	case s.scriptLock <- struct{}{}:
@@ -140,8 +144,9 @@ func (s *streams) Write(ctx context.Context, generation string, docs []store.Doc
 // how long the status shows other cases in which consumers may have missed deletes.
 const truncateWarningFor = 24 * time.Hour
 
-// DeleteBelowVersion implements store.Writer. No entry type can represent a truncate, so Trim warns
-// the operator instead.
+// DeleteBelowVersion implements store.Writer. For a stream, it is called when the source table was
+// truncated. No stream entry can tell the consumers to delete everything, so the method only sets a
+// flag in Redis. While the flag exists, the store's status shows a warning (see Trim).
 func (s *streams) DeleteBelowVersion(ctx context.Context, _ string, _ int64) error {
 	return s.server.WrapWithRemedy("recording the table's TRUNCATE in", s.server.Set(ctx, s.tableTruncatedFlagKey(), "", truncateWarningFor).Err())
 }

@@ -1,4 +1,5 @@
-// Package pgtabletest copies the tables of the sources' type tests into Postgres targets.
+// Package pgtabletest helps to test that every column type of a Postgres or MySQL source can be
+// copied into a Postgres target table.
 package pgtabletest
 
 import (
