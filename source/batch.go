@@ -41,7 +41,7 @@ func (b *Batch) Size() int { return b.size }
 // Row returns n zero values, which are valid until Reset.
 func (b *Batch) Row(n int) []Value {
 	if len(b.values)+n > cap(b.values) {
-		// Rows that were returned before keep the old array alive.
+		// The old array is not copied. Rows returned earlier still point into it and stay valid.
 		b.values = make([]Value, 0, max(n, 2*cap(b.values), minArenaBytes/32))
 	}
 	at := len(b.values)

@@ -13,9 +13,10 @@ type Bookmarker interface {
 	NewCaughtUpCheck(ctx context.Context, checkpoint Position) (passed func(Position) bool, err error)
 }
 
-// CatalogPoller is a Source that learns of a replaced table from the catalog, not from the WAL.
-// Until it does, the stored list of captured tables (coverage) is wrong, and the table's changes
-// are not published.
+// CatalogPoller is a Source that polls the database catalog to notice when a table is replaced by
+// another of the same name, as by DROP and CREATE. The WAL does not report this. Until the next
+// poll, the stored list of captured tables is outdated, and the new table's changes are not
+// published.
 type CatalogPoller interface {
 	// LastCatalogPollTime returns when the stored list of captured tables was last compared with
 	// the database catalog.

@@ -12,27 +12,28 @@ import (
 type Definition struct{ Columns, PrimaryKey []string }
 
 // ChooseColumnsToDecode returns the columns to decode for a table, and the primary key of its rows.
-// logged is the table's definition in the WAL or binlog, which may predate the definition that the
-// rules were written for. If the rules do not fit logged, ChooseColumnsToDecode calls current,
-// which returns the current definition, or the last one of a dropped table.
+// It applies the config file's table rules to logDefinition, the table as the WAL or binlog
+// describes it. That definition may be older than the config file and lack a configured column. If
+// the rules fail on it, currentDefinition is called. This callback returns the table's current
+// definition, or the last one if the table was dropped.
 //
-// A column that was added or renamed later is included in wanted, and is Absent in all rows. Rows
-// that were written after a migration dropped the old primary key, and before it added the new one,
-// get the new key.
-func ChooseColumnsToDecode(s Selector, table string, logged Definition, current func() (Definition, error)) (wanted, primaryKey []string, err error) {
-	wanted, err = s.WantedColumns(table, logged.Columns, logged.PrimaryKey)
+// A configured column that exists only in the current definition is included in the result, and its
+// value is Absent in all rows. A migration may drop the primary key and then add a new one. Rows
+// written between these two steps get the new key.
+func ChooseColumnsToDecode(s Selector, table string, logDefinition Definition, currentDefinition func() (Definition, error)) (wanted, primaryKey []string, err error) {
+	wanted, err = s.WantedColumns(table, logDefinition.Columns, logDefinition.PrimaryKey)
 	if err == nil {
-		return wanted, logged.PrimaryKey, nil
+		return wanted, logDefinition.PrimaryKey, nil
 	}
-	now, inspectErr := current()
+	now, inspectErr := currentDefinition()
 	if inspectErr != nil {
 		return nil, nil, fmt.Errorf("inspecting the columns of %s: %w", table, inspectErr)
 	}
-	if len(logged.PrimaryKey) == 0 && len(withoutNames(now.PrimaryKey, logged.Columns)) == 0 {
-		logged.PrimaryKey = now.PrimaryKey
+	if len(logDefinition.PrimaryKey) == 0 && len(withoutNames(now.PrimaryKey, logDefinition.Columns)) == 0 {
+		logDefinition.PrimaryKey = now.PrimaryKey
 	}
-	added := withoutNames(now.Columns, logged.Columns)
-	wanted, unfit := s.WantedColumns(table, slices.Concat(logged.Columns, added), logged.PrimaryKey)
+	added := withoutNames(now.Columns, logDefinition.Columns)
+	wanted, unfit := s.WantedColumns(table, slices.Concat(logDefinition.Columns, added), logDefinition.PrimaryKey)
 	if unfit != nil {
 		// If the rule does not fit the current table either, return that error, because the user
 		// has to correct the rule for the current table.
@@ -41,12 +42,12 @@ func ChooseColumnsToDecode(s Selector, table string, logged Definition, current 
 		}
 		return nil, nil, err
 	}
-	for _, name := range slices.Concat(s.Key(table, logged.PrimaryKey), now.PrimaryKey) {
+	for _, name := range slices.Concat(s.Key(table, logDefinition.PrimaryKey), now.PrimaryKey) {
 		if slices.Contains(added, name) && slices.Contains(wanted, name) {
-			return nil, nil, keyColumnAddedLaterFault(table, name, logged, now)
+			return nil, nil, keyColumnAddedLaterFault(table, name, logDefinition, now)
 		}
 	}
-	return wanted, logged.PrimaryKey, nil
+	return wanted, logDefinition.PrimaryKey, nil
 }
 
 // keyColumnAddedLaterFault returns the Fault for rows that were written before a key column was

@@ -105,29 +105,34 @@ type Loader interface {
 // Documents loads the results of a query for rows of one table. Keys have the format of that
 // table's message keys. The methods may be called concurrently.
 type Documents interface {
-	// AwaitVisible returns once these transactions are visible to other sessions: a message can
-	// arrive before its row is visible. It holds no connection while it waits.
+	// AwaitVisible waits until the given transactions are visible to other sessions. This is needed
+	// because a change's Kafka message can arrive before the changed row is visible. No connection
+	// is held during the wait.
 	AwaitVisible(ctx context.Context, commits []Commit) error
-	// Load runs the query for the given keys, and passes every document to the callback each. The
-	// argument i is the key's index in keys, and fields is valid only during the callback. If the
-	// query cannot produce a usable document for the key, refused says why.
+	// Load runs the query for the given keys, and calls onDocument for every document. The callback
+	// receives the index of the document's key and the document's fields, which are valid only
+	// during the call. If the query cannot produce a usable document for a key, the callback
+	// receives the reason as its error argument.
 	//
 	// The callback may run more than once for a key, and the last call wins. It must not block,
 	// because the statement holds locks. If it fails, Load returns that error unchanged. Without
 	// keys, Load only prepares the statement, which validates the query.
-	Load(ctx context.Context, keys []string, each func(i int, fields []Field, refused error) error) error
-	// Keys returns the keys of up to limit rows of the table, including the rows of child tables if
-	// the query reads them. No other key has a document. after is "" in the first call, and then
-	// the value of next from the previous call. next is "" at the end.
-	Keys(ctx context.Context, after string, limit int) (keys []string, next string, err error)
+	Load(ctx context.Context, keys []string, onDocument func(i int, fields []Field, refused error) error) error
+	// Keys returns one page of the table's row keys, with at most the given number of keys. Rows of
+	// child tables are included if the query reads them. All pages together contain the key of
+	// every document.
+	//
+	// Pass an empty cursor for the first page, and the returned cursor for each following page. The
+	// returned cursor is empty after the last page.
+	Keys(ctx context.Context, cursor string, limit int) (keys []string, nextCursor string, err error)
 }
 
-// Replicated loads documents from a read replica instead of the primary. A Documents value
-// implements this interface if a read replica is configured.
+// Replicated is an optional interface of Documents, for loading documents from a read replica
+// instead of the primary. It is implemented only if a read replica is configured.
 type Replicated interface {
-	// ReaderOnReplica reads the primary's position, and waits up to timeout for the replica to
-	// replay it. Each statement of the result sees at least the commits that were visible before
-	// the call, or fails. Later commits may be missing, so the result is for comparisons and never
-	// for writes.
+	// ReaderOnReplica returns a reader that queries the read replica. It first waits, up to the
+	// timeout, for the replica to replay the primary's current position. Every query of the reader
+	// either fails or sees all commits that were visible before this call. The reader may miss
+	// later commits, so use its documents only for comparisons, and never write them to a target.
 	ReaderOnReplica(ctx context.Context, timeout time.Duration) (Documents, error)
 }

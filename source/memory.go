@@ -36,12 +36,12 @@ type Register interface {
 	// capture began. The list includes tables whose capture is interrupted. The caller may modify
 	// the slice.
 	CapturedTables() []Coverage
-	// SaveCapturedTables replaces the list of captured tables and adds gaps (missed changes), in
-	// one atomic step.
+	// SaveCapturedTables atomically replaces the list of captured tables and records the given
+	// ranges of missed changes.
 	SaveCapturedTables(ctx context.Context, covered []Coverage, gaps []Gap) error
 	// SourceSpecificState returns the last value passed to SetSourceSpecificState, or "". The MySQL
-	// source saves its last binlog file position here, and the Postgres source the name of its
-	// slot. A value that an earlier release saved is a position for either database.
+	// source saves its last binlog file position here. The Postgres source saves the name of its
+	// slot, but may find a WAL position that an earlier release saved.
 	SourceSpecificState() Position
 	// PositionMinutesAgo returns the pipeline's position of a few minutes ago, or its current
 	// position if no older one is known. A server that has lost only its newest WAL or binlog still
@@ -134,9 +134,10 @@ func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 // reword the text, because it is stored in Raft and compared like an enum value.
 const Existing = "the rows that were there at the first start"
 
-// Recreated starts the Gap.Cause of a table that was dropped and created again. The new table may
-// still be loading, so its backfill waits before it tells consumers to remove stale rows. Never
-// reword the text, because it is stored in Raft and compared like an enum value.
+// Recreated is the prefix of Gap.Cause for a table that was dropped and created again. The
+// application may still be inserting rows into the new table, so the backfill waits before it tells
+// consumers to remove stale rows. Never reword the text, because it is stored in Raft and compared
+// like an enum value.
 const Recreated = "the table was dropped and created again"
 
 // Gap records that changes of a table may not have been published, so all of its rows must be

@@ -69,10 +69,10 @@ type Page struct {
 
 // Progress describes a page that was read.
 type Progress struct {
-	// rows read, including those that Where filters out; less than Page.Limit at the end of the
-	// table, or if More is set
+	// Read counts the rows that were read, including those that Page.Where filters out. It is below
+	// Page.Limit if the table ended, or if the page reached MaxBatchBytes first.
 	Read int
-	More bool // the page ended at MaxBatchBytes, and more rows follow
+	More bool // the page was cut short at MaxBatchBytes, so the table has more rows
 	// key of the last row that was read, in a form that only the source reads; Page.After if there
 	// is none
 	Last string

@@ -102,8 +102,9 @@ type Description struct {
 
 	Forms map[string]TextFormat // by column
 	Types map[string]Type       // by column
-	// Padded lists the columns whose values have insignificant trailing spaces, such as a Postgres
-	// CHAR. An equal value in another column has no such spaces.
+	// Padded lists the columns whose values are padded with trailing spaces, such as a Postgres
+	// CHAR(n). Trim such a value before comparing it with another column: the CHAR(4) value 'ab  '
+	// matches the VARCHAR value 'ab'.
 	Padded []string
 }
 

@@ -25,8 +25,9 @@ type Table struct {
 	Columns    []string // the columns of the rows in a Change, in their order
 	Types      []Type   // by index in Columns
 	PrimaryKey []string // in the order of the key; empty if the table has none
-	// LacksOld is set if the WAL or binlog lacks the old values of columns that reference parent
-	// rows, which a change of this table republishes. An update may then have moved the row to
+	// LacksOld matters if the config says to republish a parent row when a row of this table
+	// changes, such as the order of an order line. It is set if the WAL or binlog lacks the old
+	// values of the columns that reference the parent. An update may then have moved the row to
 	// another parent although Change.Old is nil.
 	LacksOld bool
 	// Optional is the number of columns at the end of Columns that are decoded only because the
@@ -89,23 +90,24 @@ type Alteration struct {
 
 // Source is a database whose WAL or binlog can be read.
 type Source interface {
-	// PrepareFirstStart prepares the server for the first start (Postgres: publication, then slot)
-	// and returns the position at which reading starts. It calls MarkServerSetupStarted before it
-	// creates anything. If an object that PrepareFirstStart would create already exists,
-	// ServerSetupStarted decides who owns it. If true, an interrupted run left the object behind,
-	// and PrepareFirstStart adopts it. If false, the object belongs to another program, and
-	// PrepareFirstStart returns a Fault of class Stop. PrepareFirstStart also registers the
-	// captured tables (Postgres: between publication and slot).
-	PrepareFirstStart(ctx context.Context, memory Memory) (Position, error)
-	// Open starts reading the WAL or binlog at from, a position that PrepareFirstStart or a Batch
-	// returned and that the caller has stored durably. Canceling ctx does not close an open stream.
-	// While the stream is open, it saves new tables, dropped tables and missed changes through the
-	// argument memory.
+	// PrepareFirstStart prepares the server for the pipeline's first start, saves the list of
+	// captured tables in the Memory, and returns the position at which reading starts. For
+	// Postgres, it creates the publication, then saves the list, then creates the slot.
 	//
-	// Open also confirms from to the server, which may then discard older WAL. The previous run may
-	// have crashed between storing that position and confirming it. The caller must not confirm
-	// from itself, because only the source knows whether that is safe. It is unsafe, for example,
-	// if a failover has moved the server to another timeline.
+	// It calls Memory.MarkServerSetupStarted before it creates anything. If an object already
+	// exists and an earlier run has made that call, the object is left over from that run and is
+	// adopted. If no earlier run has made that call, the object belongs to another program, and the
+	// error is a Fault of class Stop.
+	PrepareFirstStart(ctx context.Context, memory Memory) (Position, error)
+	// Open starts reading the WAL or binlog at the given position. The position must come from
+	// PrepareFirstStart or a Batch, and the caller must have stored it durably. Canceling ctx does
+	// not close an open stream. While the stream is open, it records new tables, dropped tables and
+	// missed changes in the Memory.
+	//
+	// Open also confirms the start position to the server, because the previous run may have
+	// crashed between storing and confirming it. The server may then discard older WAL. The caller
+	// must not confirm the start position, because only the source knows whether that is safe. It
+	// is unsafe, for example, if a failover has moved the server to another timeline.
 	Open(ctx context.Context, from Position, memory Memory) (Stream, error)
 }
 

@@ -40,13 +40,14 @@ type Trace struct {
 	// Fingerprint changes when a view, function, column or enum label that the query uses is
 	// redefined, since documents can then change although no row does.
 	Fingerprint string `json:"fingerprint"`
-	// Identity is a hash of the catalog rows of the query's tables. A new value reveals DDL, which
-	// the Postgres WAL does not report. It is "" if the source reports DDL in Batch.Altered
-	// instead, or if an earlier release stored this Trace.
+	// Identity is a hash of the system catalog rows that define the query's tables. A changed hash
+	// reveals DDL, which the Postgres WAL does not report. Identity is "" if the source reports DDL
+	// in Batch.Altered instead, or if an earlier release stored this Trace.
 	Identity string `json:"identity,omitempty"`
-	// Earlier lists older hashes of the tables (see Identity) that differ from the current hash
-	// only because empty partitions were added since. Such DDL changes no document. There is one
-	// hash for each of the newest empty partitions.
+	// Earlier holds the values that Identity had before empty partitions were added. Adding an
+	// empty partition changes no document, so a stored hash that is in this list still counts as
+	// current. The first hash omits the most recently created empty partition, the second omits the
+	// last two, and so on.
 	Earlier []string `json:"earlier,omitempty"`
 
 	Key    []string     `json:"key"`    // the key columns of the root table
@@ -71,12 +72,13 @@ type Dependency struct {
 	// uses, or in the expression of a generated column that they use. Only the name is compared, so
 	// an occurrence counts even if it means a column of another table. See WatchedColumns.
 	Mentioned []string `json:"mentioned,omitempty"`
-	// Lookups map a changed row to the affected documents. There is one for each analyzable
-	// occurrence of the table in the query, except where a row of the root table affects only its
-	// own document.
+	// Lookups are the queries that find the documents affected by a changed row of this table.
+	// There is one for each occurrence of the table in the query that could be analyzed. No such
+	// query is needed where each row is itself a document, as in "FROM orders" for documents of
+	// orders.
 	Lookups []Lookup `json:"lookups,omitempty"`
-	// Untraced explains why some documents that a change of this table affects cannot be found. It
-	// is "" if the queries in Lookups find all of them.
+	// Untraced is "" if the queries in Lookups find every document that a change to this table
+	// affects. Otherwise it holds the reason why they may miss some.
 	Untraced string `json:"untraced,omitempty"`
 	// Unlogged is set if the table's changes do not appear in the WAL or binlog, as for a
 	// materialized view. Such a table has Untraced set, and is named in Trace.Volatile.
@@ -87,8 +89,9 @@ type Dependency struct {
 	Advice  []Advice `json:"advice,omitempty"`
 }
 
-// WatchedColumns returns the columns whose change can affect a document; an update of other columns
-// is skipped. reads is the Reads field of the Dependency or of one of its lookups.
+// WatchedColumns returns the columns whose change can affect a document. An update of any other
+// column can be skipped. The result is the union of the given columns and Dependency.Mentioned.
+// Pass Dependency.Reads for the whole query, or Lookup.Reads for one occurrence of the table.
 func (d *Dependency) WatchedColumns(reads Reads) Reads {
 	if !reads.All {
 		reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, d.Mentioned))))
@@ -96,17 +99,19 @@ func (d *Dependency) WatchedColumns(reads Reads) Reads {
 	return reads
 }
 
-// Reads is the set of columns that a query reads according to name binding. A generated column that
-// the WAL or binlog lacks is replaced by its inputs.
+// Reads is the set of a table's columns that the column references in a query resolve to. If the
+// WAL or binlog lacks a generated column, the set holds the columns that it is computed from
+// instead.
 type Reads struct {
 	Columns []string `json:"columns,omitempty"`
 	All     bool     `json:"all,omitempty"` // every column, including those added later
 }
 
-// Lookup finds the keys of the documents that a row is part of. It has to run for the old and for
-// the new version of a changed row.
+// Lookup is a query that finds the keys of the documents that a changed row affects. It belongs to
+// one occurrence of the row's table in the store's query. It has to run for both the old and the
+// new version of the row.
 type Lookup struct {
-	Reads  Reads    `json:"reads"`  // of this occurrence
+	Reads  Reads    `json:"reads"`  // the columns read at that occurrence of the table
 	Inputs []string `json:"inputs"` // the columns whose values the lookup needs
 	// Direct is set if the input columns of the changed row already are the affected document's
 	// key, so that no SQL has to run. An example is order_lines.order_id for documents of orders.
@@ -124,10 +129,10 @@ type Lookup struct {
 	// Equals[i] of the documents' main table equals the column Inputs[i] of the changed row.
 	Equals []string `json:"equals,omitempty"`
 
-	// The fields below define the query that finds the affected documents. They are set even if
-	// Direct makes that query unnecessary.
+	// The fields below define the SQL query that finds the affected documents. They are set even if
+	// the changed row already holds the document's key, so that the query need not run.
 	SQL   string   `json:"sql"`
-	Types []string `json:"types"` // of the inputs
+	Types []string `json:"types"` // the SQL type of each column in Inputs
 	// for a recursive query: the recursive SELECT that walks the tree from the changed rows
 	Step       string `json:"step,omitempty"`
 	KeyColumns int    `json:"key_columns"`

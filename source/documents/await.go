@@ -10,12 +10,13 @@ import (
 )
 
 const (
-	// The interval at which AwaitVisible polls doubles from minPollInterval up to maxPollInterval.
+	// AwaitVisible first polls after minPollInterval, and doubles the pause up to maxPollInterval.
 	minPollInterval, maxPollInterval = time.Millisecond, 200 * time.Millisecond
 	// lostAfter is how long AwaitVisible waits for a transaction that the server does not know,
-	// before it assumes that a failover lost the transaction. The server may be the old primary,
-	// which the Loader leaves only when it sees the pipeline's new checkpoint. So the wait is
-	// several times as long as a checkpoint takes to reach the Loader.
+	// before it assumes that a failover lost the transaction. Giving up at once would be wrong: the
+	// Loader may still be connected to the old primary, while the transaction is on the new one.
+	// The Loader switches servers when it receives the pipeline's next checkpoint, so the wait is
+	// several times as long as that takes.
 	lostAfter = 15 * time.Second
 )
 
@@ -60,18 +61,21 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 	}
 }
 
-// shouldGiveUpOnCommits reports whether AwaitVisible should give up on the commits that the server
-// does not know, because a failover has lost them. It gives up lostAfter after began, the start of
-// the AwaitVisible call, or at once if all the commits predate an earlier call that gave up.
-func (l *Loader[C]) shouldGiveUpOnCommits(missing []source.Commit, began time.Time) bool {
+// shouldGiveUpOnCommits reports whether AwaitVisible should stop waiting for commits that the
+// server does not know, and assume that a failover lost them. That is the case once the wait has
+// lasted for the duration lostAfter.
+//
+// One failover should cost only one such wait. So when a wait times out, its start time is saved.
+// Later calls give up at once if all their missing commits are older than that time.
+func (l *Loader[C]) shouldGiveUpOnCommits(missing []source.Commit, waitStart time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !slices.ContainsFunc(missing, func(c source.Commit) bool { return !c.At.Before(l.lostBefore) }) {
 		return true
 	}
-	if time.Since(began) < lostAfter {
+	if time.Since(waitStart) < lostAfter {
 		return false
 	}
-	l.lostBefore = began
+	l.lostBefore = waitStart
 	return true
 }

@@ -32,10 +32,10 @@ type Key = []source.Value
 type Statement interface {
 	// KeyKinds returns the kinds of the key columns.
 	KeyKinds() []source.Kind
-	// Columns returns the columns of the query, in the order of the fields.
+	// Columns returns the query's result columns, in the same order as a document's fields.
 	Columns() []source.ResultColumn
-	// MainTableFilter says how to restrict the query's result to the keys that exist in its main
-	// table.
+	// MainTableFilter returns the filter that drops a result row if its key is not in
+	// source.Query.Table, the table that has one row per document.
 	MainTableFilter() MainTableFilter
 	// Run runs the query for the given keys. For each result row, it calls found with the index of
 	// the key that has exactly the same text as the row's key (see ValuesHaveSameText). If the
@@ -148,8 +148,9 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 		}
 		var key []byte
 		for _, row := range k.values.Changes {
+			// Skip a row whose key cannot be formatted. Such a row is never published to Kafka, and
+			// has no document.
 			if key, err = spelling.AppendKey(key[:0], row.New); err == nil {
-				// A row whose key cannot be formatted has no message, and therefore no document.
 				keys = append(keys, string(key))
 			}
 		}

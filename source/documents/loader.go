@@ -1,10 +1,11 @@
-// Package documents is the part of a source.Loader that Postgres, MySQL and MariaDB share: the pool
-// of two connections (loader.go), isolating the keys that make a statement fail (load.go), waiting
-// for commits (await.go), the query text (text.go), the effect of session settings (session.go),
-// and the read replica (replica.go).
+// Package documents runs a store's SQL query to load documents for a search index or cache. It is
+// the part of a source.Loader that Postgres, MySQL and MariaDB share: a small connection pool
+// (loader.go), isolating the keys that make a statement fail (load.go), waiting for commits
+// (await.go), the query text (text.go), the effect of session settings (session.go), and the read
+// replica (replica.go).
 //
-// Except through source.Replicated, a loader connects only to the server whose WAL or binlog is
-// being read. Every call to a server has a timeout.
+// A loader connects to the server whose WAL or binlog is being read. It uses a read replica only if
+// the caller asks for one with ReaderOnReplica. Every call to a server has a timeout.
 package documents
 
 import (

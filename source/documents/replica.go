@@ -110,9 +110,10 @@ func isReplicaBehindOrDiverged(err error) bool {
 	return errors.Is(err, errBehind) || errors.Is(err, errDiverged)
 }
 
-// awaitReplicaCaughtUp returns nil once a replica's position lies between primaryPosition, an
-// earlier position of the primary, and the primary's current position. A replica can also be ahead
-// for a moment, because MySQL sends a transaction before it commits.
+// awaitReplicaCaughtUp waits until the replica has replayed primaryPosition. It also requires that
+// the replica has no transaction that the primary lacks. A healthy replica can have one for a
+// moment, because MySQL sends a transaction before committing it. So both conditions are polled
+// until replayTimeout, after which the result is errBehind or errDiverged.
 func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primaryPosition source.Position) error {
 	for pause, began := 10*minPollInterval, time.Now(); ; pause = min(2*pause, maxPollInterval) {
 		at, reached, err := l.db.Replica.Replayed(replica, ctx, primaryPosition)
@@ -143,9 +144,10 @@ func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primary
 	}
 }
 
-// withReplicaCaughtUpCheck wraps do so that it first checks that the connection's read replica has
-// caught up. The check precedes every statement: a new connection may reach another replica, and a
-// promotion keeps connections open.
+// withReplicaCaughtUpCheck returns a function that checks that the read replica has caught up, and
+// then calls the given function. Every statement needs this check. A new connection may reach
+// another replica, and an open connection survives when its replica is promoted and stops following
+// the primary.
 func (d *documents[C]) withReplicaCaughtUpCheck(do func(context.Context, *pooledConn[C]) error) func(context.Context, *pooledConn[C]) error {
 	if d.admit == nil {
 		return do

@@ -15,12 +15,14 @@ import (
 // Loader's connections than the default that an ordinary client gets.
 type OverriddenSetting struct {
 	Name, Value, Default string
-	// Trials are extra values of the setting with which to run the query, to see whether the
-	// setting changes the result. Trying Default alone may show no difference in a few rows. For
-	// example, a time zone changes a date only near midnight.
+	// Trials are more values to try for this setting, besides the client's default, when testing
+	// whether the setting changes the query's result. The test loads only a few rows, on which the
+	// default may happen to make no difference. For example, a time zone changes a date only near
+	// midnight.
 	Trials []string
-	// Formats are the types whose output format the setting changes. Documents use their own format
-	// for these types, so such a change is not reported.
+	// Formats lists the column types that the server prints differently under this setting, such as
+	// dates under DateStyle. A difference in printing alone does not count as a changed result,
+	// because documents have their own format for these types.
 	Formats []source.Base
 	Fix     string
 }
@@ -105,8 +107,9 @@ func (d *documents[C]) diffDocumentsUnderSetting(ctx context.Context, k *pooledC
 	return "", nil
 }
 
-// loadDocumentsAsText prepares the statement again, because settings also apply when a statement is
-// parsed, and runs it.
+// loadDocumentsAsText loads the documents of the given keys under the connection's current session
+// settings, and returns their fields as text. It discards the cached prepared statement first,
+// because settings such as the time zone also affect how a statement is parsed.
 func (d *documents[C]) loadDocumentsAsText(ctx context.Context, k *pooledConn[C], keys []string) (documentTexts, []source.ResultColumn, error) {
 	spelling, err := d.keyCodec()
 	if err != nil {

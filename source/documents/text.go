@@ -99,8 +99,8 @@ func (s Syntax) eraseMySQLSelectModifiers(sql string) string {
 		case "select":
 			options = true
 		case "sql_cache", "sql_no_cache", "sql_calc_found_rows", "sql_buffer_result", "high_priority":
-			// Not all of these SELECT options are reserved words. In "SELECT sql_cache, b", for
-			// example, sql_cache is a column and must stay.
+			// Blank out the word only if it is used as a SELECT option. Some of these words are
+			// also valid column names, as in "SELECT sql_cache, b".
 			if options = options && !afterColumn.MatchString(rest); options {
 				copy(result[at:], strings.Repeat(" ", len(token)))
 			}

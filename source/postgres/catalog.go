@@ -121,7 +121,8 @@ func (h *relation) inReplicaIdentity(column string) bool {
 }
 
 // hasUsableReplicaIdentity reports whether the application can still run UPDATE and DELETE on the
-// table once it is published. replicaIdentityProblem gives the reason for a single partition.
+// table once it is in a publication. For a partitioned table, every partition must have a usable
+// replica identity.
 func (t *table) hasUsableReplicaIdentity() bool { return t.relationWithBadIdentity() == nil }
 
 // relationWithBadIdentity returns the table or its first partition whose replica identity would

@@ -18,8 +18,10 @@ const catalogIdleTimeout = time.Second
 
 // catalogClient implements pgoutput.Catalog and pgoutput.Transactions by querying the server. It
 // connects on demand, because queries are rare and a connection that is idle for days would break.
-// But queries come in bursts of thousands: on a new replication connection, the server describes a
-// table again before the first row of each partition. So the connection is kept briefly.
+//
+// It keeps the connection briefly, because queries can come in bursts of thousands. On a new
+// replication connection, the server resends a partitioned table's definition once for each of its
+// partitions, and each definition can make the decoder query the catalog.
 type catalogClient struct {
 	conn *pgx.ConnConfig
 	keys *primaryKeyHistory // nil: no key is remembered
@@ -92,10 +94,13 @@ func (c *catalogClient) NewestMatchingPrimaryKey(table uint32, fits func([]strin
 	return c.keys.newestMatchingKey(table, fits)
 }
 
-// rolledBackSQL asks whether any of the given transactions was rolled back. pg_xact_status needs
-// 64-bit IDs, so each 32-bit ID is widened using the server's newest ID, which is less than 2^31
-// away. Only the status aborted, or none, counts: a savepoint is still "in progress" until the
-// commit of its transaction becomes visible.
+// rolledBackSQL asks whether any of the given subtransactions (savepoints) was rolled back. It
+// treats the pg_xact_status results "aborted" and NULL as rolled back. It does not require
+// "committed", because a subtransaction stays "in progress" until the commit of its parent becomes
+// visible.
+//
+// pg_xact_status needs 64-bit IDs. Each 32-bit ID is widened using the server's newest ID, which is
+// less than 2^31 away.
 const rolledBackSQL = `SELECT coalesce(bool_or(coalesce(pg_xact_status((newest + ((id - newest + 2147483648) & 4294967295) - 2147483648)::text::xid8), 'aborted') = 'aborted'), false)
 	FROM unnest($1::bigint[]) id, (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS newest) now`
 

@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// CheckOptions holds what Check needs of a pipeline besides its Config.
+// CheckOptions holds the facts about a pipeline that Check needs in addition to the Config.
 type CheckOptions struct {
-	Pipeline string // name, for commands in fixes
+	Pipeline string // the pipeline's name, used in the CLI commands that Check suggests
 	// Checkpoint asks a running node for the pipeline's position, which is "" if there is none yet.
 	// Checkpoint is nil if no node is running, because only nodes know the position.
 	Checkpoint func(context.Context) (source.Position, error)

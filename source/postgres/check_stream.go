@@ -19,9 +19,11 @@ import (
 )
 
 const (
-	// probeWait is how long the check waits for its heartbeat.
+	// probeWait is how long `kafkasync check` waits for the slot to deliver a test heartbeat.
 	probeWait = 10 * time.Second
-	// probeMaxLag is the most WAL that the check reads to reach its heartbeat.
+	// probeMaxLag is the largest slot lag, in bytes, at which `kafkasync check` still writes a test
+	// heartbeat and reads it back from the slot. The check must first read all the WAL that
+	// precedes the heartbeat.
 	probeMaxLag = 64 << 20
 )
 
@@ -43,11 +45,13 @@ func (c *checker) checkDecodingSpill(ctx context.Context, conn *pgx.Conn) {
 		return
 	}
 	if spilled > total/10 && !raised {
-		// There is no warning once logical_decoding_work_mem has been raised, because the spill
-		// counters keep their old values, and only a superuser can reset them.
+		// Warn only while logical_decoding_work_mem is below the recommended value. The spill
+		// counters are cumulative and only a superuser can reset them, so the warning would
+		// otherwise remain after the operator has raised the setting.
 		//
-		// The advice puts the setting into the URL's options parameter. kafkasync would also accept
-		// it as a parameter of its own, but other Postgres clients that use the same URL may not.
+		// The advice puts the setting inside the URL's options parameter. kafkasync would also
+		// accept ?logical_decoding_work_mem=256MB, but other Postgres clients that use the same URL
+		// may not.
 		c.Warnf("P25", "large transactions are decoded more slowly, and fill the server's disk while they are read",
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; -- then restart kafkasync; or, "+
 				"instead of altering the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
@@ -159,8 +163,9 @@ func (c *checker) releaseSlot(ctx context.Context, conn *pgx.Conn, replication *
 	}
 }
 
-// awaitMessage reads the slot until a message with the content arrives. The server sends everything
-// after the slot's confirmed LSN, decoded as for a stream.
+// awaitMessage reads the slot until it receives a message that contains the given text. The server
+// decodes and sends all changes after the slot's confirmed LSN, just as it does for a running
+// pipeline.
 func (c *checker) awaitMessage(ctx context.Context, conn *pgconn.PgConn, content string) error {
 	doing := "reading slot " + c.slot.Name
 	err := pglogrepl.StartReplication(ctx, conn, quoteName(c.slot.Name), c.slot.ConfirmedFlush, pglogrepl.StartReplicationOptions{

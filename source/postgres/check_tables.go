@@ -196,9 +196,11 @@ func (c *checker) checkWatchedColumnsHaveOldValues(t *table) {
 	}
 }
 
-// checkPartitionedTableHasKey gives a hint for a partitioned table without a primary key, because
-// each new partition then needs its own. Postgres before 14.6 also requires a replica identity on
-// the parent if a statement matches no partition.
+// checkPartitionedTableHasKey gives a hint if a partitioned table has no primary key. New
+// partitions then inherit none, so each must be created with its own primary key.
+//
+// It also warns if the parent table has no replica identity on Postgres before 14.6. There, an
+// UPDATE or DELETE fails if its WHERE clause rules out every partition.
 func (c *checker) checkPartitionedTableHasKey(t *table) {
 	if t.Kind == 'p' && t.replicaIdentityProblem() != "" && c.server.Version < 140006 {
 		c.Warnf("P11", "while the table is published, an UPDATE or DELETE that matches no partition fails with an error instead "+
@@ -283,8 +285,9 @@ func (c *checker) findChildHoldingRowsOfParent(ctx context.Context, conn *pgx.Co
 // checkPublication checks that the publication includes all changes of the captured tables, or that
 // the pipeline can extend it.
 func (c *checker) checkPublication() {
-	// Include tables whose config rule is still wrong, so that the operator has to run the
-	// suggested statement only once.
+	// The findings below may suggest a CREATE or ALTER PUBLICATION statement. List a table in it
+	// even if the table's entry in the config file has an error. The operator then need not alter
+	// the publication again after correcting the config.
 	publishable := slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool { return !t.hasUsableReplicaIdentity() || t.isUnlogged() })
 	name, p := c.source.cfg.Publication, c.pub
 	switch {

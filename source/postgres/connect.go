@@ -97,7 +97,9 @@ func reloadCertificates(conn *pgx.ConnConfig) (current *pgx.ConnConfig, reloadEr
 
 // withCertificateReloadError adds the error of reloadCertificates, if any, to a connection error.
 func withCertificateReloadError(err, reloadErr error) error {
-	fault := urlFault(reloadErr) // without the URL, and with a class that is not that of err
+	// urlFault gives a text that omits the URL, which may contain a password. Only that text is
+	// used, so that the connection error still decides whether to retry.
+	fault := urlFault(reloadErr)
 	if fault == nil {
 		return err
 	}
@@ -221,9 +223,9 @@ func removeIgnorableLibpqOptions(conn *pgx.ConnConfig) {
 		case "keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count", "tcp_user_timeout",
 			// libpq ignores some of these too.
 			"sslcompression", "gsslib", "gssdelegation", "authtype", "tty",
-			// Only the primary is used, so the order of the hosts does not matter.
+			// Host shuffling can be dropped, because kafkasync always picks the primary.
 			"load_balance_hosts",
-			"fallback_application_name", "replication": // set by this package
+			"fallback_application_name", "replication": // this package sets its own values
 			delete(conn.RuntimeParams, name)
 		case "gssencmode":
 			if value != "require" {

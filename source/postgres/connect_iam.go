@@ -30,7 +30,7 @@ func useIAMAuth(conn *pgx.ConnConfig, region string) error {
 	conn.AfterNetConnect = func(ctx context.Context, own *pgconn.Config, c net.Conn) (_ net.Conn, err error) {
 		// Each connection has its own copy of the settings.
 		own.Password, err = signer.DatabaseToken(ctx, address, own.User)
-		// pgx closes c after an error.
+		// Return the network connection even with an error, because pgx then calls Close on it.
 		return c, err
 	}
 	return nil

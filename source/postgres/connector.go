@@ -18,8 +18,9 @@ import (
 // same URL syntax, authentication and text formats as the connections of a Source.
 type Connector struct{ conn *pgx.ConnConfig }
 
-// durableSQL replaces the synchronous_commit that sessionSQL sets. A destination database must not
-// lose a write that it has acknowledged, so commits also wait for a synchronous standby.
+// durableSQL restores the session's default synchronous_commit, but raises "off" to "local". It
+// undoes sessionSQL, which stops commits from waiting for a synchronous standby. A Connector writes
+// documents to a database, and an acknowledged write must survive a crash or a failover.
 const durableSQL = `SELECT set_config(name, CASE reset_val WHEN 'off' THEN 'local' ELSE reset_val END, false)
 	FROM pg_settings WHERE name = 'synchronous_commit'`
 

@@ -44,11 +44,11 @@ type captureTracker struct {
 	origin walPosition
 
 	last tableInventory // of the last poll
-	// compared holds the database's tables as last compared with the stored list of captured
-	// tables.
+	// The next two fields are a snapshot of the database's tables from when the stored list of
+	// captured tables was last updated. Each catalog poll compares with it to detect changes.
 	compared        []inventoryEntry
-	schemaHash      string                           // the inventory's hash in the same comparison
-	awaitingCapture map[string]*tableAwaitingCapture // by membership
+	schemaHash      string                           // tableInventory.schemaHash of that snapshot
+	awaitingCapture map[string]*tableAwaitingCapture // keyed by publicationMembershipID
 	// problems maps the name of each table whose changes are not all captured to the reason. Each
 	// call to inspectTables starts it afresh.
 	problems     map[string]error
@@ -56,8 +56,8 @@ type captureTracker struct {
 	skipped      *skippedTables
 	retryAt      time.Time     // when to try again to publish the remaining tables
 	refreshTook  time.Duration // how long the last poll read the catalog
-	// confirmed returns the confirmed LSN, before which no later run reads. It is nil while the
-	// stream is being opened.
+	// confirmed returns the LSN that was confirmed to the server. A restarted pipeline never reads
+	// WAL older than this. The function is nil while the stream is being opened.
 	confirmed func() pglogrepl.LSN
 	rewrites  rewriteState
 }
@@ -207,8 +207,9 @@ func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Con
 	if err := ct.syncCapturedTables(ctx, conn, inv); err != nil {
 		return err
 	}
-	// publishTables may reload inv. Remember the version that was compared, so that the next poll
-	// still notices what changed in between.
+	// Take the snapshot of the tables now, because publishTables may read them from the catalog
+	// again. DDL that shows up only in that second read has not been handled, so the next poll must
+	// still see it as a change.
 	compared, shape := inv.entries, inv.schemaHash
 	if _, err := ct.publishTables(ctx, conn, inv, found); err != nil {
 		return err

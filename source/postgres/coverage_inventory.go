@@ -140,8 +140,8 @@ func publicationMembershipID(addedAs byte, addedByOID, tableOID uint32, publicat
 // parseOIDFromCapturedTableID extracts the table's OID from source.Coverage.ID, the ID under which
 // a captured table is stored. For t16411.16385@742["id"], it returns 16385.
 func parseOIDFromCapturedTableID(id string) uint32 {
-	// Avoid decodeCapturedTableID, which also parses the key: with many tables this is a hot
-	// path.
+	// decodeCapturedTableID would also parse the primary key columns in the brackets. That is too
+	// slow here, because with many tables this is a hot path.
 	membership, _, _ := strings.Cut(id, "[")
 	_, digits, _ := strings.Cut(membership, ".")
 	digits, _, _ = strings.Cut(digits, "@")

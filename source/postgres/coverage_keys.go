@@ -69,9 +69,9 @@ func (o *primaryKeyHistory) setNewest(tableOID uint32, key []string) {
 	o.byTable[tableOID] = append(others[max(0, len(others)-maxOrders+1):], key)
 }
 
-// addIfUnknown adds a primary key to a table's history, unless the history already has a key with
-// the same columns. It is for a key that may be outdated, so a known key keeps its place in the
-// history and does not become the newest.
+// addIfUnknown appends a primary key to a table's history as the newest entry, unless the history
+// already has a key with the same columns. Unlike setNewest, it never reorders the history. Use it
+// for a key that may be outdated.
 func (o *primaryKeyHistory) addIfUnknown(table uint32, key []string) {
 	if o.newestMatchingKey(table, func(known []string) bool { return sameSet(known, key) }) == nil {
 		o.setNewest(table, key)
@@ -208,19 +208,20 @@ func queryKeyColumns(ctx context.Context, conn *pgx.Conn, found []table) (map[ui
 	return keys, err
 }
 
-// keyColumnsChanged reports whether the primary key, previously old, now consists of different
-// columns rather than renamed ones. It compares attribute numbers if cacheKeyColumnNumbers has
-// stored them, and otherwise falls back to names.
-func (o *primaryKeyHistory) keyColumnsChanged(t *table, old []string, now keyColumns) bool {
+// keyColumnsChanged reports whether the table's primary key now consists of different columns.
+// Renaming a key column does not count as a change. It compares attribute numbers if
+// cacheKeyColumnNumbers has stored them, and otherwise column names.
+func (o *primaryKeyHistory) keyColumnsChanged(t *table, oldNames []string, currentKey keyColumns) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if was, known := o.attnums[t.OID]; known {
-		return was != now.Numbers
+		return was != currentKey.Numbers
 	}
-	return len(old) > 0 && !sameSet(old, t.primaryKey()) && !sameSet(old, now.Names)
+	return len(oldNames) > 0 && !sameSet(oldNames, t.primaryKey()) && !sameSet(oldNames, currentKey.Names)
 }
 
-// cacheKeyColumnNumbers stores the attribute numbers of the keys.
+// cacheKeyColumnNumbers remembers the attribute numbers of each table's primary key columns, for
+// the next call to keyColumnsChanged. The argument is keyed by table OID.
 func (o *primaryKeyHistory) cacheKeyColumnNumbers(keys map[uint32]keyColumns) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

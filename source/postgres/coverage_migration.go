@@ -48,11 +48,12 @@ func (ct *captureTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, be
 	return complete, gaps, nil
 }
 
-// withoutTopicConflicts stops capturing a renamed table if its new name maps to the Kafka topic of
-// another table. It removes such tables from after, the updated list of captured tables, so their
-// rows are skipped from then on. The topic's owner is a table that was already captured, or one
-// that has taken over the old name. For example, an application moves events to archive.events and
-// creates a new events table, which keeps the topic.
+// withoutTopicConflicts returns the new list of captured tables without any renamed table whose new
+// name maps to another table's Kafka topic. The rows of a removed table are skipped from then on.
+//
+// In a conflict, the topic goes to the table whose name was already captured, even if that name now
+// belongs to a new table. For example, an application moves events to archive.events and creates a
+// new events table. The new table keeps the topic, and archive.events is removed.
 func (ct *captureTracker) withoutTopicConflicts(inv *tableInventory, before, after []source.Coverage) []source.Coverage {
 	renamed := renamedTables(before, after)
 	known, ok := ct.source.selector.(topicAssigner)
@@ -153,8 +154,9 @@ type rewriteState struct {
 // pipeline, by reusing the relfilenodes that the previous stream saw last. An ALTER TABLE that
 // rewrites a table can itself cause the restart, for example by changing a column's type.
 func (ct *captureTracker) reuseRelfilenodesOfLastStream() {
-	// Relfilenodes that were read more than a minute ago are not reused. Over a longer time, a
-	// table may have had both VACUUM FULL and ANALYZE, which together look like a TRUNCATE.
+	// Use the previous stream's relfilenodes only if they are less than a minute old. A TRUNCATE is
+	// inferred from a new relfilenode plus a recent ANALYZE. Over a longer time, VACUUM FULL and a
+	// routine ANALYZE could both have run, and be mistaken for a TRUNCATE.
 	const moment = time.Minute
 	last := ct.source.rewrites.Load()
 	if last != nil && last.server.system == ct.origin.system && last.server.timeline == ct.origin.timeline && time.Since(last.at) < moment {
@@ -236,23 +238,23 @@ func wereRowsRewrittenSinceXID(ctx context.Context, conn *pgx.Conn, table string
 	return len(rows) > 0 && string(rows[0][0]) == "t", nil
 }
 
-// queryTruncatedPartitions returns the partitioned tables of which a partition was truncated on its
-// own, which logical decoding does not report. The argument tables lists the relations with a new
-// relfilenode since the previous catalog poll, and ago is the time since that poll began.
+// queryTruncatedPartitions returns the partitioned tables in which an individual partition was
+// truncated. Logical decoding does not report that. Only the partitions in changedOIDs, which have
+// a new relfilenode since the previous catalog poll, can count as truncated.
 //
 // VACUUM FULL and CLUSTER also assign a new relfilenode. They set reltuples, whereas TRUNCATE
-// leaves it unknown until the next ANALYZE. A partition that was analyzed since the previous poll
-// could be either case, and counts as truncated.
+// leaves it unknown until the next ANALYZE. If such a partition was analyzed since the previous
+// poll, the cause cannot be told, and the partition counts as truncated.
 //
-// TRUNCATE of the whole table is decoded normally, and is recognized by all partitions being
-// truncated in one transaction. If there is only one partition, the two cases look the same, so
-// both are returned.
-func queryTruncatedPartitions(ctx context.Context, conn *pgx.Conn, tables []uint32, ago time.Duration) (map[uint32]bool, error) {
+// A table is left out if all its partitions were truncated in one transaction. That is taken for a
+// TRUNCATE of the whole table, which is decoded normally. A table with only one partition is never
+// left out, because either kind of TRUNCATE looks the same there.
+func queryTruncatedPartitions(ctx context.Context, conn *pgx.Conn, changedOIDs []uint32, sinceLastPoll time.Duration) (map[uint32]bool, error) {
 	rows, err := conn.Query(ctx, `SELECT root FROM (
 			SELECT pg_partition_root(oid)::oid AS root, xmin::text AS changed, oid = ANY($1::oid[]) AND (reltuples < 0 OR
 				coalesce(greatest(pg_stat_get_last_analyze_time(oid), pg_stat_get_last_autoanalyze_time(oid)) > clock_timestamp() - $2::interval, false)) AS truncated
 			FROM pg_class WHERE relispartition AND relkind = 'r') part
-		GROUP BY root HAVING bool_or(truncated) AND NOT (bool_and(truncated) AND count(*) > 1 AND count(DISTINCT changed) = 1)`, tables, ago)
+		GROUP BY root HAVING bool_or(truncated) AND NOT (bool_and(truncated) AND count(*) > 1 AND count(DISTINCT changed) = 1)`, changedOIDs, sinceLastPoll)
 	if err != nil {
 		return nil, err
 	}
@@ -292,9 +294,9 @@ func (ct *captureTracker) detectTableRewrites(ctx context.Context, conn *pgx.Con
 		if err != nil {
 			return classifyError(err, "looking for rewritten tables")
 		}
-		// A partition that was analyzed since the previous poll counts as truncated, because
-		// ANALYZE erases the evidence of a TRUNCATE. Look back one second further: a busy server
-		// reads its clock later than we do, and could miss an ANALYZE right after that poll.
+		// The query looks for an ANALYZE since the previous poll, because ANALYZE hides the signs
+		// of a TRUNCATE. The server subtracts this duration from its own clock, which a busy server
+		// reads late. The extra second keeps the start of the period from slipping past that poll.
 		truncated, err := queryTruncatedPartitions(ctx, conn, other, time.Since(ct.rewrites.at)+time.Second)
 		if err != nil {
 			return classifyError(err, "looking for truncated partitions")

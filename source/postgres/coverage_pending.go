@@ -23,7 +23,7 @@ type tableAwaitingCapture struct {
 	barrier      int64
 	since        time.Time
 	loggedHolder string // the open transaction that was last logged as the reason for waiting
-	empty        bool   // the table had no rows when it was already published, so none are missing
+	empty        bool   // the table was empty after it joined the publication, so no row was missed
 }
 
 // explainWaitAfter is how long a new table waits for an open transaction before that is logged.
@@ -70,7 +70,7 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 	}
 	ready, later, err := ct.invalidateWalsenderCache(ctx, conn, ready)
 	for _, e := range later {
-		// With no transaction ID to wait for, the table is tried again at the next catalog poll.
+		// The table must wait for a reconnect. Its barrier stays 0, so every poll checks it again.
 		ct.awaitingCapture[e.Membership] = &tableAwaitingCapture{since: time.Now(), empty: empty[e.OID]}
 	}
 	if err != nil || len(ready) == 0 {
@@ -222,30 +222,29 @@ func (ct *captureTracker) tablesAwaitingCapture(covered []source.Coverage) []inv
 	return pending
 }
 
-// addToCapturedTableList adds the ready tables to the list of captured tables, and saves the list.
-// For each table that may have had earlier changes, it records that those up to since were missed.
-func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, since source.Position) error {
-	// Both maps are keyed by table name; joining holds the OIDs.
-	gaps, joining := make(map[string]source.Gap, len(ready)), make(map[string]uint32, len(ready))
+// addToCapturedTableList adds tables to the list of captured tables, and saves the list. If a table
+// may have changed before captureStart, its changes up to that position are recorded as missed.
+func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, captureStart source.Position) error {
+	gaps, oidByName := make(map[string]source.Gap, len(ready)), make(map[string]uint32, len(ready))
 	for _, e := range ready {
-		joining[e.Name] = e.OID
+		oidByName[e.Name] = e.OID
 		if empty[e.OID] {
 			ct.source.log.InfoContext(ctx, "started capturing changes of a new table", "table", e.Name)
 			continue
 		}
-		gaps[e.Name] = source.Gap{Table: e.Name, To: since, Cause: causeLate}
+		gaps[e.Name] = source.Gap{Table: e.Name, To: captureStart, Cause: causeLate}
 	}
 	covered = slices.DeleteFunc(covered, func(c source.Coverage) bool {
-		oid, joins := joining[c.Table]
-		if joins {
+		oid, isAdded := oidByName[c.Table]
+		if isAdded {
 			// Record missed changes even for an empty table: consumers may still hold deleted rows.
 			cause := causeInterrupted
 			if oid != parseOIDFromCapturedTableID(c.ID) {
 				cause = source.Recreated
 			}
-			gaps[c.Table] = source.Gap{Table: c.Table, To: since, Cause: cause}
+			gaps[c.Table] = source.Gap{Table: c.Table, To: captureStart, Cause: cause}
 		}
-		return joins
+		return isAdded
 	})
 	for _, e := range ready {
 		id, err := encodeCapturedTableID(e.Membership, ct.source.keys.newestMatchingKey(e.OID, nil))

@@ -36,7 +36,8 @@ func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, 
 		if err != nil && ctx.Err() != nil {
 			return err
 		}
-		// A problem is already recorded if the table could not be withdrawn from the publication.
+		// Do not overwrite a problem that this poll has already recorded for the table, such as a
+		// failed attempt to remove it from the publication.
 		if err != nil && ct.problems[t.Name] == nil {
 			ct.logProblem(ctx, t.Name, err)
 		}
@@ -50,9 +51,9 @@ func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, 
 	if err != nil {
 		return err
 	}
-	// Replace inv, the list of tables, with one that shows the added tables as published. An
-	// unrelated schema change in the new list is not overlooked: the next catalog poll compares
-	// against the list from before this call.
+	// Update the caller's inventory of tables, so that it shows the added tables as published. The
+	// new inventory may also contain unrelated schema changes. The next catalog poll still detects
+	// those, because applyCatalogChanges keeps the old inventory for comparison.
 	now.lsn = inv.lsn
 	*inv = now
 	if now.publication == nil {

@@ -21,22 +21,27 @@ import (
 // table that a dump restore loads before adding its key. Its rows must not block other tables, and
 // are missing from Kafka until its capture starts.
 //
-// The decoder runs concurrently with the captureTracker, which starts a table's capture in three
-// steps. First it makes the decoder discard its cached decisions to skip tables. Then it reads the
-// end of the WAL. Last it saves the table as captured, with all changes up to that position
-// recorded as missed. That record includes the rows skipped before the first step. Rows that are
-// skipped between the first and the last step are recorded as missed separately.
+// The decoder keeps running while the captureTracker starts to capture such a table. The tracker
+// takes three steps:
+//
+//  1. It invalidates the decoder's cached decisions to skip tables.
+//  2. It reads the position of the end of the WAL.
+//  3. It saves the table as captured, and records all changes up to that position as missed.
+//
+// Step 3 accounts for the rows that the decoder skipped before step 1. Rows skipped between steps 1
+// and 3 may lie beyond that WAL position, so they are recorded as missed separately.
 type skippedTables struct {
 	source  *Source
 	memory  *lockedPipelineState
 	catalog *catalogClient
-	// decisionVersion is incremented when the decoder must decide again which tables to skip,
-	// because the capture of a table may soon start.
+	// The decoder caches, for each table, its decision whether to skip the table's rows.
+	// Incrementing decisionVersion invalidates that cache. This happens when a skipped table may be
+	// about to be captured.
 	decisionVersion atomic.Uint64
 
 	mu sync.Mutex
-	// capturable holds the published tables that can be captured, as of the last call to
-	// addToPublication.
+	// capturable holds the OIDs of the tables in the publication that meet the requirements for
+	// capture, such as having a key. Each call to addToPublication updates it.
 	capturable map[uint32]bool
 	skipped    map[uint32]bool // tables of which rows were skipped
 
@@ -44,9 +49,9 @@ type skippedTables struct {
 	// captured tables by OID. The cache is valid while capturedNamesVersion equals decisionVersion.
 	capturedNames        map[uint32]string
 	capturedNamesVersion uint64
-	// skippedAtVersion remembers the uncaptured tables whose undecodable rows are skipped. Each
-	// entry holds decisionVersion plus 1, so that it expires when that counter changes and 0 means
-	// no entry.
+	// skippedAtVersion caches, by table OID, that a table is not captured, so that a decoding error
+	// in its rows can be ignored. An entry is valid while it equals decisionVersion+1. The offset
+	// keeps a missing entry, which reads as 0, from being valid.
 	skippedAtVersion map[uint32]uint64
 	lost             undecodableRows
 }

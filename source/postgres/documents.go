@@ -28,9 +28,10 @@ type documentConn struct {
 	prefersIndexes bool         // preferIndexesSQL has run
 }
 
-// NewLoader returns a loader that runs SQL queries for the documents of a search index or cache; it
-// does not connect. checkpoint returns the committed position of the pipeline, or "" if any primary
-// will do.
+// NewLoader returns a loader that runs SQL queries for the documents of a search index or cache. It
+// does not connect yet. The loader must query the same primary that the pipeline reads, and
+// identifies that server by the position that the checkpoint callback returns. If the position is
+// "", the loader accepts any primary.
 func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 	return s.newLoader(checkpoint)
 }
@@ -74,8 +75,8 @@ func (s *Source) openDocumentReader(ctx context.Context, settings *pgx.ConnConfi
 		"jit":                             "off",
 		"max_parallel_workers_per_gather": "0",
 	})
-	// Each analysis of a user's query runs dozens of catalog queries, and so does the first
-	// document load after a few idle seconds. Planning them takes much longer than running them.
+	// Cache prepared statements, because planning a catalog query takes much longer than running
+	// it. Dozens of catalog queries run whenever a user's query is analyzed or prepared again.
 	settings.DefaultQueryExecMode = pgx.QueryExecModeCacheStatement
 	reader, err := (&Source{conn: settings, selector: documents.KeyColumns{Selector: s.selector}}).Read(ctx)
 	pages, _ := reader.(*pageReader)

@@ -14,7 +14,7 @@ import (
 )
 
 // overridableSettings lists the loader's session settings that can change a query's result. The
-// values are left empty.
+// caller fills in the fields Value and Default.
 func overridableSettings() []documents.OverriddenSetting {
 	return []documents.OverriddenSetting{
 		{

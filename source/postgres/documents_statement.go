@@ -30,10 +30,11 @@ type documentStatement struct {
 	kinds []source.Kind
 	scope documents.MainTableFilter
 
-	// sql selects the key's 1-based ordinal, the key columns and the document fields. It takes one
-	// text[] parameter per key column, and is prepared as name.
+	// The next two fields are the text and the name of the prepared statement. The statement takes
+	// the requested keys as one text[] parameter per key column. Each result row holds the 1-based
+	// index of its key in those arrays, the key columns, and the document fields.
 	sql, name string
-	decoders  []pgoutput.ValueDecoder // of the columns that follow the number
+	decoders  []pgoutput.ValueDecoder // of the columns that follow the index
 	fields    []source.Field
 	columns   []source.ResultColumn
 }
@@ -228,8 +229,9 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 // KeyKinds implements documents.Statement.
 func (s *documentStatement) KeyKinds() []source.Kind { return s.kinds }
 
-// Run implements documents.Statement. Both statements share one round trip and one transaction, so
-// no ALTER TABLE can come between them.
+// Run implements documents.Statement. It executes two prepared statements: the first fails if the
+// query's columns have changed, and the second loads the documents. They share one round trip and
+// one transaction, so no ALTER TABLE can come between them.
 func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found func(int, []source.Field)) error {
 	arrays := make([][]byte, len(s.key))
 	for i := range arrays {

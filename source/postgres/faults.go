@@ -103,8 +103,8 @@ func diagnoseKnownError(err error) (*kafkasync.Fault, error) {
 	return fault, oneLineError{err}
 }
 
-// serverFault returns the Fault for an error of the server that can occur on any connection, nil if
-// it is not known.
+// serverFault converts a Postgres error to a Fault. It handles the errors that are not specific to
+// one kind of connection, and returns nil for an error that it does not recognize.
 func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 	if fault := lostWALFault(pg); fault != nil {
 		return fault
@@ -118,8 +118,8 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 			return &kafkasync.Fault{What: "the server's lock table is full", Fix: fixLocks}
 		}
 	case "58P01":
-		// The missing file may be any. For example, pgoutput.so is missing for a moment while its
-		// package is upgraded.
+		// This code (undefined_file) does not say which file is missing, and the cause may be
+		// temporary. For example, pgoutput.so is missing for a moment during a package upgrade.
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "a file is missing on the server", Fix: "check the server's installation and the server log"}
 	}
 	if fault := faultForSQLState(pg.Code); fault.What != "" {

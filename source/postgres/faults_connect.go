@@ -207,16 +207,16 @@ const refusedTLS = "server refused TLS connection"
 // if the address was also tried without TLS, because the refusal is then not the cause.
 func distinctConnectErrorTexts(attempts []error) []string {
 	var texts []string
-	plain := map[string]bool{} // addresses that were tried without TLS, or whose server has it
+	hasOtherError := map[string]bool{} // by address: it has an error besides a refusal of TLS
 	for _, attempt := range attempts {
 		text := joinLines(attempt.Error())
 		if !slices.Contains(texts, text) {
 			texts = append(texts, text)
 		}
-		plain[addressInConnectError(text)] = plain[addressInConnectError(text)] || !strings.Contains(text, refusedTLS)
+		hasOtherError[addressInConnectError(text)] = hasOtherError[addressInConnectError(text)] || !strings.Contains(text, refusedTLS)
 	}
 	return slices.DeleteFunc(texts, func(text string) bool {
-		return strings.Contains(text, refusedTLS) && plain[addressInConnectError(text)]
+		return strings.Contains(text, refusedTLS) && hasOtherError[addressInConnectError(text)]
 	})
 }
 

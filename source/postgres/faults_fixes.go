@@ -18,8 +18,8 @@ func (h *relation) adviseReplicaIdentityRepair(p *publication) faults.Fix {
 	return h.adviseReplicaIdentity(nil)
 }
 
-// otherPublicationsNote is appended to the advice to publish generated columns, when UPDATE and
-// DELETE fail until every publication does so.
+// otherPublicationsNote is appended to the advice to set publish_generated_columns. UPDATE and
+// DELETE on the table keep failing until all of its publications have that option.
 const otherPublicationsNote = " -- repeat this for every other publication that includes the table"
 
 func publishGeneratedColumnsSQL(publication string) string {
@@ -78,10 +78,11 @@ func (h *relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
 	return faults.Fix{}
 }
 
-// adviseLoggingFullOldRows returns the advice for a table whose WAL lacks the full old rows that
-// the config setting named key needs.
-func (h *relation) adviseLoggingFullOldRows(key string) faults.Fix {
-	or := "remove " + key + " from the rule"
+// adviseLoggingFullOldRows returns the advice for a table whose config option, "ignore" or
+// "changed", needs the full old row in the WAL. The advice is to set REPLICA IDENTITY FULL where
+// that is safe, or to remove the option.
+func (h *relation) adviseLoggingFullOldRows(option string) faults.Fix {
+	or := "remove " + option + " from the rule"
 	if h.UnsentIfFull {
 		return faults.Fix{Text: or + "; do not use REPLICA IDENTITY FULL: " + brokenByFull}
 	}

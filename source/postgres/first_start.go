@@ -104,13 +104,13 @@ func tablesToPublishBeforeSlotCreation(configured []table, alreadyCaptured []sou
 }
 
 // storeInitialCapturedTables saves the list of captured tables before the slot is created. At the
-// very first start, the list gets every table of found that is in the publication.
+// very first start, the list consists of the given tables that are in the publication.
 //
-// A list may exist already, after a crash or after `recover` has skipped changes. Then no table is
-// added to it. `recover` marks only the skipped range as missed, but all changes of an unlisted
-// table are missing from Kafka. So that table is added later like a new one, with its whole history
-// recorded as missed. A listed table that was dropped, or whose capture was interrupted, keeps that
-// state until it is added again.
+// A list may exist already, after a crash or after `kafkasync recover` has skipped a range of WAL.
+// Then no table is added here. None of an unlisted table's changes are in Kafka, but `recover`
+// records only the skipped range as missed. So an unlisted table is added later like a new table,
+// which records its whole history as missed. A listed table that was dropped, or whose capture was
+// interrupted, keeps that state until it is added again.
 func (s *Source) storeInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.Memory, found []table, server walPosition) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {
@@ -133,27 +133,27 @@ func (s *Source) storeInitialCapturedTables(ctx context.Context, conn *pgx.Conn,
 	return memory.SaveCapturedTables(ctx, covered, nil)
 }
 
-// buildCapturedTableList builds the new list of captured tables from the previous list, before, and
-// the publication. It includes only tables for which the callback wants returns true. See
-// storeInitialCapturedTables.
-func (s *Source) buildCapturedTableList(ctx context.Context, conn *pgx.Conn, before []source.Coverage, wants func(table string) bool) (covered []source.Coverage, err error) {
+// buildCapturedTableList builds the new list of captured tables from the previous list and the
+// publication. It leaves out the tables that the filter function rejects. If a previous list
+// exists, no table is added to it; storeInitialCapturedTables explains why.
+func (s *Source) buildCapturedTableList(ctx context.Context, conn *pgx.Conn, previous []source.Coverage, filter func(table string) bool) (covered []source.Coverage, err error) {
 	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
 	if err != nil {
 		return nil, err
 	}
-	of := make(map[uint32]source.Coverage, len(before)) // by table
-	for _, c := range before {
+	previousByOID := make(map[uint32]source.Coverage, len(previous))
+	for _, c := range previous {
 		if _, dropped := c.DroppedAt(); !dropped {
-			of[parseOIDFromCapturedTableID(c.ID)] = c
+			previousByOID[parseOIDFromCapturedTableID(c.ID)] = c
 		}
 	}
 	for _, e := range inv.entries {
-		was, known := of[e.OID]
+		was, known := previousByOID[e.OID]
 		switch {
-		case !wants(e.Name):
+		case !filter(e.Name):
 		case known && was.Until != "":
 			covered = append(covered, was)
-		case e.Published && (known || len(before) == 0):
+		case e.Published && (known || len(previous) == 0):
 			covered = append(covered, source.Coverage{Table: e.Name, ID: e.Membership})
 		}
 	}
@@ -226,8 +226,8 @@ func (s *Source) noMatchingTablesFault() error {
 		"correct pipelines[].tables[].match, or create the table")
 }
 
-// findMissingConfiguredTables returns a problem for each rule without wildcards that matches none
-// of the database's tables, given as all.
+// findMissingConfiguredTables returns a problem for each table that the config file names without
+// wildcards, but that is not among the given tables of the database.
 func (s *Source) findMissingConfiguredTables(ctx context.Context, conn *pgx.Conn, all []table) (found []problem, err error) {
 	rules, ok := s.selector.(findings.Rules)
 	if !ok {
@@ -286,8 +286,9 @@ func (s *Source) slotNotCreatedByUsFault(slot *slotState) error {
 	}
 }
 
-// adoptSlot takes over an existing slot, either left by an interrupted PrepareFirstStart or adopted
-// with `recover --adopt-slot`. Only in the second case is no list of captured tables stored yet.
+// adoptSlot takes over an existing slot and returns its position. If an interrupted
+// PrepareFirstStart left the slot behind, the list of captured tables is already stored. If the
+// operator ran `recover --adopt-slot`, there is no list yet, and adoptSlot stores one.
 func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState, memory source.Memory) (source.Position, error) {
 	if err := s.requireUsableSlot(slot); err != nil {
 		return "", err
@@ -310,11 +311,12 @@ func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState,
 	return at.position(), s.storeTablesAsNotYetCaptured(ctx, conn, memory, at)
 }
 
-// storeTablesAsNotYetCaptured saves each table of the publication with its capture marked as
-// interrupted from the very beginning. Each is later added like a new table, and all its changes
-// until then are recorded as missed. This is needed when taking over an existing slot: a table may
-// have been added to the publication after the slot's position, and the server sends none of its
-// changes from before that.
+// storeTablesAsNotYetCaptured saves the configured tables of the publication, each marked as not
+// being captured yet. The running stream later starts to capture each one like a new table, and
+// records all its earlier changes as missed.
+//
+// This is needed when taking over an existing slot. A table may have joined the publication after
+// the slot's position, and the server sends none of the changes from before it joined.
 func (s *Source) storeTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.Memory, at walPosition) error {
 	covered, err := s.buildCapturedTableList(ctx, conn, nil, s.selector.Captures)
 	if err != nil {

@@ -59,10 +59,10 @@ func (m *monitor) lagBytes(lsn pglogrepl.LSN) int64 {
 // pause between two polls, so it can be longer than the server has kept a query waiting.
 func (m *monitor) timeSinceResponse() time.Duration { return time.Since(*m.answeredAt.Load()) }
 
-// updateCaughtUpTime sets caughtUpAt if the stream, whose position is at, has reached the end of
-// the WAL.
-func (m *monitor) updateCaughtUpTime(at pglogrepl.LSN) {
-	if now := time.Now(); m.caughtUpAt.Load() == nil || m.lagBytes(at) == 0 {
+// updateCaughtUpTime sets caughtUpAt to the current time if the stream has reached the end of the
+// WAL, or if caughtUpAt is still unset.
+func (m *monitor) updateCaughtUpTime(streamLSN pglogrepl.LSN) {
+	if now := time.Now(); m.caughtUpAt.Load() == nil || m.lagBytes(streamLSN) == 0 {
 		m.caughtUpAt.Store(&now)
 	}
 }
@@ -155,7 +155,9 @@ func (m *monitor) refreshCapturedTables(ctx context.Context, conn *pgx.Conn) err
 	return m.abortUnlessRetryable(ctx, err)
 }
 
-// abortUnlessRetryable ends the stream if err is of class Wait or Stop. It returns err.
+// abortUnlessRetryable ends the stream unless the error is transient. Errors of the classes
+// kafkasync.Wait and kafkasync.Stop are not transient: they last until someone intervenes. The
+// error is returned unchanged.
 func (m *monitor) abortUnlessRetryable(ctx context.Context, err error) error {
 	if ctx.Err() == nil && err != nil && kafkasync.ClassOf(err) != kafkasync.Retry {
 		m.abort(err)
@@ -196,9 +198,9 @@ func emitLogicalMessage(ctx context.Context, conn *pgx.Conn, content string) (pg
 
 const (
 	watchdogEvery = time.Second
-	// probeAfter is how long the server may be silent on all our connections before a new
-	// connection tests whether it is reachable. A healthy server sends something within half of
-	// this time, on the replication connection or in reply to a status query.
+	// probeAfter is how long all our connections may be silent before the watchdog opens a new one
+	// to test whether the server is reachable. A healthy server is silent for at most half this
+	// time: it sends replication messages, or answers the monitor's periodic status query.
 	probeAfter = 5 * time.Second
 	// giveUpAfter is the silence after which the stream ends if the server does not answer a new
 	// connection either.
@@ -242,8 +244,8 @@ func serverResponded(err error) bool {
 	return err == nil || errors.As(err, &refusal)
 }
 
-// unreachableFault returns the Fault for a server that has been silent for that long; err is the
-// error of the new connection.
+// unreachableFault returns the Fault for a server that has been silent for the given duration, and
+// that the watchdog then failed to connect to. err is the error of that connection attempt.
 func (w *watchdog) unreachableFault(silent time.Duration, err error) error {
 	to := ""
 	if w.node != "" {

@@ -115,10 +115,10 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	return st, nil
 }
 
-// recordGapsForTruncatedWAL records a gap (missed changes) for all captured tables when the
-// server's WAL ends before the checkpoint. This is detectable only now: once the server has written
-// enough, its WAL reaches the checkpoint again, with different changes, and the next run resumes
-// there.
+// recordGapsForTruncatedWAL records that all captured tables have missed changes. It is called when
+// the server's WAL ends before the checkpoint, as after a restore. The loss must be recorded at
+// once, because the evidence disappears: new writes soon extend the WAL past the checkpoint, and a
+// restarted pipeline would then resume there without noticing anything.
 func recordGapsForTruncatedWAL(ctx context.Context, memory source.Memory, at walPosition) error {
 	const cause = "the server's WAL ends before the position that was already read: " +
 		"the server was restored to an earlier point, or lost the end of its WAL"

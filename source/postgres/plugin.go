@@ -75,9 +75,10 @@ func (s *Source) wantedColumnTypes(t *table) []uint32 {
 func (s *Source) pluginArguments(binary bool) []string {
 	arguments := []string{
 		"proto_version '2'",
-		// Quoted twice: a list of identifiers within a string literal.
+		// The name is quoted as an identifier, and then again as a string literal.
 		"publication_names " + quoteText(quoteName(s.cfg.Publication)),
-		// Otherwise a heartbeat would be an empty transaction, which the server does not send.
+		// Heartbeats are logical messages (pg_logical_emit_message). Without this option, a
+		// heartbeat's transaction would look empty, and the server would not send it.
 		"messages 'true'",
 	}
 	if binary {
@@ -121,8 +122,8 @@ func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]b
 	return found, classifyError(err, "reading the column types")
 }
 
-// The server streams a large transaction while it is in progress, and pgoutput.Decoder buffers it
-// until the commit. That can fail in two ways:
+// With pgoutput's streaming option, the server sends a large transaction before it commits, and
+// pgoutput.Decoder buffers it until the commit. That can fail in two ways:
 //
 //   - The changes cannot be buffered, for example because the disk is full.
 //   - The server cannot decode the transaction yet. It reads the catalog as of each change. If a
@@ -130,13 +131,13 @@ func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]b
 //     the server finds neither the old table nor the new one.
 //
 // Nothing is lost: on a connection without the streaming option, the server sends the transaction
-// again after it ends. So the pipeline reconnects without that option. Source.unstreamed holds the
-// LSN up to which the option must stay off. Once the slot has passed that LSN,
+// again after it ends. So the pipeline reconnects without that option. Source.streamingOffUntil
+// holds the LSN up to which the option must stay off. Once the slot has passed that LSN,
 // monitor.reenableStreaming makes the pipeline reconnect with the option on.
 
-// streamSoonerSQL lowers the size threshold for streaming, unless the user has configured it.
-// Whatever has not been sent by COMMIT is decoded only then, which takes up to a second with the
-// default of 64 MB.
+// streamSoonerSQL lowers logical_decoding_work_mem, unless the user has configured it. The server
+// starts to send an uncommitted transaction once it exceeds this size. The last, unsent part is
+// decoded only after the commit, which adds up to a second of latency with the default of 64 MB.
 const streamSoonerSQL = `SELECT set_config(name, '16MB', false) FROM pg_settings WHERE name = 'logical_decoding_work_mem' AND source = 'default'`
 
 // streamingOptions enables streaming of in-progress transactions on a connection that starts at
@@ -151,12 +152,14 @@ func (s *Source) streamingOptions(ctx context.Context, conn *pgconn.PgConn, star
 	return []string{"streaming 'on'"}, nil
 }
 
-// reenableStreaming ends a run that has the streaming of in-progress transactions disabled, so that
-// the next run enables it. It waits until the slot's restart_lsn has reached Source.unstreamed,
-// which means that all earlier transactions have ended and are confirmed.
+// reenableStreaming makes the pipeline reconnect with pgoutput's streaming option on. The option
+// was turned off because a transaction could not be streamed before its commit. So the reconnect
+// waits until the slot's restart_lsn has passed the point of that failure. By then, every
+// transaction that was open at that point has ended and is confirmed.
 func (m *monitor) reenableStreaming(ctx context.Context, conn *pgx.Conn, at pglogrepl.LSN) error {
 	if !m.withoutStreaming || m.lagBytes(at) > 0 {
-		// Wait until caught up: a partly read transaction would be sent again.
+		// Do not reconnect while the stream lags. It may be in the middle of a transaction, which
+		// the server would send again from the start.
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
@@ -194,9 +197,10 @@ func (s *stream) retryWithoutStreaming(err error) error {
 	}
 }
 
-// faultIfServerCannotSendTx converts an error about a transaction that the server can never send to
-// a Fault. Its fix is to resume just after the start of the commit record, from where the server
-// skips this transaction and sends all that commit later. Other errors are returned unchanged.
+// faultIfServerCannotSendTx returns a Fault if the error means that the server can never send a
+// transaction. Other errors are returned unchanged. The Fault suggests resuming one byte after the
+// start of the transaction's commit record. The server then skips this transaction, but still sends
+// every later one.
 func (s *stream) faultIfServerCannotSendTx(err error) error {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) || whyServerCannotSendRow(pg) == "" {

@@ -47,7 +47,8 @@ type Config struct {
 	Slot        string // default: kafkasync_<pipeline>
 	Publication string // default: kafkasync_<pipeline>
 
-	// ReadURL is the URL of a read replica, or "". ReadPassword is its Password.
+	// ReadURL and ReadPassword are the connection URL and the password for a read replica. ReadURL
+	// is "" if there is no replica.
 	ReadURL, ReadPassword string
 }
 

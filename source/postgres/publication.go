@@ -162,9 +162,9 @@ func (s *Source) ensurePublication(ctx context.Context, conn *pgx.Conn, found []
 	return s.addMissingTables(ctx, conn, p, found)
 }
 
-// createPublicationIfAllowed creates the publication if the role has the privileges. Otherwise it
-// does not try: it is retried every few seconds, and each failure would put a statement that names
-// every table in the server log.
+// createPublicationIfAllowed creates the publication, after checking that the role has the
+// privileges. The check keeps failing statements out of the server log. The caller retries every
+// few seconds, and each failed CREATE PUBLICATION would be logged with the names of all tables.
 func (s *Source) createPublicationIfAllowed(ctx context.Context, conn *pgx.Conn, found []table) error {
 	var creates bool
 	err := conn.QueryRow(ctx, "SELECT has_database_privilege(current_database(), 'CREATE')").Scan(&creates)
@@ -291,8 +291,8 @@ func createPublicationSQL(name string, found []table) []string {
 	return append([]string{create}, addTablesSQL(name, found[len(first):])...)
 }
 
-// addTablesSQL returns the statements that add tables to the publication, as createPublicationSQL
-// does.
+// addTablesSQL returns the statements that add tables to the publication. Each statement needs a
+// transaction of its own: see tablesPerStatement.
 func addTablesSQL(name string, missing []table) (statements []string) {
 	for some := range slices.Chunk(missing, tablesPerStatement) {
 		statements = append(statements, fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s;", quoteName(name), tableListSQL(some)))
@@ -300,9 +300,12 @@ func addTablesSQL(name string, missing []table) (statements []string) {
 	return statements
 }
 
-// shrinkPublication removes tables in batches until the publication is small enough to drop,
-// because DROP PUBLICATION also takes a lock per table. Locked tables, for example during VACUUM,
-// are left in, because DROP PUBLICATION does not wait for them.
+// shrinkPublication removes tables from the publication in batches, until it is small enough to
+// drop. DROP PUBLICATION takes one lock for each table's entry in the publication, and could fill
+// the server's lock table.
+//
+// A batch is skipped if one of its tables is locked, for example by VACUUM. Such a table does not
+// block DROP PUBLICATION, which locks only the entries.
 func (s *Source) shrinkPublication(ctx context.Context, conn *pgx.Conn) error {
 	p, err := findPublication(ctx, conn, s.cfg.Publication)
 	if p == nil || err != nil {
@@ -320,7 +323,7 @@ func (s *Source) shrinkPublication(ctx context.Context, conn *pgx.Conn) error {
 	return nil
 }
 
-// joinStatements formats statements for a fix, one per line.
+// joinStatements puts SQL statements on separate lines, for the suggested remedy in an error.
 func joinStatements(statements []string) string { return strings.Join(statements, "\n") }
 
 // publicationLockTimeout is how long ALTER PUBLICATION may wait for a table that is being vacuumed,

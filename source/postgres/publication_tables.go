@@ -80,8 +80,8 @@ func namesOfTablesOwningTopics(captured []source.Coverage, tableExists func(name
 	return names
 }
 
-// requirePublishable rejects a table whose updates would start to fail for the
-// application, or whose WAL would not hold what its rule needs.
+// requirePublishable returns an error if adding the table to the publication would make the
+// application's UPDATE and DELETE fail, or if the WAL would lack data that the config requires.
 func (s *Source) requirePublishable(p *publication, t *table) error {
 	if found := s.tableProblems(p, t); len(found) > 0 {
 		return found[0].fault
@@ -118,8 +118,8 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 			add("P14", h, "it is an unlogged table", faults.Fix{Text: fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the WAL once; or set skip: "+
 				"true in a rule for the table", h.quotedName())})
 		}
-		// Adding the primary key that the rule needs also fixes the replica identity, and is
-		// reported below.
+		// Do not report the replica identity if its only problem is a missing primary key that the
+		// config needs anyway. The missing key is reported below, and adding it fixes both.
 		if why := h.replicaIdentityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
 			add("P11", h, "adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, h.adviseReplicaIdentityRepair(p))
 		}
@@ -295,7 +295,8 @@ func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint s
 	}
 	at, err := parsePosition(checkpoint)
 	if err != nil {
-		// The pipeline last read another kind of database, so it has no publication on this server.
+		// The checkpoint is not a Postgres position, for example because the source used to be
+		// MySQL. So the pipeline has no publication on this server.
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, coverTimeout)

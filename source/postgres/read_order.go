@@ -9,8 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// paginationColumns returns the columns of a unique index that contains every row: the primary key,
-// or an index over the columns of key, the rule's key. It returns nil if there is none.
+// paginationColumns returns the columns by which a backfill pages through the table. It prefers the
+// primary key. Otherwise it uses a unique index that contains every row and is built on the given
+// columns, which form the Kafka message key. It returns nil if there is no such index.
 func (t *table) paginationColumns(key []string) []string {
 	if primary := t.primaryKey(); primary != nil {
 		return primary

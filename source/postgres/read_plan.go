@@ -213,7 +213,8 @@ func (q *pagePlan) sampleRowSQL(ctx context.Context, conn *pgx.Conn, key []strin
 		}
 		value = quoteText(value)
 		if column := q.table.Columns[len(columns)-1]; !slices.Contains(key, column) && !slices.Contains(q.table.PrimaryKey, column) {
-			// The column's own type may be in a schema that the role cannot use.
+			// Cast the NULL to text, not to the column's type. That type may be in a schema on
+			// which the role lacks USAGE, and the cast would then fail.
 			value, format = "NULL", "text"
 		}
 		columns = append(columns, "CAST("+value+" AS "+format+")")

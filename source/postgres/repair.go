@@ -102,8 +102,8 @@ const sharedSQL = `SELECT pg_get_userbyid(pubowner) <> current_user, ARRAY (
 		  AND NOT EXISTS (SELECT FROM pg_publication WHERE pubname = slot_name AND pubname <> $1) ORDER BY 1)
 	FROM pg_publication WHERE pubname = $1`
 
-// DropServerObjects implements source.Repairable: it drops the slot, and the publication if this
-// role owns it and nobody else may read it.
+// DropServerObjects implements source.Repairable. It drops the slot. It also drops the publication,
+// unless another role owns it or the reader of another slot might be using it.
 func (s *Source) DropServerObjects(ctx context.Context) (left []string, err error) {
 	conn, err := s.connectPrimary(ctx)
 	if err != nil {
@@ -168,9 +168,9 @@ func (s *Source) UsesSlotOfRemovedPipeline(removedPipeline string, removedPos, o
 // from the config file. It does nothing and returns false if that pipeline did not read this
 // server.
 //
-// Matching slot and publication names are no proof, because another kafkasync instance may have a
-// pipeline of the same name here. So it looks at covered, the removed pipeline's captured tables.
-// At least one of them must be in the publication under the same catalog OIDs.
+// Matching slot and publication names are no proof, because another kafkasync installation may run
+// a pipeline of the same name on this server. So at least one of the removed pipeline's captured
+// tables must also be in the publication, with the same catalog OIDs.
 func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at source.Position, covered []source.Coverage) (here bool, left []string, err error) {
 	was, err := parsePosition(at)
 	if err != nil {
@@ -221,11 +221,12 @@ func (s *Source) publicationHasAnyTable(ctx context.Context, covered []source.Co
 	}), nil
 }
 
-// inactiveSlots returns the database's inactive pgoutput slots, except own and others.
-func inactiveSlots(ctx context.Context, conn *pgx.Conn, own string, others []string) ([]string, error) {
+// inactiveSlots returns the database's inactive pgoutput slots, except for ownSlot and the slots of
+// the other pipelines in the config file.
+func inactiveSlots(ctx context.Context, conn *pgx.Conn, ownSlot string, configuredSlots []string) ([]string, error) {
 	rows, _ := conn.Query(ctx, `SELECT slot_name FROM pg_replication_slots
 		WHERE plugin = 'pgoutput' AND database = current_database() AND NOT temporary AND active_pid IS NULL
-		  AND slot_name <> ALL ($1::text[]) ORDER BY 1`, append([]string{own}, others...))
+		  AND slot_name <> ALL ($1::text[]) ORDER BY 1`, append([]string{ownSlot}, configuredSlots...))
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string]) // also the Query error
 	return names, classifyError(err, "listing inactive slots")
 }

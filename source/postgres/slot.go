@@ -43,9 +43,12 @@ type slotState struct {
 	Conflicting        bool   // since Postgres 16
 
 	Restart pglogrepl.LSN // the server keeps its WAL from here; 0 if lost
-	// ConfirmedFlush is the LSN after which the server sends commits; 0 for a physical slot.
+	// ConfirmedFlush is the slot's confirmed_flush_lsn: the server sends the transactions that
+	// commit after it. It is 0 for a physical slot.
 	ConfirmedFlush pglogrepl.LSN
-	Retained       int64 // bytes of WAL kept for it; on a standby, of what it has replayed
+	// Retained is the number of WAL bytes that the server keeps for the slot. On a standby, only
+	// WAL that has been replayed is counted.
+	Retained int64
 }
 
 // requireCompatibleSlot rejects a slot of another plugin or database. Slot names are shared by all

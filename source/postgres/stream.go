@@ -80,18 +80,20 @@ type stream struct {
 	received atomic.Int64
 }
 
-// request asks the goroutine to fill a batch. The goroutine always answers on done. To cancel a
-// request, close stop and then call interruptRead.
+// request is sent by Next to the goroutine in stream.run, to have a batch filled. That goroutine
+// always replies on the done channel. To cancel a request, close its stop channel and then call
+// interruptRead.
 type request struct {
 	batch *source.Batch
 	stop  <-chan struct{}
 	done  chan<- error
 }
 
-// errClosed is the cause with which Close cancels the goroutine, and the error of Next after that.
+// errClosed is the cause with which Close cancels the stream's context. Later calls to Next return
+// this error.
 var errClosed = errors.New("the stream is closed")
 
-// errStopped is the answer to a request that was cancelled. The stream stays open.
+// errStopped means that Next was cancelled while its batch was being filled. The stream stays open.
 var errStopped = errors.New("stopped")
 
 // run owns the connection until ctx ends or it breaks.
@@ -199,8 +201,11 @@ func (s *stream) fillBatch(ctx context.Context, r request) error {
 //
 // A server that is busy decoding does not read from the connection. Hours of regular feedback would
 // fill the socket buffers, and the connection would time out (see package peer). So after two
-// unanswered keepalive requests, only new positions are sent. One request is not enough: the server
-// may have read it without flushing its answer, and considers us dead if it later finds no message.
+// unanswered keepalive requests, only new positions are sent.
+//
+// Stopping after one request would be too early. The server may have read that request without
+// flushing its reply. It would then find nothing more to read, and take us for dead. The second
+// request waits in the socket as a sign of life.
 func (s *stream) receiveIntoBuffer(ctx context.Context, stop <-chan struct{}, until time.Time) error {
 	if s.reported != s.confirmedLSN() || s.unanswered < 2 && time.Since(s.reportedAt) >= s.feedbackEvery {
 		if err := s.sendFeedback(); err != nil {
@@ -348,10 +353,12 @@ func (s *stream) handleCopyData(ctx context.Context, b *source.Batch, body []byt
 	}
 }
 
-// handleKeepalive handles a keepalive message: the LSN up to which the server has decoded, its
-// clock, and whether it wants a reply. While a transaction is open, rows before that LSN are still
-// to come, so the LSN is not a valid position. Between chunks of a streamed transaction it is
-// valid, because a server that starts there resends the transaction from its beginning.
+// handleKeepalive handles a keepalive message, which holds the LSN up to which the server has
+// decoded, its clock, and whether it wants a reply.
+//
+// The LSN becomes the position to resume from, unless the decoder is in the middle of a
+// transaction's rows. Resuming there would skip the remaining rows. The pause between two chunks of
+// an uncommitted transaction is safe, because the server would resend that whole transaction.
 func (s *stream) handleKeepalive(body []byte) error {
 	if len(body) < 17 {
 		return errors.New("reading the WAL: a keepalive message is truncated")

@@ -142,10 +142,12 @@ func systemIDMismatchAdvice(slot *slotState) string {
 }
 
 // timelineSwitchPoint returns the LSN at which the server's history branched off the checkpoint's
-// older timeline. That LSN may precede the checkpoint. Past it, the two timelines have different
-// commits at the same LSNs, and a server asked to start beyond its slot's confirmed LSN silently
-// skips commits. So streaming starts at the slot's confirmed LSN, and timelineSwitchPoint returns a
-// Fault if that LSN is not in the common history.
+// older timeline, as after a failover.
+//
+// The checkpoint may lie past this branch point, where the two timelines have different commits at
+// the same LSNs. Resuming at the checkpoint would then silently skip commits of the new timeline.
+// So the stream resumes at the slot's confirmed LSN instead. timelineSwitchPoint returns a Fault if
+// the slot is already past the branch point or the checkpoint.
 func timelineSwitchPoint(history []timelineAncestor, server walPosition, slot *slotState, at walPosition) (pglogrepl.LSN, error) {
 	i := slices.IndexFunc(history, func(a timelineAncestor) bool { return a.timeline == at.timeline })
 	if i < 0 {
@@ -183,9 +185,10 @@ func queryTimelineHistory(ctx context.Context, replication *pgconn.PgConn, timel
 	return history, nil
 }
 
-// newStopClassFault returns a Fault of class Stop; what is a format for args.
-func newStopClassFault(risk, fix, what string, args ...any) error {
-	return &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf(what, args...), Risk: risk, Fix: fix}
+// newStopClassFault returns a Fault that stops the pipeline until an operator intervenes. The
+// description is formatted as by fmt.Sprintf.
+func newStopClassFault(risk, fix, format string, args ...any) error {
+	return &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf(format, args...), Risk: risk, Fix: fix}
 }
 
 // walPosition is a parsed source.Position: the end of a transaction in the WAL of one server, which
@@ -201,7 +204,8 @@ func (p walPosition) position() source.Position {
 	return source.Position(p.system + ":" + strconv.Itoa(int(p.timeline)) + ":" + p.lsn.String())
 }
 
-// beginningOfSameTimeline returns the position at the beginning of the same WAL.
+// beginningOfSameTimeline returns the lowest possible position with the receiver's server and
+// timeline.
 func (p walPosition) beginningOfSameTimeline() source.Position {
 	p.lsn = 1
 	return p.position()

@@ -213,24 +213,26 @@ func (s *Source) NewAffectedDocumentFinder(checkpoint func() source.Position) so
 	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
 }
 
-// affectedDocumentKeysSQL returns the statement that finds one page of the keys of the documents
-// that changed rows affect. Each result row holds the whole key as one text, by which pages are
-// ordered, followed by the key columns. The page starts after the key in the SQL expression after.
-// The changed rows are passed as one text[] per column, of at most count elements. The callback
-// array returns the SQL for each of these arrays.
-func affectedDocumentKeysSQL(l *source.Lookup, array func(input int) string, count int, after string) string {
+// affectedDocumentKeysSQL returns the statement that finds the documents affected by some changed
+// rows, and selects one page of their keys. Each result row holds the whole key as one text,
+// followed by the key columns. Pages are ordered by that text. lastKeySQL is an SQL expression for
+// the last key of the previous page.
+//
+// The changed rows are passed as one text[] per column, with at most maxRows elements. The callback
+// arraySQL returns the SQL expression for each of these arrays.
+func affectedDocumentKeysSQL(l *source.Lookup, arraySQL func(input int) string, maxRows int, lastKeySQL string) string {
 	var arrays, names, typed []string
 	for i, typeName := range l.Types {
 		name := "c" + strconv.Itoa(i+1)
-		arrays, names, typed = append(arrays, array(i)), append(names, name), append(typed, name+"::"+typeName+" AS "+name)
+		arrays, names, typed = append(arrays, arraySQL(i)), append(names, name), append(typed, name+"::"+typeName+" AS "+name)
 	}
 	const cursor = `ROW(k.*)::text COLLATE "C"`
 	// LIMIT keeps the planner from inlining this subquery, so each value is cast only once. It also
 	// gives the planner the real number of changed rows. The planner would otherwise assume 10, and
 	// might scan a table although an index is best for a single row.
 	rows := fmt.Sprintf("SELECT %s FROM unnest(%s) u (%s) LIMIT %d",
-		strings.Join(typed, ", "), strings.Join(arrays, ", "), strings.Join(names, ", "), count)
-	return trace.ChangedRowsCTE(l, rows) + fmt.Sprintf("SELECT DISTINCT %s, k.* FROM (%s) k WHERE %[1]s > %[3]s ORDER BY 1 LIMIT %d", cursor, l.SQL, after, trace.PageKeys)
+		strings.Join(typed, ", "), strings.Join(arrays, ", "), strings.Join(names, ", "), maxRows)
+	return trace.ChangedRowsCTE(l, rows) + fmt.Sprintf("SELECT DISTINCT %s, k.* FROM (%s) k WHERE %[1]s > %[3]s ORDER BY 1 LIMIT %d", cursor, l.SQL, lastKeySQL, trace.PageKeys)
 }
 
 // FindAffectedDocumentKeys returns one page of the keys of the documents that the changed rows in

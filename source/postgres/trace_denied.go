@@ -66,7 +66,9 @@ type catalogForDeniedQuery struct {
 }
 
 func (c *catalogForDeniedQuery) analyzeQueryDependencies(ctx context.Context, in trace.Input) (*source.Trace, error) {
-	// The analysis finds the tables behind views, but stops at SQL that it does not understand.
+	// Look up every table name in the query's text, so that all missing privileges are recorded.
+	// trace.Analyze below also finds the tables behind views, but it is not enough on its own: it
+	// stops at SQL that it does not understand.
 	tokens, _ := sqltree.Lex(in.SQL, sqltree.Syntax{})
 	for _, path := range sqltree.TableNames(tokens) {
 		if _, err := c.Relation(ctx, path); err != nil {

@@ -38,9 +38,11 @@ const relationRowsSQL = `WITH RECURSIVE tree (oid, link) AS (
 	FROM tree t JOIN pg_class c ON c.oid = t.oid ORDER BY c.oid DESC, t.link`
 
 // fingerprintTables sets t.Identity to a hash of the catalog rows of a query's tables, to detect
-// DDL that the WAL does not report. It leaves out relations whose changes are not in the WAL, such
-// as materialized views. A query that reads one is compared in full with its target regularly
-// anyway, and every REFRESH MATERIALIZED VIEW would change the hash.
+// DDL that the WAL does not report.
+//
+// Relations whose changes are not in the WAL, such as materialized views, are left out. Otherwise
+// every REFRESH MATERIALIZED VIEW would change the hash. Their DDL is still noticed, because all
+// documents of such a query are regularly compared with the database.
 func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) error {
 	var schemas, names []string
 	for i := range t.Tables {

@@ -150,8 +150,8 @@ func checkNoticeForSkippedChanges(body []byte) error {
 // not exist. Postgres 18 and later report that with a warning instead of an error.
 func errorIfServerSkippedChanges(m *pgproto3.NoticeResponse) error {
 	if m.Routine != "LoadPublications" && !strings.Contains(m.Message, "skipped loading publication") {
-		// This is some other notice. The routine's name is compared too, because the message may be
-		// in another language.
+		// The notice is not about skipped changes. Its text may be localized, so the condition also
+		// checks Routine, the name of the server's C function that raised the notice.
 		return nil
 	}
 	fault := walOlderThanPublicationFault()
@@ -299,9 +299,9 @@ func (s *stream) updateUnreadBytes() {
 	s.openRest.Store(uint64(rest))
 }
 
-// unreadBytes returns the size of the WAL whose changes Next has not returned yet. The server sends
-// an ordinary transaction only after its commit. While such a transaction is being read, the unread
-// WAL therefore starts at the last change received, not at the transaction's commit.
+// unreadBytes returns the size of the WAL whose changes Next has not returned yet. This is the WAL
+// after the stream's position. While a committed transaction is being read, it is instead the WAL
+// after the transaction's commit, plus the part of the transaction that has not been read yet.
 func (s *stream) unreadBytes() int64 {
 	end := max(s.reached.Load(), s.openEnd.Load())
 	return s.monitor.lagBytes(pglogrepl.LSN(end)) + int64(s.openRest.Load())

@@ -164,7 +164,7 @@ func testNextClearsReusedBatch(t *testing.T, h Harness) {
 	w.commitTransactions(t, first)
 	f.expectChanges(t, first)
 
-	// Next must remove the old content of the batch, also what the caller has changed in it.
+	// Stream.Next must clear a reused batch completely, including values that the caller has set.
 	f.batch.Pos, f.batch.Behind = "stale", 99
 	f.batch.Changes = append(f.batch.Changes, source.Change{Place: "stale"})
 	w.commitTransactions(t, second)

@@ -94,7 +94,7 @@ func (n *FakeState) PositionMinutesAgo() source.Position {
 	return n.state.earlier
 }
 
-// SetPositionMinutesAgo sets the position that the pipeline supposedly had a few minutes ago.
+// SetPositionMinutesAgo sets the value that PositionMinutesAgo returns.
 func (n *FakeState) SetPositionMinutesAgo(p source.Position) {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()

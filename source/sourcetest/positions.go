@@ -108,8 +108,9 @@ func testUnconfirmedIsResent(t *testing.T, h Harness) {
 	w.openStream(t, checkpoint).expectChanges(t, read)
 }
 
-// After Confirm and Close, a new stream must start right after the confirmed position. Each
-// next transaction is committed only after Close, so that the server has the confirmation by then.
+// A reopened stream must start right after the last confirmed position. Each round commits a
+// transaction, reads it, confirms it and closes the stream. Closing ensures that the server has
+// received the confirmation before the next round commits.
 func testResumeAfterConfirm(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	at := w.head

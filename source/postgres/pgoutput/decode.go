@@ -26,12 +26,13 @@ type Catalog interface {
 	// Describe returns the current definition of a table, or the zero Definition if the table does
 	// not exist.
 	Describe(ctx context.Context, table uint32) (source.Definition, error)
-	// BinaryEqualsText reports whether a user-defined type has the same binary and text output.
+	// BinaryEqualsText reports whether a user-defined type sends the same bytes in the binary
+	// format as in the text format.
 	BinaryEqualsText(ctx context.Context, oid uint32) (bool, error)
-	// NewestMatchingPrimaryKey returns the table's latest known primary key for which fits returns
-	// true, or nil. The table may have been dropped or have a different key by now. A nil fits
-	// accepts every key.
-	NewestMatchingPrimaryKey(table uint32, fits func(key []string) bool) []string
+	// NewestMatchingPrimaryKey returns the most recent of the table's known primary keys that the
+	// filter function accepts, or nil. A nil filter accepts every key. The table may have been
+	// dropped or have a different key by now.
+	NewestMatchingPrimaryKey(table uint32, filter func(key []string) bool) []string
 }
 
 // SkipPolicy decides which rows of captured tables are skipped, and ensures that they are recorded
@@ -85,8 +86,9 @@ type Decoder struct {
 
 	relations map[uint32]*relation
 	row       *relation // of the message that is being decoded; nil: it has no row
-	// described lists the table OIDs of the Relation messages received since the last row: the next
-	// row's table, then its partition.
+	// described lists the table OIDs of the Relation messages received since the last row. Before a
+	// partition's first row, the server sends two such messages: one for the partitioned table,
+	// then one for the partition.
 	described     []uint32
 	types         map[uint32]typeName // of user-defined types, also those of extensions
 	committed     time.Time

@@ -91,7 +91,8 @@ func (c *column) decodeValue(b *source.Batch, r *reader) (source.Value, error) {
 	}
 }
 
-// expectTupleKind reads the kind of the next tuple, and returns an error if it is not kind.
+// expectTupleKind reads the type byte of the next tuple, such as 'N' for a new row, and returns an
+// error if it is not the expected one.
 func expectTupleKind(r *reader, kind byte) error {
 	if got := r.byte(); got != kind && !r.broken {
 		return fmt.Errorf("decoding the WAL: the tuple type is %q, but %q was expected", got, kind)

@@ -7,10 +7,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ignored is a message type that the server never sends. In a buffered transaction, it stands in
-// for an update that changed only ignored columns. The first row after a Relation message cannot
-// simply be dropped: the table OID in that row shows whether the message described the table itself
-// or one of its partitions.
+// ignored is the type byte of a placeholder record in a buffered transaction. The server never
+// sends this byte.
+//
+// An update that changed only ignored columns is normally not buffered. But if it is the first row
+// after a Relation message, the placeholder is buffered to preserve the row's table OID. The
+// decoder needs that OID to tell whether the Relation message described a table or a partition.
 const ignored = 'i'
 
 // ignoredColumnMask returns, for each column, whether changes to it are ignored. It returns nil if

@@ -24,13 +24,14 @@ type relation struct {
 	// partitions lists the partitions whose rows were sent under this relation, including detached
 	// ones (see partitionOIDsOrOwnOID).
 	partitions []uint32
-	// root is the OID under which the server last sent this table's rows: its own, or that of its
-	// partitioned parent.
+	// root is the table OID in the last row message for this relation. For a partition, it is the
+	// OID of the partitioned table; otherwise it is the relation's own.
 	root       uint32
-	resolved   bool  // the rules were evaluated
-	logsKeys   bool  // requireOldKeysInWAL has found the key in the replica identities
-	skipped    bool  // its rows are skipped; valid only in generation
-	unreadable error // why its rows cannot be decoded (class Stop); valid likewise
+	resolved   bool  // the config file's table rules have been applied
+	logsKeys   bool  // requireOldKeysInWAL has passed, and need not check again
+	skipped    bool  // cached decision to skip the table's rows
+	unreadable error // cached reason why the table's rows cannot be decoded
+	// Both cached values expire when SkipPolicy.DecisionVersion no longer returns this number.
 	generation uint64
 
 	table   *source.Table // nil: no rule captures it, and its rows are ignored
@@ -266,8 +267,9 @@ func ColumnsNeededFromOldRow(messageKey, primaryKey, payloadColumns []string) []
 	return columns
 }
 
-// requireInReplicaIdentity returns an error if the replica identity was changed while the table
-// was being read, so that the WAL no longer holds these columns of an old row.
+// requireInReplicaIdentity returns an error if the table's replica identity lacks one of the given
+// columns, so that the WAL does not hold its old value. This happens if someone alters the replica
+// identity after the table's capture has started.
 func (m *relationMessage) requireInReplicaIdentity(name string, columns []string) error {
 	if m.identity != 'd' && m.identity != 'i' || !slices.ContainsFunc(m.columns, func(c column) bool { return c.identity }) {
 		// FULL includes all columns. Without a replica identity, the server rejects UPDATE and
@@ -336,7 +338,9 @@ func (d *Decoder) decodeTypeMessage(r *reader) {
 	d.types[oid] = name
 }
 
-// codecOf returns the codec of a column's type; both of its decoders are set.
+// codecOf returns the codec for a column type. Neither its text decoder nor its binary decoder is
+// nil. If the type's binary format is not supported, the binary decoder is
+// failAndSwitchToTextFormat.
 func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
 	var c codec
 	switch name, custom := d.types[oid]; {

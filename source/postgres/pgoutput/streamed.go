@@ -8,10 +8,11 @@ import (
 )
 
 // With the streaming option, the server sends a large transaction while it is in progress, in
-// chunks between Stream Start and Stream Stop. Other transactions commit between the chunks. The
-// outcome is not known yet: the transaction or a savepoint may be rolled back, and its schema
-// changes are not visible in the catalog. So its messages are only buffered, in packed format.
-// Stream Commit starts the replay, which decodes them like those of any other transaction.
+// chunks between Stream Start and Stream Stop. Other transactions commit between the chunks.
+//
+// The chunks cannot be decoded yet: the transaction or a savepoint may be rolled back, and its
+// schema changes are not visible in the catalog. So they are buffered, in a compact encoding (see
+// streamed_packed.go). After Stream Commit, the buffer is decoded like any other transaction.
 
 const (
 	maxStreamedBytes = 16 << 20 // across all streamed transactions; the excess goes to files
@@ -207,10 +208,12 @@ func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byt
 	return appendLengthPrefixed(record, message)
 }
 
-// bufferRow encodes a row for the transaction's buffer, without its unwanted columns, and appends
-// it to the slice record. Rows of tables that are not captured are dropped, except for the first
-// row after a Relation message. If that row has another table OID than the message, the message
-// described a partition, which the decoder needs to know.
+// bufferRow appends a compact encoding of a row, without its unwanted columns, to the given byte
+// slice. It appends nothing for a table that is not captured, or for an update of only ignored
+// columns.
+//
+// The first row after a Relation message is always kept. The decoder needs that row's table OID to
+// tell whether the Relation message described a table or a partition.
 func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, error) {
 	oid := r.uint32()
 	table := t.tables[oid]

@@ -41,7 +41,8 @@ func appendLengthPrefixed(dst, data []byte) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(data))), data...)
 }
 
-// packRow appends the tuples of an insert, update or delete to dst. r is after the table's OID.
+// packRow appends the tuples of an insert, update or delete message to dst. The caller must already
+// have read the message up to and including the table OID.
 func (l *bufferedColumns) packRow(dst []byte, kind byte, r *reader) ([]byte, error) {
 	for {
 		tuple := r.byte()

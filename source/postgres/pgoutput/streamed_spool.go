@@ -25,10 +25,11 @@ type spool struct {
 	buf         []byte // holds the block of the file that was read last
 }
 
-// block is a part of a spool. Those in the file come before those in memory.
+// block is a piece of a buffered transaction. It is held either in memory or in the transaction's
+// temporary file. The oldest blocks are the ones in the file.
 type block struct {
-	data []byte // nil: in the file
-	at   int64  // in the file
+	data []byte // nil once the block has been moved to the file
+	at   int64  // the block's offset in the file
 	size int
 }
 
