@@ -121,13 +121,14 @@ func TableHasOwnMessages(sel any, table string) bool {
 // JoinNames joins the names for a single line. It shortens a long list.
 func JoinNames(all []string) string { return human.AbridgedList(all, 50) }
 
-// MissingTableAdvice returns the suggested remedy for a config rule that names a table that is not
-// in all. It proposes the most similar name, or returns otherwise if no name is similar.
-func MissingTableAdvice(name string, all []string, otherwise string) string {
-	if near := NearestName(name, all); near != "" {
+// MissingTableAdvice returns the suggested remedy for a config rule that names a nonexistent table.
+// The remedy proposes the existing table with the most similar name. If no name is similar, the
+// result is fallbackAdvice.
+func MissingTableAdvice(name string, existingTables []string, fallbackAdvice string) string {
+	if near := NearestName(name, existingTables); near != "" {
 		return fmt.Sprintf("set match: %s in the table rule, or create the table %s", near, name)
 	}
-	return otherwise
+	return fallbackAdvice
 }
 
 // NearestName returns the name with the smallest edit distance, or "" if none is similar. It allows

@@ -356,8 +356,9 @@ func textFormatOfColumnType(dataType, columnType, collation string) source.TextF
 			return "char"
 		}
 	case "varchar":
-		// Other collations ignore trailing spaces in comparisons. CHAR values have no trailing
-		// spaces.
+		// Under these two kinds of collation, equal values always have the same text. Many other
+		// collations ignore trailing spaces, so that 'a' equals 'a '. The CHAR case above needs no
+		// such check, because CHAR values never have trailing spaces.
 		if strings.HasSuffix(collation, "_0900_bin") || strings.HasSuffix(collation, "_nopad_bin") {
 			return "varchar"
 		}

@@ -155,7 +155,8 @@ func (c *checker) checkCheckpoint(ctx context.Context, server *session, end posi
 	var lost *kafkasync.Fault
 	switch {
 	case errors.As(err, &behind) && errors.As(err, &lost):
-		// The server may still be catching up, which a single check cannot tell from a loss.
+		// The server lacks transactions that the pipeline has read. It may still be applying them,
+		// or it may have lost them. A single check cannot decide, so the finding describes both.
 		c.Errorf("M16", "the pipeline waits while the server applies the missing transactions. "+
 			"If the server makes no progress for "+catchUpTimeout.String()+", the pipeline either stops or continues without "+
 			"the missing transactions",

@@ -80,13 +80,13 @@ func (c Config) String() string {
 	return fmt.Sprintf("{Flavour:%s URL:%s Password:%s ServerID:%d}", c.Flavour, human.RedactSecret(c.URL), human.RedactSecret(c.Password), c.ServerID)
 }
 
-// GoString returns String, so that %#v shows no secrets.
+// GoString masks the password and the URL in the output of %#v.
 func (c Config) GoString() string { return c.String() }
 
-// MarshalText returns String, so that encoders show no secrets.
+// MarshalText masks the password and the URL in the output of encoders such as encoding/json.
 func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
-// LogValue returns String, so that logs show no secrets.
+// LogValue masks the password and the URL in slog's output.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 const defaultPort = "3306"

@@ -156,8 +156,8 @@ func isTLSUnsupported(err error) bool { return strings.Contains(err.Error(), "do
 // leaveConnUnwrapped is dial's wrap argument for an ordinary connection.
 func leaveConnUnwrapped(c net.Conn) (net.Conn, error) { return c, nil }
 
-// dial connects and authenticates. The library honors ctx while dialing but not during the
-// handshake, so canceling ctx closes the connection until the handshake is complete.
+// dial connects and authenticates. go-mysql ignores ctx during the handshake. So if ctx is canceled
+// during the handshake, dial interrupts it by closing the connection.
 func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap func(net.Conn) (net.Conn, error)) (*client.Conn, error) {
 	password, err := s.address.passwordFor(ctx, host)
 	if err != nil {

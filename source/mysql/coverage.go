@@ -10,9 +10,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// newCapturedTableEntry returns the record that a table's changes are captured from position since.
-// The ID depends only on the name: the binlog contains the changes of all tables, so capture
-// continues as long as the table keeps its name, however it is altered.
+// newCapturedTableEntry returns an entry for the stored list of captured tables. The entry says
+// that capture of the table began at the given position. Its ID depends only on the table's name.
+// The binlog contains the changes of all tables, so no ALTER TABLE interrupts capture unless it
+// renames the table.
 func newCapturedTableEntry(table string, since source.Position) source.Coverage {
 	return source.Coverage{Table: table, ID: "binlog/" + table, Since: since}
 }
@@ -52,15 +53,16 @@ type capturedTableTracker struct {
 	// contains the GTIDs of XA transactions that are prepared but not committed yet.
 	readTo func() position
 	from   source.Position // the stream's start position
-	// notStoredYet holds the captured tables that exist on the server, but are not in the stored
-	// list yet. The value is whether any of the table's rows were published.
+	// notStoredYet holds the tables that match the config and exist on the server, but are not yet
+	// in the stored list of captured tables. The value is true if any row of the table was
+	// published.
 	//
-	// These tables are stored only once the stream reaches target, where the binlog ended when the
-	// server listed them. Until then the stream may still read a table's CREATE TABLE, which would
-	// prove that none of the table's changes were missed.
+	// These tables are stored only after the stream has read the binlog up to binlogEndAtListing,
+	// which is where the binlog ended when the server listed them. Before that, the stream may
+	// still read a table's CREATE TABLE, which would prove that none of its changes were missed.
 	notStoredYet map[string]bool
 	target       position
-	caughtUp     bool // the stream has reached target
+	caughtUp     bool // the stream has reached binlogEndAtListing
 	// removed lists the tables dropped or renamed since the server's table list was last processed.
 	// The next list may have been read before their removal, and still include them.
 	removed []removedTables
@@ -166,10 +168,11 @@ func (c *capturedTableTracker) captureTableSeenInBinlog(ctx context.Context, tab
 	return c.storeTablesAsCaptured(ctx, []string{table}, nil, c.from, cause)
 }
 
-// syncTablesOnceCaughtUp is called with the end of the last complete transaction. It does nothing
-// until the stream reaches c.target, where the binlog ended when the server's tables were listed.
-// It then resumes the skipped tables that have become publishable, and stores as captured the
-// listed tables whose CREATE TABLE the stream has not read.
+// syncTablesOnceCaughtUp updates the stored list of captured tables after the server has listed its
+// tables. It does nothing until the stream has read all binlog that existed at the time of that
+// listing. It then resumes publishing for tables that were skipped because of a problem, such as a
+// missing key, that is now fixed. It also adds the tables in c.notStoredYet to the stored list. The
+// position argument is the end of the last complete transaction.
 func (c *capturedTableTracker) syncTablesOnceCaughtUp(ctx context.Context, at position) error {
 	if c.caughtUp || !c.readTo().hasReached(c.target) {
 		return nil
@@ -198,9 +201,9 @@ func (c *capturedTableTracker) isUnpublishableTableVisibleAgain(l *tableListing)
 // query. The list is needed because the binlog does not reveal tables that became visible through a
 // GRANT after the stream started.
 func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l *tableListing, at position) error {
-	// Stop waiting for GTIDs that were in gtid_owned when the tables were listed earlier, and are
-	// now in neither gtid_owned nor gtid_executed. They were rolled back, so the binlog will never
-	// have them.
+	// The stream is waiting to reach the GTID set that came with an earlier table list. That set
+	// included transactions that were still in progress (gtid_owned). Any of them that the new set
+	// lacks were rolled back and will never be in the binlog, so stop waiting for them.
 	c.target.set = c.target.set.Intersect(l.end.set)
 	removed := c.removed
 	c.removed = nil
@@ -221,9 +224,10 @@ func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l 
 	return c.syncTablesOnceCaughtUp(ctx, at)
 }
 
-// storeNewTablesAsCaptured stores tables that were never published as captured, and records their
-// earlier changes as missed. A table that is empty now is an exception. If it had rows when capture
-// began, they were deleted afterwards, and the stream publishes those deletes.
+// storeNewTablesAsCaptured adds tables to the stored list of captured tables. The tables must never
+// have been published. Their earlier changes are recorded as missed, so that a backfill publishes
+// their existing rows. A table that is empty now needs no backfill: any rows that it had when
+// capture began were deleted later, and the stream publishes those deletes.
 func (c *capturedTableTracker) storeNewTablesAsCaptured(ctx context.Context, tables []string, since source.Position, cause string) error {
 	empty, err := c.catalog.findEmptyTables(ctx, tables)
 	if err != nil {
@@ -299,19 +303,19 @@ func (c *capturedTableTracker) saveTablesAndLogGaps(ctx context.Context, covered
 	return nil
 }
 
-// initialCapturedTables returns the list of captured tables that PrepareFirstStart stores. before
-// is the list that is already stored, for example by a first start that was interrupted. If before
-// is not empty, new and recreated tables are left out. The stream adds them later, and records that
-// their changes were missed.
-func initialCapturedTables(before []source.Coverage, tables []string) []source.Coverage {
-	covered := slices.DeleteFunc(slices.Clone(before), func(c source.Coverage) bool { return !isDropped(c) })
+// initialCapturedTables returns the list of captured tables that PrepareFirstStart stores. A list
+// may already exist (storedTables), for example from an interrupted first start. In that case, the
+// result leaves out the tables that storedTables lacks or marks as dropped. The stream starts
+// capturing those tables later, and records that their changes were missed.
+func initialCapturedTables(storedTables []source.Coverage, tables []string) []source.Coverage {
+	covered := slices.DeleteFunc(slices.Clone(storedTables), func(c source.Coverage) bool { return !isDropped(c) })
 	for _, table := range tables {
-		known := slices.IndexFunc(before, func(c source.Coverage) bool { return c.Table == table })
+		known := slices.IndexFunc(storedTables, func(c source.Coverage) bool { return c.Table == table })
 		switch {
-		case known >= 0 && isDropped(before[known]):
-		case known >= 0 && before[known].Until != "": // Omitted until its gap is closed.
-			covered = append(covered, before[known])
-		case known >= 0 || len(before) == 0:
+		case known >= 0 && isDropped(storedTables[known]):
+		case known >= 0 && storedTables[known].Until != "": // Omitted until its gap is closed.
+			covered = append(covered, storedTables[known])
+		case known >= 0 || len(storedTables) == 0:
 			covered = append(covered, newCapturedTableEntry(table, ""))
 		}
 	}

@@ -60,8 +60,9 @@ func (c *capturedTableTracker) flushDeadline() time.Time {
 }
 
 // storeQueuedMissedChanges writes the queued records of missed changes to Raft, at most once per
-// gapFlushInterval unless the stream has ended. It also stores their tables as captured if they are
-// new. It reports whether the queue is now empty. Only then may the checkpoint advance.
+// gapFlushInterval unless the stream has ended. If a record is about a new table, that table is
+// added to the stored list of captured tables. The result is true if the queue is now empty. Only
+// then may the checkpoint advance.
 func (c *capturedTableTracker) storeQueuedMissedChanges(ctx context.Context, streamEnded bool) (bool, error) {
 	if len(c.pendingGaps) == 0 {
 		return true, nil

@@ -11,9 +11,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// onTableCreated handles a CREATE TABLE. If proven is set, the statement certainly created the
-// table, so no changes were missed. Otherwise the table is stored as captured later, with a gap
-// (missed changes).
+// onTableCreated starts capturing a table at its CREATE TABLE, so that none of its changes are
+// missed. That requires evidence that the statement really created the table: either the argument
+// `proven` is true, or the table is known to have been dropped. Without evidence, the table may be
+// older. Its capture then starts later, and its earlier changes are recorded as missed.
 func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string, at position, proven bool) error {
 	delete(c.originalNames, table) // the entry belonged to an earlier table of this name
 	known, _ := c.storedEntryForTable(table)
@@ -36,9 +37,10 @@ func (c *capturedTableTracker) tableNamesBeforeRenames(tables []string) []string
 	return first
 }
 
-// captureTableUnderNewName handles a table whose new name is table. Its existing rows were not
-// published under that name, so it gets a gap (missed changes). The table is skipped if another
-// table owns the topic. originalName is the name under which the table was first captured, or "".
+// captureTableUnderNewName starts capturing a renamed table. Its existing rows were not published
+// under the new name, so they are recorded as missed changes. The table is skipped if its Kafka
+// topic belongs to another table. originalName is the name under which the table was first
+// captured, or "".
 func (c *capturedTableTracker) captureTableUnderNewName(ctx context.Context, table, originalName string, at position) error {
 	delete(c.notStoredYet, table)
 	var err error

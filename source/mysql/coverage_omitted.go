@@ -19,14 +19,16 @@ const causeOmitted = "the table could not be published, or no rule in the config
 // unpublishableError is the error for a table whose rows cannot be published.
 type unpublishableError struct {
 	err error
-	// byConfig means that correcting the config file makes the rows readable.
+	// byConfig is true if the user can make the table publishable by correcting its rule in the
+	// config file.
 	byConfig bool
 }
 
 func (m *unpublishableError) Error() string { return m.err.Error() }
 func (m *unpublishableError) Unwrap() error { return m.err }
 
-// topicClaimer is a selector that gives each table a topic of its own.
+// topicClaimer assigns each table a Kafka topic that no other table may use. It is an optional
+// interface of a source.Selector, which represents the table rules of the config file.
 type topicClaimer interface {
 	ClaimTopic(table string) error
 	Release(table string)
@@ -97,8 +99,8 @@ func (s *Source) CaptureProblems() map[string]error {
 }
 
 // syncWithConfigRules applies the table rules of the config file to the stored list of captured
-// tables, before the binlog is read. It stops capturing the tables that no longer match, and
-// reserves a Kafka topic for each of the others.
+// tables, before the binlog is read. It stops capturing the tables that no rule matches any more.
+// It assigns each remaining table its Kafka topic, so that no two tables publish to the same topic.
 func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at position) error {
 	if err := c.stopCapturingUnconfiguredTables(ctx, at); err != nil {
 		return err
@@ -163,10 +165,10 @@ func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table 
 	return c.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
-// isReplayingBinlogBefore reports whether the stream is rereading the binlog from before a table
-// was dropped or stopped being published. That is so if current is before stoppedAt. The result is
-// false if the two positions are unrelated, as after `recover --new-slot` on another server, or are
-// from different kinds of database.
+// isReplayingBinlogBefore reports whether the stream's position precedes stoppedAt, the position at
+// which a table was dropped or stopped being published. If so, the stream is rereading old events.
+// The result is false if the positions cannot be compared, because they come from different kinds
+// of database or from unrelated servers, as after `recover --new-slot`.
 func isReplayingBinlogBefore(stoppedAt source.Position, current position) bool {
 	from, err := parsePosition(stoppedAt)
 	return err == nil && from.hasReached(current) && !current.hasReached(from)

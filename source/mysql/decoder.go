@@ -37,7 +37,8 @@ type decoder struct {
 	tx       transaction
 	prepared preparedXA      // XA transactions awaiting commit or rollback
 	payload  *events.Payload // the current compressed transaction, or nil
-	// returned counts the changes in earlier batches, and is the base for numbering changes.
+	// returned is the number of changes in all batches that the stream has returned so far. The
+	// numbering of the current batch's changes continues from there.
 	returned int
 	skip     int                     // rows of the current event that earlier batches already contain
 	domains  []uint32                // MariaDB's GTID domains, as listed at the start of the file
@@ -256,8 +257,9 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 		if d.table != nil {
 			err = dec.addRows(ctx, b, e, d)
 		} else if d.omitErr != nil && !dec.coverage.omitted.has(d.name) {
-			// The table's current definition is publishable, but these rows have an older one that
-			// is not, so skip the table again.
+			// These rows were written under a table definition that cannot be published, for
+			// example one without a key. Stop publishing the table, even though its current
+			// definition in the catalog can be published.
 			err = dec.stopPublishingTable(ctx, d.name, d.omitErr)
 		}
 		if err != nil {

@@ -70,7 +70,9 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 			return err
 		}
 	}
-	// The only DDL logged inside a transaction is a CREATE TABLE ... SELECT that created its table.
+	// s.Proven means that a CREATE TABLE did not find the table already there. That is certain
+	// inside a transaction: the only DDL logged there is CREATE TABLE ... SELECT, and only if the
+	// table is new.
 	s.Proven = s.Proven || vars.changedCatalog || dec.tx.untilCommit
 	dec.addAlteredTables(b, &s)
 	if err := dec.applyDDL(ctx, b, s, mayUseTemporaryTable(e)); err != nil {
@@ -153,9 +155,10 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 	if err := dec.trackPrimaryKeyChange(ctx, s); err != nil {
 		return err
 	}
-	// Ask the catalog whether skipped tables have become publishable only once the stream has
-	// caught up. Before that, the catalog may describe a later version of a table, so a table is
-	// resumed only when the binlog delivers publishable rows of it.
+	// The statement may have made a skipped table publishable, for example by adding a key. But do
+	// not check the catalog while the stream is still catching up, because the catalog may describe
+	// a later version of the table. During that time, a table is resumed only when publishable rows
+	// of it appear in the binlog.
 	if err := dec.trackCreateRenameOrDrop(ctx, s); err != nil || !dec.coverage.caughtUp {
 		return err
 	}
@@ -180,9 +183,10 @@ func (dec *decoder) tablesAffectedBy(s ddl.Statement) func(table string) bool {
 
 func matchEveryTable(string) bool { return true }
 
-// trackPrimaryKeyChange compares a table's primary key with the previous one after a statement
-// replaced the key or dropped one of its columns. If no primary key is left, the next rows show
-// whether a unique index substitutes for it.
+// trackPrimaryKeyChange requests a backfill if a statement has changed which columns identify a
+// table's rows. It examines statements that replace the primary key or drop one of its columns. If
+// no primary key is left, a unique index may serve as the key instead. That case is handled when
+// the table's next rows are decoded.
 func (dec *decoder) trackPrimaryKeyChange(ctx context.Context, s ddl.Statement) error {
 	if table := dec.lowercaseIfServerDoes(s.Rekeyed); table != "" && dec.selector.Captures(table) {
 		former := dec.lastKnownPrimaryKey(table)
@@ -197,7 +201,7 @@ func (dec *decoder) trackPrimaryKeyChange(ctx context.Context, s ddl.Statement) 
 	}
 	if former := dec.lastKnownPrimaryKey(table); containsAny(former, s.Lost) {
 		// The statement dropped a primary key column. If the key still has a column of that name,
-		// the column was recreated, and the row ids may have changed.
+		// that column is a new one, and the rows may have different key values.
 		return dec.requestBackfillIfKeyChanged(ctx, table, former, s.Lost)
 	}
 	return nil
@@ -211,10 +215,10 @@ func (dec *decoder) lastKnownPrimaryKey(table string) []string {
 	return nil
 }
 
-// requestBackfillIfKeyChanged records a gap (which triggers a backfill) if a table's message ids
-// differ from those under its former primary key, because consumers then hold rows under obsolete
-// ids. It does nothing if the former key is unknown. reusedNames lists the column names that now
-// refer to a different column.
+// requestBackfillIfKeyChanged requests a backfill if a new primary key changes which columns
+// identify a table's rows in Kafka messages. Consumers would otherwise keep the rows under their
+// obsolete keys. It does nothing if the former key is unknown. reusedNames lists the column names
+// that now refer to a different column.
 func (dec *decoder) requestBackfillIfKeyChanged(ctx context.Context, table string, formerKey, reusedNames []string) error {
 	if formerKey == nil {
 		return nil
@@ -235,8 +239,8 @@ func (dec *decoder) markTablePublishable(ctx context.Context, table string, keyC
 }
 
 func (dec *decoder) stopPublishingTable(ctx context.Context, table string, why error) error {
-	// The table is backfilled once publishing resumes, which also corrects any rows that were
-	// decoded with a wrong definition.
+	// Stop tracking whether earlier rows were decoded with the wrong table definition. If the table
+	// is ever published again, it is backfilled, which corrects such rows anyway.
 	delete(dec.guesses, table)
 	return dec.coverage.stopPublishingTable(ctx, table, dec.at, why)
 }
@@ -322,7 +326,8 @@ func (dec *decoder) addTruncate(ctx context.Context, b *source.Batch, name strin
 			return err
 		}
 		if info == nil {
-			// The table was dropped since, and a DROP TABLE has no message either.
+			// The table was dropped after this TRUNCATE, so its columns are unknown. Skipping the
+			// TRUNCATE is acceptable, because a DROP TABLE is not published to Kafka either.
 			dec.log.WarnContext(ctx, "a table was truncated and later dropped: the truncate is not published", "table", name)
 			return nil
 		}

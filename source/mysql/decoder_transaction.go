@@ -312,10 +312,10 @@ func (dec *decoder) handleRollbackTo(ctx context.Context, b *source.Batch, savep
 	dec.requestBackfillsAfterRollback(ctx, last)
 }
 
-// requestBackfillsAfterRollback requests a backfill of each table that has changes which were
-// published and then rolled back. The decoder numbers all changes consecutively, and the rollback
-// has undone those after lastKeptChange. The backfill also corrects all earlier changes of the
-// table.
+// requestBackfillsAfterRollback requests a backfill of each table whose changes were published and
+// then rolled back. The decoder numbers all changes consecutively, and the rollback has undone
+// those after lastKeptChange. One backfill republishes the whole table. So the table's published
+// changes need no more tracking, even if a later rollback undoes more of them.
 func (dec *decoder) requestBackfillsAfterRollback(ctx context.Context, lastKeptChange int) {
 	for table, newest := range dec.tx.returned {
 		if newest > lastKeptChange {

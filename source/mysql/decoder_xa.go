@@ -141,9 +141,10 @@ func (dec *decoder) warnIfXAHoldsCheckpoint(ctx context.Context) {
 		"xids", strings.Join(slices.Sorted(maps.Keys(dec.prepared.byXID)), " "))
 }
 
-// warnOfLongPreparedXA warns once about each MySQL XA transaction that has been prepared for
-// longPrepared, because its application may have died. The position advances without the
-// transaction, but a restart rereads it, so the server must still have its binlog file.
+// warnOfLongPreparedXA warns once about each MySQL XA transaction that has stayed in the prepared
+// state for a minute (longPrepared), because its application may have died. The position advances
+// without the transaction. But a restart rereads the transaction, so the server must keep the
+// binlog file that contains it.
 func (dec *decoder) warnOfLongPreparedXA(ctx context.Context) {
 	if dec.at.kind != kindMySQL {
 		return

@@ -167,10 +167,13 @@ func (w *commitWatch) pollGTIDs(ctx context.Context, c *session) (a documents.Vi
 	return a, err
 }
 
-// pollSemiSyncWaits checks whether the awaited commits are visible on MySQL without GTIDs. Such a
-// server shows only how many commit groups are waiting for a semi-sync replica. The commits count
-// as visible once all groups that were waiting at the first poll have finished, and one more. The
-// extra group may already have been in the binlog, queued behind the others.
+// pollSemiSyncWaits checks whether the awaited commits have become visible to queries. It is for
+// MySQL servers that have GTIDs turned off. Such a server shows only how many commit groups are
+// waiting for a semi-sync replica.
+//
+// If n groups were waiting at the first poll, the commits count as visible once n+1 groups have
+// finished, or none is waiting. The +1 covers a group that was already in the binlog at the first
+// poll, but was still queued behind the waiting groups.
 func (w *commitWatch) pollSemiSyncWaits(ctx context.Context, c *session) (documents.Visibility, error) {
 	now, err := c.querySemiSyncCounters(ctx)
 	if err != nil {

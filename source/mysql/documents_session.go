@@ -13,10 +13,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/documents"
 )
 
-// groupConcatSetting keeps the server from truncating an aggregate, which it does without an error.
-// The value must not be near a power of two: MySQL multiplies it by the bytes of a character, once
-// for each enclosing expression, to size the column of a derived table in 32 bits. With 2^28 that
-// size wrapped around to 0, and the aggregate was "".
+// groupConcatSetting raises the length at which the server silently truncates an aggregate.
+//
+// The value must not be near a power of two. MySQL uses it to compute the size of a derived table's
+// column as a 32-bit number. Each expression around the aggregate multiplies that size by the bytes
+// per character. With 2^28, the size overflowed to 0, and the aggregate came back as "".
 const groupConcatSetting = "group_concat_max_len = 250000000"
 
 // sqlModeAssignmentSQL returns the assignment that copies some flags of the server's global

@@ -116,9 +116,12 @@ func (s *documentStatement) selectWholeRowSQL(ctx context.Context, table string)
 
 // detectJSONAndDecimalColumns fills s.fields, and marks the columns that hold JSON or decimals.
 //
-// MariaDB reports JSON columns as text, so a query tests each text column. It evaluates
-// `JSON_ARRAY(COALESCE(column, JSON_COMPACT('1')))` for a NULL in the column. The COALESCE has the
-// type JSON only if the column has. So the result is [1] for a JSON column, and ["1"] for text.
+// MariaDB reports JSON columns as text, so a query tests each text column with this expression:
+//
+//	JSON_ARRAY(COALESCE(column, JSON_COMPACT('1')))
+//
+// The column is NULL in that query, so COALESCE returns the 1, converted to the column's type. The
+// result is therefore [1] for a JSON column, and ["1"] for a text column.
 func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) error {
 	var texts []int
 	var questions []string

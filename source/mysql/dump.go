@@ -225,10 +225,12 @@ const (
 	// deep in a large file. The server sends no heartbeats meanwhile.
 	seekTimeout = 2 * time.Minute
 	// responseTimeout distinguishes a busy server from an unreachable one. A server that is reading
-	// a large compressed transaction from disk sends no heartbeats, but it still answers the polls
-	// that arrive every second on a second connection. So when a binlog read times out, the read
-	// continues if the server has answered a poll within responseTimeout. The value is below
-	// silenceTimeout, so that an unreachable server has exceeded it by then.
+	// a large compressed transaction from disk sends no heartbeats. But it still answers the polls
+	// that arrive every second on a second connection. So a binlog read that times out continues if
+	// the server has answered a poll within responseTimeout.
+	//
+	// The value is shorter than silenceTimeout. Otherwise the last answer of an unreachable server
+	// could still count as recent when the binlog read times out.
 	responseTimeout = silenceTimeout - heartbeatInterval - 2*time.Second
 	// deadTimeout is how long the binlog connection may stay silent before the read fails, even if
 	// the server still answers polls on the second connection.

@@ -199,7 +199,8 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 	if err != nil {
 		return err
 	}
-	// Report the response now: the next queries block while a large transaction is being logged.
+	// Tell the binlog connection now that the server is alive, so that its read does not time out.
+	// The queries below can block while the server is logging a large transaction.
 	m.onResponse()
 	read := m.streamPosition()
 	gone, err := c.queryPurgedGTIDs(ctx, m.server.source.mariaDB())
@@ -242,7 +243,9 @@ func (m *monitor) binlogFilesUpTo(ctx context.Context, c *session, file string, 
 	}
 	files, err := c.binlogFiles(ctx)
 	if i := slices.IndexFunc(files, func(f binlogFile) bool { return f.name == file }); i >= 0 && isInnoDBBinlog(file) {
-		// InnoDB preallocates its files at full size.
+		// MariaDB preallocates the files of an InnoDB-based binlog, so their listed sizes say
+		// nothing about their contents. End the list at the current file, and use the real end
+		// offset as that file's size.
 		files = append(files[:i], binlogFile{file, at})
 	}
 	return files, err
@@ -265,9 +268,10 @@ func (m *monitor) watchTables(ctx context.Context) {
 	for rest := time.Duration(0); wait.For(ctx, rest); {
 		rest = listInterval
 		if m.listing.Load() != nil {
-			// List the tables again only after the stream has processed the previous list. The
-			// stream ignores dropped tables in a list, but forgets the drops once it has processed
-			// one list. So a second list that was read earlier could bring back a dropped table.
+			// Wait until the stream has processed the previous list. A list can contain a table
+			// that was dropped after the list was read. The stream filters out such tables, but it
+			// remembers a DROP TABLE only until it has processed the next list. If two lists were
+			// outstanding, the second could bring back a dropped table.
 			continue
 		}
 		began := time.Now()
@@ -322,11 +326,11 @@ func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error)
 	return r, nil
 }
 
-// endStreamWithFault ends the stream with the fault why. The stream may modify why, so the caller
-// gets a separate error with the same text.
-func (m *monitor) endStreamWithFault(why *kafkasync.Fault) error {
-	err := errors.New(why.What)
-	m.endStream(why)
+// endStreamWithFault ends the stream with the given fault, and returns a separate error with the
+// same text. The fault itself is not returned, because the stream may modify it.
+func (m *monitor) endStreamWithFault(fault *kafkasync.Fault) error {
+	err := errors.New(fault.What)
+	m.endStream(fault)
 	return err
 }
 

@@ -67,8 +67,9 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	}
 	registry := s.newCapturedTableTracker(memory, binlogServer{s, c.server}, at.encode(), listed)
 	st := s.newStream(c.server, d, at, registry, r.semiSync)
-	// If a failover or unlogged GTIDs changed the start position, report it as progress, so that it
-	// replaces the stored checkpoint.
+	// The start position can differ from the stored checkpoint: after a failover, or if the server
+	// has executed transactions that it never wrote to the binlog. Make the stream return the new
+	// position to the pipeline, which then stores it as the checkpoint.
 	st.decoder.moved = at.encode() != checkpoint.encode()
 	err = registry.syncWithConfigRules(ctx, at)
 	st.catalog.close()

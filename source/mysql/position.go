@@ -24,8 +24,8 @@ type position struct {
 	set   gtid.Set           // of kindMySQL
 	maria gtid.MariaPosition // of kindMariaDB
 	file  filePosition       // of kindFile
-	// readOn is the server that was read up to this position, if known. It is not part of the
-	// encoded position.
+	// readOn is the UUID of the server whose binlog this position came from, if known. It is not
+	// part of the encoded position.
 	readOn gtid.UUID
 }
 
@@ -95,8 +95,9 @@ func (p position) hasReached(other position) bool {
 type filePosition struct {
 	server gtid.UUID
 	file   string
-	// at has 32 bits, as in the dump request, so a transaction that ends beyond 4 GiB has no file
-	// position. A file has at most one such transaction, because the server then rotates.
+	// The offset has only 32 bits, as in the binlog dump request. So a filePosition cannot
+	// represent the end of a transaction beyond 4 GiB. A file has at most one such transaction,
+	// because the server then starts a new file.
 	at uint32
 }
 

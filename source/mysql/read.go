@@ -64,8 +64,9 @@ func (r *reader) connect(ctx context.Context) error {
 }
 
 // sessionSettingsForSelects returns the session settings that make queries for rows behave the same
-// on every server. Text arrives in the column's charset, as in the binlog. The lock timeout is one
-// second, because other tables can be read in the meantime.
+// on every server. Text arrives in the column's charset, as in the binlog. A query on a locked
+// table fails after one second, so that the backfill can read other tables and retry this one
+// later.
 func (s *Source) sessionSettingsForSelects() []string {
 	// Without information_schema_stats_expiry = 0, row estimates could be a day old.
 	own := "max_execution_time = 0, information_schema_stats_expiry = 0"
@@ -172,7 +173,9 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 		return progress, r.classifyPageReadError(ctx, p, page, err)
 	}
 	if page.After != "" && p.result == nil {
-		// Another reader produced the cursor. Quoting the key requires the result's column types.
+		// The page starts after a cursor, but no row was read with this plan yet, as after a
+		// restart. Fetch the column types first: they are needed to write the cursor's key as SQL
+		// literals.
 		if err := r.initRowDecoder(ctx, p); err != nil {
 			return progress, r.classifyPageReadError(ctx, p, page, err)
 		}
@@ -181,8 +184,9 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 	if err != nil {
 		return progress, fmt.Errorf("reading rows of %s after %q: %w", page.Table, page.After, err)
 	}
-	// The condition is a result column rather than a WHERE clause: if few rows matched, the server
-	// would scan for minutes to fill a page.
+	// Unless page.Where can use an index, it is selected as an extra boolean column, so that each
+	// query reads at most page.Limit rows. As a WHERE clause that matches few rows, it would make
+	// the server scan for minutes to fill one page.
 	list := strings.Join(p.list, ", ")
 	if page.Indexed {
 		if after != "" {

@@ -15,9 +15,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// setSchemaAndTimeZone makes a page's condition mean the same as in the mysql client: subqueries
-// resolve tables in the same database, and times in an operator's condition are in the server's
-// time zone.
+// setSchemaAndTimeZone sets up the session so that the SQL condition page.Where means the same as
+// in the mysql client. Unqualified table names in its subqueries then refer to the database of the
+// table being read. If a user wrote the condition, its timestamps are in the server's time zone.
 func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page source.Page) error {
 	if schema, _ := source.SplitName(page.Table); page.Where != "" && r.session.conn.GetDB() != schema {
 		if err := r.session.runOrCloseOnCancel(ctx, func() error { return r.session.conn.UseDB(schema) }); err != nil {

@@ -65,15 +65,15 @@ func (o order) orderBySQL() string {
 	return strings.Join(parts, ", ")
 }
 
-// afterKeySQL returns the condition for the rows that follow the key last. The server can seek in
-// the index with this expanded form, but not with (a, b) > (1, 2).
-func (o order) afterKeySQL(last []string) (string, error) {
-	if len(last) != len(o) {
+// afterKeySQL returns the SQL condition for the rows that sort after lastKey. The condition
+// compares the columns one by one, because the server cannot seek in an index with (a, b) > (1, 2).
+func (o order) afterKeySQL(lastKey []string) (string, error) {
+	if len(lastKey) != len(o) {
 		return "", errors.New("the table's key now has a different number of columns")
 	}
 	condition := ""
 	for i := range slices.Backward(o) {
-		value, err := o[i].quote(last[i])
+		value, err := o[i].quote(lastKey[i])
 		if err != nil {
 			return "", err
 		}

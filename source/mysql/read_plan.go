@@ -34,10 +34,10 @@ type readPlan struct {
 	total   int64
 	name    string // the quoted table name
 	indexed string // name with FORCE INDEX
-	// filtered is the table name with an index hint for selective WHERE conditions, for which
-	// reading in key order would scan the whole table.
+	// filtered is the table name with IGNORE INDEX FOR ORDER BY. It is used if the WHERE condition
+	// matches few rows. Without the hint, the server might scan the whole table in key order.
 	filtered string
-	list     []string // selected columns: those of table, then those needed only for ordering
+	list     []string // the published columns, then those selected only for ordering
 	types    []string // DATA_TYPE of each selected column
 	order    order
 
@@ -247,7 +247,8 @@ func (p *readPlan) pageSQLFrom(table, selects string, limit int, after string) s
 	return fmt.Sprintf("%s FROM %s%s ORDER BY %s LIMIT %d", selects, table, after, p.order.orderBySQL(), limit)
 }
 
-// prepare prepares a statement, and rebinds the plan if the result columns have changed.
+// prepare prepares a statement. If the statement's result columns differ from those that the
+// readPlan last saw, it rebuilds the readPlan's row decoder.
 func (r *reader) prepare(ctx context.Context, p *readPlan, sql string) (*client.Stmt, error) {
 	stmt, err := r.session.prepare(ctx, sql)
 	if err != nil {
@@ -335,10 +336,10 @@ func (c *session) prepare(ctx context.Context, sql string) (stmt *client.Stmt, e
 	return stmt, err
 }
 
-// executePrepared executes a prepared SELECT once and closes it. each receives a row without its
-// header byte, valid only during the call. The library's own method would decode values differently
-// from the binlog.
-func (c *session) executePrepared(ctx context.Context, stmt *client.Stmt, packet *packetBuffer, each func(row []byte) error) error {
+// executePrepared executes a prepared SELECT once and closes it. It calls onRow with the raw bytes
+// of each row, without the header byte. The bytes are valid only during that call. go-mysql's
+// Stmt.Execute is not used, because it decodes values differently from the binlog decoder.
+func (c *session) executePrepared(ctx context.Context, stmt *client.Stmt, packet *packetBuffer, onRow func(row []byte) error) error {
 	return c.runOrCloseOnCancel(ctx, func() error {
 		const header = 4
 		command := append(make([]byte, header, 16), mysql.COM_STMT_EXECUTE)
@@ -361,7 +362,7 @@ func (c *session) executePrepared(ctx context.Context, stmt *client.Stmt, packet
 			}
 			switch (*packet)[0] {
 			case mysql.OK_HEADER:
-				if err := each((*packet)[1:]); err != nil {
+				if err := onRow((*packet)[1:]); err != nil {
 					return err
 				}
 			case mysql.EOF_HEADER:

@@ -157,10 +157,11 @@ func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids 
 	if replicated, err = gtid.ParseMariaPosition(rows[0][1]); err != nil {
 		return nil, history, replicated, fmt.Errorf("reading the server's replication position: %w", err)
 	}
-	// A GTID does not count as missing if it is exactly where gtid_slave_pos ends in its domain. A
-	// server that was restored from a backup, or that does not log replicated changes, lacks such a
-	// GTID in its binlog, but can still stream from there. If gtid_slave_pos is further ahead, the
-	// server has applied transactions that are still needed and are not in its binlog.
+	// Do not report a GTID as missing if it is the last one that the server has replicated in its
+	// domain, according to gtid_slave_pos. Such a GTID is absent from the binlog if the server was
+	// restored from a backup, or does not log replicated changes. But the server can still stream
+	// from that GTID. If gtid_slave_pos is further ahead, the GTID does count as missing: the
+	// pipeline needs the transactions in between, and the binlog lacks them.
 	unlogged := rows[0][2] == "0"
 	return slices.DeleteFunc(history.GTIDsNeverInBinlog(at), func(id gtid.MariaID) bool {
 		return (unlogged || !history.HasDomain(id.Domain)) && replicated.IsNewestInDomain(id)
@@ -195,8 +196,9 @@ func (c *session) hasOwnGTIDsInPosition(ctx context.Context, at position) (bool,
 	return at.maria.WithoutServer(own).DomainCount() < at.maria.DomainCount(), err
 }
 
-// describeTruncation describes how the binlog ends before o, or returns "" if it does not. A purged
-// file is no evidence of truncation.
+// describeTruncation checks whether this position lies beyond the end of the server's binlog files.
+// If so, the binlog was truncated, and the result is an explanation for the user. Otherwise the
+// result is "". An old file that was purged does not count as truncation.
 func (o filePosition) describeTruncation(files []binlogFile) string {
 	for _, f := range files {
 		if f.name != o.file {

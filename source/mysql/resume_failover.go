@@ -36,7 +36,8 @@ func (s *Source) connectToServerWithPosition(ctx context.Context, at position) (
 // qualifies, it returns refused (the old primary's error), or the error of a server that is still
 // catching up.
 func (s *Source) connectToNewPrimary(ctx context.Context, old *session, at position, refused error) (*session, error) {
-	// The earlier hosts are unreachable or read-only.
+	// Try only the hosts that follow the old primary in the connection URL. Those before it were
+	// already tried, and are unreachable or read-only.
 	others := s.address.hosts[slices.Index(s.address.hosts, old.server.host)+1:]
 	if len(others) == 0 {
 		return nil, refused
@@ -117,9 +118,10 @@ type catchUpTimer struct {
 	last  time.Time // when the timer was last consulted
 }
 
-// forgetAfter resets a catchUpTimer that has not been consulted for this long. A node consults the
-// timer more often while its pipeline is running or paused. So a longer interval means that another
-// node was the leader meanwhile, and the timer may date from an earlier failover.
+// forgetAfter is how long a catchUpTimer may go unused before it starts over. The timer limits the
+// wait for a server to apply missing transactions. The leader uses it more often than this, even
+// while the pipeline is paused. So if the timer was unused for this long, another node was the
+// leader meanwhile, and the timer's state may date from an earlier database failover.
 const forgetAfter = 5 * time.Minute
 
 // makeRetryableWhileCatchingUp makes the error of verifyResume retryable if the server lacks

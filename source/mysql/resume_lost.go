@@ -17,11 +17,12 @@ import (
 // checkpoint again, nothing appears to be missing, and the new transactions would never be read. So
 // a gap is recorded while the loss is still visible, in the GTIDs or in the binlog files.
 
-// lostError is the error for a server that has lost its own transactions.
+// lostError is the error for a server whose binlog once had certain transactions and has lost them,
+// for example in a crash. Unlike a lagging replica, such a server will not catch up.
 type lostError struct {
 	error
 
-	whole bool // their whole GTID domains are gone
+	whole bool // the binlog has nothing left in the MariaDB GTID domains of those transactions
 }
 
 func (e *lostError) Unwrap() error { return e.error }

@@ -214,7 +214,8 @@ func (s *Source) oldestBinlogAge(ctx context.Context, conn *client.Conn, host st
 	}
 	files, err := (&session{conn: conn, server: from}).binlogFiles(ctx)
 	if err != nil || len(files) == 0 || isInnoDBBinlog(files[0].name) {
-		// The age is unknown. The files of an InnoDB-based binlog cannot be requested by name.
+		// Return 0 for "unknown". A file's age comes from its first event, which is fetched by file
+		// name. An InnoDB-based binlog does not support such requests.
 		return 0, err
 	}
 	if _, number, err := splitBinlogName(files[0].name); err != nil || number == 1 {

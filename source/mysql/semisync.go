@@ -52,18 +52,20 @@ func newSemiSync(waitsForReplica bool) *semiSync {
 	return &semiSync{waits: waitsForReplica, pending: make(chan struct{}, 1), released: make(chan struct{}, 1)}
 }
 
-// takeCommittedPosition returns the newest position that is safe to checkpoint. It holds back a
-// position whose transactions are still waiting for a replica's acknowledgement, and then returns
-// false. latest returns the end of the last transaction read, or false if there is no new one.
-func (s *semiSync) takeCommittedPosition(latest func() (transactionEnd, bool)) (newest transactionEnd, ok bool) {
+// takeCommittedPosition returns the newest position that is safe to checkpoint. It returns false if
+// there is no new position, or if the position's transactions are still waiting for a replica's
+// acknowledgement. readLatest must return the end of the last transaction that the stream has read,
+// or false if there is no new one.
+func (s *semiSync) takeCommittedPosition(readLatest func() (transactionEnd, bool)) (newest transactionEnd, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next == nil {
-		e, moved := latest()
+		e, moved := readLatest()
 		// Two kinds of position are returned without waiting for the server's commit:
-		//   - A file and offset without GTIDs, which is useless after a failover anyway.
-		//   - A MariaDB GTID position without a file name. Either this stream did not read it, or
-		//     the binlog is stored in InnoDB, and so is written as part of the commit.
+		//   - A file and offset without GTIDs. Such a position is useless after a failover anyway.
+		//   - A MariaDB GTID position without a file name. This is either the stream's start
+		//     position, which covers no newly read transaction, or a position in an InnoDB-based
+		//     binlog, which is written as part of the commit.
 		if !moved || !s.waits || e.at.kind == kindFile || e.at.kind == kindMariaDB && e.file == "" {
 			return e, moved
 		}
@@ -154,8 +156,10 @@ func (c *session) queryLastCommittedPosition(ctx context.Context, mariaDB bool) 
 		}
 	}
 	if s.file != c.binlogFile {
-		// The server reports a new file while the last transactions of the old file still wait for
-		// a replica. The query for the end of the binlog blocks until they commit.
+		// Binlog_snapshot_file has changed. MariaDB can report the new file too early, while the
+		// last transactions of the old file are still waiting for a replica. Those must not count
+		// as committed yet. So run the query for the end of the binlog, which blocks until they
+		// commit.
 		if _, _, err := c.binlogEnd(ctx, mariaDB); err != nil {
 			return committedPosition{}, err
 		}

@@ -206,8 +206,9 @@ func (c *session) queryRole(ctx context.Context, mariaDB bool) (r role, err erro
 		r.applies, err = c.isRunningMariaDBReplica(ctx)
 	default:
 		if r.applies, err = c.isRunningMySQLReplica(ctx); isDenied(err) {
-			// The user may read the binlog but not the replica status, so unlogged replicated
-			// changes cannot be detected.
+			// The database user lacks the privilege to read the replica status. So it is unknown
+			// whether the server applies replicated changes without writing them to its binlog.
+			// Assume that it does not.
 			r.unlogged, err = "", nil
 		}
 	}
@@ -290,9 +291,10 @@ func (c *session) werePurgedGTIDsNeverLogged(ctx context.Context, at position, p
 	return r.unlogged != "", err
 }
 
-// addGTIDsMissingFromBinlog adds to a position the transactions that MySQL applied without logging.
-// Otherwise the server would refuse the dump request. addUnloggedGTIDsToPosition adds them to the
-// checkpoint.
+// addGTIDsMissingFromBinlog returns the position to send in the binlog dump request. It is the
+// given position plus the transactions that MySQL applied without writing them to the binlog. If
+// the request lacked their GTIDs, the server would refuse it. The checkpoint is not affected: the
+// stream updates that later.
 func (c *session) addGTIDsMissingFromBinlog(ctx context.Context, r role, at position) (position, error) {
 	if r.unlogged == "" || at.kind != kindMySQL {
 		return at, nil

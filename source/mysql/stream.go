@@ -26,10 +26,10 @@ type stream struct {
 	closing  sync.Once
 }
 
-// newStream returns a stream that starts at a position. waits is whether the server's commits wait
-// for a replica.
-func (s *Source) newStream(from server, d *dump, at position, c *capturedTableTracker, waits bool) *stream {
-	acked := newSemiSync(waits)
+// newStream returns a stream that starts at the given position. waitsForReplica is true if the
+// server uses semi-synchronous replication.
+func (s *Source) newStream(from server, d *dump, at position, c *capturedTableTracker, waitsForReplica bool) *stream {
+	acked := newSemiSync(waitsForReplica)
 	catalog := &catalogClient{binlogServer: binlogServer{s, from}}
 	at.set, at.maria = at.set.Clone(), at.maria.Clone() // the decoder mutates them
 	dec := &decoder{lowerCaseNames: from.lowerCaseNames, selector: s.selector, coverage: c, log: s.log, at: at, guesses: map[string]catalogGuess{}, sideEffects: map[uncapturedTable]string{}}
@@ -138,17 +138,18 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 	return nil
 }
 
-// addUnloggedGTIDsToPosition adds to the position the transactions that the server has executed but
-// never logged, as after restoring a dump, and records their changes as missed. Without their GTIDs
-// in the position, the next stream would seem to need purged binlog.
+// addUnloggedGTIDsToPosition adds to the stream's position the transactions that the server has
+// executed but never written to the binlog, as after restoring a dump. Without their GTIDs in the
+// position, the next stream would seem to need purged binlog.
 //
-// The monitor polls gtid_purged, which also contains transactions that were logged and then purged.
-// So this function waits until the stream has reached the end that the binlog had at that poll. By
-// then, the stream has read all of the logged ones.
+// The GTIDs come from gtid_purged, which a background goroutine polls together with the binlog's
+// end position. But gtid_purged also contains transactions that were logged and then purged. So
+// this function does nothing until the stream has reached the polled end position. By then, the
+// stream has read every logged transaction in the set.
 //
-// While the server applies replicated changes without logging them, no missed changes are recorded,
-// because there would be a new record every second. The status reports those changes instead: see
-// warnIfReplicatedChangesNotLogged.
+// The changes of the added transactions are recorded as missed, with one exception. A replica that
+// does not log replicated changes would cause a new record every second, so the pipeline's status
+// reports that problem instead (see warnIfReplicatedChangesNotLogged).
 func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 	gone := s.monitor.purged.Load()
 	if gone == nil || s.decoder.tx.open || s.decoder.isCurrentEventBefore(&gone.asOf) {
@@ -168,7 +169,9 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 		return nil
 	}
 	l := s.monitor.listing.Swap(nil)
-	// An older connection may lack the privileges to see a newly listed table.
+	// The server's list may include a table that became visible through a recent GRANT. A
+	// connection opened before that GRANT may not see the table, so make the catalog client
+	// reconnect.
 	s.catalog.close()
 	if s.decoder.coverage.isUnpublishableTableVisibleAgain(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables

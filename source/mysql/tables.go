@@ -339,8 +339,9 @@ func (t *tableCache) definitionByTableID(id uint64) (*tableDefinition, error) {
 	return d, nil
 }
 
-// tablesOfCurrentStatement returns the captured tables that the current statement has mapped. known
-// is false if the statement has mapped no table at all.
+// tablesOfCurrentStatement returns the captured tables for which the current statement has a
+// TABLE_MAP event. The second result is false if the statement has no TABLE_MAP event for any
+// table.
 func (t *tableCache) tablesOfCurrentStatement() (names []string, known bool) {
 	for _, d := range t.open {
 		if d.name != "" && !slices.Contains(names, d.name) {

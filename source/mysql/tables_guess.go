@@ -12,12 +12,16 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// catalogGuess records that rows were decoded with the catalog's table definition, because the
-// binlog lacks column metadata. If that definition is newer than the rows, they got wrong ids or
-// values. This shows only later, when the stream reaches the ALTER TABLE.
+// catalogGuess records that rows were decoded with the table definition from the catalog, because
+// the binlog lacks column metadata. The catalog has only the current definition. If the table was
+// altered after the rows were written, they may have been published with wrong keys or values. The
+// decoder learns that only later, when it reads the ALTER TABLE in the binlog.
 type catalogGuess struct {
-	asOf transactionEnd // end of the binlog after the catalog query; later events did not affect it
-	// substitute means that the ids come from a unique index, because the table has no primary key.
+	// asOf is the end of the binlog just after the catalog was queried. An ALTER TABLE beyond this
+	// position cannot have affected the definition that was read.
+	asOf transactionEnd
+	// substitute is true if the table has no primary key, so that a unique index identifies its
+	// rows.
 	substitute bool
 }
 
@@ -88,8 +92,9 @@ func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.Tab
 	return info, nil
 }
 
-// completeFromCatalog reads from the catalog the details that even full binlog metadata lacks. A
-// dropped table has none, and rows.NewLayout returns an error if one was needed.
+// completeFromCatalog adds the column details that the binlog lacks even with full row metadata. It
+// reads them from the catalog. If the table was dropped, it adds nothing, and rows.NewLayout later
+// fails if decoding needs a missing detail.
 func (t *tableCache) completeFromCatalog(ctx context.Context, info *rows.TableInfo, schema, table string) error {
 	now, err := t.catalog.describe(ctx, schema, table)
 	if err == nil && now != nil {

@@ -20,10 +20,12 @@ func containsAny(columns, others []string) bool {
 	})
 }
 
-// didPrimaryKeyChangeMessageIDs reports whether a change of the primary key has changed which
-// columns a table's messages contain. It records the new key for the next comparison. reusedNames
-// lists the column names that now refer to a different column, and so count as changed even if
-// formerKey has them too. If the table is missing from the catalog, the result is true.
+// didPrimaryKeyChangeMessageIDs reports whether a new primary key changes the id columns of a
+// table, which are the columns whose values its Kafka messages contain. It records the new key for
+// the next comparison. If the table is missing from the catalog, the result is true.
+//
+// reusedNames lists the column names that now refer to a different column, as after dropping a
+// column and adding one of the same name. A key with such a column counts as a new key.
 func (t *tableCache) didPrimaryKeyChangeMessageIDs(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
@@ -33,10 +35,10 @@ func (t *tableCache) didPrimaryKeyChangeMessageIDs(ctx context.Context, name str
 	return t.messageIDColumnsChanged(info, name, formerKey, reusedNames), nil
 }
 
-// didUniqueIndexChangeMessageIDs is called if the binlog shows new key columns for a table,
-// although no statement has replaced its primary key. It reports whether the ids in the table's
-// messages have changed. That is possible only if a unique index serves as the key. With a real
-// primary key, a column was only renamed.
+// didUniqueIndexChangeMessageIDs reports whether different columns now identify a table's rows in
+// Kafka messages. It is called if the binlog shows new key column names, although no statement has
+// replaced the primary key. If the table has a primary key, a column was merely renamed, and the
+// result is false. Otherwise a unique index serves as the key, and that may now be another index.
 func (t *tableCache) didUniqueIndexChangeMessageIDs(ctx context.Context, name string, formerKey []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)

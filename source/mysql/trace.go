@@ -178,9 +178,10 @@ func changedRowsJSON(l *source.Lookup, rows [][]source.Value) []byte {
 	return text
 }
 
-// affectedDocumentKeysSQL returns the statement for one page of a lookup, the query that finds the
-// keys of the documents affected by changed rows. The statement selects each key's cursor and
-// columns. The cursor is a hash, because the server sorts long values by a prefix only.
+// affectedDocumentKeysSQL returns the query for one page of the keys of the documents that changed
+// rows affect. Each result row has a hash of the key, followed by the key's columns. The pages are
+// ordered by that hash, and each starts after the previous page's last hash. Ordering by the key
+// itself would be unreliable, because the server sorts long values only by a prefix.
 func affectedDocumentKeysSQL(page trace.Page) string {
 	var columns, values, parts []string
 	for i, passed := range page.Lookup.Types {

@@ -235,9 +235,8 @@ func (c *traceCatalog) loadCascadingForeignKeys(ctx context.Context, r *trace.Re
 // parseIdentifiers returns the unquoted identifiers in a fragment of SHOW CREATE TABLE, such as a
 // list of columns. A qualified name yields its database and its table separately.
 func (c *traceCatalog) parseIdentifiers(list string) (names []string) {
-	// A lexer error is ignored, and no names are returned. That is safe: if the columns of a
-	// cascading foreign key are unknown, the analysis never assumes that the cascade stays within
-	// the parent row's own document.
+	// After a lexer error, no names are returned. That is safe: a cascading foreign key with
+	// unknown columns is assumed to be able to change any document.
 	tokens, _ := sqltree.Lex(list, c.dialect.Syntax)
 	for _, t := range tokens {
 		names = append(names, t.Path...)

@@ -28,8 +28,9 @@ func (e *Event) Body() []byte { return e.Raw[replication.EventHeaderSize:] }
 // size returns the number of bytes that the event currently holds.
 func (e *Event) size() int { return len(e.Raw) + e.overflow.size() }
 
-// declaredSize returns the size in the event's header, which includes the checksum and any parts
-// that were already freed.
+// declaredSize returns the event's original size, as given in its header. Unlike the result of
+// e.size(), it includes the checksum, and does not shrink as a large event is read from its
+// temporary file.
 func (e *Event) declaredSize() int { return int(e.Header.EventSize) }
 
 // New parses the event in raw, which must have no checksum. The event retains raw.

@@ -16,8 +16,9 @@ const (
 	maxResponse = 64 << 10 // the largest packet that is not an event
 )
 
-// packet receives packets one at a time. The event header arrives first, so the buffer can be
-// allocated at the right size.
+// packet is an io.Writer that assembles a binlog event from the bytes of a MySQL protocol packet.
+// It is reused for each packet. The event's header arrives first and gives the event's size, so the
+// buffer for the event can be allocated at the right size.
 type packet struct {
 	reserve func(size int) error           // waits for room in the queue
 	alloc   func(size int) []byte          // returns a buffer of at least this capacity

@@ -140,7 +140,8 @@ func (q *Queue) End(err error) {
 	signalNonBlocking(q.Filled)
 }
 
-// Close unblocks reserve, and ends the queue. It must be called only once.
+// Close ends the queue with ErrClosed, and wakes a producer that is waiting for room. It must be
+// called only once.
 func (q *Queue) Close() {
 	close(q.closed)
 	q.End(ErrClosed)

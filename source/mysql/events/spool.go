@@ -17,9 +17,10 @@ const chunkSize = 1 << 20
 // an unlinked file, so it never outlives the process. The page cache holds it while memory is free,
 // and data that is consumed within about 30 seconds is not written to disk.
 //
-// If the disk is full or fails, the spool moves to memory: the leader must not wait for its disk
-// while another node could lead. If a spool is dropped without free, the garbage collector closes
-// the file. A nil spool is empty.
+// If the disk is full or fails, the spool moves to memory. Waiting for the disk would stall the
+// pipeline on this node, although another node with a healthy disk could run it.
+//
+// If the free method is never called, the garbage collector closes the file. A nil spool is empty.
 type spool struct {
 	file     *os.File
 	inMemory bool  // file is a memory file

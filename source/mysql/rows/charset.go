@@ -131,17 +131,18 @@ func (a *arena) appendAsUTF8(t transform.Transformer, text []byte) error {
 	}
 }
 
-// utf16Decoder returns the decoder of UTF-16, in the byte order of unit.
-func utf16Decoder(unit func([]byte) uint64) decoder {
+// utf16Decoder returns a decoder for UTF-16 text. readCodeUnit converts two bytes to a number, and
+// so determines the byte order.
+func utf16Decoder(readCodeUnit func([]byte) uint64) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
 		if len(wire)%2 != 0 {
 			return source.Value{}, fmt.Errorf("converting text to UTF-8: the UTF-16 value has an odd length of %d bytes", len(wire))
 		}
 		at := len(a.bytes)
 		for ; len(wire) > 0; wire = wire[2:] {
-			r := rune(unit(wire[:2]))
+			r := rune(readCodeUnit(wire[:2]))
 			if utf16.IsSurrogate(r) && len(wire) >= 4 {
-				if both := utf16.DecodeRune(r, rune(unit(wire[2:4]))); both != utf8.RuneError {
+				if both := utf16.DecodeRune(r, rune(readCodeUnit(wire[2:4]))); both != utf8.RuneError {
 					r, wire = both, wire[2:]
 				}
 			}

@@ -83,8 +83,9 @@ func (a *arena) appendIPv6(whole [16]byte) {
 	}
 }
 
-// longestZeroRun returns the first of the longest runs of zero groups, and its length; -1 if no
-// group is zero.
+// longestZeroRun finds the longest run of all-zero 16-bit groups in an IPv6 address, which is the
+// part written as "::". It returns the index of the run's first group and the number of groups. The
+// first run wins a tie. The index is -1 if no group is zero.
 func longestZeroRun(whole []byte) (at, n int) {
 	at = -1
 	for i := 0; i < len(whole)/2; i++ {

@@ -18,10 +18,13 @@ var ErrAltered = errors.New("the table was altered while it was being read")
 // encodes numbers as the binlog does. The values equal those that a Layout returns for the same
 // row.
 type SelectRowDecoder struct {
-	// Ahead is the session time zone's offset from UTC. TIMESTAMP values are returned in UTC.
+	// Ahead is the session time zone's offset from UTC. The decoder uses it to convert TIMESTAMP
+	// values to UTC.
 	Ahead time.Duration
 
-	columns    []string // names of the returned columns; further cells belong only to the key
+	// columns names the columns that the decoder returns. The SELECT may have more columns after
+	// these, which are read only to build the pagination key.
+	columns    []string
 	cells      []resultColumn
 	keyIndexes []int    // indexes of the key columns in cells
 	rawKey     [][]byte // the raw key of the last row
