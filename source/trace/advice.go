@@ -174,9 +174,10 @@ func (a *analysis) warnIfIDsFilterChangesResult() (warnings []source.Advice) {
 	return warnings
 }
 
-// tableWithUnsafeIDsFilter takes the columns on the left of `IN (42 /*ids*/)`. The filter is safe
-// if a row affects only the document whose key is in these columns, and the result is then nil.
-// Otherwise the result is the table of the columns.
+// tableWithUnsafeIDsFilter checks the filter `columns IN (42 /*ids*/)` in a store's query. When
+// documents are loaded, their keys replace the 42. The filter must not remove rows that those
+// documents need. That is certain if each row affects only the document whose key is in the
+// filtered columns, and the result is then nil. Otherwise the result is the filtered table.
 func (a *analysis) tableWithUnsafeIDsFilter(columns []expr) *fromItem {
 	for i, e := range columns {
 		r, ok := e.asColumnRef()

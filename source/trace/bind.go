@@ -242,19 +242,20 @@ func (b *blockBinder) expandSelectStar(s *scope, star *sqltree.Token) {
 	}
 }
 
-// findSelectListPosition returns the index of the output that an entry of GROUP BY, ORDER BY or
-// DISTINCT ON refers to, or -1. The columns in inputs take precedence over outputs.
-func (b *binder) findSelectListPosition(names []string, inputs []field, entry []sqltree.Token) int {
+// findSelectListPosition returns the index of the select list column that an entry of GROUP BY,
+// ORDER BY or DISTINCT ON refers to by name or number, or -1. If the name also matches one of
+// inputColumns, it refers to that input column, and the result is -1.
+func (b *binder) findSelectListPosition(names []string, inputColumns []field, entry []sqltree.Token) int {
 	first, next := tokenAt(entry, 0), tokenAt(entry, 1)
 	switch {
 	case len(entry) > 1 && !next.Is("asc", "desc", "nulls", "using"):
 	case first.IsParenGroup():
-		return b.findSelectListPosition(names, inputs, first.Inner)
+		return b.findSelectListPosition(names, inputColumns, first.Inner)
 	case first.Kind == sqltree.Number:
 		if n, err := strconv.Atoi(first.Text); err == nil && n <= len(names) {
 			return n - 1
 		}
-	case len(first.Path) == 1 && b.findField(inputs, first.Path[0]) == nil:
+	case len(first.Path) == 1 && b.findField(inputColumns, first.Path[0]) == nil:
 		return slices.IndexFunc(names, func(name string) bool { return b.sameColumn(name, first.Path[0]) })
 	}
 	return -1
@@ -266,10 +267,10 @@ func asOrdinalReference(output int, entry []sqltree.Token) expr {
 	return append(expr{keywordNode(strconv.Itoa(output + 1))}, unresolvedExpr(entry[1:])...)
 }
 
-// bindExprList resolves the names in GROUP BY, ORDER BY or DISTINCT ON, and returns each entry in
-// two forms. written is for generated SQL, and has a column number in place of an alias from the
-// select list. values has the aliased expression instead. For `SELECT a + b AS n ... ORDER BY n`,
-// the two forms are 1 and a + b.
+// bindExprList resolves the names in the entries of GROUP BY, ORDER BY or DISTINCT ON. It returns
+// two lists, which differ only for an entry that refers to the select list. The first list, for
+// generated SQL, has the column's number. The second has the column's expression. For
+// `SELECT a + b AS n ... ORDER BY n`, the first list has 1, and the second has a + b.
 func (b *blockBinder) bindExprList(entries [][]sqltree.Token, inputs []field) (written, values []expr) {
 	for _, entry := range entries {
 		if at := b.findSelectListPosition(b.names, inputs, entry); at >= 0 {

@@ -154,8 +154,8 @@ func (b *binder) isKnownColumn(s *scope, name string) bool {
 	return s != nil && (b.findField(s.fields, name) != nil || b.isKnownColumn(s.parent, name))
 }
 
-// opaquePlaceholderFor returns a placeholder for value that is never copied into generated SQL. The
-// columns in value still count as read by the query.
+// opaquePlaceholderFor wraps an expression to mark that it must never be copied into generated SQL.
+// The expression's columns still count as read by the query.
 func opaquePlaceholderFor(value expr) expr {
 	n := parenthesize(value)
 	n.opaque = true
@@ -240,9 +240,9 @@ func (b *binder) tableHasColumn(s *scope, row, name *sqltree.Token) bool {
 	return table != nil && b.findField(table.fields, name.Path[0]) != nil
 }
 
-// isMySQLZeroDateAsNullColumn reports whether MySQL's IS NULL may be true for the date
-// 0000-00-00 in an expression. The result depends on the column's constraint and on the clause, so
-// such an IS NULL must not be copied into generated SQL.
+// isMySQLZeroDateAsNullColumn reports whether an expression is a MySQL date column declared NOT
+// NULL. For such a column, IS NULL matches the date 0000-00-00, but only in some clauses of a
+// query. So an IS NULL test of the column could change its meaning if copied into generated SQL.
 func (e expr) isMySQLZeroDateAsNullColumn() bool {
 	c := e.columnInfo()
 	return c != nil && c.ZeroIsNull
@@ -279,16 +279,17 @@ func endsWithCompleteOperand(e expr) bool {
 	}
 }
 
-// resolveName resolves a name that is not a function. noColumnAllowed is set if the syntax allows
-// no column at this position.
+// resolveName resolves a name to the column or expression that it refers to. A keyword or type name
+// is returned unchanged. The name must not be that of a function. The caller passes noColumnAllowed
+// if the SQL syntax does not expect a column at this position.
 func (b *binder) resolveName(s *scope, n node, noColumnAllowed bool, previousToken *sqltree.Token) node {
 	var value expr
 	switch {
 	case previousToken.Is("::", "as", "collate", "."):
 	case len(n.Path) > 1:
-		// Where the syntax allows no column, a.b is a type name, as in
-		// `pg_catalog.date '2020-01-01'`. It is still resolved as a column if a is a table of the
-		// query.
+		// Where no column is expected, a qualified name is normally a type, as in
+		// `pg_catalog.date '2020-01-01'`. But if its qualifier is one of the query's tables, treat
+		// the name as a column anyway.
 		if !noColumnAllowed || b.findTable(s, n.Path[:len(n.Path)-1]) != nil {
 			value = b.resolveQualified(s, &n.Token)
 		}

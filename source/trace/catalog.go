@@ -54,8 +54,9 @@ type Relation struct {
 	Schema  string // the schema that the field SQL names
 	Columns []Column
 	View    string // the query of a view
-	// Definition, if set, is used instead of View in the hash that detects changes to the query's
-	// definition.
+	// Definition is the view's query as the server's catalog gives it, which may be spelled
+	// differently from the View field. It goes into the hash that detects a changed view. If it is
+	// empty, the View field is hashed instead.
 	Definition string
 	// Unlogged is the kind of relation, such as "a materialized view", if its changes are missing
 	// from the WAL or binlog.
@@ -81,8 +82,9 @@ type Column struct {
 	// Family is the same for columns that compare values in the same way. For text it includes the
 	// collation.
 	Family string
-	// Textual is false if the column always compares as a number, a time or a UUID, whatever the
-	// other operand is.
+	// Textual is true if the column may compare as a string, so that the result can depend on a
+	// collation or on the other operand. It is false if the column always compares as a number, a
+	// time or a UUID.
 	Textual bool
 	// Exact is set if equal values are identical. That is not so for a numeric (1.0, 1.00) or under
 	// a case-insensitive collation.

@@ -269,7 +269,8 @@ func (e expr) forEachSideOfEquality(do func(side, other expr)) {
 	}
 }
 
-// asAnyOperatorArgument returns the argument of ANY (...).
+// asAnyOperatorArgument returns x and true if the expression is `ANY (x)` or `SOME (x)`. For any
+// other expression it returns false.
 func (e expr) asAnyOperatorArgument() (*node, bool) {
 	if len(e) == 2 && e[0].Is("any", "some") {
 		return &e[1], true

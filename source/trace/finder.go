@@ -18,7 +18,8 @@ const (
 	PageKeys = 20000
 )
 
-// Page requests one page of the keys of the documents that the changed Rows affect.
+// Page is a request for the keys of the documents that some changed rows affect. The keys are
+// fetched one page at a time.
 type Page struct {
 	Table  string
 	Lookup *source.Lookup

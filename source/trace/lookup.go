@@ -166,8 +166,9 @@ func (a *analysis) buildAffectedDocumentsQuery(it *fromItem, canUseColumn func(n
 func (a *analysis) mainTableColumnsIfPlainEquijoin(p *joinPath, changedColumns []int) (names []string) {
 	root, others := a.key, 0
 	if len(p.items) == 3 && sameTable(p.items[1], a.key) {
-		// The store's main table is joined twice: items[1] is its occurrence in the query, and
-		// a.key supplies the document key. The equalities between their key columns are expected.
+		// The join contains the store's main table twice: as items[1], which the user's query
+		// reads, and as a.key, which the analysis adds to supply the document key. One equality per
+		// key column links the two. Do not count those equalities as extra conditions.
 		root, others = p.items[1], len(a.keys)
 	}
 	if len(p.where) != len(changedColumns)+others || slices.ContainsFunc(a.keys, func(e expr) bool {
@@ -214,8 +215,9 @@ func (a *analysis) columnsEqualToDocumentKey(paths []*joinPath, isCompatible fun
 	return columns
 }
 
-// columnsEqualTo returns the columns that WHERE makes equal to start. Equality is transitive only
-// among columns that compare values in the same way (Column.Family).
+// columnsEqualTo returns the given column and all columns that the WHERE conditions make equal to
+// it. Equality is transitive only among columns that compare values in the same way
+// (Column.Family).
 func (p *joinPath) columnsEqualTo(start columnRef) []columnRef {
 	class, family := []columnRef{start}, start.columnInfo().Family
 	for i := 0; i < len(class); i++ {

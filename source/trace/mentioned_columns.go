@@ -62,8 +62,8 @@ func (a *analysis) firstVolatileToken(tokens []sqltree.Token) string {
 	return ""
 }
 
-// columnsWithGenerationInputs returns the columns of a table that have one of the names, and the
-// columns whose names occur in their generation expressions, at any depth.
+// columnsWithGenerationInputs returns the named columns of a table. For each generated column in
+// the result, it also includes the columns that the generation expression mentions, recursively.
 func (a *analysis) columnsWithGenerationInputs(table *Relation, names []string) (found []*Column) {
 	add := func(is func(name string) bool) {
 		for i := range table.Columns {

@@ -23,18 +23,19 @@ type joinPath struct {
 	outer   map[*fromItem]bool // items that are left-joined, with their whole ON clause
 	where   []expr
 
-	// inlined holds the output expressions of each derived table that was flattened into this join.
+	// inlined maps each subquery that was replaced by its tables to the subquery's select list.
 	inlined  map[*fromItem][]expr
 	borrowed map[*fromItem]bool // the items of the inlined tables
-	// optional holds the WHERE conditions of the flattened subqueries. Each is added to the join
-	// once it references a table that the join contains.
+	// optional holds the WHERE conditions of the inlined subqueries. Such a condition is added to
+	// this joinPath only after one of the tables that it references has been added.
 	optional []expr
 	used     map[columnRef]bool
 
-	// A join uses only one branch of each flattened UNION. For the nth flattened subquery,
-	// options[n] is its number of branches, and choices[n] is the branch that this join uses.
+	// If an inlined subquery is a UNION, each of its branches gets a separate joinPath. For the nth
+	// inlined subquery, options[n] is the number of branches, and choices[n] is the branch that
+	// this joinPath uses.
 	choices, options []int
-	retry            bool // a table proved impossible to copy or flatten: rebuild the join
+	retry            bool // start over: a FROM item must be left out, or must not be inlined
 }
 
 // pathFinder builds the joins from the changed rows of one table to the document key.
@@ -133,7 +134,9 @@ func (p *joinPath) addWhereCondition(term expr) {
 	}
 }
 
-// canEvaluate reports whether the generated join may use all columns that an expression references.
+// canEvaluate reports whether the query that finds the affected documents can evaluate an
+// expression. It cannot if the expression references a table that must be left out of that query,
+// or a column whose value is not available for the changed rows.
 func (p *joinPath) canEvaluate(e expr) bool {
 	return !slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool { return p.banned[r.item] || r.item == p.changed && !p.available(e, r.column) })
 }
@@ -164,9 +167,9 @@ func (p *joinPath) resolveColumn(e expr) (columnRef, bool) {
 	return r, ok
 }
 
-// joinItem adds a table or subquery to the generated join, either as an inner join or as a left
-// join. A left join of the original query stays one, with its whole ON clause, unless WHERE rejects
-// its null-extended rows.
+// joinItem adds a table or subquery to the query that finds the affected documents. If the user's
+// query left-joins the item, it is left-joined here too, with its whole ON clause. But if WHERE
+// rejects the null-extended rows, an inner join is used instead.
 func (p *joinPath) joinItem(it *fromItem) {
 	outer, conditions := it.staysOuterJoined() && !slices.Contains(p.changed.visibility.matching, it), it.guards
 	if p.borrowed[it] {
@@ -259,10 +262,10 @@ func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRej
 	return b.selectListWithMinMaxUnwrapped(usedColumns, outerRejectsNull)
 }
 
-// selectListWithMinMaxUnwrapped rewrites the given columns of a SELECT list so that they no longer
-// need grouping. Every result row must still be produced by some single input row. For example,
-// min(y) becomes y, because some input row holds the minimum. It returns nil if there is no such
-// rewrite, as for sum(y).
+// selectListWithMinMaxUnwrapped rewrites the given columns of a select list so that they need no
+// grouping. For example, min(y) becomes y, because some input row holds the minimum. The rewritten
+// SELECT may return extra rows, but must return every row that the original returns. The result is
+// nil if no such rewrite exists, as for sum(y).
 func (b *selectBlock) selectListWithMinMaxUnwrapped(usedColumns []int, outerRejectsNull bool) []expr {
 	if b.full || b.rollup {
 		return nil
@@ -283,9 +286,9 @@ func (b *selectBlock) selectListWithMinMaxUnwrapped(usedColumns []int, outerReje
 	case b.synthetic && (!outerRejectsNull || extremes != 1 || len(usedColumns) != 1), extremes > 1:
 		return nil
 	case extremes == 1:
-		// In `SELECT x, min(y)`, the row that holds the minimum must also hold the returned x. That
-		// is certain only if x is identical in all rows of the group, so x must be a grouping
-		// column whose equal values are identical.
+		// Rewriting `SELECT x, min(y)` as `SELECT x, y` is valid only if the row with the minimum
+		// has exactly the x that the group returns. So x must be a grouping column. Its type must
+		// also have no equal values that differ, such as 1.0 and 1.00.
 		for _, i := range usedColumns {
 			c := b.outputs[i].columnInfo()
 			if b.outputs[i].canInlineIntoOuterQuery() && (c == nil || !c.Exact || len(b.partitions) != 1 || !slices.ContainsFunc(b.partitions[0], b.outputs[i].equals)) {

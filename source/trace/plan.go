@@ -22,11 +22,11 @@ type placement struct {
 // conditionScope says which tables and subqueries the conditions in one clause of the query may
 // reference, and whether left-joined tables can be null-extended in that clause.
 type conditionScope struct {
-	// hidden lists the tables and subqueries that conditions must not reference. Either they come
-	// later in the join order, or their columns have other values in this clause, as after ROLLUP.
+	// hidden lists the tables and subqueries that the clause's conditions must not use. Either they
+	// come later in the join order, or the clause does not see their real values, as after ROLLUP.
 	hidden []*fromItem
-	// matching lists the left-joined tables whose own ON clause contains this clause. ON is
-	// evaluated before the join adds its rows of NULLs, so it sees only real rows of these tables.
+	// matching lists the left-joined tables whose ON condition is being planned. ON is evaluated
+	// before the join adds its rows of NULLs, so subqueries in ON see only real rows of the table.
 	matching []*fromItem
 }
 
@@ -99,7 +99,8 @@ type selectPlanner struct {
 func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope) {
 	if b.full {
 		for _, it := range b.items {
-			// Mark each side as an inner join: a subquery in ON sees its real rows, never NULLs.
+			// Treat both tables of the FULL JOIN as inner-joined. That is right for subqueries in
+			// its ON clause, which is evaluated before the join adds its rows of NULLs.
 			it.reduced = true
 			p.planItemAfterItsSubqueries(it, nil, v)
 		}
@@ -109,8 +110,8 @@ func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope
 	bp := &selectPlanner{planner: p, visibility: v, pool: newConjuncts(b.where, false), on: map[*fromItem][]*term{}, unplaced: slices.Clone(b.items)}
 	bp.pool = append(bp.pool, newConjuncts(pushed, true)...)
 	for _, it := range slices.Backward(b.items) {
-		// Go backward: once a left join becomes an inner join, its ON can do the same to an earlier
-		// left join.
+		// A left join acts as an inner join if a condition rejects its rows of NULLs. Its ON clause
+		// can then reject an earlier left join's rows of NULLs, so visit the joins last to first.
 		switch {
 		case !it.outer:
 		case slices.ContainsFunc(bp.pool, func(t *term) bool { return t.rejectsNull(it) }):
@@ -202,10 +203,9 @@ const (
 	rankWaiting
 )
 
-// rankAsNextInJoinOrder rates a FROM item as the next one in the join order; lower is better. Items
-// with an equality join that leads to the document key come first, whatever the order in FROM.
-// Below, the join order is r, a, b, c, so a changed row of c finds its documents through b and then
-// a:
+// rankAsNextInJoinOrder rates a FROM item as the next one in the join order; lower is better. The
+// order starts at the main table r, and prefers items that an equality joins to r, directly or
+// through earlier items. The order in FROM does not matter. This query gets the order r, a, b, c:
 //
 //	SELECT r.id, c.z FROM c, b, a, r WHERE a.x = r.id AND b.id = a.y AND c.id = b.y
 func (p *selectPlanner) rankAsNextInJoinOrder(it *fromItem) int {
@@ -237,34 +237,34 @@ func (p *selectPlanner) rankAsNextInJoinOrder(it *fromItem) int {
 	return rankOuter
 }
 
-// planNextFromItem appends the best-ranked FROM item to the join order and gives it its guards: the
-// conditions that its rows must satisfy to affect a document. The guards are later used to find the
-// documents of a changed row. A condition that contains a subquery needs special handling:
+// planNextFromItem appends the best-ranked FROM item to the join order, and chooses its guards.
+// Guards are the conditions that a row must satisfy to affect a document. They are later used to
+// find the documents of a changed row.
 //
-// Normally it is no guard, because the subquery's tables come after the item. Below, the only guard
-// of table a is `a.x = r.y`. So a deleted row of a leads to its documents even if the matching row
-// of b was deleted too:
+// A condition with a subquery is normally not a guard, because the subquery's tables come after the
+// item. In this query, the only guard of table `a` is `a.x = r.y`. So the documents of a row
+// deleted from `a` are found even if the matching row of `b` was deleted too:
 //
 //	SELECT r.id FROM r JOIN a ON a.x = r.y AND EXISTS (SELECT 1 FROM b WHERE b.x = a.y)
 //
-// If it is the item's only link to the document key, and a semi-join such as EXISTS or IN, it does
-// become a guard. The subquery's tables then come first, without the conditions that reference the
-// item. Below, the order is r, b, a. The guard of b is `b.x = r.y`, and that of a is the EXISTS:
+// EXISTS or IN does become a guard if nothing else links the item to the document key. The
+// subquery's tables then come first, without the conditions that reference the item. This query
+// gets the order r, b, a. The guard of `b` is `b.x = r.y`, and the guard of `a` is the EXISTS:
 //
 //	SELECT r.id, (SELECT sum(a.z) FROM a
 //	  WHERE EXISTS (SELECT 1 FROM b WHERE b.y = a.id AND b.x = r.y)) AS s
 //	FROM r
 //
-// NOT EXISTS cannot be such a link. Below, a row of table a counts precisely if no row of b joins
-// it to r, so changes to table a cannot be mapped to documents:
+// NOT EXISTS cannot be such a link. In this query, a row of `a` is counted only if no row of `b`
+// joins it to `r`. So changes to `a` cannot be mapped to documents:
 //
 //	SELECT r.id, (SELECT count(*) FROM a
 //	  WHERE NOT EXISTS (SELECT 1 FROM b WHERE b.y = a.id AND b.x = r.id)) AS n
 //	FROM r
 //
-// If the condition is in the ON clause of a left join, its subquery comes right after the item, and
-// is joined to the item's real rows, including those that the condition rejects. Below, a new row
-// of b makes a row of table a fail ON. The document that loses this row is found through it:
+// A subquery in the ON clause of a left join comes right after the item. It is joined even to the
+// item's rows that its own condition rejects. In this query, inserting into `b` can make a row of
+// `a` fail ON. The affected document is found by joining from `b` to that rejected row to `r`:
 //
 //	SELECT r.id, a.z FROM r LEFT JOIN a
 //	  ON a.x = r.id AND NOT EXISTS (SELECT 1 FROM b WHERE b.x = coalesce(a.y, 0))
@@ -346,12 +346,12 @@ func (p *planner) addSubqueriesToJoinOrder(e expr, isConjunct bool, v conditionS
 // conditionForInSubquery returns the condition under which a row of a subquery affects the result
 // of IN.
 //
-// If it matters only whether IN is true, the condition is the equality, below `a.y = r.x`:
+// If false and NULL have the same effect, the condition is an equality. Here it is `a.y = r.x`:
 //
 //	SELECT r.id FROM r WHERE r.x IN (SELECT y FROM a)
 //
-// Otherwise a NULL on either side matters too, because it turns false into NULL. Below, the
-// condition is `a.y = r.x OR a.y IS NULL OR r.x IS NULL`:
+// Otherwise a NULL on either side matters too, because it turns false into NULL. Here the condition
+// is `a.y = r.x OR a.y IS NULL OR r.x IS NULL`:
 //
 //	SELECT r.id FROM r WHERE r.x NOT IN (SELECT y FROM a WHERE a.x = r.y)
 func conditionForInSubquery(output, value expr, nullCountsAsFalse bool) expr {
@@ -364,12 +364,12 @@ func conditionForInSubquery(output, value expr, nullCountsAsFalse bool) expr {
 	return joinExprs(cases, "or")
 }
 
-// planSelectListSubqueries adds to the join order the subqueries of the select list and of the
-// clauses after WHERE.
+// planSelectListSubqueries plans the subqueries in the select list and in the clauses after WHERE.
 //
-// If the SELECT can return a row that matches no input row, these subqueries cannot be joined
-// through its tables. Below, ROLLUP adds a total in which a.y is NULL. The total counts the rows
-// with `b.x = 7`, which join to no row of table a. So changes to b cannot be mapped to documents:
+// A change to a subquery's table is normally mapped to documents by joining it to the tables in the
+// SELECT's FROM clause. That fails if the SELECT can return a row that comes from no input row. In
+// this query, ROLLUP adds a total row in which a.y is NULL, so the subquery tests `b.x = 7`. No row
+// of `a` needs to have y = 7, so changes to `b` cannot be mapped to documents:
 //
 //	SELECT r.id, g.n FROM r, LATERAL (
 //	  SELECT (SELECT count(*) FROM b WHERE b.x = coalesce(a.y, 7)) AS n
@@ -379,8 +379,9 @@ func (p *planner) planSelectListSubqueries(b *selectBlock, e expr, v conditionSc
 		p.addSubqueriesToJoinOrder(e, false, v)
 		return
 	}
-	// A subquery inside an aggregate's arguments is evaluated for each input row, so it can be
-	// joined through the SELECT's tables. Any other subquery may see a made-up row of NULLs.
+	// A subquery in an aggregate's arguments sees only real input rows, so it can be joined to the
+	// tables in FROM. Any other subquery cannot: it may see the NULLs that ROLLUP, or an aggregate
+	// over no rows, puts in place of those tables' columns.
 	for i := range e {
 		switch {
 		case i > 0 && e[i-1].aggregate && !b.rollup && !e[i:].anyNode(func(n *node) bool { return n.Is("over") }):

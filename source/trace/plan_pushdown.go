@@ -2,18 +2,18 @@ package trace
 
 import "slices"
 
-// addQueryToJoinOrder adds the tables of a derived table or a subquery to the join order.
-// outerConditions filter the result of q, which they reference as the FROM item subquery. A
-// condition is pushed down into q if filtering the input rows has the same effect as filtering the
-// result.
+// addQueryToJoinOrder adds the tables of a derived table or subquery q to the join order.
+// outerConditions are the enclosing query's conditions on the result of q. The argument `subquery`
+// is the FROM item that represents q in those conditions. A condition is pushed down into q if
+// filtering the input rows has the same effect as filtering the result.
 //
-// The store's whole query is treated as such a derived table, with the outer condition that its id
-// equals the document key r.id. For this query, the pushed-down condition is `a.x = r.id`:
+// The store's whole query is also treated as a derived table. Its outer condition is that its id
+// equals the document key, written r.id. So the following query gets the condition `a.x = r.id`:
 //
 //	SELECT a.x AS id, a.y FROM a
 //
-// A condition is pushed into each branch of a UNION or other set operation. Below, table a gets
-// `a.x = r.id`, and table b gets `b.y = r.id`:
+// A condition is pushed into each branch of a UNION or other set operation. In the following query,
+// table `a` gets `a.x = r.id`, and table `b` gets `b.y = r.id`:
 //
 //	SELECT r.id, u.z FROM r JOIN (SELECT x, z FROM a UNION SELECT y, z FROM b) u ON u.x = r.id
 func (p *planner) addQueryToJoinOrder(q *query, subquery *fromItem, outerConditions []expr, v conditionScope) {
@@ -168,8 +168,8 @@ func (p *planner) joinOnGroupingColumns(b *selectBlock, subquery *fromItem, oute
 	first := b.rebind()
 	theirs := first.commonGroupingExprs()
 	if len(theirs) != len(common) || len(first.outputs) != len(b.outputs) {
-		// Resolving the SELECT's names a second time has failed, so its copy is incomplete and
-		// cannot be joined.
+		// b.rebind() copies the SELECT by analyzing its SQL again. That has failed, and the copy is
+		// incomplete, so the original tables cannot be joined to it.
 		return nil
 	}
 	first.partitions = nil

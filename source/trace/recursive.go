@@ -3,27 +3,25 @@ package trace
 import "slices"
 
 // recursiveWalk describes how to find the documents that a changed row affects through a recursive
-// CTE. The search collects values, starting with the changed row's value in column `from`. It then
-// repeatedly finds the rows whose column `to` holds a collected value, and collects their `from`.
-// For example, from = parent_id and to = id collects all ancestors in a tree. The table's join
-// condition is applied to every collected value.
+// CTE. The search collects values from the table that the CTE traverses. It starts with the changed
+// row's value in column `from`. It then repeatedly finds the rows whose column `to` holds a
+// collected value, and collects their `from`. For example, from = parent_id and to = id collects
+// all ancestors in a tree. Each collected value is then mapped to documents as if the changed row
+// had that value in column `from`.
 type recursiveWalk struct {
-	of       *fromItem // the occurrence whose columns the query reads
+	of       *fromItem // the FROM item in the user's query that reads the table
 	from, to int
 }
 
 // recursiveStep describes the recursive SELECT of a CTE, which joins one table to the rows of the
-// previous iteration (t):
+// previous iteration. The comments on the fields refer to this example, in which t is the CTE:
 //
 //	SELECT a.id FROM a JOIN t ON a.parent_id = t.id
-//
-// joined is the table's column in the join condition (a.parent_id). output is the CTE's column in
-// that condition (t.id). passed is the table's column that supplies output for the next iteration
-// (a.id).
 type recursiveStep struct {
-	table          *fromItem
-	output         int
-	joined, passed int
+	table  *fromItem
+	output int // the CTE's column in the join condition: t.id
+	joined int // the table's column in the join condition: a.parent_id
+	passed int // the table's column that becomes t.id in the next iteration: a.id
 }
 
 // planRecursiveCTE adds the tables of a recursive CTE to the join order. The SELECT after the CTE's
@@ -54,9 +52,10 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 		}
 		return
 	}
-	// The recursion's starting rows do not depend on the document. Instead, the outer query joins
-	// the document to a row that the recursion reaches. A changed row affects every row that is
-	// reached through it, so run the recursion forward from the changed row.
+	// In the remaining case, the recursion starts at the same rows for all documents, and the outer
+	// query picks each document's rows from the CTE's result. A changed row can affect all rows
+	// that the recursion derives from it, such as its descendants in a tree. So run the recursion
+	// forward from the changed row, and find the documents of those rows.
 	r, bare := start.asColumnRef()
 	if !bare || !isPlainInnerJoinSelect(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.passed {
 		return

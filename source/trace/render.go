@@ -98,8 +98,9 @@ func (p *sqlPrinter) printChangedRowColumn(column int) string {
 	return itemAlias(it) + "." + numberedName("c", slices.Index(p.inputs, column))
 }
 
-// printSubquery prints a subquery with its derived tables intact, even those that the enclosing
-// join has flattened.
+// printSubquery prints a subquery with its derived tables intact. Elsewhere in the generated SQL,
+// some of those derived tables may be replaced by their underlying tables (inlinedOutputs). That
+// replacement is suspended while the subquery is printed.
 func (p *sqlPrinter) printSubquery(q *query) string {
 	for _, b := range q.blocks() {
 		for _, it := range b.items {

@@ -115,8 +115,8 @@ func (a *analysis) sourceTablesOfColumn(r columnRef, key string) documentKeySour
 	case it.query != nil:
 		return a.sourceTablesOfResultColumn(it.query, r.column, key)
 	}
-	// The column belongs to a table function, which can return any value, or to a recursive CTE's
-	// reference to itself. The latter only repeats values of the CTE's branches, which are checked
-	// separately.
+	// The column r comes from a table function or from a recursive CTE's reference to itself. A
+	// function can return values that are not keys of the main table. The self-reference only
+	// repeats values from the CTE's branches, and the origin of those values is checked separately.
 	return documentKeySource{foreign: r.item.call != nil}
 }

@@ -237,7 +237,9 @@ func (a *analysis) recordFullScansFromExplain(plan []Access) {
 		scanned := slices.DeleteFunc(slices.Clone(occurrences), func(it *fromItem) bool {
 			return it.relation.Name != step.Table && (step.Alias == "" || !a.sameAlias(it.alias, step.Alias))
 		})
-		// If two tables share the alias, attribute the scan to the one without a usable index.
+		// EXPLAIN may name a scanned table only by its alias, and different subqueries can use the
+		// same alias. If several tables match, assume that the scanned one is the first that has no
+		// usable index.
 		if at := slices.IndexFunc(scanned, func(it *fromItem) bool {
 			_, indexed := a.missingIndexes(it, it.guards, expr.asColumnRef, isJoinedToDocumentKey)
 			return !indexed
