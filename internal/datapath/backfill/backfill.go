@@ -89,8 +89,9 @@ type Config struct {
 	Refresh func(table string) time.Duration
 	// Again reports whether an error from Publish means that the rows must be read again.
 	Again func(error) bool
-	// Children reports whether a backfill that is addressed to this consumer also reads the table's
-	// child tables (Postgres table inheritance).
+	// Children reports whether a backfill that is run for one consumer group only must include the
+	// rows of child tables (Postgres table inheritance). That is so if the group feeds a search
+	// index or cache whose SQL query also returns those rows.
 	Children func(consumer string) bool
 	// Wake signals that a backfill was stored and can start immediately. If Wake is nil, the
 	// backfill starts at the next poll.
@@ -99,10 +100,11 @@ type Config struct {
 	Timing Timing
 }
 
-// Timing holds the policy intervals of a Runner. Zero means one minute.
+// Timing says how long a Runner waits in certain situations. A zero duration means one minute.
 type Timing struct {
-	// QuietFor is how long a table that is being loaded must have had no inserts before the sweep
-	// message is sent, which makes consumers delete the rows that they did not receive.
+	// QuietFor applies to a table that was dropped and created again, as in a restore from a dump.
+	// It is how long the table must have had no inserts before consumers are told to delete the
+	// rows that the backfill did not send. Until then, those rows may still be restored.
 	QuietFor time.Duration
 	// RetryRefusedAfter is the delay before retrying a backfill that needs an operator's action.
 	RetryRefusedAfter time.Duration

@@ -36,8 +36,9 @@ type readError struct{ error }
 
 func (e readError) Unwrap() error { return e.error }
 
-// readPage fills p with the rows that follow the key after. It yields to streamed changes before
-// reading, not afterwards, because a row that is held back might be deleted before it is published.
+// readPage reads the next page of rows into p, starting after the given key. If publishing of the
+// WAL or binlog lags, readPage waits before it reads. Waiting after the read would risk publishing
+// rows that were deleted during the wait.
 func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, p *pageBuffer) error {
 	p.progress = source.Progress{} // the previous page may be from another table
 	c.waitWhileStreamLags(ctx)
@@ -89,11 +90,12 @@ func (c *copier) estimateRowCount(ctx context.Context, table string) (int64, err
 	return progress.Total, err
 }
 
-// tableEnd remembers the last key that a table had when a running backfill first asked for it. Rows
-// beyond that key were inserted after the backfill started. See source.EndReader.
+// tableEnd remembers a table's highest key, as queried once during a backfill. Rows with a higher
+// key were inserted after the backfill started, so the backfill can stop there. See
+// source.EndReader.
 type tableEnd struct {
 	where, shape string
-	notBefore    time.Time // of the next query, which on a busy server takes as long as a page
+	notBefore    time.Time // rate-limits the check for the end, which is slow on a busy server
 }
 
 // hasCopiedAllPreexistingRows reports whether all unread rows were inserted after the backfill
@@ -139,12 +141,12 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq i
 	for i := range p.messages {
 		m := &p.messages[i]
 		m.Seq, m.For = firstSeq+int64(i), bf.For
-		// A streamed change is delivered a second time after m.Delay, in case the consumer first
-		// loaded the row from a lagging replica. A backfilled row normally needs no such
-		// redelivery. It does if the backfill repairs missed changes or fans out a change, because
-		// the replica may still lack those changes. They happened before the backfill started, so
-		// redelivery is dropped once the backfill is older than m.Delay. A recently changed row is
-		// redelivered for the same reason.
+		// A message with a Delay is delivered a second time after that delay, in case the consumer
+		// first loaded the row from a lagging replica. Backfilled rows skip this redelivery, unless
+		// the replica may still lack a recent change. There are two such cases:
+		//   - The backfill was caused by changes (missed ones, or ones to another table), and
+		//     started less than m.Delay ago.
+		//   - The row itself has changed recently, so a redelivery is already pending for it.
 		if (len(bf.Gaps) == 0 && bf.Why != Touched || time.Since(bf.Began) > m.Delay) && !c.out.IsRowAwaitingRedelivery(m) {
 			m.Delay = 0
 		}

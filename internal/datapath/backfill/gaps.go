@@ -19,9 +19,9 @@ const longOpen = 10 * time.Minute
 // missedChangesByTable holds gaps by table name.
 type missedChangesByTable map[string][]source.Gap
 
-// missedChangesNeedingBackfill returns the gaps (missed changes) that need an automatic backfill
-// and have none yet. Those in now can be backfilled immediately, and those in later must wait for
-// open transactions to end.
+// missedChangesNeedingBackfill returns the missed changes that need an automatic backfill and have
+// none yet. The first result holds those that can be backfilled immediately. The second holds those
+// that must wait for open database transactions to end.
 func (s *schedule) missedChangesNeedingBackfill(gaps []source.Gap, alreadyAssigned map[source.Gap]bool) (now, later missedChangesByTable) {
 	s.checkIfOpenTransactionsEnded()
 	var open []source.Gap
@@ -98,10 +98,11 @@ func (s *schedule) scheduleMissedChangeBackfills(tables missedChangesByTable) {
 	}
 }
 
-// reportWhyBackfillsCannotStart stores a waiting backfill for each of the tables, so that status
-// and metrics show why the table's missed changes are not being repaired. The backfill lists those
-// missed changes as its own. Otherwise, if an operator paused or canceled it, a second backfill
-// would start for them.
+// reportWhyBackfillsCannotStart saves a waiting backfill for each of the tables, so that status and
+// metrics show why the table's missed changes are not being repaired.
+//
+// The missed changes are assigned to that backfill right away. Unassigned missed changes get a new
+// backfill automatically, which would defeat an operator who pauses or cancels the waiting one.
 func (s *schedule) reportWhyBackfillsCannotStart(ctx context.Context, tables missedChangesByTable) {
 	if s.txWaitFault == nil || len(tables) == 0 || s.Repository.CheckNodesSupportBackfills(ctx, false) != nil {
 		return

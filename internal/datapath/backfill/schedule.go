@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// schedule tracks the backfills of a pipeline until the pipeline stops or restarts. Only one
-// backfill runs at a time, for about a second, and schedule picks the next one.
+// schedule tracks the unfinished backfills of a running pipeline, and picks the one to run next.
+// The backfills take turns, in time slices of about a second.
 type schedule struct {
 	Config
 
@@ -28,10 +28,11 @@ type schedule struct {
 	readyToBackfill            map[source.Gap]bool // gaps whose open transactions have ended
 	tablesAwaitingTransactions map[string]bool     // tables with an ended gap that is not closable yet
 	covered                    map[string]bool     // known tables; false if their coverage is interrupted
-	// backoffs holds the pause after a page that was slow or exhausted the server's resources. It
-	// is kept by table, because another backfill of the table would cost as much.
+	// backoffs holds, by table, the pause after a read that was slow or exhausted the database
+	// server's resources. The pause applies to all backfills of the table, because each of them
+	// would put the same load on the server.
 	backoffs map[string]backoff
-	complete map[string]Backfill // by table, the last backfill of all rows for all consumers
+	complete map[string]Backfill // by table, the last full backfill; see canRepairMissedChanges
 	next     time.Time           // earliest time for any page; see throttleNextPage
 	lastPoll time.Time
 }
@@ -136,7 +137,9 @@ func (s *schedule) awaitWork(ctx context.Context) {
 func (s *schedule) loadStoredBackfill(bf *Backfill) {
 	b := s.backfills[scheduleKey(bf)]
 	if bf.Why != Touched && (b == nil || b.Revision < bf.Revision) {
-		// An operator changed the backfill, and may have raised the server's limits too.
+		// An operator has started or changed this backfill, so end the table's backoff. The
+		// operator may have fixed its cause, for example by raising a resource limit of the
+		// database server.
 		delete(s.backoffs, bf.Table)
 	}
 	switch {
@@ -176,10 +179,10 @@ func (s *schedule) mustWaitForRunningFanOut(bf *Backfill) bool {
 		return false
 	}
 	for _, b := range s.backfills {
-		// bf waits for b if b has started. The exception is a b that has a WHERE condition and an
-		// error: Kafka may be rejecting one of b's rows, and that must not block bf, which may
-		// select other rows. If both select all rows, bf would hit the same rejected row, so bf
-		// loses nothing by waiting.
+		// Wait for a similar backfill that has already started, unless that one has a WHERE
+		// condition and reports an error. Kafka may be rejecting one of its rows, and that must not
+		// block a backfill that selects other rows. If both backfills select all rows, waiting
+		// costs nothing, because both would hit the rejected row.
 		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.isFanOutWithWhereClause()) && b.canMergeWith(bf) {
 			return true
 		}

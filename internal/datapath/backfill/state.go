@@ -118,9 +118,9 @@ func (b *Backfill) tableSchemaChanged(p *pageBuffer) bool {
 func (b *Backfill) tableSchemaOrTopicChanged(p *pageBuffer) bool {
 	topic := b.Topic
 	if len(p.messages) > 0 && !b.isFanOutWithWhereClause() {
-		// Ignore the topic of a fan-out backfill that has a WHERE condition. Its pages can include
-		// messages for further tables, so a different topic does not mean that the table's topic
-		// has changed.
+		// The first message normally shows the table's current topic. That is not so if a change to
+		// another table selected these rows with a WHERE condition. The page can then also hold
+		// messages for a third table, such as the rows' parents.
 		topic = p.messages[0].Topic
 	}
 	b.Shape, b.Topic = cmp.Or(b.Shape, p.progress.Shape), cmp.Or(b.Topic, topic)
@@ -135,13 +135,15 @@ type View struct {
 	Covered   []source.Coverage
 }
 
-// ErrChanged is returned by Save for a backfill that was changed in the store since it was read.
+// ErrChanged is returned by Repository.Save if someone else has changed the backfill since the
+// caller read it.
 var ErrChanged = errors.New("the backfill was changed concurrently")
 
 // Repository holds the backfills of one pipeline in the cluster.
 type Repository interface {
 	// CheckNodesSupportBackfills returns nil once every node runs a release that can read the
-	// backfills that Save writes. With forFanOut, the release must also support fan-out backfills.
+	// backfills that Save writes. With forFanOut, the release must also support backfills that
+	// republish rows because another table has changed.
 	CheckNodesSupportBackfills(ctx context.Context, forFanOut bool) error
 	// View returns the state that this node has applied. The caller must not modify the slices.
 	View() View
@@ -150,10 +152,10 @@ type Repository interface {
 	Save(ctx context.Context, bf Backfill, repaired []source.Gap) (Backfill, error)
 }
 
-// completionSummary returns the summary that is kept of a completed backfill: the table's row
-// count, the missed changes that were repaired, and the duration. This release keeps the last
-// summary of each table. A table may still lack one, because earlier releases keep only a few in
-// total.
+// completionSummary returns the record that is kept of a completed backfill: the table's row count,
+// the missed changes that were repaired, and the duration. The latest summary of each table is
+// kept. After an upgrade a table may have none, because older kafkasync releases kept only a few
+// summaries for all tables together.
 func (b *Backfill) completionSummary(ended time.Time) Backfill {
 	return Backfill{
 		ID: b.ID, Revision: b.Revision, Table: b.Table, Why: Closing, State: Done, Gaps: b.Gaps, Topic: b.Topic, Rows: b.Rows,
@@ -186,11 +188,11 @@ func (b *Backfill) EarliestNextAutoBackfill() time.Time {
 }
 
 // pruneBackfills removes the backfills that are no longer needed:
-//   - unfinished ones of tables that are no longer captured;
-//   - unfinished automatic ones whose table has no missed changes left that the configured mode
-//     backfills;
-//   - periodic ones whose table no longer has a refresh interval;
-//   - all but the newest finished ones.
+//   - unfinished backfills of tables that are no longer captured;
+//   - unfinished automatic backfills that have nothing left to repair, counting only the missed
+//     changes for which Config.Mode starts a backfill;
+//   - periodic backfills of tables that no longer have a refresh interval;
+//   - finished backfills, except the newest.
 //
 // 'backfill start --watch' polls once a second, so a backfill that an operator started is kept long
 // enough for the command to see its result.

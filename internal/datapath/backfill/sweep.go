@@ -28,7 +28,8 @@ func (w *worker) finishBackfill(ctx context.Context, b *activeBackfill) error {
 	return w.markComplete(ctx, b)
 }
 
-// markComplete stores that a backfill has sent everything, and closes its gaps atomically.
+// markComplete records in Raft that a backfill has sent everything. The same Raft entry marks the
+// missed changes that the backfill made up for as repaired.
 func (w *worker) markComplete(ctx context.Context, b *activeBackfill) error {
 	closed := b.Gaps
 	level := slog.LevelInfo
@@ -80,8 +81,9 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	}
 	delayed := p.messages[0].Delay > 0
 	for i := range p.messages {
-		// Turn off delayed redelivery for the purge message. If several redeliveries are pending
-		// for one row, only the newest is published, so a delayed purge could be lost.
+		// This message will tell consumers to delete stale rows, but it carries the id of an
+		// ordinary row. Do not schedule it for delayed redelivery. Only the newest pending
+		// redelivery per row id is published, so a later change to that row could replace it.
 		p.messages[i].Delay = 0
 	}
 	p.messages[0].Sweep = bf.Since
@@ -89,18 +91,20 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	if err := c.out.Publish(ctx, p.messages, 0); err != nil || !delayed {
 		return err
 	}
-	// The row still needs its delayed redelivery, so publish the row once more as an ordinary
-	// message. Redeliveries of its earlier messages no longer count: the purge message has a higher
-	// sequence number, so consumers that compare versions reject them.
+	// The message above borrowed the id of the table's first row, and that row is due for a delayed
+	// redelivery. Publish the row again as an ordinary message, which schedules a new redelivery.
+	// The pending one is now useless: its sequence number is lower than that of the message above,
+	// so consumers that compare versions reject it.
 	if err := c.fetchPage(ctx, bf, first, p); err != nil {
 		return err
 	}
 	return c.out.Publish(ctx, p.messages, 0)
 }
 
-// buildPurgeMessageForEmptyTable builds the purge message for a table that has no row whose id the
-// message could carry. It uses a made-up row instead, and builds the messages as if that row had
-// been deleted. A compacted topic thus also gets a tombstone, which removes the made-up key again.
+// buildPurgeMessageForEmptyTable builds the message that tells consumers to delete their stale rows
+// of a table. That message normally carries the id of an existing row. An empty table has none, so
+// the function makes up a row and treats it as deleted. A compacted topic thus also gets a
+// tombstone, which removes the made-up key again.
 func (c *copier) buildPurgeMessageForEmptyTable(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	first, err := c.out.ReserveSequenceNumbers(ctx, 1)
 	if err != nil {
@@ -182,16 +186,17 @@ func (w *worker) whyPostponeStaleRowPurge(b *activeBackfill) *kafkasync.Fault {
 			Fix: fmt.Sprintf("if the rows were deleted on purpose: kafkasync backfill start %s --table %s; "+
 				"if not, restore the rows", w.Pipeline, b.Table),
 		}
-	// An empty table is suspicious even if it was also empty at its last backfill, as at an
-	// application's first start: it may have had any number of rows since then.
+	// The table may have been emptied by mistake. That is possible even if the previous backfill
+	// also found it empty, because any number of rows may have been inserted in between.
 	case mayResolve && b.Rows == 0 && (!known || b.Why == Closing) && !b.repairsMissedChangesCausedBy(source.Existing):
 		return &kafkasync.Fault{What: b.Table + " is empty, and kafkasync cannot tell whether its rows were deleted by mistake"}
 	}
 	return nil
 }
 
-// hasRecentInserts reports whether rows were recently inserted into the table. It assumes so if the
-// run has only just started, or if the pipeline lags.
+// hasRecentInserts reports whether rows were inserted into the table within Timing.QuietFor. It
+// also returns true if it cannot know: if it has not watched the table for that long yet, or if the
+// pipeline has lagged during that time.
 func (w *worker) hasRecentInserts(b *activeBackfill) bool {
 	created := w.copier.out.PublishedInsertCount(b.Table)
 	if b.quietSince.IsZero() || created != b.created || w.copier.out.ReplicationLag() > maxBehind {
@@ -200,11 +205,12 @@ func (w *worker) hasRecentInserts(b *activeBackfill) bool {
 	return time.Since(b.quietSince) < w.Timing.QuietFor
 }
 
-// mustRestartBackfill reports whether a backfill must start over. It is asked while the backfill
-// has sent all rows, but holds back the message that makes consumers delete the others. Starting
-// over is necessary if more changes were missed in the meantime. It is also necessary if the
-// server's row estimate shows that deleted rows were restored, because their keys may sort before
-// the last key that was sent.
+// mustRestartBackfill reports whether a backfill must start over at the first row. The backfill has
+// already sent all rows, but has postponed telling consumers to delete stale rows. There are two
+// reasons to start over:
+//   - More changes were missed in the meantime.
+//   - The database's row estimate shows that deleted rows were restored. Their keys may sort before
+//     the last key that was sent.
 func (w *worker) mustRestartBackfill(b *activeBackfill) bool {
 	if time.Now().Before(b.EarliestNextAutoBackfill()) {
 		return false
@@ -212,9 +218,9 @@ func (w *worker) mustRestartBackfill(b *activeBackfill) bool {
 	if before := w.schedule.complete[b.Table].Rows; 2*b.Rows < before && 2*b.Total >= before {
 		return true
 	}
-	// Do not restart a backfill that has found no rows. It has no last key, so each retry reads
-	// from the start anyway. A restart would only reset the timer (maxPurgeDelay) after which
-	// consumers are told to delete their rows of an empty table.
+	// Start over if more changes were missed, but only if the backfill has sent rows. If the table
+	// was empty, each attempt to finish reads the table from the start anyway. Starting over would
+	// then only reset the maxPurgeDelay timer, so consumers would keep their stale rows longer.
 	return b.Why == Closing && b.Rows > 0 && slices.ContainsFunc(w.Repository.View().Gaps, func(g source.Gap) bool {
 		return g.Table == b.Table && w.schedule.readyToBackfill[g] && !slices.Contains(b.Gaps, g)
 	})

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// slowPage is the time budget for the rows of a page; see adaptPageSize.
+	// slowPage is how long reading one page of rows from the database should take, not counting
+	// fixed costs such as the round trip. See adaptPageSize.
 	slowPage             = 20 * time.Millisecond
 	minRows, initialRows = 50, 500
 	maxRows              = 8192
@@ -62,20 +63,21 @@ func (c *copier) maxRowsPerSecond(bf *Backfill) int {
 	return max(c.Rate, bf.Rate)
 }
 
-// adaptPageSize halves the number of rows per page if the last page was slower than slowPage, and
-// doubles it if the page took less than half of slowPage. Every page has a fixed cost, such as the
-// round trip, or planning for thousands of partitions. That cost is measured on pages of the
-// minimum size, and does not count.
+// adaptPageSize adjusts how many rows the next query reads. It halves the number if the last query
+// took longer than slowPage, and doubles it if the query took less than half of slowPage. The fixed
+// cost of a query is subtracted from its time first. Examples of that cost are the round trip, and
+// planning for thousands of partitions.
 //
-// A page that was found through a database index takes equally long whatever its size, so then the
-// size always doubles.
+// If the query searched a database index for its WHERE condition, the number always doubles. Such a
+// query takes equally long however many rows it returns.
 func (b *activeBackfill) adaptPageSize(page *source.Progress, usedIndex bool) {
 	if usedIndex {
 		b.limit *= 2
 		return
 	}
-	// The time of a minimum-size page is taken as the fixed cost of any page. That does not hold if
-	// the page has few rows only because they are large, since those take time to read.
+	// A page with the minimum number of rows takes almost no time beyond the fixed cost of a query,
+	// so use its time as that cost. The exception is a page that is limited by its size in bytes,
+	// because large rows take time to read.
 	small := b.limit <= minRows && (b.fits == 0 || b.fits > minRows)
 	if small || page.Took < b.overhead {
 		b.overhead = page.Took
@@ -92,10 +94,12 @@ func (b *activeBackfill) adaptPageSize(page *source.Progress, usedIndex bool) {
 
 // throttleNextPage sets the earliest time for the next page, according to the rate limits.
 //
-// If the last page took longer than maxRoundTrip, the table also pauses for the excess time, to
-// leave the server time for other work. The pause applies to all backfills of the table, because
-// changes to another table may start a new fan-out backfill of it every second. Other tables pause
-// too, but for at most a second (turnTime), so that their fan-out is not held up.
+// If the last page took longer than maxRoundTrip, reading also pauses, to leave the database time
+// for other work:
+//   - All backfills of this table pause for the excess time. Pausing only the current one would not
+//     help, because changes to another table may start a new backfill of this table every second.
+//   - Backfills of other tables pause for at most a second (turnTime). They may be republishing
+//     rows after a recent change, which must not be delayed for long.
 func (s *schedule) throttleNextPage(b *activeBackfill, page *source.Progress) {
 	now := time.Now()
 	s.next, b.next = nextPageAt(s.next, now, page.Read, s.Rate), nextPageAt(b.next, now, page.Read, b.Rate)
@@ -153,10 +157,12 @@ func isPageTimeout(err error) bool {
 	return errors.As(err, &readErr) && errors.Is(err, context.DeadlineExceeded) && !kafkasync.Unreachable(err)
 }
 
-// handlePageTimeout retries a page that timed out with the minimum page size. If a page of that
-// size times out too, the status reports it. If the cause is the WHERE condition of a fan-out
-// backfill, no index supports the condition. All rows of the table are then republished instead,
-// because pages without a condition are cheap to read.
+// handlePageTimeout handles a timeout while reading a page. The next attempt uses the minimum page
+// size. If that attempt times out too, the status reports the problem.
+//
+// The exception is a backfill that selects the rows affected by a change to another table. If its
+// WHERE condition causes the timeout, no index supports the condition. All rows of the table are
+// then republished instead, because pages without a condition are cheap to read.
 func (w *worker) handlePageTimeout(ctx context.Context, b *activeBackfill, err error) {
 	w.copier.disconnect() // the connection is unusable after the timeout
 	rows := b.limit
@@ -191,8 +197,9 @@ func (r backoff) doubled() backoff {
 	return backoff{duration: duration, until: time.Now().Add(duration)}
 }
 
-// fanOutQueryRecentlyTimedOut reports whether bf is a fan-out backfill with a WHERE condition, on a
-// table where such a query recently timed out.
+// fanOutQueryRecentlyTimedOut reports whether a backfill's query is likely to time out. That is so
+// if its WHERE condition selects the rows affected by a change to another table, and a query of
+// that kind has recently timed out on the same table.
 func (w *worker) fanOutQueryRecentlyTimedOut(bf *Backfill) bool {
 	return bf.isFanOutWithWhereClause() && time.Now().Before(w.unindexed[bf.Table])
 }

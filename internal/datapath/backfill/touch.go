@@ -63,13 +63,15 @@ func queueWholeTableBackfills(ctx context.Context, repo Repository, r Router, qu
 	return nil
 }
 
-// mergeQueryIntoPendingBackfill adds the query's WHERE condition to a fan-out backfill that has not
-// started, and returns that backfill. If there is none, it returns a new backfill, and reports
-// false if the table already has maxFanOutBackfills unfinished ones.
+// mergeQueryIntoPendingBackfill returns a backfill that will republish the rows that the query
+// selects. These are the rows affected by a change to another table. If a similar backfill has not
+// started yet, the query's WHERE condition is added to it with OR. Otherwise the result is a new
+// backfill, with false if the table already has maxFanOutBackfills unfinished ones.
 //
 // The caller must save the result even if its condition is unchanged. A worker may be starting that
-// backfill right now, and could read the rows as they were before the change. The worker also saves
-// the backfill when it starts, so either the worker or the caller gets ErrChanged and retries.
+// backfill right now, and would read the rows too early to reflect the other table's change. Saving
+// detects this race: the worker also saves the backfill when it starts, so one of the two gets
+// ErrChanged and retries.
 func mergeQueryIntoPendingBackfill(all []Backfill, query route.FanOutQuery) (Backfill, bool) {
 	count, added := 0, Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Why: Touched, State: Running}
 	for _, bf := range all {
@@ -88,15 +90,17 @@ func mergeQueryIntoPendingBackfill(all []Backfill, query route.FanOutQuery) (Bac
 	return added, count < maxFanOutBackfills
 }
 
-// canMergeWith reports whether two fan-out backfills can be merged into one. They must have the
-// same Table and Through, and either both or neither must have a WHERE condition.
+// canMergeWith reports whether two backfills can be merged into one. Both must have been caused by
+// changes to other tables. They must read the same table and have the same value in the field
+// Through. Either both or neither must have a WHERE condition.
 func (b *Backfill) canMergeWith(other *Backfill) bool {
 	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.isFanOutWithWhereClause() == other.isFanOutWithWhereClause()
 }
 
-// shouldUseIndexScan reports whether the next page of related rows is found by an index
-// search. Each search finds all remaining rows, so for very many rows the searches soon cost more
-// than one table scan. The backfill then switches to a scan from its last key.
+// shouldUseIndexScan reports whether the query for the next page should use a database index for
+// the backfill's WHERE condition. Such a query returns only one page, but has to visit all
+// remaining matches to do so. With very many matches, these queries soon cost more in total than
+// one table scan. The backfill then switches to a scan from its last key.
 func (b *activeBackfill) shouldUseIndexScan() bool {
 	return b.isFanOutWithWhereClause() && b.indexQueryTime <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
 }
@@ -112,11 +116,13 @@ func (w *worker) isCausedByWhereClause(ctx context.Context, bf *Backfill, err er
 	return err == nil
 }
 
-// fallBackToWholeTableBackfill gives up on a fan-out backfill whose WHERE condition fails, and
-// queues backfills of all rows instead. The backfill cannot be retried, because correcting the
-// config file does not change the condition stored in Raft. Nor can it be dropped, because the
-// condition may also select rows for other changes. It is kept as a failed backfill, so that the
+// fallBackToWholeTableBackfill queues backfills of all rows, after the query for the rows affected
+// by a change to another table has failed. The original backfill is kept as failed, so that the
 // status shows why all rows are sent.
+//
+// Retrying would not help, because correcting the config file does not change the WHERE condition
+// stored in Raft. Simply dropping the backfill would lose updates, because it may combine the
+// conditions of many changes with OR, and only one of them may be invalid.
 func (w *worker) fallBackToWholeTableBackfill(ctx context.Context, b *activeBackfill, why error, fix string) {
 	fault := &kafkasync.Fault{
 		What: fmt.Sprintf("all rows of the table are resent, "+
@@ -151,9 +157,10 @@ func (s *schedule) hasFailedFanOutBackfill(table string) bool {
 	return false
 }
 
-// buildFanOutMessages builds the messages for a page of a fan-out backfill, as if each row had
-// been updated. If those rows fan out to further tables, it also builds the messages for these
-// tables, or queues backfills for them.
+// buildFanOutMessages builds an update message for each row of a page. The rows are republished
+// because another table has changed. They may in turn affect a third table, as in image -> variant
+// -> product. The function then also builds the messages for the third table, or queues a backfill
+// of it.
 func (c *copier) buildFanOutMessages(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	add := c.Router.Append
 	if bf.Through {

@@ -31,12 +31,13 @@ type worker struct {
 
 	schedule *schedule
 	copier   *copier
-	// unindexed maps each table whose fan-out query has timed out to the time when such a query may
-	// be tried again; see handlePageTimeout.
+	// unindexed holds the tables on which a query for the rows affected by another table's change
+	// has timed out. The value is when such a query may be tried again; see handlePageTimeout.
 	unindexed map[string]time.Time
 }
 
-// runTimeSlice gives a backfill its turn, and handles the error.
+// runTimeSlice reads and publishes the rows of one backfill for about a second. If that fails, it
+// decides whether and when the backfill is retried.
 func (w *worker) runTimeSlice(ctx context.Context, b *activeBackfill) {
 	if w.fanOutQueryRecentlyTimedOut(&b.Backfill) {
 		w.fallBackToWholeTableBackfill(ctx, b, errSlow, missingIndexAdvice(b.Table))
@@ -70,10 +71,12 @@ func (w *worker) runTimeSlice(ctx context.Context, b *activeBackfill) {
 	}
 }
 
-// handleTransientError handles an error that may be transient. If the server is unreachable, all
-// backfills wait, and otherwise only this one. If its page keeps failing, as on a corrupt block,
-// the status reports that and the backoff grows. A backfill of related rows then falls back to all
-// rows, because its WHERE condition may be the cause.
+// handleTransientError schedules a retry after an error that may be transient. If the database is
+// unreachable, all backfills wait. If only one page cannot be read, only its backfill waits.
+//
+// If the page keeps failing, as on a corrupt block, the status reports that and the backoff grows.
+// The cause may also be a WHERE condition that selects the rows affected by a change to another
+// table. In that case all rows are republished instead.
 func (w *worker) handleTransientError(ctx context.Context, b *activeBackfill, err error) {
 	const maxFailures = 5
 	var readErr readError
@@ -117,9 +120,11 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 	}
 	b.notBefore = time.Now().Add(after)
 	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.isFanOutWithWhereClause() {
-		// Do not save the fault to Raft if it is already there, or if it is only a table lock that
-		// blocks a fan-out backfill. Later fan-out backfills do not wait for one that has an error,
-		// so they would each start instead of being merged; see mustWaitForRunningFanOut.
+		// Do not save the fault to Raft if it is already there.
+		//
+		// Nor save a mere table lock for a backfill caused by a change to another table. While such
+		// a backfill runs without an error, further changes are collected in one waiting backfill.
+		// With a saved error, each of them would start its own; see mustWaitForRunningFanOut.
 		return
 	}
 	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)
@@ -141,7 +146,8 @@ func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *activeBackfill) e
 		}
 	}
 	if w.Router.IsUnpublishedTable(b.Table) {
-		// There is nothing to send, and the table may have no key to read it by.
+		// This table's own rows are never published, so the backfill is already complete. Reading
+		// the table could even fail, because an unpublished table need not have a primary key.
 		return w.markComplete(ctx, b)
 	}
 	var before *pageBuffer
@@ -207,8 +213,9 @@ func (w *worker) startBackfill(ctx context.Context, b *activeBackfill) error {
 		b.Began = time.Now()
 	}
 	if b.Why == Touched {
-		// Save now, so that QueueFanOutBackfill merges no more queries into this backfill.
-		// Each merge would restart it, so it might never finish.
+		// Record in Raft that the backfill has started. Until then, QueueFanOutBackfill adds the
+		// WHERE conditions for further changes to it. Each addition would restart the backfill, so
+		// it might never finish.
 		return w.schedule.saveProgress(ctx, b, nil)
 	}
 	return nil

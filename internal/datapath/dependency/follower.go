@@ -60,10 +60,12 @@ func (e *tableDependency) joinColumns() []string {
 	return e.lookup.Inputs
 }
 
-// tableDependenciesOf returns how the changes of each table that an index's query reads are mapped
-// to documents. The caller must still link each result to its index. A table that cannot be
-// captured is left out; its changes are found by regularly comparing the whole index with the
-// query.
+// tableDependenciesOf returns the dependencies of a search index on the tables that its SQL query
+// reads. Each dependency says how to find the documents that a changed row affects. The caller must
+// set the field tableDependency.index.
+//
+// A table that cannot be captured is left out. Its changes are found by regularly comparing the
+// whole index with the query.
 func tableDependenciesOf(rules *route.Router, index *Generation) (all []*tableDependency) {
 	if index.Trace == nil {
 		return nil
@@ -80,9 +82,10 @@ func tableDependenciesOf(rules *route.Router, index *Generation) (all []*tableDe
 		for j := range d.Lookups {
 			switch l := &d.Lookups[j]; {
 			case root.Tombstones:
-				// Reconcile the whole index instead of republishing the affected rows. A
-				// republished row's message could arrive after the tombstone for the row's
-				// deletion, and so bring the row back in a compacted topic.
+				// The documents' topic uses tombstones, so a change to a joined table reconciles
+				// the whole index instead of republishing the affected rows. A republished row
+				// could arrive after the tombstone for its deletion, and so reappear in a compacted
+				// topic.
 				all = append(all, &tableDependency{table: d.Table, reads: d.WatchedColumns(l.Reads)})
 			case !rules.FanOutRuleCoversJoin(d.Table, index.Table, index.Trace.Key, l):
 				all = append(all, &tableDependency{table: d.Table, reads: d.WatchedColumns(l.Reads), lookup: l})
@@ -122,9 +125,10 @@ func canMapAnyRowsToDocuments(edges []*tableDependency) bool {
 	return slices.ContainsFunc(edges, func(e *tableDependency) bool { return e.lookup != nil })
 }
 
-// fetchIndexedTableDefinitions reads the definitions of the root tables (those with one document
-// per row) of new and changed index generations. It uses one call, because each call costs a
-// connection. The other tables keep their definitions from before.
+// fetchIndexedTableDefinitions returns the definitions of the tables whose rows become the
+// documents of the given search indexes. For an unchanged index, it reuses the previous definition.
+// It reads all other definitions from the database in one call, because each call costs a
+// connection.
 func (t *Tracker) fetchIndexedTableDefinitions(ctx context.Context, generations []Generation, before *trackedIndexes) map[string]source.Description {
 	described := map[string]source.Description{}
 	var changed []string
@@ -175,10 +179,10 @@ func (t *Tracker) createMessageBuilders(ctx context.Context, index *trackedIndex
 // HandleDDL implements pipeline.Dependents. For each store that reads an altered table, it requests
 // a full comparison of the index with the query.
 //
-// The request names the DDL's commit, and the comparison waits until that commit is visible. A row
-// change earlier in the same batch is processed afterwards, and may overwrite that commit with its
-// own, older one. The comparison still cannot see the table as it was before the DDL, because the
-// server keeps the table locked until the DDL is visible.
+// The comparison waits until the commit in the queued request is visible, which is normally the
+// DDL's commit. However, a batch's DDL is handled before its row changes, so an older row change
+// may replace the request's commit with its own. That is harmless: the database keeps the table
+// locked until the DDL is visible, so the comparison cannot read the table as it was before.
 func (t *Tracker) HandleDDL(tables []source.Alteration) {
 	followed := t.followed.Load()
 	for _, gen := range t.cfg.Records.Generations() { // not followed.generations, whose Started may be stale

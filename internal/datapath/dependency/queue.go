@@ -52,10 +52,10 @@ type job struct {
 	commits []source.Commit     // a reconciliation request keeps only the last one
 	why     string              // the reason for a reconciliation request
 
-	// These fields track the publishing of the query's results, which another goroutine (the
-	// sender) does. While it does, queue.mu guards them.
+	// Once a job has found the affected documents, a separate sender goroutine publishes their
+	// messages. These fields track that step, during which queue.mu guards them.
 	sending bool // the query is done, and the sender has its messages
-	alone   bool // the sender has failed, so the worker must publish the messages itself
+	alone   bool // the sender has failed, so the job is rerun and published on its own
 }
 
 func (j *job) deadline() time.Time { return j.created.Add(maxWait) }
@@ -193,9 +193,9 @@ func (q *queue) postponeJobGroup(l *jobGroup, d time.Duration) {
 	l.readyAt = time.Now().Add(d)
 }
 
-// suspendFailedLookup stops queueing rows for a failed query for affected documents, for the
-// duration suspendFor. Meanwhile a change that needs the query requests a reconciliation of the
-// whole index.
+// suspendFailedLookup temporarily disables a query for affected documents after it has failed.
+// Until suspendFor has elapsed, a change that needs the query requests a reconciliation of the
+// whole index instead.
 func (q *queue) suspendFailedLookup(l *jobGroup) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -220,7 +220,7 @@ func (q *queue) retryIndividually(jobs []*job) {
 	q.wakeWorker()
 }
 
-// finish removes jobs that are done, unless removeJobAndEarlierInGroup has removed them.
+// finish removes completed jobs from the queue. It ignores jobs that are no longer queued.
 func (q *queue) finish(done ...*job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -237,17 +237,18 @@ func (q *queue) remove(selected func(*job) bool) {
 	})
 }
 
-// removeJobAndEarlierInGroup removes last from the queue, and the earlier jobs that do the same
-// work for the same index. It is called once Raft holds a request to reconcile the whole index,
-// which makes those jobs unnecessary.
+// removeJobAndEarlierInGroup removes the given job from the queue, along with all earlier jobs that
+// do the same work for the same search index. It is called once Raft holds a request to reconcile
+// the whole index, which makes those jobs unnecessary.
 func (q *queue) removeJobAndEarlierInGroup(last *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.remove(func(j *job) bool { return j.group == last.group && j.id <= last.id })
 }
 
-// closeCurrentBatch closes the group's current batch of changed rows, so that further rows start
-// a new batch. It returns the group's newest job.
+// closeCurrentBatch ends the batch of changed rows that is being collected for one query for
+// affected documents. Further rows start a new batch. Each batch is one job in the queue, and the
+// result is the newest job for that query.
 func (q *queue) closeCurrentBatch(l *jobGroup) (newest *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

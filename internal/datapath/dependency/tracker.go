@@ -129,10 +129,10 @@ func (t *Tracker) SelectTablesToCapture(ctx context.Context, run pipeline.StoreC
 	if !run.HasSkippedChanges() {
 		return nil
 	}
-	// The pipeline has skipped part of the WAL or binlog, so each index that depends on joined
-	// tables must be compared in full with its query. Tracker.HandleMissedChanges normally requests
-	// that for missed changes. It is not called for a skip, which the Raft state machine records by
-	// itself.
+	// The pipeline has skipped part of the WAL or binlog, so request a reconciliation of each
+	// search index that depends on joined tables. For other kinds of missed changes,
+	// HandleMissedChanges does this. It is not called after a skip, because the Raft state machine
+	// records those missed changes directly.
 	for i := range generations {
 		if gen := &generations[i]; len(tableDependenciesOf(t.cfg.Router, gen)) > 0 {
 			if err := t.cfg.Records.RequestReconciliation(ctx, gen, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {
@@ -227,9 +227,11 @@ func isSubset(some, all []string) bool {
 	return !slices.ContainsFunc(some, func(name string) bool { return !slices.Contains(all, name) })
 }
 
-// HandleMissedChanges implements pipeline.Dependents. For each index that joins a table with missed
-// changes, it requests a full comparison of the index with its query. It returns the missed changes
-// that also need a backfill: those of tables that have a configured rule, or one document per row.
+// HandleMissedChanges implements pipeline.Dependents. For each search index that joins a table with
+// missed changes, it requests a full comparison of the index with its query.
+//
+// It returns the missed changes that also need a backfill. A table needs one if a rule in the
+// config file matches it, or if its rows are the documents of an index.
 func (t *Tracker) HandleMissedChanges(ctx context.Context, capturedBefore []source.Coverage, gaps []source.Gap) (needBackfill []source.Gap, err error) {
 	generations := t.cfg.Records.Generations()
 	requested := map[string]bool{} // by group
@@ -281,18 +283,18 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	working.Go(func() { w.sender.publishQueuedMessages(ctx) })
 	end(t.watchForAddedOrRemovedIndexes(ctx))
 	working.Wait()
-	// Keep the mapping from changes to documents, because the publisher may still be routing a
-	// batch. But mark it as partial, so that TablesTrackedForIndex stops telling the leader that
-	// this pipeline is keeping the indexes up to date.
+	// The pipeline is stopping. Keep the mapping from changes to documents, because the publisher
+	// may still be routing a batch. Setting the flag below makes TablesTrackedForIndex return nil,
+	// so the leader no longer assumes that this pipeline keeps the search indexes up to date.
 	last := *t.followed.Load()
 	last.partial = true
 	t.followed.Store(&last)
 	return context.Cause(ctx)
 }
 
-// watchForAddedOrRemovedIndexes rebuilds the mapping from row changes to documents whenever an
-// index is added or removed, or the analysis of its query changes. It returns when the pipeline
-// must restart, or when ctx ends.
+// watchForAddedOrRemovedIndexes rebuilds the mapping from row changes to documents whenever a
+// search index is added or removed, or its SQL query turns out to depend on other tables or
+// columns. It returns when the pipeline must restart, or when ctx ends.
 func (t *Tracker) watchForAddedOrRemovedIndexes(ctx context.Context) error {
 	for wait.For(ctx, pollInterval) {
 		changed := t.cfg.Records.Changed() // before the generations are read, so that no change is missed
@@ -367,7 +369,7 @@ func (t *Tracker) JobsDoneUpTo(jobID uint64) bool { return t.queue.jobsAreDoneUp
 // waiting.
 func (t *Tracker) OldestQueuedChangeAge() time.Duration { return t.queue.oldestJobAge() }
 
-// SaveQueuedReconciliationsNow has the queued requests for reconciling an index written to Raft
-// without the usual pause. A request that is only in memory would be lost in a crash, so the
-// checkpoint cannot advance past its change until then.
+// SaveQueuedReconciliationsNow tells the worker to write all queued reconciliation requests to Raft
+// without the usual pause. This lets the checkpoint advance sooner. A request in memory would be
+// lost in a crash, so the checkpoint cannot pass the row change that caused an unsaved request.
 func (t *Tracker) SaveQueuedReconciliationsNow() { t.queue.makeReconciliationJobsDueNow() }

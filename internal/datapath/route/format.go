@@ -43,9 +43,11 @@ type PayloadLayout struct {
 	Types                  []source.Type // by index in Names
 }
 
-// Encoder encodes the values of one PayloadLayout. It is not safe for concurrent use.
+// Encoder encodes the rows of one table as Kafka record values, following a PayloadLayout. It is
+// not safe for concurrent use.
 type Encoder interface {
-	// Append appends the value of a message. row has a value for each of the payload's names.
+	// Append encodes a row and appends the bytes to dst. The row must have one element for each
+	// entry of PayloadLayout.Names.
 	Append(dst []byte, row []source.Value) ([]byte, error)
 }
 
@@ -62,7 +64,8 @@ func (r *Router) UsesSchemaRegistry(table string) bool {
 	return rule != nil && rule.Format.Name != ""
 }
 
-// PayloadLayoutOf returns the payload of a captured table, given its current description.
+// PayloadLayoutOf returns the field names and types of a captured table's Kafka record values. It
+// derives them from the table's rule and current column definitions.
 func (r *Router) PayloadLayoutOf(table string, definition source.Description) (PayloadLayout, error) {
 	rule := r.findRule(table)
 	if rule == nil {

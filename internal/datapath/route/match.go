@@ -60,8 +60,8 @@ func (p tablePattern) isLiteral() bool { return !strings.ContainsAny(p.schema+p.
 // name is the full name of the table that a literal pattern matches.
 func (p tablePattern) name() string { return source.FullName(p.schema, p.table) }
 
-// ParseTablePattern returns the two patterns of a valid Rule.Match, without quotes, and whether
-// they are the name of one table.
+// ParseTablePattern splits a valid pattern such as public.order_* into its schema part and its
+// table part, and removes any quotes. The third result is true if neither part has a wildcard.
 func ParseTablePattern(match string) (schema, table string, literal bool) {
 	p := newTablePattern(match)
 	return p.schema, p.table, p.isLiteral()

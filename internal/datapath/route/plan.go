@@ -22,7 +22,7 @@ type tableMessageLayout struct {
 	// plus any primary key columns in the payload. An update that changes one of them is published
 	// as a delete and a create.
 	identity []int
-	nulls    []byte // the value of a truncate
+	nulls    []byte // payload of the message for a TRUNCATE, such as {"id":null}
 
 	encoder  Encoder        // nil unless the rule has a Format
 	values   []source.Value // of the payload, for the encoder

@@ -26,8 +26,8 @@ type Router struct {
 	// described holds the definitions of the tables that take part in fan-out (see Touch): those
 	// whose changes republish rows, and those whose rows are republished.
 	described atomic.Pointer[map[string]source.Description]
-	// outdated is set if a table may have been altered since its definition was stored in the field
-	// above.
+	// outdated is set if a table may have been altered, so that the cached table definitions must
+	// be fetched again.
 	outdated atomic.Bool
 
 	encoderOf atomic.Pointer[func(PayloadLayout) (Encoder, error)] // see SetSchemaEncoderFactory

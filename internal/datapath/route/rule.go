@@ -16,8 +16,8 @@ import (
 type Rule struct {
 	Match string // case-sensitive glob on schema.table, see ValidateTablePattern
 	Skip  bool   // the tables are not captured
-	// Spares lists the server's system schemas. Match captures them only if it names the schema
-	// without wildcards.
+	// The field Spares lists the database's system schemas, which wildcards do not match. For
+	// example, the pattern *.* does not capture mysql.user, but mysql.* does.
 	Spares     []string
 	Topic      string        // template over {pipeline}, {schema}, {table}; default "{table}"
 	Payload    []Column      // default: the primary key
@@ -57,7 +57,7 @@ const (
 type Encoding struct {
 	BigintAsString bool // 64-bit integers as JSON strings
 	BinaryAsBase64 bool // else lowercase hex
-	MySQL          bool // conditions of touches use the MySQL dialect instead of Postgres's
+	MySQL          bool // generated WHERE conditions use MySQL syntax instead of Postgres's
 }
 
 // rule is a compiled Rule.
@@ -65,8 +65,8 @@ type rule struct {
 	Rule
 	match tablePattern
 	fixed bool // see HasFixedTopic
-	// observedOnly is set for the tables that are captured only as dependencies of stores. They
-	// need no key and no column.
+	// observedOnly is set for a table that is captured only because a store's SQL query joins it.
+	// Its own rows are never published, so it needs neither a message key nor payload columns.
 	observedOnly bool
 }
 

@@ -34,8 +34,9 @@ func NewWithCatchAllRule(cluster, pipeline string, rules []Rule, enc Encoding) (
 	return New(pipeline, append(slices.Clip(rules), DefaultRuleForStoreTables(cluster)), enc)
 }
 
-// StoreRequirements is what the stores require of a pipeline in addition to its configured rules. A
-// configured rule takes precedence: a table that it skips is not captured.
+// StoreRequirements lists the tables and columns that a pipeline must capture for its stores, in
+// addition to those in the config file. The config file takes precedence: a table with a skip rule
+// is not captured, even if a store needs it.
 type StoreRequirements struct {
 	Rule  Rule                    // for the Roots: see DefaultRuleForStoreTables
 	Roots []string                // the tables that have a document for each row
@@ -43,8 +44,9 @@ type StoreRequirements struct {
 	// Released are tables that were captured only for stores, and that no store needs any more.
 	// Their capture ends as with a skip rule.
 	Released []string
-	// Targets are tables that stores write, and that no store reads. A wildcard does not capture
-	// them.
+	// Targets lists the tables that are the destination of a store, and that no store's query
+	// reads. A rule captures such a table only by its exact name, not by a pattern such as
+	// public.*.
 	Targets []string
 }
 
@@ -197,10 +199,12 @@ func integerKindOrZero(columnFormat source.TextFormat) source.Kind {
 	}
 }
 
-// FanOutRuleCoversJoin reports whether the config file's fan-out rules make a store's query
-// for affected documents (l) unnecessary. That is so if a change to table already republishes every
-// row of root that l would find. root is the table that has one document per row, and key holds its
-// key columns.
+// FanOutRuleCoversJoin reports whether a store can skip its query for the documents that a changed
+// row affects. It can if the config file (the touches setting) already makes such a change
+// republish every row that the query would find.
+//
+// The parameters are the changed table, the table whose rows become documents, that table's key
+// columns, and the store's query.
 func (r *Router) FanOutRuleCoversJoin(table, root string, key []string, l *source.Lookup) bool {
 	written, _ := r.Rule(table)
 	equals := l.Equals

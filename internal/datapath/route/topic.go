@@ -161,8 +161,9 @@ func (r *Router) TablesWithUnusableTopic(tables []string) map[string]error {
 	return refused
 }
 
-// reserveTopicIn claims the topic of a table in claims and returns it. Tables may share a topic if
-// their rules say so, but not with tombstones, which would remove rows of the other table.
+// reserveTopicIn returns a table's topic, and records in the given map that the table uses it. Two
+// tables may share a topic only if both rules name it explicitly and neither enables tombstones. A
+// tombstone for one table's row could remove a row of the other table.
 func (r *Router) reserveTopicIn(claims map[string]claim, table string, rule *rule) (string, error) {
 	if rule.Unpublished {
 		return "", nil

@@ -130,16 +130,16 @@ func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 	return all
 }
 
-// ColumnsReferencingParents returns the columns of a table that say which rows of other tables a
-// change republishes, such as the foreign key to a parent row. It implements
-// source.ReferenceSelector.
+// ColumnsReferencingParents implements source.ReferenceSelector. When a row changes, the touches
+// setting can republish related rows of other tables, such as the row's parent. The result lists
+// the columns of the changed table that identify those related rows, typically foreign keys.
 func (r *Router) ColumnsReferencingParents(table string) []string {
 	return r.collectFanOutRuleColumns(table, (*Touch).joinColumnsOfChangedRow)
 }
 
-// ColumnsNeedingOldValue returns the columns that an update must change in order to republish rows
-// of other tables (Touch.Changed). Detecting such a change requires the old row in the WAL or
-// binlog.
+// ColumnsNeedingOldValue returns the columns of a table whose old and new values are compared on an
+// update (Touch.Changed). If any of them differs, related rows of other tables are republished. The
+// comparison requires the old row in the WAL or binlog.
 func (r *Router) ColumnsNeedingOldValue(table string) []string {
 	return r.collectFanOutRuleColumns(table, func(t *Touch) []string { return t.Changed })
 }
@@ -159,8 +159,10 @@ func (r *Router) collectFanOutRuleColumns(table string, columnsOf func(*Touch) [
 	return slices.Compact(names)
 }
 
-// FanOutWhereClauses returns the where conditions with which rules select rows of a table to
-// republish (see Touch). Each $column is replaced by NULL, so that 'kafkasync check' can run them.
+// FanOutWhereClauses returns the configured WHERE conditions that select which rows of a table are
+// republished when another table changes. Placeholders for the changed row's values are replaced by
+// NULL, so that 'kafkasync check' can run the conditions. For example, category_id = $id becomes
+// category_id = NULL.
 func (r *Router) FanOutWhereClauses(table string) []string {
 	var all []string
 	for _, rule := range r.rules {

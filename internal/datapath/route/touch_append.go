@@ -151,8 +151,11 @@ func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf
 	return dst, nil
 }
 
-// addQueryForRowsToRepublish adds to buf a query for the rows that a change to row republishes in
-// the other table, unless no row can match. alreadyPublished becomes FanOutQuery.Through.
+// addQueryForRowsToRepublish adds a query to buf that selects the rows of t.table that a changed
+// row affects, such as the products of a renamed category. It adds nothing if no row can match.
+//
+// Set alreadyPublished if the selected rows already have their messages. They are then read only to
+// find the rows that they affect in turn.
 func (t *fanOutRulePlan) addQueryForRowsToRepublish(buf *Buffer, row, fallback []source.Value, alreadyPublished bool) {
 	if where, possible := t.where.renderWithRowValues(row, fallback); possible {
 		buf.TouchQueries.Add(FanOutQuery{Table: t.table, Where: where, Through: alreadyPublished})

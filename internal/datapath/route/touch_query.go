@@ -185,10 +185,13 @@ func (c *whereTemplate) renderWithRowValues(row, fallback []source.Value) (sql s
 	return text.String(), true
 }
 
-// convertTextToColumnType converts a text value to the type of the column that it is compared with.
-// It reports false if the column cannot hold the value, as an integer cannot hold 'about-us'.
-// Postgres would reject the whole condition, including the parts for other changes. MySQL and
-// MariaDB convert such a text themselves.
+// convertTextToColumnType converts a text value to the type of the column that a WHERE condition
+// compares it with. It reports false if the column cannot hold the value, as an integer cannot hold
+// 'about-us'.
+//
+// Such a value must be left out for Postgres. One query combines the conditions for many changed
+// rows with OR, and a single invalid value would fail the whole query. MySQL and MariaDB convert
+// such a text themselves.
 func convertTextToColumnType(v source.Value, to source.TextFormat) (source.Value, bool) {
 	text := strings.TrimSpace(string(v.Bytes))
 	switch to {

@@ -105,7 +105,8 @@ func (s *Schema) parseAvroSchema(text string) bool {
 	for _, f := range record.Fields {
 		var digits struct{ Precision, Scale int }
 		if len(f.Type) > branchTyped {
-			// Fails for types without precision and scale.
+			// Only a decimal has a precision and a scale. For other types, an error is harmless and
+			// both stay zero.
 			_ = json.Unmarshal([]byte(toCompactJSON(f.Type[branchTyped])), &digits)
 		}
 		textBranch := len(f.Type) > branchText

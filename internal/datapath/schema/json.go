@@ -57,7 +57,8 @@ func (s *Schema) parseJSONSchema(text string) bool {
 	return true
 }
 
-// appendJSON appends a row as plain JSON, or returns the field that cannot hold its column's value.
+// appendJSON appends a row as a JSON object. If a value does not fit the type that the JSON Schema
+// declares for it, appendJSON stops and returns that field of the schema.
 func (w *Writer) appendJSON(dst []byte, row []source.Value) ([]byte, *fieldMapping) {
 	dst = append(dst, '{')
 	begin := len(dst)
@@ -95,7 +96,8 @@ func appendJSONValue(dst []byte, base source.Base, v source.Value, enc route.Enc
 
 // appendJSONPropertyName appends the name of a property, with its colon.
 func appendJSONPropertyName(dst []byte, name string) []byte {
-	// Names are UTF-8.
+	// The ok result can be ignored: encoding a text fails only for invalid UTF-8, and property
+	// names are valid UTF-8.
 	dst, _ = route.AppendJSON(dst, &source.Value{Kind: source.Text, Bytes: []byte(name)}, route.Encoding{})
 	return append(dst, ':')
 }

@@ -118,10 +118,10 @@ func (s *Schema) nextFieldNumber() int {
 	return next
 }
 
-// checkFieldNumbers compares s with the text of the subject's latest version, for when Parse does
-// not support that version. It returns an error if a field name has different numbers in the two,
-// or a number has different names. Registries accept that as a rename, but generated classes would
-// read one column as another.
+// checkFieldNumbers compares the Protobuf field numbers of s with those in a .proto text, which is
+// the latest schema in the registry. It is used if Parse cannot read that text. It returns an error
+// if a field name has different numbers in the two schemas, or a number has different names.
+// Registries accept that as a rename, but generated classes would read one column as another.
 func (s *Schema) checkFieldNumbers(text string) error {
 	for _, statement := range splitProtoFileIntoStatements(text) {
 		theirs := protobufNumber.FindStringSubmatch(statement)

@@ -33,10 +33,10 @@ type Schema struct {
 type field struct {
 	name   string
 	number int // Protobuf only
-	// Type is normalized, so columns that the format does not distinguish have equal types: see
-	// columnTypeForSchemaFormat.
+	// Type is the column's type as the schema (Avro, Protobuf or JSON Schema) represents it. For
+	// example, int and bigint columns have the same Type. See columnTypeForSchemaFormat.
 	source.Type
-	textBranch bool // Avro only: the union has a third branch
+	textBranch bool // Avro only: the union is [null, type, string] instead of [null, type]
 }
 
 // FromPayloadLayout returns the schema of a payload for a subject that has no version yet. It
@@ -170,8 +170,9 @@ func (s *Schema) describeChanges(latest *Schema) string {
 	return strings.Join(all, ", ")
 }
 
-// columnTypeForSchemaFormat returns the type that a column has in a format. All integers have 64
-// bits, so that the commonest migration of an id, to bigint, needs no new version.
+// columnTypeForSchemaFormat returns the type that represents a column in Avro, Protobuf or JSON
+// Schema. All integers get 64 bits, so that the common migration of an id from int to bigint needs
+// no new schema version in the registry.
 func columnTypeForSchemaFormat(format string, t source.Type, enc route.Encoding) source.Type {
 	big := t.Base == source.TypeBigInt || t.Base == source.TypeUnsigned
 	json := format == route.JSONSchema

@@ -63,10 +63,13 @@ func (s *Schema) Writer(p *route.PayloadLayout, id int) *Writer {
 	for i, column := range p.Names {
 		if at := s.fieldIndexForColumn(names[i], names); at >= 0 {
 			one := &w.slots[at]
-			// An Avro union can have a string branch for values that do not fit the field's type.
-			// Do not use that branch if the column's type has changed and messages have no schema
-			// id. Every value could then end up as a string, and consumers that use the Elixir
-			// library KaufmannEx would misread the string as the bytes of a decimal.
+			// A value that does not fit its Avro field's type can be written as a string, if the
+			// field's union allows that. After the column's type has changed, this may apply to
+			// every value.
+			//
+			// In that case, disable the fallback for messages without a schema id. They are meant
+			// for the Elixir library KaufmannEx, which returns a decimal as raw bytes. Its users
+			// could not tell the string "9.90" from such bytes.
 			retyped := s.fieldForColumn(p, i).Type != one.Type
 			one.column, one.orText = i, one.textBranch && (!p.Format.Bare || !retyped)
 			one.orNull = p.Format.Nullable && isAvroLogicalType(one.Type) && !retyped

@@ -58,8 +58,9 @@ const (
 // of an older release stops permanently at the first such entry, so every other node must confirm
 // its support. Once the cluster has stored a backfill, that check is skipped.
 //
-// Fan-out backfills need a still newer release. With forFanOut, Ready therefore checks the nodes'
-// releases even after the first backfill, but ignores nodes that are unreachable.
+// Set forFanOut for a backfill that republishes rows because another table has changed. Such
+// backfills need a still newer release, so the nodes' releases are checked even after the first
+// backfill. That additional check ignores unreachable nodes.
 func (b *Repository) CheckNodesSupportBackfills(ctx context.Context, forFanOut bool) error {
 	state := b.Raft.Status()
 	b.mu.Lock()
@@ -117,8 +118,9 @@ func (b *Repository) View() backfill.View {
 func (b *Repository) Decode(stored []raftstate.Backfill) []backfill.Backfill {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	// Reuse the last result if nothing has changed. Decode runs for every heartbeat of every store,
-	// and the list grows with the number of stores.
+	// Reuse the last result if no backfill has changed. This matters in a cluster that maintains
+	// many search indexes or caches. The leader reads all backfills whenever one of those reports
+	// its progress, and each of them also adds a backfill record.
 	unchanged := func(s raftstate.Backfill, bf backfill.Backfill) bool {
 		return s.ID == bf.ID && s.Revision == bf.Revision
 	}

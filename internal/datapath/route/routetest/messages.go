@@ -49,7 +49,8 @@ func AssertBackfillMatchesStream(t *testing.T, s source.Readable, rules []route.
 	}
 }
 
-// readTable reads a table in pages of two rows, and fails if there are many more than n.
+// readTable reads all rows of a table, two per page. n is the expected number of rows. The test
+// fails if paging continues for more than a page beyond that, which means that rows are repeating.
 func readTable(t *testing.T, reader source.Reader, table string, n int) (all []source.Change) {
 	t.Helper()
 	page := source.Page{Table: table, Limit: 2}
