@@ -35,8 +35,9 @@ type Config struct {
 	// prefix of consumer groups and of everything that the program creates; default kafkasync
 	Name    string
 	DataDir string // Raft log and snapshots, in a subdirectory per node; default ./data
-	// NodeID says which node this process is. It defaults to the only node under the key cluster,
-	// or to "a" without that key. With several nodes it is "" until UseNode chooses one.
+	// NodeID says which node this process is. It defaults to "a" if the file has no "cluster"
+	// section. If that section lists one node, it defaults to that node. If the section lists
+	// several, NodeID is "" until UseNode chooses one.
 	NodeID      string
 	RaftAddress string // host:port at which the other nodes reach this one; "": there are none
 	RaftListen  string // host:port at which this node listens for them
@@ -75,8 +76,9 @@ type TLS struct {
 type Pipeline struct {
 	Name     string
 	Postgres postgres.Config // has no URL if the source is not Postgres
-	// MySQL has no Flavour if the source is Postgres. Its ServerID is the replication server id of
-	// the cluster's first node.
+	// The MySQL field holds the settings of a MySQL or MariaDB source. MySQL.Flavour is empty if
+	// the source is Postgres. MySQL.ServerID is the replication server id that the first kafkasync
+	// node of the cluster uses.
 	MySQL    mysql.Config
 	Encoding route.Encoding
 	Backfill Backfill

@@ -157,7 +157,8 @@ func decodeUTF16(source string) string {
 	return string(utf16.Decode(units))
 }
 
-// tokenAtEndOfText returns a token at the position that follows text.
+// tokenAtEndOfText creates a placeholder token that carries only a position: the line and column
+// just after the last character of the given text.
 func tokenAtEndOfText(text string) *token.Token {
 	last := text[strings.LastIndexByte(text, '\n')+1:]
 	return &token.Token{Position: &token.Position{Line: strings.Count(text, "\n") + 1, Column: utf8.RuneCountInString(last) + 1}}

@@ -13,7 +13,8 @@ import (
 // number of batches that a store writes at the same time.
 const embeddedPartitions = 4
 
-// readEmbeddedKafka reads kafka: embedded, and reports whether the file has it.
+// readEmbeddedKafka reports whether the file has the setting "kafka: embedded". If so, it
+// configures c for the embedded broker.
 func (r *reader) readEmbeddedKafka(o *yamlMapping, c *Config) bool {
 	f, ok := o.get("kafka")
 	if text, isText := f.node.(*ast.StringNode); !ok || !isText || text.Value != "embedded" {
@@ -46,8 +47,9 @@ func (r *reader) readKafka(o *yamlMapping, c *kafka.Config) {
 	}
 }
 
-// readBrokers reads a list or a single text. Each text may hold several brokers with commas between
-// them, also in brackets, because the value of an environment variable often looks like that.
+// readBrokers reads broker addresses from a YAML list or from a single string. A string may hold
+// several addresses, as in "a:9092,b:9092" or "[a:9092, b:9092]". Both forms are common in
+// environment variables.
 func (r *reader) readBrokers(f field) []string {
 	entries := []field{f}
 	if node, _ := r.resolveAliases(f.node); describeNodeType(node) != "text" {

@@ -83,8 +83,8 @@ func (r *reader) readPipelineName(p *yamlMapping, names map[string]bool) text {
 	return name
 }
 
-// usedReplicationIDs holds the slots and server ids of the earlier pipelines, which no other
-// pipeline may use.
+// usedReplicationIDs collects replication slots and MySQL server ids while the pipelines in the
+// config file are parsed, so that no two pipelines use the same one.
 type usedReplicationIDs struct {
 	nodes int // how many nodes the cluster has
 	// slots maps a server and replication slot to the pipeline that uses it. If two pipelines read

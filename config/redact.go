@@ -126,8 +126,9 @@ func (s *redactor) visitToken(before, tk, after *token.Token) {
 	}
 }
 
-// trackNesting counts the open brackets. It also notices when tk is past the value of the key that
-// is being redacted or shown as a whole, and then stops applying that key's class.
+// trackNesting updates the number of open brackets. It also clears s.subtree if tk is the first
+// token after that subtree. The subtree's rule, to hide everything or to show everything, then no
+// longer applies.
 func (s *redactor) trackNesting(tk *token.Token) {
 	if tk.Type == token.MappingEndType || tk.Type == token.SequenceEndType {
 		s.depth--
@@ -168,8 +169,8 @@ func (s *redactor) visitKey(tk *token.Token) {
 	}
 }
 
-// hideValue keeps error messages from quoting the value after tk, a token that looks like a key but
-// may not be one.
+// hideValue marks the value after tk as secret, so that error messages do not quote it. It is
+// called when tk cannot be identified as a config key, so the value could be a password.
 func (s *redactor) hideValue(tk *token.Token) {
 	if s.subtree == nil || s.subtree.class != classSecret {
 		s.subtree = &keySubtree{classSecret, tk.Position.Line, tk.Position.Column, s.depth}
@@ -207,8 +208,8 @@ func (s *redactor) unredactToken(tk *token.Token) {
 	s.view.unredact(tk.Position.Line, tk.Position.Column, text)
 }
 
-// isMappingKey reports whether a token before a colon is a key. It is not if it stands in a text
-// that holds a colon: "password: a: b".
+// isMappingKey reports whether tk, which is followed by a colon, is a YAML key rather than part of
+// a value. In "password: a: b", the token "password" is a key, but "a" is not.
 func isMappingKey(before, tk *token.Token) bool {
 	if before == nil || before.Position.Line != tk.Position.Line {
 		return true
@@ -252,13 +253,14 @@ var references = regexp.MustCompile(`^(\$\{([A-Za-z_][A-Za-z0-9_]*|file:/[^{}\n]
 
 func isEnvOrFileReference(text string) bool { return references.MatchString(text) }
 
-// plainLine matches "key: value" with a value without any character that has a
-// meaning in YAML.
+// plainLine matches a "key: value" line whose value has no special YAML characters, such as quotes
+// or braces.
 var plainLine = regexp.MustCompile(`^((?:- )*)([a-z_]+):( [^{}"'#&*!|>%@\x60]*)?$`)
 
-// unredactPlainKeyValueLines reveals lines of a file that does not parse. There a single wrong
-// quote turns secrets into structure and structure into text, so it reveals only lines
-// that cannot be part of a secret in any context.
+// unredactPlainKeyValueLines chooses what error messages may quote from a file that is not valid
+// YAML. It allows only simple "key: value" lines of non-secret settings, and the names of known
+// keys. It does not use the YAML tokens, because one misplaced quote can make a secret look like a
+// key, or a key look like part of a string.
 func (v *redactedFile) unredactPlainKeyValueLines() {
 	for i, line := range v.lines {
 		text := strings.TrimLeft(string(line), " \t")
@@ -281,15 +283,18 @@ func (v *redactedFile) unredactPlainKeyValueLines() {
 	}
 }
 
-// properties matches lines of a .properties file. propertyOfAuth matches the names of Kafka's
-// connection and authentication settings: only these are certain not to be part of a secret.
+// These patterns match the start of a line in a Java .properties file. The first matches any
+// "name=". The second matches only the names of Kafka's connection and authentication settings.
+// Error messages may quote only those names, because any other "name=" could be a line of a
+// multi-line secret.
 var (
 	properties     = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*\s*=`)
 	propertyOfAuth = regexp.MustCompile(`^(bootstrap|security|sasl|ssl)(\.[a-z]+)+`)
 )
 
-// unredactKeysIfJavaPropertiesFile reports whether text is written as in a .properties file. If so,
-// it reveals the names in the file that match propertyOfAuth.
+// unredactKeysIfJavaPropertiesFile reports whether the file's text looks like a Java .properties
+// file. If so, it allows error messages to quote the names of Kafka's connection and authentication
+// settings, such as sasl.mechanism. The values stay hidden.
 func (v *redactedFile) unredactKeysIfJavaPropertiesFile(text string) bool {
 	if !properties.MatchString(text) {
 		return false
@@ -303,7 +308,8 @@ func (v *redactedFile) unredactKeysIfJavaPropertiesFile(text string) bool {
 	return true
 }
 
-// isKnownKey reports whether a word is a key of the configuration, also one with a secret value.
+// isKnownKey reports whether a word is a config key. Keys with secret values, such as "password",
+// count too.
 func isKnownKey(word string) bool {
 	switch word {
 	case "token", "read_token", "password":

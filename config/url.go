@@ -265,14 +265,16 @@ func firstUnknownURLParamName(mysqlURL string) string {
 	return ""
 }
 
-// mysqlReader holds the servers that a pipeline reads, and the server id of the first node. Each
-// further node has the next id.
+// mysqlReader describes how one pipeline connects to MySQL as a replica: to which hosts, and with
+// which replication server ids. Each kafkasync node has its own id. The ids are consecutive, and
+// the field "first" is the lowest.
 type mysqlReader struct {
 	hosts []string
 	first uint32
 }
 
-// readMySQL reads the settings of a MySQL or MariaDB source. The name of the key is the flavour.
+// readMySQL reads the "mysql" or "mariadb" section of a pipeline's source. The section's name is
+// stored as c.MySQL.Flavour.
 func (r *reader) readMySQL(f field, cluster string, c *Pipeline, taken *usedReplicationIDs) {
 	m := r.readObject(f, "url", "read_url", "password", "server_id", awsRegionKey)
 	c.MySQL = mysql.Config{Flavour: f.key.Value, ServerID: derivedServerID(cluster, c.Name)}
@@ -340,8 +342,8 @@ func derivedServerID(cluster, pipeline string) uint32 {
 	return 1<<30 + hash.Sum32()%(1<<26)*16
 }
 
-// String returns the configuration without its secrets: they are in HTTP and in the
-// Configs of other packages, whose String methods leave them out.
+// String returns the configuration without its secrets. Secrets occur only in nested structs, such
+// as c.HTTP and c.Kafka, whose own String methods omit them.
 func (c Config) String() string {
 	type plain Config
 	return fmt.Sprintf("%+v", plain(c))

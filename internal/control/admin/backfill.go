@@ -85,9 +85,9 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackf
 			bf.SetFault(nil)
 		case "cancel":
 			if failed {
-				// While a canceled backfill lists ranges of missed changes, no new backfill starts
-				// for them automatically. Canceling a failed backfill is only meant to acknowledge
-				// the failure, so clear the list.
+				// No backfill starts automatically for the missed changes in the Gaps field of a
+				// canceled backfill. Canceling a failed backfill should only acknowledge the
+				// failure, not prevent a retry, so clear the field.
 				bf.Gaps = nil
 			}
 			bf.State, bf.Ended = backfill.Canceled, time.Now()

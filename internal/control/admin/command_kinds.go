@@ -64,8 +64,9 @@ func newCommandKind[O api.Command](name string, do func(*Operator, context.Conte
 			f.Command, err = json.Marshal(command)
 			return f, err
 		},
-		// Reject unknown fields, as the HTTP API does. Executing a command without one of its
-		// fields could do the opposite of what was intended.
+		// Reject unknown fields, as the HTTP API does. A node with a newer release may forward a
+		// command with a field that this release does not know. Ignoring that field could make the
+		// command do the opposite of what was intended.
 		decode: func(f Forwarded) (api.Command, error) {
 			var command O
 			dec := json.NewDecoder(strings.NewReader(string(f.Command)))

@@ -170,7 +170,7 @@ func (op *Operator) awaitLeaderAndDeductWaitTime(ctx context.Context, request ap
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	// If there is still no leader afterwards, the caller refuses the request.
+	// Ignore a timeout here: the caller refuses the request if there is still no leader.
 	_ = wait.Until(ctx, func() (bool, error) { return op.Peers.Status().Leader != "", nil })
 	request.TimeoutSeconds = max(timeout-time.Since(began), time.Millisecond).Seconds()
 	return request

@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// refreshLater is appended to the result of a command that records a gap (missed changes) with no
-// end position yet. Changes are missed until the pipeline is streaming again, so rows that were
-// resent earlier would not include them.
+// refreshLater ends the output of a command that makes a pipeline skip to a position that is not
+// known yet. It tells the operator that the backfills start only once the pipeline is streaming. A
+// backfill that started sooner could read a row before a skipped change updates that row.
 const refreshLater = "Once the pipeline is streaming, backfills resend the rows of the affected tables, unless backfills are off. " +
 	"'kafkasync status' shows the progress."
 
@@ -99,7 +99,8 @@ func stopReasonIfRecoveryAllowed(s pipeline.Snapshot, acceptDataLoss bool) (caus
 		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is starting and has reported no error, "+
 			"so there is nothing to recover", s.Name), "",
 			"check again in a moment: kafkasync status")
-	// The pipeline is only waiting for automatic recovery, which would skip the same changes.
+	// The pipeline has lost WAL or binlog, and is waiting to recover automatically. Allow the
+	// manual recovery, because it skips no more changes than the automatic one would.
 	case s.Loss != "":
 		cause = s.Loss
 	case s.State != pipeline.Stopped && !acceptDataLoss:

@@ -70,8 +70,8 @@ type Pipeline struct {
 	LagBytes   int64   `json:"lag_bytes"`   // of WAL or binlog; -1 if unknown
 	LagSeconds float64 `json:"lag_seconds"` // -1 while it is not known
 	LastError
-	// PausedSince is when an operator paused the pipeline; absent if it is not paused. State is
-	// then waiting, so that existing clients see no new state.
+	// PausedSince is when an operator paused the pipeline; absent if it is not paused. A paused
+	// pipeline has the State "waiting", because existing clients do not know a "paused" state.
 	PausedSince *time.Time `json:"paused_since,omitempty"`
 	Tables      []string   `json:"tables"` // the captured tables
 	// Topics maps each captured table to its topic, unless its rule has publish: false. TouchesOnly
@@ -174,9 +174,9 @@ func (g *Gap) ShouldListAsProblem() bool {
 	return !g.Closing && !g.IsInitialSnapshot() && g.Fault == nil
 }
 
-// NeedsManualBackfill reports whether an operator should now run the command in Fix to resend the
-// missed changes. That is the case if the range has an end position, no backfill will resend it
-// automatically, and no backfill has reported an error for it.
+// NeedsManualBackfill reports whether an operator should now start a backfill to repair these
+// missed changes, with the command in g.Fix. That is the case if their end position is known, no
+// backfill will repair them automatically, and no backfill has reported an error for them.
 func (g *Gap) NeedsManualBackfill() bool { return g.To != "" && !g.Closing && g.Fault == nil }
 
 // SuggestedRemedy returns the suggested remedy for the missed changes, for display.

@@ -132,9 +132,9 @@ type WaitForStore struct {
 	// comparison of all documents with the query, a retry can then use one that began after the
 	// first attempt, instead of starting another.
 	WaitedSeconds float64 `json:"waited_seconds,omitempty"`
-	// SkipPass makes the command not wait for a comparison of all documents with the query. The
-	// store's own background search for stale documents sets it, because that search is itself such
-	// a comparison. It is no part of the public contract.
+	// SkipPass tells the leader not to wait for a reconciliation (a comparison of all documents
+	// with the query). A running reconciliation sets it when it waits for the store to catch up,
+	// because it would otherwise wait for itself. The field is not part of the public API.
 	SkipPass bool `json:"skip_pass,omitempty"`
 }
 

@@ -33,10 +33,12 @@ const (
 	// AskForget asks a node whether its rules still capture a table that an operator wants to
 	// remove from the list of captured tables.
 	AskForget = "forget/1"
-	// AskReach asks any node for its connectivity, and which of the given tables its config file
-	// does not mention.
+	// AskReach asks a node whether it can reach Kafka and the databases, to find out whether it
+	// could take over as leader. A leader also needs the captured tables in its config file, so the
+	// request lists them, and the response names those that are missing.
 	AskReach = "reach/1"
-	// AskLead tells the next leader why leadership is being transferred to it. It returns true.
+	// AskLead tells the next leader why leadership is being transferred to it. The response is only
+	// an acknowledgement.
 	AskLead = "lead/1"
 	// AskDropped tells a node that a pipeline is being dropped. The node responds whether the
 	// pipeline is in its config file.
@@ -126,7 +128,7 @@ func PollNodes[T any](ctx context.Context, p Peers, nodes []string, kind string,
 	return PollNodesWithTimeout[T](ctx, PollTimeout, p, nodes, kind, body)
 }
 
-// PollNodesWithTimeout is like Poll, with a custom timeout.
+// PollNodesWithTimeout is like PollNodes, with a custom timeout.
 func PollNodesWithTimeout[T any](ctx context.Context, timeout time.Duration, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

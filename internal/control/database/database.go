@@ -118,10 +118,10 @@ func (e postgresEngine) check(ctx context.Context, sel source.Selector, o CheckO
 
 func (postgresEngine) hasSlots() bool { return true }
 
-// DropSlotAndPublicationSQL returns the statements that drop the slot and the publication of a
-// pipeline whose last position was at. It returns none unless that is a Postgres position.
-func DropSlotAndPublicationSQL(pipeline string, at source.Position) []string {
-	return postgres.CleanupStatements(pipeline, at)
+// DropSlotAndPublicationSQL returns the statements that drop a pipeline's replication slot and
+// publication. It returns none if lastPosition is not a Postgres position.
+func DropSlotAndPublicationSQL(pipeline string, lastPosition source.Position) []string {
+	return postgres.CleanupStatements(pipeline, lastPosition)
 }
 
 type mysqlEngine struct {

@@ -18,8 +18,9 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 	settings := n.cfg.Kafka
 	settings.Topics.Create = false
 	settings.Properties = map[string]string{
-		// A delay message must go to the same partition as its original. The partition follows from
-		// the key and the partition count, so the producer has to notice added partitions quickly.
+		// The second copy of a message must go to the same partition as the first. The partition
+		// depends on the key and the partition count, so the producer has to notice added
+		// partitions quickly.
 		"topic.metadata.refresh.interval.ms": "10000",
 	}
 	maps.Copy(settings.Properties, n.cfg.Kafka.Properties)
@@ -42,9 +43,10 @@ const (
 	registerTimeout = 5 * time.Second
 )
 
-// registerDelayRules stores in Raft which topics this node's rules redeliver after which delays,
-// retrying until a leader accepts them. Followers do this too, because the cluster stops any
-// redelivery that no node has registered, and only a follower's rules may use it.
+// registerDelayRules stores in Raft the topics and delays for which this node's config file enables
+// delayed redelivery. It retries until a leader accepts them. Followers register too, because their
+// config files may differ from the leader's, and the cluster stops any redelivery that no node has
+// registered.
 func (n *Node) registerDelayRules(ctx context.Context) {
 	wait.Poll(ctx, registerEvery, func() bool {
 		asking, cancel := context.WithTimeout(ctx, registerTimeout)

@@ -46,9 +46,10 @@ func (r storeStateOfPipeline) RequestReconciliation(ctx context.Context, gen *de
 	return r.node.stores.RequestReconciliation(ctx, gen, why, after)
 }
 
-// newTableMatcher returns a function that reports whether this node could handle a captured table
-// as the leader. A follower's router does not know the tables that are captured only for stores, so
-// those are read from Raft.
+// newTableMatcher returns a function that reports whether this node's config file accounts for a
+// captured table. It does if a table rule matches the table, or if the table is captured only
+// because a store's query reads it. Tables of the second kind are looked up in Raft, because only
+// the leader's router knows them.
 func (n *Node) newTableMatcher(name string, router *route.Router) func(table string) bool {
 	return func(table string) bool {
 		return router.AnyRuleMatches(table) || slices.Contains(pipeline.ParseQueryOnlyTables(n.raft.Topics(name)), table)

@@ -39,9 +39,10 @@ func (n *Node) attachEmbeddedBroker(ctx context.Context) {
 	if err == nil {
 		err = n.stores.RecordBrokerRestart(ctx)
 	}
-	// It is safe to start the pipelines even if the clean-stop markers could not be cleared.
-	// Starting a pipeline increments the number (epoch) of its Raft lease, and that invalidates
-	// older markers.
+	// After an error, Raft may still hold the markers that say a store had applied all messages at
+	// the last shutdown. Trusting such a marker after a later crash would hide lost messages. The
+	// pipelines can start anyway: each start increments the epoch of the pipeline's lease, and
+	// markers from older epochs are ignored.
 	if err != nil && ctx.Err() == nil {
 		n.log.WarnContext(ctx, "some stores cannot resume, and reconcile all of their documents instead", "err", err)
 	}
@@ -70,8 +71,9 @@ func (b stoppedBroker) HasPendingDelays(topic string) bool {
 	})
 }
 
-// topicsToRedeliver returns the delayed topics for a delayer. With the embedded broker it
-// omits the topic IDs, or each start would report every topic as recreated.
+// topicsToRedeliver returns the topics whose messages are sent a second time, each with its delay.
+// It omits the topic IDs if the broker is embedded. That broker creates its topics anew whenever
+// the node starts, and the changed IDs would be reported as recreated topics.
 func (n *Node) topicsToRedeliver() ([]kafkasync.Pair, <-chan struct{}) {
 	pairs, changed := n.raft.TopicsWithRedelivery()
 	if n.cfg.Embedded {

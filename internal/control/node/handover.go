@@ -58,7 +58,8 @@ type leadershipHandover struct {
 
 	// the earliest time to ask the other nodes again which captured tables their config files lack
 	nextConfigPoll time.Time
-	// the last logged reason why no node with a more complete config file can take over
+	// the last logged reason why this node, whose config file omits captured tables, could not
+	// transfer leadership to another node
 	loggedObstacle string
 	probes         connectivityProbeState
 }
@@ -120,15 +121,15 @@ func followerIDs(state raftstate.Status) (ids []string) {
 	return ids
 }
 
-// whyCannotTakeOver returns why node id cannot become the leader; "" if it can. The node is ruled
-// out if the request to it failed with err, or if lacks lists any captured table that is missing
-// from its config file.
-func whyCannotTakeOver(id string, err error, lacks cluster.Tables) string {
+// whyCannotTakeOver returns why the given node cannot become the leader, or "" if it can. A node is
+// ruled out if it did not respond (pollErr), or if its config file omits captured tables
+// (missingTables).
+func whyCannotTakeOver(id string, pollErr error, missingTables cluster.Tables) string {
 	switch {
-	case err != nil:
+	case pollErr != nil:
 		return fmt.Sprintf("node %s does not respond", id)
-	case len(lacks) > 0:
-		return fmt.Sprintf("the config file of node %s omits %s", id, lacks)
+	case len(missingTables) > 0:
+		return fmt.Sprintf("the config file of node %s omits %s", id, missingTables)
 	}
 	return ""
 }

@@ -28,19 +28,22 @@ type Dependencies struct {
 	// CheckWriters returns a warning for each pipeline from another config file that has recently
 	// written to the topics, as kafka.CheckForOtherPipelinesOnTopics does.
 	CheckWriters func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding
-	// ListenHTTP replaces the listener of http.listen; nil listens there.
+	// ListenHTTP opens the listener of the HTTP server. If it is nil, the node listens on the
+	// address in the http.listen setting.
 	ListenHTTP  func(ctx context.Context) (net.Listener, error)
 	Groups      status.Groups
 	StoreGroups leader.Groups
 	Raft        raftstate.Config
 	Timing      Timing
-	// Broker is the embedded broker, through which the stores are drained at shutdown so that they
-	// can resume after a restart. It is nil with an external Kafka. It is also nil if nothing will
-	// resume, as under 'run --ephemeral'.
+	// Broker is the embedded broker, which loses its messages when the node stops. If Broker is
+	// set, the shutdown waits for the stores to apply all messages, so that they need no repair
+	// after the restart. It is nil with an external Kafka, and with 'run --ephemeral', where no
+	// state survives a restart.
 	Broker Broker
-	// Drained is called during the shutdown, once the stores no longer need to apply messages. The
-	// node keeps serving the requests of the process that runs the stores until Drained returns. It
-	// is set only together with Broker.
+	// Drained is called during shutdown, after the stores have applied the broker's remaining
+	// messages or the wait for that has timed out. It should stop the child process that runs the
+	// stores. Until Drained returns, the node still answers that process's requests. Drained is set
+	// only if Broker is set.
 	Drained func()
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault

@@ -106,10 +106,10 @@ func (n *Node) withStaleOffsetsAndSlotRemoved(
 	return run
 }
 
-// withDelayRulesSavedToRaft wraps run, which runs a pipeline, so that it first stores in Raft
-// which topics this node's rules redeliver after which delays. The cluster stops only those
-// redeliveries that no node has registered, so none of them is stopped while the pipeline is
-// publishing.
+// withDelayRulesSavedToRaft wraps the function that runs a pipeline. The wrapper first registers in
+// Raft the topics and delays for which this node's config file enables delayed redelivery. The
+// cluster never stops a registered redelivery, so every message that the pipeline then publishes to
+// those topics is redelivered.
 func (n *Node) withDelayRulesSavedToRaft(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if err := n.raft.RegisterRedeliveryRules(ctx, n.delayRules); err != nil {

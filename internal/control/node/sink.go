@@ -42,9 +42,10 @@ type kafkaStall struct {
 	closing bool
 }
 
-// updateStatusAndLog is called with the error while the sink waits for Kafka, and with nil
-// afterwards, also if it is closed meanwhile. Each call updates the status, but only the beginning
-// and the end of a wait are logged: the error's text changes from second to second.
+// updateStatusAndLog is the sink's callback for Kafka outages. While the sink waits for Kafka, err
+// says why. When Kafka recovers or the sink is closed, err is nil. Every call updates the status.
+// Only the start and the end of an outage are logged, because the error text changes from second to
+// second.
 func (s *kafkaStall) updateStatusAndLog(err error) {
 	s.status.SetStallError(err)
 	if s.waiting == (err != nil) {

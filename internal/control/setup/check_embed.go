@@ -17,21 +17,21 @@ import (
 )
 
 // checkEmbeddings checks a store's embedding settings, with one request to each provider. It adds
-// the vectors to the sample document trial, so that the test write to the target checks their
-// dimensions too.
-func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store, trial *store.Document) (found []kafkasync.Finding) {
+// the returned vectors to sampleDoc. A later check writes sampleDoc to the store's target, and so
+// also tests whether the target accepts the vectors' dimensions.
+func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store, sampleDoc *store.Document) (found []kafkasync.Finding) {
 	step, ok := one.Target.Embedder.(*embedding.Embedder)
 	if !ok {
 		return nil
 	}
-	if err := step.EmbedTrialDocument(ctx, trial); err != nil {
-		found, trial.Vectors = append(found, kafkasync.FindingOf("S30", err)), nil
+	if err := step.EmbedTrialDocument(ctx, sampleDoc); err != nil {
+		found, sampleDoc.Vectors = append(found, kafkasync.FindingOf("S30", err)), nil
 	}
-	for i, v := range trial.Vectors {
+	for i, v := range sampleDoc.Vectors {
 		e := &one.Embed[i]
 		found = append(found, okFinding("S30", fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Pluralize(v.Dimensions(), "dimension"), e.To)))
 	}
-	if trial.Body == nil { // finding S02 or S04 reports the cause
+	if sampleDoc.Body == nil { // finding S02 or S04 reports the cause
 		return found
 	}
 	keys, next, err := one.Documents.Keys(ctx, "", sampleRows)

@@ -57,21 +57,21 @@ func checkDataDir(dir string) kafkasync.Finding {
 const stateFile = "raft.db"
 
 // checkDataDirAndAddresses checks that data_dir is writable and that the configured addresses are
-// free. It is fine if they are in use by the node that this config file describes, and answers then
-// reports true. That node is told from another one at the same address only by its lock under
-// data_dir.
-func checkDataDirAndAddresses(ctx context.Context, cfg *config.Config) (_ []kafkasync.Finding, answers bool) {
+// free. The addresses may be in use if this config file's own node is already running, which the
+// result nodeRunning reports. A node that responds at the HTTP address counts as that node only if
+// a directory under data_dir is locked.
+func checkDataDirAndAddresses(ctx context.Context, cfg *config.Config) (_ []kafkasync.Finding, nodeRunning bool) {
 	dir := filepath.Join(cfg.DataDir, cfg.NodeID)
 	used, _ := nodeDirs(cfg.DataDir) // checkDataDir reports the error
-	address, answers := checkHTTPListenAddress(ctx, cfg.HTTP, slices.ContainsFunc(used, isDirLocked))
+	address, nodeRunning := checkHTTPListenAddress(ctx, cfg.HTTP, slices.ContainsFunc(used, isDirLocked))
 	dirFinding := checkDataDir(dir)
-	if isDirLocked(dir) && !answers {
+	if isDirLocked(dir) && !nodeRunning {
 		dirFinding = kafkasync.Finding{
 			ID: "C02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("data_dir %s: another process is using the directory", dir),
 			Why: "the node would fail to start", Fix: "stop that process, or set data_dir to an unused directory",
 		}
 	}
-	return append([]kafkasync.Finding{dirFinding, address}, checkRaftAddressTLSAndPeers(ctx, cfg, answers)...), answers
+	return append([]kafkasync.Finding{dirFinding, address}, checkRaftAddressTLSAndPeers(ctx, cfg, nodeRunning)...), nodeRunning
 }
 
 // nodeDirs returns the directories of all nodes that have run with this data_dir. Any of them

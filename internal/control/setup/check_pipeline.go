@@ -142,9 +142,10 @@ func (t *topics) add(pipeline string, found []route.Topic) {
 	}
 }
 
-// sharedTopicWarnings returns a warning for each pair of pipelines that publish to the same topic,
-// unless the rules of both name it. With wildcard rules, this depends on the tables in the
-// databases, so package config cannot detect it.
+// sharedTopicWarnings returns a warning for each pair of pipelines that publish to the same topic.
+// There is no warning if both pipelines spell out the topic's name in their table rules. The check
+// cannot run when the config file is parsed, because the topics of a wildcard rule depend on which
+// tables exist in the database.
 func (t *topics) sharedTopicWarnings() []kafkasync.Finding {
 	var found []kafkasync.Finding
 	for i, one := range t.by {

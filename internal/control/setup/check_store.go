@@ -160,11 +160,13 @@ func checkQueryDependencies(ctx context.Context, one *worker.Store) []kafkasync.
 	return found
 }
 
-// checkSampleDocumentsAreStable loads the first documents of a store, and returns the largest one
-// for testing the target.
+// checkSampleDocumentsAreStable checks that a store's query is deterministic. It loads the first
+// few documents three times, and warns if a document changes both times. A single change is
+// tolerated, because a concurrent update could have caused it. The function also returns the
+// largest document, for a test write to the target.
 func checkSampleDocumentsAreStable(ctx context.Context, one *worker.Store) (kafkasync.Finding, store.Document) {
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
-	var loads [3][][]byte // three loads, because a concurrent update changes a document only once
+	var loads [3][][]byte
 	for i := 0; i < len(loads) && err == nil; i++ {
 		loads[i], err = loadSampleDocuments(ctx, one, keys)
 	}

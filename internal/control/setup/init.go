@@ -119,7 +119,9 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	return d.buildResult(i.File, findings), nil
 }
 
-// chooseTables lists the database's tables, and creates the rules. store may be nil.
+// chooseTables lists the database's tables, chooses those to publish, and adds table rules for them
+// to the draft config. If the user has asked for a store (store != nil), it adds that store to the
+// draft too.
 func (i *Init) chooseTables(ctx context.Context, d *configDraft, store *draftStore) error {
 	found, err := d.listTables(ctx)
 	if err != nil {
@@ -205,7 +207,8 @@ func configNotWrittenError(f kafkasync.Finding) error {
 	return fmt.Errorf("the config file was not written: %w", fault)
 }
 
-// buildResult returns what has been written, what is left to fix, and the next commands.
+// buildResult builds the final output of 'kafkasync init': a summary of the files that it wrote,
+// the errors and warnings among the findings, and the commands that the user should run next.
 func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 	var text strings.Builder
 	publishes := "publishes " + human.Pluralize(d.captured, "table")

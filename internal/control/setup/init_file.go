@@ -162,7 +162,7 @@ func (d *configDraft) parse(file string) (*config.Config, error) {
 	}
 	cfg, err := config.Parse(file, []byte(text), d.lookupEnv)
 	var problems config.Problems
-	// omit the positions: the file does not exist yet
+	// Report the problem without its line and column, because the file does not exist yet.
 	if errors.As(err, &problems) || err == nil && errors.As(cfg.StoresProblem, &problems) {
 		return nil, UsageError{&kafkasync.Fault{Class: kafkasync.Stop, What: problems[0].What, Fix: problems[0].Fix}}
 	}

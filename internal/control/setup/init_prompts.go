@@ -17,11 +17,12 @@ import (
 const (
 	// onlyTopics is the answer of a user who wants no store.
 	onlyTopics = "topics"
-	// embeddedKafka is the value of --brokers for kafka: embedded.
+	// embeddedKafka is the value of the --brokers flag that selects the embedded broker.
 	embeddedKafka = "embedded"
 	// localKafka is the default of --brokers.
 	localKafka = "127.0.0.1:9092"
-	// noQuery is the answer for documents that are the rows themselves.
+	// noQuery is the default answer when init asks for the file with the store's query. It means
+	// that there is no query, and each document is a whole table row.
 	noQuery = "none"
 )
 

@@ -16,7 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// loadExistingConfig loads the config file. As in the first run, the password may be in --database.
+// loadExistingConfig loads the config file that an earlier 'kafkasync init' wrote. The file refers
+// to an environment variable for the database password, and fails to load if that variable is
+// unset. In that case the password is taken from the --database URL, if the URL has one.
 func (i *Init) loadExistingConfig() (*config.Config, error) {
 	cfg, err := config.Load(i.File)
 	var d configDraft
@@ -156,8 +158,8 @@ func addIndexMappingPathToConfig(file string, s *config.Store, path string) erro
 		return err
 	}
 	edited := slices.Concat(text[:matches[0][3]], []byte("settings: "+value), text[matches[0][1]:])
-	// If the user has edited the file, the "# settings:" line may no longer have been in this
-	// store's section. Parse the result to confirm that the right store got the setting.
+	// The line that was just replaced could belong to another store, if the user has rearranged the
+	// file. Parse the edited text to confirm that this store now has the path.
 	cfg, err := config.Parse(file, edited, func(name string) (string, bool) { return cmp.Or(os.Getenv(name), "unset"), true })
 	if err != nil || !slices.ContainsFunc(cfg.Stores, func(other config.Store) bool {
 		return other.Name == s.Name && other.Target.TextSetting("settings") == path

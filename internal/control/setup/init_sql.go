@@ -64,8 +64,9 @@ func manualStepSQLComment(sql string) string {
 	return ""
 }
 
-// withoutRepeatedGrants removes from each GRANT the objects that an earlier GRANT names, and the
-// tables of a database that any GRANT covers as a whole.
+// withoutRepeatedGrants removes redundant objects from GRANT statements. An object is redundant if
+// an earlier statement grants the same privilege on it. A table is also redundant if any statement
+// grants that privilege on the table's whole database (`db`.*).
 func withoutRepeatedGrants(statements []string) (kept []string) {
 	granted := map[string]bool{}
 	for _, sql := range statements {

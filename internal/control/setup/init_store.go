@@ -91,7 +91,7 @@ func (s *draftStore) qualifyTableAndDeriveName(schema string, knownTables []stri
 	return nil
 }
 
-// renderYAML returns the store as an entry below stores:.
+// renderYAML returns the store's entry for the "stores" list of the config file.
 func (s *draftStore) renderYAML() (string, error) {
 	kind, _ := targets.Find(s.Target)
 	var form strings.Builder
@@ -122,8 +122,8 @@ func (s *draftStore) Block() string {
 	return margin + human.Indent(margin, strings.ReplaceAll(strings.TrimSpace(s.Query), "${", "$${"))
 }
 
-// traceDependencies derives the dependencies of the query. It returns the rules of the pipeline,
-// too.
+// traceDependencies finds the tables that the store's query reads. It also returns the pipeline's
+// router, which says which tables are captured and to which topics they are published.
 func (s *draftStore) traceDependencies(ctx context.Context, cfg *config.Config, p config.Pipeline) (*source.Trace, *route.Router, error) {
 	trace, rules, err := findQueryDependencies(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
 	if errors.As(err, new(*source.QueryError)) {

@@ -83,8 +83,9 @@ func errorFromFailedDatabaseCheck(findings []kafkasync.Finding) error {
 
 // markUnpublishable records the tables that cannot be published, from the errors that name them.
 func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.Router) {
-	// Other errors that name tables, such as a missing privilege, are fixed on the server, not by
-	// skipping tables.
+	// These are the IDs of the errors for which init skips a table. An error such as a missing
+	// privilege also names a table, but is not listed, because the user should fix it on the server
+	// instead.
 	ofTables := []string{"T03", "P11", "P12", "P13", "P14", "M20", "M21", "M22", "R05"}
 	for _, f := range findings {
 		if f.Severity != kafkasync.SeverityError || !slices.Contains(ofTables, f.ID) {
@@ -135,7 +136,8 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 		if at < 0 {
 			continue
 		}
-		// for a table that was named explicitly, check reports the problem
+		// Skip an unpublishable table only if a wildcard matched it. If the user named the table,
+		// keep it, so that 'kafkasync check' reports why it cannot be published.
 		if why, unpublishable := c.unpublishable[table]; unpublishable && patterns[at] != table {
 			rules = append(rules, draftRule{Match: table, Skip: true, Comments: []string{"left out: " + oneLine(why.What), "to publish it: " + oneLine(why.Fix)}})
 			d.left = append(d.left, table)

@@ -20,7 +20,7 @@ import (
 func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 	for _, p := range state.Pipelines {
 		closedBy, mode := map[source.Gap]backfill.Backfill{}, r.Pipelines.BackfillMode(p.Name)
-		// by table: the earliest start of the next backfill that closes gaps
+		// by table: the time before which no new backfill may start to repair missed changes
 		notBefore := map[string]time.Time{}
 		for _, one := range r.backfillsOf(p) {
 			if one.IsCompletionSummary() {

@@ -94,9 +94,9 @@ func (r *Collector) Ready() error { return r.CheckReady() }
 // History returns what this node knows of the last hour, by pipeline, the oldest minute first.
 func (r *Collector) History() map[string][]api.Minute { return r.history.perMinuteStatsOfLastHour() }
 
-// PipelineSnapshots returns the state of each pipeline, in the order of r.Pipelines. The lag is
-// unknown unless this node is the leader: a node that lost leadership between two runs would report
-// its last measurement, as if the pipeline had been stalled since.
+// PipelineSnapshots returns the state of each pipeline, in the order of r.Pipelines. On a follower
+// it reports the lag as unknown (-1). A former leader may still hold its last lag measurement,
+// which would make the pipeline look stalled.
 func (r *Collector) PipelineSnapshots() []pipeline.Snapshot {
 	now, leads := time.Now(), r.IsLeader()
 	all := make([]pipeline.Snapshot, len(r.Pipelines))
@@ -125,8 +125,8 @@ func (r *Collector) SelfReport() cluster.SelfReport {
 	return self
 }
 
-// localStatus returns the status as this node knows it without asking others: the Raft state as far
-// as it has applied it, and the state of its own runs.
+// localStatus builds the status without asking other nodes. It uses this node's copy of the Raft
+// state, which may be behind, and the in-memory state of this node's pipelines.
 func (r *Collector) localStatus(state raftstate.Status) api.Status {
 	status := api.Status{Cluster: api.Cluster{ID: state.ClusterID, Leader: state.Leader}}
 	remembered := make(map[string]raftstate.Pipeline)
@@ -210,8 +210,8 @@ func (r *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
 	return all
 }
 
-// AllPipelinesAreStreaming reports whether this node streams every pipeline that has captured
-// tables. If so, its config file omits none of those tables.
+// AllPipelinesAreStreaming reports whether every pipeline that has captured tables is streaming on
+// this node.
 func (r *Collector) AllPipelinesAreStreaming(state raftstate.Status) bool {
 	streaming := map[string]bool{}
 	for _, s := range r.PipelineSnapshots() {

@@ -41,7 +41,7 @@ type consumerMonitor struct {
 type groupSeen struct {
 	behind int64
 	at     time.Time
-	// the lagging partitions, each with the time since which the group has been at that offset
+	// for each lagging partition: the group's committed offset, and when a poll first saw it
 	waiting map[position]time.Time
 }
 
@@ -75,8 +75,9 @@ func (c *consumerMonitor) run(ctx context.Context) {
 	}
 }
 
-// pollOnce polls once. After an error it discards the old numbers, which would look like a stalled
-// consumer.
+// pollOnce fetches the consumer groups' offsets from Kafka, and updates each group's lag. If the
+// request fails, it discards the previous lag figures, because unchanging figures would look like a
+// stalled consumer.
 func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 	topics := c.topics()
 	if len(topics) == 0 {
@@ -152,7 +153,7 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 		topics: func() map[string]bool {
 			covered, topics := cluster.CapturedTables(r.Peers.Status().Pipelines), map[string]bool{}
 			for _, m := range r.Pipelines {
-				// the pipeline itself fails if a table has no topic
+				// Ignore the error for a table without a topic: the pipeline already reports it.
 				found, _ := m.Topics(covered[m.Name])
 				for _, t := range found {
 					topics[t.Name] = true
@@ -177,13 +178,14 @@ type topicProgress struct {
 	read time.Time
 }
 
-// update returns the state after a poll that began at asked. It does not modify r.
-func (r consumerProgress) update(groups []kafka.Group, asked time.Time) consumerProgress {
+// update returns the consumers' progress after a poll of their offsets. pollStart is when that poll
+// began. The receiver is not modified.
+func (r consumerProgress) update(groups []kafka.Group, pollStart time.Time) consumerProgress {
 	next := consumerProgress{}
 	for _, g := range groups {
 		for _, t := range g.Topics {
 			if _, seen := next[t.Topic]; !seen {
-				next[t.Topic] = topicProgress{ends: t.Ends, asked: asked, read: r[t.Topic].asked}
+				next[t.Topic] = topicProgress{ends: t.Ends, asked: pollStart, read: r[t.Topic].asked}
 			}
 			for partition, end := range r[t.Topic].ends {
 				if t.Next[partition] < end {

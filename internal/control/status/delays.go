@@ -43,7 +43,7 @@ func mergeDelayReports(preferredNode string, all []nodeDelays) []api.Delay {
 			if m.Waiting < 0 {
 				m.Waiting, m.NextDue, m.LateSeconds = d.Waiting, d.NextDue, d.LateSeconds
 			}
-			// only the first error is shown; that of another node follows once it is fixed
+			// If several nodes report an error, show only the first node's error.
 			m.LastError = cmp.Or(m.LastError, d.LastError)
 		}
 	}

@@ -34,8 +34,9 @@ func withIdlingWhilePaused(r pausedPipeline, pausedSince func(pipeline string) t
 	}
 }
 
-// monitorWALUntilResumed returns the cause of ctx once ctx is canceled, or an error of class Stop
-// once required WAL or binlog is gone.
+// monitorWALUntilResumed periodically checks that the database still has the WAL or binlog that the
+// paused pipeline will need. It returns a fatal error if that log is gone. Otherwise it runs until
+// ctx is canceled, as the resume command does, and returns context.Cause(ctx).
 func (r *pausedPipeline) monitorWALUntilResumed(ctx context.Context, lease pipeline.Lease, since time.Time) error {
 	r.status.RecordPaused(lease, time.Now(), pausedFault(r.name, since, ""))
 	r.log.InfoContext(ctx, "the pipeline is paused", "since", since, "fix", ResumeCommand(r.name))

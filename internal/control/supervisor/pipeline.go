@@ -31,7 +31,7 @@ type Pipeline struct {
 	// Outlet holds the publisher through which backfills send their messages while the pipeline is
 	// running. It holds nil while the pipeline is not running.
 	Outlet *atomic.Pointer[pipeline.BackfillPublisher]
-	// Dependencies follows the tables that the queries of its stores read.
+	// Dependencies finds the store documents that are affected by this pipeline's row changes.
 	Dependencies *dependency.Tracker
 
 	// Hurry asks for a checkpoint ahead of the next regular one.

@@ -42,16 +42,18 @@ func withDataLossCheckAfterRename(name string, managed func() Pipelines, status 
 	}
 }
 
-// renamedPipelineLease is the lease of a pipeline that has no position yet and may be replacing a
-// removed one.
+// renamedPipelineLease wraps the lease of a new pipeline, if other pipelines have been removed from
+// the config file. The new pipeline may be a removed pipeline under a new name. The wrapper records
+// the changes that were missed between the old pipeline's end and the new one's start.
 type renamedPipelineLease struct {
 	pipeline.Lease
 
 	removed []raftstate.Pipeline
 }
 
-// Commit stores the checkpoint p. Before the pipeline's first checkpoint, it records the changes
-// that were missed since the removed pipelines stopped.
+// Commit stores the checkpoint p. If p is the pipeline's first checkpoint, the pipeline may be
+// replacing one that was renamed or removed. Commit then first records the changes between the old
+// pipeline's last checkpoint and p as missed.
 func (l *renamedPipelineLease) Commit(ctx context.Context, p source.Position) error {
 	if l.Position() == "" {
 		if gaps := l.changesMissedSinceOldPipeline(p); len(gaps) > 0 {
@@ -63,15 +65,15 @@ func (l *renamedPipelineLease) Commit(ctx context.Context, p source.Position) er
 	return l.Lease.Commit(ctx, p)
 }
 
-// changesMissedSinceOldPipeline returns the ranges of changes that neither the removed pipelines
-// nor this one have published. For each table that both capture, the range runs from the removed
-// pipeline's last position up to this pipeline's first, which is to.
-func (l *renamedPipelineLease) changesMissedSinceOldPipeline(to source.Position) (gaps []source.Gap) {
+// changesMissedSinceOldPipeline returns a range of missed changes for each table that this pipeline
+// has taken over from a removed pipeline. The range runs from the removed pipeline's last
+// checkpoint to firstCheckpoint, where this pipeline begins.
+func (l *renamedPipelineLease) changesMissedSinceOldPipeline(firstCheckpoint source.Position) (gaps []source.Gap) {
 	for _, c := range l.CapturedTables() {
 		for _, p := range l.removed {
-			if p.Position != "" && p.Position != to && slices.Contains(cluster.TableNames(p.Covered), c.Table) {
+			if p.Position != "" && p.Position != firstCheckpoint && slices.Contains(cluster.TableNames(p.Covered), c.Table) {
 				gaps = append(gaps, source.Gap{
-					Table: c.Table, From: p.Position, To: to,
+					Table: c.Table, From: p.Position, To: firstCheckpoint,
 					Cause: fmt.Sprintf("the table's previous pipeline, %s, was renamed or removed from the config file", p.Name),
 				})
 			}

@@ -16,9 +16,10 @@ import (
 const guardInterval = time.Minute
 
 // retentionGuard checks that the database still retains the WAL or binlog that a paused or stopped
-// pipeline will need, and logs how much that is. On Postgres the pipeline's tables also remain in
-// the publication, so the guard removes those that lose their primary key. It runs on the node that
-// holds the pipeline's lease.
+// pipeline will need, and logs its size. It runs on the node that holds the pipeline's lease.
+//
+// On Postgres, the guard also removes a table from the publication if the table loses its primary
+// key. Postgres would otherwise reject the application's updates and deletes on that table.
 type retentionGuard struct {
 	source source.Server
 	log    *slog.Logger
@@ -62,7 +63,8 @@ func (g *retentionGuard) pollRetainedWAL(ctx context.Context, lease pipeline.Lea
 // and whenever its size has doubled. Fatal errors (class Stop) are left to the caller.
 func (g *retentionGuard) logRetention(ctx context.Context, kept source.RetainedLog, err error) {
 	if isNew := g.failed.IsNewError(err); err != nil {
-		// Only warn: the server may be down for the maintenance that caused the pause.
+		// A failed check is only a warning. Operators often pause a pipeline for database
+		// maintenance, so the server may be down on purpose.
 		if isNew && kafkasync.ClassOf(err) != kafkasync.Stop {
 			g.log.WarnContext(ctx, "cannot check whether the server still retains the WAL or binlog that the pipeline needs; retrying", "err", err)
 		}

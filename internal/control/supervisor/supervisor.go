@@ -131,9 +131,10 @@ func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) 
 	return <-received, err
 }
 
-// withResumeHint appends instructions for resuming to the fix of a stopped pipeline. They are
-// needed because a node does not detect that the cause was fixed. A fix that runs "kafkasync
-// recover" needs none, because that command resumes the pipeline.
+// withResumeHint takes the error that stopped a pipeline, and adds instructions for resuming the
+// pipeline to the error's suggested remedy (Fault.Fix). The operator needs them because a node does
+// not detect that the cause is gone. Nothing is added if the remedy is "kafkasync recover", because
+// that command resumes the pipeline.
 func withResumeHint(name string, err error) error {
 	doing, fault := kafkasync.FaultOf(err)
 	if fault.Fix == "" || strings.HasPrefix(fault.Fix, "kafkasync recover ") {
@@ -144,23 +145,23 @@ func withResumeHint(name string, err error) error {
 	return fmt.Errorf("%s%w", doing, &fault)
 }
 
-// holdLeaseWhileStopped keeps the lease of a pipeline that has stopped with the error why, until a
-// command arrives or leadership changes. If this node later becomes the leader again, it restarts
-// the pipeline, because an operator may have fixed the cause while another node was the leader.
+// holdLeaseWhileStopped keeps the lease of a pipeline that has stopped with stopErr, until an
+// operator's command arrives or leadership changes. If this node later becomes the leader again, it
+// restarts the pipeline, because an operator may have fixed the cause in the meantime.
 //
 // It also keeps checking that the server retains the WAL or binlog that the pipeline needs. If that
-// log was there at first and then disappears, the status shows the loss instead of why, because the
-// loss is more serious. If the log reappears, the status shows why again. That can happen during a
-// switchover, when the new server does not have the slot yet.
-func (s *Supervisor) holdLeaseWhileStopped(ctx context.Context, l pipeline.Lease, why error) error {
+// log was there at first and then disappears, the status shows this more serious error instead of
+// stopErr. If the log reappears, the status shows stopErr again. For example, the log disappears
+// briefly during a database switchover, until the new server has the slot.
+func (s *Supervisor) holdLeaseWhileStopped(ctx context.Context, l pipeline.Lease, stopErr error) error {
 	guard := retentionGuard{source: s.source, log: s.log.With("pipeline", s.name), fix: "kafkasync status"}
-	intact, shown := false, why.Error() // intact: a check has found the WAL or binlog
+	intact, shown := false, stopErr.Error() // intact: a check has found the WAL or binlog
 	return guard.pollRetainedWAL(ctx, l, time.Now(), func(_ source.RetainedLog, err error) error {
 		switch {
 		case err == nil && s.recovery.hasFailed():
 			return errLossResolved
 		case err == nil:
-			intact, err = true, why
+			intact, err = true, stopErr
 		case !intact || kafkasync.ClassOf(err) != kafkasync.Stop:
 			return nil
 		}
@@ -173,15 +174,17 @@ func (s *Supervisor) holdLeaseWhileStopped(ctx context.Context, l pipeline.Lease
 	})
 }
 
-// errLossResolved restarts a stopped pipeline whose missing WAL or binlog has reappeared. Its URL
-// may have pointed to another server for a while.
+// errLossResolved makes the supervisor restart a stopped pipeline whose missing WAL or binlog has
+// reappeared. For example, the database URL may have pointed to another server for a while.
 var errLossResolved = errors.New("the missing WAL or binlog is available again")
 
-// awaitRestart shows in the status why a run ended, and waits until the next one is due. A command
-// ends the wait early and is returned.
+// awaitRestart shows in the status why the pipeline's run ended, and waits for the given pause
+// before the restart. If an operator's command, such as recover, arrives during the pause,
+// awaitRestart returns that command at once. Otherwise it returns nil.
 func (s *Supervisor) awaitRestart(ctx context.Context, err error, pause time.Duration) *command {
 	class := kafkasync.ClassOf(err)
-	// The new leader reports the pipeline's state.
+	// If this node has lost leadership, clear its status of the pipeline. Reporting that status is
+	// now the job of the new leader.
 	if errors.Is(err, raftstate.ErrLeadershipLost) {
 		s.status.ResetAfterLosingLeadership()
 	} else {
@@ -203,8 +206,8 @@ func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 	switch {
 	case err == nil && s.dropped.marked.Load(): // dropped by this command
 		s.status.SetState(pipeline.Stopped, PipelineDroppedFault(s.name))
-	// Clear the pipeline's last error. It may be obsolete, and the next command must not record it
-	// as the reason why changes were skipped.
+	// Clear the pipeline's last error, because the command may have resolved it. Otherwise a later
+	// 'kafkasync recover' would record that obsolete error as its reason for skipping changes.
 	case err == nil:
 		s.status.SetState(pipeline.Starting, nil)
 	}

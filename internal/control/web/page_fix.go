@@ -29,7 +29,8 @@ func newRemedyParser() remedyParser {
 		// In a line of the remedy text, an SQL statement runs from its keyword to the end of the
 		// line. The line must end with a semicolon, or with a semicolon and an SQL comment.
 		statement: regexp.MustCompile(`(^|[:,;] (?:or )?)((?:ALTER|ANALYZE|CALL|CREATE|DROP|FLUSH|GRANT|REVOKE|SELECT|SET) (?:.*?; *-- .*|.*;))$`),
-		// A command fills a whole clause, except for an optional remark in parentheses.
+		// A shell command starts at the beginning of the text or after ": ". It runs to the end of
+		// the text, or to a remark in parentheses.
 		command:  regexp.MustCompile(`(^|: )((?:kafkasync|kafka-[a-z-]+\.sh) [^(#]*?(?: # .*)?)( \(.*)?$`),
 		quoted:   regexp.MustCompile("['`](kafkasync [^'`]*)['`]"),
 		nextCase: regexp.MustCompile(`; ((?:or|if|else|otherwise|then)\b)`),

@@ -156,8 +156,8 @@ func (n *Node) LoseSlot(t *testing.T) {
 	n.AwaitState(t, pipeline.Stopped)
 }
 
-// InjectFatalError makes this run and every later run of the pipeline stop. It returns the
-// position.
+// InjectFatalError makes the pipeline stop with a fatal error, now and after every restart. It
+// returns the stopped pipeline's last checkpoint.
 func (n *Node) InjectFatalError(t *testing.T, what string) source.Position {
 	t.Helper()
 	n.NextFault.Store(&kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: "it", Fix: "skip it"})

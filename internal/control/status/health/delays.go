@@ -79,9 +79,9 @@ func (sum *DelaySum) topicsWithLosses() (topics []string) {
 const maxListedTopics = 20
 
 // Worst returns the topics to list for this redelivery delay. If there are more than
-// maxListedTopics, it picks those with the most lost messages, then the latest, then the most
-// pending, and appends one entry that sums up the rest. The topics keep their order, so that rows
-// do not move when a display refreshes.
+// maxListedTopics, it picks the worst, and appends one entry that sums up the rest. Topics are
+// ranked by lost messages, then by how overdue they are, then by pending messages. The picked
+// topics keep their original order, so that rows do not move when a display refreshes.
 func (sum *DelaySum) Worst() []api.Delay {
 	more := len(sum.Topics) - maxListedTopics
 	if more <= 0 {

@@ -90,7 +90,7 @@ func startsWithGerund(part string) bool {
 }
 
 // mergeByCause merges problems with the same cause into the first of them. For example, a Kafka
-// outage blocks pipelines, delay messages and stores.
+// outage is reported once, although it affects every pipeline, store and delayed redelivery.
 func mergeByCause(all []Problem) (joined []Problem) {
 	for _, p := range all {
 		at := slices.IndexFunc(joined, func(first Problem) bool { return p.cause != "" && first.cause == p.cause })
@@ -108,13 +108,14 @@ func mergeByCause(all []Problem) (joined []Problem) {
 	return joined
 }
 
-// appendIfMissing appends more to text after the separator, unless text already contains
-// more as a whole element or as its first clause.
-func appendIfMissing(text, separator, more string) string {
-	if more == "" || strings.Contains(separator+text+separator, separator+more+separator) || strings.HasPrefix(text, more+"; ") {
-		return text
+// appendIfMissing appends an item to a list, which is a string of items joined by the separator. It
+// returns the list unchanged if the item is empty or already present. The item also counts as
+// present if the list starts with the item followed by "; ".
+func appendIfMissing(list, separator, item string) string {
+	if item == "" || strings.Contains(separator+list+separator, separator+item+separator) || strings.HasPrefix(list, item+"; ") {
+		return list
 	}
-	return strings.TrimPrefix(text+separator, separator) + more
+	return strings.TrimPrefix(list+separator, separator) + item
 }
 
 // UncapturedTableProblem returns the problem of a table that is not fully published.

@@ -14,16 +14,18 @@ import (
 )
 
 const (
-	// maxLag is the pipeline lag, store lag or lateness of delay messages that counts as a problem.
+	// maxLag is how far a pipeline, a store or a delayed redelivery may fall behind before the
+	// status reports a problem.
 	maxLag = 60 // seconds
 	// maxIdle is how long a consumer may make no progress: enough for a restart and a rebalance.
 	maxIdle = 120 // seconds
 	// failedShownFor is how long the status reports a failed backfill. The report ends earlier if a
 	// newer backfill of the same table is started.
 	failedShownFor = 24 * time.Hour
-	// failedTouchShownFor is how long the status reports a failed backfill of the parent rows that
-	// a change republishes. The time is short because a backfill of the whole table takes over from
-	// the failed one. If the cause persists, that backfill fails too, and is reported in turn.
+	// failedTouchShownFor replaces failedShownFor for a backfill that the "touches" setting
+	// started. Such a backfill republishes only the rows related to a changed row. The time is
+	// short because a backfill of the whole table takes over after a failure. If the cause
+	// persists, that backfill fails too, and is reported in turn.
 	failedTouchShownFor = time.Hour
 )
 

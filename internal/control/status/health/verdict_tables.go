@@ -71,8 +71,9 @@ func mergeProblems(all []Problem) Problem {
 	return one
 }
 
-// joinFixes lists the distinct fixes, one per line, so that the statements can be run as a
-// script. A trailing SQL comment that all fixes share is kept only on the last one.
+// joinFixes joins suggested remedies, which are usually SQL statements, into a script with one
+// remedy per line. It drops duplicates. If all remedies end in the same SQL comment, only the last
+// line keeps that comment.
 func joinFixes(fixes []string) string {
 	const remark = " -- "
 	var different []string
