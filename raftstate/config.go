@@ -83,8 +83,9 @@ type Config struct {
 	// Disk is called before each write to the Raft log, and an error fails the write. Tests use it
 	// to inject disk failures.
 	Disk func() error
-	// DiskTimeout limits a write to the Raft log, provided that the other nodes have a quorum
-	// without this one. Default 10 s.
+	// DiskTimeout is how long a write to the Raft log may hang before this node stops, so that
+	// another node can take over. If the other nodes have no quorum without this one, none could
+	// take over, and the write keeps waiting. Default 10 s.
 	DiskTimeout time.Duration
 }
 

@@ -74,10 +74,11 @@ func (n *Node) saveRedeliveryRules(ctx context.Context, c state.SetRedeliveryRul
 	return err
 }
 
-// RedeliveryTopicsWithoutRule returns the topics that are registered for delayed redelivery
-// although no member's rules ask for it, sorted by topic and delay. It also returns the revision
-// that is needed to unregister one. The caller may modify the slice, but not the end offsets (Ends)
-// of its entries.
+// RedeliveryTopicsWithoutRule returns the topics that are still registered for delayed redelivery,
+// but match no redelivery rule of any node in the cluster. They are sorted by topic and delay. The
+// second result is the current revision of the registrations and rules, which
+// UnregisterTopicForRedelivery requires. The caller may modify the slice, but not the end offsets
+// (Ends) of its entries.
 func (n *Node) RedeliveryTopicsWithoutRule() (pairs []kafkasync.Pair, revision uint64) {
 	all, named, revision := n.machine.redeliveryTopicsAndRules()
 	for _, p := range all {

@@ -18,10 +18,11 @@ import (
 // enrollInterval is the interval at which a node without a cluster polls the other nodes.
 const enrollInterval = 100 * time.Millisecond
 
-// listenTimeouts is how many election timeouts a node waits for incoming connections before it
-// bootstraps a cluster, if its config file lists no other node. An existing leader dials an absent
-// member several times per election timeout. If this node was the leader, the others may take three
-// timeouts to notice, and then request its vote.
+// listenTimeouts is how many election timeouts a node with an empty data directory waits before it
+// creates a cluster, if its config file lists no other node. The node may belong to an existing
+// cluster and have lost its data. In that case another member connects during the wait. A leader
+// dials an absent member several times per election timeout. If this node was itself the leader,
+// the others may take three timeouts to start an election and request its vote.
 const listenTimeouts = 4
 
 // discovery finds the node's cluster when the data directory is empty, and whenever no leader has
@@ -217,10 +218,10 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 	return nil
 }
 
-// checkNoDuplicateOfThisNode returns a Fault if another process responds as this member at any
-// address known for the member. The leader would otherwise replicate to whichever of the two asked
-// to join last. A clone that runs an earlier release does not support askProcess and goes
-// undetected.
+// checkNoDuplicateOfThisNode returns a Fault if a second process runs with a copy of this node's
+// data directory. With two such processes, the leader would replicate to the one that most recently
+// asked to join. The check asks for the process ID at every address known for this node. It misses
+// a duplicate that runs an older release, which does not support that request.
 func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []raft.Server, found pollResult) error {
 	self, addresses := serverID(s.cfg.ID, s.storage.incarnation), map[string]bool{}
 	for _, r := range found.replies {

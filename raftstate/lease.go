@@ -74,8 +74,8 @@ func (l *Lease) PositionMinutesAgo() source.Position {
 // LeaseEpoch returns the number of this grant of the pipeline's lease; the first is 1.
 func (l *Lease) LeaseEpoch() uint64 { return l.epoch }
 
-// ServerSetupStarted reports whether MarkServerSetupStarted had succeeded under an earlier lease.
-// Calling MarkServerSetupStarted does not change it.
+// ServerSetupStarted reports whether an earlier holder of the lease began to set up the database
+// (see MarkServerSetupStarted). The result is fixed when the lease is acquired.
 func (l *Lease) ServerSetupStarted() bool { return l.setupStarted }
 
 // HasSkippedChanges reports whether part of the WAL or binlog was skipped, and the affected tables
@@ -299,10 +299,12 @@ func (l *Lease) DeletePipelineState(ctx context.Context) error {
 	return nil
 }
 
-// SaveBackfill atomically stores the backfill f and removes the given gaps (missed changes that
-// are now repaired), and returns the stored backfill once a quorum has it. ID 0 creates a backfill;
-// empty Data deletes one. It fails with ErrBackfillChanged if f.Revision is stale. Only the leader
-// may call it, after checking that every member's Level is at least BackfillsSince.
+// SaveBackfill stores the backfill f, and in the same step removes the ranges of missed changes
+// that are now repaired. It returns the stored backfill once a quorum has it. An f.ID of 0 creates
+// a backfill; an empty f.Data deletes one. It fails with ErrBackfillChanged if f.Revision is stale.
+//
+// Only the leader may call it. The caller must first check that every node runs a release that
+// supports backfills (feature level >= BackfillsSince).
 func (n *Node) SaveBackfill(ctx context.Context, pipeline string, f Backfill, repaired []source.Gap) (Backfill, error) {
 	r, err := n.propose(ctx, state.SaveBackfill{Pipeline: pipeline, ID: f.ID, Revision: f.Revision, Data: f.Data, Closed: repaired})
 	if err != nil {

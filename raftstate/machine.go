@@ -54,9 +54,9 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 	}
 	revision := m.state.RedeliveryRevision()
 	r, err := m.state.Apply(c)
-	// Wake the watchers if the list of topics with delayed redelivery has changed. The revision
-	// grows with each change of that list, but also with each change of a member's redelivery
-	// rules, so the command that sets those rules is excluded.
+	// Wake the goroutines that watch the list of topics with delayed redelivery, if the command has
+	// changed that list. A new RedeliveryRevision indicates such a change. The exception is the
+	// command SetRedeliveryRules, which raises the revision without changing the list.
 	if _, registers := c.(state.SetRedeliveryRules); !registers && m.state.RedeliveryRevision() != revision {
 		m.notifyRedeliveryTopicsChanged()
 	}

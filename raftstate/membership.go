@@ -287,8 +287,9 @@ func (n *Node) AddMember(ctx context.Context, p Peer) error {
 	return nil
 }
 
-// RemoveMember removes a node and its registered redelivery rules. A running node detects its
-// removal and stops. A leader transfers leadership first.
+// RemoveMember removes a node and its registered redelivery rules. If that node is running, it
+// detects its removal and stops. If that node is the leader, it first hands leadership to another
+// node.
 func (n *Node) RemoveMember(ctx context.Context, id string) error {
 	_, err := n.runOnLeader(ctx, askRemove, codec.PutString(nil, id), func(r *raft.Raft) ([]byte, error) {
 		return nil, n.removeMember(ctx, r, id)

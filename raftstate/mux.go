@@ -198,8 +198,8 @@ func (c inboundConn) Read(b []byte) (int, error) {
 }
 
 // trackConn registers a connection, so that closing the mux closes it. If the mux is already
-// closed, or this is a Raft connection and those have been cut, trackConn closes it and returns
-// false.
+// closed, trackConn closes the connection and returns false. The same happens to a Raft connection
+// once closeRaftConns has been called, at shutdown or after a disk failure.
 func (w *mux) trackConn(conn net.Conn, forRaft bool) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

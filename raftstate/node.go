@@ -142,15 +142,15 @@ func (n *Node) replaceLeadershipTerm(t *leadershipTerm, cause error) {
 	n.notifyStateChanged()
 }
 
-// advanceLifecyclePhase moves the node to phase to. It returns false and does nothing unless the
-// node is in phase from.
-func (n *Node) advanceLifecyclePhase(from, to phase) bool {
+// advanceLifecyclePhase is a compare-and-swap of the node's phase. It reports whether the node was
+// in the expected phase and has moved to the next one.
+func (n *Node) advanceLifecyclePhase(expected, next phase) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.phase != from {
+	if n.phase != expected {
 		return false
 	}
-	n.phase = to
+	n.phase = next
 	n.notifyStateChanged()
 	return true
 }

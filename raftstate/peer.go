@@ -212,9 +212,9 @@ func (n *Node) callRequestHandler(ctx context.Context, payload []byte) ([]byte, 
 	return n.cfg.Answer(ctx, payload)
 }
 
-// checkRaftHandshake rejects a Raft connection that is not meant for this node. While the node has
-// no cluster, a valid connection comes from a leader that has admitted it, and ends
-// joinOrBootstrap.
+// checkRaftHandshake rejects a Raft connection that is not meant for this node. If this node has
+// not joined a cluster yet, a valid handshake shows that a leader has admitted the node. The node
+// then adopts the leader's cluster ID and stops searching for a cluster.
 func (n *Node) checkRaftHandshake(h raftHandshake) error {
 	n.mu.Lock()
 	s, r := n.storage, n.raft
@@ -234,7 +234,8 @@ func (n *Node) checkRaftHandshake(h raftHandshake) error {
 	if err := s.setClusterID(h.cluster); err != nil {
 		return err
 	}
-	// The connection is not served until Raft has started.
+	// Wake joinOrBootstrap, so that this node starts Raft. The leader's incoming connection waits
+	// until Raft is running.
 	n.admit.Do(func() { close(n.admitted) })
 	return nil
 }

@@ -85,7 +85,7 @@ var (
 		"probably because cluster.tls differs between nodes or a certificate was rejected")
 	// ErrNotMember is returned for a node that is not a member of the cluster.
 	ErrNotMember = errors.New("not a member of the cluster")
-	// ErrHeld is returned by HoldLease while another call for the pipeline is under way on this
-	// node.
+	// ErrHeld is returned by HoldLease if another HoldLease call on this node already holds the
+	// same pipeline's lease, or is waiting for it.
 	ErrHeld = errors.New("this node already holds the pipeline's lease")
 )

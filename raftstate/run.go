@@ -159,8 +159,9 @@ func (n *Node) watchDisk(ctx context.Context, d *disk, w *mux) {
 	d.unblockFailedTermWrite()
 }
 
-// startLeaderLossWatcher runs discovery.watchForLeaderLoss in the background if the node has a mux,
-// and returns a function that stops it.
+// startLeaderLossWatcher runs discovery.watchForLeaderLoss in the background, and returns a
+// function that stops it. It starts nothing if w is nil, which means that the node runs alone and
+// has no network listener.
 func (n *Node) startLeaderLossWatcher(ctx context.Context, r *raft.Raft, w *mux, disc *discovery) (end func()) {
 	watching, stop := context.WithCancel(ctx)
 	if w != nil {

@@ -148,8 +148,9 @@ func roleName(s raft.RaftState) string {
 	}
 }
 
-// lostAfter is how many election timeouts a node waits without a leader before it asks the others
-// whether there can be one, and whether it is still a member.
+// lostAfter is how many election timeouts a node waits without a leader before it queries the other
+// nodes. It then finds out whether it is still a member, and whether enough voters still have their
+// data to elect a leader.
 const lostAfter = 6
 
 // checkMajorityLost returns a Fault if so many voters have restarted with an empty data directory

@@ -20,12 +20,12 @@ func (n *Node) EncodedStoreState(name string) string {
 	return bucketValue(n.machine, state.StoreRecordsBucket(), name)
 }
 
-// UpdateStoreState replaces a store's record with the result of change, and returns once a quorum
-// has stored it. "" means no record. Only the leader may call it, and calls for the same store must
-// not overlap.
+// UpdateStoreState updates a store's record, and returns once a quorum has stored it. The callback
+// gets the old record and returns the new one; "" means no record. Only the leader may call it, and
+// calls for the same store must not overlap.
 func (n *Node) UpdateStoreState(ctx context.Context, name string, change func(record string) (string, error)) error {
-	// Apply all committed entries first. Otherwise a newly elected leader could pass an outdated
-	// record to change, and so overwrite the previous leader's last update.
+	// Apply all committed entries first. Otherwise a newly elected leader could start from an
+	// outdated record, and so overwrite the previous leader's last update.
 	if err := n.barrier(ctx); err != nil {
 		return fmt.Errorf("reading the replicated state of store %s: %w", name, err)
 	}
@@ -46,8 +46,10 @@ func (n *Node) IndexOwnershipValue(key string) string {
 	return bucketValue(n.machine, state.IndexOwnershipBucket(), key)
 }
 
-// UpdateIndexOwnershipValue replaces the value that IndexOwnershipValue returns for key with the
-// result of change. The rules of UpdateStoreState apply.
+// UpdateIndexOwnershipValue updates one key of the data that records which kafkasync installation
+// may write to an index or cache. The callback gets the old value and returns the new one; "" means
+// no value. The call returns once a quorum has stored the new value. Only the leader may call it,
+// and calls for the same key must not overlap.
 func (n *Node) UpdateIndexOwnershipValue(ctx context.Context, key string, change func(value string) string) error {
 	if err := n.barrier(ctx); err != nil {
 		return fmt.Errorf("reading the ownership of the stores' targets: %w", err)

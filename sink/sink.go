@@ -58,8 +58,9 @@ type Topic struct {
 	ID string
 	// Ends holds each partition's end offset, or -1 if unknown.
 	//
-	// Other negative values mean that the log was truncated: Kafka acknowledged a record at a lower
-	// offset than an earlier record. The value is then ^end, where end is the end offset before the
-	// truncation. It stays negative even if the log grows past end again.
+	// A value below -1 marks a partition whose log was truncated: Kafka acknowledged a record at a
+	// lower offset than an earlier record. The value is the bitwise complement of the end offset
+	// before the truncation, such as ^120 for offset 120. The mark stays even if the log grows
+	// back.
 	Ends []int64
 }

@@ -26,8 +26,9 @@ type Bucket[T any] struct {
 	decode func([]RedeliveryRule) T // never called with an empty slice
 }
 
-// CommandToPut returns the Raft command that stores value under key; the zero value deletes the
-// key. See Bucket for why the command has this unrelated type.
+// CommandToPut returns the Raft command that stores a value under a key. Storing the zero value
+// deletes the key. The write is disguised as a SetRedeliveryRules command, so that nodes of older
+// releases can decode it during a rolling upgrade.
 func (b Bucket[T]) CommandToPut(key string, value T) SetRedeliveryRules {
 	return SetRedeliveryRules{Member: b.prefix + key, DelayRules: b.encode(value)}
 }
@@ -72,8 +73,10 @@ func WALLimitExceededTimesBucket() Bucket[[]time.Time] {
 }
 
 // TopicOffsetsBucket holds, for each pipeline, the offsets that Kafka has acknowledged, as strings
-// such as "products TOPIC_ID 120,98". Package pipeline defines the format. Every string must
-// contain a space, so that it cannot be mistaken for a topic name (see Bucket).
+// such as "products TOPIC_ID 120,98". Package pipeline defines the format.
+//
+// Each string is stored as the topic pattern of a fake redelivery rule (see Bucket). It must
+// contain a space, so that the rule never matches a real topic.
 func TopicOffsetsBucket() Bucket[[]string] {
 	return newSliceBucket("topics/", func(text string) RedeliveryRule { return RedeliveryRule{Topics: text} }, func(n RedeliveryRule) string { return n.Topics })
 }
@@ -124,8 +127,9 @@ func mapSlice[From, To any](list []From, convert func(From) To) (converted []To)
 	return converted
 }
 
-// packTimeIntoRule packs a time into a RedeliveryRule, the only type that a Bucket can store. The
-// Delay is the nanoseconds since 1970.
+// packTimeIntoRule disguises a time as a RedeliveryRule whose Delay is the nanoseconds since 1970.
+// Older releases cannot decode new Raft commands, so the time has to travel in an existing command,
+// which carries only such rules (see Bucket).
 func packTimeIntoRule(at time.Time) RedeliveryRule {
 	return RedeliveryRule{Delay: time.Duration(at.UnixNano())}
 }

@@ -12,10 +12,10 @@ import (
 // state must stay small meanwhile.
 const maxGaps = 16
 
-// addMissedChangeRanges returns the list gaps, which holds ranges of missed changes, with the added
-// ranges. Duplicates are ignored, because a run that stopped before learning that its gap was
-// stored proposes the gap again. A gap with an empty From replaces all earlier gaps of its table,
-// because it spans them.
+// addMissedChangeRanges returns a copy of a list of gaps (ranges of missed changes) with new gaps
+// appended. It ignores duplicates, because a pipeline that stops before learning that its gap was
+// stored submits the gap again. A gap without a start position covers all earlier gaps of its
+// table, and replaces them.
 func addMissedChangeRanges(gaps []source.Gap, added ...source.Gap) []source.Gap {
 	all := slices.Clone(gaps) // readers share the slice, so copy it
 	// Index the gaps by table: one loss of WAL or binlog can add gaps (missed changes) for 10,000
@@ -94,10 +94,10 @@ func (r *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 	r.gaps = gaps
 }
 
-// recordGapsForSkippedChanges marks each captured table as having missed the changes that an
-// earlier command skipped: those from r.skipped.from to the current position. A table that is
-// temporarily not captured is left out, because its missed changes are recorded when capture
-// resumes. If no tables are stored yet, nothing happens, and a later commit tries again.
+// recordGapsForSkippedChanges completes an earlier SkipChanges Raft command. It marks each captured
+// table as having missed the changes between the start of the skip and the current position. A
+// table that is temporarily not captured is left out, because its missed changes are recorded when
+// capture resumes. If no tables are stored yet, nothing happens, and a later commit tries again.
 func (r *PipelineState) recordGapsForSkippedChanges() {
 	if r.skipped == nil || len(r.Covered) == 0 {
 		return

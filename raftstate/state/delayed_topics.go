@@ -42,9 +42,12 @@ func (s *State) registerTopicForRedelivery(c RegisterTopicForRedelivery) (Pipeli
 	}
 	switch known := s.redeliveryTopics[at]; {
 	case known.ID == c.Pair.ID, c.Pair.ID == "":
-		// The topic is already registered, so keep the stored offsets. Redelivery starts reading
-		// there, and the newer offsets would skip the messages published in between. A missing ID
-		// does not imply a new topic, because some brokers report none during an upgrade.
+		// The topic is already registered. Keep the end offsets from its first registration,
+		// because redelivery starts reading at those offsets. Replacing them with the offsets in
+		// this command would skip the messages published in between.
+		//
+		// An empty topic ID counts as the same topic, because some brokers report no IDs during an
+		// upgrade.
 		return r, nil
 	case known.ID == "":
 		c.Pair.Ends = known.Ends // for the same reason

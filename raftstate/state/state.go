@@ -4,8 +4,8 @@
 // It guarantees:
 //   - the same commands lead to the same state on every node and in every release: nothing here
 //     uses a clock, random numbers, the disk or the network;
-//   - the bytes of a command and of a snapshot never change, and those of earlier releases stay
-//     readable;
+//   - the encoding of an existing command or snapshot version is the same in every release, so data
+//     written by earlier releases stays readable;
 //   - a rejected command changes nothing, and a command under an older lease is always rejected;
 //   - lists that were returned to callers are never changed in place.
 //

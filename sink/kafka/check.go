@@ -77,8 +77,7 @@ func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Findin
 }
 
 // allBrokersRefuseConnections reports whether every address refuses the connection or has an
-// unknown host name. An address that is silent for refusedReach may just be slow, and does not
-// count.
+// unknown host name. A timeout does not count as a refusal, because the broker may just be slow.
 func allBrokersRefuseConnections(ctx context.Context, brokers []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, refusedReach)
 	defer cancel()

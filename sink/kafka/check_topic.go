@@ -22,7 +22,7 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 	for _, p := range described.Partitions {
 		replicas = min(replicas, len(p.Replicas))
 	}
-	// 0 if not a number, which the finding then shows.
+	// A parse error is ignored: the value is then 0, and is treated as min.insync.replicas=0.
 	inSync, _ := strconv.Atoi(settings["min.insync.replicas"])
 	warn := func(what, why, fix string) []kafkasync.Finding {
 		return []kafkasync.Finding{{ID: "K03", Severity: kafkasync.SeverityWarning, What: what, Why: why, Fix: fix}}
@@ -255,12 +255,12 @@ func (s *Sink) countPartitionsExpiringTooSoon(ctx context.Context, t Topic, desc
 		}
 	}
 	begin, young, end := offsets[0], offsets[1], offsets[2]
-	// If the setting is invalid, largest is 0. minRecords below then equals limit, which is so high
-	// that hardly any partition is reported.
+	// A parse error is ignored. Records are then assumed to be one byte long, which makes
+	// minRecords so high that hardly any partition is counted.
 	largest, _ := strconv.ParseInt(settings["max.message.bytes"], 10, 64)
-	// retention.bytes leaves at least limit bytes in a partition, which is at least minRecords
-	// records even if all have the maximum size. A partition with fewer records was emptied by
-	// something else: by hand, or by retention.ms during a long idle period.
+	// minRecords is how many records of the maximum size it takes to reach retention.bytes.
+	// Deletion by size never leaves fewer records than that. If a partition has fewer, its records
+	// were deleted for another reason: by hand, or by retention.ms during a long idle period.
 	minRecords := (limit-1)/max(1, largest) + 1
 	count := 0
 	for p := range begin {

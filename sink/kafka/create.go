@@ -46,9 +46,11 @@ func (c Config) defaultTopicSettings() map[string]string {
 // leave out. Hosted Kafka services reject some settings without saying which. The attempts omit as
 // few as possible, the least important first.
 //
-// Without broker timestamps, a delayed redelivery waits until the delay has passed on both the
-// node's and the broker's clock. Without its own retention, a topic inherits the brokers', usually
-// a week with no size limit.
+// The topic works without these settings:
+//   - If message.timestamp.type is omitted, records may carry the producer's timestamps. A delayed
+//     redelivery then waits until both this node's clock and the broker's clock say that it is due.
+//   - If retention.ms or retention.bytes is omitted, the brokers' default applies, usually a
+//     week with no size limit.
 func topicSettingsToOmitPerRetry() [][]string {
 	return [][]string{
 		nil,
@@ -62,8 +64,9 @@ func topicSettingsToOmitPerRetry() [][]string {
 	}
 }
 
-// createMissingTopic creates the topic, tolerating a concurrent creation by another node. It never
-// omits settings from the config file.
+// createMissingTopic creates the topic, tolerating a concurrent creation by another node. If the
+// brokers reject the topic's settings, it retries with fewer of kafkasync's defaults. Settings that
+// the user has configured are sent in every attempt.
 func (s *Sink) createMissingTopic(ctx context.Context, name string) error {
 	var refused error
 	for _, names := range topicSettingsToOmitPerRetry() {

@@ -76,8 +76,9 @@ type Sink struct {
 }
 
 // Open starts a producer without waiting for Kafka. If librdkafka rejects the settings, Open
-// returns a Fault of class Stop. The class is Wait if the settings name files, because a
-// certificate and its key do not match halfway through a renewal.
+// returns a Fault whose class says whether to retry. Normally the class is Stop (do not retry). If
+// the settings refer to certificate or key files, the class is Wait (retry later), because the
+// files may be halfway through a renewal and not match each other yet.
 func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "the Kafka settings are invalid", Fix: "correct the settings under kafka in the config file", Err: err}

@@ -114,7 +114,8 @@ func (s *Sink) parallelProducersIfConnected(partitions []partitionMessages) *par
 	return nil
 }
 
-// connectParallelProducers opens the missing producers, and fetches the partitions of the topics.
+// connectParallelProducers opens additional Kafka producers until l has extraProducerCount of them.
+// Each producer then fetches the partition counts of the given topics.
 func (s *Sink) connectParallelProducers(l *parallelProducers, topics []string) error {
 	for len(l.producers) < extraProducerCount {
 		properties := s.cfg.producerProperties(s.bound)

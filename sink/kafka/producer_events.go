@@ -42,7 +42,8 @@ func recordProducerError(w *inFlightWindow, err ck.Error) {
 	case err.IsFatal():
 		w.fail(err)
 	case err.Code() == ck.ErrAllBrokersDown && w.getLastError() != nil:
-		// Keep the preceding per-broker error, which has the cause.
+		// Ignore the generic "all brokers are down". The error that is already recorded is more
+		// useful, because it says why the connection to a broker failed.
 	default:
 		w.setLastError(err)
 	}
@@ -95,11 +96,14 @@ func (j *logForwarder) add(line ck.LogEvent) {
 }
 
 // inProducerIDGracePeriod reports whether a librdkafka warning about acquiring the idempotent
-// producer's ID is recent enough in a series to be harmless. Even a healthy start logs such
-// warnings: librdkafka requests the ID over a bootstrap connection, drops that connection once it
-// knows the broker by ID, and warns "Broker handle destroyed without termination: retrying". If the
-// broker has just started too, it warns "Coordinator load in progress". It retries twice a second,
-// so a real problem keeps producing warnings for longer than pidGrace.
+// producer's ID can be ignored. That is the case for the first 10 seconds (pidGrace) of a series of
+// such warnings. librdkafka retries twice a second, so a real problem keeps producing warnings
+// after that.
+//
+// Even a healthy start logs such warnings. librdkafka requests the ID over a bootstrap connection,
+// drops that connection once it knows the broker by ID, and warns "Broker handle destroyed without
+// termination: retrying". If the broker has just started too, librdkafka warns "Coordinator load in
+// progress".
 func (j *logForwarder) inProducerIDGracePeriod(at time.Time) bool {
 	if at.Sub(j.pidLatest) > pidGrace {
 		j.pidFirst = at

@@ -77,10 +77,10 @@ func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 	return s.awaitInFlightBelow(ctx, 0)
 }
 
-// sendToAllPartitions sends m to every current partition of the topic. It refreshes the partition
-// count each time, because librdkafka may have put earlier keyed records on a new partition, which
-// the truncate must also reach. The same response tells librdkafka about new partitions before it
-// gets a record for them.
+// sendToAllPartitions sends m, the message for a table's TRUNCATE, to every partition of the topic.
+// It fetches the partition count each time, because earlier records of the table may have gone to a
+// newly added partition. Fetching the count also refreshes librdkafka's metadata, so librdkafka
+// knows every partition to which m is sent.
 func (s *Sink) sendToAllPartitions(ctx context.Context, topic *rdkafka.Topic, m *kafkasync.Message) error {
 	// Hand the earlier records to librdkafka first, which assigns their partitions. The partition
 	// count fetched below then includes every partition that got one of those records.
@@ -151,7 +151,8 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		if !rdkafka.IsCode(err, ck.ErrQueueFull) || alone && n == 0 {
 			return s.produceFault(err, b.messages[taken])
 		}
-		// librdkafka's queue has its own limits: see Config.producerProperties.
+		// librdkafka's queue is full (Config.producerProperties sets its size). Wait until Kafka
+		// has acknowledged half of the bytes in flight, and then try again.
 		if err := s.awaitInFlightBelow(ctx, held/2); err != nil {
 			return err
 		}
@@ -165,8 +166,10 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 func (s *Sink) awaitInFlightBelow(ctx context.Context, maxBytes int64) error {
 	w := s.window
 	for {
-		// Read the in-flight bytes before checking for a failure: the acknowledgement that frees
-		// them may also have revealed a truncated Kafka log, which is a failure.
+		// Load the counter of in-flight bytes first, and check for a failure second. A delivery
+		// report can both lower the counter and cause a failure, if its offset shows that Kafka's
+		// log was truncated. In the opposite order, such a report could arrive between the two
+		// steps, and this function would wrongly return nil.
 		free := w.held.Load() <= maxBytes
 		if err := w.failure(); err != nil {
 			return err

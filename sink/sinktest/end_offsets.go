@@ -24,7 +24,8 @@ func testDetectsLogTruncation(t *testing.T, h Harness) {
 		t.Fatalf("got %+v acknowledged, want one topic that ends as in %+v", acknowledged, polled)
 	}
 
-	// A later sink compares the offsets with those of the earlier one.
+	// Give a new sink the end offsets that the first sink reached. The log is intact, so publishing
+	// must succeed.
 	s = h.Open(t)
 	mustEnsureTopicExists(t, s, topic)
 	s.SetKnownEndOffsets([]sink.Topic{polled, {Name: "unused", Ends: []int64{1}}})

@@ -148,7 +148,8 @@ func (m *Memory) topicIDAndEndOffsets(topic string) (id string, ends []int64) {
 	return fmt.Sprintf("%s-%d", topic, m.dropped[topic]+1), ends
 }
 
-// MemorySink is a sink on a Memory. It is not safe for concurrent use.
+// MemorySink is a sink that publishes to an in-memory fake of Kafka (the type Memory). It is not
+// safe for concurrent use.
 type MemorySink struct {
 	store  *Memory
 	mu     sync.Mutex

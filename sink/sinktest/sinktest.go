@@ -23,7 +23,7 @@ const cancelTimeout = 5 * time.Second
 
 // Harness gives the suite access to one kind of sink.
 type Harness struct {
-	// Open opens a sink on the store under test.
+	// Open opens a sink that publishes to the backend under test, such as a Kafka cluster.
 	Open func(t *testing.T) sink.Sink
 	// Topic returns the name of an unused topic, and how many partitions it has (or will have).
 	Topic func(t *testing.T) (name string, partitions int32)

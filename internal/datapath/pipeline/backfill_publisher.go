@@ -72,18 +72,19 @@ func (o *BackfillPublisher) ReserveSequenceNumbers(ctx context.Context, n int64)
 }
 
 // Publish publishes a page of backfilled rows, and returns once they are durable. It paces itself
-// so that the call takes at least minDuration. Each message must have its Seq set, and Committed
-// must be the time at which its row was read. In a topic with tombstones, rows deleted since they
-// were read are omitted.
+// so that the call takes at least minDuration. In each message, the field Seq must be set, and the
+// field Committed must hold the time at which the row was read. In a topic with tombstones, rows
+// deleted since they were read are omitted. If that cannot be decided for some row, Publish returns
+// ErrReadAgain.
 //
 // An error also makes Pipeline.Run return, with three exceptions: ErrReadAgain, a failure to open
 // the sink, and an error of class Stop, which means that Kafka rejected a row for its size or
 // content.
 //
-// A large page is sent in parts of a few partitions each. The reason is that each partition costs
-// Kafka one request, and streamed changes are held up while Kafka handles a burst of requests. On a
-// busy machine, sending in parts takes no longer. It also slows the read of the next page less, and
-// a slow read would make the backfill choose smaller pages.
+// A large page is sent in parts of a few partitions each. Each partition costs Kafka one request,
+// so a whole page would cause a burst of requests that holds up the streamed changes. On a busy
+// machine, the parts together are as fast as a whole page. A burst would also slow down the
+// concurrent read of the next page, and the backfill would react by choosing smaller pages.
 func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Message, minDuration time.Duration) error {
 	if minDuration == 0 && len(messages) < minSplitSize && o.ReplicationLag() == 0 {
 		return o.publishSkippingDeletedRows(ctx, messages)

@@ -12,9 +12,11 @@ import (
 const (
 	// rememberFor is the minimum time for which a tombstone is remembered.
 	rememberFor = 30 * time.Second
-	// maxPageAge is how long after reading a page of rows a backfill can still tell which of them
-	// were deleted since. It is shorter than rememberFor because a server may stream a delete
-	// before other sessions can see it, so the relevant tombstone may be older than the page.
+	// maxPageAge is the longest time allowed between reading a page of rows and publishing it to a
+	// topic with recent tombstones. An older page must be reread, because the tombstones of its
+	// rows may have been forgotten. A database may stream a delete before other sessions can see
+	// it, so such a tombstone can even be older than the page. That is why tombstones are
+	// remembered for longer than maxPageAge.
 	maxPageAge = 15 * time.Second
 	// maxTombstones bounds each of the two key sets (recent and older) of recentTombstones.
 	maxTombstones = 50_000
@@ -59,9 +61,10 @@ func (g *recentTombstones) lock(ctx context.Context) error {
 
 func (g *recentTombstones) unlock() { <-g.locked }
 
-// recordBeforePublishing records the tombstones among messages that are about to be published. If
-// the messages include tombstones or reinserted rows, it first waits for the rows that a backfill
-// is publishing.
+// recordBeforePublishing records which rows the messages delete or reinsert. Call it before
+// publishing the messages. If there is such a row and a backfill is in the middle of a publish, the
+// call blocks until the backfill's rows are durable. A tombstone thus reaches Kafka after the
+// backfill's copy of its row.
 func (g *recentTombstones) recordBeforePublishing(ctx context.Context, messages []kafkasync.Message, now time.Time) error {
 	deleted := now.Sub(g.newest) < 2*rememberFor
 	first := 0
@@ -147,24 +150,28 @@ func (g *recentTombstones) dropDeletedRows(messages []kafkasync.Message, now tim
 			// The backfill read this row after its tombstone was published, and no insert has been
 			// streamed since. Either the row came back without a change event, as with ATTACH
 			// PARTITION, or the backfill's session could not see the delete yet. The two cases look
-			// the same, so the row is reread until the tombstone has expired from this set.
+			// the same, so the backfill must reread the row until the tombstone is forgotten.
 			//
-			// A message that tells consumers to purge stale rows (m.Sweep) also ends up here. It
-			// applies to the whole table, so it is retried rather than omitted.
+			// This case also handles m.Sweep != 0, which marks the last message of a backfill. That
+			// message tells consumers to purge the table's stale rows. It must not be omitted just
+			// because its key is that of a deleted row, so the backfill has to retry.
 			return nil, ErrReadAgain
 		}
 	}
 	return kept, nil
 }
 
-// recentlyChangedRows is the set of recently changed rows whose message has not had its
-// delayed redelivery yet. A backfill must request redelivery for these rows too. Otherwise this
-// could happen: a consumer gets the change, then the backfill's message, and both times loads a
-// stale row from a lagging replica. The redelivered change should correct that. But its sequence
-// number is lower than the backfill's, so a consumer that uses these numbers as versions rejects
-// it.
+// recentlyChangedRows is the set of rows whose latest change still awaits its delayed redelivery.
+// When a backfill publishes such a row, it must request a redelivery too. Otherwise the row could
+// stay stale:
+//  1. A consumer gets the change and then the backfill's message. Both times, it loads the old row
+//     from a lagging replica.
+//  2. The change is redelivered, which should correct the row.
+//  3. The change has a lower sequence number than the backfill's message. A consumer that uses
+//     sequence numbers as versions therefore rejects the correction.
 //
-// A false positive only costs an extra redelivery. One goroutine calls add; any may call has.
+// A false positive only costs an extra redelivery. Only one goroutine may add rows, but mayContain
+// is safe for concurrent use.
 type recentlyChangedRows struct {
 	seed          maphash.Seed
 	recent, older atomic.Pointer[rowSet]
@@ -182,7 +189,7 @@ func newRecentlyChangedRows() *recentlyChangedRows {
 	return c
 }
 
-// add records the rows of messages that are about to get their sequence numbers.
+// add puts the row of each message into the set, if the message will be redelivered after a delay.
 func (c *recentlyChangedRows) add(messages []kafkasync.Message, now time.Time) {
 	for i := range messages {
 		delay := messages[i].Delay

@@ -19,13 +19,13 @@ var ErrRestart = errors.New("the tables or columns that the stores read have cha
 // Dependents maps row changes to the affected documents of stores (search indexes or caches that
 // mirror a SQL query). *dependency.Tracker implements it.
 type Dependents interface {
-	// SelectTablesToCapture tells the router which tables and columns the stores' queries need. It
-	// is called before the source is opened.
+	// SelectTablesToCapture tells the router to capture the tables and columns that the SQL queries
+	// of the stores read. It is called before the source is opened.
 	SelectTablesToCapture(ctx context.Context, run StoreCaptureState) error
-	// HandleMissedChanges is called when changes were missed, before that is saved in Raft. Each
-	// store whose query reads an affected table is scheduled for a full comparison of its target
-	// with the query. That fully repairs a table that stores only join, so the result holds just
-	// the gaps that also need a backfill.
+	// HandleMissedChanges schedules a reconciliation of each store whose query reads a table with
+	// missed changes. It is called before the missed changes are saved in Raft. It returns those
+	// missed changes that also need a backfill. A table that is only used in joins needs none,
+	// because the reconciliation repairs the affected documents.
 	HandleMissedChanges(ctx context.Context, before []source.Coverage, gaps []source.Gap) ([]source.Gap, error)
 	// BeginTracking is called once the source is open, before the first call of
 	// AppendDocumentMessages.
@@ -37,7 +37,9 @@ type Dependents interface {
 	// HandleDDL queues a full comparison of target and query for each store that a batch's DDL
 	// affects. It is called before AppendDocumentMessages.
 	HandleDDL(tables []source.Alteration)
-	// Run processes the queue until ctx is canceled, or returns ErrRestart.
+	// Run executes the background work that AppendDocumentMessages and HandleDDL queue. It blocks
+	// until ctx is canceled. If the set of tables or columns to capture changes, it returns early
+	// with ErrRestart.
 	Run(ctx context.Context, out Sender) error
 	// LastQueuedJobID returns an ID that covers everything AppendDocumentMessages and HandleDDL
 	// have queued so far. JobsDoneUpTo reports whether all work up to such an ID has been published
@@ -63,8 +65,9 @@ type StoreCaptureState interface {
 	SaveQueryOnlyTables(ctx context.Context, tables []string) error
 }
 
-// capturedPrefix marks a table that is captured only because a store's query reads it. Such tables
-// are saved in Raft as strings like "+ public.brands", in the list of TopicStateStore.
+// capturedPrefix marks the name of a table that is captured only because a store's query reads it,
+// as in "+ public.brands". These names are saved in Raft in the same list of strings as the topics'
+// offsets (see TopicStateStore), and the prefix tells them apart.
 const capturedPrefix = "+ "
 
 func isQueryOnlyTableEntry(text string) bool { return strings.HasPrefix(text, capturedPrefix) }

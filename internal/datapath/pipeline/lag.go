@@ -124,9 +124,10 @@ func (l *lagTracker) lagSeconds(now time.Time) float64 {
 	return max(0, now.Sub(since).Seconds())
 }
 
-// isLagMeasured reports whether lagSeconds is based on an actual commit time, or on a moment when
-// the pipeline was caught up. If not, lagSeconds is only the time since this node took over the
-// pipeline, and the real lag may be much larger.
+// isLagMeasured reports whether the result of lagSeconds is a real measurement. A measurement needs
+// the commit time of an unpublished change, or a time at which the pipeline was caught up. Without
+// either, lagSeconds only counts from when this node took over the pipeline, and the real lag may
+// be much larger.
 func (l *lagTracker) isLagMeasured() bool {
 	return l.caughtUp || !l.leftover.IsZero() || !l.oldestUnpublishedCommitTime().IsZero()
 }

@@ -1,13 +1,16 @@
-// Package pipeline streams changes from a source to a sink and checkpoints its position:
+// Package pipeline streams changes from a database to Kafka, and checkpoints its position in the
+// WAL or binlog. Three goroutines do the work:
+//   - The reader reads the changes in batches, at most one batch ahead of the publisher.
+//   - The publisher turns a batch into messages, gives them sequence numbers, and waits until Kafka
+//     has acknowledged them. A topic with delayed redelivery is first registered in Raft.
+//   - The committer commits the acknowledged position to Raft, then confirms it to the database.
 //
-//	reader:    stream.Next -> one of two batches
-//	publisher: batch -> route -> register delayed topics -> number -> sink.Publish -> acked position
-//	committer: acked position -> lease.Commit (Raft) -> stream.Confirm (database)
-//
-// It guarantees that at all times, even after a failure, confirmed <= committed <= acknowledged <=
-// read; that a batch is published only while the lease is held when its publishing begins; and that
-// memory is bounded by two batches. It never skips a change, never retries (the caller restarts it
-// from the checkpoint), and never uses a sink for a second run.
+// The package guarantees:
+//   - Even after a failure, the positions satisfy confirmed <= committed <= acknowledged <= read.
+//   - The publishing of a batch begins only while this node holds the pipeline's lease.
+//   - At most two batches are in memory.
+//   - No change is skipped.
+//   - Nothing is retried. The caller restarts the pipeline from its checkpoint, with a new sink.
 package pipeline
 
 import (
@@ -59,10 +62,10 @@ type Config struct {
 	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows
 	// through out. An error ends the run.
 	RunBackfills func(ctx context.Context, out *BackfillPublisher) error
-	// QueueTouchQuery queues a backfill of the rows related to a changed row (the touches setting);
-	// RunBackfills executes it. If QueueTouchQuery fails, the table is recorded as having missed
-	// changes (a gap) instead. An error of type Fault means that no such backfill can be queued at
-	// the moment.
+	// QueueTouchQuery queues a backfill of the parent rows that a change republishes, such as the
+	// order of a changed order line. RunBackfills executes that backfill. After an error, the whole
+	// parent table is recorded as having missed changes instead. If the error is a Fault, the
+	// pipeline also makes no further calls during the current checkpoint.
 	QueueTouchQuery func(ctx context.Context, l route.FanOutQuery) error
 	Dependents      Dependents
 	CommitEvery     time.Duration // checkpoint interval; default 200 ms
@@ -242,12 +245,12 @@ func (p *Pipeline) closeAndLog(what string, c io.Closer) {
 // Checkpoint is a pipeline's position in its source, stored in the cluster. Only the holder of the
 // pipeline's lease has one.
 type Checkpoint interface {
-	// Position returns the position that was committed last, by any node; "" before the first
-	// commit.
+	// Position returns the WAL or binlog position that any node committed last, or "" before the
+	// first commit.
 	Position() source.Position
-	// HasSkippedChanges reports whether a part of the WAL or binlog was skipped and is not yet
-	// recorded as missed changes (gaps) of the tables. Committing the next position records the
-	// gaps.
+	// HasSkippedChanges reports whether the pipeline was told to skip a part of the WAL or binlog,
+	// and its tables are not yet marked as having missed those changes. The next call of Commit
+	// marks them.
 	HasSkippedChanges() bool
 	// LeaseEpoch returns the lease's fencing token, which grows each time the lease is granted.
 	LeaseEpoch() uint64

@@ -10,11 +10,13 @@ import (
 )
 
 const (
-	// Sequence numbers follow the clock, in microseconds, and are reserved in Raft ahead of use.
-	// Once less than ceilingLow is left, the reservation is extended to ceilingAhead, which costs
-	// one Raft commit about every 30 seconds. The reserve is small because numbering restarts from
-	// the clock if the Raft state is wiped, and the clock should soon pass every number reserved
-	// before.
+	// Sequence numbers are derived from the time in microseconds, and must be reserved in Raft
+	// before use. A reservation covers the next 60 seconds, and is renewed when less than 30
+	// seconds remain. That costs one Raft commit about every 30 seconds.
+	//
+	// Reservations are short in case the Raft state is wiped. Numbering then restarts at the
+	// current time, so new numbers may be lower than old ones until the clock passes the end of the
+	// last reservation.
 	ceilingAhead = int64(60 * time.Second / time.Microsecond)
 	ceilingLow   = int64(30 * time.Second / time.Microsecond)
 	// Consumers in other languages may parse numbers as float64, which is exact only up to 2^53.
@@ -84,9 +86,9 @@ func (s *sequenceAllocator) ensureNextRangeReserved(ctx context.Context, c Seque
 	return first, nil
 }
 
-// planNextRange returns the first of the next n sequence numbers, and the value to which the
-// upper limit of the reserved numbers must be raised before they are used; 0 if the limit is high
-// enough.
+// planNextRange returns the first of the next n sequence numbers. Only numbers below the given
+// limit are reserved in Raft. If too few of those would remain, newLimit is the higher limit that
+// the caller must reserve first. Otherwise newLimit is 0.
 func (s *sequenceAllocator) planNextRange(n, limit int64, now time.Time) (first, newLimit int64) {
 	first = max(s.last+1, now.UnixMicro())
 	if first+n+ceilingLow > limit {

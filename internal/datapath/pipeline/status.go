@@ -129,10 +129,10 @@ func (s *Status) SetState(state State, err error) {
 	}
 }
 
-// SetStallError reports the state as Waiting, with the given error, while a run is blocked on its
-// sink. A nil error restores the state that the run has set. That state may still be Starting: a
-// recovered sink does not justify Streaming, which promises that the stream is open and that no
-// change committed from then on is missed.
+// SetStallError makes the status show the state Waiting and the given error, while the pipeline is
+// blocked on Kafka. Passing nil reveals the underlying state again, which may still be Starting. It
+// would be wrong to switch to Streaming just because Kafka has recovered: Streaming promises that
+// the database's change stream is open, so that no later change is missed.
 func (s *Status) SetStallError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -277,7 +277,7 @@ func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message,
 func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for rest := msgs; len(rest) > 0; { // touched rows may span several tables
+	for rest := msgs; len(rest) > 0; { // the rows may belong to several tables
 		first, n := &rest[0], countLeadingEqualToFirst(rest, sameTable)
 		s.changes[TableOp{first.Table, first.Op}] += uint64(n)
 		s.published[first.Topic] += uint64(n)

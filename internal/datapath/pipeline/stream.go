@@ -116,9 +116,9 @@ func (p *ackedPosition) newest() source.Position {
 type reader struct {
 	stream source.Stream
 	status *Status
-	// stopped holds a stream error of class Stop. The run returns it only after every batch read
-	// before it has been published, because the operator's recovery may skip the unpublished
-	// changes.
+	// stopped holds a stream error that needs an operator (class kafkasync.Stop). The pipeline
+	// returns this error only after publishing all batches that were already read. The operator may
+	// recover by skipping ahead in the WAL or binlog, which would lose an unpublished batch.
 	stopped error
 }
 
@@ -185,8 +185,9 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		return err
 	}
 	if len(p.msgs) > 0 {
-		// Record the rows as changed before assigning sequence numbers, so that a backfill whose
-		// message has a higher number is sure to know of the change.
+		// A concurrent backfill must request delayed redelivery for a changed row if the backfill's
+		// message has a higher sequence number than the change (see recentlyChangedRows). Record
+		// the rows before numbering the changes, so that such a backfill always finds them.
 		p.recentlyChanged.add(p.msgs, began)
 		if err := p.seq.assignNumbers(ctx, p.lease, p.msgs, began); err != nil {
 			return err
@@ -203,8 +204,8 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 			return fmt.Errorf("publishing: %w", err)
 		}
 	}
-	// A batch without messages also goes through the publisher, because acknowledging its position
-	// implies that all earlier changes are durable.
+	// Mark the batch's position as ready for a checkpoint, even if the batch had no messages. That
+	// is safe because batches are published in order, so all earlier changes are in Kafka by now.
 	if b.Pos != "" {
 		p.acked.set(b.Pos)
 	}
@@ -265,9 +266,9 @@ func (c *committer) newestCommittablePosition() (pos source.Position) {
 		}
 		pos = c.held.pos
 	}
-	// The order of these two reads matters. A batch queues its queries for affected documents
-	// before its position is acknowledged. So a queue ID that is read after the position includes
-	// all queries for the changes up to that position.
+	// Get the acknowledged position first, and the ID of the last queued job second. A batch queues
+	// its jobs before its position is acknowledged. In this order, no job for a change up to that
+	// position can have a higher ID.
 	c.held.pos = c.acked.newest()
 	if c.held.lastJobID = c.dependents.LastQueuedJobID(); c.dependents.JobsDoneUpTo(c.held.lastJobID) {
 		pos, c.held.pos = c.held.pos, ""
@@ -299,8 +300,9 @@ func (c *committer) run(ctx context.Context) error {
 	}
 }
 
-// checkpoint commits the newest acknowledged position, if it is a new one, and confirms the
-// committed position to the source.
+// checkpoint saves in Raft the WAL or binlog position up to which Kafka has acknowledged all
+// changes. It then confirms that position to the database. Each step is skipped if the position has
+// not moved.
 func (c *committer) checkpoint(ctx context.Context) error {
 	if newest := c.newestCommittablePosition(); newest != "" && newest != c.committed {
 		if err := c.relatedRows.queueBackfills(ctx, newest); err != nil {

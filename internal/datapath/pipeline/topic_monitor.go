@@ -31,14 +31,15 @@ const (
 // creates and registers them.
 var errTopicsLost = errors.New("the Kafka cluster has lost messages that it had acknowledged")
 
-// TopicStateStore stores in Raft the ID and the acknowledged end offsets of each of the pipeline's
-// topics.
+// TopicStateStore saves the state of a pipeline's Kafka topics in Raft, as a list of strings. There
+// are three kinds of entries:
+//   - "products TOPIC_ID 120,98" holds a topic's name, ID and acknowledged end offsets.
+//   - ">products public.products" says which topic a table publishes to.
+//   - "+ public.brands" names a table that is captured only because a store's query reads it.
 type TopicStateStore interface {
-	// Topics returns the strings that were last passed to SaveTopicOffsets, on any node.
+	// Topics returns the saved entries, whichever node saved them.
 	Topics() []string
-	// SaveTopicOffsets replaces the saved list of strings, and returns once a quorum has stored it.
-	// The list has one string per topic, with its ID and end offsets, and further strings about the
-	// tables (see routePrefix and capturedPrefix).
+	// SaveTopicOffsets replaces all entries, and returns once a quorum has stored them.
 	SaveTopicOffsets(ctx context.Context, entries []string) error
 }
 
@@ -190,8 +191,9 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 	}
 	for name := range tables {
 		if was, expected := m.known[name]; expected && known[name].Name == "" {
-			// The topic was deleted. Keep its old ID: once the topic is recreated, the changed ID
-			// makes a later check record its tables' missed changes.
+			// The topic was deleted. Keep its old ID, so that the monitor notices when the topic is
+			// recreated with a new ID. At that point, the topic's tables are marked as having
+			// missed changes.
 			known[name] = was
 			lost = fmt.Errorf("%w: the topic %s does not exist", errTopicsLost, name)
 		}

@@ -90,8 +90,9 @@ func (t *relatedRowQueue) queueBackfills(ctx context.Context, checkpoint source.
 		return nil
 	}
 	err := t.lease.recordMissedChanges(ctx, missed)
-	// On failure, put the WHERE conditions back. The pipeline attempts one last checkpoint as it
-	// stops, which must not commit the position without these backfills.
+	// On failure, the related rows are neither queued for a backfill nor marked as missed. Return
+	// their conditions to the queue. Otherwise the final checkpoint of the stopping pipeline would
+	// commit the position, and those rows would never be republished.
 	if err != nil {
 		t.add(&taken)
 	}
@@ -124,10 +125,12 @@ func (l *runLease) SaveCapturedTables(ctx context.Context, covered []source.Cove
 	return l.saveTablesAndMissedChanges(ctx, covered, gaps)
 }
 
-// recordMissedChanges records that the Kafka topics of some tables lack messages, and leaves the
-// list of captured tables unchanged. Unlike SaveCapturedTables, it does not notify l.dependents.
-// The changes were read from the database, so the affected documents were found, and the messages
-// about those documents went to the topics of the stores' own tables.
+// recordMissedChanges marks tables for a backfill because their Kafka topics lack messages. It
+// leaves the list of captured tables unchanged.
+//
+// Unlike SaveCapturedTables, it schedules no reconciliation of the stores that join these tables.
+// The pipeline did read the changes from the database, and notified those stores through other
+// topics.
 func (l *runLease) recordMissedChanges(ctx context.Context, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -33,10 +33,11 @@ import (
 )
 
 const (
-	// segmentBytes is small because kfake frees disk space by whole segments.
+	// segmentBytes is the size of a log segment. It is small because kfake, the library that
+	// implements the broker, frees disk space only by deleting whole segments.
 	segmentBytes = 4 << 20
-	// minFreeBytes keeps a node from starting on a full disk, where the broker's first write would
-	// stop it again.
+	// minFreeBytes is the free disk space that the broker needs to start. On a full disk, the
+	// broker's first write would fail and shut down the node right after startup.
 	minFreeBytes = 32 << 20
 	// trimsPerRetention is how often messages are expired within one retention period.
 	trimsPerRetention = 60

@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// maxRetentions limits how much disk a slow consumer group can hold, as a multiple of the retention
-// time. With a retention of one hour, a partition keeps at most as many messages as it received in
-// its busiest 24 hours. The limit is a count rather than an age, so that a backfill of any size can
-// be read to the end.
+// maxRetentions limits how many messages a partition keeps for a slow consumer group. The limit is
+// the largest number of messages that the partition has ever received within this many retention
+// periods. Old messages stay as long as their number is within the limit, so that a slow consumer
+// can read a backfill of any size to the end.
 const maxRetentions = 24
 
 // probeBytes is the fetch size for checking that a stalled consumer's messages are readable. It

@@ -40,9 +40,9 @@ type Work[P any] struct {
 
 	Grace time.Duration // how long a revocation waits for a busy partition
 	Every time.Duration // commit interval; bounds the work repeated after a crash
-	// Surveys is how many consecutive offset polls must find a partition stalled before the member
-	// rejoins its group. The count allows for the time until librdkafka fetches from a new leader
-	// or a restarted broker.
+	// Surveys is how many periodic checks in a row must find a partition stalled before the member
+	// rejoins its group. It must be high enough to give librdkafka time to resume fetching after a
+	// leader change or a broker restart.
 	Surveys int
 }
 
@@ -141,10 +141,10 @@ func (a *Assignment[P]) ApplyRebalanceAndPoll(ctx context.Context, limit time.Du
 	return nil, a.applyPendingRebalance(ctx)
 }
 
-// addPendingPartitions adds partitions to those that are assigned but not being read yet, and
-// resets the backoff so that all of them are started at once. Partitions that were already waiting
-// are kept. Restart may have put one there just before a rebalance, and the group would not assign
-// that partition again.
+// addPendingPartitions queues newly assigned partitions to be started. It resets the backoff, so
+// that the next attempt is immediate. Partitions that are already queued stay queued, because the
+// group will not assign them a second time. For example, RestartPartitions may have queued a
+// partition just before the rebalance.
 func (a *Assignment[P]) addPendingPartitions(positions []rdkafka.Position) {
 	var all []rdkafka.Position
 	if a.waiting != nil {
@@ -260,7 +260,8 @@ func (a *Assignment[P]) startPartitions(ctx context.Context, w *pendingAssign) e
 		a.waiting = w
 		a.scheduleRetry(w, fmt.Errorf("partition %d of topic %s has no leader; waiting for a leader election", w.positions[0].Partition, w.positions[0].Topic))
 	}
-	// Commit before processing, so that the partition's next owner starts there too.
+	// Some partitions start at an offset other than their committed one. Commit those start offsets
+	// before processing any record, so that a later owner starts at the same offsets.
 	a.commitNow(ctx, a.offsetsToCommit(moved, true))
 	return nil
 }

@@ -39,8 +39,8 @@ func (a *Assignment[P]) Commit(includeUnchanged bool) error {
 	return nil
 }
 
-// CommitSoon makes the next commit due minInterval after the previous one was sent, if that is
-// earlier than planned.
+// CommitSoon schedules the next commit earlier than planned, but leaves at least minInterval
+// between two commits. It does nothing while a commit is in flight.
 func (a *Assignment[P]) CommitSoon(minInterval time.Duration) {
 	if soon := a.sentAt.Add(minInterval); !a.Committing && soon.Before(a.nextCommit) {
 		a.nextCommit = soon
@@ -92,18 +92,20 @@ func (a *Assignment[P]) commitNow(ctx context.Context, positions []rdkafka.Posit
 		return
 	}
 	if err := a.member.Commit(positions, true); err != nil {
-		// The next owner repeats the work since the last commit. If the partitions stay here,
-		// Commit retries.
+		// The failure is harmless. If this member keeps the partitions, its next periodic commit
+		// sends all offsets again. If not, the new owner repeats the work since the last successful
+		// commit.
 		a.log.InfoContext(ctx, "an offset commit failed, so some messages may be processed again", "err", err)
 		a.all = true
 	}
 }
 
 // restoreOffsetsIfTopicRecreated restores the committed offsets of a topic that was deleted and
-// recreated. The brokers delete a group's offsets along with the topic, so the partitions would
-// look as if they had never been read. With the last offset and topic ID that this process
-// remembers, the code that chooses the start offsets sees the changed ID and detects the lost
-// messages.
+// recreated, from this process's memory. Kafka deletes a group's offsets along with the topic, so
+// the partitions would look as if they had never been read.
+//
+// The metadata of each restored offset contains the ID of the deleted topic. Work.Begin compares
+// that ID with the current one, and so detects that messages were lost.
 func (a *Assignment[P]) restoreOffsetsIfTopicRecreated(ctx context.Context, assigned []*Partition) {
 	var restored []rdkafka.Position
 	for _, f := range assigned {

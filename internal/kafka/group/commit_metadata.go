@@ -22,9 +22,10 @@ func FormatMetadata(id string, numbers ...int64) string {
 	return strings.Join(words, " ")
 }
 
-// ParseMetadata parses metadata that FormatMetadata wrote with the same count of numbers. It
-// returns false for anything else, such as the metadata of other tools that commit offsets for the
-// group.
+// ParseMetadata is the inverse of FormatMetadata. It returns the topic ID, and stores the integers
+// that follow the ID through the given pointers. It returns false unless there is exactly one
+// integer per pointer. It also returns false for any other format, such as the metadata of other
+// tools that commit offsets for the group.
 func ParseMetadata(text string, numbers ...*int64) (id string, ok bool) {
 	words := strings.Fields(text)
 	if len(words) != 2+len(numbers) || words[0] != metadataVersion {

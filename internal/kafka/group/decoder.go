@@ -14,7 +14,8 @@ type Decoder struct {
 	pipeline, table, pos string
 }
 
-// The headers that every message of kafkasync has exactly once, as bits.
+// Bit flags that track which required headers the decoder has seen. A valid message has each of
+// these headers exactly once.
 const (
 	hasOp = 1 << iota
 	hasPipeline

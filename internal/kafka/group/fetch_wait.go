@@ -6,22 +6,25 @@ import (
 )
 
 const (
-	// idleWait is the fetch.wait.max.ms of an idle member. When a burst of records arrives, a
-	// partition may get no new records for this long (see fetchWaitTuner). The value is low enough
-	// that messages scheduled for redelivery are still resent within a second of their due time.
+	// idleWait is the fetch.wait.max.ms of an idle member. If a sudden burst fills a partition's
+	// queue, librdkafka leaves that partition out of the next fetch, which may delay the rest of
+	// the burst by this long. The value is low enough that delayed redeliveries are still sent
+	// within a second of their due time.
 	idleWait = 500 * time.Millisecond
 	// idleBackoff is how often librdkafka checks the full queues of an idle member, such as a
 	// delayer whose messages are not due.
 	idleBackoff = 200 * time.Millisecond
 	// quietAfter is how long a member must read little before it counts as idle.
 	quietAfter = 2 * time.Second
-	// recordWeight is how many bytes each record counts in addition to its value. The tuner assumes
-	// a backlog once LeastFetch bytes have been read. The smallest prefetch queue is full at
-	// LeastFetch bytes or at 50 records, so 50 records must count as a backlog even if they are
-	// tiny.
+	// recordWeight is added to the size of each record when fetchWaitTuner counts the bytes read. A
+	// count of LeastFetch bytes indicates a backlog, because it fills the smallest prefetch queue.
+	// That queue is also full at 50 records, however tiny. With this weight, any 50 records add up
+	// to at least LeastFetch bytes.
 	recordWeight = LeastFetch/50 + 1
 
-	// Kafka 3.6 and 3.7 limit a tiered storage read to the fetch wait, and then return no records.
+	// Kafka 3.6 and 3.7 return no records if reading from tiered storage takes longer than
+	// fetch.wait.max.ms. When that is suspected, the setting is raised to 2 seconds for the next 10
+	// minutes.
 	remoteWait = 2 * time.Second
 	remoteFor  = 10 * time.Minute
 )
@@ -35,11 +38,11 @@ const (
 // which adds up to megabytes per second for a thousand partitions.
 type fetchWaitTuner struct {
 	busy, idle time.Duration
-	taken      atomic.Int64 // weight of the records taken since began; the feeds add to it
+	taken      atomic.Int64 // bytes read in this measuring period, plus recordWeight per record
 
 	wait        time.Duration // the current wait
-	began       time.Time
-	remoteUntil time.Time // until then, records may come from tiered storage
+	began       time.Time     // start of the current measuring period
+	remoteUntil time.Time     // until then, records may come from tiered storage
 }
 
 // newFetchWaitTuner returns a tuner that starts at backlogWait. If the user configured that value

@@ -77,7 +77,9 @@ func (s *fetcherSet) closeToNewConsumers(f *fetcher) {
 	s.open = slices.DeleteFunc(s.open, func(other *fetcher) bool { return other == f })
 }
 
-// pollWhileFetcherHasConsumers passes the client's errors to its users, and adapts its fetch wait.
+// pollWhileFetcherHasConsumers polls the Kafka client of f, and forwards each error to all
+// consumers that share the client. Polling also keeps fetch.wait.max.ms tuned. The client is closed
+// once the last consumer has left.
 func (s *fetcherSet) pollWhileFetcherHasConsumers(f *fetcher) {
 	defer f.client.Close()
 	for {

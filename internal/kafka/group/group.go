@@ -45,10 +45,12 @@ type Events interface {
 
 // Holder assigns and unassigns partitions, and commits their offsets.
 type Holder interface {
-	// Assign answers an rdkafka.Assigned. It returns one reader per position, in order, each
-	// starting at that position's offset.
+	// Assign accepts the partitions of a rebalance. Call it after Poll has returned an
+	// rdkafka.Assigned event. It returns one reader per position, in order, each starting at that
+	// position's offset.
 	Assign(positions []rdkafka.Position) ([]PartitionReader, error)
-	// Unassign answers an rdkafka.Revoked. The partitions' readers must have been closed.
+	// Unassign releases partitions. Call it after Poll has returned an rdkafka.Revoked event. The
+	// partitions' readers must have been closed.
 	Unassign(positions []rdkafka.Position) error
 	// Commit stores offsets with their metadata. It fails if the group has fenced this member. If
 	// wait is false it returns immediately, and Poll later returns an rdkafka.Committed.
@@ -58,14 +60,15 @@ type Holder interface {
 // PartitionReader delivers the records of one partition, in order. One goroutine at a time may use
 // it, which need not be the Member's goroutine.
 type PartitionReader interface {
-	// TakeFetchedRecords calls each for the records already fetched, without waiting, up to
-	// maxRecords records and about size bytes. The first record always fits. The records' bytes are
-	// stored in buffer and are valid until its next use; a Record is valid only during the call. If
-	// the partition ends in something other than a record, such as a transaction marker, buffer.End
-	// reports how far it has been read.
+	// TakeFetchedRecords passes the records that are already fetched to the callback, without
+	// waiting for more. It stops at maxRecords records or at about the given size in bytes, but the
+	// first record may have any size. A Record is valid only during the callback. Its bytes are
+	// stored in the buffer, and stay valid until the buffer is reused. If the partition ends in
+	// something other than a record, such as a transaction marker, buffer.End reports how far it
+	// has been read.
 	//
-	// After an error that satisfies rdkafka.IsOutOfRange, Take returns no more records. After one
-	// that satisfies rdkafka.IsRetriedFetchError, it may return more.
+	// After an error that satisfies rdkafka.IsOutOfRange, the reader delivers no more records.
+	// After one that satisfies rdkafka.IsRetriedFetchError, it may deliver more.
 	TakeFetchedRecords(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error
 	Close()
 }
@@ -84,7 +87,8 @@ type Header struct{ Name, Value []byte }
 
 // Offsets asks the brokers for the offsets of partitions.
 type Offsets interface {
-	// FetchOffsets returns every partition of the topics that exist.
+	// FetchOffsets returns the start, end and committed offsets of each partition of the given
+	// topics. It skips topics that do not exist.
 	FetchOffsets(ctx context.Context, topics []string) ([]Partition, error)
 	// OffsetAtTime returns the offset of the partition's first record whose timestamp is not before
 	// t, or the partition's end.
@@ -147,7 +151,9 @@ type LostBrokerDetector struct{ unanswered int }
 // is suspected of having lost its brokers. Each request takes up to ten seconds.
 const unansweredPolls = 3
 
-// Check takes the result of an offset poll, and returns an error if the member must be replaced.
+// Check must be called after each periodic request for the group's offsets, with that request's
+// error or nil. It returns an error if the member's Kafka client keeps failing although Kafka is
+// up. The caller must then rejoin the group with a new client.
 func (c *LostBrokerDetector) Check(ctx context.Context, member PartitionOwnership, polled error) error {
 	if !errors.Is(polled, rdkafka.ErrNoCommits) {
 		c.unanswered = 0
@@ -156,8 +162,9 @@ func (c *LostBrokerDetector) Check(ctx context.Context, member PartitionOwnershi
 	if c.unanswered++; c.unanswered < unansweredPolls {
 		return nil
 	}
-	// This call contacts the group coordinator through a new client. If it succeeds, only the
-	// member's own client is broken. If it fails too, Kafka or the coordinator is down.
+	// Test whether Kafka is up. ExcludePartitionsOfOthers serves as the probe, because it contacts
+	// the group coordinator through a newly created client. If the probe succeeds, the fault lies
+	// with the client whose requests have been failing.
 	if _, err := member.ExcludePartitionsOfOthers(ctx, nil); err == nil {
 		return errors.New("this consumer's Kafka client has lost its broker connections, " +
 			"although Kafka responds to other clients; the consumer will rejoin its group")

@@ -171,9 +171,9 @@ func (a *PoolAdmin) DeleteGroup(ctx context.Context) error {
 // Close implements Admin. The clients belong to the Pool, and stay open.
 func (a *PoolAdmin) Close() {}
 
-// throttledCommitReader makes a member's own requests for its committed offsets wait at a
-// requestLimiter. Members whose end offsets were fetched in one batch would otherwise all send this
-// request at the same time.
+// throttledCommitReader limits how many group members request their committed offsets at the same
+// time. The members of a Pool get their end offsets from one shared request, and each then asks for
+// its committed offsets. Without a limit, all those requests would reach Kafka at once.
 type throttledCommitReader struct {
 	gate   requestLimiter
 	member rdkafka.CommitReader

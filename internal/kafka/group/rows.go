@@ -7,9 +7,12 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// MessageIndexByRow indexes a list of messages by row, to find a row's newest message since the
-// last Forget. For each message, call Find, and then RecordNewestMessageIndex if the message is the
-// newest for its row. Tombstones never match.
+// MessageIndexByRow finds earlier messages about the same database row, so that duplicates can be
+// merged. The caller keeps the messages in a slice, and this type maps each row to the slice index
+// of its newest message. Tombstones are never treated as duplicates.
+//
+// For each incoming message, call Find. If the message then becomes its row's newest entry in the
+// slice, call RecordNewestMessageIndex.
 type MessageIndexByRow struct {
 	Hash func(*kafkasync.Message) uint64 // hashes a row; tests replace it
 
@@ -52,8 +55,8 @@ func (r *MessageIndexByRow) Find(messages []kafkasync.Message, m *kafkasync.Mess
 	return at, o.Value != nil && o.Pipeline == m.Pipeline && o.Table == m.Table && bytes.Equal(o.Key, m.Key) && bytes.Equal(o.Value, m.Value)
 }
 
-// RecordNewestMessageIndex records the list index of the message that was last passed to Find. That
-// message becomes the newest one for its row.
+// RecordNewestMessageIndex records where a row's newest message is in the caller's slice of
+// messages. The row is the one that the preceding call of Find looked up.
 func (r *MessageIndexByRow) RecordNewestMessageIndex(index int) {
 	r.newest[r.last], r.end = index, index+1
 }

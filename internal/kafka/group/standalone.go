@@ -75,7 +75,9 @@ func (s *StandaloneConsumer) assignNewPartitions(found []Partition) {
 	}
 }
 
-// reportError makes Poll return an error of the shared client.
+// reportError hands this consumer an error from the Kafka client that it shares with other
+// consumers, and wakes Poll to return it. The first argument is an error to show in the status. The
+// second is an error that has made the client unusable. Either may be nil.
 func (s *StandaloneConsumer) reportError(err, fatal error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -36,8 +36,10 @@ type Batch struct {
 
 // Add appends a record. A nil key or value means that the record has none. memoryBytes is the
 // memory that the caller accounts to the record; it must be below 2^32, and is returned in the
-// delivery Report. Put the header whose value varies between records last, so that the others can
-// be reused from an acknowledged record.
+// delivery Report.
+//
+// Put the header whose value varies between records last. To save allocations, the producer
+// recycles the header lists of acknowledged records, and replaces only the last header.
 func (b *Batch) Add(t *Topic, partition int32, memoryBytes int64, key, value []byte, headers []kafkasync.Header) {
 	b.add(t, partition, memoryBytes, key, value, len(headers))
 	b.headers = len(b.bytes)
@@ -121,10 +123,11 @@ func (p *Producer) Produce(b *Batch, from int) (int, error) {
 // NoteNoRecordsInFlight tells the producer that no record is in flight, which unblocks all
 // partitions.
 //
-// Produce holds back a partition's records until Kafka has acknowledged the first one, and that
-// acknowledgement may never come. After an outage longer than metadata.max.age.ms, librdkafka
-// forgets a topic's partitions. If partitions were added meanwhile, the first record may go to
-// another partition than predicted, and the predicted one would stay blocked forever.
+// Produce predicts each record's partition. It sends the first record for a partition alone, and
+// blocks the partition until Kafka acknowledges that record (topic.h explains why). If the
+// prediction was wrong, the acknowledgement names another partition, and the predicted one would
+// stay blocked forever. A prediction can be wrong if partitions were added during an outage longer
+// than metadata.max.age.ms, after which librdkafka forgets a topic's partitions.
 func (p *Producer) NoteNoRecordsInFlight() {
 	for _, t := range p.topics {
 		C.ks_drained(t.handle)

@@ -301,9 +301,9 @@ func (c *Consumer) Committed(ctx context.Context, positions []Position, limit ti
 const reconnectInterval = time.Second
 
 // forceConnect makes librdkafka connect to a broker if this member has lost its assignment.
-// Otherwise a member could hang forever after a Kafka outage. It fetches nothing, so it has no
-// reason to connect. Without a connection it does not look for its coordinator, and without a
-// coordinator its last commit never completes, which it waits for before rejoining.
+// Otherwise the member could hang forever after a Kafka outage. Before rejoining, librdkafka waits
+// for its last commit, and that commit needs a connection to find the coordinator. But with no
+// partitions to fetch, librdkafka never connects by itself.
 func (c *Consumer) forceConnect() {
 	now := time.Now()
 	if !c.lost || now.Before(c.nextConnect) {

@@ -5,15 +5,16 @@ import "C"
 
 import "time"
 
-// Report holds the delivery reports, or the event, that one Poll has taken.
+// Report is the result of one Producer.Poll: a summary of delivery reports, or an error or log line
+// from librdkafka.
 type Report struct {
-	Records, Bytes int64 // the number of acknowledged records, and the sum of their costs
+	Records, Bytes int64 // acknowledged records, and their total memoryBytes (see Batch.Add)
 	// Appended is the newest LogAppendTime of the acknowledged records, or zero if none has one. A
 	// batch that was resent after a lost response keeps the time of its first arrival.
 	Appended time.Time
-	// Refused is the error of the first undelivered record, if any, and Topic is that record's
-	// topic. ErrOffsetOutOfRange means that the record got a lower offset than an earlier one in
-	// its partition, so the log was truncated.
+	// Refused is the error of the first record that failed, if any, and Topic is that record's
+	// topic. ErrOffsetOutOfRange is a special case: Kafka accepted the record, but at a lower
+	// offset than an earlier record. That shows that the partition's log was truncated.
 	Refused error
 	Topic   string
 	// Event is a ck.Error, a ck.LogEvent, or nil.

@@ -56,9 +56,10 @@ func IsTransient(err error) bool {
 		ck.ErrInconsistentTopicID) // not every broker knows the recreated topic yet
 }
 
-// IsRetriedFetchError reports whether librdkafka keeps fetching a partition after delivering err in
-// place of a record. It does so after every broker error except those of IsOutOfRange. Its own
-// errors are about unreadable records, which it then skips.
+// IsRetriedFetchError reports whether librdkafka retries the fetch that failed with err. librdkafka
+// retries after transient errors, and after every error from a broker unless IsOutOfRange matches
+// it. The remaining errors arise in librdkafka itself when it cannot read a record. Such a record
+// is skipped, not retried.
 func IsRetriedFetchError(err error) bool {
 	var e ck.Error
 	return IsTransient(err) || errors.As(err, &e) && e.Code() >= ck.ErrUnknown && !IsOutOfRange(err)

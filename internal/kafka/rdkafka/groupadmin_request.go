@@ -133,8 +133,8 @@ func (r adminRequest[T]) sendToBrokers(ctx context.Context, c *Consumer, brokers
 	}
 	results := make(chan adminResult[T], len(brokers))
 	for _, broker := range brokers {
-		// The goroutine outlives this call, so that Close does not destroy a client with
-		// outstanding requests.
+		// A request may still be running when sendToBrokers returns. Close waits for the goroutines
+		// in c.calls, so it never destroys the client during a request.
 		c.calls.Go(func() {
 			value, err := r.run(c, broker, timeUntilDeadline(ctx))
 			results <- adminResult[T]{value, broker, err}
@@ -159,7 +159,7 @@ func (r adminRequest[T]) run(c *Consumer, broker int32, timeout time.Duration) (
 	defer C.rd_kafka_queue_destroy(queue)
 	options := C.rd_kafka_AdminOptions_new(c.handle, C.RD_KAFKA_ADMIN_OP_ANY)
 	defer C.rd_kafka_AdminOptions_destroy(options)
-	// The result is ignored, because this call only rejects timeouts above one hour.
+	// The error is ignored, because setting the timeout can fail only for values above one hour.
 	C.rd_kafka_AdminOptions_set_request_timeout(options, C.int(timeout.Milliseconds()), nil, 0)
 	if err := errorFromCode(C.rd_kafka_AdminOptions_set_broker(options, C.int32_t(broker), nil, 0)); err != nil {
 		return value, fmt.Errorf("directing an admin request to broker %d: %w", broker, err)

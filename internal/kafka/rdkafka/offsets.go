@@ -166,8 +166,9 @@ func (o *Offsets) FetchStartAndEnd(ctx context.Context, partitions []PartitionOf
 	return nil
 }
 
-// ErrNoCommits is the error of FetchCommittedOffsets and FetchOffsets if the member's own client
-// fails to fetch the committed offsets.
+// ErrNoCommits means that the request for a consumer group's committed offsets failed.
+// FetchCommittedOffsets and FetchOffsets wrap it. That request goes through Offsets.Consumer,
+// whereas the requests for start and end offsets go through Offsets.Admin.
 var ErrNoCommits = errors.New("fetching the consumer group's committed offsets")
 
 // FetchCommittedOffsets updates the committed offsets and metadata of partitions.
@@ -223,9 +224,10 @@ func (o *Offsets) ListPartitions(ctx context.Context, topics []string) (_ []Part
 // List returns the offset that spec selects for each partition, in order. The partitions must be
 // distinct. With KeepLeaderless, it returns 0 for leaderless partitions.
 //
-// A newly elected leader, as for a new topic, may be the last broker to learn of its election. List
-// retries briefly, because the error would end the membership that has just been assigned the
-// partition.
+// List retries briefly after errors such as NOT_LEADER_FOR_PARTITION, because a newly elected
+// leader may be the last broker to learn of its election. That happens with new topics, for
+// example. Without the retry, a consumer that has just been assigned the partition would fail and
+// leave its group.
 func (o *Offsets) List(ctx context.Context, partitions []PartitionOffsets, spec ck.OffsetSpec) ([]int64, error) {
 	for pause := 50 * time.Millisecond; ; pause *= 2 {
 		found, err := o.listWithoutRetry(ctx, partitions, spec)

@@ -95,7 +95,8 @@ func (c *Consumer) WakeOnRecords(minInterval time.Duration) (err error) {
 	return nil
 }
 
-// RecordWaiter waits for the records of some partitions of a Consumer that several readers share.
+// RecordWaiter waits until records arrive in a chosen set of partitions. It lets several goroutines
+// share one Consumer, with each goroutine waiting only for its own partitions.
 type RecordWaiter struct{ pipe *wakeupPipe }
 
 // NewRecordWaiter returns a RecordWaiter without partitions.

@@ -101,7 +101,8 @@ func (t *Topic) PartitionForKey(key []byte) int32 {
 func (t *Topic) SetEndOffsets(ends []int64) {
 	for i, end := range ends {
 		if end > 0 {
-			// If this runs out of memory, producing fails as well.
+			// ks_recall stores the end offset, and fails only if memory runs out. The failure is
+			// ignored, because the next Produce would then fail too.
 			C.ks_recall(t.handle, C.int32_t(i), C.int64_t(end))
 		}
 	}

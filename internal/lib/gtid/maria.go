@@ -109,7 +109,8 @@ func (p MariaPosition) WithoutServer(server uint32) MariaPosition {
 	return others
 }
 
-// WithoutIDs returns the position without the domains that end with one of these transactions.
+// WithoutIDs returns a copy of p without the given GTIDs. A position holds one GTID per replication
+// domain, so removing a GTID removes its domain.
 func (p MariaPosition) WithoutIDs(ids []MariaID) MariaPosition {
 	others := p.Clone()
 	maps.DeleteFunc(others.newest, func(_ uint32, id MariaID) bool { return slices.Contains(ids, id) })
@@ -131,9 +132,9 @@ func (p *MariaPosition) Add(id MariaID) {
 	p.newest[id.Domain] = id
 }
 
-// RewindDomainTo moves p back in one replication domain, that of current. The domain's GTID becomes
-// the one that target has for it. If target has none, or one that is not older than current,
-// RewindDomainTo does nothing and returns false.
+// RewindDomainTo moves p back to the target position, but only in the replication domain
+// current.Domain. It does so only if the target has a GTID in that domain whose sequence number is
+// below current.Sequence. It reports whether it moved p.
 func (p *MariaPosition) RewindDomainTo(target MariaPosition, current MariaID) bool {
 	id, known := target.newest[current.Domain]
 	if !known || id.Sequence >= current.Sequence {
@@ -164,10 +165,13 @@ func ParseMariaHistory(text string) (MariaHistory, error) {
 	return h, nil
 }
 
-// GTIDsNeverInBinlog returns the transactions of p that were never in the binlog, because the
-// server is unrelated or was promoted before it received them. An empty result does not prove that
-// the binlog had all earlier transactions: only sequence numbers of the same server and domain are
-// compared.
+// GTIDsNeverInBinlog returns those GTIDs of position p that this server's binlog has never
+// contained. Such GTIDs exist if p comes from an unrelated server, or if a replica was promoted
+// before it received them.
+//
+// A GTID counts as contained if the binlog has reached its sequence number for the same server ID
+// and domain. An empty result therefore does not prove that the binlog had every transaction up to
+// p.
 func (h MariaHistory) GTIDsNeverInBinlog(p MariaPosition) []MariaID {
 	var lacking []MariaID
 	for _, id := range p.newest {

@@ -17,16 +17,16 @@ func Nearest(written string, names []string) string {
 	return NearestWithin(min(len(written)/2, 2), written, names)
 }
 
-// NearestWithin returns the name with the smallest distance to written, or "" if all need more than
-// that many edits.
-func NearestWithin(edits int, written string, names []string) string {
+// NearestWithin returns the name with the smallest edit distance to the mistyped word. It returns
+// "" if every distance exceeds maxEdits.
+func NearestWithin(maxEdits int, written string, names []string) string {
 	found := ""
 	for _, name := range names {
-		if max(len(name)-len(written), len(written)-len(name)) > edits {
+		if max(len(name)-len(written), len(written)-len(name)) > maxEdits {
 			continue // also avoids the quadratic cost of distance on long inputs
 		}
-		if d := editDistance(written, name); d <= edits {
-			found, edits = name, d-1
+		if d := editDistance(written, name); d <= maxEdits {
+			found, maxEdits = name, d-1
 		}
 	}
 	return found

@@ -12,7 +12,7 @@ import (
 	"math"
 )
 
-// ErrMalformed is returned for bytes that no release has written.
+// ErrMalformed is returned for input that is not a valid encoding.
 var ErrMalformed = errors.New("the data is malformed")
 
 // PutInt appends an integer.

@@ -73,8 +73,9 @@ func (g *Group) PartitionsPerMember() (counts []int) {
 	return counts
 }
 
-// AssignToOtherProcess reassigns a partition to an external member. If lost is true, that member
-// already owns it, as after the current owner's session timeout.
+// AssignToOtherProcess simulates a rebalance that moves a partition to a member in another process.
+// Normally the old owner keeps the partition until it calls Unassign. With lost set to true, the
+// old owner loses the partition immediately, as after a session timeout.
 func (g *Group) AssignToOtherProcess(at rdkafka.PartitionKey, lost bool) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()

@@ -175,8 +175,8 @@ func (x *Member) revokePartitionsIfExpelled() {
 		return
 	}
 	x.expelled = false
-	// An expelled member has lost all its partitions. Revoked events that are already queued stay
-	// in the queue, so the new event lists only the partitions that they do not mention.
+	// An expelled member has lost all its partitions, so queue an rdkafka.Revoked event for them.
+	// Leave out the partitions for which such an event is already queued.
 	asked := map[rdkafka.PartitionKey]bool{}
 	x.Events = slices.DeleteFunc(x.Events, func(e any) bool {
 		if r, ok := e.(rdkafka.Revoked); ok {

@@ -96,7 +96,9 @@ func (x *Member) ExcludePartitionsOfOthers(_ context.Context, positions []rdkafk
 
 // simulateNetworkDelay waits for one round trip. It returns false if done is closed first.
 func (x *Member) simulateNetworkDelay(done <-chan struct{}) bool {
-	if x.k.Trip == 0 { // a timer would wait until synctest.Wait has returned
+	// Use no timer if there is no delay. A goroutine that waits for a timer counts as blocked, so a
+	// test's synctest.Wait could return before the simulated request has finished.
+	if x.k.Trip == 0 {
 		return true
 	}
 	select {
