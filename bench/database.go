@@ -24,8 +24,8 @@ type database interface {
 	connect(ctx context.Context) (session, error)
 
 	vacuumOrRotateLog(ctx context.Context) error
-	// commitDummyUpdate updates one row, which makes all earlier transactions available to readers
-	// of the log.
+	// commitDummyUpdate updates one row and commits. On Postgres, this commit also flushes earlier
+	// asynchronous commits to disk, so that replication clients can read them.
 	commitDummyUpdate(ctx context.Context) error
 	logEnd(ctx context.Context) (logPosition, error)
 	parsePosition(position string) (logPosition, error) // "" is the beginning of the log
@@ -33,11 +33,13 @@ type database interface {
 	// replicationSenderThreadID returns the ID of the server process or thread that streams the log
 	// to a pipeline, or 0 if there is none yet.
 	replicationSenderThreadID(ctx context.Context, pipeline string) (tid int, err error)
-	// endReplicationConns returns once the server no longer streams to any stopped node.
+	// endReplicationConns closes the replication connections that stopped kafkasync processes have
+	// left on the server, and waits until they are gone.
 	endReplicationConns(ctx context.Context) error
-	// tryAdvanceRestartPosition reports whether a restart of kafkasync would skip all WAL or binlog
-	// before target. Call it once kafkasync's checkpoint has reached target. The checkpoint alone
-	// does not suffice for Postgres, which may start decoding at an earlier position.
+	// tryAdvanceRestartPosition tries to ensure that a restart of kafkasync rereads no WAL or
+	// binlog before target, and reports whether it succeeded. Call it once kafkasync's checkpoint
+	// has reached target. Postgres needs this step, because it may start decoding before the
+	// checkpoint.
 	tryAdvanceRestartPosition(ctx context.Context, target logPosition) (bool, error)
 	// discardOldLog discards the existing WAL or binlog: a baseline reader such as pg_recvlogical
 	// will not get it, and the server may remove it.

@@ -44,11 +44,14 @@ type rowTimestamps struct {
 	arrived         atomic.Int64
 }
 
-// measureLatency writes at a steady rate and reads the topic of a program meanwhile. change returns
-// a statement that changes a row. Each row changes once, so a message identifies its commit. beside
-// runs during the measurement, until its context ends; it may be nil.
+// measureLatency starts a CDC connector, updates rows at a steady rate, and measures the time from
+// each commit until its message is read from Kafka. Each row is updated only once, so a message
+// identifies its commit.
+//
+// updateSQL returns the statement that updates one row. backgroundLoad, if not nil, runs during the
+// measurement and must return when its context ends.
 func (b *bench) measureLatency(
-	ctx context.Context, start func(context.Context) (*publisherRun, error), change func(id int64) string, beside func(context.Context, process) error,
+	ctx context.Context, start func(context.Context) (*publisherRun, error), updateSQL func(id int64) string, backgroundLoad func(context.Context, process) error,
 ) (l latency, err error) {
 	n := b.o.latencyUpdateCount()
 	t := &rowTimestamps{committed: make([]atomic.Int64, n+1), seen: make([]atomic.Int64, n+1)}
@@ -73,14 +76,14 @@ func (b *bench) measureLatency(
 	if err := b.warmUpConnections(ctx, run.process, warm); err != nil {
 		return l, err
 	}
-	if beside != nil {
-		defer b.runInBackground(ctx, stop, run.process, beside)()
+	if backgroundLoad != nil {
+		defer b.runInBackground(ctx, stop, run.process, backgroundLoad)()
 	}
 	before, err := cpuTime(run.PID())
 	if err != nil {
 		return l, err
 	}
-	took, err := b.updateRowsAtFixedRate(ctx, t, change)
+	took, err := b.updateRowsAtFixedRate(ctx, t, updateSQL)
 	if err != nil {
 		return l, err
 	}
@@ -139,9 +142,9 @@ func (*bench) runInBackground(ctx context.Context, stop context.CancelCauseFunc,
 	}
 }
 
-// occupyCores runs a busy loop for each core until ctx ends. The loops are processes, because
-// goroutines would delay the writers and the consumer of this process more than the measured
-// program.
+// occupyCores runs one busy loop per CPU core until ctx ends. Each loop is a separate process. As
+// goroutines, the loops would mostly slow down the benchmark's own database writers and Kafka
+// consumer, rather than the connector being measured.
 func occupyCores(ctx context.Context, _ process) error {
 	for range runtime.NumCPU() {
 		loop := exec.CommandContext(ctx, "sh", "-c", "while :; do :; done")
@@ -268,8 +271,7 @@ func (t *rowTimestamps) latencySummary() latency {
 	}
 }
 
-// percentile returns the smallest of the sorted values that at least p percent of them do not
-// exceed.
+// percentile returns the p-th percentile of a sorted slice, using the nearest-rank method.
 func percentile[T any](sorted []T, p int) T {
 	return sorted[max(0, (len(sorted)*p+99)/100-1)]
 }

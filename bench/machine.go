@@ -219,8 +219,8 @@ func walSenderCPUTime(tid int) time.Duration {
 	return used
 }
 
-// usage holds CPU times: of the measured process, of its librdkafka threads, of the server's
-// sender, and of the whole machine.
+// usage holds the CPU time used by the measured process, by its librdkafka threads, by the
+// database's walsender or binlog dump thread, and by the whole machine.
 type usage struct{ all, librdkafka, sender, machine time.Duration }
 
 func (s *sample) setCPUTimes(before, after usage) {

@@ -246,8 +246,9 @@ func (p *postgres) removePipeline(ctx context.Context, pipeline string) error {
 	return nil
 }
 
-// runRecvlogical measures pg_recvlogical, which exits when it reads the first position past end:
-// that of the transaction that commitDummyUpdate has committed.
+// runRecvlogical measures the time, CPU and memory that pg_recvlogical needs to read the WAL up to
+// the given position. pg_recvlogical exits only when it sees a later position. The transaction from
+// commitDummyUpdate provides one.
 func (p *postgres) runRecvlogical(ctx context.Context, end logPosition) (s sample, err error) {
 	cmd := p.server.Command(ctx, "pg_recvlogical", "-d", p.server.URL(databaseName), "--slot", recvlogicalSlot, "--start", "--no-loop",
 		"--endpos", end.lsn(), "-o", "proto_version=1", "-o", "publication_names="+replicationSlotName(databaseName), "-f", "/dev/null")

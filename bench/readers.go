@@ -149,8 +149,9 @@ func (b *bench) awaitReplicationConn(ctx context.Context, pipeline string, alive
 	return tid, nil
 }
 
-// measureKafkasyncCatchUp measures kafkasync, until its checkpoint has reached end. The checkpoint
-// follows Kafka's acknowledgements with a delay of up to 200 ms.
+// measureKafkasyncCatchUp starts kafkasync, and measures the time, CPU and memory that it needs
+// until its checkpoint reaches the given log position. The checkpoint lags up to 200 ms behind
+// Kafka's acknowledgements.
 func (b *bench) measureKafkasyncCatchUp(ctx context.Context, w workload, end logPosition) (sample, error) {
 	before, err := b.countTopicRecords(ctx, topic)
 	if err != nil {

@@ -265,7 +265,8 @@ func (r *benchReport) writeCompetitorsTable(text *strings.Builder) {
 	}
 }
 
-// formatCell returns the median of a program, and the median of its ratios to kafkasync.
+// formatCell returns the table cell for one benchmarked program: the median of this metric over all
+// rounds. For a competitor, the cell also shows the median ratio to kafkasync, in parentheses.
 func (m metricColumn) formatCell(r *benchReport, program string) string {
 	values := m.of(r, program)
 	if len(values) == 0 {

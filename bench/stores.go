@@ -203,7 +203,8 @@ func (s *shop) timeUpdateOfHalfThePrices(ctx context.Context) (float64, error) {
 // indexer is a program that loads an index and keeps it current.
 type indexer struct {
 	began time.Time // when its first process was started
-	// PIDs of the process that writes the documents (0 if unknown) and of its companion process.
+	// main is the PID of the process that writes the documents, or 0 if unknown. The second PID is
+	// that of the kafkasync node or, for PGSync, of its Redis server.
 	main, other int
 	alive       func() error
 	end         func() error
@@ -216,8 +217,8 @@ type indexer struct {
 // measureStep takes one measurement of an indexer whose index is complete.
 type measureStep func(*shop, context.Context, *indexer, metricValues) error
 
-// measureIndexer returns a function that starts an indexer and times its initial load. That
-// function then runs the further measurements in steps, one after another.
+// measureIndexer returns a function that starts an indexer, times its initial load, and then runs
+// each of the given measurement steps.
 func (b *bench) measureIndexer(start func(context.Context, *shop) (*indexer, error), steps ...measureStep) func(context.Context, *shop) (metricValues, error) {
 	return func(ctx context.Context, s *shop) (_ metricValues, err error) {
 		p, err := start(ctx, s)

@@ -40,9 +40,9 @@ stores:
 // storeSetup holds the kafkasync settings that differ between the benchmark scenarios.
 type storeSetup struct {
 	embedded bool          // use kafka: embedded, where the node starts the store process
-	delay    time.Duration // of the delay messages
-	table    string        // the target in the shop's database; "" for the shop's index
-	stock    bool          // with stockTable and stockQuery
+	delay    time.Duration // time until each change is delivered a second time
+	table    string        // the SQL table to write to; "" writes to the search index
+	stock    bool          // add stockTable to the schema, and use stockQuery
 
 	backgroundShare string // "" for the default
 	embed           string // embedConfig, or ""
@@ -204,8 +204,9 @@ func (b *bench) timeDirectBulkIndexing(ctx context.Context, s *shop, sqlConditio
 	return time.Since(began).Seconds(), err
 }
 
-// measureDatabaseBaseline reads and discards all documents, on one connection and with a store's
-// statement. It then updates the prices with no replication running.
+// measureDatabaseBaseline measures the database alone, with no replication running. First it times
+// reading all documents over one connection, with the same SQL that kafkasync would use. Then it
+// times an UPDATE of half of the product prices.
 func (b *bench) measureDatabaseBaseline(ctx context.Context, s *shop) (f metricValues, err error) {
 	const load = `SELECT i.n, d.* FROM unnest($1::bigint[]) WITH ORDINALITY i(id, n) CROSS JOIN LATERAL (SELECT * FROM (` + shopQuery + `) q WHERE q.id = i.id OFFSET 0) d`
 	if err := errors.Join(s.exec(ctx, "SET jit = off"), b.awaitIdle(ctx)); err != nil {

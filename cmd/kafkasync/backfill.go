@@ -363,7 +363,9 @@ func (o *backfillOutcome) recordStatesAndCheckAllEnded(all []api.Backfill) (ende
 			o.err = errReported
 		}
 	}
-	// a new leader lists a backfill only after it has applied its whole Raft log
+	// A running backfill that disappears from the list counts as ended only after two polls in a
+	// row without it. One poll is not enough: a newly elected leader may omit the backfill until it
+	// has applied its whole Raft log.
 	for _, polls := range o.missed {
 		ended = ended && polls > 1
 	}

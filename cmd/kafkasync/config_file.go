@@ -39,8 +39,8 @@ func addConfigFlagWithDefaultPaths(cmd *cobra.Command, file *string) {
 	flag.DefValue = "" // the usage text already states the default
 }
 
-// findConfigFile returns the file that a command reads: the one that -c names, or else the first
-// one that exists.
+// findConfigFile returns the path of the config file. If the -c flag is given, that is its value.
+// Otherwise it is localFile if that file exists, or else installedFile.
 func findConfigFile(cmd *cobra.Command, file string) (string, error) {
 	if cmd.Flags().Changed("config") {
 		return file, nil

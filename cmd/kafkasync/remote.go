@@ -68,19 +68,20 @@ func (r *nodeClientFlags) completeNodeIDs(cmd *cobra.Command, args []string, _ s
 // (*remote).completeNodeIDs.
 type completion = func(r *nodeClientFlags, cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective)
 
-// asAdminAPICommand makes cmd send the request that build creates from the arguments. complete may
-// be nil.
-func asAdminAPICommand(cmd *cobra.Command, complete completion, build func(args []string) (path string, request any)) *cobra.Command {
+// asAdminAPICommand sets up cmd to send one request to the admin API and print the response.
+// buildRequest creates the request from the command's arguments. completeArgs, if not nil, provides
+// shell completion for the arguments.
+func asAdminAPICommand(cmd *cobra.Command, completeArgs completion, buildRequest func(args []string) (path string, request any)) *cobra.Command {
 	var r nodeClientFlags
 	r.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		path, request := build(args)
+		path, request := buildRequest(args)
 		return r.executeAndPrint(cmd, path, request)
 	}
 	cmd.ValidArgsFunction = cobra.NoFileCompletions
-	if complete != nil {
+	if completeArgs != nil {
 		cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
-			return complete(&r, cmd, args, begun)
+			return completeArgs(&r, cmd, args, begun)
 		}
 	}
 	return cmd

@@ -25,7 +25,8 @@ type storesSupervisor struct {
 	drains bool
 }
 
-// reload forwards a SIGHUP, or starts the process if there were no stores so far.
+// reload asks the supervisor to send SIGHUP to the 'kafkasync stores' child process. If the child
+// is not running because the config had no stores, the supervisor starts it instead.
 func (c *storesSupervisor) reload() {
 	select {
 	case c.reloads <- struct{}{}:

@@ -137,8 +137,8 @@ func clusterSummary(c api.Cluster) string {
 	return text
 }
 
-// pipelineTableRows returns the pipelines, with their positions only if one of them does not
-// stream.
+// pipelineTableRows returns a header row and one table row per pipeline. The columns EPOCH and
+// POSITION are omitted if all pipelines are streaming.
 func pipelineTableRows(s *api.Status) [][]string {
 	rows := [][]string{{"PIPELINE", "STATE", "BEHIND", "FOR", "NODE", "EPOCH", "POSITION"}}
 	for _, p := range s.Pipelines {
