@@ -14,7 +14,7 @@ import (
 type batch struct {
 	todo             []kafkasync.Message // deduplicated by row, in order
 	broken           []undecodable
-	failuresByOffset map[int64]messageFailure // failures marked with Failed, by offset
+	failuresByOffset map[int64]messageFailure // per-message errors that the handler returned
 	next             int64                    // offset after the last record and any transaction markers that follow it
 }
 

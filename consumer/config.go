@@ -31,8 +31,8 @@ type Config struct {
 	// Token returns a token for SASL/OAUTHBEARER, such as an IAM token of Amazon MSK, and the time
 	// at which it expires. Each Kafka client of the consumer calls it when it starts, and again
 	// after half of the token's lifetime, so calls may be concurrent. A failed call is retried.
-	// Kafka must set security.protocol to SASL_SSL and sasl.mechanism to OAUTHBEARER. Functions
-	// that need Kafka also use Token.
+	// Config.Kafka must set security.protocol to SASL_SSL and sasl.mechanism to OAUTHBEARER. Other
+	// functions that take a Config, such as Lag and Redrive, also call Token.
 	Token func(context.Context) (token string, expires time.Time, err error)
 
 	// Start is where a consumer group without committed offsets begins; the default is the earliest
@@ -97,7 +97,7 @@ type Start struct {
 // Earliest begins with the oldest available message.
 func Earliest() Start { return Start{} }
 
-// Latest begins with the first message that is published after the start.
+// Latest makes a new consumer group skip the messages that already exist when it first runs.
 func Latest() Start { return Start{latest: true} }
 
 // At begins with the first message that was published at t or later.

@@ -158,9 +158,9 @@ func (c *Consumer) consumeAndRejoinOnError(ctx context.Context, h Handler) error
 	}
 }
 
-// isCertRenewalError reports whether librdkafka has rejected properties that it accepted earlier.
-// They must then name files that are being replaced: halfway through a renewal, a certificate and
-// its key do not match.
+// isCertRenewalError reports whether librdkafka has rejected a configuration that it accepted
+// earlier. The properties have not changed, so the cause is a change in the files that they name.
+// Halfway through a certificate renewal, the certificate and its key do not match.
 func (c *Consumer) isCertRenewalError(err error) bool {
 	return c.missing != nil && errors.As(err, new(*configError))
 }

@@ -36,8 +36,9 @@ func ID[T comparable](m *kafkasync.Message) (T, error) {
 	return decodeRowID[T](plan, m)
 }
 
-// IDs returns the ids of a batch, deduplicated and in order. T is as for ID. A truncate has no id
-// and is an error: check Op first.
+// IDs returns the row ids of a batch, in order and without duplicates. See the function ID for the
+// types that T may be. A TRUNCATE message has no id and causes an error, so check each message's Op
+// first.
 func IDs[T comparable](batch []kafkasync.Message) ([]T, error) {
 	plan, err := idDecoderFor[T]()
 	if err != nil {
@@ -69,7 +70,8 @@ func unquotedText(raw json.RawMessage) string {
 	return string(raw)
 }
 
-// decodeColumn parses a column into a value, whose type isColumnType must accept.
+// decodeColumn parses a column's JSON value and stores the result in the first argument. The caller
+// must have checked that argument's type with isColumnType.
 func decodeColumn(into reflect.Value, c column) error {
 	if string(c.raw) == "null" {
 		return fmt.Errorf("column %s is null", c.name)
@@ -231,9 +233,10 @@ type column struct {
 	raw  json.RawMessage
 }
 
-// jsonPayload returns the JSON in a value, or nil for a tombstone, Avro or Protobuf. A value with a
-// schema starts with a zero byte and a four-byte schema ID. kafkasync's Avro and Protobuf never
-// continue with a brace.
+// jsonPayload returns the JSON in a record value, or nil for a tombstone, Avro or Protobuf. A value
+// in the schema registry's format has a five-byte header: a zero byte and the schema ID. If '{'
+// follows the header, the payload is JSON. The Avro and Protobuf payloads that kafkasync writes
+// never start with that byte.
 func jsonPayload(value []byte) []byte {
 	const header = 5
 	switch {

@@ -130,8 +130,8 @@ func (c Config) consumerSettings(partitions int) group.Settings {
 			"session.timeout.ms": "10000",
 			// Members learn of a rebalance from heartbeat responses.
 			"heartbeat.interval.ms": "1000",
-			// This short fetch wait applies while there is a backlog; otherwise package group sets
-			// a longer one.
+			// This short wait applies only while there is a backlog. Without a backlog, the client
+			// in internal/kafka/group switches to a longer wait.
 			"fetch.wait.max.ms": "50",
 		},
 		User:  c.Kafka,
@@ -158,8 +158,9 @@ type kafkaSender struct {
 	cfg   Config
 	topic string
 
-	// A worker whose handler outlived the drain may call Send during or after Close. mu makes Close
-	// wait for a running Send, and closed fails later ones.
+	// Send may be called during or after Close, because shutdown waits for a running handler only
+	// up to Config.Drain. The mutex makes Close wait for a Send in progress. After Close, Send
+	// returns an error.
 	mu       sync.RWMutex
 	closed   bool
 	producer *producer

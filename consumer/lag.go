@@ -151,7 +151,8 @@ func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 	return toPartitionLags(found), nil
 }
 
-// offsetsForReset returns the offsets to commit so that the partitions resume at to.
+// offsetsForReset returns the offsets to commit in order to reset the partitions to the given
+// Start: the earliest message, the latest message, or a point in time.
 func (o *offsetClient) offsetsForReset(ctx context.Context, found []rdkafka.PartitionOffsets, to Start, now time.Time) ([]rdkafka.Position, error) {
 	counts := map[string]int64{}
 	for i := range found {

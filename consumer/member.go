@@ -225,12 +225,12 @@ func (m *groupMember) updateFetchErrorStatus(ctx context.Context, p *partition, 
 	}
 }
 
-// explainMembershipError explains an error that ends the membership.
+// explainMembershipError converts an error that ends the group membership into a clearer one.
 //
-// The session may expire while a commit waits for Kafka to come back. librdkafka then sends the
-// commit with Config.Instance but without the member ID, which it has discarded. The brokers reject
-// that like a second process with the same Instance. There is no such process, so the member
-// rejoins.
+// A "duplicate instance" error after a lost session is a false alarm, so the member rejoins. It
+// occurs if the session expires while a commit waits for Kafka to come back. librdkafka then sends
+// the commit with Config.Instance but without a member ID. The brokers conclude that a second
+// process is using the same Instance.
 func (m *groupMember) explainMembershipError(err error) error {
 	if m.Lost && isDuplicateGroupInstanceID(err) {
 		return &rejoinError{fmt.Errorf("the session of instance %s in consumer group %s expired while Kafka was unreachable", m.cfg.Instance, m.cfg.Name)}
@@ -274,9 +274,9 @@ func (m *groupMember) offsetsToCommit(partitions []*partition) []rdkafka.Positio
 	return positions
 }
 
-// dropPartition forgets a partition and closes its feed of records. If the handler is still
-// running, it is canceled and the partition stays in the map lingering, so that a reassignment
-// waits for that handler to return.
+// dropPartition forgets a partition and closes its reader. If the partition's handler is still
+// running, its context is canceled and the partition is added to m.lingering. If the partition is
+// assigned again, it then waits for that handler to return.
 func (m *groupMember) dropPartition(p *partition) {
 	if p.busy {
 		p.cancel(ErrRevoked)
@@ -357,12 +357,12 @@ func isTransient(err error) bool {
 	return !errors.As(err, new(*onGapError)) && (errors.As(err, new(*rejoinError)) || rdkafka.IsTransient(err))
 }
 
-// runningHandlers tracks the running handler calls of one Run, also when it rejoins the group: a
-// handler may outlive its group membership, and a reassigned partition must wait for its previous
-// handler.
+// runningHandlers tracks the handler calls that are in progress during one call of Run. It is kept
+// when the consumer rejoins the group, because a handler may still be running then. A reassigned
+// partition must wait for its previous handler.
 type runningHandlers struct {
 	ended chan *partition // partitions whose workers have exited
-	// over is closed when Run returns. After that, nothing receives from the channel ended.
+	// This channel is closed when Run returns, so that a worker that exits later does not block.
 	over      chan struct{}
 	lingering map[rdkafka.PartitionKey]*partition // revoked, but their handlers still run
 }

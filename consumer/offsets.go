@@ -43,8 +43,9 @@ func CheckpointOf(ctx context.Context) (c Checkpoint, ok bool) {
 // loadTimeout bounds a call of Config.LoadOffset.
 const loadTimeout = 10 * time.Second
 
-// errOffsetMoved restarts a partition whose stored offset differs from the one that this process
-// last loaded or stored.
+// errOffsetMoved means that the offset in the application's database differs from the one that this
+// process last read or wrote there. The consumer then reopens the partition at the offset from the
+// database.
 var errOffsetMoved = errors.New("the stored offset has changed")
 
 // loadOffset calls LoadOffset with a timeout, and validates the result.
@@ -63,8 +64,9 @@ func (c Config) loadOffset(ctx context.Context, at rdkafka.PartitionKey) (Stored
 	return stored, nil
 }
 
-// applyOffsetFromAppDatabase returns a copy of f in which the stored offset, if any, replaces the
-// group's committed offset.
+// applyOffsetFromAppDatabase calls Config.LoadOffset to read a partition's offset from the
+// application's database. If there is one, it returns a copy of the partition in which that offset
+// replaces the one committed to Kafka.
 func (m *groupMember) applyOffsetFromAppDatabase(ctx context.Context, f *group.Partition) (*group.Partition, StoredOffset, error) {
 	if m.cfg.LoadOffset == nil {
 		return f, StoredOffset{}, nil

@@ -22,8 +22,8 @@ import (
 // has a worker goroutine, that worker reads the records. At other times, the groupMember's
 // goroutine checks for new records.
 //
-// The fields from end to fetchErrAt belong to the groupMember's goroutine, except for the channel
-// stop. mu guards the fields below it.
+// Only the groupMember's goroutine may use the fields from p.end through p.fetchErrAt, except that
+// the worker also receives from p.stop. p.mu guards the fields below it.
 type partition struct {
 	rdkafka.PartitionKey
 
@@ -131,9 +131,9 @@ func (p *partition) readingStoppedError() error {
 	return p.readErr
 }
 
-// stopReading stops nextBatch from returning more records, and sets the reason for
-// readingStoppedError. Records already taken are still handled, because they may no longer exist
-// anywhere else.
+// stopReading makes nextBatch return no more records, and saves the reason, which
+// readingStoppedError returns. A batch that was already read still goes to the handler, because
+// Kafka may no longer have its records, for example if the topic was recreated.
 func (p *partition) stopReading(why error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -255,8 +255,9 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 	}
 }
 
-// attemptBatch calls the handler with the rest of a batch, and returns an error if anything
-// remains.
+// attemptBatch calls the handler once, with the messages of a batch that no earlier attempt has
+// handled successfully. It returns an error if a message fails, or if the batch contains an
+// undecodable record.
 func (w *worker) attemptBatch(ctx context.Context, p *partition, b *batch) error {
 	if w.cfg.LoadOffset != nil {
 		return w.handleBatchWithAppManagedOffset(ctx, p, b)

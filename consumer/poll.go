@@ -23,7 +23,8 @@ type offsetPoll struct {
 	lost       error // why the client must be replaced; if set, partitions is empty
 }
 
-// errRecreated restarts a partition whose next offset belongs to a deleted topic.
+// errRecreated means that the topic was deleted and created again, so the consumer's offset belongs
+// to the old topic. The consumer then reopens the partition and chooses a new start offset.
 var errRecreated = errors.New("the topic was deleted and created again")
 
 // pollOffsetsPeriodically fetches the offsets every m.pollInterval until ctx ends, and sends the

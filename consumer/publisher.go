@@ -54,8 +54,8 @@ const (
 	publishedMax = 400 * time.Millisecond
 )
 
-// Await waits until everything that was committed to the database up to pos is in Kafka, or until
-// ctx ends. pos is as for BarrierAt.
+// Await waits until all changes up to the WAL or binlog position pos are in Kafka, or until ctx
+// ends. The documentation of BarrierAt shows how to get such a position from the database.
 func (p Publisher) Await(ctx context.Context, pos string) error {
 	if len(p.Nodes) == 0 || slices.Contains(p.Nodes, "") {
 		return fmt.Errorf(`consumer: Publisher.Nodes is %q, but must list HTTP addresses such as "10.0.0.1:7480"`, p.Nodes)
@@ -98,8 +98,9 @@ type nodeStatus struct {
 	Pipelines []struct{ Name, State, Position, Error string }
 }
 
-// whyNotPublished returns why a pipeline has not published everything up to pos, or nil if it has.
-// err is a permanent error.
+// whyNotPublished checks whether a pipeline has published all changes up to the log position pos.
+// If so, both results are nil. If the pipeline is still behind, the first result describes its
+// state. The second result is for errors that waiting cannot fix, such as an unknown pipeline.
 func (s *nodeStatus) whyNotPublished(pipeline, pos string) (why, err error) {
 	var names []string
 	for _, one := range s.Pipelines {

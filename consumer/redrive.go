@@ -143,10 +143,10 @@ func decodeDeadLetter(partition int32, records *rdkafka.Records, i int) (*DeadLe
 	return l, l.Topic != ""
 }
 
-// Redrive sends the messages of letters back to their topics, byte for byte, and returns once all
-// are acknowledged. Every consumer of a topic gets them. The letters stay in the dead-letter topic,
-// so a second call sends the messages again, which costs work but does no harm. It uses the fields
-// Brokers and Kafka of cfg.
+// Redrive sends dead-lettered messages back to their original topics, byte for byte, and returns
+// once all are acknowledged. Every consumer of those topics receives them. The messages also stay
+// in the dead-letter topic, so a second call sends them again, which costs work but does no harm.
+// Redrive connects with cfg.Brokers, cfg.Kafka and cfg.Token.
 func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 	byTopic := map[string][]broker.Record{}
 	var topics []string

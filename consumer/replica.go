@@ -59,17 +59,19 @@ func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx c
 	return nil
 }
 
-// orderedPositionGroup is the key for grouping a batch's messages by delay and replication domain.
-// Within one group, the WAL or binlog positions are in ascending order, and replicas apply them in
-// that order. So it is enough to wait for the last position of each group.
+// orderedPositionGroup identifies a group of messages whose WAL or binlog positions ascend within a
+// batch. A replica applies them in that order, so it is enough to wait for the last position of
+// each group. Delayed redeliveries carry older positions than the messages around them, so each
+// delay forms a separate group.
 type orderedPositionGroup struct {
-	delay  time.Duration // 0 for instant messages
+	delay  time.Duration // 0 unless the message is a delayed redelivery
 	domain string        // MariaDB replication domain; domains are applied in parallel
 }
 
 // logPositionsReplicaMustReach returns the WAL or binlog positions that a replica must reach to
-// have all changes in batch. For Postgres and MariaDB, that is the last position for each delay and
-// replication domain. For MySQL, it is a single GTID set.
+// have all changes in the batch. For MySQL, that is a single GTID set. For Postgres and MariaDB,
+// the messages are split into groups with ascending positions, and each group's last position is
+// returned.
 func logPositionsReplicaMustReach(batch []kafkasync.Message) (positions []string) {
 	at := map[orderedPositionGroup]int{} // the index in positions
 	for i := range batch {

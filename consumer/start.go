@@ -17,10 +17,10 @@ import (
 // that joins a new group with Latest may receive messages from up to this long before the start.
 const skew = time.Second
 
-// offsetCommitMetadata is the metadata committed with each offset. A change of id shows that the
-// topic was recreated. count decides where a partition without a committed offset starts. If its
-// number is below count, it existed when the group started, and is read from the group's start
-// time. Otherwise it was added later, and is read from its beginning.
+// offsetCommitMetadata is the metadata committed with each offset. The topic ID reveals whether the
+// topic was recreated. The other fields determine where to start in a partition that has no
+// committed offset. A partition that existed when the group first read the topic is read from the
+// group's start time. A partition that was added later is read from its beginning.
 type offsetCommitMetadata struct {
 	id    string // topic ID
 	count int64  // the topic's partition count when the group first read it
@@ -61,9 +61,10 @@ func commitMetadataByTopic(found []group.Partition) map[string]offsetCommitMetad
 	return known
 }
 
-// choosePartitionStartPoint decides where reading a partition starts: at the committed offset if
-// there is one, at start if the topic is new to the group, and at the beginning if the partition
-// was added later. metadataByTopic comes from commitMetadataByTopic.
+// choosePartitionStartPoint decides where to start reading a partition. Normally that is the
+// committed offset. If the group has never read the topic, Config.Start decides. A partition that
+// was added to the topic later is read from its oldest message. metadataByTopic comes from
+// commitMetadataByTopic.
 func choosePartitionStartPoint(p *group.Partition, metadataByTopic map[string]offsetCommitMetadata, partitionCount int64, start Start, now time.Time) startPoint {
 	origin, found := metadataByTopic[p.Topic]
 	b := startPoint{offset: p.Committed, meta: offsetCommitMetadata{id: p.ID, count: origin.count, from: origin.from}}
@@ -85,8 +86,10 @@ func choosePartitionStartPoint(p *group.Partition, metadataByTopic map[string]of
 		}
 		return b
 	}
-	// Another process has started on this topic, and may have died before committing this
-	// partition. Use that process's start time; starting now would skip what was published since.
+	// The group has committed offsets for this topic, but not for this partition. The process that
+	// first read the topic may have died before committing all partitions. Read from the time that
+	// it saved in the commit metadata. Applying Latest again would skip the messages published
+	// since that time.
 	if int64(p.Number) < origin.count && origin.from > 0 {
 		b.since = time.UnixMilli(origin.from)
 		if start.latest {
@@ -143,11 +146,12 @@ func (c Config) messagesExpiredError(g *Gap, found []group.Partition) error {
 	}
 }
 
-// lastRead is what this process remembers about a partition that it has released.
+// lastRead records how far this process had read a partition when the partition was revoked or
+// closed. It is used if the process opens the partition again.
 type lastRead struct {
-	offset        int64     // all messages before this offset were done
+	offset        int64     // all messages before this offset were handled
 	outOfRange    bool      // the next offset was out of range
-	newest        time.Time // timestamp of the last record taken; zero if none
+	newest        time.Time // timestamp of the last record read; zero if none
 	onGapCalledAt time.Time // when OnGap was called for the last accepted gap; zero if none
 }
 
@@ -156,7 +160,8 @@ type lastRead struct {
 // librdkafka finds the next offset out of range. By the time the partition restarts, the log may
 // have grown past that offset again, with records that were never read (KIP-320).
 func (l *lastRead) rewindTimeAfterLogTruncation(f *group.Partition) time.Time {
-	// A committed offset above l.offset means that another process has read further since.
+	// Do not rewind if the committed offset is beyond the point where this process stopped: another
+	// process has read the partition in the meantime.
 	if !l.outOfRange || l.newest.IsZero() || f.Committed > l.offset {
 		return time.Time{}
 	}
@@ -248,8 +253,9 @@ func (m *groupMember) resolveStartTime(ctx context.Context, f *group.Partition, 
 	return nil
 }
 
-// startLostMessagesCallback calls Config.OnGap in a goroutine, for one gap at a time. As with a
-// handler, only the partition waits, so the application may refresh its store before it returns.
+// startLostMessagesCallback calls Config.OnGap in a goroutine, unless another such call is still
+// running. Only the partition that lost messages is paused during the call. OnGap can therefore do
+// slow work, such as reloading the application's data.
 func (m *groupMember) startLostMessagesCallback(ctx context.Context, p *partition) {
 	all := slices.AppendSeq(slices.Collect(maps.Values(m.Partitions)), maps.Values(m.lingering))
 	if slices.ContainsFunc(all, func(p *partition) bool { return p.busy && p.gap != nil }) {
@@ -290,9 +296,9 @@ func (m *groupMember) isMessageLossAlreadyHandled(ctx context.Context, f *group.
 		return false, nil
 	}
 	newer, err := m.group.OffsetAtTime(ctx, f.Topic, f.Number, asked.Add(-skew))
-	// newer is the offset of the first message published since OnGap was last called. Unless an
-	// older message still exists, retention may also have deleted messages published after that
-	// call, so OnGap must be called again.
+	// Check whether the oldest remaining message was published before the last OnGap call. If so,
+	// all deleted messages were too, and that call has covered them. If not, retention may have
+	// deleted messages published after the call, so OnGap must be called again.
 	if err != nil || newer <= f.Begin {
 		return false, err
 	}

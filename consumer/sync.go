@@ -41,10 +41,11 @@ type Sync[K comparable, Row any] struct {
 	// lower than the argument. It is called once for each partition of the topic. If Truncate is
 	// nil, Sync reports every TRUNCATE message as failed.
 	Truncate func(ctx context.Context, version int64) error
-	// Stale returns ids that are stored with a lower version, a few thousand at a time. At the end
-	// of a backfill, Sync loads these rows and upserts or deletes them, and calls Stale again until
-	// it returns no new id: it must see what Upsert and Delete have written. This removes rows that
-	// were deleted without a message. Without Stale these rows stay, and Sync logs a warning.
+	// Stale returns the ids of stored rows whose version is lower than the argument, a few thousand
+	// at a time. At the end of a backfill, Sync reloads these rows and upserts or deletes them,
+	// which removes rows that were deleted without a message. Sync repeats this until Stale returns
+	// no new id, so Stale's result must reflect earlier Upsert and Delete calls. If Stale is nil,
+	// such rows stay in the store, and Sync logs a warning.
 	Stale func(ctx context.Context, version int64) ([]K, error)
 }
 
@@ -52,9 +53,11 @@ type Sync[K comparable, Row any] struct {
 type Item[K comparable, Row any] struct {
 	ID      K
 	Row     Row
-	Version int64 // Message's version; for a row from Stale, the backfill's start version
-	// Message is the message that made Sync load the row. For a row listed by Sync.Stale, that is
-	// the backfill's last message. If only this row cannot be written, return Failed(Message, err).
+	Version int64 // the version to store with the row
+	// Message is the Kafka message that caused this upsert. To report that this row failed while
+	// the others succeeded, return Failed(Message, err) from Upsert. During the cleanup after a
+	// backfill (see Sync.Stale), Message is the backfill's last message, and Version is the version
+	// at which the backfill started.
 	Message kafkasync.Message
 }
 
@@ -62,8 +65,9 @@ type Item[K comparable, Row any] struct {
 type Ref[K comparable] struct {
 	ID      K
 	Version int64
-	// Message is the message that made Sync look for the row. For a row listed by Sync.Stale, that
-	// is the backfill's last message. If only this deletion fails, return Failed(Message, err).
+	// Message is the Kafka message that caused this delete. To report that this row failed while
+	// the others succeeded, return Failed(Message, err) from Delete. During the cleanup after a
+	// backfill (see Sync.Stale), Message is the backfill's last message.
 	Message kafkasync.Message
 }
 
@@ -277,7 +281,7 @@ func (r *changedRows[K]) missingIDsToLoadAgain(loaded func(id K) bool) []K {
 const staleRowsPerLoad = 1000
 
 // syncChangedAndStaleRows loads the changed rows and writes them to the store. If one of the
-// messages ends a backfill, apply also rechecks the stored rows that are older than the backfill.
+// messages ends a backfill, it also rechecks the stored rows that are older than the backfill.
 func (s Sync[K, Row]) syncChangedAndStaleRows(ctx context.Context, rows *changedRows[K]) error {
 	err := s.syncRows(ctx, rows)
 	if rows.sweep == nil || !isNilOrPerMessageFailure(err) {
@@ -316,14 +320,14 @@ func warnStaleRowsRemain(ctx context.Context, table string) {
 // row. It deletes only rows that the primary does not have, so it may safely run before the
 // backfill's messages in other partitions are handled.
 func (s Sync[K, Row]) reloadRowsOlderThanBackfill(ctx context.Context, m kafkasync.Message) error {
-	// Every row below is synced as if m were its message. After deduplication, m may be an insert
-	// or update, and for those syncRows waits and loads missing rows a second time. Mark m as a
-	// backfill message to avoid that.
+	// syncRows needs a message for each row, so all reloaded rows share the backfill's last
+	// message. Deduplication may have merged that message into an insert or update. Reset its
+	// operation, or syncRows would wait and load each missing row a second time.
 	m.Op = kafkasync.Refreshed
-	// Write the rows with the version at which the backfill started. That version is high enough
-	// that Stale no longer returns the rows, and low enough that any later message overwrites them.
-	// A later message may be waiting in another partition, and the row loaded now may come from a
-	// replica that lacks its change.
+	// Write the reloaded rows with the version at which the backfill started. With a lower version,
+	// they would still count as stale. With a higher version, the store could reject a later change
+	// that is still waiting in another partition. That change would be lost if the row was reloaded
+	// from a lagging replica.
 	m.Seq = m.Sweep
 	before := map[K]bool{}
 	var failed error // Failed errors, which do not stop the other rows
@@ -336,9 +340,9 @@ func (s Sync[K, Row]) reloadRowsOlderThanBackfill(ctx context.Context, m kafkasy
 		if len(fresh) == 0 {
 			return failed
 		}
-		// The loop ends when Stale returns only ids that are in before. Without failures, it is
-		// enough to keep the ids of the last round. A failed row keeps its old version and can
-		// reappear in any round, so after a failure, keep the ids of all rounds.
+		// Remember the ids, because the loop ends when s.Stale returns no new id. Normally the ids
+		// of the last iteration are enough. But a row whose write failed stays stale and can be
+		// returned again at any time, so keep all ids after a failure.
 		if failed == nil {
 			clear(before)
 		}

@@ -45,7 +45,9 @@ func (m *inMemoryBroker) Join(context.Context) (joined group.Client, missing []s
 	return m.group().Join(Partitions*len(m.topics), m.injectCommitError), nil, nil
 }
 
-// injectCommitError is the hook around each of the member's Kafka calls. It injects commitErr.
+// injectCommitError lets a test make offset commits fail. The fake Kafka client calls it for each
+// operation, and passes the operation's name. It returns m.commitErr for a commit, and nil for any
+// other operation.
 func (m *inMemoryBroker) injectCommitError(point string) error {
 	if !strings.HasPrefix(point, "Committing") {
 		return nil

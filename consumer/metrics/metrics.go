@@ -22,8 +22,9 @@ type collector struct {
 //
 //	registry.MustRegister(metrics.Of("indexer", c))
 //
-// name becomes the label "consumer"; it should be Config.Name. The collector has no lag, because a
-// process knows only its own partitions: use consumer.Lag or an exporter for consumer groups.
+// The name argument becomes the label "consumer", and should be Config.Name. The collector exports
+// no lag metric, because a process knows only its own partitions. To monitor lag, use consumer.Lag
+// or an exporter for consumer groups.
 func Of(name string, c *consumer.Consumer) prometheus.Collector {
 	describe := func(what, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("kafkasync_consumer_"+what, help, labels, prometheus.Labels{"consumer": name})
