@@ -54,10 +54,11 @@ type Message struct {
 	Delay   time.Duration
 	Delayed time.Duration // on a delay message: the delay that has passed; else 0
 
-	// Sweep is a sequence number that lets consumers purge deleted rows. It is set only on the
-	// message that ends the backfill (snapshot) of a whole table, and 0 on all others. The backfill
-	// has sent each existing row with a Seq above Sweep. So a row that a consumer has stored with a
-	// lower Seq may no longer exist in the database, and should be checked.
+	// Sweep lets consumers purge rows that were deleted without a message. It is 0 except on the
+	// last message of a backfill (snapshot) of a whole table. There it is the value of Seq at which
+	// the backfill started. The backfill has sent every existing row with a Seq above Sweep. So if
+	// a consumer's copy of a row still has a Seq below Sweep, the row may no longer exist in the
+	// database, and should be checked.
 	Sweep int64
 	// For names the consumer that a backfill is meant for; all others skip the message. "" means
 	// all consumers.

@@ -7,11 +7,12 @@ import "time"
 type Pair struct {
 	Topic string
 	Delay time.Duration
-	// ID is Kafka's id of the topic. A topic that is deleted and recreated gets a new id. "" if the
-	// brokers have no ids.
+	// ID is the topic ID assigned by Kafka, which changes if the topic is deleted and recreated. It
+	// is empty if the brokers do not support topic IDs.
 	ID string
-	// Ends holds the end offset of each partition at the time this Pair was created. No earlier
-	// message needs to be resent after Delay. The offset is 0 for a partition that had no leader
-	// then. A partition beyond the length of Ends was added later, and is read from its beginning.
+	// Ends holds each partition's end offset at the time when delayed redelivery was enabled for
+	// the topic. Messages below these offsets need not be sent a second time. The offset is 0 for a
+	// partition that had no leader at that time. A partition without an entry was added later, and
+	// is read from its beginning.
 	Ends []int64
 }

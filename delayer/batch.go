@@ -62,10 +62,10 @@ func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 	}
 }
 
-// add appends a message, and returns false if the batch is full. If the batch already has a message
-// for the same row, the older of the two is dropped; the order of the rest does not change. A
-// message with the field For is exempt. Only the named consumer reads it, so it cannot replace a
-// message that all consumers need.
+// add appends a message, or returns false if the batch is full. If the batch already has a message
+// for the same row, the older of the two is dropped, and the rest keep their order. A message
+// addressed to a single consumer (Message.For) is not deduplicated. Other consumers skip such a
+// message, so it must not replace one that they need.
 func (b *batch) add(msg *waitingMessage, at due) bool {
 	size := sizeOf(&msg.Message)
 	b.full = b.full || b.hasProbe && b.probe || len(b.messages) > 0 && b.size+size > batchBytes

@@ -197,11 +197,11 @@ func countPartitions(topics map[string]*kafkasync.Pair) int {
 // These aliases remain only for compatibility with the first release. No function of this package
 // uses them.
 type (
-	// Group was exported by the first release.
+	// Group is a member of a Kafka consumer group.
 	//
 	// Deprecated: it is not needed to use a Delayer.
 	Group = group.Member
-	// Membership was exported by the first release.
+	// Membership is an interface for subscribing to topics and receiving consumer group events.
 	//
 	// Deprecated: it is not needed to use a Delayer.
 	Membership = group.Events
@@ -209,15 +209,15 @@ type (
 	//
 	// Deprecated: it is not needed to use a Delayer.
 	Holder = group.Holder
-	// Feed was exported by the first release.
+	// Feed is a reader of the records of one partition.
 	//
 	// Deprecated: it is not needed to use a Delayer.
 	Feed = group.PartitionReader
-	// Offsets was exported by the first release.
+	// Offsets is an interface for fetching partition offsets from the brokers.
 	//
 	// Deprecated: it is not needed to use a Delayer.
 	Offsets = group.Offsets
-	// Partition was exported by the first release.
+	// Partition holds a partition's start, end and committed offsets.
 	//
 	// Deprecated: it is not needed to use a Delayer.
 	Partition = group.Partition

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// pollEvery is how often the member looks for new records; no delay is shorter than a second.
+	// pollEvery is how often to check for new records. It is well below one second, the shortest
+	// redelivery delay that can be configured.
 	pollEvery = 50 * time.Millisecond
 	// idlePollEvery replaces pollEvery once no record has arrived for idleAfter.
 	idlePollEvery, idleAfter = 500 * time.Millisecond, 2 * time.Second
@@ -60,11 +61,12 @@ type groupMember struct {
 	acked    <-chan *batch
 	batch    *batch
 	inFlight bool // the publisher has the batch
-	// A message with a broker timestamp was acknowledged, so the broker clock is known.
+	// This flag is set once Kafka has acknowledged a resent message on a LogAppendTime topic. The
+	// timestamp in that acknowledgement tells this node the time on the brokers' clock.
 	probed bool
 
 	unread      int // consecutive offset polls that found a partition without a reader
-	unconfirmed int // consecutive offset polls that found the membership in need of confirmation
+	unconfirmed int // consecutive offset polls with work pending but no recent successful commit
 }
 
 // run subscribes to the topics and calls runEventLoopIteration until ctx ends or an error occurs.

@@ -34,7 +34,7 @@ type partition struct {
 	// safe is the timestamp to resume from if the broker loses the end of its log, for example in
 	// an unclean leader election. All records with an older timestamp have been processed.
 	safe          int64
-	afterTruncate bool // the last message taken is followed by a truncate
+	afterTruncate bool // a table TRUNCATE was read after the last message to resend
 }
 
 const (
@@ -47,8 +47,9 @@ const (
 func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 	sum := 0
 	var err error
-	// Limit the number of reads, so that other partitions get their turn. Waiting for full buffers
-	// is not enough: records that need no resending are skipped and take up no buffer.
+	// Stop after a fixed number of reads, so that other partitions get their turn. The buffers
+	// alone do not bound the loop, because records that need no resending are skipped and never
+	// fill them.
 	for turns := 0; len(p.chunks) < chunksHeld && turns < takesInARow && !p.outOfRange && !p.stopped; turns++ {
 		c := m.newChunk()
 		c.reset(p.afterTruncate)
@@ -60,9 +61,10 @@ func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 				unreadable = fmt.Errorf("offset %d: %w", r.Offset, problem)
 			}
 		})
-		// Read the clock after the records, not before. A message is resent at the latest one delay
-		// after c.readAt, so c.readAt must not be earlier than the time the record was written.
-		// That could happen if the process read the clock, was paused, and then read the records.
+		// Read the clock after the records, not before. A message becomes due no later than
+		// c.readAt plus the delay. If the clock were read first and the process then paused,
+		// c.readAt could be earlier than the time the record was written, and the message would be
+		// resent too early.
 		c.readAt = m.clock.readNodeAndBrokerTime().node
 		if unreadable != nil {
 			m.status.logUndecodableRecord(p.position.Topic, p.position.Partition, unreadable)
@@ -140,8 +142,9 @@ func (p *partition) releaseAckedBuffers() (free []*messageChunk) {
 	return free
 }
 
-// nextDueTime returns when the first unbatched message is due (0 if there is none), and the
-// milliseconds until then (0 if it is already due).
+// nextDueTime returns when the next waiting message is due to be resent, and the milliseconds left
+// until then (0 if it is already due). Messages that are already being published do not count. Both
+// results are 0 if no message is waiting.
 func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) {
 	h, c := p.firstUnbatchedMessage()
 	if h == nil {
@@ -157,8 +160,9 @@ func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) 
 // offsetToCommit returns the offset to commit, with its metadata. topicHasDelay is false if the
 // topic is no longer configured with this delay.
 func (p *partition) offsetToCommit(delay int64, now clockReading, topicHasDelay bool) rdkafka.Position {
-	// Cap the timestamp at the current time. If the broker loses the end of its log, reading
-	// resumes at this timestamp, and a timestamp in the future would skip records.
+	// commitMeta.at is the record timestamp from which reading resumes if the broker loses the end
+	// of its log. Cap it at the current time, because resuming from a time in the future would skip
+	// records.
 	n := commitMeta{id: p.id, end: max(p.end, p.taken), at: min(p.safe, now.node, now.broker), truncated: p.outOfRange}
 	n.next, _ = p.nextDueTime(delay, now)
 	n.released = !topicHasDelay && n.next == 0
@@ -167,9 +171,9 @@ func (p *partition) offsetToCommit(delay int64, now clockReading, topicHasDelay 
 	return position
 }
 
-// messageChunk buffers the messages to resend from one read of a partition (PartitionReader.Take),
-// in order, and the offset at which that read ended. The messages point into the memory of the
-// field records.
+// messageChunk holds the result of one read from a partition: the messages that must be resent, in
+// order, and the offset at which the read ended. The messages are not copies: they point into the
+// memory of messageChunk.records.
 type messageChunk struct {
 	records rdkafka.Records
 	held    []waitingMessage
@@ -200,13 +204,14 @@ type due struct {
 type waitingMessage struct {
 	kafkasync.Message
 
-	written       int64 // record timestamp in Unix milliseconds, at most never
+	written       int64 // record timestamp in Unix milliseconds, at most farFutureTimestamp
 	appended      bool  // the broker has set the timestamp (LogAppendTime)
 	afterTruncate bool  // follows a truncate, so it must not collapse with earlier messages
 }
 
-// The constant never is used as the timestamp of a record that has none. Such a message becomes due
-// one delay after it was read. The value is small enough that adding a delay cannot overflow.
+// This far-future timestamp stands in for a missing record timestamp. Such a message becomes due
+// when the delay has passed since it was read. The value is small enough that adding a delay cannot
+// overflow.
 const never = 1 << 60
 
 // dueTime returns when a message is due, and whether it is due now. Normally that is the record's

@@ -27,7 +27,8 @@ type offsetPoller struct {
 	contact  group.LostBrokerDetector
 }
 
-// backlog describes the messages that wait in a topic. Its fields are those of Counts.
+// backlog describes the messages of a topic that have yet to be resent. See the exported type
+// Counts for the meaning of each field.
 type backlog struct {
 	waiting int64
 	next    time.Time
@@ -108,9 +109,10 @@ func hasMessageToResend(p group.Partition) bool {
 	return ok && n.id == p.ID && n.next != 0
 }
 
-// stopMemberIfClientUnusable stops the member if its clients must be replaced: either the
-// certificates were renewed after the clients were created, or the member's client has permanently
-// lost its brokers although the admin client still reaches Kafka.
+// stopMemberIfClientUnusable ends the consumer group session if only a new connection to Kafka can
+// fix err. There are two such cases. The TLS certificate files may have been renewed, and
+// librdkafka does not reload them. Or the Kafka consumer may have permanently lost its brokers,
+// although a separate admin client still reaches them.
 func (s *offsetPoller) stopMemberIfClientUnusable(ctx context.Context, err error) {
 	if renewed := s.files.ErrorIfChangedOnDisk(s.cfg.explainKafkaError(err)); renewed != nil {
 		s.stopMember(renewed)

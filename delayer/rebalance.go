@@ -56,9 +56,10 @@ func (m *groupMember) offsetsToCommit(partitions []*partition) []rdkafka.Positio
 	for i, p := range partitions {
 		used := known[p.position.Topic] != nil
 		if positions[i] = p.offsetToCommit(m.delay, now, used); used && p.topicMissing {
-			// librdkafka fails the whole commit if a topic is missing, and revoking the topic's
-			// partitions takes a few seconds. Omit them, so that commits can still confirm the
-			// membership.
+			// Leave the partitions of a deleted topic out of the commit, or librdkafka would fail
+			// the whole commit until they are revoked, a few seconds later. Commits must keep
+			// succeeding, because this node resends messages only while a recent commit proves that
+			// it is still in the group.
 			positions[i].Offset = -1
 		}
 	}

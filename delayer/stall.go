@@ -21,9 +21,10 @@ const (
 // offsetPoll is the result of one periodic fetch of the group's committed and end offsets.
 // offsetPoller sends it to the groupMember's goroutine.
 type offsetPoll struct {
-	partitions []group.Partition  // of all topics with the delay
+	partitions []group.Partition  // of all topics that this delayer reads
 	unclaimed  []rdkafka.Position // stalled partitions not assigned to another member
-	// Why the clients must be replaced; if set, the other fields are empty.
+	// If this error is set, the group member must stop and reconnect to Kafka, and the other fields
+	// are empty.
 	ended error
 }
 

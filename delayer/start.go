@@ -26,16 +26,17 @@ type commitMeta struct {
 	// next owner of the partition could not detect that itself, because by then the log may have
 	// grown past the committed offset again, with different records.
 	//
-	// The flag is encoded by making end negative. Older releases tolerate that: they use end only
-	// to count lost messages, and count none.
+	// In the commit metadata, this flag is stored by making the end offset negative. Older releases
+	// tolerate that: they use the end offset only to count lost messages, and then count none.
 	truncated bool
 
-	// released is true if, at the time of the commit, the topic was no longer configured with this
-	// delayer's delay and no message was waiting to be resent. If that delay is configured again
+	// released is true if, when the offset was committed, this redelivery delay had been removed
+	// from the topic's config and no message was left to resend. If the delay is configured again
 	// later, the records written in the meantime can be skipped.
 	//
-	// The flag is encoded as an extra number after end, at and next. Older releases cannot parse
-	// such metadata, so they ignore it and resume at the committed offset.
+	// In the commit metadata, this flag is stored as an optional fourth number. Older releases
+	// cannot parse metadata with four numbers, so they ignore it and resume at the committed
+	// offset.
 	released bool
 }
 
@@ -62,7 +63,8 @@ func parseCommitMeta(text string) (n commitMeta, ok bool) {
 	return n, ok
 }
 
-// startPoint is where reading a partition starts, and why, if that is not the committed offset.
+// startPoint says where to start reading a partition. If that is not the committed offset, it also
+// gives the reason.
 type startPoint struct {
 	offset int64
 	since  time.Time // if set, start at the first record at or after this time
@@ -82,29 +84,30 @@ const (
 	expired // the group has committed nothing, or its offsets have expired
 )
 
-// expiredAge helps to explain why a group has no committed offset. Either the offset has expired,
-// or the topic's delay was configured only recently. An expired offset is reported only if the
-// partition has records to read that are older than the delay plus expiredAge.
+// expiredAge is how long a record must be overdue for resending before the delayer warns that the
+// group's committed offset has expired. A missing offset alone does not justify the warning,
+// because a topic whose redelivery was only just configured has none either.
 const expiredAge = time.Hour
 
 // chooseStartOffset decides at which offset reading a partition starts. Normally that is the
 // committed offset.
 //
-// Without a committed offset, reading starts where the partition ended when the topic's delay was
-// configured (pair.Ends). The same applies if the delay was removed from the config and later added
-// again. A partition that was created after the delay was configured starts at its beginning.
+// Without a committed offset, reading starts where the partition ended when delayed redelivery was
+// enabled for the topic (pair.Ends). The same applies if redelivery was disabled and later enabled
+// again. A partition that was added after that point is read from its beginning.
 //
-// outOfRange means that a member hit an offset that no longer existed. A truncated log may have
-// grown past that offset again since.
+// Set outOfRange if an earlier fetch failed with "offset out of range". The log is then treated as
+// truncated, even if it has since grown past the committed offset again.
 func chooseStartOffset(p group.Partition, pair *kafkasync.Pair, outOfRange bool) startPoint {
 	if p.Committed < 0 {
 		return startOffsetIfNoneCommitted(p, pair)
 	}
 	n, hasMeta := parseCommitMeta(p.Note)
 	if n.released {
-		// The delay was removed from the config and may have been added again, so skip to where it
-		// was added. But never move backwards: a node that has not yet seen the removal may briefly
-		// own the partition, and its pair still has the much older offset from the first time.
+		// Redelivery was disabled for this topic, and may have been enabled again. Skip to the
+		// offset at which it was last enabled, but never move backwards. A node with an outdated
+		// config may briefly own the partition, and that node knows only the much older offset at
+		// which redelivery was first enabled.
 		p.Committed = max(p.Committed, endOffsetWhenDelayWasConfigured(&p, pair))
 	}
 	switch {
@@ -235,7 +238,8 @@ func (r *offsetResetReport) add(f *group.Partition, s startPoint) {
 	r.topics[key].reread += f.End - s.offset
 }
 
-// log counts the lost messages in the status and logs the report.
+// log writes one warning per topic and cause. It also adds the number of lost messages to the
+// delayer's status counters.
 func (r *offsetResetReport) log(ctx context.Context, m *groupMember) {
 	order := slices.SortedFunc(maps.Keys(r.topics), func(a, b reportKey) int {
 		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.cause, b.cause))
