@@ -45,8 +45,8 @@ type backfillMessages struct {
 // receivedTransaction holds the messages of one transaction.
 type receivedTransaction struct {
 	times         map[string]int    // how often each payload has arrived
-	first         []receivedMessage // the first instant messages
-	delayMessages []receivedMessage // the first delay messages
+	first         []receivedMessage // the earliest few messages, for display
+	delayMessages []receivedMessage // the earliest few delayed redeliveries, for display
 	last          time.Duration     // from the commit until every row had a message
 }
 
@@ -129,9 +129,10 @@ func (l *messageLog) backfillProgress() (rows int, first []receivedMessage, over
 	return len(l.existing.rows), l.existing.first, l.existing.swept
 }
 
-// recordLeaderKillPosition records the end of the WAL or binlog just before the leader is killed.
-// The demo uses it to time the failover. The killed leader cannot have sent a duplicate, or a
-// message with a later position, so the first such message shows that another node has taken over.
+// recordLeaderKillPosition records the end of the WAL or binlog just before the leader is killed,
+// so that the demo can time the failover. Two kinds of message show that a new leader has taken
+// over. One is a change after this position, which the old leader never saw. The other is a
+// duplicate, which arises only when a new leader resumes from the last checkpoint.
 func (l *messageLog) recordLeaderKillPosition(position uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -146,12 +147,11 @@ func (l *messageLog) failoverTime() time.Time {
 }
 
 // updatePendingRedeliveryCount updates l.rowsAwaitingRedelivery for a received message. kafkasync
-// sends each message again after a delay, and that field is the number of rows whose newest message
-// has not arrived that second time yet. The second copy of an older message does not reduce the
-// number.
+// sends a second copy of each message after a delay. A row is counted from the arrival of its
+// newest message until the arrival of that message's second copy.
 //
-// Messages that will not be sent again are ignored. A backfill sends such messages once it has run
-// for longer than the delay.
+// Messages for which no second copy is announced are ignored. Most backfill messages are of this
+// kind.
 func (l *messageLog) updatePendingRedeliveryCount(m *kafkasync.Message) {
 	if m.Delay == 0 && m.Delayed == 0 {
 		return
@@ -227,7 +227,7 @@ func (l *messageLog) receivedTransactionsFor(c *change) []*receivedTransaction {
 // not counted.
 type deliveryTally struct {
 	rows       int // the number of changed rows
-	messages   int // the number of instant messages
+	messages   int // the number of messages received
 	repeated   int // how many of them were duplicates
 	lost       int // the number of rows without a message
 	unexpected int // the number of messages about rows that were not changed

@@ -63,8 +63,8 @@ func (m *mysql) createShopDatabase(ctx context.Context, rows int) (err error) {
 	return nil
 }
 
-// generateRowsQuery returns a query that generates rows products. It avoids a recursive CTE,
-// because the server limits recursion depth.
+// generateRowsQuery returns a query that generates the given number of product rows. It avoids a
+// recursive CTE, because the server limits recursion depth.
 func generateRowsQuery(rows int) string {
 	digit := "(SELECT 0 d UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 UNION ALL SELECT 4 UNION ALL SELECT 5" +
 		" UNION ALL SELECT 6 UNION ALL SELECT 7 UNION ALL SELECT 8 UNION ALL SELECT 9)"
@@ -178,8 +178,9 @@ func (m *mysql) nextTransactionNumber(ctx context.Context) (uint64, error) {
 	return n + 1, err
 }
 
-// logPositionPublishedUpTo returns the number after the checkpoint's last transaction. Unlike
-// Postgres, these servers keep no confirmed position.
+// logPositionPublishedUpTo returns the transaction number of the checkpoint's GTID, plus one. It
+// relies on the checkpoint because MySQL and MariaDB, unlike Postgres, do not track how far a
+// replication client has read.
 func (m *mysql) logPositionPublishedUpTo(_ context.Context, checkpoint string) (uint64, error) {
 	n, err := parseGTID(checkpoint)
 	return n + 1, err

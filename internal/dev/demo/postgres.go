@@ -161,7 +161,7 @@ func (p *postgres) logPositionPublishedUpTo(ctx context.Context, _ string) (uint
 	return parseLSN(lsn)
 }
 
-// parseLSN parses an LSN in the form of the header "pos".
+// parseLSN parses a Postgres LSN in its text form, such as "0/16B3748".
 func parseLSN(text string) (uint64, error) {
 	var high, low uint32
 	if n, err := fmt.Sscanf(text, "%X/%X", &high, &low); err != nil || n != 2 {

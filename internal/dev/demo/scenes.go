@@ -123,9 +123,10 @@ const killAt = 0.25
 // killLeader kills the leader while it publishes a large transaction, and leaves it down.
 func (d *demo) killLeader(ctx context.Context) error {
 	d.screen.printTitle("kill -9 of the leader, in the middle of a larger update")
-	// Measure the progress by the number of records in the broker. The demo's consumer may lag so
-	// far behind that the whole update would be published before the kill. Delayed redeliveries of
-	// the update do not distort the number, because none is due yet.
+	// The leader must be killed while the UPDATE below is only partly published. Track the progress
+	// by counting the records in the broker. Counting in the demo's consumer would not work: it may
+	// lag so far that publishing has finished by the time it sees enough messages. Delayed
+	// redeliveries of the UPDATE do not distort the count, because none is due yet.
 	before := d.stack.countTopicRecords()
 	bulk, err := d.execAndPrint(ctx, "UPDATE products SET price = price * 0.9")
 	if err != nil {

@@ -115,8 +115,9 @@ func (d *demo) awaitMessagesForChangedRows(ctx context.Context, c *change) error
 	return nil
 }
 
-// awaitCheckpointCaughtUp waits until the nodes have nothing left to publish: until the position
-// confirmed to Postgres, or the pipeline's checkpoint, is past all messages that have arrived.
+// awaitCheckpointCaughtUp waits until kafkasync's saved log position is past every message that the
+// demo's consumer has received. On Postgres, it checks the replication slot's confirmed position.
+// On MySQL and MariaDB, it checks the pipeline's checkpoint.
 func (d *demo) awaitCheckpointCaughtUp(ctx context.Context) error {
 	var failed error
 	ok, err := pollUntil(ctx, func() (bool, int) {

@@ -51,7 +51,8 @@ func startCleanupProcess(signal, dir string, laterCleanupPipes ...*os.File) (*cl
 	cmd := exec.Command("/bin/sh", "-c", guardScript, "devstack-guard", signal, dir) //nolint:noctx // it must outlive every context
 	cmd.Stdin, cmd.ExtraFiles = r, laterCleanupPipes
 	cmd.Dir = "/"
-	// In its own session, neither Ctrl-C nor a signal to our process group reaches the guard.
+	// Run the cleanup process in a new session, so that neither Ctrl-C nor a signal to our process
+	// group kills it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	err = cmd.Start()
 	if closed := r.Close(); err == nil {
@@ -63,7 +64,7 @@ func startCleanupProcess(signal, dir string, laterCleanupPipes ...*os.File) (*cl
 	return &cleanupProcess{cmd: cmd, pipe: w}, nil
 }
 
-// clearServerPID tells the guard that its server has ended.
+// clearServerPID tells the cleanup process that the server has exited and need not be stopped.
 func (g *cleanupProcess) clearServerPID() error {
 	if _, err := g.pipe.WriteString("\n"); err != nil {
 		return fmt.Errorf("telling the guard that the server ended: %w", err)

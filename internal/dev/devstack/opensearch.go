@@ -37,8 +37,9 @@ func openSearchEngine() searchEngine {
 	return searchEngine{name: "OpenSearch", prefix: "OPENSEARCH", dirName: dirName, home: filepath.Join(dirName, "libexec", "opensearch"), jvm: dirName}
 }
 
-// searchEngineInstallDir returns the directory of the installed programs, which the user nobody can
-// read.
+// searchEngineInstallDir returns the directory in which the search engines are installed. For root,
+// it is outside the home directory, because the unprivileged Unix account "nobody" needs read
+// access.
 func searchEngineInstallDir() (string, error) {
 	if os.Geteuid() == 0 {
 		return "/var/cache/kafkasync", nil

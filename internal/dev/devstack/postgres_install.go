@@ -133,8 +133,8 @@ func (r postgresRelease) installed() bool {
 	return err == nil && exists(dir)
 }
 
-// binDirForVersion returns the directory with the programs of an installed version; "" is that of
-// the system.
+// binDirForVersion returns the bin directory of an installed Postgres version. An empty version
+// selects the system's own Postgres installation.
 func binDirForVersion(version string) (string, error) {
 	if version == "" {
 		return postgresBinDir()

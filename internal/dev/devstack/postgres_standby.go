@@ -69,8 +69,8 @@ func (p *Postgres) startAsStandby(ctx context.Context, primary *Postgres, settin
 	return p.startOnFreePort(ctx)
 }
 
-// conninfo returns the connection string of a standby for p. Only the synchronization
-// of slots needs the database in it.
+// conninfo returns the connection string that a standby uses to connect to this server. It includes
+// dbname only because the synchronization of replication slots requires it.
 func (p *Postgres) conninfo(name string) string {
 	quote := func(v string) string {
 		return "'" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(v) + "'"

@@ -171,10 +171,11 @@ func (p *Program) Ended() <-chan struct{} {
 func (p *Program) Kill() error { return p.stopProcess(syscall.SIGKILL) }
 
 // newProgram returns a Program that is not started yet. dirGuard is the cleanup process that
-// removes the directory shared by all programs. newProgram makes it wait until this program has
+// removes the directory shared by all Programs. The removal will wait until the new Program has
 // exited.
 func newProgram(name, dir string, ready func(context.Context, []int) bool, dirGuard *cleanupProcess) (*Program, error) {
-	// SIGKILL, because a clean stop may need other servers, which end with this process too.
+	// If the current process dies, stop the Program with SIGKILL. A graceful shutdown may depend on
+	// other test servers, and those are being stopped at the same time.
 	g, err := startCleanupProcess("KILL", "", dirGuard.pipe)
 	if err != nil {
 		return nil, fmt.Errorf("preparing %s: %w", name, err)

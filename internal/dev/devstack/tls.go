@@ -220,8 +220,8 @@ func (m *MySQL) configureTLS() error {
 	)
 }
 
-// copyCertificatesFrom copies another server's CA and certificate to m, for a client that uses one
-// name for both.
+// copyCertificatesFrom copies another server's CA, certificate and keys to this server. A client
+// can then verify either server with the same host name and CA.
 func (m *MySQL) copyCertificatesFrom(other *MySQL) error {
 	for _, name := range []string{caCertFile, caKeyFile, certFile, keyFile} {
 		text, err := os.ReadFile(other.filePath(name))

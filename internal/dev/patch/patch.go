@@ -121,7 +121,7 @@ func (h hunk) apply(text string) (string, error) {
 	if h.old == "" && text != "" {
 		return "", fmt.Errorf("%s exists, and the patch creates it", h.path)
 	}
-	// The newline in front lets old match whole lines only.
+	// Prefix both strings with a newline, so that h.old matches only at the start of a line.
 	if n := strings.Count("\n"+text, "\n"+h.old); n != 1 {
 		return "", fmt.Errorf("%s has changed; these lines stand in it %d times, want once:\n%s", h.path, n, h.old)
 	}

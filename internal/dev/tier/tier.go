@@ -33,10 +33,10 @@ const (
 	// Integration holds the tests against real servers that fit no other tier. It also holds the
 	// quick mutation tests, which patch a bug into the code and expect a test to fail.
 	Integration Tier = "integration"
-	// Outage tests kill, silence or replace servers, and mostly wait for timeouts.
+	// Outage holds the tests that kill, silence or replace servers. They mostly wait for timeouts.
 	Outage Tier = "outage"
-	// Delivery tests what is shipped with the program: packages, manifests, the demo, the examples,
-	// the test servers.
+	// Delivery holds the tests of everything that is released along with the binary: packages,
+	// manifests, the demo, the examples and the test servers.
 	Delivery Tier = "delivery"
 	// Soak holds the long tests, which run nightly: those with many faults or millions of rows, and
 	// the slow mutation tests.

@@ -181,7 +181,8 @@ func (l *handshake) authenticateMySQL() error {
 	return errors.Join(client.err, server.err)
 }
 
-// mysqlPacketConn reads and writes StartRDSMySQLProxy packets. After an error it does nothing.
+// mysqlPacketConn reads and writes packets of the MySQL wire protocol. After the first error, all
+// further reads and writes do nothing.
 type mysqlPacketConn struct {
 	conn     net.Conn
 	sequence byte

@@ -31,7 +31,7 @@ const (
 )
 
 const (
-	// RetryAfter is the delay, in seconds, of RateLimited.
+	// RetryAfter is the number of seconds in the Retry-After header of a simulated 429 response.
 	RetryAfter = 7
 	// Poison is a marker: a request with a text that contains it fails with status 500, as one with
 	// a long text does in llama.cpp.

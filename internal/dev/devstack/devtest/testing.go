@@ -128,8 +128,8 @@ func goroutineStacksOfTest(test string) string {
 //
 //	func TestMain(m *testing.M) { devtest.Main(m) }
 //
-// Without Main, the guards of package devstack stop the servers, but the test process does not wait
-// for that.
+// If a package does not use Main, background cleanup processes stop the servers after the test
+// process has exited.
 func Main(m *testing.M, cleanups ...func() error) {
 	code := m.Run()
 	for _, stop := range append([]func() error{closePostgres, mysql.close, mariadb.close, kafka.close, search.close, redis.close, registry.close}, cleanups...) {

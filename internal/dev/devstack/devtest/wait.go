@@ -30,13 +30,14 @@ func pollPause(waited time.Duration) time.Duration {
 	return min(max(waited/20, 20*time.Millisecond), 250*time.Millisecond)
 }
 
-// Until is Eventually for a condition. what says what is awaited.
-func Until(t testing.TB, limit time.Duration, what string, is func() bool) {
+// Until polls a condition until it is true, and fails the test if the time limit passes first. The
+// description appears in the failure message.
+func Until(t testing.TB, limit time.Duration, description string, condition func() bool) {
 	t.Helper()
 	Eventually(t, limit, func() string {
-		if is() {
+		if condition() {
 			return ""
 		}
-		return "waited in vain: " + what
+		return "waited in vain: " + description
 	})
 }

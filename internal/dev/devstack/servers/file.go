@@ -80,8 +80,8 @@ const (
 	httpPorts     = 100
 )
 
-// freeHTTPAddress returns a free address for http.listen in the file, because another
-// kafkasync may already use the default one.
+// freeHTTPAddress returns a free address for the http.listen setting of the generated config file.
+// Another kafkasync process may already be using the default address.
 func freeHTTPAddress(ctx context.Context) (string, error) {
 	var listener net.ListenConfig
 	var last error
