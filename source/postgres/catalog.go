@@ -255,13 +255,12 @@ const relationColumnsSQL = `c.oid, n.nspname, c.relname, c.relkind::text, c.relp
 		FROM pg_attribute a
 		WHERE current_setting('server_version_num')::int >= 180000
 		  AND a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated <> ''),
-	EXISTS (` + columnListsSQL + `c.oid) OR EXISTS (` + columnListsSQL + `pg_partition_root(c.oid))`
+	c.oid ` + hasColumnList + ` OR coalesce(pg_partition_root(c.oid)::oid, c.oid) ` + hasColumnList
 
-// columnListsSQL selects the publications that have a column list for the table whose OID is
-// appended. It reads prattrs through JSON, because Postgres 14 lacks that column. With EXISTS, the
-// planner uses the index for a single table, and hashes the subquery for many tables. IN would
-// convert every published table's row to JSON in both cases.
-const columnListsSQL = `SELECT FROM pg_publication_rel r WHERE to_jsonb(r) ->> 'prattrs' IS NOT NULL AND r.prrelid = `
+// hasColumnList is an SQL predicate to append to a table's OID. Postgres 14 lacks the column
+// pg_publication_rel.prattrs, so there the name resolves to the NULL of the enclosing query.
+const hasColumnList = `IN (SELECT listed.prrelid FROM (SELECT NULL::int2vector AS prattrs) fallback,
+	LATERAL (SELECT prrelid FROM pg_publication_rel WHERE prattrs IS NOT NULL) listed)`
 
 // userTables restricts pg_class c and pg_namespace n to the tables that a rule can match. Schemas
 // named pg_* are reserved for the system and for temporary tables.
