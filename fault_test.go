@@ -59,7 +59,7 @@ func TestFault_UnwrapsToCause(t *testing.T) {
 	}
 }
 
-func TestFaultOf_SeparatesWrapperTextFromWrappedFault(t *testing.T) {
+func TestFaultOf_SplitsWrappedErrorIntoMessagePrefixAndFault(t *testing.T) {
 	gone := &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Risk: "changes", Fix: "make one; to fix: nothing", Err: io.EOF}
 	tests := []struct {
 		name  string

@@ -303,7 +303,7 @@ func TestParse_ReadsDelayInAllDurationUnits(t *testing.T) {
 	}
 }
 
-func TestParse_TopicSettingsGetLongestRedeliveryDelayOfAllRules(t *testing.T) {
+func TestParse_SetsKafkaTopicsDelayToLongestDelayOfAnyTableRule(t *testing.T) {
 	const more = `
   - name: crm
     source: {postgres: {url: "postgres://cdc@db/crm"}}
@@ -387,7 +387,7 @@ func TestProblem_LineAndColumnAreOneBased(t *testing.T) {
 	}
 }
 
-func TestUseNode_AcceptsAnyValidIDWithoutCluster(t *testing.T) {
+func TestUseNode_NodeIDMustBeListedOnlyIfConfigHasClusterSection(t *testing.T) {
 	c := mustParse(t, minimal)
 	if err := c.UseNode("b"); err != nil || c.NodeID != "b" {
 		t.Errorf("without cluster: got %v and node %q, want node b", err, c.NodeID)

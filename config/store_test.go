@@ -55,7 +55,7 @@ func TestParse_StoreErrorsAreNotFatal(t *testing.T) {
 	}
 }
 
-func TestParse_ReconcileShareIsPercentage(t *testing.T) {
+func TestParse_ReadsReconciliationTimeBudgetAsPercentage(t *testing.T) {
 	cfg, err := config.Parse("f.yaml", []byte(oneTable+"  - {name: s, table: a.b, reconcile_share: 25%, http: {url: http://s}}"), nil)
 	if err != nil || len(cfg.Stores) != 1 || cfg.Stores[0].PassShare != 0.25 {
 		t.Errorf("got %+v, %v, want the share 0.25", cfg, err)
@@ -94,7 +94,7 @@ func TestParse_AcceptsEmbeddedKafkaOnlyWithoutCluster(t *testing.T) {
 	}
 }
 
-func TestParse_TablesAreOptionalWithStores(t *testing.T) {
+func TestParse_PipelineMayOmitTablesKeyIfConfigHasAStore(t *testing.T) {
 	const store = "  - {name: s, table: public.products, http: {url: http://r}}\n"
 	const tables = "    tables: [{match: public.products}]\n"
 	for text, legal := range map[string]bool{

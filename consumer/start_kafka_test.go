@@ -56,7 +56,7 @@ func TestStartPosition_AppliesToNewConsumerGroup(t *testing.T) {
 }
 
 // The first change of a table creates its topic.
-func TestStart_LatestReadsAllOfTopicCreatedLater(t *testing.T) {
+func TestStartAtLatest_SkipsNothingIfTopicIsCreatedAfterConsumerStarts(t *testing.T) {
 	s := newKafkaFixture(t, 1)
 	later := *s
 	later.topic += "-later"

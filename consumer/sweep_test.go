@@ -151,7 +151,7 @@ func TestStaleRowCleanup_WarnsOnceIfStaleFuncIsUnset(t *testing.T) {
 	}
 }
 
-func TestDeduplicateByRow_KeepsEndOfBackfillMarkerOfDroppedMessage(t *testing.T) {
+func TestSync_DeletesStaleRowsEvenIfLastBackfillMessageIsDeduplicated(t *testing.T) {
 	v := newVersioned()
 	v.hold(1, 20, "deleted")
 	v.primary[3] = "three"
@@ -161,9 +161,9 @@ func TestDeduplicateByRow_KeepsEndOfBackfillMarkerOfDroppedMessage(t *testing.T)
 	}
 }
 
-func TestDeduplicate_TestFailsIfCodeIsPatchedToDropEndOfBackfillMarker(t *testing.T) {
+func TestMutation_DetectsDeduplicationThatLosesTheEndOfABackfill(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	patch.AssertTestsFail(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestDeduplicateByRow_KeepsEndOfBackfillMarkerOfDroppedMessage")
+	patch.AssertTestsFail(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestSync_DeletesStaleRowsEvenIfLastBackfillMessageIsDeduplicated")
 }
 
 // Other consumers skip a message addressed to one consumer, so fold must never let it replace a

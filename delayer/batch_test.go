@@ -54,7 +54,7 @@ func partitionOf(texts ...string) *partition {
 }
 
 // dueNow is a time at which every message is due.
-const dueNow = never
+const dueNow = farFutureTimestamp
 
 func gathered(b *batch, partitions ...*partition) (seqs []int64, collapsed uint64) {
 	for _, p := range partitions {
@@ -134,7 +134,7 @@ func TestPartition_CommitOffsetAdvancesOnlyAfterResendIsAcknowledged(t *testing.
 	p := partitionOf("a 1", "b 2", "/", "c 3", "d 4")
 	p.taken = 100
 	for _, c := range p.chunks {
-		c.readAt = never // so that only the timestamps decide
+		c.readAt = farFutureTimestamp // so that only the timestamps decide
 		for i := range c.held {
 			c.held[i].written = c.held[i].Seq
 		}
@@ -204,7 +204,7 @@ func TestBatch_SizeIsBounded(t *testing.T) {
 	}
 }
 
-func TestBatch_HoldsOneLogAppendTimeMessageUntilBrokerClockIsKnown(t *testing.T) {
+func TestBatch_AcceptsOnlyOneLogAppendTimeMessageWhileBrokerClockIsUnknown(t *testing.T) {
 	tests := []struct {
 		name       string
 		partitions []*partition

@@ -26,9 +26,9 @@ func newDecoder(delay time.Duration) *decoder {
 // skipped, and causes an error.
 func (d *decoder) decodeIntoChunk(c *messageChunk, topic string, partition int32, r *group.Record) error {
 	c.next = r.Offset + 1
-	written := int64(never)
+	written := int64(farFutureTimestamp)
 	if !r.Written.IsZero() {
-		written = min(r.Written.UnixMilli(), never)
+		written = min(r.Written.UnixMilli(), farFutureTimestamp)
 		c.newest = written
 	}
 	hasDelay, truncated := d.peekDelayAndOpHeaders(r)

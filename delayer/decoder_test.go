@@ -154,7 +154,7 @@ func TestDecoder_FlagsMessageThatFollowsTableTruncate(t *testing.T) {
 	}
 }
 
-func TestDueTime_UsesTimestampOrReadTime(t *testing.T) {
+func TestResendTime_CountsFromReadTimeIfRecordTimestampIsMissingOrInFuture(t *testing.T) {
 	const delay, seen = 300, 10_000
 	tests := []struct {
 		name     string
@@ -172,8 +172,8 @@ func TestDueTime_UsesTimestampOrReadTime(t *testing.T) {
 		{"by both clocks", time.UnixMilli(9_000), false, clockReading{node: 9_300, broker: 9_300}, 9_300, true, 9_000},
 		{"in the future, not seen for so long", time.UnixMilli(99_000), false, clockReading{node: 10_299, broker: 10_299}, 10_300, false, 99_000},
 		{"in the future, seen for long", time.UnixMilli(99_000), false, clockReading{node: 10_300, broker: 10_300}, 10_300, true, 99_000},
-		{"at the end of time", time.UnixMilli(math.MaxInt64), false, clockReading{node: 10_299, broker: 10_299}, 10_300, false, never},
-		{"at the end of time, by the broker", time.UnixMilli(math.MaxInt64), true, clockReading{node: 10_299, broker: 10_299}, never + delay, false, never},
+		{"at the end of time", time.UnixMilli(math.MaxInt64), false, clockReading{node: 10_299, broker: 10_299}, 10_300, false, farFutureTimestamp},
+		{"at the end of time, by the broker", time.UnixMilli(math.MaxInt64), true, clockReading{node: 10_299, broker: 10_299}, farFutureTimestamp + delay, false, farFutureTimestamp},
 		{"without a timestamp", time.Time{}, false, clockReading{node: 10_299, broker: 10_299}, 10_300, false, 0},
 		{"without a timestamp, seen for long", time.Time{}, false, clockReading{node: 10_300, broker: 10_300}, 10_300, true, 0},
 	}

@@ -60,7 +60,7 @@ func TestRun_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 // The node's clock and the brokers' clock are skewed. Before the first acknowledgement the node has
 // only its own clock, so one message may be sent too early. That message's acknowledgement reveals
 // the skew.
-func TestClockSkew_AtMostOneMessageIsResentEarly(t *testing.T) {
+func TestDelayer_CorrectsForBrokerClockSkewAfterFirstResentMessage(t *testing.T) {
 	const off, delay = 10 * time.Minute, 5 * time.Minute
 	tests := []struct {
 		name         string
@@ -364,7 +364,7 @@ func TestRun_DeduplicatesDueMessagesOfSameRow(t *testing.T) {
 
 // A chunk ends after a truncate. The next chunk's messages must still not collapse with earlier
 // ones.
-func TestRun_ResendsRowFromBeforeAndAfterTableTruncateForAnyFetchSize(t *testing.T) {
+func TestDelayer_DoesNotDeduplicateMessagesAcrossTableTruncate(t *testing.T) {
 	const delay = 5 * time.Second
 	for _, atOnce := range []int{1, 2, 3, 4, 5} {
 		simulate(t, func(t *testing.T, w *simulation) {

@@ -190,7 +190,7 @@ func TestProcessPause_PastSessionTimeoutDuplicatesOnlyBatchInFlight(t *testing.T
 
 // A member is frozen, for less than its session timeout, between reading the clock and taking
 // records.
-func TestProcessPause_BeforeFetchDoesNotShortenTheRedeliveryDelay(t *testing.T) {
+func TestDelayer_DoesNotResendEarlyIfProcessPausesBeforeAFetch(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
@@ -466,7 +466,7 @@ func TestRun_FollowsChangesToListOfDelayedTopics(t *testing.T) {
 	})
 }
 
-func TestRun_SkipsRecordsWrittenWhileTopicDelayWasDisabled(t *testing.T) {
+func TestDelayer_DoesNotResendRecordsWrittenWhileRedeliveryWasDisabled(t *testing.T) {
 	const delay = 5 * time.Second
 	for name, topics := range map[string][]string{"its delayer runs for another topic": {"products", "orders"}, "its delayer has ended": {"products"}} {
 		t.Run(name, func(t *testing.T) {

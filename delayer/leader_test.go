@@ -77,7 +77,7 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 
 // Without a partition leader, it is unknown whether the committed offset still exists: records may
 // be gone when the leader returns.
-func TestLeaderless_OffsetIsValidatedAfterElection(t *testing.T) {
+func TestDelayer_DetectsRecordsDeletedWhileKafkaPartitionHadNoLeader(t *testing.T) {
 	const delay = 5 * time.Minute
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)

@@ -63,7 +63,7 @@ type groupMember struct {
 	inFlight bool // the publisher has the batch
 	// This flag is set once Kafka has acknowledged a resent message on a LogAppendTime topic. The
 	// timestamp in that acknowledgement tells this node the time on the brokers' clock.
-	probed bool
+	brokerClockProbed bool
 
 	unread      int // consecutive offset polls that found a partition without a reader
 	unconfirmed int // consecutive offset polls with work pending but no recent successful commit
@@ -171,7 +171,7 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 		pause = wait.ClockAlignedPause(idlePollEvery)
 	}
 	b := m.batch
-	b.reset(!m.probed && !now.known)
+	b.reset(!m.brokerClockProbed && !now.known)
 	for i, p := range m.order {
 		if !p.canPublishNow() {
 			continue
@@ -202,8 +202,8 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 // recreated topic, because librdkafka may not have noticed and would read the new topic at an
 // offset of the old one.
 func (m *groupMember) handleOffsetPoll(ctx context.Context, s offsetPoll) error {
-	if s.ended != nil {
-		return s.ended
+	if s.stopErr != nil {
+		return s.stopErr
 	}
 	m.status.SetError(nil) // Kafka is reachable
 	m.updateFetchErrorStatus()
@@ -240,7 +240,7 @@ func (m *groupMember) handleOffsetPoll(ctx context.Context, s offsetPoll) error 
 // handleBatchAck handles the acknowledgement of the batch in flight.
 func (m *groupMember) handleBatchAck(b *batch) {
 	now := m.clock.readNodeAndBrokerTime()
-	m.inFlight, m.probed = false, m.probed || b.hasProbe
+	m.inFlight, m.brokerClockProbed = false, m.brokerClockProbed || b.hasProbe
 	m.status.countAcked(b, now)
 	for _, p := range b.partitions {
 		for _, c := range p.releaseAckedBuffers() {

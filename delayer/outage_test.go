@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-func TestKafka_SendsOverdueMessagesAfterOutage(t *testing.T) {
+func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	devtest.InstallComponents(t, devstack.ComponentKafka)
@@ -118,7 +118,7 @@ func missing(v *verdict) (n int) {
 	return n
 }
 
-func TestKafka_CountsRecordsDeletedBeforeDue(t *testing.T) {
+func TestDelayer_CountsRecordsAsLostIfKafkaDeletesThemBeforeRedelivery(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	pair := s.locate(t)
@@ -299,7 +299,7 @@ func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 	}
 }
 
-func TestDelayer_WithoutCommittedOffsetSkipsRecordsOlderThanItsConfiguration(t *testing.T) {
+func TestDelayer_WithoutCommittedOffsetStartsWhereRedeliveryWasEnabled(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 2, time.Second)
 	s.publish(t, 0, 100) // before the pair exists: these messages get no delay messages

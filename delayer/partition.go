@@ -212,7 +212,7 @@ type waitingMessage struct {
 // This far-future timestamp stands in for a missing record timestamp. Such a message becomes due
 // when the delay has passed since it was read. The value is small enough that adding a delay cannot
 // overflow.
-const never = 1 << 60
+const farFutureTimestamp = 1 << 60
 
 // dueTime returns when a message is due, and whether it is due now. Normally that is the record's
 // timestamp plus the delay. A skewed clock may have put the timestamp in the future, though. The

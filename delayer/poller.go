@@ -125,7 +125,7 @@ func (s *offsetPoller) stopMemberIfClientUnusable(ctx context.Context, err error
 
 func (s *offsetPoller) stopMember(why error) {
 	select {
-	case s.found <- offsetPoll{ended: why}:
+	case s.found <- offsetPoll{stopErr: why}:
 		s.wake()
 	default: // the member has not received the last result; the next poll fails too
 	}

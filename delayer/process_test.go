@@ -318,7 +318,7 @@ func TestKilledProcess_SuccessorKeepsDueTimes(t *testing.T) {
 	}
 }
 
-func TestFrozenProcess_RepeatsOnlyBatchInFlight(t *testing.T) {
+func TestDelayer_FreezingAProcessDuplicatesOnlyItsInFlightBatch(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 4, time.Second)
 	pair := s.locate(t)
@@ -418,7 +418,7 @@ func (s *kafkaFixture) bytesOf(t *testing.T, dir string) (sum int64) {
 	return sum
 }
 
-func TestBacklog_UsesBoundedMemoryAndIsFetchedOnce(t *testing.T) {
+func TestDelayer_ResendsLargeBacklogInBoundedMemoryWithoutRefetching(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	const messages, maxKB = 600_000, 150_000_000 / 1024
 	server := devtest.Kafka(t)

@@ -25,7 +25,7 @@ type offsetPoll struct {
 	unclaimed  []rdkafka.Position // stalled partitions not assigned to another member
 	// If this error is set, the group member must stop and reconnect to Kafka, and the other fields
 	// are empty.
-	ended error
+	stopErr error
 }
 
 // checkForStalledPartitions returns an error if a partition is stalled in a way that only rejoining

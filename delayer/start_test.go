@@ -51,7 +51,7 @@ func FuzzParseCommitMeta(f *testing.F) {
 	})
 }
 
-func TestStartOffset_HandlesMissingCommitDeletedRecordsAndRecreatedTopic(t *testing.T) {
+func TestChooseStartOffset_FallsBackIfCommittedOffsetIsMissingOrInvalid(t *testing.T) {
 	at := time.UnixMilli(1_700_000_000_000)
 	noted := commitMeta{id: "a", end: 90, at: at.UnixMilli()}.String()
 	anonymous := commitMeta{end: 90, at: at.UnixMilli()}.String() // by brokers without topic ids
@@ -103,7 +103,7 @@ func TestStartOffset_HandlesMissingCommitDeletedRecordsAndRecreatedTopic(t *test
 	}
 }
 
-func TestStart_ResolvesTimeToOffset(t *testing.T) {
+func TestStartPoint_UsesTimestampLookupAfterLogTruncationOrOffsetExpiry(t *testing.T) {
 	tests := []struct {
 		name   string
 		start  startPoint

@@ -21,7 +21,8 @@ func TestBackfill_HoldsBackMassDeleteUntilConfirmedOrTableIsRefilled(t *testing.
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			if name == "mariadb" { // its row estimate is queried like that of MySQL
-				// in simulated time: TestStore_EmptiedTableRequiresConfirmation
+				// in simulated time:
+				// TestStore_KeepsDocumentsOfEmptiedSourceTableUntilOperatorConfirmsDeletes
 				tier.Set(t, tier.Soak)
 			}
 			// each subtest waits for the slot to be recreated, and for the next check of the table

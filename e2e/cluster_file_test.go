@@ -83,7 +83,8 @@ func TestCluster_AddsTableByRollingConfigChange(t *testing.T) {
 
 // checkHandoverLogs checks that both sides have logged each handover to a node. There is more than
 // one if the other node with the older file wins an election meanwhile, so
-// TestHandover_PrefersNodeWithCompleteConfig counts the lines of a single handover.
+// TestLeadership_MovesToNodeWhoseConfigListsMoreCapturedTables counts the lines of a single
+// handover.
 func (c *testCluster) checkHandoverLogs(t testing.TB, to string) {
 	t.Helper()
 	var offered []string

@@ -63,7 +63,7 @@ func (w *embeddedFixture) writesDuring(do func()) (index, app int) {
 
 // E2E_RESTARTS sets the number of restarts. Neither delay messages nor background passes can hide a
 // lost change.
-func TestEmbeddedBroker_StoresLoseNoChangeAcrossCleanStopsAndKills(t *testing.T) {
+func TestEmbeddedBroker_NoChangeIsLostWhenNodeIsStoppedOrKilled(t *testing.T) {
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)
 	w.site.write(t, withoutBackgroundPasses(w.site.text(t)))

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
-func TestInit_WritesIndexMappingAndCheckFlagsTimeZoneDependentQuery(t *testing.T) {
+func TestInitAndCheck_WriteIndexMappingAndWarnThatQueryDependsOnTimeZone(t *testing.T) {
 	t.Parallel()
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE logs (id bigint PRIMARY KEY, cost numeric, seen timestamptz)", "INSERT INTO logs VALUES (1, 10, '2026-03-02 12:00Z')",

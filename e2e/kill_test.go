@@ -39,7 +39,7 @@ func TestKill_RepeatedKillsLoseNothing(t *testing.T) {
 
 // This binary has a planted bug: it skips the first batch that it reads after a kill. If the loss
 // went unnoticed, the test above would prove nothing.
-func TestKill_DetectsInjectedBugThatSkipsFirstBatch(t *testing.T) {
+func TestLossChecker_DetectsInjectedBugThatSkipsABatchAfterRestart(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	r := newKillRun(t, skipping)
 	const kills = 2

@@ -19,7 +19,7 @@ import (
 
 // These cases affect a whole server, so they use dedicated servers that limit the WAL that a slot
 // retains.
-func TestRecover_SuggestedCommandWorksAfterDatabaseServerIncident(t *testing.T) {
+func TestRecover_CommandInErrorMessageWorksAfterSlotLossOrDatabaseRestore(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	server, newest := ownPostgres(t, ""), ownPostgres(t, "18")

@@ -13,7 +13,7 @@ import (
 )
 
 func TestPeriodicBackfill_RepairsChangesMissingFromBinlog(t *testing.T) {
-	tier.Set(t, tier.Soak) // in simulated time: TestRecurringBackfill_RepairsUnloggedChanges
+	tier.Set(t, tier.Soak) // in simulated time: TestRecurringBackfill_PublishesChangesThatBypassedTheReplicationLog
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) *sourceDB{
 		"mysql":   func(t *testing.T) *sourceDB { return newMySQLDB(t, "mysql") },

@@ -220,7 +220,8 @@ func TestStore_NewQueryUpdatesLiveIndexAfterColumnRename(t *testing.T) {
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			if name != "postgres" {
-				// in simulated time: TestStore_NewQueryKeepsLiveIndexCurrentAfterColumnRename
+				// in simulated time:
+				// TestReindex_UpdatesOldIndexWithNewQueryIfColumnRenameBrokeOldQuery
 				tier.Set(t, tier.Soak)
 			}
 			db := start(t)

@@ -17,7 +17,7 @@ import (
 
 // The short form of TestStores_MatchQueryUnderFaults, for make test: one node, one store, one
 // fault.
-func TestStore_SurvivesKillOnEachDatabase(t *testing.T) {
+func TestStore_CatchesUpAfterKafkasyncIsKilled(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	t.Parallel()
 	for name, start := range sourceDBs() {

@@ -11,7 +11,7 @@ import (
 )
 
 // A UNION's second table needs a store of its own. An inheriting table does not.
-func TestStores_SyncInheritingTablesButNeedOneStorePerUnionBranch(t *testing.T) {
+func TestStores_KeepIndexInSyncWithUnionQueryAndPostgresTableInheritance(t *testing.T) {
 	t.Parallel()
 	s := newSearchFixture(t)
 	execute(t, s.database, `CREATE TABLE articles (id int PRIMARY KEY, title text);

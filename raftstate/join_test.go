@@ -119,7 +119,7 @@ func TestHoldLease_WaitsUntilMajorityAreVoters(t *testing.T) {
 	})
 }
 
-func TestMembership_FrozenLearnerDoesNotBlockPromotion(t *testing.T) {
+func TestMembership_UnresponsiveNonvoterDoesNotBlockPromotionOfOtherNodes(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		c.formAlone()

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestPositionHistory_ReturnsPositionOfSomeMinutesAgo(t *testing.T) {
+func TestPositionHistory_ReturnsCheckpointFromFiveToTenMinutesAgo(t *testing.T) {
 	begin := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
 	var tr positionHistory
 	at := map[source.Position]time.Duration{}

@@ -153,7 +153,7 @@ func TestMachine_RestoreReplacesWholeState(t *testing.T) {
 	}
 }
 
-func TestMachine_DamagedSnapshotKeepsState(t *testing.T) {
+func TestStateMachine_RestoringCorruptSnapshotFailsAndLeavesStateUnchanged(t *testing.T) {
 	m := newStateMachine()
 	applyCommand(t, m, granted)
 	applyCommand(t, m, using(testPair("t", time.Second)))

@@ -83,7 +83,7 @@ func TestUsage_ErrorsExitWithStatus2(t *testing.T) {
 	}
 }
 
-func TestNodeFlag_ValidatesEnvironmentVariable(t *testing.T) {
+func TestRun_RejectsUnknownNodeIDFromEnvironment(t *testing.T) {
 	t.Setenv("KAFKASYNC_NODE", "b")
 	got := command(t.Context(), "run", "-c", configFile(t, "cluster: {nodes: [{id: a}]}"))
 	if got.exit != 2 || !strings.Contains(got.stderr, `choosing node "b"`) {

@@ -30,7 +30,7 @@ func inOne(id int) kafkasync.Message {
 
 var errAway = errors.New("the index is away")
 
-func TestRetry_BacksOffWithoutDuplicates(t *testing.T) {
+func TestConsumer_RetriesFailedBatchWithBackoffUntilItSucceeds(t *testing.T) {
 	var times []time.Time
 	healthy := false
 	h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
@@ -239,7 +239,7 @@ func loseTwo(k *consumertest.Kafka) {
 	k.Assign("products", 1)
 }
 
-func TestLostMessages_StopConsumer(t *testing.T) {
+func TestConsumer_StopsWithErrorIfUnreadMessagesWereDeleted(t *testing.T) {
 	refusing := config()
 	refusing.OnGap = func(context.Context, consumer.Gap) error { return context.DeadlineExceeded } // which passes, if it comes from Kafka
 	for want, cfg := range map[string]consumer.Config{"2 messages": config(), context.DeadlineExceeded.Error(): refusing} {
@@ -273,7 +273,7 @@ func TestLostMessages_SuggestedCommandResetsAllPartitions(t *testing.T) {
 }
 
 // OnGap may refresh the store before it returns.
-func TestLostMessages_CallbackBlocksOnlyItsPartition(t *testing.T) {
+func TestConsumer_SlowHandlingOfLostMessagesDoesNotBlockOtherPartitions(t *testing.T) {
 	asked := 0
 	cfg := config()
 	cfg.OnGap = func(context.Context, consumer.Gap) error {

@@ -171,7 +171,7 @@ func TestLoadOffset_SkipsNoMessagesAfterTopicIsRecreated(t *testing.T) {
 	})
 }
 
-func TestLoadOffset_OffsetAdvancesPastSkippedButNotUndecodableRecords(t *testing.T) {
+func TestAppManagedOffset_AdvancesPastSkippedRecordButStopsAtUndecodableOne(t *testing.T) {
 	l := &ledger{}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
 		private := inOne(0)
@@ -192,7 +192,7 @@ func TestLoadOffset_OffsetAdvancesPastSkippedButNotUndecodableRecords(t *testing
 	})
 }
 
-func TestLoadOffset_OutOfRangeEndsRun(t *testing.T) {
+func TestAppManagedOffset_ConsumerFailsIfOffsetIsOutOfRange(t *testing.T) {
 	for _, offset := range []int64{1, 9} { // deleted by the retention; after an end that Kafka has lost
 		l := &ledger{}
 		consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
@@ -210,7 +210,7 @@ func TestLoadOffset_OutOfRangeEndsRun(t *testing.T) {
 
 // A former owner stores an offset after the new owner has fetched the partition's end offset, but
 // before it loads the stored offset.
-func TestLoadOffset_OffsetPastOutdatedEndOffsetIsNotDataLoss(t *testing.T) {
+func TestAppManagedOffset_IsAcceptedIfPartitionGrewWhileItWasLoaded(t *testing.T) {
 	l, loading := &ledger{}, time.Second
 	cfg := l.config()
 	load := cfg.LoadOffset

@@ -43,7 +43,7 @@ func changes(n int) []kafkasync.Message {
 
 // kafkasync resends all rows after these losses, so the consumer resumes at the oldest message even
 // without OnGap.
-func TestDataLoss_ResumesAtOldestMessage(t *testing.T) {
+func TestConsumer_ResumesAtOldestMessageIfTopicIsRecreatedOrTruncated(t *testing.T) {
 	tests := map[string]struct {
 		loss   func(k *Kafka) // of more than was handled
 		offset int64          // after the messages that are written then
@@ -273,7 +273,7 @@ func TestLogTruncation_RereadsReusedOffsets(t *testing.T) {
 
 // After an outage longer than the session timeout, the brokers mistake this process's late commit
 // for another process's.
-func TestStaticMember_OnlyDuplicateInstanceEndsRun(t *testing.T) {
+func TestStaticMembership_FencingErrorIsFatalUnlessSessionHadExpired(t *testing.T) {
 	fenced := ck.NewError(ck.ErrFencedInstanceID, "", true)
 	cfg := consumer.Config{Topics: []string{"products"}, Instance: "pod-1"}
 	n := 0
@@ -312,7 +312,7 @@ func (m *moved) Join(ctx context.Context) (group.Client, []string, error) {
 	return joined, missing, err
 }
 
-func TestRejoin_AfterClientLosesBrokers(t *testing.T) {
+func TestConsumer_RejoinsGroupAfterLosingContactWithBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
 		k.startConsumerOnBroker(&moved{inMemoryBroker: k.log}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))

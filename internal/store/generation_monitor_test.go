@@ -80,7 +80,7 @@ func TestListDocumentIDs_ReleasesCursorOfUnfinishedListing(t *testing.T) {
 	}
 }
 
-func TestHealthCheck_IdleStoreChecksLessOftenAmongManyStoresUntilItWrites(t *testing.T) {
+func TestDataLossCheck_IsDelayedWhileStoreIsIdleIfProcessHasManyStores(t *testing.T) {
 	for name, test := range map[string]struct {
 		stores       int
 		writes, want time.Duration

@@ -84,7 +84,7 @@ func TestCreateIndex_StillRefusesAnotherClustersTargetAfterItIsEmptied(t *testin
 	}
 }
 
-func TestCreateIndex_FailsIfAdoptedTargetHasAnIndexWithALaterName(t *testing.T) {
+func TestCreateIndex_FailsToTakeOverTargetIfOtherOwnerHasNewerIndex(t *testing.T) {
 	gen, _, answer := plannedGeneration(Claim{"6", Owner{Installation: "theirs"}, true})
 	gen.def.InPlace, answer.TakeOver = true, true
 	if err := gen.createIndexIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrLost) {

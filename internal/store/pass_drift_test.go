@@ -128,7 +128,7 @@ func TestBackgroundReconcile_RaisesNoAlarmForStaleDocumentsWithKnownCause(t *tes
 	}
 }
 
-func TestBackgroundReconcile_IgnoresOtherProgramsWritesAndNondeterministicRows(t *testing.T) {
+func TestBackgroundReconcile_IgnoresExternalWritesAndQueryResultsThatVaryRandomly(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		r.setRows(5, 6, "random")
 		for _, id := range []string{key(0), "added"} {
@@ -164,7 +164,7 @@ func TestBackgroundReconcile_ReportsUnfixableDocumentButDoesNotRunMoreOften(t *t
 	})
 }
 
-func TestBackgroundReconcile_IsAbortedWhenSchemaChangeNeedsAFasterRun(t *testing.T) {
+func TestBackgroundReconcile_IsAbortedWhenSchemaChangeTriggersUrgentReconcile(t *testing.T) {
 	withBackgroundPasses(t, 10*maxKeys, func(t *testing.T, r *passFixture) {
 		r.loading = 2 * time.Second // a pause of minutes follows each page
 		wait.For(t.Context(), 2*time.Minute)

@@ -80,7 +80,7 @@ func (l *lister) DocumentVersions(ctx context.Context, generation string, ids []
 	return l.passFixture.DocumentVersions(ctx, generation, ids)
 }
 
-func TestReconcile_ReadsOnlyDifferingDocumentsByID(t *testing.T) {
+func TestReconcile_FetchesDocumentFromTargetOnlyIfItsHashDiffers(t *testing.T) {
 	withPassFixture(t, 0, func(t *testing.T, r *passFixture) {
 		target := newLister(r, 5*maxKeys)
 		r.setRows(10, 11, "changed")
@@ -296,7 +296,7 @@ func TestVerify_LoadsEachRowOnce(t *testing.T) {
 	})
 }
 
-func TestReconcile_WaitsForConsumersWritesInFlightBeforeComparing(t *testing.T) {
+func TestReconcile_WaitsForPendingWritesBeforeComparingTargetWithDatabase(t *testing.T) {
 	withPassFixture(t, 1, func(t *testing.T, r *passFixture) {
 		r.record.Served.RequestReconciliation("an untraced table has changed back", source.Commit{})
 		land := sync.OnceFunc(func() { r.docs[key(0)] = Document{ID: key(0), Version: 4, Body: body("loaded in between")} })

@@ -196,7 +196,7 @@ func TestHandleMessages_RecordsRejectedDocumentAndContinues(t *testing.T) {
 }
 
 // The offset of a message is committed once Handle has returned nil.
-func TestHandleMessages_FailsUntilRaftHasRecordedBadDocumentOrBackfillEnd(t *testing.T) {
+func TestHandleMessages_FailsIfBackfillEndOrRejectedDocumentCannotBeSavedInRaft(t *testing.T) {
 	sweep := message("1", 'r', 30)
 	sweep.Sweep = 20
 	for name, m := range map[string]kafkasync.Message{"a refusal": message("2", 'u', 10), "a sweep": sweep} {
@@ -231,7 +231,7 @@ func TestLoad_SplitsLargeBatches(t *testing.T) {
 	}
 }
 
-func TestLoad_DiscardsDocumentsOlderThanMaxAge(t *testing.T) {
+func TestHandleMessages_FailsWithoutWritingIfDatabaseReadTookTooLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newWriteFixture(map[string]string{"1": "one"})
 		s.loading = maxAge + time.Second
@@ -287,7 +287,7 @@ func TestPurgeStale_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 	}
 }
 
-func TestRun_StopsWritingWithoutLeaderIfTargetCannotRejectStaleWriters(t *testing.T) {
+func TestRun_PausesWritesWhileLeaderIsUnreachableIfTargetHasNoFencing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cut := newWriteFixture(nil), atomic.Bool{}
 		store := s.generation.store
@@ -347,7 +347,7 @@ func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 	s.requireDocuments(t, `1={"name":"one"}@20`)
 }
 
-func TestReconcileByBackfill_LoadsRowsOnlyAfterCommitIsVisible(t *testing.T) {
+func TestReconcile_ReadsRowsOnlyOnceTriggeringTransactionIsVisibleToQueries(t *testing.T) {
 	s := newWriteFixture(nil)
 	s.record.Next.Passes.Current = &record.Pass{Request: record.Request{Pos: "0/1", Xid: 7}}
 	s.handle(t, message("1", 'r', 1))
@@ -356,7 +356,7 @@ func TestReconcileByBackfill_LoadsRowsOnlyAfterCommitIsVisible(t *testing.T) {
 	}
 }
 
-func TestStaleDocumentPurge_WaitsForReconciliationExceptAfterBrokerRestart(t *testing.T) {
+func TestStaleDocumentPurge_IsPostponedDuringReconcileUnlessRecoveringLostMessages(t *testing.T) {
 	for resending, want := range map[bool]int64{false: 0, true: 5} {
 		s := newWriteFixture(nil)
 		s.generation.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }

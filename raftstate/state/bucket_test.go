@@ -11,7 +11,7 @@ import (
 
 // The first release decodes a pause as a member's redelivery rules. It must neither stop at the
 // pause nor keep a pair in use because of it.
-func TestPausedPipeline_EncodingIsReadableByFirstRelease(t *testing.T) {
+func TestPauseCommand_CanBeDecodedByOldestKafkasyncVersion(t *testing.T) {
 	since := time.Date(2026, 12, 1, 8, 30, 0, 123000, time.UTC)
 	data := Encode(PauseTimesBucket().CommandToPut("shop", since))
 	if want := append([]byte{10, 1, 0, 0, 0, 11}, "paused/shop"...); !bytes.HasPrefix(data, want) {

@@ -242,7 +242,7 @@ func TestDropPipeline_KeepsLeaseEpochAndReservedSequenceNumbers(t *testing.T) {
 	}
 }
 
-func TestPipelineListing_IncludesOpenEndedRangesOfMissedChanges(t *testing.T) {
+func TestPipelines_ReportMissedChangesEvenIfEndPositionIsNotKnownYet(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, SkipChanges{"shop", 1, "p5", "x"})
 	mustApply(t, &s, SkipChanges{"shop", 1, "", "y"})
@@ -259,7 +259,7 @@ func TestPipelineListing_IncludesOpenEndedRangesOfMissedChanges(t *testing.T) {
 	}
 }
 
-func TestPipelineListing_OmitsDroppedTables(t *testing.T) {
+func TestPipelines_DoNotReportDroppedTablesOrTheirMissedChanges(t *testing.T) {
 	s := New()
 	p := source.Position("9")
 	dropped := source.Coverage{Table: "u", ID: "2"}.WithTableDropped(time.Unix(1_800_000_000, 0), p)

@@ -20,9 +20,9 @@ import (
 
 const (
 	checkReach = 10 * time.Second
-	// refusedReach is how long librdkafka needs at most to report that every broker address refuses
-	// connections.
-	refusedReach = time.Second
+	// refusedConnectTimeout is how long librdkafka needs at most to report that every broker
+	// address refuses connections.
+	refusedConnectTimeout = time.Second
 )
 
 // Topic holds what the config file's table rules require of a Kafka topic, for Check to verify.
@@ -64,7 +64,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Finding) {
 	reach := checkReach
 	if allBrokersRefuseConnections(ctx, s.cfg.Brokers) {
-		reach = refusedReach
+		reach = refusedConnectTimeout
 	}
 	brokers, err := s.contactAllBrokers(ctx, reach)
 	if err != nil {
@@ -79,7 +79,7 @@ func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Findin
 // allBrokersRefuseConnections reports whether every address refuses the connection or has an
 // unknown host name. A timeout does not count as a refusal, because the broker may just be slow.
 func allBrokersRefuseConnections(ctx context.Context, brokers []string) bool {
-	ctx, cancel := context.WithTimeout(ctx, refusedReach)
+	ctx, cancel := context.WithTimeout(ctx, refusedConnectTimeout)
 	defer cancel()
 	answers := make(chan error, len(brokers))
 	for _, address := range brokers {

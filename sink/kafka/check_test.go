@@ -101,7 +101,7 @@ func TestCheck_SuggestedCommandResolvesEachTopicProblem(t *testing.T) {
 	}
 }
 
-func TestCheck_FailsIfRetentionDeletesRecordsBeforeTheyAreDueToBeResent(t *testing.T) {
+func TestCheck_FailsIfTopicRetainsRecordsForLessThanRedeliveryDelay(t *testing.T) {
 	const minute = time.Minute
 	limited := map[string]string{"retention.bytes": "16777216", "message.timestamp.type": "LogAppendTime"} // 16 of the largest batches
 	brief := maps.Clone(limited)

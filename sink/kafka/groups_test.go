@@ -19,7 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-func TestGroups_FindReportsLag(t *testing.T) {
+func TestConsumerGroups_AreListedWithTheirLag(t *testing.T) {
 	cfg := settings(t)
 	s := open(t, cfg, kafka.Options{})
 	a, b, other := devtest.Topic(t), devtest.Topic(t), devtest.Topic(t)
@@ -75,7 +75,7 @@ func TestGroups_FindReportsLag(t *testing.T) {
 	finds(10)
 }
 
-func TestGroups_FindToleratesLeaderlessPartition(t *testing.T) {
+func TestConsumerGroups_AreListedEvenIfPartitionHasNoLeader(t *testing.T) {
 	cluster, cfg := fake(t, kfake.SeedTopics(2, "products"))
 	if err := open(t, cfg, kafka.Options{}).Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
 		t.Fatal(err)
@@ -127,7 +127,7 @@ func commit(t *testing.T, cfg kafka.Config, group, topic string, offset ck.Offse
 	t.Fatalf("topic %s has no records", topic)
 }
 
-func TestGroups_FindFailsWithoutKafka(t *testing.T) {
+func TestConsumerGroups_CannotBeListedWithoutKafka(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	groups := kafka.NewGroups(kafka.Config{Brokers: []string{mute(t)}})

@@ -126,7 +126,7 @@ func (f *laneFixture) secondPartition(msgs []kafkasync.Message) int32 {
 	return f.Partition(&msgs[slices.IndexFunc(msgs, func(m kafkasync.Message) bool { return f.Partition(&m) != first })])
 }
 
-func TestParallelProducers_PublishBlocksAndReportsStallToCallback(t *testing.T) {
+func TestParallelProducers_WaitAndReportStallWhileOnePartitionRejectsWrites(t *testing.T) {
 	f := newLaneFixture(t)
 	msgs, done := f.changes(100), make(chan error, 1)
 	for len(f.notified) > 0 { // a slow start

@@ -42,7 +42,7 @@ func TestSinkConformance_Memory(t *testing.T) {
 	})
 }
 
-func TestFailPublishAt_FailingCallStoresPartOfItsBatch(t *testing.T) {
+func TestMemorySink_InjectedFailureLeavesBatchPartlyPublished(t *testing.T) {
 	store := &sinktest.Memory{Before: sinktest.FailPublishAt(2, 3)}
 	s, err := store.Open(t.Context())
 	if err != nil {

@@ -175,7 +175,7 @@ func TestReadReplica_IsUsedOnlyIfCaughtUpAndNotDivergedFromPrimary(t *testing.T)
 }
 
 // An idle server does not send the WAL of an open transaction by itself.
-func TestOnReplica_DoesNotWaitForUnflushedWAL(t *testing.T) {
+func TestReaderOnReplica_DoesNotWaitForWALThatPrimaryHasNotFlushed(t *testing.T) {
 	t.Parallel()
 	p := newReplicaPair(t, pg, nil)
 	server, _ := p.replica()

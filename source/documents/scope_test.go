@@ -20,7 +20,7 @@ func allKeys(t *testing.T, d source.Documents) string {
 	}
 }
 
-func TestLoad_ReturnsNoDocumentForUnionRowThatComesFromAnotherTable(t *testing.T) {
+func TestLoad_UnionQueryYieldsDocumentsOnlyForKeysInConfiguredTable(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		const both = "SELECT id FROM t UNION ALL SELECT id FROM pages"
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)",

@@ -126,7 +126,7 @@ func TestCheck_SuggestedRemediesMatchHostingProvider(t *testing.T) {
 	}
 }
 
-func TestCheckRetention_DetectsEarlyPurge(t *testing.T) {
+func TestCheckRetention_ReportsServerThatDeletesBinlogFilesTooSoon(t *testing.T) {
 	type variables = map[string]string
 	const seconds, ok, warns, fails = "binlog_expire_logs_seconds", kafkasync.SeverityOK, kafkasync.SeverityWarning, kafkasync.SeverityError
 	for _, tt := range []struct {

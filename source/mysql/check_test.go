@@ -601,7 +601,7 @@ func TestCheck_ReportsSettingsThatNeedRestart(t *testing.T) {
 	}
 }
 
-func TestCheck_ReportsWrongPasswordFlavourOrAddress(t *testing.T) {
+func TestCheck_ReportsBadPasswordWrongServerTypeAndUnreachableAddress(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.cfg.Password = "wrong"

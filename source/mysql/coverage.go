@@ -60,9 +60,9 @@ type capturedTableTracker struct {
 	// These tables are stored only after the stream has read the binlog up to binlogEndAtListing,
 	// which is where the binlog ended when the server listed them. Before that, the stream may
 	// still read a table's CREATE TABLE, which would prove that none of its changes were missed.
-	notStoredYet map[string]bool
-	target       position
-	caughtUp     bool // the stream has reached binlogEndAtListing
+	notStoredYet       map[string]bool
+	binlogEndAtListing position
+	caughtUp           bool // the stream has reached binlogEndAtListing
 	// removed lists the tables dropped or renamed since the server's table list was last processed.
 	// The next list may have been read before their removal, and still include them.
 	removed []removedTables
@@ -83,7 +83,7 @@ type capturedTableTracker struct {
 // that exist on the server. The tracker notes which of them are not stored as captured yet.
 func (s *Source) newCapturedTableTracker(memory source.Memory, catalog binlogServer, from source.Position, l *tableListing) *capturedTableTracker {
 	c := &capturedTableTracker{
-		memory: memory, selector: s.selector, catalog: catalog, log: s.log, omitted: &s.omitted, from: from, notStoredYet: map[string]bool{}, target: l.end,
+		memory: memory, selector: s.selector, catalog: catalog, log: s.log, omitted: &s.omitted, from: from, notStoredYet: map[string]bool{}, binlogEndAtListing: l.end,
 		listed: slices.Clone(l.tables), skips: s.skips, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}, warned: s.warned, originalNames: s.originalNames,
 	}
 	for _, table := range l.tables {
@@ -174,7 +174,7 @@ func (c *capturedTableTracker) captureTableSeenInBinlog(ctx context.Context, tab
 // missing key, that is now fixed. It also adds the tables in c.notStoredYet to the stored list. The
 // position argument is the end of the last complete transaction.
 func (c *capturedTableTracker) syncTablesOnceCaughtUp(ctx context.Context, at position) error {
-	if c.caughtUp || !c.readTo().hasReached(c.target) {
+	if c.caughtUp || !c.readTo().hasReached(c.binlogEndAtListing) {
 		return nil
 	}
 	c.caughtUp = true
@@ -204,7 +204,7 @@ func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l 
 	// The stream is waiting to reach the GTID set that came with an earlier table list. That set
 	// included transactions that were still in progress (gtid_owned). Any of them that the new set
 	// lacks were rolled back and will never be in the binlog, so stop waiting for them.
-	c.target.set = c.target.set.Intersect(l.end.set)
+	c.binlogEndAtListing.set = c.binlogEndAtListing.set.Intersect(l.end.set)
 	removed := c.removed
 	c.removed = nil
 	if len(removed) > maxCached { // removed is incomplete: wait for the next listing
@@ -220,7 +220,7 @@ func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l 
 	if !changed {
 		return nil
 	}
-	c.target, c.caughtUp = l.end, false
+	c.binlogEndAtListing, c.caughtUp = l.end, false
 	return c.syncTablesOnceCaughtUp(ctx, at)
 }
 

@@ -243,14 +243,14 @@ func TestMissedChanges_AreRecordedAtMostOncePerSecondAndBeforeCheckpoint(t *test
 	})
 }
 
-func TestSuite_DetectsPlantedBugThatCheckpointsBeforeRecordingMissedChanges(t *testing.T) {
+func TestSuite_FailsIfCodeIsPatchedToCheckpointBeforeSavingMissedChanges(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	devtest.InstallComponents(t, devstack.ComponentMySQL)
 	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestMissedChanges_AreRecordedAtMostOncePerSecondAndBeforeCheckpoint")
 }
 
 // Without SELECT on a table, no backfill could resend it.
-func TestStream_StopsAtUnreadableEventIfBackfillLacksSelectPrivilege(t *testing.T) {
+func TestStream_StopsAtStatementFormatInsertIfUserCannotSelectFromTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		user := fmt.Sprintf("reader%d", serial.Add(1))

@@ -19,9 +19,9 @@ const causeOmitted = "the table could not be published, or no rule in the config
 // unpublishableError is the error for a table whose rows cannot be published.
 type unpublishableError struct {
 	err error
-	// byConfig is true if the user can make the table publishable by correcting its rule in the
-	// config file.
-	byConfig bool
+	// fixableInConfig is true if the user can make the table publishable by correcting its rule in
+	// the config file.
+	fixableInConfig bool
 }
 
 func (m *unpublishableError) Error() string { return m.err.Error() }

@@ -37,13 +37,13 @@ type decoder struct {
 	tx       transaction
 	prepared preparedXA      // XA transactions awaiting commit or rollback
 	payload  *events.Payload // the current compressed transaction, or nil
-	// returned is the number of changes in all batches that the stream has returned so far. The
-	// numbering of the current batch's changes continues from there.
-	returned int
-	skip     int                     // rows of the current event that earlier batches already contain
-	domains  []uint32                // MariaDB's GTID domains, as listed at the start of the file
-	deleted  []gtid.MariaID          // the last GTID of each domain that the server has deleted
-	guesses  map[string]catalogGuess // by table
+	// returnedChangeCount is the number of changes in all batches that the stream has returned so
+	// far. The numbering of the current batch's changes continues from there.
+	returnedChangeCount int
+	skip                int                     // rows of the current event that earlier batches already contain
+	domains             []uint32                // MariaDB's GTID domains, as listed at the start of the file
+	deleted             []gtid.MariaID          // the last GTID of each domain that the server has deleted
+	guesses             map[string]catalogGuess // by table
 	// sideEffects caches why a change to a table may change other tables; "" if it cannot.
 	sideEffects map[uncapturedTable]string
 }
@@ -189,15 +189,15 @@ func (dec *decoder) handleRotate(e *events.Event) error {
 // empty, because the server may purge the previous one.
 func (dec *decoder) advanceToNextFile() {
 	if dec.at.kind == kindFile && dec.at.file.file != dec.file && !dec.tx.open && dec.prepared.empty() {
-		dec.at.file.file, dec.at.file.at, dec.moved = dec.file, firstOffset, true
+		dec.at.file.file, dec.at.file.offset, dec.moved = dec.file, firstOffset, true
 	}
 }
 
 // advancePastFileHeader moves a position at the start of a file past MySQL's header events. An idle
 // server reports that offset as the end of its binlog.
 func (dec *decoder) advancePastFileHeader(e *events.Event) {
-	if dec.at.kind == kindFile && dec.at.file.file == dec.file && dec.at.file.at == firstOffset && !dec.tx.open && dec.prepared.empty() && e.Header.LogPos > firstOffset {
-		dec.at.file.at, dec.moved = e.Header.LogPos, true
+	if dec.at.kind == kindFile && dec.at.file.file == dec.file && dec.at.file.offset == firstOffset && !dec.tx.open && dec.prepared.empty() && e.Header.LogPos > firstOffset {
+		dec.at.file.offset, dec.moved = e.Header.LogPos, true
 	}
 }
 

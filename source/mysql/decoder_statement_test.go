@@ -122,7 +122,7 @@ func TestLoggedStatement_IsParsedDespiteMariaDBSetStatementPrefix(t *testing.T) 
 }
 
 // A statement is logged in the charset and the sql_mode of its session.
-func TestLoggedStatement_UsesSessionCharsetAndSQLMode(t *testing.T) {
+func TestStream_ParsesDDLWithCharsetAndSQLModeOfSessionThatRanIt(t *testing.T) {
 	t.Parallel()
 	test := func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "SET NAMES utf8mb4", "CREATE TABLE größe (id int PRIMARY KEY)", "CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int PRIMARY KEY)")

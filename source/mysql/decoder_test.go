@@ -130,7 +130,7 @@ func TestDecoder_RejectsDamagedEvents(t *testing.T) {
 	}
 }
 
-func TestXA_WarnsOnceAboutLongPrepare(t *testing.T) {
+func TestXA_WarnsOnceIfTransactionStaysPreparedTooLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said bytes.Buffer
 		dec := newDecoder(kindMySQL)
@@ -151,7 +151,7 @@ func TestXA_WarnsOnceAboutLongPrepare(t *testing.T) {
 
 // A server may purge files whose last events are still in transit, or that hold a prepared XA
 // transaction.
-func TestApplyPurgedGTIDs_WaitsUntilBinlogIsRead(t *testing.T) {
+func TestStream_AddsPurgedGTIDsToPositionOnlyAfterReadingToEndOfBinlog(t *testing.T) {
 	set := func(text string) gtid.Set {
 		parsed, err := gtid.ParseSet(text)
 		if err != nil {
@@ -208,7 +208,7 @@ func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
 
 // A restart empties MEMORY tables. Older servers log that as a DELETE outside BEGIN, which runs no
 // trigger.
-func TestDecoder_HandlesMemoryTableEmptiedByRestartWithoutCatalogQuery(t *testing.T) {
+func TestDecoder_EmitsTruncateWhenServerRestartEmptiesMemoryTable(t *testing.T) {
 	const table = "shop." + sourcetest.Items
 	dec := newDecoder(kindMariaDB)
 	if err := dec.coverage.memory.SaveCapturedTables(t.Context(), []source.Coverage{newCapturedTableEntry(table, "")}, nil); err != nil {
@@ -272,7 +272,7 @@ func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 		return newEvent(t, replication.ROTATE_EVENT, replication.LOG_EVENT_ARTIFICIAL_F, append([]byte{firstOffset, 7: 0}, file...))
 	}
 	dec := newDecoder(kindFile)
-	dec.at.file = filePosition{file: "binlog.000001", at: 900}
+	dec.at.file = filePosition{file: "binlog.000001", offset: 900}
 	for _, step := range []struct {
 		file string
 		open bool

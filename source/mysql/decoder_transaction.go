@@ -227,7 +227,7 @@ func (dec *decoder) advancePosition(e *events.Event) error {
 			dec.tables.forgetTableIDsOfStatement()
 			return nil
 		}
-		dec.at.file.file, dec.at.file.at = dec.file, uint32(dec.offset)
+		dec.at.file.file, dec.at.file.offset = dec.file, uint32(dec.offset)
 	}
 	dec.tx = transaction{}
 	dec.tables.forgetTableIDsOfStatement()
@@ -243,7 +243,7 @@ func (dec *decoder) advancePosition(e *events.Event) error {
 // trackPublishedChanges is called for each batch that the stream returns.
 func (dec *decoder) trackPublishedChanges(b *source.Batch) {
 	dec.trackUncommittedRows(b)
-	dec.returned += len(b.Changes)
+	dec.returnedChangeCount += len(b.Changes)
 }
 
 // trackUncommittedRows records the tables for which a batch has rows of the open transaction. These
@@ -255,7 +255,7 @@ func (dec *decoder) trackUncommittedRows(b *source.Batch) {
 			if last = table; dec.tx.returned == nil {
 				dec.tx.returned = map[string]int{}
 			}
-			dec.tx.returned[table.Name] = max(dec.tx.returned[table.Name], dec.returned+i+1)
+			dec.tx.returned[table.Name] = max(dec.tx.returned[table.Name], dec.returnedChangeCount+i+1)
 		}
 	}
 }
@@ -296,7 +296,7 @@ func (dec *decoder) setSavepoint(b *source.Batch, name string) {
 	if dec.tx.savepoints == nil {
 		dec.tx.savepoints = map[string]int{}
 	}
-	dec.tx.savepoints[name] = dec.returned + len(b.Changes)
+	dec.tx.savepoints[name] = dec.returnedChangeCount + len(b.Changes)
 }
 
 // handleRollbackTo handles a ROLLBACK TO. If the savepoint is unknown, any change of the
@@ -304,7 +304,7 @@ func (dec *decoder) setSavepoint(b *source.Batch, name string) {
 func (dec *decoder) handleRollbackTo(ctx context.Context, b *source.Batch, savepoint string) {
 	last, known := dec.tx.savepoints[savepoint]
 	if known {
-		truncateBatch(b, max(0, last-dec.returned))
+		truncateBatch(b, max(0, last-dec.returnedChangeCount))
 		maps.DeleteFunc(dec.tx.savepoints, func(_ string, at int) bool { return at > last })
 	} else {
 		dec.trackUncommittedRows(b)

@@ -153,7 +153,7 @@ func dumpCommand(serverID uint32, at position) ([]byte, error) {
 	}
 	offset, file := uint32(firstOffset), ""
 	if at.kind == kindFile {
-		offset, file = at.file.at, at.file.file
+		offset, file = at.file.offset, at.file.file
 	}
 	b := le.AppendUint32([]byte{mysql.COM_BINLOG_DUMP}, offset)
 	return append(le.AppendUint32(append(b, 0, 0), serverID), file...), nil

@@ -142,7 +142,7 @@ func TestOpen_RecordsMissedChangesIfBinlogWasTruncated(t *testing.T) {
 }
 
 // Local writes do not count as catching up with another server's transactions.
-func TestOpen_GivesUpOnServerThatLacksCheckpointEvenIfItTakesNewWrites(t *testing.T) {
+func TestOpen_WaitForMissingGTIDsTimesOutDespiteUnrelatedWritesOnServer(t *testing.T) {
 	db, p := readOne(t, devtest.MariaDB(t))
 	s := db.open(t, db.selector(columns{"t": nil}))
 	s.SetPatience(200 * time.Millisecond)
@@ -168,7 +168,7 @@ func TestStream_StopsOnBinlogReset(t *testing.T) {
 	})
 }
 
-func TestOpen_StopsOnDifferentServer(t *testing.T) {
+func TestOpen_FailsIfCheckpointCameFromAnotherServer(t *testing.T) {
 	t.Parallel()
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, _ := readOne(t, server)
@@ -207,7 +207,7 @@ func TestOpen_StopsOnPositionOfOtherFlavour(t *testing.T) {
 }
 
 // `recover --new-slot` keeps the coverage of an earlier Postgres source, but no position.
-func TestFirstStart_StartsOverAfterSwitchFromPostgres(t *testing.T) {
+func TestStream_PublishesChangesAfterPipelineSwitchesFromPostgresToMySQL(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 		const before = "7380012345678901234:1:0/16B3748"

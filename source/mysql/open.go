@@ -34,7 +34,7 @@ func (s *Source) parseCheckpoint(from source.Position) (position, error) {
 }
 
 func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*stream, error) {
-	at.readOn = savedFilePosition(memory).server
+	at.readFromServer = savedFilePosition(memory).server
 	c, err := s.connectToServerWithPosition(ctx, at)
 	checkpoint := at
 	if err = s.catchUp.makeRetryableWhileCatchingUp(err); err != nil {

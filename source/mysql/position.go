@@ -24,9 +24,9 @@ type position struct {
 	set   gtid.Set           // of kindMySQL
 	maria gtid.MariaPosition // of kindMariaDB
 	file  filePosition       // of kindFile
-	// readOn is the UUID of the server whose binlog this position came from, if known. It is not
-	// part of the encoded position.
-	readOn gtid.UUID
+	// readFromServer is the UUID of the server whose binlog this position came from, if known. It
+	// is not part of the encoded position.
+	readFromServer gtid.UUID
 }
 
 type kind string
@@ -98,14 +98,14 @@ type filePosition struct {
 	// The offset has only 32 bits, as in the binlog dump request. So a filePosition cannot
 	// represent the end of a transaction beyond 4 GiB. A file has at most one such transaction,
 	// because the server then starts a new file.
-	at uint32
+	offset uint32
 }
 
 // firstOffset is the offset of a binlog file's first event, after the four magic bytes.
 const firstOffset = 4
 
 func (o filePosition) String() string {
-	return o.server.String() + ":" + o.file + ":" + strconv.FormatUint(uint64(o.at), 10)
+	return o.server.String() + ":" + o.file + ":" + strconv.FormatUint(uint64(o.offset), 10)
 }
 
 func parseFilePosition(text string) (o filePosition, err error) {
@@ -126,7 +126,7 @@ func parseFilePosition(text string) (o filePosition, err error) {
 	if err != nil || at < firstOffset {
 		return filePosition{}, fmt.Errorf("%q is not an offset in a binlog file: expected %d to 4294967295", rest[colon+1:], firstOffset)
 	}
-	o.at = uint32(at)
+	o.offset = uint32(at)
 	return o, nil
 }
 
@@ -147,7 +147,7 @@ func (o filePosition) compare(other filePosition) (int, error) {
 	if base != otherBase {
 		return 0, fmt.Errorf("the positions %s and %s cannot be compared: their binlog files have different base names", o, other)
 	}
-	return cmp.Or(cmp.Compare(number, otherNumber), cmp.Compare(o.at, other.at)), nil
+	return cmp.Or(cmp.Compare(number, otherNumber), cmp.Compare(o.offset, other.offset)), nil
 }
 
 // isInnoDBBinlog reports whether a file belongs to the InnoDB-based binlog of MariaDB 12.3 and

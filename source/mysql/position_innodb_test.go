@@ -63,7 +63,7 @@ func TestMonitor_InfersStreamOffsetFromGTIDForInnoDBBasedBinlog(t *testing.T) {
 	}
 }
 
-func TestSemiSync_MariaDBPositionWithoutFileNameIsCheckpointedAtOnce(t *testing.T) {
+func TestCheckpoint_DoesNotAwaitReplicaAckIfMariaDBBinlogFileIsUnknown(t *testing.T) {
 	if _, ok := newSemiSync(true).takeCommittedPosition(func() (transactionEnd, bool) { return transactionEnd{at: position{kind: kindMariaDB}}, true }); !ok {
 		t.Error("got no position, and no answer of the server could release it")
 	}

@@ -77,7 +77,7 @@ func TestParsePosition_RejectsInvalidInput(t *testing.T) {
 	}
 }
 
-func TestFilePosition_OrderedOnOneServer(t *testing.T) {
+func TestFilePosition_IsComparableOnlyWithPositionsOfSameServer(t *testing.T) {
 	for _, tt := range []struct {
 		a, b string
 		want int
@@ -181,7 +181,7 @@ func TestFilePosition_DetectsBinlogThatEndsBeforeThePosition(t *testing.T) {
 		{"binlog.000006", 4, true},     // restored, or reset
 		{"other.000009", 4, false},     // renamed
 	} {
-		read := filePosition{file: c.file, at: c.at}
+		read := filePosition{file: c.file, offset: c.at}
 		if got := read.describeTruncation(files) != ""; got != c.want {
 			t.Errorf("%s at %d: got %t, want %t", c.file, c.at, got, c.want)
 		}

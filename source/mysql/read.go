@@ -192,7 +192,7 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 		if after != "" {
 			after = "(" + after + ") AND "
 		}
-		if err = r.fetchRows(ctx, p, p.pageSQLFrom(p.filtered, "SELECT "+list, page.Limit, after+"("+page.Where+"\n)"), b, &progress); err != nil {
+		if err = r.fetchRows(ctx, p, p.pageSQLFrom(p.nameForFilteredRead, "SELECT "+list, page.Limit, after+"("+page.Where+"\n)"), b, &progress); err != nil {
 			return progress, r.classifyPageReadError(ctx, p, page, err)
 		}
 		if progress.Read > 0 {

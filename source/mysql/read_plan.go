@@ -34,12 +34,13 @@ type readPlan struct {
 	total   int64
 	name    string // the quoted table name
 	indexed string // name with FORCE INDEX
-	// filtered is the table name with IGNORE INDEX FOR ORDER BY. It is used if the WHERE condition
-	// matches few rows. Without the hint, the server might scan the whole table in key order.
-	filtered string
-	list     []string // the published columns, then those selected only for ordering
-	types    []string // DATA_TYPE of each selected column
-	order    order
+	// nameForFilteredRead is the table name with IGNORE INDEX FOR ORDER BY. It is used if the WHERE
+	// condition matches few rows. Without the hint, the server might scan the whole table in key
+	// order.
+	nameForFilteredRead string
+	list                []string // the published columns, then those selected only for ordering
+	types               []string // DATA_TYPE of each selected column
+	order               order
 
 	fields [][]byte               // the result's raw column definitions
 	result *rows.SelectRowDecoder // decodes the result's rows
@@ -83,7 +84,7 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 	}
 	if old != nil && old.shape == p.shape {
 		// Keep the old plan, because callers identify the table by the pointer old.table.
-		old.created, old.total, old.indexed, old.filtered = p.created, p.total, p.indexed, p.filtered
+		old.created, old.total, old.indexed, old.nameForFilteredRead = p.created, p.total, p.indexed, p.nameForFilteredRead
 		return old, nil
 	}
 	r.plans[table] = p
@@ -108,7 +109,7 @@ func (s *Source) buildReadPlan(table string, facts *tableFacts) (*readPlan, erro
 	}
 	p.table = &source.Table{Name: table, Columns: wanted, PrimaryKey: primary}
 	p.indexed, p.order = p.name+" FORCE INDEX ("+quoteName(index.name)+")", slices.Clone(index.parts)
-	p.filtered = p.name + " IGNORE INDEX FOR ORDER BY (" + quoteName(index.name) + ")"
+	p.nameForFilteredRead = p.name + " IGNORE INDEX FOR ORDER BY (" + quoteName(index.name) + ")"
 	for _, name := range wanted {
 		c := facts.column(name)
 		if c == nil {

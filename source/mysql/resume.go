@@ -51,7 +51,7 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 	}
 	switch lacks := at.Minus(executed); {
 	case lacks.Empty():
-	case lacks.HasTransactionFrom(c.server.uuid), from.readOn == c.server.uuid && !at.Overlaps(executed):
+	case lacks.HasTransactionFrom(c.server.uuid), from.readFromServer == c.server.uuid && !at.Overlaps(executed):
 		// The server lost its own transactions, which no other server will resend and whose GTIDs
 		// it will reuse; or its binlog was reset.
 		return newBinlogLostError(lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
@@ -92,7 +92,7 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	}
 	fault := lostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
-	case from.readOn == c.server.uuid && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
+	case from.readFromServer == c.server.uuid && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
 		return &lostError{source.WrapAsLostLog(fault), true} // domains deleted, or binlog reset
 	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
 		return newBinlogLostError(fault) // as in verifyResumeMySQL
@@ -204,7 +204,7 @@ func (o filePosition) describeTruncation(files []binlogFile) string {
 		if f.name != o.file {
 			continue
 		}
-		if f.size < uint64(o.at) {
+		if f.size < uint64(o.offset) {
 			return fmt.Sprintf("the binlog file %s ends at offset %d, before the pipeline's position", f.name, f.size)
 		}
 		return ""
@@ -213,7 +213,7 @@ func (o filePosition) describeTruncation(files []binlogFile) string {
 		return ""
 	}
 	last := files[len(files)-1].name
-	if order, err := o.compare(filePosition{server: o.server, file: last, at: firstOffset}); err != nil || order <= 0 {
+	if order, err := o.compare(filePosition{server: o.server, file: last, offset: firstOffset}); err != nil || order <= 0 {
 		return ""
 	}
 	return fmt.Sprintf("there is no binlog file %s; the newest file is %s", o.file, last)

@@ -118,11 +118,11 @@ type catchUpTimer struct {
 	last  time.Time // when the timer was last consulted
 }
 
-// forgetAfter is how long a catchUpTimer may go unused before it starts over. The timer limits the
-// wait for a server to apply missing transactions. The leader uses it more often than this, even
-// while the pipeline is paused. So if the timer was unused for this long, another node was the
-// leader meanwhile, and the timer's state may date from an earlier database failover.
-const forgetAfter = 5 * time.Minute
+// catchUpTimerExpiry is how long a catchUpTimer may go unused before it starts over. The timer
+// limits the wait for a server to apply missing transactions. The leader uses it more often than
+// this, even while the pipeline is paused. So if the timer was unused for this long, another node
+// was the leader meanwhile, and the timer's state may date from an earlier database failover.
+const catchUpTimerExpiry = 5 * time.Minute
 
 // makeRetryableWhileCatchingUp makes the error of verifyResume retryable if the server lacks
 // transactions but may still be applying them. It returns any other error unchanged. It also
@@ -137,7 +137,7 @@ func (p *catchUpTimer) makeRetryableWhileCatchingUp(err error) error {
 		p.since = time.Time{}
 		return err
 	}
-	if p.since.IsZero() || pause > forgetAfter || behind.missing < p.least {
+	if p.since.IsZero() || pause > catchUpTimerExpiry || behind.missing < p.least {
 		p.least, p.since = behind.missing, time.Now()
 	}
 	if time.Since(p.since) >= p.limit {

@@ -22,7 +22,7 @@ import (
 type lostError struct {
 	error
 
-	whole bool // the binlog has nothing left in the MariaDB GTID domains of those transactions
+	domainsGone bool // the binlog has nothing left in the MariaDB GTID domains of those transactions
 }
 
 func (e *lostError) Unwrap() error { return e.error }
@@ -189,10 +189,10 @@ func (s *Source) requireSharedHistory(ctx context.Context, c *session, pos sourc
 	if err != nil {
 		return err
 	}
-	at.readOn = savedFilePosition(memory).server
+	at.readFromServer = savedFilePosition(memory).server
 	err = s.verifyResume(ctx, c, at)
 	var lost *lostError
-	if !errors.As(err, &lost) || lost.whole {
+	if !errors.As(err, &lost) || lost.domainsGone {
 		if source.IsLostLog(err) {
 			return nil
 		}

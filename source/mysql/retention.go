@@ -242,7 +242,7 @@ func (s *Source) oldestBinlogAge(ctx context.Context, conn *client.Conn, host st
 
 // fileCreatedAt returns when a binlog file was created, according to its first event.
 func (s *Source) fileCreatedAt(ctx context.Context, from server, file string) (time.Time, error) {
-	d, err := s.startDump(ctx, from, position{kind: kindFile, file: filePosition{file: file, at: firstOffset}})
+	d, err := s.startDump(ctx, from, position{kind: kindFile, file: filePosition{file: file, offset: firstOffset}})
 	if err != nil {
 		return time.Time{}, err
 	}

@@ -284,7 +284,7 @@ func (s *Source) warnIfReplicatedChangesNotLogged(ctx context.Context, host stri
 // position was read from this same server. On any other server, they may be the next transactions
 // to read.
 func (c *session) werePurgedGTIDsNeverLogged(ctx context.Context, at position, purged gtid.Set) (bool, error) {
-	if at.readOn != c.server.uuid || purged.HasTransactionFrom(c.server.uuid) {
+	if at.readFromServer != c.server.uuid || purged.HasTransactionFrom(c.server.uuid) {
 		return false, nil
 	}
 	r, err := c.queryRole(ctx, false)

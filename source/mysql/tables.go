@@ -196,7 +196,7 @@ func (t *tableCache) shouldSkipTable(table string, err error) bool {
 		return false
 	}
 	rules, ok := t.selector.(findings.Rules)
-	return !unpublishable.byConfig || !ok || !slices.Contains(rules.MissingNamedTables(nil), table)
+	return !unpublishable.fixableInConfig || !ok || !slices.Contains(rules.MissingNamedTables(nil), table)
 }
 
 // buildDefinition builds the definition of a captured table from the binlog and the catalog. It

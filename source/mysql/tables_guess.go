@@ -20,15 +20,15 @@ type catalogGuess struct {
 	// asOf is the end of the binlog just after the catalog was queried. An ALTER TABLE beyond this
 	// position cannot have affected the definition that was read.
 	asOf transactionEnd
-	// substitute is true if the table has no primary key, so that a unique index identifies its
-	// rows.
-	substitute bool
+	// keyIsUniqueIndex is true if the table has no primary key, so that a unique index identifies
+	// its rows.
+	keyIsUniqueIndex bool
 }
 
 // noteDefinitionReadFromCatalog notes that a table's rows are being decoded with its definition
 // from the catalog, so that checkForMisdecodedRows can detect later if that definition was too new.
 func (dec *decoder) noteDefinitionReadFromCatalog(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd) {
-	dec.guesses[table] = catalogGuess{asOf: binlogEnd, substitute: keyIsUniqueIndex}
+	dec.guesses[table] = catalogGuess{asOf: binlogEnd, keyIsUniqueIndex: keyIsUniqueIndex}
 }
 
 // isCurrentEventBefore reports whether the current event precedes e in the same binlog.
@@ -47,7 +47,7 @@ func (dec *decoder) isCurrentEventBefore(e *transactionEnd) bool {
 // is marked for a backfill.
 func (dec *decoder) checkForMisdecodedRows(ctx context.Context, s ddl.Statement) {
 	tables := []string{dec.lowercaseIfServerDoes(s.Redefined)}
-	if table := dec.lowercaseIfServerDoes(s.Reindexed); dec.guesses[table].substitute {
+	if table := dec.lowercaseIfServerDoes(s.Reindexed); dec.guesses[table].keyIsUniqueIndex {
 		tables = append(tables, table)
 	}
 	if s.Verb == ddl.Rename { // a copy may have replaced the table

@@ -246,7 +246,7 @@ func TestCheck_HintsAtSuperuser(t *testing.T) {
 
 // A message can be published while its commit still waits for a standby and is not visible yet.
 // That is unavoidable, so Check reports it. Our own commits do not wait.
-func TestSyncStandbyDown_StreamDeliversInvisibleRowAndCheckPointsItOut(t *testing.T) {
+func TestSyncStandbyDown_RowIsStreamedBeforeQueriesSeeItAndCheckReportsRisk(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
 	connectTo(t, s.url("postgres"), "CREATE TABLE t (id int PRIMARY KEY)", "ALTER SYSTEM SET synchronous_standby_names = 'away'")

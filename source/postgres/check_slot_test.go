@@ -118,7 +118,7 @@ func TestCheck_ComparesSlotAndServerWithCheckpoint(t *testing.T) {
 	}
 }
 
-func TestCheck_ReportsOpenTransactionUntilSlotExists(t *testing.T) {
+func TestCheck_WarnsOfOpenTransactionThatWouldBlockSlotCreation(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, map[string]string{"max_prepared_transactions": "4"})
 	p := newCheckFixture(t, s.url("postgres"))

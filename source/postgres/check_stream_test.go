@@ -68,7 +68,7 @@ func TestCheck_SuggestedFixStopsDecodingSpillToDisk(t *testing.T) {
 	p.requireNoProblems(t)
 }
 
-func TestCheck_HeartbeatDetectsRecreatedPublication(t *testing.T) {
+func TestCheck_ReportsUnreadableSlotAfterPublicationIsDroppedAndRecreated(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.withSlot(t)
 	p.do(t, "DROP PUBLICATION shop; INSERT INTO products VALUES (1, 'a');")

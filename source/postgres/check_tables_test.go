@@ -123,7 +123,7 @@ func TestCheck_WarnsIfAllRowsOfTableAreInUncapturedInheritanceChildren(t *testin
 	p.requireNoProblems(t)
 }
 
-func TestCheck_ReportsEachCauseOnce(t *testing.T) {
+func TestCheck_ReportsEachTableMisconfigurationOnlyOnce(t *testing.T) {
 	const notes = "CREATE TABLE notes (a int NOT NULL, b text); "
 	only := func(match string) func(*checkFixture) {
 		return func(p *checkFixture) { p.rules.payload, p.rules.match = nil, []string{match} }
@@ -166,7 +166,7 @@ func TestCheck_ReportsEachCauseOnce(t *testing.T) {
 	}
 }
 
-func TestCheck_ReportedRiskDependsOnWhetherTableIsPublished(t *testing.T) {
+func TestCheck_ExplainsMissingKeyDifferentlyOnceTableIsInPublication(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	why := func(what, want string) {
 		t.Helper()
@@ -200,7 +200,7 @@ func TestCheck_PluralizesTableCount(t *testing.T) {
 	}
 }
 
-func TestCheck_HintsAtPartitionsWithoutInheritedKey(t *testing.T) {
+func TestCheck_GivesHintIfPartitionedTableHasNoPrimaryKey(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE events (id int NOT NULL, at int) PARTITION BY RANGE (at); CREATE TABLE e1 PARTITION OF events (PRIMARY KEY (id)) FOR VALUES FROM (1) TO (2);")
 	p.rules.payload["public.events"], p.rules.key = nil, map[string][]string{"public.events": {"id"}}

@@ -346,7 +346,7 @@ func TestCheck_SuggestedFixesResolveDatabaseProblems(t *testing.T) {
 	}
 }
 
-func TestCheck_AcceptsTableRulesFromConfig(t *testing.T) {
+func TestCheck_ReportsErrorAndRemedyForEachMisconfiguredTable(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE notes (a int NOT NULL, b text); CREATE TABLE tags (id int PRIMARY KEY, name text NOT NULL UNIQUE); "+
 		"CREATE UNLOGGED TABLE cache (id int PRIMARY KEY);")

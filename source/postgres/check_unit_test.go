@@ -80,7 +80,7 @@ func TestCheck_ReportsUnreachableStandbyAsConnectionError(t *testing.T) {
 
 // patronictl edit-config gives all members one value. After a switchover, the new primary would
 // wait for its own slot, and send nothing.
-func TestSettingAdvice_SetsStandbySlotsPerPatroniMember(t *testing.T) {
+func TestCheck_AdvisesConfiguringSynchronizedStandbySlotsOnEachPatroniMember(t *testing.T) {
 	for _, listed := range [][]string{nil, {"db1"}} {
 		checks := &checker{server: serverFacts{Version: 180000, Patroni: true}}
 		checks.checkSynchronizedSlots(true, []physicalSlot{{Name: "db2", Active: true}}, listed)
@@ -131,7 +131,7 @@ func TestSettingAdvice_AvoidsAlterSystemWhereItHasNoEffect(t *testing.T) {
 	}
 }
 
-func TestLoginFault_UsesProviderFromHostName(t *testing.T) {
+func TestLoginError_GivesRDSOrAzureAdviceDependingOnHostName(t *testing.T) {
 	const hba, noRole = `no pg_hba.conf entry for host "10.0.0.1"`, `role "cdc" does not exist`
 	for _, c := range []struct{ host, message, want string }{
 		{"shop.abc.eu-west-1.rds.amazonaws.com", noRole, `CREATE ROLE "cdc" LOGIN PASSWORD '...'; GRANT rds_replication TO "cdc";`},

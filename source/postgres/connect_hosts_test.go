@@ -264,7 +264,7 @@ func TestConnect_AcceptsLibpqParametersAndReportsUnknownOnes(t *testing.T) {
 
 // pg_upgrade creates a new server, and since Postgres 17 copies the slots. No change that was
 // written there since may be lost.
-func TestUpgrade_ResumesOnCopiedSlot(t *testing.T) {
+func TestPgUpgrade_StreamStopsUntilOperatorAdoptsSlotOnNewServer(t *testing.T) {
 	wanted := columns{"public.t": nil}
 	before := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	_, memory, from := before.prepared(t, wanted)

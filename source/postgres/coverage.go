@@ -46,7 +46,7 @@ type captureTracker struct {
 	last tableInventory // of the last poll
 	// The next two fields are a snapshot of the database's tables from when the stored list of
 	// captured tables was last updated. Each catalog poll compares with it to detect changes.
-	compared        []inventoryEntry
+	comparedTables  []inventoryEntry
 	schemaHash      string                           // tableInventory.schemaHash of that snapshot
 	awaitingCapture map[string]*tableAwaitingCapture // keyed by publicationMembershipID
 	// problems maps the name of each table whose changes are not all captured to the reason. Each
@@ -56,10 +56,10 @@ type captureTracker struct {
 	skipped      *skippedTables
 	retryAt      time.Time     // when to try again to publish the remaining tables
 	refreshTook  time.Duration // how long the last poll read the catalog
-	// confirmed returns the LSN that was confirmed to the server. A restarted pipeline never reads
-	// WAL older than this. The function is nil while the stream is being opened.
-	confirmed func() pglogrepl.LSN
-	rewrites  rewriteState
+	// confirmedLSN returns the LSN that was confirmed to the server. A restarted pipeline never
+	// reads WAL older than this. The function is nil while the stream is being opened.
+	confirmedLSN func() pglogrepl.LSN
+	rewrites     rewriteState
 }
 
 func (s *Source) newCaptureTracker(memory source.Memory) *captureTracker {
@@ -133,7 +133,7 @@ func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn
 	if len(published) == 0 && (len(ct.problems) > 0 || source.HasConfiguredTableRules(ct.source.selector)) {
 		return nil, ct.noPublishableTablesError()
 	}
-	ct.last, ct.compared, ct.schemaHash = inv, compared, shape
+	ct.last, ct.comparedTables, ct.schemaHash = inv, compared, shape
 	ct.saveWhyTablesAreNotCaptured()
 	return published, nil
 }
@@ -214,14 +214,14 @@ func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Con
 	if _, err := ct.publishTables(ctx, conn, inv, found); err != nil {
 		return err
 	}
-	ct.compared, ct.schemaHash = compared, shape
+	ct.comparedTables, ct.schemaHash = compared, shape
 	return nil
 }
 
 // tablesOrPublicationChanged reports whether tables or publication differ from the last comparison,
 // or the publication is missing or incomplete.
 func (ct *captureTracker) tablesOrPublicationChanged(inv *tableInventory) bool {
-	return inv.publication == nil || inv.publication.requireAllOperations() != nil || inv.schemaHash != ct.schemaHash || !slices.Equal(inv.entries, ct.compared)
+	return inv.publication == nil || inv.publication.requireAllOperations() != nil || inv.schemaHash != ct.schemaHash || !slices.Equal(inv.entries, ct.comparedTables)
 }
 
 // shouldRetryAddingToPublication reports whether it is time to try again to add the configured

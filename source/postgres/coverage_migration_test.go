@@ -122,7 +122,7 @@ func TestMigration_WALWrittenBeforeSchemaChangeIsFullyRead(t *testing.T) {
 
 // The first start after a migration stores the new key column names. A later start may still have
 // to read rows with the old names.
-func TestMigration_RemembersOldKeyColumnNamesAcrossRestart(t *testing.T) {
+func TestStream_DecodesRowsWrittenBeforeKeyColumnRenameAfterTwoRestarts(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE whole (id int PRIMARY KEY)", "ALTER TABLE whole REPLICA IDENTITY FULL",
 		"CREATE TABLE pair (line int, tenant text, PRIMARY KEY (tenant, line))")
 	p := db.begin(t, selectorFromRules(t, "public.* - -"))
@@ -167,7 +167,7 @@ func TestStream_CapturesPartitionedTableWithPrimaryKeysOnlyOnPartitions(t *testi
 
 // The server describes a partition only before its next row. Until then the decoder knows the key
 // that it had before.
-func TestMigration_OutdatedPartitionKeyDoesNotStopStream(t *testing.T) {
+func TestStream_ContinuesAfterPrimaryKeyOfTablePartitionChanges(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		work, want []string

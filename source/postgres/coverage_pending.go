@@ -136,7 +136,7 @@ func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pg
 			switch {
 			case ct.origin.lsn >= from:
 				fresh = append(fresh, e)
-			case ct.confirmed() >= from:
+			case ct.confirmedLSN() >= from:
 				return nil, ready, errStaleCache
 			default:
 				later = append(later, e)

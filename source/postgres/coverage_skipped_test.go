@@ -21,7 +21,7 @@ import (
 
 // A table that cannot be published is left out and reported. The others are read, and it joins as
 // soon as it can be published.
-func TestSkipped_UnpublishableTableDoesNotBlockOthers(t *testing.T) {
+func TestStream_TableThatCannotBeCapturedDoesNotBlockOtherTables(t *testing.T) {
 	const publishAll = `DO $$ BEGIN EXECUTE format('CREATE PUBLICATION %I FOR ALL TABLES WITH (publish_via_partition_root = true)', current_database()); END $$`
 	for _, c := range []struct {
 		name         string
@@ -93,7 +93,7 @@ func (k keyed) WantedColumns(table string, all, primary []string) ([]string, err
 func (keyed) Key(_ string, primary []string) []string { return primary }
 
 // A scratch table is dropped before the catalog is read, so only the WAL contains it.
-func TestSkipped_DroppedKeylessTableDoesNotBlockOthers(t *testing.T) {
+func TestStream_ReadsPastRowsOfDroppedTableThatHadNoPrimaryKey(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	db.run(t, "CREATE PUBLICATION "+quoted(db.conn.Config().Database)+" FOR ALL TABLES WITH (publish_via_partition_root = true)")
 	wanted := keyed{"public.t", "public.scratch"}
@@ -271,11 +271,11 @@ func TestUndecodableRow_IsRecordedAsMissedBeforePositionMovesPastIt(t *testing.T
 	}
 }
 
-func TestSuite_DetectsPlantedBugThatForgetsSkippedRows(t *testing.T) {
+func TestSuite_DetectsPlantedBugThatDropsUndecodableRowWithoutRecordingTheLoss(t *testing.T) {
 	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestUndecodableRow_IsRecordedAsMissedBeforePositionMovesPastIt")
 }
 
-func TestSkipped_UnreadableRowStopsStreamIfBackfillCannotResend(t *testing.T) {
+func TestUndecodableRow_StopsStreamIfTableCannotBeBackfilled(t *testing.T) {
 	ends := func(t *testing.T, p *streamRecorder) (err error) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

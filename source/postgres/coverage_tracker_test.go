@@ -130,7 +130,7 @@ func TestCoverageTracker_UnpublishesTableWithKeylessPartition(t *testing.T) {
 
 // Migrations fill a new table and give it the name of the old one. The WAL does not hold the rows
 // of the new table under that name.
-func TestCoverageTracker_RecordsMissedChangesWhenTableTakesCapturedName(t *testing.T) {
+func TestRename_ReplacingCapturedTableWithAnotherRecordsMissedChanges(t *testing.T) {
 	all := columnsOf{"public.t": nil, "public.old": nil, "public.fresh": nil}
 	for _, c := range []struct {
 		name    string

@@ -128,7 +128,7 @@ func TestRowThatServerCannotSend_ErrorSuggestsSkippingItsTransaction(t *testing.
 	}
 }
 
-func TestSkippedChangesError_RecognizesTranslatedWarning(t *testing.T) {
+func TestServerWarning_AboutSkippedPublicationIsRecognizedInGerman(t *testing.T) {
 	skipped := pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "Laden der Publikation »p« übersprungen", Routine: "LoadPublications"} //nolint:misspell // German
 	if err := errorIfServerSkippedChanges(&skipped); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
@@ -138,7 +138,7 @@ func TestSkippedChangesError_RecognizesTranslatedWarning(t *testing.T) {
 	}
 }
 
-func TestCheck_WarnsOfDecodingOverflowBug(t *testing.T) {
+func TestCheck_WarnsOfPostgresVersionsWithKnownLogicalDecodingBug(t *testing.T) {
 	for version, want := range map[int]bool{150012: false, 150013: true, 150014: false, 170005: true, 180000: false} {
 		c := &checker{server: serverFacts{Version: version, VersionText: "PostgreSQL"}}
 		if !c.checkIsSupportedPrimary() || c.HasProblem("P01") != want {

@@ -169,7 +169,7 @@ func (d rulesSelector) AnyRuleMatches(table string) bool {
 	return d.Captures(table) || table == "public.skipped"
 }
 
-func TestCapture_RejectsCapturedTableRemovedFromConfigFile(t *testing.T) {
+func TestOpen_FailsIfCapturedTableWasRemovedFromConfigFile(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE skipped (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	memory := sourcetest.NewState()
 	head, err := db.open(t, rulesSelector{columns{"public.t": nil, "public.u": nil, "public.skipped": nil}}).PrepareFirstStart(t.Context(), memory)

@@ -135,7 +135,7 @@ func TestKeepalive_DoesNotAdvanceStreamPositionInsideTransaction(t *testing.T) {
 
 // Some Postgres releases cannot decode every in-progress transaction: they fail to find the table
 // for rows between two schema changes.
-func TestStreaming_ServerErrorInUncommittedTransactionRetriesWithoutStreaming(t *testing.T) {
+func TestUncommittedTransaction_ServerErrorTurnsOffPgoutputStreamingOption(t *testing.T) {
 	s := newFakeWalsender(t)
 	const end = 0x2000
 	// What the server has written so far may belong to the transaction.
@@ -210,10 +210,10 @@ func TestIsWalsenderDecoding_ReportsWalsenderState(t *testing.T) {
 	work.Wait()
 }
 
-// TestSuite_DetectsPlantedBugThatAdvancesEarlyOnKeepalive runs the test above with a stream whose
-// position moves past an open transaction, and checks that it fails: a test that cannot fail proves
-// nothing.
-func TestSuite_DetectsPlantedBugThatAdvancesEarlyOnKeepalive(t *testing.T) {
+// TestSuite_DetectsPlantedBugThatAdvancesWALPositionInsideTransaction runs the test above with a
+// stream whose position moves past an open transaction, and checks that it fails: a test that
+// cannot fail proves nothing.
+func TestSuite_DetectsPlantedBugThatAdvancesWALPositionInsideTransaction(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	out := patch.AssertTestsFail(t, "testdata/keepalive_over_open_transaction.patch", []string{"."}, "TestKeepalive_DoesNotAdvanceStreamPositionInsideTransaction")
 	if !strings.Contains(out, `the position "1:1:0/5000"`) {

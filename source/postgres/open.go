@@ -109,7 +109,7 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	}
 	s.streamStart.Store(&start)
 	st := s.newStream(replication, ct, start)
-	st.decoder.Binary, st.decoder.TextOnly, st.decoder.Unstreamed, st.feedbackEvery = binary, &s.textOnly, &s.unstreamed, interval
+	st.decoder.Binary, st.decoder.TextOnly, st.decoder.Unstreamed, st.feedbackEvery = binary, &s.textOnly, &s.streamingOffUntil, interval
 	st.serverVersion = ct.last.publication.Server
 	st.monitor.withoutStreaming = streaming == nil
 	return st, nil
@@ -183,7 +183,7 @@ func (s *Source) startGoroutines(ctx context.Context, st *stream) {
 	}
 	go st.run(ctx)
 	reached := func() pglogrepl.LSN { return pglogrepl.LSN(st.reached.Load()) }
-	st.monitor.tracker.confirmed = st.confirmedLSN
+	st.monitor.tracker.confirmedLSN = st.confirmedLSN
 	go st.monitor.pollServerUntilCanceled(ctx, reached)
 	st.watchdog.abort = st.monitor.abort
 	go st.watchdog.run(ctx)

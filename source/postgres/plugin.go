@@ -143,7 +143,7 @@ const streamSoonerSQL = `SELECT set_config(name, '16MB', false) FROM pg_settings
 // streamingOptions enables streaming of in-progress transactions on a connection that starts at
 // start, and returns the pgoutput options for it. It returns nil while streaming is disabled.
 func (s *Source) streamingOptions(ctx context.Context, conn *pgconn.PgConn, start pglogrepl.LSN) ([]string, error) {
-	if uint64(start) < s.unstreamed.Load() {
+	if uint64(start) < s.streamingOffUntil.Load() {
 		return nil, nil
 	}
 	if err := conn.Exec(ctx, streamSoonerSQL).Close(); err != nil {
@@ -167,7 +167,7 @@ func (m *monitor) reenableStreaming(ctx context.Context, conn *pgx.Conn, at pglo
 	s := m.tracker.source
 	var ended bool
 	err := conn.QueryRow(ctx, "SELECT coalesce(bool_or(restart_lsn >= $1::text::pg_lsn), false) FROM pg_replication_slots WHERE slot_name = $2::text",
-		pglogrepl.LSN(s.unstreamed.Load()).String(), s.cfg.Slot).Scan(&ended)
+		pglogrepl.LSN(s.streamingOffUntil.Load()).String(), s.cfg.Slot).Scan(&ended)
 	if ended {
 		m.abort(&kafkasync.Fault{What: "the pipeline is reconnecting to turn the pgoutput streaming option back on; " +
 			"the option was off temporarily because a large transaction could not be streamed"})
@@ -186,7 +186,7 @@ func (s *stream) retryWithoutStreaming(err error) error {
 	if errors.As(err, &pg) && (strings.HasPrefix(pg.Code, "57") || strings.HasPrefix(pg.Code, "53")) {
 		return err // the server shuts down, or lacks resources
 	}
-	s.source.unstreamed.Store(max(s.monitor.head.Load(), uint64(s.at.lsn)+1))
+	s.source.streamingOffUntil.Store(max(s.monitor.head.Load(), uint64(s.at.lsn)+1))
 	cause := err
 	if pg != nil {
 		cause = pg

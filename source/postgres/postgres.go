@@ -89,14 +89,14 @@ type Source struct {
 	published     atomic.Pointer[[]string]
 	retained      atomic.Int64
 	// atRisk is whether the slot or the server's disk was in danger at the last slot check.
-	atRisk      atomic.Bool
-	slots       []string // see Options
-	tempDir     string
-	skips       bool                         // see Options
-	textOnly    atomic.Bool                  // see plugin.go
-	unstreamed  atomic.Uint64                // see plugin.go
-	streamStart atomic.Pointer[walPosition]  // where the last stream began; nil: none was opened
-	rewrites    atomic.Pointer[rewriteState] // state of the last run
+	atRisk            atomic.Bool
+	slots             []string // see Options
+	tempDir           string
+	skips             bool                         // see Options
+	textOnly          atomic.Bool                  // see plugin.go
+	streamingOffUntil atomic.Uint64                // see plugin.go
+	streamStart       atomic.Pointer[walPosition]  // where the last stream began; nil: none was opened
+	rewrites          atomic.Pointer[rewriteState] // state of the last run
 	// slotExistedAtLastDrop is whether the slot existed at the last attempt to drop it.
 	slotExistedAtLastDrop atomic.Bool
 	keys                  primaryKeyHistory

@@ -44,7 +44,7 @@ func (db *database) execUntilSuccess(t *testing.T, statement string) {
 
 // Primary keys are not inherited. If the child were published too, an UPDATE of the parent would
 // fail.
-func TestPublication_ChildTableStaysUpdatable(t *testing.T) {
+func TestPublication_OmitsKeylessChildTableSoUpdatesOfParentStillWork(t *testing.T) {
 	const (
 		schema = "CREATE TABLE events (id int PRIMARY KEY, v int)"
 		child  = "CREATE TABLE events_old () INHERITS (events)"
@@ -253,7 +253,7 @@ func TestFirstStart_DoesNotWaitForLocks(t *testing.T) {
 
 // Releases before May 2025 send the changes of the new table only over a new connection, if our
 // role may not change the publication.
-func TestCoverage_CapturesTablePublishedByAdministrator(t *testing.T) {
+func TestStream_CapturesTableThatAdministratorAddsToPublication(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	reader, role := db.withLimitedRole(t, "FOR TABLE t")
 	s, memory, head := reader.prepared(t, columns{"public.t": nil, "public.late": nil})

@@ -266,7 +266,7 @@ func TestReader_RecognizesRowLevelSecurityErrorWithLocalizedMessage(t *testing.T
 	}
 }
 
-func TestReader_ReportsFullLockTable(t *testing.T) {
+func TestReader_AdvisesRaisingMaxLocksWhenPostgresRunsOutOfLocks(t *testing.T) {
 	refused := &pgconn.PgError{Code: "53200", Message: "out of shared memory", Hint: "You might need to increase max_locks_per_transaction."}
 	err := new(pagePlan).classifyReadError(refused, source.Page{Table: "public.t", Where: "id > 1"}, "cdc")
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !errors.Is(err, source.ErrExhausted) || !strings.Contains(err.Error(), "raise max_locks_per_transaction") {
@@ -325,7 +325,7 @@ func TestAwaitOpenTransactions_WaitsForWritingTransaction(t *testing.T) {
 
 // In a schema that is not on the search path, citext is compared like text, but ordered without
 // regard to case.
-func TestReader_ReadsAllKeysOfExtensionType(t *testing.T) {
+func TestReader_PagesThroughAllRowsWhenPrimaryKeyIsCitextOrLtree(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE SCHEMA extensions`, `CREATE EXTENSION citext SCHEMA extensions`, `CREATE EXTENSION ltree SCHEMA extensions`,
 		`CREATE TABLE people (name extensions.citext COLLATE "C" PRIMARY KEY)`, `INSERT INTO people VALUES ('adam'), ('bob'), ('Carl'), ('Zed')`,
 		`CREATE TABLE paths (path extensions.ltree PRIMARY KEY)`, `INSERT INTO paths VALUES ('a'), ('a.b'), ('b')`)

@@ -166,7 +166,7 @@ func TestFirstStart_AdoptsExistingSlotOnlyAfterInterruptedSetup(t *testing.T) {
 
 // A table may have been added to the publication after the slot's confirmed position. Decoding
 // leaves out the changes that were written before that.
-func TestFirstStart_OnExistingSlotRecordsMissedChangesOfTablePublishedLater(t *testing.T) {
+func TestAdoptSlot_ReportsMissedChangesIfTableJoinedPublicationAfterSlotPosition(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	db.prepared(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1)", "INSERT INTO late VALUES (1)")

@@ -366,7 +366,7 @@ func TestOpen_RecordsMissedChangesIfWALEndsBeforeCheckpoint(t *testing.T) {
 	}
 }
 
-func TestCoverage_NewKeylessTableDoesNotBlockOthers(t *testing.T) {
+func TestStream_KeepsCapturingOtherTablesWhenNewTableHasNoPrimaryKey(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil, "public.keyless": nil, "public.late": nil}
 	p := db.begin(t, wanted)

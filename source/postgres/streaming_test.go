@@ -216,7 +216,7 @@ func TestStreaming_DetectsSavepointRollbackThatServerFailsToReport(t *testing.T)
 
 // Changes that exceed the memory limit are spooled to a file. Without a directory for it, the
 // transaction is read after it ends.
-func TestStreaming_SpoolsLargeTransactionToFileOrReadsItAfterCommit(t *testing.T) {
+func TestLargeTransaction_IsBufferedOnDiskOrRereadAfterCommitIfDiskFails(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, note text)")
 	s, missing := db.open(t, columns{"public.t": {"id", "note"}}), db.openIn(t, columns{"public.t": {"id", "note"}}, filepath.Join(t.TempDir(), "missing"))
 	memory := sourcetest.NewState()
@@ -433,7 +433,7 @@ func TestStreaming_FallsBackToTextIfColumnTypeHasNoBinaryFormat(t *testing.T) {
 	openRecorder(t, reader, p.pos, memory.AfterPipelineRestart()).wants(t, "public.t c id=1")
 }
 
-func TestRowThatServerCannotSend_PositionInErrorSkipsOnlyItsTransaction(t *testing.T) {
+func TestRowThatServerCannotSend_ResumingAtSuggestedLSNSkipsOnlyThatTransaction(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
 	for _, c := range []struct {

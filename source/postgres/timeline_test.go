@@ -114,7 +114,7 @@ func FuzzPosition(f *testing.F) {
 }
 
 // The error is detected before any query to the server.
-func TestParseCheckpoint_StopsOnOtherDatabaseKind(t *testing.T) {
+func TestOpen_FailsIfStoredCheckpointIsFromMySQL(t *testing.T) {
 	s, err := New(Config{URL: "postgres://cdc@127.0.0.1:1/shop", Slot: "s", Publication: "p"},
 		Options{Pipeline: "shop", Selector: sourcetest.Selector{}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {

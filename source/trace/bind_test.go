@@ -70,7 +70,7 @@ func TestLookup_PreservesNonASCIILiteralsInMySQLView(t *testing.T) {
 	})
 }
 
-func TestLookup_FindsZeroDateMatchedByIsNull(t *testing.T) {
+func TestAffectedDocuments_AreFoundWhenMySQLTreatsZeroDateAsNull(t *testing.T) {
 	onMySQLs(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, x int);INSERT INTO r VALUES (1, 7);"+
 			"CREATE TABLE p (id int PRIMARY KEY, day date NOT NULL, at datetime NOT NULL);"+

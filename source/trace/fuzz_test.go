@@ -73,7 +73,7 @@ func TestAnalyze_MutatedQueriesDoNotPanic(t *testing.T) {
 	}
 }
 
-func TestAnalyze_LimitsExponentialExpansion(t *testing.T) {
+func TestAnalyze_GivesUpOnNestedCTEsThatExpandExponentially(t *testing.T) {
 	t.Parallel()
 	ctes := []string{"WITH w AS (SELECT id FROM a)"}
 	for name := "w"; len(name) < 50; name += "w" {

@@ -49,7 +49,7 @@ func (a *analysis) loggedColumnsDetermining(it *fromItem, column int) []int {
 // columnsRead returns the columns that the query reads from the table of a FROM item.
 func (a *analysis) columnsRead(it *fromItem) source.Reads {
 	if it.walk != nil {
-		it = it.walk.of
+		it = it.walk.queryItem
 	}
 	var names []string
 	for _, read := range slices.Collect(maps.Keys(it.reads)) {

@@ -135,7 +135,7 @@ func TestLookup_ComparesValuesByColumnType(t *testing.T) {
 	})
 }
 
-func TestFind_FormatsKeysLikeChangeEvents(t *testing.T) {
+func TestAffectedDocuments_KeysHaveSameFormatAsInChangeEvents(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "INSERT INTO p VALUES (1)",
 			"CREATE TABLE r (a "+db.either("smallint", "int unsigned")+", b bigint, c varchar(9), d "+db.either("bytea", "binary(3)")+

@@ -23,13 +23,14 @@ type joinPath struct {
 	outer   map[*fromItem]bool // items that are left-joined, with their whole ON clause
 	where   []expr
 
-	// inlined maps each subquery that was replaced by its tables to the subquery's select list.
-	inlined  map[*fromItem][]expr
-	borrowed map[*fromItem]bool // the items of the inlined tables
-	// optional holds the WHERE conditions of the inlined subqueries. Such a condition is added to
-	// this joinPath only after one of the tables that it references has been added.
-	optional []expr
-	used     map[columnRef]bool
+	// inlinedOutputs maps each subquery that was replaced by its tables to the subquery's select
+	// list.
+	inlinedOutputs map[*fromItem][]expr
+	borrowed       map[*fromItem]bool // the items of the inlined tables
+	// deferredConditions holds the WHERE conditions of the inlined subqueries. Such a condition is
+	// added to this joinPath only after one of the tables that it references has been added.
+	deferredConditions []expr
+	used               map[columnRef]bool
 
 	// If an inlined subquery is a UNION, each of its branches gets a separate joinPath. For the nth
 	// inlined subquery, options[n] is the number of branches, and choices[n] is the branch that
@@ -54,7 +55,7 @@ type pathFinder struct {
 // If any of them does not reach the document key, documents could be missed, and the result is nil.
 func findJoinPathsToDocumentKey(changed, key *fromItem, available func(expr, int) bool) []*joinPath {
 	f := &pathFinder{changed: changed, available: available, banned: map[*fromItem]bool{}, verbatim: map[*fromItem]bool{}}
-	for _, it := range changed.visibility.hidden {
+	for _, it := range changed.visibility.excludedItems {
 		f.banned[it] = true
 	}
 	var all []*joinPath
@@ -86,7 +87,7 @@ func (p *joinPath) nextUnionBranchCombination() []int {
 func (f *pathFinder) newPath() *joinPath {
 	return &joinPath{
 		pathFinder: f, items: []*fromItem{f.changed},
-		outer: map[*fromItem]bool{}, inlined: map[*fromItem][]expr{}, borrowed: map[*fromItem]bool{}, used: map[columnRef]bool{},
+		outer: map[*fromItem]bool{}, inlinedOutputs: map[*fromItem][]expr{}, borrowed: map[*fromItem]bool{}, used: map[columnRef]bool{},
 	}
 }
 
@@ -95,9 +96,9 @@ func (f *pathFinder) buildJoinToDocumentKey(unionBranches []int) *joinPath {
 	p.choices = unionBranches
 	p.addWhereConditions(f.changed.guards)
 	for !p.retry {
-		if i := slices.IndexFunc(p.optional, func(e expr) bool { return e.referencesAny(p.hasItem) }); i >= 0 {
-			term := p.optional[i]
-			p.optional = slices.Delete(p.optional, i, i+1)
+		if i := slices.IndexFunc(p.deferredConditions, func(e expr) bool { return e.referencesAny(p.hasItem) }); i >= 0 {
+			term := p.deferredConditions[i]
+			p.deferredConditions = slices.Delete(p.deferredConditions, i, i+1)
 			p.addWhereCondition(term)
 			continue
 		}
@@ -145,7 +146,7 @@ func (p *joinPath) canEvaluate(e expr) bool {
 func (p *joinPath) addTablesReferencedBy(e expr) {
 	for _, r := range e.columnRefs() {
 		p.used[r] = true
-		outputs, inlined := p.inlined[r.item]
+		outputs, inlined := p.inlinedOutputs[r.item]
 		switch {
 		case inlined && (outputs[r.column] == nil || !p.canEvaluate(outputs[r.column])):
 			p.verbatim[r.item], p.retry = true, true
@@ -161,7 +162,7 @@ func (p *joinPath) addTablesReferencedBy(e expr) {
 // subquery that was flattened into the join, it returns the underlying column.
 func (p *joinPath) resolveColumn(e expr) (columnRef, bool) {
 	r, ok := e.asColumnRef()
-	if outputs, inlined := p.inlined[r.item]; inlined {
+	if outputs, inlined := p.inlinedOutputs[r.item]; inlined {
 		return p.resolveColumn(outputs[r.column])
 	}
 	return r, ok
@@ -171,7 +172,7 @@ func (p *joinPath) resolveColumn(e expr) (columnRef, bool) {
 // query left-joins the item, it is left-joined here too, with its whole ON clause. But if WHERE
 // rejects the null-extended rows, an inner join is used instead.
 func (p *joinPath) joinItem(it *fromItem) {
-	outer, conditions := it.staysOuterJoined() && !slices.Contains(p.changed.visibility.matching, it), it.guards
+	outer, conditions := it.staysOuterJoined() && !slices.Contains(p.changed.visibility.neverNullExtended, it), it.guards
 	if p.borrowed[it] {
 		outer, conditions = it.outer, it.on
 	}
@@ -211,7 +212,7 @@ func (p *joinPath) inlineDerivedTable(it *fromItem) bool {
 	if outputs == nil {
 		return false
 	}
-	p.inlined[it] = outputs
+	p.inlinedOutputs[it] = outputs
 	for _, i := range used {
 		p.addTablesReferencedBy(columnExpr(columnRef{item: it, column: i}))
 	}
@@ -220,7 +221,7 @@ func (p *joinPath) inlineDerivedTable(it *fromItem) bool {
 
 // inlineSubquery rewrites EXISTS, IN or `= (subquery)` as a join.
 func (p *joinPath) inlineSubquery(sub *fromItem, equals []expr) bool {
-	if _, done := p.inlined[sub]; done {
+	if _, done := p.inlinedOutputs[sub]; done {
 		return false
 	}
 	used := make([]int, len(equals))
@@ -231,9 +232,9 @@ func (p *joinPath) inlineSubquery(sub *fromItem, equals []expr) bool {
 	if outputs == nil {
 		return false
 	}
-	p.inlined[sub] = outputs
+	p.inlinedOutputs[sub] = outputs
 	for i, value := range equals {
-		p.optional = append(p.optional, equalsExpr(value, outputs[i]))
+		p.deferredConditions = append(p.deferredConditions, equalsExpr(value, outputs[i]))
 	}
 	return true
 }
@@ -258,7 +259,7 @@ func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRej
 	for _, it := range b.items {
 		p.borrowed[it] = true
 	}
-	p.optional = append(p.optional, b.where...)
+	p.deferredConditions = append(p.deferredConditions, b.where...)
 	return b.selectListWithMinMaxUnwrapped(usedColumns, outerRejectsNull)
 }
 

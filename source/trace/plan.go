@@ -22,19 +22,21 @@ type placement struct {
 // conditionScope says which tables and subqueries the conditions in one clause of the query may
 // reference, and whether left-joined tables can be null-extended in that clause.
 type conditionScope struct {
-	// hidden lists the tables and subqueries that the clause's conditions must not use. Either they
-	// come later in the join order, or the clause does not see their real values, as after ROLLUP.
-	hidden []*fromItem
-	// matching lists the left-joined tables whose ON condition is being planned. ON is evaluated
-	// before the join adds its rows of NULLs, so subqueries in ON see only real rows of the table.
-	matching []*fromItem
+	// excludedItems lists the tables and subqueries that the clause's conditions must not use.
+	// Either they come later in the join order, or the clause does not see their real values, as
+	// after ROLLUP.
+	excludedItems []*fromItem
+	// neverNullExtended lists the left-joined tables whose ON condition is being planned. ON is
+	// evaluated before the join adds its rows of NULLs, so subqueries in ON see only real rows of
+	// the table.
+	neverNullExtended []*fromItem
 }
 
 func (v conditionScope) excludingItems(items ...*fromItem) conditionScope {
-	return conditionScope{slices.Concat(v.hidden, items), v.matching}
+	return conditionScope{slices.Concat(v.excludedItems, items), v.neverNullExtended}
 }
 
-func (v conditionScope) excludesItem(it *fromItem) bool { return slices.Contains(v.hidden, it) }
+func (v conditionScope) excludesItem(it *fromItem) bool { return slices.Contains(v.excludedItems, it) }
 
 // term is one of the conditions that AND combines.
 type term struct {
@@ -284,7 +286,7 @@ func (p *selectPlanner) planNextFromItem() {
 	}
 	p.unplaced = slices.DeleteFunc(p.unplaced, func(other *fromItem) bool { return other == it })
 	p.planItemAfterItsSubqueries(it, guards, p.visibility)
-	p.planConditionSubqueries(p.on[it], conditionScope{p.visibility.hidden, append(slices.Clone(p.visibility.matching), it)})
+	p.planConditionSubqueries(p.on[it], conditionScope{p.visibility.excludedItems, append(slices.Clone(p.visibility.neverNullExtended), it)})
 	if !it.linked && it.relation != nil && !it.staysOuterJoined() {
 		p.joinViaUnnestOrJSONTable(it)
 	}

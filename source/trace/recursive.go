@@ -9,8 +9,8 @@ import "slices"
 // all ancestors in a tree. Each collected value is then mapped to documents as if the changed row
 // had that value in column `from`.
 type recursiveWalk struct {
-	of       *fromItem // the FROM item in the user's query that reads the table
-	from, to int
+	queryItem *fromItem // the FROM item in the user's query that reads the table
+	from, to  int
 }
 
 // recursiveStep describes the recursive SELECT of a CTE, which joins one table to the rows of the
@@ -18,10 +18,10 @@ type recursiveWalk struct {
 //
 //	SELECT a.id FROM a JOIN t ON a.parent_id = t.id
 type recursiveStep struct {
-	table  *fromItem
-	output int // the CTE's column in the join condition: t.id
-	joined int // the table's column in the join condition: a.parent_id
-	passed int // the table's column that becomes t.id in the next iteration: a.id
+	table      *fromItem
+	cteColumn  int // the CTE's column in the join condition: t.id
+	joinColumn int // the table's column in the join condition: a.parent_id
+	nextColumn int // the table's column that becomes t.id in the next iteration: a.id
 }
 
 // planRecursiveCTE adds the tables of a recursive CTE to the join order. The SELECT after the CTE's
@@ -41,14 +41,14 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 		})
 	})
 	linked := func(e expr) bool { return e.referencesAny(isJoinedToDocumentKey) }
-	start := anchor.outputs[s.output]
+	start := anchor.outputs[s.cteColumn]
 	if slices.ContainsFunc(carried, linked) || slices.ContainsFunc(anchor.where, linked) {
 		// The recursion starts at rows that are joined to the document key. To find the documents
 		// of a changed row, run the recursion backward, from that row to a starting row.
 		if start.canInlineIntoOuterQuery() && !anchor.synthetic {
 			p.addSelectToJoinOrder(anchor, subquery, carried, v)
-			s.table.walk = &recursiveWalk{of: s.table, from: s.joined, to: s.passed}
-			p.appendToJoinOrder(s.table, []expr{equalsExpr(columnExpr(columnRef{item: s.table, column: s.joined}), start)}, v)
+			s.table.walk = &recursiveWalk{queryItem: s.table, from: s.joinColumn, to: s.nextColumn}
+			p.appendToJoinOrder(s.table, []expr{equalsExpr(columnExpr(columnRef{item: s.table, column: s.joinColumn}), start)}, v)
 		}
 		return
 	}
@@ -57,15 +57,15 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 	// that the recursion derives from it, such as its descendants in a tree. So run the recursion
 	// forward from the changed row, and find the documents of those rows.
 	r, bare := start.asColumnRef()
-	if !bare || !isPlainInnerJoinSelect(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.passed {
+	if !bare || !isPlainInnerJoinSelect(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.nextColumn {
 		return
 	}
 	p.addSelectToJoinOrder(anchor, subquery, outerConditions, v)
 	p.addSelectToJoinOrder(recursive, subquery, outerConditions, v.excludingItems(q.recursion))
 	for _, of := range []*fromItem{r.item, s.table} {
 		earlier := &fromItem{id: -1 - of.id, relation: of.relation, only: of.only}
-		earlier.walk = &recursiveWalk{of: of, from: s.passed, to: s.joined}
-		p.appendToJoinOrder(earlier, []expr{equalsExpr(columnExpr(columnRef{item: earlier, column: s.passed}), columnExpr(columnRef{item: s.table, column: s.joined}))}, v)
+		earlier.walk = &recursiveWalk{queryItem: of, from: s.nextColumn, to: s.joinColumn}
+		p.appendToJoinOrder(earlier, []expr{equalsExpr(columnExpr(columnRef{item: earlier, column: s.nextColumn}), columnExpr(columnRef{item: s.table, column: s.joinColumn}))}, v)
 	}
 }
 

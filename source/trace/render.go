@@ -71,7 +71,7 @@ func (p *sqlPrinter) printExpr(e expr) string {
 
 func (p *sqlPrinter) printColumnRef(r columnRef) string {
 	it := r.item
-	if outputs, inlined := p.path.inlined[it]; inlined {
+	if outputs, inlined := p.path.inlinedOutputs[it]; inlined {
 		return p.printExpr(expr{parenthesizeUnlessColumn(outputs[r.column])})
 	}
 	switch {
@@ -104,9 +104,9 @@ func (p *sqlPrinter) printChangedRowColumn(column int) string {
 func (p *sqlPrinter) printSubquery(q *query) string {
 	for _, b := range q.blocks() {
 		for _, it := range b.items {
-			if outputs, inlined := p.path.inlined[it]; inlined {
-				delete(p.path.inlined, it)
-				defer func() { p.path.inlined[it] = outputs }()
+			if outputs, inlined := p.path.inlinedOutputs[it]; inlined {
+				delete(p.path.inlinedOutputs, it)
+				defer func() { p.path.inlinedOutputs[it] = outputs }()
 			}
 		}
 	}
@@ -219,7 +219,7 @@ func (p *sqlPrinter) printFrom() string {
 	emit = func(r columnRef) {
 		it := r.item
 		needs := it.subqueryOrFunctionExpr()
-		outputs, inlined := p.path.inlined[it]
+		outputs, inlined := p.path.inlinedOutputs[it]
 		switch {
 		case inlined:
 			needs = outputs[r.column]
@@ -237,7 +237,7 @@ func (p *sqlPrinter) printFrom() string {
 		}
 	}
 	for _, it := range p.path.items {
-		if _, inlined := p.path.inlined[it]; !inlined {
+		if _, inlined := p.path.inlinedOutputs[it]; !inlined {
 			emit(columnRef{item: it})
 		}
 	}

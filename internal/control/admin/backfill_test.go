@@ -60,7 +60,7 @@ func TestStartBackfill_StartsAllTablesConcurrentlyEvenIfClientDisconnects(t *tes
 }
 
 // The status shows a backfill as failed if it has ended with an error.
-func TestCancelBackfill_ClearsError(t *testing.T) {
+func TestCancelBackfill_ClearsTheErrorOfTheCanceledBackfill(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	id := n.MustExecute(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID

@@ -339,7 +339,7 @@ func TestAdminCommand_RequiresLeader(t *testing.T) {
 	}
 }
 
-func TestRecover_WithoutSlotsRestartsAtEndOfBinlog(t *testing.T) {
+func TestRecoverCommand_RestartsMySQLPipelineAtEndOfBinlog(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
 	n.Slotless = true

@@ -187,7 +187,7 @@ func (w *runnerFixture) awaitSettled(p kafkasync.Pair) {
 
 func nothingWaits(d api.Delay) bool { return d.Waiting == 0 && d.NextDue == nil && d.Error == "" }
 
-func TestRunner_StopsRedeliveryRemovedFromConfigOnceNoMessageIsPending(t *testing.T) {
+func TestRunner_FinishesPendingMessagesBeforeStoppingUnconfiguredRedelivery(t *testing.T) {
 	w := newRunnerFixture(t)
 	w.book.set(w.pair("done", time.Second), w.pair("waits", time.Hour))
 	w.publish("done", time.Second)

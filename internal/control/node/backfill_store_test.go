@@ -11,7 +11,7 @@ import (
 )
 
 // An older node would halt permanently at a backfill's Raft command.
-func TestBackfill_WaitsUntilAllNodesSupportIt(t *testing.T) {
+func TestBackfill_IsRefusedWhileANodeRunsAReleaseWithoutBackfills(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	store := f.nodes["a"].pipelines[0].Backfills
 	f.older["c"] = true

@@ -29,7 +29,7 @@ func (c mixedPeers) AskNode(ctx context.Context, id string, payload []byte) ([]b
 	return c.fakeCluster.AskNode(ctx, id, payload)
 }
 
-func TestDrop_NotifiesOtherNodes(t *testing.T) {
+func TestDropPipeline_TellsOtherNodesNotToRunThePipeline(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	f := newFakeCluster(map[string][]string{"b": nil, "c": nil})

@@ -224,7 +224,7 @@ func TestStatus_NamesConfiguredNodesThatWereNeverAdded(t *testing.T) {
 	}
 }
 
-func TestStatus_WithoutLeaderShowsNodesOwnErrorAndRemedy(t *testing.T) {
+func TestStatus_ShowsLocalReadinessErrorAndRemedyWhenThereIsNoLeader(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}})
 	f.leader = ""
 	r := f.nodes["a"].report

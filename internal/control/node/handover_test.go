@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 )
 
-func TestHandover_PrefersNodeWithCompleteConfig(t *testing.T) {
+func TestLeadership_MovesToNodeWhoseConfigListsMoreCapturedTables(t *testing.T) {
 	both, old := []string{"t", "new"}, []string{"t"}
 	tests := []struct {
 		name    string

@@ -26,7 +26,7 @@ func TestAutoRecovery_ReplacesLostSlotAfterOneMinute(t *testing.T) {
 }
 
 // Runbooks from before the automatic recovery give these commands as soon as the alert fires.
-func TestRecover_AcceptedWhileAutoRecoveryWaits(t *testing.T) {
+func TestRecoverCommand_IsAllowedAfterSlotLossBeforeAutomaticRecoveryStarts(t *testing.T) {
 	for name, tt := range map[string]struct {
 		options   string
 		wait      time.Duration

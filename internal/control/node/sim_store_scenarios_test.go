@@ -26,7 +26,7 @@ func TestStore_LoadsTableAndAppliesChanges(t *testing.T) {
 
 // At its first start the pipeline sends all rows anyway. A store that requested them again would
 // load each row twice.
-func TestStore_OfNewPipelineLoadsFromItsSnapshotWithoutRequestingRowsAgain(t *testing.T) {
+func TestStore_ReusesInitialSnapshotOfPipelineInsteadOfStartingSecondBackfill(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 10, loading: true}, func(s *simStoreCluster) {
 		s.shows(time.Minute, "a part of the rows", func(one api.Store) bool { return one.Filling != nil && one.Documents > 0 })
 		s.change(6)
@@ -106,7 +106,7 @@ func TestStore_AppliesDeletesMissedWhileReplicationSlotWasLost(t *testing.T) {
 }
 
 // A restore that fails leaves empty tables, and no slot.
-func TestStore_EmptiedTableRequiresConfirmation(t *testing.T) {
+func TestStore_KeepsDocumentsOfEmptiedSourceTableUntilOperatorConfirmsDeletes(t *testing.T) {
 	for name, tt := range map[string]struct {
 		left    int64
 		resolve func(*simStoreCluster)
@@ -141,7 +141,7 @@ func TestStore_EmptiedTableRequiresConfirmation(t *testing.T) {
 	}
 }
 
-func TestRecurringBackfill_RepairsUnloggedChanges(t *testing.T) {
+func TestRecurringBackfill_PublishesChangesThatBypassedTheReplicationLog(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, rule: ", refresh: 1m"}, func(s *simStoreCluster) {
 		before := s.documents(allItems)
 		s.db.commitUnlogged(slices.Concat(
@@ -208,7 +208,7 @@ func TestStore_NewQueryThatDropsMostDocumentsWaitsForOperatorApproval(t *testing
 	})
 }
 
-func TestStore_NewQueryKeepsLiveIndexCurrentAfterColumnRename(t *testing.T) {
+func TestReindex_UpdatesOldIndexWithNewQueryIfColumnRenameBrokeOldQuery(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		s.db.renameColumn()
 		s.db.Commit(steps(sourcetest.Update, 1, 1, "teapot"))

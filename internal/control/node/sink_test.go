@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 )
 
-func TestKafkaStall_LogsOnceAndUpdatesStatusEachTime(t *testing.T) {
+func TestKafkaStall_LogsOneWarningPerOutageButUpdatesStatusOnEveryError(t *testing.T) {
 	var said strings.Builder
 	status := pipeline.NewStatus("shop")
 	status.SetState(pipeline.Streaming, nil)

@@ -48,7 +48,7 @@ func TestCheckDataDir_RequiresWritableDirectory(t *testing.T) {
 	}
 }
 
-func TestCheckHTTP_RequiresFreeAddressOrOwnNode(t *testing.T) {
+func TestCheckHTTP_ListenAddressMustBeFreeOrInUseByThisNode(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/healthz" {
 			http.NotFound(w, r)

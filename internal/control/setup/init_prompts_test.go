@@ -31,7 +31,7 @@ func (s *scriptedAsker) Secret(ctx context.Context, question string) (string, er
 	return s.Text(ctx, question, "")
 }
 
-func TestInit_PromptsForStoreFirstAndKeepsAnswers(t *testing.T) {
+func TestInit_OnFailureReturnsCommandLineThatRepeatsThePromptAnswers(t *testing.T) {
 	nobody, file := devtest.FreeAddress(t), filepath.Join(t.TempDir(), "my file.yaml")
 	t.Setenv("MYSQL_PASSWORD", "hunter2")
 	ask := &scriptedAsker{answers: []string{"solr", "redis", "redis://" + nobody, "products", "", "mysql://cdc:hunter2@" + nobody + "/shop"}}
@@ -90,7 +90,7 @@ func TestInit_TemplatesOfAllTargetsAreValid(t *testing.T) {
 	}
 }
 
-func TestSQLSteps_SeparatesRequiredFromOptional(t *testing.T) {
+func TestCollectSQLToRun_ListsRequiredStatementsBeforeOptionalOnes(t *testing.T) {
 	finding := func(severity kafkasync.Severity, sql string) Finding {
 		return Finding{Finding: kafkasync.Finding{Severity: severity, SQL: sql}}
 	}
@@ -108,7 +108,7 @@ func TestSQLSteps_SeparatesRequiredFromOptional(t *testing.T) {
 	}
 }
 
-func TestSQLSteps_GrantsEachObjectOnce(t *testing.T) {
+func TestCollectSQLToRun_OmitsRedundantTablesFromGrantStatements(t *testing.T) {
 	for fix, want := range map[string]string{
 		`GRANT SELECT ON "s"."a", "s"."b" TO "u"; GRANT SELECT ON "s"."a" TO "u";`:    `GRANT SELECT ON "s"."a", "s"."b" TO "u";`,
 		`GRANT SELECT ON "s"."a" TO "u"; GRANT SELECT ON "s"."a", "s"."b, c" TO "u";`: `GRANT SELECT ON "s"."a" TO "u";|GRANT SELECT ON "s"."b, c" TO "u";`,
@@ -124,7 +124,7 @@ func TestSQLSteps_GrantsEachObjectOnce(t *testing.T) {
 	}
 }
 
-func TestInit_ProblemsSayRunTheSQLBelowInsteadOfRepeatingIt(t *testing.T) {
+func TestInit_ReplacesSQLInSuggestedRemediesWithASeeBelowNote(t *testing.T) {
 	for fix, want := range map[string]string{
 		"ALTER TABLE v REPLICA IDENTITY FULL; -- writes more WAL":        "run the SQL below -- writes more WAL",
 		"GRANT a TO cdc; GRANT b TO cdc;\nCREATE INDEX ON a (b);":        "run the SQL below",

@@ -30,7 +30,7 @@ func TestStatus_CombinesNodeReportsOnDelayedMessages(t *testing.T) {
 	}
 }
 
-func TestUnresponsiveFault_DistinguishesFrozenFromStopped(t *testing.T) {
+func TestUnresponsiveNode_RemedyDiffersForTimeoutAndRefusedConnection(t *testing.T) {
 	m := raftstate.Member{ID: "c", Address: "c:7400"}
 	for err, want := range map[error]string{
 		context.DeadlineExceeded: "timed out after 1s; to fix: check whether the node's machine is down, the process hangs, or the network drops traffic to c:7400",

@@ -82,7 +82,7 @@ func TestSupervisor_RestartsWithBackoff(t *testing.T) {
 	})
 }
 
-func TestSupervisor_LogsVaryingErrorOnce(t *testing.T) {
+func TestSupervisor_LogsRepeatedErrorOnceEvenIfDurationInItsTextChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(func(n int) error {
 			return fmt.Errorf("publishing: %w", &kafkasync.Fault{Class: kafkasync.Wait, What: "TLS fails", Err: fmt.Errorf("refused (after %dms in state SSL_HANDSHAKE)", n)})

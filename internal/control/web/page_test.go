@@ -89,7 +89,7 @@ func firstStart() api.Status {
 	}
 }
 
-func TestPage_ShowsRaftDetailsOnlyOnTroubleAndSnapshotNotAsMissedChanges(t *testing.T) {
+func TestPage_ShowsInitialLoadAsProgressAndHidesRaftDetailsWhileHealthy(t *testing.T) {
 	silent := firstStart()
 	silent.Cluster.Nodes = append(silent.Cluster.Nodes, api.Node{ID: "b"})
 	for name, tt := range map[string]struct {

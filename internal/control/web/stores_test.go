@@ -58,14 +58,14 @@ func TestStores_AppearInPageAndMetrics(t *testing.T) {
 	golden(t, "metrics_stores.txt", ask(t, http.MethodGet, url+"/metrics", "").body)
 }
 
-func TestPage_ShowsMismatchCountsOnceIfStoreDiffersFromItsQuery(t *testing.T) {
+func TestPage_ReportsOutOfSyncStoreWithoutRepeatingNumberOfMissingDocuments(t *testing.T) {
 	page := pageAt(t, "/", &reporter{status: withButtons()}).body
 	if !strings.Contains(page, "Store search differs from its query") || strings.Count(page, "1 missing") != 1 {
 		t.Errorf("got %s, want the difference as a problem, with its numbers once", textOf(between(t, page, "<main>", "</main>")))
 	}
 }
 
-func TestHealthSummary_SaysAllIsWellOnlyAfterStoresInitialLoad(t *testing.T) {
+func TestHealthSummary_DoesNotSayAllIsWellWhileAStoreIsStillLoading(t *testing.T) {
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}}, Stores: []api.Store{{Name: "search"}}}
 	for state, want := range map[string]string{api.StoreFilling: "store search is still loading", api.StoreFollowing: "All is well"} {
 		status.Stores[0].State = state

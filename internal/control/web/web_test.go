@@ -163,7 +163,7 @@ func TestListen_AddressInUseIsFault(t *testing.T) {
 	}
 }
 
-func TestListen_NonLocalAddressIsFault(t *testing.T) {
+func TestListen_FailsIfAddressDoesNotBelongToThisMachine(t *testing.T) {
 	// 192.0.2.0/24 is reserved for documentation, so no machine has this address.
 	_, err := newServer(t, web.Config{Listen: "192.0.2.1:7480"}, &reporter{}, prometheus.NewRegistry()).Listen(t.Context())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "not an address of this machine") {

@@ -71,7 +71,7 @@ func TestRunner_ResumesAfterFailover(t *testing.T) {
 	})
 }
 
-func TestRunner_OperatorStopsBackfillWaitingForTransaction(t *testing.T) {
+func TestBackfill_PausedOrCanceledBeforeItCouldStartPublishesNothing(t *testing.T) {
 	for _, state := range []backfill.State{backfill.Paused, backfill.Canceled} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newSimulation(10)
@@ -88,7 +88,7 @@ func TestRunner_OperatorStopsBackfillWaitingForTransaction(t *testing.T) {
 }
 
 // New rows have messages of their own.
-func TestRunner_FinishesIfTableGrowsFasterThanRate(t *testing.T) {
+func TestBackfill_FinishesEvenIfRowsAreInsertedFasterThanItsRateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const existing, growth = 2000, 600
 		w := newSimulation(existing)
@@ -138,7 +138,7 @@ func TestRunner_PausesAndCancels(t *testing.T) {
 	})
 }
 
-func TestRunner_RestartsAfterSchemaChange(t *testing.T) {
+func TestBackfill_StartsOverFromFirstRowAfterTableIsAltered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10_000)
 		w.view.Gaps = []source.Gap{gap(items)}
@@ -158,7 +158,7 @@ func TestRunner_RestartsAfterSchemaChange(t *testing.T) {
 
 // Later touches are merged into the next backfill, which waits only if the running one has no
 // error.
-func TestFanOutBackfill_KeepsItsWhereClauseWhileTableIsLocked(t *testing.T) {
+func TestFilteredBackfill_DoesNotFallBackToAllRowsBecauseOfTableLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items is locked", Err: source.ErrLocked}
@@ -252,7 +252,7 @@ func TestRunner_PlantedBugsAreCaught(t *testing.T) {
 	for bug, found := range map[string]struct{ by, with string }{
 		"progress_before_page": {"TestRunner_ResumesAfterFailover", "the sweep came, and row"},
 		"number_after_read":    {"TestMissedChanges_CountAsRepairedAfterAllRowsAndEndMarkerAreSent", "was read before its number"},
-		"sweep_after_a_loss":   {"TestStaleRowPurge_IsPostponedAfterLossOfMostRows", "want none, and why"},
+		"sweep_after_a_loss":   {"TestStaleRowPurge_IsPostponedIfSourceTableHasLostMostOfItsRows", "want none, and why"},
 	} {
 		if out := patch.AssertTestsFail(t, "testdata/"+bug+".patch", []string{"."}, found.by); !strings.Contains(out, found.with) {
 			t.Errorf("%s: got\n%s\nwant %s to fail with %q", bug, out, found.by, found.with)

@@ -196,7 +196,7 @@ func TestAutomaticBackfill_ReportsMissingPrivilegeAndFinishesAfterGrant(t *testi
 
 // A page that is read too early may miss the rows of transactions that were open when the gap
 // ended.
-func TestMissedChanges_ManualBackfillRepairsThemUnlessTransactionStaysOpen(t *testing.T) {
+func TestManualBackfill_RepairsMissedChangesOnlyIfOlderDBTransactionsHaveEnded(t *testing.T) {
 	for open, left := range map[time.Duration]int{time.Second: 0, time.Hour: 1} {
 		t.Run(open.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -48,7 +48,7 @@ func (w *simulation) healed() bool { return len(w.view.Gaps) == 0 }
 
 // A restore that fails, or a schema that is loaded into the wrong database, must not delete what
 // consumers have.
-func TestStaleRowPurge_IsPostponedAfterLossOfMostRows(t *testing.T) {
+func TestStaleRowPurge_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T) {
 	const rows = 12_000
 	for name, left := range map[string]struct {
 		from, to int64
@@ -149,7 +149,7 @@ func TestStaleRowPurge_WaitsAnHourIfTableIsEmptyAndEarlierRowCountIsUnknown(t *t
 }
 
 // A job empties a queue again and again, with a statement that is logged without its rows.
-func TestBackfill_OfEmptyTableFinishesAfterAnHourEvenIfChangesKeepBeingMissed(t *testing.T) {
+func TestStaleRowPurge_SafetyDelayForEmptyTableIsNotExtendedByMoreMissedChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
 		defer w.run(t, nil)()
@@ -164,7 +164,7 @@ func TestBackfill_OfEmptyTableFinishesAfterAnHourEvenIfChangesKeepBeingMissed(t 
 }
 
 // The rows arrived as streamed changes, so no backfill has counted them.
-func TestStaleRowPurge_WaitsForEmptyTableEvenIfItWasEmptyAtInitialLoad(t *testing.T) {
+func TestStaleRowPurge_IsPostponedIfTableIsEmptyEvenIfItWasEmptyAtInitialLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
 		w.addGap("1", source.Existing)
@@ -254,7 +254,7 @@ func TestCooldown_BetweenBackfillsIsNotLengthenedByKafkaOutage(t *testing.T) {
 }
 
 // The second gap may affect rows that the backfill has already passed.
-func TestMissedChanges_AfterBackfillStartAreNotRepairedByIt(t *testing.T) {
+func TestBackfill_RunsAgainIfMoreChangesAreMissedWhileItIsRunning(t *testing.T) {
 	for name, addGap := range map[string]func(w *simulation){
 		"another gap beside it": func(w *simulation) {
 			w.mu.Lock()
@@ -322,7 +322,7 @@ func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 }
 
 // The rows that changed in the second gap must not wait for an operator.
-func TestBackfill_WaitingForOperatorResendsRowsIfMoreChangesAreMissed(t *testing.T) {
+func TestBackfill_ResendsRowsIfChangesAreMissedWhileMassDeleteAwaitsApproval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Closing, State: backfill.Done, Rows: 1000}}, 1

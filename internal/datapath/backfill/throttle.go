@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// slowPage is how long reading one page of rows from the database should take, not counting
-	// fixed costs such as the round trip. See adaptPageSize.
-	slowPage             = 20 * time.Millisecond
+	// targetPageReadTime is how long reading one page of rows from the database should take, not
+	// counting fixed costs such as the round trip. See adaptPageSize.
+	targetPageReadTime   = 20 * time.Millisecond
 	minRows, initialRows = 50, 500
 	maxRows              = 8192
 	// maxPageTime is half of the server's timeout for a page. After a slower page, the page size
@@ -64,9 +64,9 @@ func (c *copier) maxRowsPerSecond(bf *Backfill) int {
 }
 
 // adaptPageSize adjusts how many rows the next query reads. It halves the number if the last query
-// took longer than slowPage, and doubles it if the query took less than half of slowPage. The fixed
-// cost of a query is subtracted from its time first. Examples of that cost are the round trip, and
-// planning for thousands of partitions.
+// took longer than targetPageReadTime, and doubles it if the query took less than half of
+// targetPageReadTime. The fixed cost of a query is subtracted from its time first. Examples of that
+// cost are the round trip, and planning for thousands of partitions.
 //
 // If the query searched a database index for its WHERE condition, the number always doubles. Such a
 // query takes equally long however many rows it returns.
@@ -83,7 +83,7 @@ func (b *activeBackfill) adaptPageSize(page *source.Progress, usedIndex bool) {
 		b.overhead = page.Took
 	}
 	// A long round trip has more jitter.
-	rowsTook, maxTook := page.Took-b.overhead, max(slowPage, b.overhead/4)
+	rowsTook, maxTook := page.Took-b.overhead, max(targetPageReadTime, b.overhead/4)
 	switch {
 	case rowsTook > maxTook:
 		b.limit /= 2

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestThrottle_YieldsToChangesAndKeepsRate(t *testing.T) {
+func TestBackfill_ObeysRateLimitAndSlowsDownWhileReplicationLags(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10_000)
 		w.view.Gaps = []source.Gap{gap(items)}
@@ -256,7 +256,7 @@ func TestPage_ShrinksAfterTimeout(t *testing.T) {
 	})
 }
 
-func TestPage_BacksOffAndReportsRepeatedTimeouts(t *testing.T) {
+func TestBackfill_BacksOffAndReportsErrorIfItsQueryKeepsTimingOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
 		w.view.Backfills = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "slow(id)", Why: backfill.Ordered, State: backfill.Running}}
@@ -335,7 +335,7 @@ func TestBackfill_BacksOffAndReportsRepeatedReadErrors(t *testing.T) {
 }
 
 // Without an index, each query for touched rows scans the whole table.
-func TestFanOutBackfill_SendsWholeTableIfItsQueryTimesOut(t *testing.T) {
+func TestBackfill_SendsWholeTableIfSelectingOnlyAffectedRowsTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
 		w.slow = func(p source.Page) bool { return p.Where != "" }

@@ -15,7 +15,7 @@ import (
 )
 
 // A row that was read before the second touch may have a message that is older than the touch.
-func TestFanOutBackfill_ResendsAllItsRowsIfTriggeredAgainWhileRunning(t *testing.T) {
+func TestBackfill_ResendsAffectedRowsIfReferencedRowChangesAgainMidway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(2000)
 		w.perRow = time.Millisecond

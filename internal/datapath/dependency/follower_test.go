@@ -33,7 +33,7 @@ func TestHandleDDL_RequestsFullIndexComparisonOnlyAfterIndexingHasBegun(t *testi
 	})
 }
 
-func TestTracker_UpdatesDocumentsIfRowChangedButOldAndNewValuesDecodeAlike(t *testing.T) {
+func TestTracker_UpdatesDocumentsEvenIfLossyDecodingHidesARowChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		touch := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: []string{"name"}}
 		update := &source.Change{Table: tableOf(variants), Op: kafkasync.Updated, Old: row("1 7 0 0"), New: row("1 7 0 0"), Concealed: true}

@@ -76,7 +76,7 @@ func TestRowChange_RepublishesAffectedDocumentsOrRequestsFullIndexComparison(t *
 	}
 }
 
-func TestNewIndex_ReceivesJoinedTableChangesWithoutPipelineRestart(t *testing.T) {
+func TestTracker_SendsUpdatesToNewlyAddedSearchIndexWithoutPipelineRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.start()

@@ -97,7 +97,7 @@ func rowsOf(first int64, keys ...string) (page []kafkasync.Message) {
 	return page
 }
 
-func TestBackfillPublisher_ChangeGetsHigherSequenceNumberThanRowReadBefore(t *testing.T) {
+func TestBackfillPublisher_NumbersRowBelowLaterChangeEvenIfRowIsPublishedLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			first, err := out.ReserveSequenceNumbers(t.Context(), 3)
@@ -133,7 +133,7 @@ func TestBackfillPublisher_DoesNotBlockChangeStream(t *testing.T) {
 	})
 }
 
-func TestBackfillPublisher_PausesBetweenPartitionsWhileLiveChangesWait(t *testing.T) {
+func TestBackfillPublisher_PausesBetweenKafkaPartitionsIfLiveChangesAreWaiting(t *testing.T) {
 	page := []string{"a", "bb", "c", "dd"}
 	for name, tt := range map[string]struct {
 		page, want []string
@@ -290,7 +290,7 @@ func TestBackfillPublisher_FailureToOpenSinkDoesNotStopStreaming(t *testing.T) {
 }
 
 // A row may appear in a table without a change event, as with ATTACH PARTITION.
-func TestBackfillPublisher_PublishesRowThatWasDeletedAndReinserted(t *testing.T) {
+func TestBackfillPublisher_PublishesRowThatExistsAgainAfterRecentTombstone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			for _, id := range []int64{2, 3} {

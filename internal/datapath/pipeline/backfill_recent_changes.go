@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// rememberFor is the minimum time for which a tombstone is remembered.
-	rememberFor = 30 * time.Second
+	// tombstoneRetention is the minimum time for which a tombstone is remembered.
+	tombstoneRetention = 30 * time.Second
 	// maxPageAge is the longest time allowed between reading a page of rows and publishing it to a
 	// topic with recent tombstones. An older page must be reread, because the tombstones of its
 	// rows may have been forgotten. A database may stream a delete before other sessions can see
@@ -66,7 +66,7 @@ func (g *recentTombstones) unlock() { <-g.locked }
 // call blocks until the backfill's rows are durable. A tombstone thus reaches Kafka after the
 // backfill's copy of its row.
 func (g *recentTombstones) recordBeforePublishing(ctx context.Context, messages []kafkasync.Message, now time.Time) error {
-	deleted := now.Sub(g.newest) < 2*rememberFor
+	deleted := now.Sub(g.newest) < 2*tombstoneRetention
 	first := 0
 	for first < len(messages) && messages[first].Value != nil && (!deleted || !g.reinsertsDeletedRow(&messages[first])) {
 		first++
@@ -121,9 +121,9 @@ func (g *recentTombstones) reinsertsDeletedRow(m *kafkasync.Message) bool {
 }
 
 // dropExpiredKeys drops the older set of keys and starts a new set, once the recent set has been
-// collecting keys for the duration rememberFor.
+// collecting keys for the duration tombstoneRetention.
 func (g *recentTombstones) dropExpiredKeys(now time.Time) {
-	if g.recent == nil || now.Sub(g.rotatedAt) >= rememberFor {
+	if g.recent == nil || now.Sub(g.rotatedAt) >= tombstoneRetention {
 		g.recent, g.older, g.rotatedAt = map[tombstoneKey]*deletion{}, g.recent, now
 	}
 }
@@ -135,10 +135,10 @@ func (g *recentTombstones) dropDeletedRows(messages []kafkasync.Message, now tim
 		return nil, nil
 	}
 	last, has := g.topics[messages[0].Topic] // all rows of a table share a topic
-	if !has || now.Sub(last) > 2*rememberFor {
+	if !has || now.Sub(last) > 2*tombstoneRetention {
 		return messages, nil
 	}
-	if now.Sub(messages[0].Committed) > maxPageAge || now.Sub(g.overflowedAt) < rememberFor {
+	if now.Sub(messages[0].Committed) > maxPageAge || now.Sub(g.overflowedAt) < tombstoneRetention {
 		return nil, ErrReadAgain
 	}
 	kept := messages[:0]

@@ -65,12 +65,12 @@ type StoreCaptureState interface {
 	SaveQueryOnlyTables(ctx context.Context, tables []string) error
 }
 
-// capturedPrefix marks the name of a table that is captured only because a store's query reads it,
-// as in "+ public.brands". These names are saved in Raft in the same list of strings as the topics'
-// offsets (see TopicStateStore), and the prefix tells them apart.
-const capturedPrefix = "+ "
+// queryOnlyTablePrefix marks the name of a table that is captured only because a store's query
+// reads it, as in "+ public.brands". These names are saved in Raft in the same list of strings as
+// the topics' offsets (see TopicStateStore), and the prefix tells them apart.
+const queryOnlyTablePrefix = "+ "
 
-func isQueryOnlyTableEntry(text string) bool { return strings.HasPrefix(text, capturedPrefix) }
+func isQueryOnlyTableEntry(text string) bool { return strings.HasPrefix(text, queryOnlyTablePrefix) }
 
 // KeepQueryOnlyTableEntries filters the strings saved in a TopicStateStore. It keeps those that
 // name a table captured only for a store's query, such as "+ public.brands", and drops those about
@@ -87,7 +87,7 @@ func (l *runLease) QueryOnlyTables() []string { return ParseQueryOnlyTables(l.To
 // that are captured only because a store's query reads them.
 func ParseQueryOnlyTables(entries []string) (tables []string) {
 	for _, text := range entries {
-		if table, is := strings.CutPrefix(text, capturedPrefix); is {
+		if table, is := strings.CutPrefix(text, queryOnlyTablePrefix); is {
 			tables = append(tables, table)
 		}
 	}
@@ -101,7 +101,7 @@ func (l *runLease) SaveQueryOnlyTables(ctx context.Context, tables []string) err
 	}
 	entries := slices.DeleteFunc(slices.Clone(l.Topics()), isQueryOnlyTableEntry)
 	for _, table := range tables {
-		entries = append(entries, capturedPrefix+table)
+		entries = append(entries, queryOnlyTablePrefix+table)
 	}
 	if err := l.SaveTopicOffsets(ctx, entries); err != nil {
 		return fmt.Errorf("saving the list of tables that are captured for stores: %w", err)

@@ -123,7 +123,7 @@ func TestRun_AbandonsInFlightBatchAfterGracePeriod(t *testing.T) {
 	})
 }
 
-func TestRun_IdlePipelineStopsAtOnceAndCommitsOnlyNewPositions(t *testing.T) {
+func TestRun_IdlePipelineCommitsNothingAndReturnsImmediatelyWhenCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, accept)
 		r.db.Commit(insert(1))
@@ -148,7 +148,7 @@ func TestRun_IdlePipelineStopsAtOnceAndCommitsOnlyNewPositions(t *testing.T) {
 }
 
 // A batch without changes must not move the checkpoint past one that is still in flight.
-func TestRun_EmptyBatchWaitsForEarlierBatches(t *testing.T) {
+func TestRun_EmptyBatchDoesNotMoveCheckpointPastUnacknowledgedBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBlockingSink()
 		r := start(t, h.publish)

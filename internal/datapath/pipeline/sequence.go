@@ -17,8 +17,8 @@ const (
 	// Reservations are short in case the Raft state is wiped. Numbering then restarts at the
 	// current time, so new numbers may be lower than old ones until the clock passes the end of the
 	// last reservation.
-	ceilingAhead = int64(60 * time.Second / time.Microsecond)
-	ceilingLow   = int64(30 * time.Second / time.Microsecond)
+	reservationMicros = int64(60 * time.Second / time.Microsecond)
+	minReservedMicros = int64(30 * time.Second / time.Microsecond)
 	// Consumers in other languages may parse numbers as float64, which is exact only up to 2^53.
 	sequenceEnd = int64(1) << 53
 )
@@ -91,8 +91,8 @@ func (s *sequenceAllocator) ensureNextRangeReserved(ctx context.Context, c Seque
 // the caller must reserve first. Otherwise newLimit is 0.
 func (s *sequenceAllocator) planNextRange(n, limit int64, now time.Time) (first, newLimit int64) {
 	first = max(s.last+1, now.UnixMicro())
-	if first+n+ceilingLow > limit {
-		newLimit = first + n + ceilingAhead
+	if first+n+minReservedMicros > limit {
+		newLimit = first + n + reservationMicros
 	}
 	return first, newLimit
 }

@@ -61,7 +61,7 @@ func TestSequence_ReservesNumbersAheadOfUse(t *testing.T) {
 	}
 }
 
-func TestSequence_GrowsWhenClockGoesBack(t *testing.T) {
+func TestMessageSequenceNumbers_KeepIncreasingWhenClockGoesBack(t *testing.T) {
 	s, c := newSequenceAllocator(1000), &fakeCeiling{}
 	var last int64
 	for _, micro := range []int64{5000, 4000, 5001, 90} {

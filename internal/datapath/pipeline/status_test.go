@@ -72,7 +72,7 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 	}
 }
 
-func TestStatus_PublishedUntilTimeIsUnknownBeforeFirstBatchIsRead(t *testing.T) {
+func TestStatus_ReportsNoPublishingProgressBeforeFirstBatchIsRead(t *testing.T) {
 	s, began := NewStatus("shop"), time.Unix(1_700_000_000, 0)
 	s.beginRun(7, "p", began)
 	if got := s.PublishedUntil(began.Add(time.Hour)); !got.IsZero() {

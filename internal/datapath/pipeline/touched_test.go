@@ -43,7 +43,7 @@ func (touchingRouter) CombineFanOutQueries(l *route.FanOutQuerySet) []route.FanO
 	return new(route.Router).CombineFanOutQueries(l)
 }
 
-func TestCheckpoint_FirstQueuesRepublishingOfRowsRelatedToChangedRows(t *testing.T) {
+func TestCheckpoint_QueuesBackfillOfRelatedRowsBeforeCommittingPosition(t *testing.T) {
 	for name, refused := range map[string]error{"as backfills": nil, "as gaps, while an older node is in the cluster": errors.New("upgrade all nodes")} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -104,7 +104,7 @@ func (l gapSource) Open(ctx context.Context, from source.Position, memory source
 	return l.Memory.Open(ctx, from, memory)
 }
 
-func TestMissedChanges_PropagateToTablesThatChangedTableRepublishes(t *testing.T) {
+func TestMissedChanges_AreAlsoRecordedForRelatedTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
@@ -137,7 +137,7 @@ func (r manyTouches) Append(dst []kafkasync.Message, buf *route.Buffer, c *sourc
 }
 
 // Each request would wait for an unresponsive node again.
-func TestCheckpoint_StopsQueueingBackfillsOnceClusterNodeIsUnresponsive(t *testing.T) {
+func TestRelatedRows_AreMarkedAsMissedAfterFirstFailureToQueueTheirBackfill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}

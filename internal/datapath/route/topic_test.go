@@ -65,7 +65,7 @@ func TestTopic_IsReservedForFirstTableThatClaimsIt(t *testing.T) {
 	}
 }
 
-func TestTopics_ListingATablesTopicDoesNotKeepOtherTablesFromUsingIt(t *testing.T) {
+func TestRouter_LookingUpTopicNameDoesNotReserveTopicForThatTable(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	if _, err := r.Topics([]string{"shop.products"}); err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func TestTopics_ListingATablesTopicDoesNotKeepOtherTablesFromUsingIt(t *testing.
 	}
 }
 
-func TestTopic_IsSharedOnlyExplicitly(t *testing.T) {
+func TestRouter_TwoTablesMayShareTopicOnlyIfBothRulesNameItExplicitly(t *testing.T) {
 	const accident = "topic products would be shared by public.products and shop.products, but tables can share a topic only if both table rules name the topic explicitly"
 	tests := []struct {
 		name    string
@@ -139,7 +139,7 @@ func TestTopic_IsReservedForTableThatRuleNamesWithoutWildcard(t *testing.T) {
 
 // A source asks for the columns of partition leaves as well, whose rows arrive under the root's
 // name.
-func TestRouter_AskingForATablesColumnsLeavesItsTopicFreeForOtherTables(t *testing.T) {
+func TestWantedColumns_DoesNotCauseTopicConflictBetweenSameNamedTables(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	if _, err := r.WantedColumns("archive.events", []string{"id"}, []string{"id"}); err != nil {
 		t.Fatal(err)
@@ -160,7 +160,7 @@ func TestTopic_InvalidNameIsRejectedEarly(t *testing.T) {
 	wantStop(t, err, what)
 }
 
-func TestTopic_IsReusedByItsTableInALaterRun(t *testing.T) {
+func TestRouter_RoutingSameTableTwiceCausesNoTopicConflict(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	for range 2 {
 		var buf route.Buffer
@@ -201,7 +201,7 @@ func TestTopic_FollowsARenamedTable(t *testing.T) {
 	wantStop(t, routed("public.products", "archive.products"), "topic products would be shared by public.products and archive.products, but tables can share a topic only if both table rules name the topic explicitly")
 }
 
-func TestBeginRun_FreesTopicsClaimedInEarlierRun(t *testing.T) {
+func TestResetTopicReservations_LetsRenamedTableUseTopicOfItsOldName(t *testing.T) {
 	r := router(t, route.Rule{Match: "shop.items"}, route.Rule{Match: "*.*"})
 	for _, table := range []string{"shop.orders", "archive.orders"} {
 		// The table was renamed while another node was the leader.

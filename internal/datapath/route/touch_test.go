@@ -58,7 +58,7 @@ func touchProduct(id string) route.Touch {
 	return route.Touch{Table: "public.products", Columns: column("id=" + id)}
 }
 
-func TestFanOut_ChildChangePublishesParent(t *testing.T) {
+func TestRouter_RepublishesForeignKeyParentWhenChildRowChanges(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	r.SetTableDefinitions(map[string]source.Description{
 		"public.products": described("id", "id:bigint", "name:text"),
@@ -350,7 +350,7 @@ func TestFanOut_UnpublishedJoinTableNeedsNoPrimaryKey(t *testing.T) {
 	}
 }
 
-func TestRouter_ListsTriggerColumnsAndWhereClausesOfFanOutRules(t *testing.T) {
+func TestRouter_ListsWatchedColumnsAndWhereClausesForRepublishingRelatedRows(t *testing.T) {
 	touches := []route.Touch{{Table: "public.products", Where: "category = $id", Changed: []string{"name"}}, touchProduct("featured")}
 	r := router(t, route.Rule{Match: "public.categories", Touches: touches}, route.Rule{Match: "public.*"})
 	if got, want := r.ColumnsNeedingOldValue("public.categories"), []string{"name"}; !slices.Equal(got, want) {

@@ -199,7 +199,7 @@ func TestRegistry_FailsIfSubjectHoldsIncompatibleSchemaOfAnotherProducer(t *test
 	has(t, g.roundTrip(r, p, one), "wait: the schema of "+p.Table+" cannot be registered under subject "+Subject(p), "a different topic or subject")
 }
 
-func TestRegistry_RegistersNoNewSchemaVersionIfMessagesLackSchemaID(t *testing.T) {
+func TestRegistry_NeverRegistersSecondVersionIfSchemaIDPrefixIsDisabled(t *testing.T) {
 	g, event := newRegistryProxy(t), devtest.Topic(t)
 	bare := func(types ...source.Type) *route.PayloadLayout {
 		p := payloadOf(route.Avro, "events", types...)

@@ -189,7 +189,7 @@ func TestSubject_FollowsNamingStrategy(t *testing.T) {
 	}
 }
 
-func TestParse_RejectsSchemasOfKindThatWeDoNotWrite(t *testing.T) {
+func TestParse_RejectsSchemaConstructsThatKafkasyncNeverGenerates(t *testing.T) {
 	for text, format := range map[string]string{
 		`{"type":"record","name":"p","fields":[{"name":"id","type":"long"}]}`:           route.Avro,
 		`{"type":"record","name":"p","fields":[{"name":"id","type":["long","null"]}]}`:  route.Avro,

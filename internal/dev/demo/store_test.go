@@ -51,7 +51,7 @@ func TestCompareStore_PassesOnlyIfAllDocumentsMatchDatabase(t *testing.T) {
 	}
 }
 
-func TestCompare_PrintsProgressDuringLongWait(t *testing.T) {
+func TestAwaitEqualDocuments_PrintsProgressWhileDocumentsStillDiffer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		scr := newScreen(&out)

@@ -6,7 +6,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-func TestPgBouncer_PoolsForEveryRole(t *testing.T) {
+func TestPgBouncer_AcceptsAnyRoleAndReusesServerConnections(t *testing.T) {
 	install(t, devstack.ComponentPgBouncer)
 	p := startPostgres(t, devstack.PostgresConfig{})
 	if err := p.Exec(t.Context(), "postgres", "CREATE ROLE cdc LOGIN"); err != nil {

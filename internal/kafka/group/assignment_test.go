@@ -28,7 +28,7 @@ func (m *silentMember) FetchOffsets(ctx context.Context, topics []string) ([]gro
 	return m.Member.FetchOffsets(ctx, topics)
 }
 
-func TestAssignment_StartsPartitionThatWasStillWaitingDuringRebalance(t *testing.T) {
+func TestAssignment_RebalanceKeepsPartitionWhoseStartOffsetIsNotFetchedYet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := grouptest.New()
 		k.Create("t", 2, false)

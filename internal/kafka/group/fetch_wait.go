@@ -25,8 +25,8 @@ const (
 	// Kafka 3.6 and 3.7 return no records if reading from tiered storage takes longer than
 	// fetch.wait.max.ms. When that is suspected, the setting is raised to 2 seconds for the next 10
 	// minutes.
-	remoteWait = 2 * time.Second
-	remoteFor  = 10 * time.Minute
+	tieredStorageFetchWait = 2 * time.Second
+	tieredStoragePeriod    = 10 * time.Minute
 )
 
 // fetchWaitTuner chooses how long a broker may hold an empty fetch (fetch.wait.max.ms). New records
@@ -38,17 +38,17 @@ const (
 // which adds up to megabytes per second for a thousand partitions.
 type fetchWaitTuner struct {
 	busy, idle time.Duration
-	taken      atomic.Int64 // bytes read in this measuring period, plus recordWeight per record
+	bytesRead  atomic.Int64 // bytes read in this measuring period, plus recordWeight per record
 
 	wait        time.Duration // the current wait
-	began       time.Time     // start of the current measuring period
+	periodStart time.Time     // start of the current measuring period
 	remoteUntil time.Time     // until then, records may come from tiered storage
 }
 
 // newFetchWaitTuner returns a tuner that starts at backlogWait. If the user configured that value
 // (setByUser), the tuner does not lengthen it while the member is idle.
 func newFetchWaitTuner(backlogWait time.Duration, setByUser bool) *fetchWaitTuner {
-	p := &fetchWaitTuner{busy: backlogWait, idle: backlogWait, wait: backlogWait, began: time.Now()}
+	p := &fetchWaitTuner{busy: backlogWait, idle: backlogWait, wait: backlogWait, periodStart: time.Now()}
 	if !setByUser {
 		p.idle = max(backlogWait, idleWait)
 	}
@@ -59,16 +59,16 @@ func newFetchWaitTuner(backlogWait time.Duration, setByUser bool) *fetchWaitTune
 func (p *fetchWaitTuner) nextFetchWait(now time.Time) (wait time.Duration, changed bool) {
 	switch {
 	case now.Before(p.remoteUntil):
-		wait = max(p.busy, remoteWait)
-	case p.taken.Load() >= LeastFetch:
+		wait = max(p.busy, tieredStorageFetchWait)
+	case p.bytesRead.Load() >= LeastFetch:
 		wait = p.busy
-	case now.Sub(p.began) >= quietAfter:
+	case now.Sub(p.periodStart) >= quietAfter:
 		wait = p.idle
 	default:
 		return p.wait, false
 	}
-	p.taken.Store(0)
-	changed, p.wait, p.began = wait != p.wait, wait, now
+	p.bytesRead.Store(0)
+	changed, p.wait, p.periodStart = wait != p.wait, wait, now
 	return wait, changed
 }
 

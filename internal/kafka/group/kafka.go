@@ -147,7 +147,9 @@ func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 }
 
 // AllowSlowTieredStorageReads implements Client.
-func (k *Kafka) AllowSlowTieredStorageReads() { k.fetchWait.remoteUntil = time.Now().Add(remoteFor) }
+func (k *Kafka) AllowSlowTieredStorageReads() {
+	k.fetchWait.remoteUntil = time.Now().Add(tieredStoragePeriod)
+}
 
 // ExpectedPartitionCount implements Events.
 func (k *Kafka) ExpectedPartitionCount() int { return k.size }
@@ -227,7 +229,7 @@ func (f *kafkaPartitionReader) TakeFetchedRecords(buffer *rdkafka.Records, maxRe
 		each(r)
 	}
 	if taken > 0 {
-		f.fetchWait.taken.Add(int64(taken))
+		f.fetchWait.bytesRead.Add(int64(taken))
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-func TestCredentialFiles_ChangedComparesContents(t *testing.T) {
+func TestCredentialFiles_CountAsChangedOnlyIfTheirContentsDiffer(t *testing.T) {
 	folder := t.TempDir()
 	cert, key := filepath.Join(folder, "cert.pem"), filepath.Join(folder, "key.pem")
 	write := func(name, text string) {

@@ -52,7 +52,7 @@ func seqs(t *testing.T, opts tail.Options) map[int64]int {
 	return seen
 }
 
-func TestRun_FromBeginningReturnsMessagesAsPublished(t *testing.T) {
+func TestRun_ReadingFromBeginningReturnsEveryMessageUnchanged(t *testing.T) {
 	opts := options(t)
 	want := sinktest.Messages(opts.Topic, 1, 50)
 	publish(t, opts, want)

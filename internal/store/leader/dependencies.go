@@ -23,17 +23,17 @@ import (
 // all documents must be compared with the query afterwards.
 const tableCaptureTimeout = 10 * time.Second
 
-// decodedRecords caches the decoded Raft state of each store. Whenever one store's state changes,
+// storeStateCache caches the decoded Raft state of each store. Whenever one store's state changes,
 // the pipeline rereads the state of all stores, and the cache avoids decoding the unchanged ones
 // again. Callers must not modify the cached values.
-type decodedRecords struct {
+type storeStateCache struct {
 	mu     sync.Mutex
 	byText map[string]*record.Record
 }
 
 // decodeAll returns the decoded records, by store. An invalid record is empty; the status shows its
 // error.
-func (d *decodedRecords) decodeAll(texts map[string]string) map[string]*record.Record {
+func (d *storeStateCache) decodeAll(texts map[string]string) map[string]*record.Record {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	byName, byText := make(map[string]*record.Record, len(texts)), make(map[string]*record.Record, len(texts))

@@ -52,7 +52,7 @@ type Leader struct {
 	started        time.Time
 	changed        wait.Signal // see StoreStateChanged
 	announced      wait.Signal // signaled when the news of any store changes
-	decoded        decodedRecords
+	decoded        storeStateCache
 	starting       chan struct{} // a semaphore for resetOffsetsAndStartBackfill
 	installationMu wait.Mutex    // held while the installation's id is created
 
@@ -78,7 +78,7 @@ type storeState struct {
 	lastError error                     // the error of the leader's last step
 	written   uint64                    // documents written since this node became leader
 	embedded  record.EmbedCounts        // likewise
-	waits     waits
+	waits     sharedWaitState
 	news      int64       // see record.Answer.News
 	announced wait.Signal // signaled when news changes
 
@@ -116,7 +116,7 @@ func (s *Leader) storeStateAndLiveReports(name string, latest *record.Report) (*
 	defer s.mu.Unlock()
 	h := s.stores[name]
 	if h == nil {
-		h = &storeState{reports: map[string]receivedReport{}, groupDeleteAttempts: map[string]int{}, waits: waits{turn: make(chan struct{}, 1)}}
+		h = &storeState{reports: map[string]receivedReport{}, groupDeleteAttempts: map[string]int{}, waits: sharedWaitState{turn: make(chan struct{}, 1)}}
 		h.news = time.Now().UnixNano() // differs from the value of any previous leader
 		s.stores[name] = h
 	}

@@ -278,7 +278,7 @@ func TestOperatorApproval_UnblocksMassDeleteAfterRedisReindex(t *testing.T) {
 	}
 }
 
-func TestMassDeleteLimit_AllowsReindexIfTargetHasAlreadyShrunkWithTable(t *testing.T) {
+func TestReindex_OfShrunkenTableNeedsNoApprovalIfTargetIsAlreadySmall(t *testing.T) {
 	w := newLeaderFixture(t)
 	b := w.startReloadAfterLoss()
 	w.setBackfillState(&b, "redis", backfill.Done, 300, nil)

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestNewEmbeddedBroker_StoreResumesOnlyIfLastRunStoppedCleanly(t *testing.T) {
+func TestEmbeddedKafkaRestart_StoreSkipsRepairOnlyAfterCleanShutdown(t *testing.T) {
 	for name, tt := range map[string]struct {
 		broker        string
 		stop          *record.CleanStop

@@ -21,7 +21,7 @@ func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 	if m == nil {
 		return
 	}
-	d := delays{lag: time.Duration(one.BehindSeconds * float64(time.Second)), queued: m.Dependencies.OldestQueuedChangeAge(), generation: gen, now: time.Now()}
+	d := tableLagInputs{lag: time.Duration(one.BehindSeconds * float64(time.Second)), queued: m.Dependencies.OldestQueuedChangeAge(), generation: gen, now: time.Now()}
 	for i, t := range s.syncModesOfQueryTables(gen, m) {
 		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.EmptyIfNil(t.Advice)}
 		if t.Reason != "" {
@@ -34,9 +34,9 @@ func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 	}
 }
 
-// delays holds the measurements for estimating how long a change to a table takes to reach the
-// store's documents.
-type delays struct {
+// tableLagInputs holds the measurements for estimating how long a change to a table takes to reach
+// the store's documents.
+type tableLagInputs struct {
 	lag        time.Duration // of the store
 	queued     time.Duration // longest wait of a change for its affected documents to be found
 	generation *record.Generation
@@ -45,7 +45,7 @@ type delays struct {
 
 // replicationLagOfTable returns the maximum age of a change to the table that has not reached the
 // store's documents yet.
-func (d *delays) replicationLagOfTable(t *dependency.Table, lookups []source.Lookup) time.Duration {
+func (d *tableLagInputs) replicationLagOfTable(t *dependency.Table, lookups []source.Lookup) time.Duration {
 	if t.Reason == "" && !slices.ContainsFunc(lookups, func(l source.Lookup) bool { return !l.Direct }) {
 		return d.lag
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestTableLag_AddsWaitForReverseJoinOrFullComparisonOnlyIfTableNeedsIt(t *testing.T) {
+func TestTableLag_IncludesTimeToFindAffectedDocumentsOnlyWhereNeeded(t *testing.T) {
 	var known record.Record
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	known.StartReindexIfNeeded(definitionWith("query"), began)
@@ -33,7 +33,7 @@ func TestTableLag_AddsWaitForReverseJoinOrFullComparisonOnlyIfTableNeedsIt(t *te
 	} {
 		gen := known.NewestIndex()
 		gen.Passes = test.passes
-		d := delays{lag: time.Second, queued: 2 * time.Second, generation: gen, now: now}
+		d := tableLagInputs{lag: time.Second, queued: 2 * time.Second, generation: gen, now: now}
 		if got := d.replicationLagOfTable(&test.table, test.lookups).Seconds(); got != test.want {
 			t.Errorf("%s: got a delay of %g s, want %g s", test.name, got, test.want)
 		}

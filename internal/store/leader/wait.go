@@ -19,14 +19,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// waits is the state that concurrent 'store wait' calls for one store share, so that they do not
-// repeat each other's work. Leader.mu guards all fields except the turn channel.
-type waits struct {
+// sharedWaitState is the state that concurrent 'store wait' calls for one store share, so that they
+// do not repeat each other's work. Leader.mu guards all fields except the turn channel.
+type sharedWaitState struct {
 	turn chan struct{} // a lock, held by the call that runs a phase of Leader.Wait
 	// These fields hold the start times of the last successful runs of two phases of Leader.Wait:
 	// waiting until changes are published to Kafka, and waiting until they are searchable.
-	published, searchable time.Time
-	step                  string // what the running phase is waiting for
+	publishPhaseBegan, searchablePhaseBegan time.Time
+	step                                    string // what the running phase is waiting for
 
 	catchUp, drain, analyze int64        // see record.Answer
 	token                   int64        // the last value of any of them
@@ -77,7 +77,7 @@ type catchUpWaiter struct {
 
 	request api.WaitForStore
 	name    string
-	state   *waits
+	state   *sharedWaitState
 	called  time.Time // the time of the client's first attempt
 
 	served  *record.Generation
@@ -93,14 +93,14 @@ func (w *catchUpWaiter) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = w.runStepUnlessAlreadyDone(ctx, &w.state.published, w.called, func() error { return w.awaitEarlierChangesInKafka(ctx, m) })
+	err = w.runStepUnlessAlreadyDone(ctx, &w.state.publishPhaseBegan, w.called, func() error { return w.awaitEarlierChangesInKafka(ctx, m) })
 	if err == nil {
 		err = w.awaitReconciliation(ctx, m)
 	}
 	if err != nil {
 		return err
 	}
-	return w.runStepUnlessAlreadyDone(ctx, &w.state.searchable, time.Now(), func() error { return w.awaitChangesSearchable(ctx) })
+	return w.runStepUnlessAlreadyDone(ctx, &w.state.searchablePhaseBegan, time.Now(), func() error { return w.awaitChangesSearchable(ctx) })
 }
 
 // runStepUnlessAlreadyDone calls phase, which performs one step of 'store wait', such as waiting

@@ -17,9 +17,9 @@ const (
 	// waits for. If a comparison is expected to take longer even at full speed, the command skips
 	// it, unless --strict is given.
 	maxQuickReconciliation = 5 * time.Second
-	// quickRows replaces maxQuickReconciliation if there is no measured duration: the comparison
-	// then counts as quick if the table has at most this many rows.
-	quickRows = 10_000
+	// maxQuickReconciliationRows replaces maxQuickReconciliation if there is no measured duration:
+	// the comparison then counts as quick if the table has at most this many rows.
+	maxQuickReconciliationRows = 10_000
 	// maxNeededPasses is how many of the comparisons that 'store wait' has requested are
 	// remembered: the running one, the next one, and the most recently finished one. The finished
 	// one is kept so that a client that repeats its request does not start another comparison.
@@ -37,7 +37,7 @@ type neededPass struct {
 // lastAwaitedReconciliationID returns the highest ID of a reconciliation of the live index that a
 // 'store wait' call has asked for, or 0. Reconciliations up to that ID run without throttling. The
 // caller holds Leader.mu.
-func (w *waits) lastAwaitedReconciliationID(liveIndex *record.Generation) int {
+func (w *sharedWaitState) lastAwaitedReconciliationID(liveIndex *record.Generation) int {
 	if last := len(w.neededPasses) - 1; last >= 0 && liveIndex != nil && w.neededPasses[last].generation == liveIndex.Name {
 		return w.neededPasses[last].pass
 	}
@@ -115,7 +115,7 @@ func (w *catchUpWaiter) isReconciliationQuick(known *record.Record) bool {
 	if last := gen.Passes.Last; last != nil {
 		work = cmp.Or(last.Work, work)
 	}
-	return work <= maxQuickReconciliation && (work > 0 || known.Rows <= quickRows)
+	return work <= maxQuickReconciliation && (work > 0 || known.Rows <= maxQuickReconciliationRows)
 }
 
 // requestedReconciliationID returns the ID of an already requested reconciliation that covers
@@ -143,7 +143,7 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun b
 		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
 			hurried = w.state.lastAwaitedReconciliationID(gen)
 		}
-		covers = w.state.published
+		covers = w.state.publishPhaseBegan
 		w.mu.Unlock()
 		p := &gen.Passes
 		// Abort a throttled reconciliation, which may be pausing for minutes. A target that cannot

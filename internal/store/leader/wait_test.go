@@ -42,13 +42,13 @@ func TestWaitCommand_SuggestsHowToBackfillMissedChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	shop := &supervisor.Pipeline{Name: "shop", Backfills: &raftstore.Repository{Pipeline: "shop", Mode: backfill.Off, Raft: w.raft}}
-	err = (&catchUpWaiter{Leader: w.Leader, name: "search", state: &waits{}}).awaitBackfills(t.Context(), shop, table)
+	err = (&catchUpWaiter{Leader: w.Leader, name: "search", state: &sharedWaitState{}}).awaitBackfills(t.Context(), shop, table)
 	if want := "kafkasync backfill start shop --table " + table; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
 }
 
-func TestWaitCommand_SharesWorkWithConcurrentWaitAndListsWhatMayBeStale(t *testing.T) {
+func TestStoreWait_ReusesResultOfLaterCallAndReportsRejectedDocuments(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "query")
 	w.editRecord(func(r *record.Record) {
@@ -56,11 +56,11 @@ func TestWaitCommand_SharesWorkWithConcurrentWaitAndListsWhatMayBeStale(t *testi
 		r.Served.Stage, r.Served.Refused, r.Served.Passes.Regular = record.Sent, []record.Refusal{{ID: "7"}}, "now()"
 	})
 	h, _ := w.storeStateAndLiveReports("search", nil)
-	h.waits.published, h.waits.searchable = time.Now(), time.Now()
+	h.waits.publishPhaseBegan, h.waits.searchablePhaseBegan = time.Now(), time.Now()
 	if _, err := w.Wait(t.Context(), api.WaitForStore{Store: "search", TimeoutSeconds: 0.02}); err == nil {
 		t.Error("got no error, want that an earlier wait covers no later call")
 	}
-	h.waits.published, h.waits.searchable = time.Now().Add(time.Hour), time.Now().Add(time.Hour)
+	h.waits.publishPhaseBegan, h.waits.searchablePhaseBegan = time.Now().Add(time.Hour), time.Now().Add(time.Hour)
 	got, err := w.Wait(t.Context(), api.WaitForStore{Store: "search"})
 	if err != nil || len(got.Except) != 2 || !strings.Contains(got.Text, `"7"`) || !strings.Contains(got.Text, "now()") {
 		t.Errorf("got %+v, %v, want the refused document and the untraced changes named", got, err)

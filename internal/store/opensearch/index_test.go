@@ -217,7 +217,7 @@ func TestContentHash_IsZeroForDocumentsWrittenByOtherPrograms(t *testing.T) {
 	}
 }
 
-func TestHashes_WorkWithAnyIndexSettings(t *testing.T) {
+func TestDocumentContentHashes_CanBeReadFromOldOrCustomizedIndexes(t *testing.T) {
 	const released = `{"aliases": {"ALIAS-1-write": {}}, "mappings": {"_meta": {"kafkasync": {"mark": 0}}, "properties": {"kafkasync": {"properties": {
 		"v": {"type": "long", "doc_values": false}, "h": {"type": "keyword", "index": false, "doc_values": false}}}}}}`
 	for name, c := range map[string]struct{ existing, settings string }{

@@ -15,10 +15,10 @@ import (
 // whole value.
 const ownerKey = "kafkasync_owner"
 
-// generationName matches the timestamp that follows the alias in an index name, as in
+// indexTimestampPattern matches the timestamp that follows the alias in an index name, as in
 // products-20261121-103000. The wildcard products-* alone would also match the indexes of another
 // alias, such as products-archive.
-var generationName = regexp.MustCompile(`^\d{8}-\d{6}$`)
+var indexTimestampPattern = regexp.MustCompile(`^\d{8}-\d{6}$`)
 
 func (i *indexInfo) owner() (owner store.Owner) {
 	_ = json.Unmarshal(i.Mappings.Meta[ownerKey], &owner) // an index of an earlier release has none
@@ -40,7 +40,7 @@ func (x *Index) ListIndexOwners(ctx context.Context) ([]store.Claim, error) {
 	for i, index := range slices.Concat(served, named) {
 		c := store.Claim{Generation: strings.TrimPrefix(index.name, x.indexName("")), Owner: index.owner(), Served: i < len(served)}
 		listed := slices.ContainsFunc(claims, func(other store.Claim) bool { return other.Generation == c.Generation })
-		if index.isCreatedByKafkasync() && !listed && (c.Served || generationName.MatchString(c.Generation)) {
+		if index.isCreatedByKafkasync() && !listed && (c.Served || indexTimestampPattern.MatchString(c.Generation)) {
 			claims = append(claims, c)
 		}
 	}

@@ -155,7 +155,7 @@ func TestCreate_OmitsGCDeletesOnElasticServerless(t *testing.T) {
 	}
 }
 
-func TestTryWrite_RejectsOpenSearchServerlessWithoutRequest(t *testing.T) {
+func TestTryWrite_FailsForOpenSearchServerlessBeforeSendingAnyRequest(t *testing.T) {
 	err := newScriptedIndex(t, "https://abc.eu-west-1.aoss.amazonaws.com", func(context.Context, string) (int, string) {
 		t.Error("got a request, want none")
 		return http.StatusForbidden, ""

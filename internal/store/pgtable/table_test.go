@@ -182,7 +182,7 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	}
 }
 
-func TestDataLossCheck_AlsoPurgesTombstonesOlderThanAnHour(t *testing.T) {
+func TestVersionsTable_ForgetsRowsDeletedOverAnHourAgo(t *testing.T) {
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	p.write(product("1", 1, "cup"), product("2", 1, ""), product("3", 1, ""))
 	versions := route.BookkeepingTableNamePrefix("public", "products") + "_versions"

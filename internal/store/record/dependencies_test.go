@@ -51,14 +51,14 @@ func TestSchemaChange_StaysPendingUntilPipelineUsesNewSchema(t *testing.T) {
 	}
 }
 
-func TestQueryTableComparison_DetectsDDLButNotEmptyPartitionGettingRows(t *testing.T) {
+func TestSameQueryDependencies_DetectsDDLButIgnoresFirstRowInTablePartition(t *testing.T) {
 	stored := &source.Trace{Identity: "2", Earlier: []string{"1"}}
 	if !record.SameQueryDependencies(stored, &source.Trace{Identity: "2"}) || record.SameQueryDependencies(stored, &source.Trace{Identity: "3"}) {
 		t.Error("want that DDL changes a trace, and that the first row of a partition does not")
 	}
 }
 
-func TestQueryTableComparison_IgnoresRowCountEstimates(t *testing.T) {
+func TestSameQueryDependencies_IgnoresRowCountEstimates(t *testing.T) {
 	of := func(d source.Dependency) *source.Trace { return &source.Trace{Tables: []source.Dependency{d}} }
 	stored := of(source.Dependency{Scanned: 5})
 	if !record.SameQueryDependencies(stored, of(source.Dependency{Scanned: 6})) || record.SameQueryDependencies(stored, of(source.Dependency{Untraced: "why"})) ||

@@ -56,7 +56,7 @@ end}
 	})
 }
 
-func TestTryWrite_RejectsVendorSpecificEvictionPolicies(t *testing.T) {
+func TestPreflightCheck_FailsIfDragonflyOrUpstashIsConfiguredToEvictKeys(t *testing.T) {
 	for policy, evicts := range map[string]bool{"eviction": true, "optimistic-volatile": true, "noeviction": false, "volatile-ttl": false, "": false} {
 		made := targetWithHook(t, func(cmd goredis.Cmder, run func() error) error {
 			if info, ok := cmd.(*goredis.InfoCmd); ok {

@@ -143,7 +143,7 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 		}
 	}
 	keys := []string{t.prefix + metadataKeyPrefix + "try", t.metadataHashKey(), t.versionsKey()}
-	return t.wrapWithRemedy("testing write access to", t.client.Eval(ctx, tryScript, keys).Err())
+	return t.wrapWithRemedy("testing write access to", t.client.Eval(ctx, testWriteScript, keys).Err())
 }
 
 // policyEvictsKeysWithoutTTL reports whether a maxmemory-policy evicts keys without a TTL. It lists

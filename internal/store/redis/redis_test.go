@@ -183,7 +183,7 @@ func TestDataLossCheck_DetectsSingleWriteLostInRedisCrash(t *testing.T) {
 	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation+"0", 0, 0))
 }
 
-func TestTrialWrite_ExplainsEvictingFullReadOnlyOrUnreachableRedis(t *testing.T) {
+func TestPreflightCheck_ReportsKeyEvictionOutOfMemoryReplicaAndServerDown(t *testing.T) {
 	target, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	try := func(settings ...any) error {

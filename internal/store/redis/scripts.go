@@ -103,12 +103,12 @@ end
 if tonumber(ARGV[2]) > floor then redis.call('HSET', KEYS[1], 'floor', ARGV[2]) end
 return redis.call('ZCOUNT', KEYS[2], '-inf', '(' .. ARGV[2])`
 
-// tryScript tests whether Redis would accept the store's writes. It creates and deletes a test key
-// once with each data type that the store uses. Its first command adds data, so that the test fails
-// on a full Redis. That command also sets an expiry, in case the Redis user has no permission to
-// delete the key. The caller passes additional, unused KEYS, so that the test fails on a sharding
-// proxy, as a real write would.
-const tryScript = `
+// testWriteScript tests whether Redis would accept the store's writes. It creates and deletes a
+// test key once with each data type that the store uses. Its first command adds data, so that the
+// test fails on a full Redis. That command also sets an expiry, in case the Redis user has no
+// permission to delete the key. The caller passes additional, unused KEYS, so that the test fails
+// on a sharding proxy, as a real write would.
+const testWriteScript = `
 for _, command in ipairs({{'SET', KEYS[1], '', 'PX', 1}, {'ZADD', KEYS[1], 0, ''}, {'HSET', KEYS[1], '', ''}}) do
 	redis.call(unpack(command))
 	redis.call('UNLINK', KEYS[1])

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAffectedTables_ListsTablesUnlessDDLKeepsRowsAndColumns(t *testing.T) {
+func TestAffectedTables_ListsTablesWhoseRowsOrColumnsTheDDLMayChange(t *testing.T) {
 	for want, statements := range map[string][]string{
 		"": {
 			"CREATE INDEX i ON t (a)", "DROP INDEX i ON t", "ANALYZE TABLE t", "OPTIMIZE TABLE t",

@@ -16,10 +16,10 @@ const (
 	maxResponse = 64 << 10 // the largest packet that is not an event
 )
 
-// packet is an io.Writer that assembles a binlog event from the bytes of a MySQL protocol packet.
-// It is reused for each packet. The event's header arrives first and gives the event's size, so the
-// buffer for the event can be allocated at the right size.
-type packet struct {
+// packetReceiver is an io.Writer that assembles a binlog event from the bytes of a MySQL protocol
+// packet. It is reused for each packet. The event's header arrives first and gives the event's
+// size, so the buffer for the event can be allocated at the right size.
+type packetReceiver struct {
 	reserve func(size int) error           // waits for room in the queue
 	alloc   func(size int) []byte          // returns a buffer of at least this capacity
 	spill   func(size int) (*spool, error) // returns a spool for a large payload
@@ -31,14 +31,14 @@ type packet struct {
 }
 
 // Write implements io.Writer.
-func (p *packet) Write(b []byte) (n int, err error) {
+func (p *packetReceiver) Write(b []byte) (n int, err error) {
 	if n, err = p.write(b); err != nil {
 		p.err = err
 	}
 	return n, err
 }
 
-func (p *packet) write(b []byte) (int, error) {
+func (p *packetReceiver) write(b []byte) (int, error) {
 	n := len(b)
 	if len(p.status) == 0 && n > 0 {
 		p.status, b = append(p.status, b[0]), b[1:]
@@ -71,7 +71,7 @@ func (p *packet) write(b []byte) (int, error) {
 
 // readHeader reads the event's header, and makes room for the event. It returns the bytes after the
 // header.
-func (p *packet) readHeader(b []byte) []byte {
+func (p *packetReceiver) readHeader(b []byte) []byte {
 	if p.event.Raw != nil {
 		return b
 	}
@@ -102,7 +102,7 @@ func (p *packet) readHeader(b []byte) []byte {
 
 // appendBody appends bytes to the event's buffer, or to its spool once the buffer is full, and
 // returns how many bytes it consumed.
-func (p *packet) appendBody(b []byte) (took int, err error) {
+func (p *packetReceiver) appendBody(b []byte) (took int, err error) {
 	b = b[:min(len(b), p.left)]
 	if raw := &p.event.Raw; len(*raw) < cap(*raw) {
 		took = min(cap(*raw)-len(*raw), len(b))
@@ -120,10 +120,10 @@ func (p *packet) appendBody(b []byte) (took int, err error) {
 }
 
 // discardPartialEvent frees a partially received event.
-func (p *packet) discardPartialEvent() { p.event.overflow.free() }
+func (p *packetReceiver) discardPartialEvent() { p.event.overflow.free() }
 
 // takeEvent returns the event with any checksum removed, and resets p for the next packet.
-func (p *packet) takeEvent(checksum bool) (Event, error) {
+func (p *packetReceiver) takeEvent(checksum bool) (Event, error) {
 	e := p.event
 	if p.left > 0 || e.Raw == nil {
 		return Event{}, errors.New("a binlog event is truncated")

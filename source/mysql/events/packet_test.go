@@ -24,7 +24,7 @@ func newEvent(t *testing.T, kind replication.EventType, body []byte) *Event {
 }
 
 // writePacket writes a packet with an event and its checksum to p, in chunks.
-func writePacket(t *testing.T, p *packet, kind replication.EventType, body []byte, chunk int, damage int) {
+func writePacket(t *testing.T, p *packetReceiver, kind replication.EventType, body []byte, chunk int, damage int) {
 	t.Helper()
 	raw := newEvent(t, kind, append(body, 0, 0, 0, 0)).Raw
 	end := len(raw) - replication.BinlogChecksumLength
@@ -40,11 +40,11 @@ func writePacket(t *testing.T, p *packet, kind replication.EventType, body []byt
 }
 
 // unboundedPacket returns a packet that never waits for room.
-func unboundedPacket() packet {
-	return packet{reserve: func(int) error { return nil }, alloc: NewQueue(0).alloc, spill: func(size int) (*spool, error) { return newSpool("", size) }}
+func unboundedPacket() packetReceiver {
+	return packetReceiver{reserve: func(int) error { return nil }, alloc: NewQueue(0).alloc, spill: func(size int) (*spool, error) { return newSpool("", size) }}
 }
 
-func TestPacket_ReceivesAnySizeInChunks(t *testing.T) {
+func TestPacketReceiver_ReassemblesEventOfAnySizeFromPartialWrites(t *testing.T) {
 	p := unboundedPacket()
 	for _, kind := range []replication.EventType{replication.WRITE_ROWS_EVENTv2, replication.TRANSACTION_PAYLOAD_EVENT} {
 		for _, n := range []int{0, 1, 100, chunkSize - 30, chunkSize - 23, chunkSize - 22, chunkSize - 21, chunkSize - 19, chunkSize, 3*chunkSize - 20, 5 * chunkSize} {

@@ -8,7 +8,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 )
 
-func TestPayload_ReadsHighestCompressionLevel(t *testing.T) {
+func TestOpenPayload_DecompressesTransactionWrittenAtHighestZstdLevel(t *testing.T) {
 	inner := newEvent(t, replication.XID_EVENT, make([]byte, 8)).Raw
 	frame := []byte{
 		0x28, 0xb5, 0x2f, 0xfd, // zstd

@@ -16,7 +16,7 @@ func (q *Queue) ReceiveBinlogEvents(conn *client.Conn, spoolDir string, onEvent 
 }
 
 func (q *Queue) receive(conn *client.Conn, spoolDir string, onEvent func(replication.EventType)) error {
-	p := packet{reserve: q.reserve, alloc: q.alloc, spill: func(size int) (*spool, error) { return newSpool(spoolDir, size) }}
+	p := packetReceiver{reserve: q.reserve, alloc: q.alloc, spill: func(size int) (*spool, error) { return newSpool(spoolDir, size) }}
 	defer p.discardPartialEvent()
 	checksums := false
 	for {

@@ -86,10 +86,10 @@ type Decoder struct {
 
 	relations map[uint32]*relation
 	row       *relation // of the message that is being decoded; nil: it has no row
-	// described lists the table OIDs of the Relation messages received since the last row. Before a
-	// partition's first row, the server sends two such messages: one for the partitioned table,
-	// then one for the partition.
-	described     []uint32
+	// describedOIDs lists the table OIDs of the Relation messages received since the last row.
+	// Before a partition's first row, the server sends two such messages: one for the partitioned
+	// table, then one for the partition.
+	describedOIDs []uint32
 	types         map[uint32]typeName // of user-defined types, also those of extensions
 	committed     time.Time
 	xid           uint32 // of the transaction, never of one of its savepoints
@@ -149,7 +149,7 @@ func (d *Decoder) decodeMessage(ctx context.Context, b *source.Batch, kind byte,
 		err = d.decodeInsert(ctx, b, r)
 	case 'U':
 		err = d.decodeUpdate(ctx, b, r)
-	case ignored:
+	case ignoredUpdateMarker:
 		_, err = d.readRowRelation(ctx, r)
 	case 'D':
 		err = d.decodeDelete(ctx, b, r)
@@ -241,7 +241,7 @@ func (d *Decoder) decodeTruncate(ctx context.Context, b *source.Batch, r *reader
 	n := int(r.uint32())
 	r.byte() // options: cascade, restart identity
 	// A TRUNCATE may name several tables, none of which is a partition of another.
-	d.described = d.described[:0]
+	d.describedOIDs = d.describedOIDs[:0]
 	for range n {
 		rel, err := d.readRowRelation(ctx, r)
 		if err != nil {
@@ -274,7 +274,7 @@ func (d *Decoder) decodeRelation(r *reader) {
 		d.relations = map[uint32]*relation{}
 	}
 	d.relations[m.oid] = rel
-	d.described = append(d.described, m.oid)
+	d.describedOIDs = append(d.describedOIDs, m.oid)
 }
 
 // readRowRelation reads the table's OID at the start of a row message. It returns the relation, or
@@ -292,11 +292,11 @@ func (d *Decoder) readRowRelation(ctx context.Context, r *reader) (*relation, er
 		return nil, fmt.Errorf("decoding the WAL: a row refers to table OID %d, which has no Relation message", oid)
 	}
 	rel.root = oid // also at a truncate, which describes no partitions
-	for _, heap := range d.described {
+	for _, heap := range d.describedOIDs {
 		d.relations[heap].root = oid
 	}
-	d.addPartitions(rel, d.described)
-	d.described = d.described[:0]
+	d.addPartitions(rel, d.describedOIDs)
+	d.describedOIDs = d.describedOIDs[:0]
 	d.row = rel
 	if !rel.resolved && !d.skipsRelation(rel) {
 		if err := d.applyCaptureRules(ctx, rel); err != nil {

@@ -7,13 +7,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ignored is the type byte of a placeholder record in a buffered transaction. The server never
-// sends this byte.
+// ignoredUpdateMarker is the type byte of a placeholder record in a buffered transaction. The
+// server never sends this byte.
 //
 // An update that changed only ignored columns is normally not buffered. But if it is the first row
 // after a Relation message, the placeholder is buffered to preserve the row's table OID. The
 // decoder needs that OID to tell whether the Relation message described a table or a partition.
-const ignored = 'i'
+const ignoredUpdateMarker = 'i'
 
 // ignoredColumnMask returns, for each column, whether changes to it are ignored. It returns nil if
 // no column is ignored.

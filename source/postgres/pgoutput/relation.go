@@ -32,7 +32,7 @@ type relation struct {
 	skipped    bool  // cached decision to skip the table's rows
 	unreadable error // cached reason why the table's rows cannot be decoded
 	// Both cached values expire when SkipPolicy.DecisionVersion no longer returns this number.
-	generation uint64
+	decisionVersion uint64
 
 	table   *source.Table // nil: no rule captures it, and its rows are ignored
 	columns []column      // of a tuple, in its order
@@ -92,14 +92,14 @@ func (d *Decoder) applyCaptureRules(ctx context.Context, rel *relation) error {
 		return d.chooseColumnsToDecode(ctx, rel, name)
 	}
 	now := d.Skipped.DecisionVersion() // before the decision, so that a change during it counts
-	if rel.unreadable != nil && rel.generation == now {
+	if rel.unreadable != nil && rel.decisionVersion == now {
 		return rel.unreadable
 	}
 	skipped, err := d.Skipped.ShouldSkipRowsOfTable(ctx, rel.message.oid, name)
 	if err == nil && !skipped {
 		err = d.chooseColumnsToDecode(ctx, rel, name)
 	}
-	rel.skipped, rel.unreadable, rel.generation = skipped, nil, now
+	rel.skipped, rel.unreadable, rel.decisionVersion = skipped, nil, now
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
 		rel.unreadable = err
 	}
@@ -125,7 +125,7 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 // skipsRelation reports whether applyCaptureRules has decided to skip the relation's rows, and that
 // decision is still valid.
 func (d *Decoder) skipsRelation(rel *relation) bool {
-	return rel.skipped && rel.generation == d.Skipped.DecisionVersion()
+	return rel.skipped && rel.decisionVersion == d.Skipped.DecisionVersion()
 }
 
 // chooseColumnsToDecode decides from the config file's table rules which columns of the relation to

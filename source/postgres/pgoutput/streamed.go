@@ -235,7 +235,7 @@ func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, er
 		t.table = oid
 	}
 	if skip {
-		return append(record, ignored), nil
+		return append(record, ignoredUpdateMarker), nil
 	}
 	return table.packRow(append(record, kind), kind, r)
 }

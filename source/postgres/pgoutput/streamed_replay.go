@@ -45,7 +45,7 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 	delete(d.streams.running, id)
 	d.CommitLSN, d.committed, d.xid, d.Open, d.commitLSNText = commit, committed, id, true, ""
 	d.streams.replay = &replay{transaction: t, end: end, relations: d.relations, layouts: map[uint32]*bufferedColumns{}}
-	d.relations, d.described = nil, nil
+	d.relations, d.describedOIDs = nil, nil
 	if t.abandoned == nil {
 		t.abandoned = d.checkNoRolledBackSavepoints(ctx, t)
 	}
@@ -146,7 +146,7 @@ func (p *replay) unpackNextMessage() {
 		p.message = append(p.message, message...)
 	case 'T':
 		p.message = append(p.message, r.take(int(r.uvarint()))...)
-	case ignored:
+	case ignoredUpdateMarker:
 		p.message = binary.BigEndian.AppendUint32(p.message, p.table)
 	default:
 		l := p.layouts[p.table]
@@ -180,7 +180,7 @@ func (d *Decoder) finishBufferedTransaction() {
 		}
 		p.relations[oid] = rel
 	}
-	d.relations, d.described = p.relations, nil
+	d.relations, d.describedOIDs = p.relations, nil
 	p.spool.free()
 	d.End, d.Open, d.streams.replay = p.end, false, nil
 }

@@ -28,9 +28,9 @@ type spool struct {
 // block is a piece of a buffered transaction. It is held either in memory or in the transaction's
 // temporary file. The oldest blocks are the ones in the file.
 type block struct {
-	data []byte // nil once the block has been moved to the file
-	at   int64  // the block's offset in the file
-	size int
+	data       []byte // nil once the block has been moved to the file
+	fileOffset int64  // the block's offset in the file
+	size       int
 }
 
 // spoolPosition is a position in a spool.
@@ -102,9 +102,9 @@ func (s *spool) moveToFile(dir string) (err error) {
 			if _, err := s.file.WriteAt(b.data, end); err != nil {
 				return err
 			}
-			b.data, b.at = nil, end
+			b.data, b.fileOffset = nil, end
 		}
-		end = b.at + int64(b.size)
+		end = b.fileOffset + int64(b.size)
 	}
 	s.memoryBytes = 0
 	return nil
@@ -127,7 +127,7 @@ func (s *spool) readBlock() ([]byte, error) {
 		s.buf = make([]byte, b.size)
 	}
 	s.buf = s.buf[:b.size]
-	_, err := s.file.ReadAt(s.buf, b.at)
+	_, err := s.file.ReadAt(s.buf, b.fileOffset)
 	return s.buf, err
 }
 

@@ -71,7 +71,7 @@ func TestEvaluate_MergesProblemsWithSameCause(t *testing.T) {
 	}
 }
 
-func TestEvaluate_ReportsMissingColumnOnceNotForBothPipelineAndTable(t *testing.T) {
+func TestHealth_MergesPipelineAndTableErrorsAboutTheSameMissingColumn(t *testing.T) {
 	const what, fix = `t has no column "a", which its rule (match: t) needs`, "correct the rule; or wait\nthen: kafkasync pipeline resume shop"
 	s := api.Status{Pipelines: []api.Pipeline{{
 		Name: "shop", State: "stopped", LastError: lastError("choosing the columns of t: "+what, "", fix),

@@ -76,7 +76,7 @@ func TestServers_AreSharedBetweenTests(t *testing.T) {
 	})
 }
 
-func TestTopic_IsValidAndUnique(t *testing.T) {
+func TestTopic_GeneratesUniqueLegalKafkaTopicNames(t *testing.T) {
 	a, b := devtest.Topic(t), devtest.Topic(t)
 	if a == b || !regexp.MustCompile(`^[a-zA-Z0-9-]{1,120}$`).MatchString(a) {
 		t.Errorf("got %q and %q, want two legal names", a, b)
