@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -66,6 +67,12 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *gener
 			r.used = true
 			s.generation.replicaFailure.Store(nil)
 			return nil
+		case errors.As(err, new(*source.QueryError)) && s.generation.replicaFailure.Load() == nil:
+			// Blame the replica only if the query works on the primary. Otherwise a background scan
+			// would wait forever for a replica that is healthy.
+			if err := s.runThrottledQuery(ctx, func() (int, error) { return step(s.generation) }); err != nil {
+				return err
+			}
 		}
 		r.reader, r.renewAt = nil, time.Now().Add(replicaRenewal)
 		if s.generation.replicaFailure.Swap(&replicaFailure{err, time.Now()}) == nil {

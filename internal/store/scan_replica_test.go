@@ -143,6 +143,35 @@ func TestReplica_OutageDelaysOnlyBackgroundScans(t *testing.T) {
 	})
 }
 
+func TestReplica_IsBlamedForInvalidQueryOnlyIfQueryWorksOnPrimary(t *testing.T) {
+	for _, worksOnPrimary := range []bool{false, true} {
+		withReplica(t, 10, func(t *testing.T, r *replicaFixture) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			pace := newRatePacer(requestedRate)
+			s := scan{generation: r.generation, pacer: func() *pacer { return pace }, replica: replicaScan{mayWait: func() bool { return true }}}
+			var invalid error = &source.QueryError{Err: errors.New("no such column")}
+			primaryQueries := 0
+			err := s.queryPreferringReplica(ctx, func(from *generation) (int, error) {
+				if from == r.generation {
+					if primaryQueries++; worksOnPrimary {
+						return 1, nil
+					}
+				}
+				return 0, invalid
+			})
+			want := invalid
+			if worksOnPrimary {
+				want = context.DeadlineExceeded // the scan waits for the replica
+			}
+			if blamed := strings.Contains(r.warnings(), "read replica"); !errors.Is(err, want) || blamed != worksOnPrimary || primaryQueries != 1 {
+				t.Errorf("works on the primary: %t: got %v, the warnings %q and %d queries on the primary, want %v and one query",
+					worksOnPrimary, err, r.warnings(), primaryQueries, want)
+			}
+		})
+	}
+}
+
 func TestReplica_LongScanRepeatedlyWaitsForReplicaToCatchUp(t *testing.T) {
 	withReplica(t, 3000, func(t *testing.T, r *replicaFixture) {
 		r.replica.loading = 5 * time.Second
