@@ -215,7 +215,7 @@ type kafkaPartitionReader struct {
 
 // TakeFetchedRecords implements PartitionReader.
 func (f *kafkaPartitionReader) TakeFetchedRecords(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error {
-	if err := f.Partition.ReadFetchedRecords(buffer, maxRecords, size); err != nil {
+	if err := f.ReadFetchedRecords(buffer, maxRecords, size); err != nil {
 		return err
 	}
 	r, taken := &f.record, 0
