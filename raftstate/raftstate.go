@@ -8,8 +8,9 @@
 // redelivery.
 //
 // It guarantees:
-//   - A Commit, ReserveSequenceNumbersUpTo, MarkServerSetupStarted or RegisterTopicForRedelivery that returned nil is
-//     on the disks of a quorum, and survives the crash of any smaller number of nodes.
+//   - A Commit, ReserveSequenceNumbersUpTo, MarkServerSetupStarted or RegisterTopicForRedelivery
+//     that returned nil is on the disks of a quorum, and survives the crash of any smaller number
+//     of nodes.
 //   - Every grant of a pipeline's lease increments the epoch, and nothing is ever stored under an
 //     older epoch. A previous lease holder is fenced even if its successor is on the same node.
 //   - A topic stays registered for redelivery until it is unregistered by a caller that has seen

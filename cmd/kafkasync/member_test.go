@@ -96,7 +96,7 @@ func TestNodeClient_DoesNotWaitForFrozenNode(t *testing.T) {
 	}{
 		{"the first of the file", threeNodeConfig(t, frozen(), led, devtest.FreeAddress(t)), []string{"status"}, "leader a"},
 		{"two", threeNodeConfig(t, frozen(), alone, frozen()), []string{"member", "list"}, "10.0.0.1:7480"},
-		{"an order", threeNodeConfig(t, frozen(), obeys, devtest.FreeAddress(t)), []string{"member", "transfer", "--yes"}, "Done."},
+		{"a command", threeNodeConfig(t, frozen(), obeys, devtest.FreeAddress(t)), []string{"member", "transfer", "--yes"}, "Done."},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

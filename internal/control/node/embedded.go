@@ -72,7 +72,7 @@ func (b stoppedBroker) HasPendingDelays(topic string) bool {
 }
 
 // topicsToRedeliver returns the topics whose messages are sent a second time, each with its delay.
-// It omits the topic IDs if the broker is embedded. That broker creates its topics anew whenever
+// It omits the topic IDs if the broker is embedded. That broker recreates its topics whenever
 // the node starts, and the changed IDs would be reported as recreated topics.
 func (n *Node) topicsToRedeliver() ([]kafkasync.Pair, <-chan struct{}) {
 	pairs, changed := n.raft.TopicsWithRedelivery()

@@ -64,9 +64,8 @@ func New(cfg Config) *Supervisor {
 	return s
 }
 
-// Submit runs an admin command. It stops the pipeline, which releases its lease, then acquires the
-// lease anew, calls do, and returns the result. It returns ErrBusy while another command is
-// running.
+// Submit runs an admin command. It stops the pipeline, which releases its lease, then acquires a
+// new lease, calls do, and returns the result. It returns ErrBusy while another command is running.
 func (s *Supervisor) Submit(ctx context.Context, do func(context.Context, *raftstate.Lease) error) error {
 	return s.commandQueue.submit(ctx, do)
 }

@@ -8,7 +8,7 @@
 //	queue.go     holds the pending lookups and reconciliation requests
 //	worker.go    runs the queued jobs
 //	sender.go    publishes the results of several lookups together
-//	tables.go    reports whether a table's changes can be mapped to documents, for check and status
+//	tables.go    reports whether a table's changes map to documents, for check and status
 //
 // Each message is addressed to a single index, and never causes further lookups, so dependencies
 // may form cycles. The queue is in memory: the pipeline's checkpoint waits until the queue is
