@@ -51,7 +51,7 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 			missing = append(missing, topic)
 		}
 	}
-	if pool := k.cfg.pool; pool != nil && pool.Exclusive {
+	if pool := k.cfg.pool; pool.IsStandalone() {
 		settings := k.cfg.consumerSettings(max(1, len(found)))
 		standalone, err := pool.Admin(k.cfg.Brokers, k.cfg.Name, settings).OpenStandaloneConsumer(ctx, k.cfg.Topics, found, k.cfg.Logger)
 		if err != nil {

@@ -16,10 +16,17 @@ import (
 // pollInterval is how often a member compares its progress with the brokers' offsets.
 const pollInterval = 10 * time.Second
 
+// pollsPerRecommit is how many offset polls pass between two commits of all offsets by a standalone
+// consumer. Kafka expires the offsets of a group without members after offsets.retention.minutes
+// (KIP-211). If the group once had members, the expiry ignores later commits, and only the next
+// commit restores the offsets.
+const pollsPerRecommit = 6
+
 // offsetPoll holds the brokers' offsets for every partition of the topics.
 type offsetPoll struct {
 	began      time.Time
 	partitions []group.Partition
+	recommit   bool  // see pollsPerRecommit
 	lost       error // why the client must be replaced; if set, partitions is empty
 }
 
@@ -31,8 +38,8 @@ var errRecreated = errors.New("the topic was deleted and created again")
 // results to the member's goroutine.
 func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 	var contact group.LostBrokerDetector
-	for wait.For(ctx, wait.ClockAlignedPause(m.pollInterval)) {
-		s := offsetPoll{began: time.Now()}
+	for n := 1; wait.For(ctx, wait.ClockAlignedPause(m.pollInterval)); n++ {
+		s := offsetPoll{began: time.Now(), recommit: m.cfg.pool.IsStandalone() && n%pollsPerRecommit == 0}
 		var err error
 		s.partitions, err = m.group.FetchOffsets(ctx, m.cfg.Topics)
 		if s.lost = contact.Check(ctx, m.group, err); err != nil && s.lost == nil {
@@ -54,6 +61,9 @@ func (m *groupMember) handlePolledBrokerOffsets(s offsetPoll) error {
 	}
 	if err := m.status.lastErrorIfOlderThan(s.began); err != nil && m.canClearErrorAfterOffsetPoll(s, err) {
 		m.status.setError(nil)
+	}
+	if s.recommit {
+		m.RecommitAll()
 	}
 	for i := range s.partitions {
 		f := &s.partitions[i]

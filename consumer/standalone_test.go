@@ -16,12 +16,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
-func newExclusivePool() *group.Pool {
-	pool := group.NewPool()
-	pool.Exclusive = true
-	return pool
-}
-
 // anotherTopic returns a fixture for a new topic of the same cluster.
 func (s *kafkaFixture) anotherTopic(t *testing.T, suffix any) *kafkaFixture {
 	t.Helper()
@@ -47,7 +41,7 @@ func TestStandalone_SharesConnectionsAndJoinsNoGroup(t *testing.T) {
 		requests[r.Key()].Add(1)
 		return false
 	}})
-	pool := newExclusivePool()
+	pool := group.NewPool().Standalone()
 	var handled [consumers]recorder
 	for i := range handled {
 		topic := s.anotherTopic(t, i)
@@ -65,7 +59,7 @@ func TestStandalone_SharesConnectionsAndJoinsNoGroup(t *testing.T) {
 func TestStandalone_GroupsOnOneTopicResumeAtTheirOwnOffsets(t *testing.T) {
 	t.Parallel()
 	s, _ := newKfakeFixture(t, 1)
-	steady, restarted := s.config().WithPool(newExclusivePool()), recorder{}
+	steady, restarted := s.config().WithPool(group.NewPool().Standalone()), recorder{}
 	other := steady
 	other.Name += "-restarted"
 	var all, before recorder
@@ -84,7 +78,7 @@ func TestSharedKafkaClient_BlockedHandlerDoesNotStallOtherConsumers(t *testing.T
 	t.Parallel()
 	const backlog = 20000 // more than a partition prefetches
 	s, _ := newKfakeFixture(t, 1)
-	pool, other := newExclusivePool(), s.anotherTopic(t, "other")
+	pool, other := group.NewPool().Standalone(), s.anotherTopic(t, "other")
 	s.publish(t, 0, 0, backlog)
 	blocked, called, release := s.config().WithPool(pool), make(chan struct{}, backlog), make(chan struct{})
 	blocked.Memory = 1 << 20
@@ -108,7 +102,7 @@ func TestSharedKafkaClient_BlockedHandlerDoesNotStallOtherConsumers(t *testing.T
 func TestStandalone_ReadsTopicCreatedLater(t *testing.T) {
 	t.Parallel()
 	s, cluster := newKfakeFixture(t, 1)
-	cfg := s.config().WithPool(newExclusivePool())
+	cfg := s.config().WithPool(group.NewPool().Standalone())
 	cfg.Topics = append(cfg.Topics, s.topic+"-later")
 	var handled recorder
 	run(t, cfg, &handled, func(c *consumer.Consumer) { c.SetPollInterval(100 * time.Millisecond) })
@@ -122,7 +116,7 @@ func TestStandalone_ReadsTopicCreatedLater(t *testing.T) {
 func TestStandalone_StopDoesNotRecreateDeletedGroup(t *testing.T) {
 	t.Parallel()
 	s, cluster := newKfakeFixture(t, 1)
-	pool := newExclusivePool()
+	pool := group.NewPool().Standalone()
 	cfg := s.config().WithPool(pool)
 	r := run(t, cfg, &recorder{})
 	s.publish(t, 0, 0, 3)
@@ -133,4 +127,41 @@ func TestStandalone_StopDoesNotRecreateDeletedGroup(t *testing.T) {
 	if _ = r.end(t); cluster.GroupInfo(cfg.Name) != nil {
 		t.Error("got the group again, want it deleted")
 	}
+}
+
+func TestStandalone_RestoresExpiredOffsetsWhileIdle(t *testing.T) {
+	t.Parallel()
+	s, _ := newKfakeFixture(t, 1)
+	pool := group.NewPool().Standalone()
+	cfg := s.config().WithPool(pool)
+	run(t, cfg, &recorder{}, func(c *consumer.Consumer) { c.SetPollInterval(50 * time.Millisecond) })
+	s.publish(t, 0, 0, 3)
+	eventually(t, "the commit", func() bool { return s.committed(t, 1)[0] == 3 })
+	if err := pool.Admin(cfg.Brokers, cfg.Name, group.Settings{}).DeleteGroup(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the repeated commit", func() bool {
+		lags, err := consumer.Lag(t.Context(), cfg)
+		return err == nil && lags[0].Done == 3
+	})
+}
+
+// The member stands for a killed process, whose session has not expired yet.
+func TestStandalone_ConsumesBesideGroupMemberAndCommitsOnceItLeaves(t *testing.T) {
+	t.Parallel()
+	s := newKafkaFixture(t, 1)
+	stuckCfg, called := s.config(), make(chan struct{}, 1)
+	stuckCfg.Drain = time.Millisecond
+	stuck := run(t, stuckCfg, consumer.HandlerFunc(func(ctx context.Context, _ []kafkasync.Message) error {
+		called <- struct{}{}
+		<-ctx.Done()
+		return context.Cause(ctx)
+	}))
+	s.publish(t, 0, 0, 3)
+	<-called
+	var handled recorder
+	run(t, s.config().WithPool(group.NewPool().Standalone()), &handled)
+	awaitOffsets(t, &handled, upTo(3))
+	_ = stuck.end(t)
+	eventually(t, "the commit", func() bool { return s.committed(t, 1)[0] == 3 })
 }

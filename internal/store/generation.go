@@ -148,41 +148,6 @@ func (gen *generation) requestReindex(ctx context.Context, why string) error {
 	return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Outdated: why})
 }
 
-// consume reads the table's topic until ctx ends.
-func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *record.Generation) error {
-	// In these stages, the group's initial offsets are not set yet. And a process that cannot run
-	// the query must not take partitions from the other processes.
-	if known.Stage == record.Planned || known.Stage == record.Created || gen.store.whyQueryMustNotRun(gen.def.Query) != nil {
-		return nil
-	}
-	lags, err := gen.store.cfg.Client.Lag(ctx, gen.group)
-	if lags == nil && err != nil {
-		return err
-	}
-	if len(lags) > 0 && !slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Done >= 0 }) {
-		if err := gen.requestReindex(ctx, "Kafka no longer has the store's committed offsets"); err != nil {
-			return err
-		}
-	}
-	cfg := gen.group
-	cfg.OnGap = func(ctx context.Context, gap consumer.Gap) error {
-		if gap.From == gap.To { // Kafka lost the messages; the pipeline resends all rows
-			return nil
-		}
-		return gen.requestReindex(ctx, "Kafka deleted messages before the store had read them")
-	}
-	c, err := gen.store.cfg.Client.NewConsumer(cfg)
-	if err != nil {
-		return err
-	}
-	// From now on, errors come from the consumer's status.
-	gen.store.setLastError("consume "+gen.name, nil)
-	gen.store.cfg.Logger.InfoContext(ctx, "the store is following changes to its table", "table", gen.def.Table, "fill", gen.name)
-	gen.consumer.Store(c)
-	defer gen.consumer.Store(nil)
-	return c.Run(ctx, gen)
-}
-
 // indexingProgress returns the lag and the document counts of this index for the status report, and
 // the error that blocks its Kafka consumer, if any.
 func (gen *generation) indexingProgress() (record.Progress, error) {

@@ -12,7 +12,9 @@ import (
 
 // Client holds all of a store's calls to Kafka. Tests replace them.
 type Client struct {
-	NewConsumer func(consumer.Config) (*consumer.Consumer, error)
+	// NewConsumer returns a consumer. A standalone consumer reads all partitions without joining
+	// its group, and shares a Kafka client with others.
+	NewConsumer func(cfg consumer.Config, standalone bool) (*consumer.Consumer, error)
 	Lag         func(context.Context, consumer.Config) ([]consumer.PartitionLag, error)
 	Barrier     func(context.Context, consumer.Config) error
 	Tail        func(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error
@@ -22,13 +24,16 @@ type Client struct {
 }
 
 // KafkaClient returns the Client for real brokers. All stores that use the returned Client share
-// Kafka admin clients, so they must have the same brokers and credentials. Set isOnlyStoreProcess
-// if no other process runs these stores; the stores then share Kafka consumers as well.
-func KafkaClient(isOnlyStoreProcess bool) Client {
+// Kafka clients, so they must have the same brokers and credentials.
+func KafkaClient() Client {
 	pool := group.NewPool()
-	pool.Exclusive = isOnlyStoreProcess
 	return Client{
-		NewConsumer: func(cfg consumer.Config) (*consumer.Consumer, error) { return consumer.New(cfg.WithPool(pool)) },
+		NewConsumer: func(cfg consumer.Config, standalone bool) (*consumer.Consumer, error) {
+			if standalone {
+				return consumer.New(cfg.WithPool(pool.Standalone()))
+			}
+			return consumer.New(cfg.WithPool(pool))
+		},
 		Lag: func(ctx context.Context, cfg consumer.Config) ([]consumer.PartitionLag, error) {
 			return consumer.Lag(ctx, cfg.WithPool(pool))
 		},

@@ -84,13 +84,14 @@ type Store struct {
 	wakeTasks   wait.Signal                   // wakes the tasks that run afterReport
 
 	mu            sync.Mutex
-	generations   map[string]*generation // the running generations, by name
-	lastErrors    map[string]error       // by task, if its last run failed
-	warnings      []kafkasync.Fault      // about the query
-	queueWarnings []kafkasync.Fault      // from Queue.Trim
-	queryErr      error                  // why the configured query must not run; nil if it may
-	queryTrial    queryTrial             // set if the configured query would overwrite documents
-	targetOK      bool                   // the target has passed Writer.TryWrite
+	generations   map[string]*generation   // the running generations, by name
+	stopped       map[string]chan struct{} // by generation; closed and removed when its tasks end
+	lastErrors    map[string]error         // by task, if its last run failed
+	warnings      []kafkasync.Fault        // about the query
+	queueWarnings []kafkasync.Fault        // from Queue.Trim
+	queryErr      error                    // why the configured query must not run; nil if it may
+	queryTrial    queryTrial               // set if the configured query would overwrite documents
+	targetOK      bool                     // the target has passed Writer.TryWrite
 }
 
 const (
@@ -115,7 +116,7 @@ func New(cfg Config) *Store {
 	if cfg.Budgets != nil && cfg.Budgets.background != nil {
 		s.backgroundPacer = &pacer{budget: cfg.Budgets.background, burst: backgroundBurst, background: true}
 	}
-	s.smallTxnWriter = make(chan struct{}, 1)
+	s.smallTxnWriter, s.stopped = make(chan struct{}, 1), map[string]chan struct{}{}
 	s.NoteConfigReload(cfg.Siblings)
 	s.answer.Store(&record.Answer{})
 	return s
@@ -295,11 +296,35 @@ func (s *Store) startAndStopIndexWorkers(ctx context.Context, tasks *sync.WaitGr
 		if s.generations[one.Name] != nil || d.Place != own.Place || d.Pipeline != own.Pipeline {
 			continue
 		}
-		running, end := context.WithCancel(ctx)
-		gen := newGeneration(s, one, end)
-		s.generations[one.Name] = gen
-		tasks.Go(func() { gen.runBackgroundTasks(running) })
+		s.startGenerationLocked(ctx, tasks, one)
 	}
+}
+
+// startGenerationLocked starts the tasks of a generation, once its canceled tasks have ended.
+// Otherwise the previous consumer's final commit could move the group's offsets back.
+func (s *Store) startGenerationLocked(ctx context.Context, tasks *sync.WaitGroup, state *record.Generation) {
+	ctx, cancel := context.WithCancel(ctx)
+	gen, previous, stopped := newGeneration(s, state, cancel), s.stopped[state.Name], make(chan struct{})
+	s.generations[gen.name], s.stopped[gen.name] = gen, stopped
+	tasks.Go(func() {
+		defer close(stopped)
+		if previous != nil {
+			<-previous
+		}
+		gen.runBackgroundTasks(ctx)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.stopped[gen.name] == stopped {
+			delete(s.stopped, gen.name)
+		}
+	})
+}
+
+// hasRunningTasks reports whether tasks of a generation, even canceled ones, are still running.
+func (s *Store) hasRunningTasks(generation string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stopped[generation] != nil
 }
 
 // consumerConfig returns the settings of the Kafka consumer for one index. Each index has its own
@@ -337,6 +362,9 @@ func (s *Store) removeReplacedIndexes(ctx context.Context) error {
 		return nil
 	}
 	for _, name := range answer.Record.Retired {
+		if s.hasRunningTasks(name) { // its consumer's final commit would recreate the deleted group
+			continue
+		}
 		if s.cfg.Target.Switch != nil {
 			if err := s.removeOwnIndex(ctx, answer, name); err != nil {
 				return fmt.Errorf("deleting an old index of the store (fill %s): %w", name, err)

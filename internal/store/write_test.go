@@ -42,7 +42,7 @@ func newWriteFixture(rows map[string]string) *writeFixture {
 	s.record.StartReindexIfNeeded(d, time.Now())
 	store := New(Config{
 		Definition: d, Documents: func(source.Query) source.Documents { return s }, Target: Target{Writer: s}, Logger: slog.New(slog.DiscardHandler),
-		Client: KafkaClient(false),
+		Client: KafkaClient(),
 		Report: func(_ context.Context, r *record.Report) (record.Answer, error) {
 			if r.Event != nil && s.leaderErr == nil {
 				s.record.ApplyStoreEvent(r.Event, time.Now())

@@ -39,6 +39,8 @@ type simKafka struct {
 	mu     sync.Mutex
 	copied int             // records
 	groups map[string]bool // those with offsets
+	// standalone holds the mode that each new consumer has asked for. All join their group here.
+	standalone []bool
 }
 
 func newSimKafka() *simKafka {
@@ -94,6 +96,14 @@ func (k *simKafka) groupNames() []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return slices.Sorted(maps.Keys(k.groups))
+}
+
+// takeConsumerModes returns and resets standalone.
+func (k *simKafka) takeConsumerModes() (standalone []bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	standalone, k.standalone = k.standalone, nil
+	return standalone
 }
 
 func (k *simKafka) hasMembers(name string) bool {
@@ -157,7 +167,10 @@ func (*simKafka) Close() {}
 // client returns the client of a store process. alive returns an error once the process is killed.
 func (k *simKafka) client(alive func() error) store.Client {
 	return store.Client{
-		NewConsumer: func(cfg consumer.Config) (*consumer.Consumer, error) {
+		NewConsumer: func(cfg consumer.Config, standalone bool) (*consumer.Consumer, error) {
+			k.mu.Lock()
+			k.standalone = append(k.standalone, standalone)
+			k.mu.Unlock()
 			return consumer.NewOn(cfg, simBroker{group: k.topics.Group(cfg.Name), alive: alive})
 		},
 		Lag: func(_ context.Context, cfg consumer.Config) ([]consumer.PartitionLag, error) {

@@ -106,6 +106,28 @@ func TestReload_KeepsUnchangedStoresRunning(t *testing.T) {
 	})
 }
 
+func TestStore_JoinsConsumerGroupOnlyWhileSeveralProcessesRunIt(t *testing.T) {
+	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
+		expectNewConsumers := func(after string, within time.Duration, wantStandalone ...bool) {
+			s.t.Helper()
+			sleep(within)
+			if got := s.kafka.takeConsumerModes(); !slices.Equal(got, wantStandalone) {
+				s.t.Errorf("after %s: got new consumers with standalone = %v, want %v", after, got, wantStandalone)
+			}
+		}
+		expectNewConsumers("the start", time.Minute, true)
+		s.startProcess(allItems)
+		expectNewConsumers("the start of a second process", 2*time.Second, false, false)
+		sleep(time.Minute)
+		s.crashLeader()
+		expectNewConsumers("a failover", time.Minute)
+		s.killProcess()
+		expectNewConsumers("the end of the second process", time.Minute, true)
+		s.change(6)
+		s.equals(time.Second, allItems)
+	})
+}
+
 func TestIdleStores_ShareOneLongPoll(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		const stores, seconds = 5, 30

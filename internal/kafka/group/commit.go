@@ -39,6 +39,9 @@ func (a *Assignment[P]) Commit(includeUnchanged bool) error {
 	return nil
 }
 
+// RecommitAll makes the next commit include the unchanged offsets.
+func (a *Assignment[P]) RecommitAll() { a.all = true }
+
 // CommitSoon schedules the next commit earlier than planned, but leaves at least minInterval
 // between two commits. It does nothing while a commit is in flight.
 func (a *Assignment[P]) CommitSoon(minInterval time.Duration) {

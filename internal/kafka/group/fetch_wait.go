@@ -39,10 +39,11 @@ const (
 type fetchWaitTuner struct {
 	busy, idle time.Duration
 	bytesRead  atomic.Int64 // bytes read in this measuring period, plus recordWeight per record
+	// remoteUntil is the time, in Unix nanoseconds, until which reads may hit tiered storage.
+	remoteUntil atomic.Int64
 
 	wait        time.Duration // the current wait
 	periodStart time.Time     // start of the current measuring period
-	remoteUntil time.Time     // until then, records may come from tiered storage
 }
 
 // newFetchWaitTuner returns a tuner that starts at backlogWait. If the user configured that value
@@ -58,7 +59,7 @@ func newFetchWaitTuner(backlogWait time.Duration, setByUser bool) *fetchWaitTune
 // nextFetchWait returns the wait for the next fetches, and whether it has changed.
 func (p *fetchWaitTuner) nextFetchWait(now time.Time) (wait time.Duration, changed bool) {
 	switch {
-	case now.Before(p.remoteUntil):
+	case now.UnixNano() < p.remoteUntil.Load():
 		wait = max(p.busy, tieredStorageFetchWait)
 	case p.bytesRead.Load() >= LeastFetch:
 		wait = p.busy

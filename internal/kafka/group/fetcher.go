@@ -20,10 +20,8 @@ type fetcher struct {
 
 	// Guarded by fetcherSet.mu.
 	consumers []*StandaloneConsumer
-	// topics holds every topic that this fetcher has ever read, so that acquire never gives it the
-	// same topic twice. Two consumers of a topic need separate clients, because a client reads a
-	// partition at only one offset. And a consumer that restarts after a stall must not get the
-	// stalled client again.
+	// topics holds the topics of the consumers. Two consumers of a topic need separate clients,
+	// because a client reads a partition at only one offset.
 	topics map[string]bool
 }
 
@@ -34,8 +32,7 @@ type fetcherSet struct {
 }
 
 // acquire finds or creates a fetcher for a consumer, and adds the consumer to it. It skips fetchers
-// that are full or have ever read one of the consumer's topics (see fetcher.topics). A new fetcher
-// takes this consumer's settings.
+// that are full or read one of the consumer's topics. A new fetcher takes this consumer's settings.
 func (s *fetcherSet) acquire(user *StandaloneConsumer, log *slog.Logger) (*fetcher, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,14 +57,16 @@ func (s *fetcherSet) acquire(user *StandaloneConsumer, log *slog.Logger) (*fetch
 	return f, nil
 }
 
-// detachConsumer detaches a consumer from the Kafka client that it shares with others. The client
-// is closed once its last consumer is gone.
+// detachConsumer removes a consumer from its fetcher, which is closed after its last consumer.
+//
+// The fetcher accepts no more consumers. A consumer restarts to get a new client, after a stall or
+// a certificate renewal, and must not be given the equally stale client of other consumers.
 func (s *fetcherSet) detachConsumer(consumer *StandaloneConsumer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := consumer.fetcher
+	s.closeToNewConsumers(f)
 	if f.consumers = slices.DeleteFunc(f.consumers, func(u *StandaloneConsumer) bool { return u == consumer }); len(f.consumers) == 0 {
-		s.closeToNewConsumers(f)
 		f.client.InterruptPoll()
 	}
 }

@@ -148,7 +148,7 @@ func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 
 // AllowSlowTieredStorageReads implements Client.
 func (k *Kafka) AllowSlowTieredStorageReads() {
-	k.fetchWait.remoteUntil = time.Now().Add(tieredStoragePeriod)
+	k.fetchWait.remoteUntil.Store(time.Now().Add(tieredStoragePeriod).UnixNano())
 }
 
 // ExpectedPartitionCount implements Events.

@@ -32,11 +32,15 @@ const (
 // An admin client is opened on first use, and closed once it has been unused for poolLinger, so a
 // Pool needs no Close. A Pool is safe for concurrent use.
 type Pool struct {
+	*poolClients
+
+	standalone bool
+}
+
+// poolClients is the state that a Pool shares with the result of its Standalone method.
+type poolClients struct {
 	// Buffers holds the *rdkafka.Records that the members read into.
 	Buffers sync.Pool
-	// Exclusive is set if no other process consumes for the Pool's groups. Their consumers then
-	// use OpenStandaloneConsumer instead of joining the group.
-	Exclusive bool
 
 	fetchers fetcherSet
 
@@ -50,8 +54,15 @@ type Pool struct {
 
 // NewPool returns a Pool without open clients.
 func NewPool() *Pool {
-	return &Pool{groupRequests: make(requestLimiter, maxRequests), memberRequests: make(requestLimiter, maxRequests)}
+	return &Pool{poolClients: &poolClients{groupRequests: make(requestLimiter, maxRequests), memberRequests: make(requestLimiter, maxRequests)}}
 }
+
+// Standalone returns a Pool with the same clients, for groups that have only one consumer. Such a
+// consumer uses OpenStandaloneConsumer instead of joining its group.
+func (p *Pool) Standalone() *Pool { return &Pool{poolClients: p.poolClients, standalone: true} }
+
+// IsStandalone reports whether p is a result of Standalone. p may be nil.
+func (p *Pool) IsStandalone() bool { return p != nil && p.standalone }
 
 // Admin returns the PoolAdmin of a group. All calls on one Pool must have the same brokers and
 // credentials.

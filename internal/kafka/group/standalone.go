@@ -13,7 +13,7 @@ import (
 // StandaloneConsumer implements Client for the only consumer of a group. It assigns itself all
 // partitions, and uses the group only to store offsets. A group member needs a librdkafka client of
 // its own, with four threads and a heartbeat; standalone consumers share their clients (see
-// fetcher).
+// fetcher). Kafka rejects a standalone consumer's commits while the group has members.
 type StandaloneConsumer struct {
 	admin   *PoolAdmin
 	topics  []string
@@ -143,10 +143,10 @@ func (s *StandaloneConsumer) Unassign(positions []rdkafka.Position) error {
 func (s *StandaloneConsumer) Commit(positions []rdkafka.Position, wait bool) error {
 	s.commit.Wait() // otherwise the earlier commit could overwrite this one
 	if wait {
-		return s.commitChangedOffsets(positions)
+		return s.commitAndCache(s.withoutCommitted(positions))
 	}
 	s.commit.Go(func() {
-		err := s.commitChangedOffsets(positions)
+		err := s.commitAndCache(positions)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.events = append(s.events, rdkafka.Committed{Err: err})
@@ -155,21 +155,22 @@ func (s *StandaloneConsumer) Commit(positions []rdkafka.Position, wait bool) err
 	return nil
 }
 
-// commitChangedOffsets commits only the offsets that differ from the last committed ones. This
-// keeps a stopping consumer from recreating a deleted group: Kafka sees no members in the group, so
-// it allows the deletion while the consumer still runs, and any later commit would create the group
-// again.
-func (s *StandaloneConsumer) commitChangedOffsets(positions []rdkafka.Position) error {
-	s.mu.Lock()
-	changed := slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Position) bool { return s.committed[p.Key()] == p })
-	s.mu.Unlock()
-	if len(changed) == 0 {
-		return nil
-	}
-	err := s.sendCommit(changed)
+// withoutCommitted omits the offsets that are already committed, so that an idle consumer stops
+// without a request. Its final commit would also recreate a group that has just been deleted.
+func (s *StandaloneConsumer) withoutCommitted(positions []rdkafka.Position) []rdkafka.Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, p := range changed {
+	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Position) bool { return s.committed[p.Key()] == p })
+}
+
+func (s *StandaloneConsumer) commitAndCache(positions []rdkafka.Position) error {
+	if len(positions) == 0 {
+		return nil
+	}
+	err := s.sendCommit(positions)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range positions {
 		if s.committed[p.Key()] = p; err != nil { // a failed commit may have taken effect
 			delete(s.committed, p.Key())
 		}
@@ -223,9 +224,10 @@ func (s *StandaloneConsumer) ExcludePartitionsOfOthers(_ context.Context, positi
 	return positions, nil
 }
 
-// AllowSlowTieredStorageReads implements Client. It does nothing: only the embedded broker has
-// standalone consumers, and that broker has no tiered storage.
-func (s *StandaloneConsumer) AllowSlowTieredStorageReads() {}
+// AllowSlowTieredStorageReads implements Client.
+func (s *StandaloneConsumer) AllowSlowTieredStorageReads() {
+	s.fetcher.client.AllowSlowTieredStorageReads()
+}
 
 // FetchedEndOffset implements Client.
 func (s *StandaloneConsumer) FetchedEndOffset(topic string, partition int32) int64 {

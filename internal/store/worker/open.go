@@ -65,10 +65,10 @@ type ExternalSystems struct {
 	Kafka      store.Client
 }
 
-func realExternalSystems(cfg *config.Config) ExternalSystems {
+func realExternalSystems() ExternalSystems {
 	return ExternalSystems{
 		NewLoader: database.NewLoader,
-		Kafka:     store.KafkaClient(cfg.Embedded), // an embedded broker has exactly one store process
+		Kafka:     store.KafkaClient(),
 		OpenTarget: func(kind targets.Kind, cfg targets.Config, storeName string) (targets.Opened, error) {
 			return kind.Open(cfg, storeName)
 		},
@@ -81,7 +81,7 @@ func Open(cfg *config.Config, log *slog.Logger) (*Set, error) {
 	o := newStoreSet()
 	var errs []error
 	for _, entry := range cfg.Stores {
-		if one, err := o.buildStore(cfg, entry, realExternalSystems(cfg), log); err != nil {
+		if one, err := o.buildStore(cfg, entry, realExternalSystems(), log); err != nil {
 			errs = append(errs, fmt.Errorf("setting up store %s: %w", entry.Name, err))
 		} else {
 			o.All = append(o.All, *one)

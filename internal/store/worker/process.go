@@ -45,7 +45,7 @@ func NewProcess(cfg *config.Config, node *client.Client, log *slog.Logger) (*Pro
 	}
 	host, _ := os.Hostname() // informational only
 	name := fmt.Sprintf("%s/%d/%s", host, os.Getpid(), rand.Text()[:4])
-	return &Process{Parts: realExternalSystems(cfg), cfg: *cfg, node: node, log: log, name: name, reloads: make(chan []config.Store)}, nil
+	return &Process{Parts: realExternalSystems(), cfg: *cfg, node: node, log: log, name: name, reloads: make(chan []config.Store)}, nil
 }
 
 // Run runs the stores until ctx ends.

@@ -1,0 +1,84 @@
+package store
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// standaloneAfter is how long a process must be a store's only process before it leaves the
+// consumer group. A new leader counts too few processes until all of them have reported.
+const standaloneAfter = 2 * record.ProcessTimeout
+
+// consume reads the table's topic until ctx ends, or the consumer must change its mode.
+func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *record.Generation) error {
+	// In these stages, the group's initial offsets are not set yet. And a process that cannot run
+	// the query must not take partitions from the other processes.
+	if known.Stage == record.Planned || known.Stage == record.Created || gen.store.whyQueryMustNotRun(gen.def.Query) != nil {
+		return nil
+	}
+	lags, err := gen.store.cfg.Client.Lag(ctx, gen.group)
+	if lags == nil && err != nil {
+		return err
+	}
+	if len(lags) > 0 && !slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Done >= 0 }) {
+		if err := gen.requestReindex(ctx, "Kafka no longer has the store's committed offsets"); err != nil {
+			return err
+		}
+	}
+	cfg := gen.group
+	cfg.OnGap = func(ctx context.Context, gap consumer.Gap) error {
+		if gap.From == gap.To { // Kafka lost the messages; the pipeline resends all rows
+			return nil
+		}
+		return gen.requestReindex(ctx, "Kafka deleted messages before the store had read them")
+	}
+	standalone := gen.store.answer.Load().Processes == 1
+	c, err := gen.store.cfg.Client.NewConsumer(cfg, standalone)
+	if err != nil {
+		return err
+	}
+	// From now on, errors come from the consumer's status.
+	gen.store.setLastError("consume "+gen.name, nil)
+	gen.store.cfg.Logger.InfoContext(ctx, "the store is following changes to its table", "table", gen.def.Table, "fill", gen.name, "standalone", standalone)
+	gen.consumer.Store(c)
+	defer gen.consumer.Store(nil)
+	consuming, stop := context.WithCancel(ctx)
+	defer stop()
+	go func() {
+		defer stop()
+		gen.store.awaitConsumerModeChange(consuming, standalone)
+	}()
+	if err := c.Run(consuming, gen); consuming.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+// awaitConsumerModeChange blocks until the consumer must restart in the other mode, or ctx ends.
+//
+// The only process of a store runs a standalone consumer, which needs no Kafka client of its own
+// and waits for no rebalance. Several processes join the group to divide the partitions. During a
+// switch, two processes may briefly handle the same messages, as after a session timeout. Document
+// versions make that harmless.
+func (s *Store) awaitConsumerModeChange(ctx context.Context, standalone bool) {
+	lastShared := time.Now()
+	for {
+		reported := s.wakeTasks.Next()
+		alone := s.answer.Load().Processes == 1
+		if !alone {
+			lastShared = time.Now()
+		}
+		if standalone && !alone || !standalone && time.Since(lastShared) > standaloneAfter {
+			return
+		}
+		select {
+		case <-reported:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
