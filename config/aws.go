@@ -28,7 +28,7 @@ func (o *yamlMapping) readRDSRegion(db database, password string) string {
 	return t.value
 }
 
-// readKafkaIAM reads the IAM authentication for MSK. c.Properties must have been read.
+// readKafkaIAM reads the IAM authentication settings for Amazon MSK. Set c.Properties first.
 func (o *yamlMapping) readKafkaIAM(c *kafka.Config) {
 	t, ok := o.readAWSRegion()
 	if !ok {

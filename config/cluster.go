@@ -89,8 +89,8 @@ func (r *reader) readClusterTLS(cluster *yamlMapping, to *ClusterTLS) {
 	tls.readStrings(map[string]*string{"cert": &to.Cert, "key": &to.Key, "ca": &to.CA})
 }
 
-// readNode reads one entry. seen maps the ids and addresses of the earlier nodes, which must be
-// unique, to the paths of their entries.
+// readNode reads one entry of cluster.nodes. To detect duplicates, seen maps the ids and addresses
+// of earlier nodes to their config paths.
 func (r *reader) readNode(f field, multiNode bool, seen map[string]string) Node {
 	n := r.readObject(f, "id", "raft", "http", "raft_listen", "http_listen")
 	n.requireKey("id", "name the node, such as id: a")
@@ -150,7 +150,6 @@ func isDialable(address string) bool {
 	return ip == nil || !ip.IsUnspecified()
 }
 
-// readHostPort reads a host:port.
 func (o *yamlMapping) readHostPort(key string) (string, bool) {
 	t, ok := o.readString(key)
 	if !ok {

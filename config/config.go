@@ -39,8 +39,8 @@ type Config struct {
 	// section. If that section lists one node, it defaults to that node. If the section lists
 	// several, NodeID is "" until UseNode chooses one.
 	NodeID      string
-	RaftAddress string // host:port at which the other nodes reach this one; "": there are none
-	RaftListen  string // host:port at which this node listens for them
+	RaftAddress string // host:port at which the other nodes reach this one; "" if single-node
+	RaftListen  string // host:port at which this node listens for Raft connections
 	Cluster     Cluster
 	HTTP        HTTP
 	Kafka       kafka.Config
@@ -61,8 +61,8 @@ type Config struct {
 // HTTP holds the settings under http.
 type HTTP struct {
 	Listen    string // host:port; default 127.0.0.1:7480, or the node's http address under cluster
-	Token     string // required for requests that change something; "": they are refused
-	ReadToken string // required for reading; "": reading needs no token
+	Token     string // required for write requests; if empty, they are refused
+	ReadToken string // required for read requests; if empty, they need no token
 	TLS       TLS
 }
 
@@ -76,9 +76,8 @@ type TLS struct {
 type Pipeline struct {
 	Name     string
 	Postgres postgres.Config // has no URL if the source is not Postgres
-	// The MySQL field holds the settings of a MySQL or MariaDB source. MySQL.Flavour is empty if
-	// the source is Postgres. MySQL.ServerID is the replication server id that the first kafkasync
-	// node of the cluster uses.
+	// MySQL configures a MySQL or MariaDB source; its Flavour is empty for Postgres. Its ServerID
+	// is the replication server id of the cluster's first kafkasync node.
 	MySQL    mysql.Config
 	Encoding route.Encoding
 	Backfill Backfill
@@ -95,8 +94,8 @@ type Pipeline struct {
 // read into memory.
 const maxFileBytes = 1 << 20
 
-// Load reads the file at path, with ${NAME} replaced from the environment.
-// The error is Problems if the file could be read.
+// Load reads the file at path, with ${NAME} replaced from the environment. Errors in the file's
+// contents have the type Problems.
 func Load(path string) (*Config, error) { return load(path, nil) }
 
 // LoadPart is like Load, for a command that uses only some keys, such as http.listen or
@@ -137,9 +136,8 @@ func readFile(path string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, maxFileBytes+1))
 }
 
-// Parse parses data, the content of the file. It uses the file's name only in
-// problems. env returns the value of ${NAME}; ${file:PATH} reads that file. The
-// error is always Problems.
+// Parse parses the contents of a config file. file is used only in error messages, and env looks up
+// ${NAME} references; ${file:PATH} is read from disk. Any error has the type Problems.
 func Parse(file string, data []byte, env func(string) (string, bool)) (*Config, error) {
 	r := &reader{file: file, env: env}
 	return r.read(data)
@@ -157,8 +155,8 @@ func (r *reader) read(data []byte) (*Config, error) {
 	return c, nil
 }
 
-// UseNode sets which node of the file this process is, as --node does. "" stands for
-// the only node; if the file lists several, it is an error, which names them.
+// UseNode selects the cluster node that this process runs as (the --node flag). An empty id selects
+// the only node, and is an error if the file lists several.
 func (c *Config) UseNode(id string) error {
 	listed := c.Cluster.Nodes
 	if id == "" && len(listed) > 1 {

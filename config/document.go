@@ -17,8 +17,8 @@ import (
 	"github.com/goccy/go-yaml/token"
 )
 
-// maxNesting is far more than the file needs, and far less than would overflow the
-// stack of the recursive parser.
+// maxNesting limits the YAML nesting depth. It is far above what a valid config needs, and far
+// below what would overflow the stack of the recursive parser.
 const maxNesting = 100
 
 // parseDocument parses the file and returns its root, or reports a problem.
@@ -81,8 +81,8 @@ func parseYAML(tokens token.Tokens) (file *ast.File, err error) {
 	return parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
 }
 
-// reportSyntaxError reports why the file does not parse. It uses the parser's message only if
-// that cannot contain text of the file, which may be a secret.
+// reportSyntaxError reports why the file is invalid YAML. The parser's own message is shown only if
+// it cannot quote the file, which may contain secrets.
 func (r *reader) reportSyntaxError(err error) {
 	what, fix := "invalid YAML", "check the quotes, brackets and indentation on this line and the lines above it"
 	var at *token.Token
@@ -138,8 +138,8 @@ func NormalizeTextEncoding(source string) string {
 	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(decodeUTF16(source), "\ufeff"))
 }
 
-// decodeUTF16 converts a file with the byte order mark of UTF-16, which PowerShell writes, to
-// UTF-8.
+// decodeUTF16 converts source to UTF-8 if it has a UTF-16 byte order mark, as files written by
+// PowerShell do.
 func decodeUTF16(source string) string {
 	var order binary.ByteOrder
 	switch {
@@ -200,7 +200,6 @@ func collectAnchors(root ast.Node) map[string]ast.Node {
 	return found
 }
 
-// firstToken returns the first token of a value.
 func firstToken(node ast.Node) *token.Token {
 	if m, ok := node.(*ast.MappingNode); ok && !m.IsFlowStyle && len(m.Values) > 0 {
 		return m.Values[0].Key.GetToken()
@@ -237,7 +236,7 @@ var (
 // Unicode reserves them for internal use, so no valid config contains them.
 func isReservedNoncharacter(c rune) bool { return c >= '\ufdd0' && c <= '\ufdef' }
 
-// tokenize splits the file into YAML's tokens.
+// tokenize splits the file into YAML tokens, tolerating some missing quotes.
 func tokenize(source string) token.Tokens {
 	anchors := map[string]bool{}
 	for _, mark := range marks.FindAllString(source, -1) {
@@ -259,9 +258,9 @@ func tokenize(source string) token.Tokens {
 	return padValuelessYAMLTags(joinBrokerAddressTokens(tokens))
 }
 
-// padValuelessYAMLTags adds an empty value after a tag that has none, as in password:
-// !Secret1. Otherwise the parser would take the following keys as its value, and they would be
-// reported as missing.
+// padValuelessYAMLTags adds an empty value after a YAML tag that has none, as in `password:
+// !Secret1`. Otherwise the parser would take the following keys as the tag's value, and they would
+// be reported as missing.
 func padValuelessYAMLTags(tokens token.Tokens) token.Tokens {
 	var ended token.Tokens
 	for i, tk := range tokens {
@@ -306,7 +305,7 @@ func joinBrokerAddressTokens(tokens token.Tokens) token.Tokens {
 	return joined
 }
 
-// lastMappingKey returns the key at the end of tokens, which comments and an anchor may follow.
+// lastMappingKey returns the key if tokens end with "key:", ignoring comments and an anchor.
 func lastMappingKey(tokens token.Tokens) string {
 	var last token.Tokens
 	for i := len(tokens) - 1; i >= 0 && len(last) < 4; i-- {

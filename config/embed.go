@@ -68,7 +68,7 @@ func (o *yamlMapping) readEmbeddingConfig() (e embedding.Config) {
 	return e
 }
 
-// readNumberInRange reads a whole number within a range; 0 if the key is missing.
+// readNumberInRange reads an integer from least to most. It returns 0 if the key is missing.
 func (o *yamlMapping) readNumberInRange(key string, least, most int) int {
 	n, ok := o.readPositiveInt(key, false)
 	if ok && (n < least || n > most) {

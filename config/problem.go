@@ -49,7 +49,7 @@ const (
 	maxExcerpt = 2000
 )
 
-// reportProblem adds a problem at a token; nil stands for the start of the file.
+// reportProblem records a config error at a token, or at the start of the file if at is nil.
 func (r *reader) reportProblem(at *token.Token, what, fix string) {
 	if len(r.problems) >= maxProblems {
 		return
@@ -79,10 +79,9 @@ func (r *reader) sortedProblems() error {
 	return r.problems
 }
 
-// redactedFile is the text of the config file, with the parts that error messages may quote in an
-// excerpt. Every character is hidden until unredact finds harmless text at exactly its position.
-// So if a token's position is wrong, or the file is not YAML, an excerpt shows too little, never
-// too much.
+// redactedFile holds the text of the config file, and tracks which characters error messages may
+// quote. All characters are hidden until unredact marks them as harmless. So a wrong token
+// position, or a file that is not YAML, can only hide too much, never reveal a secret.
 type redactedFile struct {
 	lines [][]rune
 	state [][]visibility
@@ -169,8 +168,8 @@ func (v *redactedFile) excerptAt(line, column int) string {
 	return strings.Join(out, "\n")
 }
 
-// renderLine returns the line for an excerpt, and the blanks that put a caret below the
-// column. Each hidden part becomes three stars, so that its length does not show.
+// renderLine returns a redacted line, and the whitespace that aligns a caret with the column. Each
+// hidden span becomes "***", so that its length is not revealed.
 func (v *redactedFile) renderLine(line, column int) (text, blanks string) {
 	var out []rune
 	caret := -1

@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 )
 
-// missingSpace matches a key without the blank after its colon.
+// missingSpace matches "key:value", where the space after the colon is missing.
 var missingSpace = regexp.MustCompile(`^[a-z_]+:[^\s/]`)
 
 // reader reads the values of the YAML tree and collects their problems.
@@ -55,7 +55,7 @@ type yamlMapping struct {
 	path   string
 	at     *token.Token
 	fields map[string]field
-	bad    bool // the value is not a mapping; that has been reported, so missing keys are not
+	bad    bool // already reported as not a mapping; suppresses missing-key errors
 }
 
 // readObject reads a mapping and reports keys that are not in known. An empty value is an
@@ -79,7 +79,7 @@ func (r *reader) readObject(f field, known ...string) *yamlMapping {
 }
 
 // readMappingEntries returns the entries of a mapping, each key once. If the value is not a
-// mapping, the problem lists the known keys.
+// mapping, it reports an error that lists the known keys.
 func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
 	node, _ := r.resolveAliases(f.node)
 	if node == nil {
@@ -139,8 +139,8 @@ func (r *reader) reportUnknownKey(path string, key *token.Token, known []string)
 	r.reportProblem(key, fmt.Sprintf("unknown key %q in %s", key.Value, describeKeyPath(path)), fix)
 }
 
-// maxValues bounds the work for a small file whose aliases expand to a huge one. A file without
-// aliases stays below it.
+// maxValues limits the number of YAML values after alias expansion, because aliases can make a
+// small file huge. A file without aliases never reaches the limit.
 const maxValues = maxFileBytes
 
 // resolveAliases follows anchors and aliases. It returns nil if it has reported a problem.

@@ -70,12 +70,11 @@ type redactor struct {
 	view         *redactedFile
 	depth        int            // how many { and [ are open
 	lastKeyClass redactionClass // the class of the last key
-	subtree      *keySubtree    // nil unless the current token is inside one
+	subtree      *keySubtree    // the subtree that contains the current token, or nil
 }
 
-// keySubtree is a YAML key together with everything nested under it, when all of it is treated
-// alike. Under a secret key everything is redacted; under a key that lists columns everything is
-// shown.
+// keySubtree is a YAML key whose nested values are all redacted alike: all are hidden under a
+// secret key, and all are shown under a key that lists columns.
 type keySubtree struct {
 	class               redactionClass
 	line, column, depth int
@@ -126,9 +125,8 @@ func (s *redactor) visitToken(before, tk, after *token.Token) {
 	}
 }
 
-// trackNesting updates the number of open brackets. It also clears s.subtree if tk is the first
-// token after that subtree. The subtree's rule, to hide everything or to show everything, then no
-// longer applies.
+// trackNesting updates the number of open brackets, and clears s.subtree if tk is the first token
+// after that subtree.
 func (s *redactor) trackNesting(tk *token.Token) {
 	if tk.Type == token.MappingEndType || tk.Type == token.SequenceEndType {
 		s.depth--
@@ -160,7 +158,7 @@ func (s *redactor) visitKey(tk *token.Token) {
 		return
 	}
 	s.unredactToken(tk)
-	if s.subtree != nil { // names of columns, even if they are also keys of the file
+	if s.subtree != nil { // tk is a column name, even if it equals a config key
 		return
 	}
 	s.lastKeyClass = redactionClassOf(tk.Value)
@@ -177,7 +175,7 @@ func (s *redactor) hideValue(tk *token.Token) {
 	}
 }
 
-// mayShowValue reports whether a plain value may be shown.
+// mayShowValue reports whether error messages may quote a scalar value.
 func (s *redactor) mayShowValue(tk *token.Token) bool {
 	switch {
 	case isEnvOrFileReference(tk.Value):
@@ -235,7 +233,6 @@ func isAnchorName(before *token.Token, name string) bool {
 	return before != nil && (before.Type == token.AliasType || before.Type == token.AnchorType) && anchorName.MatchString(name)
 }
 
-// isPunctuation reports whether the token is punctuation of YAML.
 func isPunctuation(tk *token.Token) bool {
 	switch tk.Type {
 	case token.MappingValueType, token.SequenceEntryType, token.MappingStartType, token.MappingEndType,

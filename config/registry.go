@@ -122,7 +122,7 @@ func (r *reader) readKeyFormat(o *yamlMapping, rule *route.Rule) {
 	rule.Key, rule.KeyFormat = columns, t.value
 }
 
-// readEnum reads one of several words; "" if the key is missing or has a problem.
+// readEnum reads a value that must be one of words. It returns "" if the key is missing or invalid.
 func (o *yamlMapping) readEnum(key string, words ...string) string {
 	t, ok := o.readString(key)
 	if word := strings.ToLower(t.value); !ok || slices.Contains(words, word) {

@@ -24,7 +24,7 @@ type parsedRule struct {
 	path     string
 	at       *token.Token // of the rule
 	badMatch bool         // match is missing or has a problem
-	touches  []field      // of rule.Touches
+	touches  []field      // the YAML source of each entry in rule.Touches
 }
 
 // allPipelineRules holds the rules of all pipelines.
@@ -193,7 +193,7 @@ func (r *reader) readPayloadColumns(f field) []route.Column {
 	return columns
 }
 
-// readColumnNames reads a list of names.
+// readColumnNames reads a list of names, and reports duplicates.
 func (r *reader) readColumnNames(f field, fix string) []string {
 	entries, _ := r.readList(f, fix)
 	var key []string
@@ -215,9 +215,8 @@ func (r *reader) readColumnNames(f field, fix string) []string {
 const touchFix = "name the related table, and map its key columns to columns of the changed table, such as public.products: {id: product_id}, " +
 	`or give a condition, such as public.products: {where: "category_id = $id"}`
 
-// readTablesToRepublish reads a rule's touches setting: the related tables whose rows are
-// republished when a row changes. validateTablesToRepublish validates them once all rules of the
-// pipeline are known.
+// readTablesToRepublish reads a rule's fan-out (the touches setting): the other tables whose rows
+// are republished when a row changes. validateTablesToRepublish checks them later.
 func (r *reader) readTablesToRepublish(o *yamlMapping, one *parsedRule) {
 	f, ok := o.get("touches")
 	if !ok {
@@ -242,9 +241,9 @@ func (r *reader) readTablesToRepublish(o *yamlMapping, one *parsedRule) {
 	}
 }
 
-// readTableToRepublish reads one entry of a rule's touches setting, such as `public.products: {id:
-// product_id}`. The entry names a table, and says by key columns or by a condition which of its
-// rows to republish when a row of the rule's own table changes.
+// readTableToRepublish reads one entry of the touches setting, such as `public.products: {id:
+// product_id}`. The entry names a table, and selects the rows to republish by key columns or by a
+// condition.
 func (r *reader) readTableToRepublish(f field) route.Touch {
 	t := route.Touch{Table: route.UnquoteTableName(f.key.Value)}
 	columns, ok := r.readMappingEntries(f)
@@ -271,8 +270,8 @@ func (r *reader) readTableToRepublish(f field) route.Touch {
 	return t
 }
 
-// readPublishDisabled reads publish: false, with which a rule publishes only the related rows that
-// its touches setting names.
+// readPublishDisabled reports whether a rule has "publish: false". Such a rule does not publish its
+// own table's rows, only those of the tables under its touches setting (fan-out).
 func (r *reader) readPublishDisabled(o *yamlMapping, one *parsedRule) bool {
 	publish, ok := o.readBool("publish")
 	if !ok || publish {

@@ -17,7 +17,7 @@ import (
 // typographic matches text between typographic quotes, as word processors write them.
 var typographic = regexp.MustCompile(`(?s)^[“”„‘’‚].*[“”‘’]$`)
 
-// text is a scalar value of the file.
+// text is a scalar value in the config file, with its position.
 type text struct {
 	value string // with its references expanded
 	// quoted is the value as written, in quotes, for error messages. It is not expanded, because a
@@ -35,7 +35,7 @@ func (t text) addressForErrorMessage() string {
 	return t.quoted
 }
 
-// readString reads the text of a key; false if the key is missing or has a problem.
+// readString reads a key's value as text. It returns false if the key is missing or invalid.
 func (o *yamlMapping) readString(key string) (text, bool) {
 	f, ok := o.get(key)
 	if !ok {
@@ -44,7 +44,7 @@ func (o *yamlMapping) readString(key string) (text, bool) {
 	return o.r.readScalar(f, redactionClassOf(key) == classSecret || redactionClassOf(key) == classURL)
 }
 
-// readStrings stores the values of those keys that are present.
+// readStrings reads each key of into that is present, and stores its value through the pointer.
 func (o *yamlMapping) readStrings(into map[string]*string) {
 	for key, to := range into {
 		if t, ok := o.readString(key); ok {
@@ -54,7 +54,7 @@ func (o *yamlMapping) readStrings(into map[string]*string) {
 }
 
 // readScalar reads a non-empty scalar. Numbers and booleans are returned as written. If secret is
-// set, no problem contains any part of the value.
+// set, no error message contains any part of the value.
 func (r *reader) readScalar(f field, secret bool) (text, bool) {
 	node, aliased := r.resolveAliases(f.node)
 	var raw string
@@ -133,7 +133,7 @@ func (o *yamlMapping) readBool(key string) (value, ok bool) {
 		return false, false
 	}
 	switch strings.ToLower(t.value) {
-	case "true", "yes", "on": // YAML 1.1, which most tools still use, allows all of them
+	case "true", "yes", "on": // booleans in YAML 1.1, which most tools still use
 		return true, true
 	case "false", "no", "off":
 		return false, true
@@ -169,7 +169,6 @@ func (o *yamlMapping) readDuration(key string, shortest, longest time.Duration, 
 	return d, true
 }
 
-// reportInvalidValue reports an invalid value.
 func (o *yamlMapping) reportInvalidValue(key string, t text, fix string) {
 	o.r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", joinKeyPath(o.path, key), t.quoted), fix)
 }
@@ -278,8 +277,8 @@ func (r *reader) resolveEnvOrFileRef(name string) (value, what, fix string) {
 	return value, "", ""
 }
 
-// readSecret reads a small regular file without its last line end. It refuses any
-// other kind of file, because reading a pipe, for example, could block for ever.
+// readSecret reads a small regular file, and trims the trailing newline. It rejects other kinds of
+// files, because reading a pipe, for example, could block forever.
 func readSecret(path string) (string, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -298,8 +297,7 @@ func readSecret(path string) (string, error) {
 	return strings.TrimSuffix(strings.TrimSuffix(string(data), "\n"), "\r"), nil
 }
 
-// unwrapPathError returns the cause of an error of package os, without the path, which the problem
-// names already.
+// unwrapPathError strips the path from an os error, because the caller's message has the path.
 func unwrapPathError(err error) error {
 	var wrapped interface{ Unwrap() error }
 	if errors.As(err, &wrapped) {

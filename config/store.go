@@ -21,12 +21,11 @@ type Store struct {
 	Pipeline string
 	Table    string // the root table: one document per row
 	Query    string // "": the row itself
-	QueryAt  Place  // of the query's first character
+	QueryAt  Place  // where the query starts in the config file
 	Target   targets.Config
 	Embed    []embedding.Config
-	// PassShare limits the load of comparing all documents with the query: it is the fraction of
-	// one database connection's time that these comparisons may use, up to 1. 0 selects the
-	// default.
+	// PassShare limits reconciliation (comparing all documents with the query) to this fraction of
+	// one database connection's time, up to 1. Zero selects the default.
 	PassShare float64
 }
 
@@ -68,8 +67,8 @@ func (s *Store) ReferencedFilePaths() []string {
 	return paths
 }
 
-// readStores reads the stores. Their problems are kept separate, because a mistake in a store must
-// not keep a node from running its pipelines.
+// readStores reads the stores section. Its errors go to c.StoresProblem, because a mistake in a
+// store must not keep a node from running its pipelines.
 func (r *reader) readStores(o *yamlMapping, c *Config) {
 	before := len(r.problems)
 	defer func() {

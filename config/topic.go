@@ -48,9 +48,9 @@ func (r *reader) checkTopicName(one *parsedRule) {
 	}
 }
 
-// checkSharedTopics reports topics that two tables share by accident. Two tables may
-// share a topic only if both rules name it, and never with tombstones: a tombstone
-// for row 42 of one table would remove row 42 of the other.
+// checkSharedTopics reports topics that two tables share by accident. Sharing requires that both
+// rules name the topic explicitly, and that neither sends tombstones: a tombstone for row 42 of one
+// table would remove row 42 of the other.
 func (r *reader) checkSharedTopics(routes *allPipelineRules) {
 	first := map[string]parsedRule{}
 	for _, one := range routes.all {

@@ -17,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
-// database holds the parts of a URL that the checks need.
+// database holds the parts of a database URL that validation needs.
 type database struct {
 	user, name, hosts string
 	password          bool
@@ -44,8 +44,8 @@ func parseURL(s string) (database, string) {
 	return db, db.postgresURLProblem()
 }
 
-// splitURL splits a URL into its parts, because net/url refuses several hosts with
-// ports. fault never contains a part of the URL.
+// splitURL splits a URL into its parts, because net/url refuses several hosts with ports. fault
+// describes a syntax error without quoting the URL, or is "".
 func splitURL(s string, schemes ...string) (db database, fault string) {
 	rest, ok := "", false
 	for _, scheme := range schemes {
@@ -265,9 +265,8 @@ func firstUnknownURLParamName(mysqlURL string) string {
 	return ""
 }
 
-// mysqlReader describes how one pipeline connects to MySQL as a replica: to which hosts, and with
-// which replication server ids. Each kafkasync node has its own id. The ids are consecutive, and
-// the field "first" is the lowest.
+// mysqlReader describes how one pipeline connects to MySQL as a replica. Each kafkasync node has
+// its own replication server id; the ids are consecutive, starting at first.
 type mysqlReader struct {
 	hosts []string
 	first uint32
@@ -294,7 +293,7 @@ func (r *reader) readMySQL(f field, cluster string, c *Pipeline, taken *usedRepl
 	r.reserveMySQLServerID(f, db, c.MySQL.ServerID, taken)
 }
 
-// readServerID reads the server id of the first node; each further node has the next one.
+// readServerID reads the MySQL server id of the first node. The other nodes use the following ids.
 func (o *yamlMapping) readServerID(id *uint32, nodes int) {
 	t, ok := o.readString("server_id")
 	if !ok {
@@ -333,9 +332,9 @@ func (r *reader) reserveMySQLServerID(f field, db database, first uint32, taken 
 	taken.readers = append(taken.readers, one)
 }
 
-// derivedServerID returns the default server id of the first node. It is the same on every node,
-// and the next 15 ids are free for the other nodes. It lies between 2^30 and 2^31, because users
-// choose small ids and some tools derive theirs from an IP address.
+// derivedServerID returns the default MySQL server id of the first node. All nodes compute the same
+// id, and the next 15 ids are left for the other nodes. The id is between 2^30 and 2^31, to avoid
+// the small ids that users choose and the ids that some tools derive from an IP address.
 func derivedServerID(cluster, pipeline string) uint32 {
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(cluster + "/" + pipeline)) // never fails

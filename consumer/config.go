@@ -24,7 +24,7 @@ type Config struct {
 	Name string
 	// Instance names this process within the group, for static membership: a process that restarts
 	// with the same Instance within session.timeout.ms (45 s) keeps its partitions. Without
-	// Instance they move to other processes at once.
+	// Instance, a restart reassigns the partitions immediately.
 	Instance string
 	// Kafka holds additional librdkafka properties, such as those for TLS and SASL.
 	Kafka map[string]string
@@ -42,8 +42,8 @@ type Config struct {
 	// the consumer resumes at the earliest available message; an error ends Run. OnGap may refresh
 	// the store before it returns, which blocks only that partition. Retention may delete more
 	// messages meanwhile. If they were all published before the call, OnGap is not called again for
-	// them. Its context ends with Run's context, or when the partition moves to another process,
-	// which then calls its own OnGap.
+	// them. OnGap's context ends with Run's context, or when the partition moves to another
+	// process, which then calls its own OnGap.
 	//
 	// Without OnGap, a gap caused by the topic's retention ends Run with an error that describes
 	// the gap. If the topic was recreated or lost its latest messages, kafkasync resends all rows,

@@ -70,13 +70,13 @@ type Consumer struct {
 	pollInterval time.Duration
 	// These fields belong to Run's goroutine, and are kept when it rejoins the consumer group.
 	lastKnown map[rdkafka.PartitionKey]rdkafka.Position // see group.Assignment
-	lastRead  map[rdkafka.PartitionKey]lastRead         // partitions that this process has released
+	lastRead  map[rdkafka.PartitionKey]lastRead         // progress in released partitions
 	// Topics that did not exist when Run first joined the group.
 	missing map[string]bool
 	running *runningHandlers
 }
 
-// New checks cfg and returns its consumer. It starts nothing: Run does.
+// New validates cfg and returns a consumer. Call Run to start it.
 func New(cfg Config) (*Consumer, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -158,9 +158,9 @@ func (c *Consumer) consumeAndRejoinOnError(ctx context.Context, h Handler) error
 	}
 }
 
-// isCertRenewalError reports whether librdkafka has rejected a configuration that it accepted
-// earlier. The properties have not changed, so the cause is a change in the files that they name.
-// Halfway through a certificate renewal, the certificate and its key do not match.
+// isCertRenewalError reports whether librdkafka has rejected properties that it accepted earlier.
+// The files that they name must then have changed: halfway through a certificate renewal, the
+// certificate and its key do not match.
 func (c *Consumer) isCertRenewalError(err error) bool {
 	return c.missing != nil && errors.As(err, new(*configError))
 }

@@ -74,8 +74,8 @@ func collectFailures(err error, found map[int64]*failure) bool {
 }
 
 // keepOnlyFailedMessages removes all messages from the batch except those that err marks as failed,
-// and counts their failures. If err contains anything but such marks, all messages stay. It returns
-// the error to report.
+// and counts their failures. If err contains any error that did not come from Failed, all messages
+// stay. It returns the error to report.
 func (b *batch) keepOnlyFailedMessages(err error) error {
 	failures := failedMessages(err)
 	if failures == nil {
@@ -112,7 +112,7 @@ const (
 	deadError     = deadPrefix + "error"     // the error of the last attempt
 )
 
-// maxError is how many bytes of an error's text are kept.
+// maxError is the maximum length of the error text in a dead letter's header, in bytes.
 const maxError = 2000
 
 // sendDeadLetters sends undecodable records, and messages that have failed more than Config.Retries
@@ -150,10 +150,8 @@ func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error
 	return err
 }
 
-// buildDeadLetter builds the dead letter for a message.
 func (w *worker) buildDeadLetter(m *kafkasync.Message, headers []kafkasync.Header, attempts int, cause error) broker.Record {
-	// Drop the headers of an earlier dead letter, which a message has if a tool copied it from a
-	// dead-letter topic.
+	// Drop any old dead-* headers: a tool may have copied the message from a dead-letter topic.
 	l := broker.Record{Key: m.Key, Value: m.Value, Headers: slices.DeleteFunc(headers, func(h kafkasync.Header) bool { return strings.HasPrefix(h.Key, deadPrefix) })}
 	text := strings.ToValidUTF8(cause.Error(), "?")
 	if len(text) > maxError {

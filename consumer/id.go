@@ -70,8 +70,7 @@ func unquotedText(raw json.RawMessage) string {
 	return string(raw)
 }
 
-// decodeColumn parses a column's JSON value and stores the result in the first argument. The caller
-// must have checked that argument's type with isColumnType.
+// decodeColumn parses a column's JSON value and sets into, whose type must satisfy isColumnType.
 func decodeColumn(into reflect.Value, c column) error {
 	if string(c.raw) == "null" {
 		return fmt.Errorf("column %s is null", c.name)
@@ -107,7 +106,7 @@ func parseColumnValue(into reflect.Value, raw json.RawMessage) error {
 	case reflect.Array:
 		return parseHexColumn(into, s)
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		n, err := strconv.ParseUint(s, 10, into.Type().Bits()) // quoted with `bigint: string`
+		n, err := strconv.ParseUint(s, 10, into.Type().Bits()) // `bigint: string` adds quotes
 		into.SetUint(n)
 		return unwrapNumError(err)
 	default:

@@ -197,7 +197,7 @@ func Barrier(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer o.Close()
-	o.KeepLeaderless = true // so that the error can name them
+	o.KeepLeaderless = true // so that the error can name leaderless partitions
 	goal, err := o.fetchOffsets(ctx, cfg.Topics)
 	for err == nil && leaderlessError(goal) != nil { // their end offsets are unknown
 		if !wait.For(ctx, barrierEvery) {
@@ -225,7 +225,7 @@ func Barrier(ctx context.Context, cfg Config) error {
 	}
 }
 
-// requireBrokers returns an error if Brokers is empty. validate does not check that, because
+// requireBrokers returns an error if Brokers is empty. Config.validate does not check that, because
 // consumertest needs no brokers.
 func (c Config) requireBrokers() error {
 	if len(c.Brokers) == 0 {

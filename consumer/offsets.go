@@ -43,9 +43,8 @@ func CheckpointOf(ctx context.Context) (c Checkpoint, ok bool) {
 // loadTimeout bounds a call of Config.LoadOffset.
 const loadTimeout = 10 * time.Second
 
-// errOffsetMoved means that the offset in the application's database differs from the one that this
-// process last read or wrote there. The consumer then reopens the partition at the offset from the
-// database.
+// errOffsetMoved means that the offset in the application's database is not the one that this
+// process last read or wrote. The consumer then reopens the partition at the stored offset.
 var errOffsetMoved = errors.New("the stored offset has changed")
 
 // loadOffset calls LoadOffset with a timeout, and validates the result.

@@ -44,7 +44,7 @@ type partition struct {
 	stopping bool                    // stop is closed
 
 	gap           *Gap      // blocks reading until Config.OnGap accepts it
-	gapErr        error     // OnGap's result; set before the send to handlers.ended
+	gapErr        error     // OnGap's result; set before the send to worker.ended
 	onGapCalledAt time.Time // when OnGap was last called; zero if never
 
 	fetchErrs  int       // fetch errors since the last record
@@ -60,7 +60,7 @@ type partition struct {
 	decode     decoder
 	rows       group.MessageIndexByRow
 	buffer     []kafkasync.Message // holds the current batch; the next one reuses it
-	buffers    *sync.Pool          // the member's
+	buffers    *sync.Pool          // shared with groupMember
 }
 
 // nextBatch returns the next batch. It returns nil if no record has arrived, the worker is
@@ -171,9 +171,9 @@ func (p *partition) close() {
 	}
 }
 
-// offsetToCommit returns the offset to commit, with its metadata. The offset is negative while
-// Config.OnGap has not accepted a loss of messages, so that the partition's next owner detects the
-// loss too.
+// offsetToCommit returns the offset to commit, with its metadata. If messages were lost and
+// Config.OnGap has not yet accepted the loss, the offset is -1 and nothing is committed, so that
+// the partition's next owner detects the loss too.
 func (p *partition) offsetToCommit() rdkafka.Position {
 	at := rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: p.done.Load(), Metadata: p.meta.String()}
 	if p.gap != nil {

@@ -38,9 +38,9 @@ type Publisher struct {
 //	MariaDB              SELECT @@GLOBAL.gtid_binlog_pos
 //
 // BarrierAt does not wait for delayed redeliveries, or for changes that an operator told the
-// pipeline to skip. A change may also republish related rows (the touches setting). If finding
-// those rows takes a database query, their messages arrive about a second later, and BarrierAt does
-// not wait for them either.
+// pipeline to skip. A change may also republish rows of other tables (fan-out, the touches
+// setting). If finding those rows takes a database query, their messages arrive about a second
+// later, and BarrierAt does not wait for them either.
 func BarrierAt(ctx context.Context, cfg Config, p Publisher, pos string) error {
 	if err := p.Await(ctx, pos); err != nil {
 		return err
@@ -71,9 +71,8 @@ func (p Publisher) Await(ctx context.Context, pos string) error {
 	}
 }
 
-// whyNotPublished asks the nodes in turn whether everything up to pos is in Kafka. If a node
-// confirms that, both results are nil. Otherwise why says what is holding it up, or err is an error
-// that retrying cannot fix.
+// whyNotPublished asks the nodes in turn whether all changes up to pos are in Kafka, and returns
+// (nil, nil) if they are. Otherwise why is the reason to keep waiting, or err is a permanent error.
 func (p Publisher) whyNotPublished(ctx context.Context, pos string) (why, err error) {
 	for _, node := range p.Nodes {
 		s, missing := p.fetchStatus(ctx, node)
@@ -98,9 +97,9 @@ type nodeStatus struct {
 	Pipelines []struct{ Name, State, Position, Error string }
 }
 
-// whyNotPublished checks whether a pipeline has published all changes up to the log position pos.
-// If so, both results are nil. If the pipeline is still behind, the first result describes its
-// state. The second result is for errors that waiting cannot fix, such as an unknown pipeline.
+// whyNotPublished returns (nil, nil) if the pipeline has published all changes up to the WAL or
+// binlog position pos. If the pipeline is still behind, why describes its state. err is a permanent
+// error, such as an unknown pipeline.
 func (s *nodeStatus) whyNotPublished(pipeline, pos string) (why, err error) {
 	var names []string
 	for _, one := range s.Pipelines {

@@ -35,8 +35,8 @@ const (
 //	}
 //
 // MySQL without GTIDs gives binlog file positions, which are meaningless on a replica and cause an
-// error. Messages that have no position are not waited for. These are the messages of a backfill,
-// and those for related rows that kafkasync found with a database query (the touches setting).
+// error. AwaitReplica ignores messages without a position: backfill messages, and fan-out messages
+// (the touches setting) whose rows were found with a database query.
 func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx context.Context, query string) (bool, error)) error {
 	for _, pos := range logPositionsReplicaMustReach(batch) {
 		query, err := SeenQuery(pos)
@@ -131,7 +131,7 @@ func gtidSetReplicaMustReach(batch []kafkasync.Message) string {
 	return all
 }
 
-// The formats of the pos header that a replica can be queried for, besides MySQL GTIDs.
+// The formats of the pos header for Postgres (an LSN) and MariaDB (a GTID).
 var (
 	postgresPos = regexp.MustCompile(`^[0-9A-F]{1,8}/[0-9A-F]{1,8}$`)
 	mariaDBPos  = regexp.MustCompile(`^([0-9]+)-[0-9]+-([0-9]+)$`)

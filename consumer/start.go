@@ -43,10 +43,9 @@ type startPoint struct {
 	meta   offsetCommitMetadata // committed with the offsets
 }
 
-// commitMetadataByTopic returns one offsetCommitMetadata for each topic that has a committed
-// offset. The metadata says where the group started reading the topic. A topic without an entry is
-// new to the group. If a topic's partitions have different metadata, the one with the highest
-// offsetCommitMetadata.count is used.
+// commitMetadataByTopic returns the commit metadata of each topic, which says where the group
+// started reading it. Topics without a committed offset have no entry. If a topic's partitions
+// disagree, the metadata with the highest partition count is used.
 func commitMetadataByTopic(found []group.Partition) map[string]offsetCommitMetadata {
 	known := map[string]offsetCommitMetadata{}
 	for i := range found {
@@ -87,9 +86,9 @@ func choosePartitionStartPoint(p *group.Partition, metadataByTopic map[string]of
 		return b
 	}
 	// The group has committed offsets for this topic, but not for this partition. The process that
-	// first read the topic may have died before committing all partitions. Read from the time that
-	// it saved in the commit metadata. Applying Latest again would skip the messages published
-	// since that time.
+	// first read the topic may have died before committing all partitions. Start at the time saved
+	// in the commit metadata. Applying Latest again would skip the messages published since that
+	// time.
 	if int64(p.Number) < origin.count && origin.from > 0 {
 		b.since = time.UnixMilli(origin.from)
 		if start.latest {
@@ -187,7 +186,7 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 		if b.gap == nil && f.Committed >= 0 {
 			b.since = last.rewindTimeAfterLogTruncation(f)
 		}
-		// The topic did not exist when Run started, so all of its messages are newer than that.
+		// The topic did not exist when Run started, so all of its messages are new.
 		if f.Committed < 0 && m.cfg.Start.latest && m.missing[f.Topic] {
 			b.offset, b.since, b.meta.from = f.Begin, time.Time{}, 0
 		}
@@ -233,7 +232,7 @@ func (m *groupMember) handleLostMessages(ctx context.Context, f *group.Partition
 	return nil
 }
 
-// resolveStartTime resolves a start time to an offset.
+// resolveStartTime converts the start time b.since, if set, to an offset in b.offset.
 func (m *groupMember) resolveStartTime(ctx context.Context, f *group.Partition, b *startPoint) error {
 	if b.since.IsZero() {
 		return nil
@@ -286,19 +285,18 @@ func (m *groupMember) finishLostMessagesCallback(ctx context.Context, p *partiti
 	return nil
 }
 
-// isMessageLossAlreadyHandled reports whether the last OnGap call also accounts for newly lost
-// messages. Retention keeps deleting messages while OnGap refreshes the store. If all of them
-// predate the call, the refresh has seen their changes. Without this check, OnGap could be called
-// forever.
+// isMessageLossAlreadyHandled reports whether the last OnGap call already covers the gap g.
+// Retention keeps deleting messages while OnGap reloads the application's data. If all deleted
+// messages predate the call, the reload has seen their changes. Without this check, OnGap could be
+// called forever.
 func (m *groupMember) isMessageLossAlreadyHandled(ctx context.Context, f *group.Partition, g *Gap) (bool, error) {
 	asked := m.lastRead[f.Key()].onGapCalledAt
 	if asked.IsZero() || g.From == g.To { // From == To means that retention was not the cause.
 		return false, nil
 	}
 	newer, err := m.group.OffsetAtTime(ctx, f.Topic, f.Number, asked.Add(-skew))
-	// Check whether the oldest remaining message was published before the last OnGap call. If so,
-	// all deleted messages were too, and that call has covered them. If not, retention may have
-	// deleted messages published after the call, so OnGap must be called again.
+	// If the oldest remaining message predates the last OnGap call, so do all deleted messages, and
+	// that call has covered them. Otherwise OnGap must be called again.
 	if err != nil || newer <= f.Begin {
 		return false, err
 	}

@@ -94,9 +94,8 @@ func (s *status) removePartition(p *partition) {
 	delete(s.partitions, p)
 }
 
-// clearStuckHandlerFlag clears the Stuck flag of a partition. The flag was set because the
-// partition was revoked and assigned again while its old handler call was still running. That call
-// has now returned.
+// clearStuckHandlerFlag clears a partition's Stuck flag, once the handler call left over from the
+// partition's previous assignment has returned.
 func (s *status) clearStuckHandlerFlag(at rdkafka.PartitionKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -20,8 +20,8 @@ import (
 )
 
 // Sync is a Handler that keeps a store in sync with one table: it loads the rows of a batch from
-// the primary, upserts those that exist and deletes those that do not. The current row on the
-// primary decides, not the operation in the message, so duplicate and reordered messages do no
+// the primary, upserts those that exist and deletes those that do not. Sync acts on the row's
+// current state, not on the operation in the message, so duplicate and reordered messages do no
 // harm.
 //
 // Each row comes with the version of the message that made Sync load it. The store should reject
@@ -236,7 +236,7 @@ type changedRows[K comparable] struct {
 	ids    []K
 	newest map[K]*kafkasync.Message
 	sweep  *kafkasync.Message // the message that ends a backfill, or nil
-	stale  bool               // the ids are from Stale, so no delete message may follow
+	stale  bool               // the ids are from Stale; expect no delete message
 
 	// unrequested is set if Load returned a row with a string id that was not requested. That id
 	// may be another spelling of a requested one, so missing rows fail instead of being deleted.

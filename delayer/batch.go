@@ -21,10 +21,9 @@ type batch struct {
 	size       int
 	full       bool // the next message goes into another batch
 
-	// probe is true while the node does not know the broker's clock, which decides when a message
-	// with a broker timestamp (LogAppendTime) is due. The batch then ends after the first such
-	// message. The acknowledgement of that message carries the broker's time, so at most this one
-	// message is sent too early.
+	// probe is true while the broker's clock is unknown, so that messages with broker timestamps
+	// (LogAppendTime) could be sent too early. The batch then ends after the first such message,
+	// whose acknowledgement reveals the broker's time. At most that one message is early.
 	probe    bool
 	hasProbe bool // the batch has a message with a broker timestamp
 
@@ -37,7 +36,7 @@ func newBatch() *batch {
 }
 
 func (b *batch) reset(brokerClockUnknown bool) {
-	clear(b.messages) // the array would keep the memory of chunks alive
+	clear(b.messages) // let the chunks that they point into be freed
 	clear(b.partitions)
 	b.messages, b.due, b.partitions, b.size, b.full = b.messages[:0], b.due[:0], b.partitions[:0], 0, false
 	b.probe, b.hasProbe = brokerClockUnknown, false
@@ -48,7 +47,7 @@ func (b *batch) reset(brokerClockUnknown bool) {
 // addDueMessages appends the messages of a partition that are due, until the batch is full.
 func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 	first := len(b.messages)
-	b.rows.IgnoreMessagesSoFar() // messages of different partitions do not collapse
+	b.rows.IgnoreMessagesSoFar() // deduplicate only within a partition
 	for h, c := p.firstUnbatchedMessage(); h != nil; h, c = p.firstUnbatchedMessage() {
 		due, ok := h.dueTime(c.readAt, delay, now)
 		if !ok || !b.add(h, due) {

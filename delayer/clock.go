@@ -22,12 +22,11 @@ type Clock struct {
 	mu       sync.Mutex
 	known    bool
 	began    time.Duration // start of the current window, since base
-	newest   time.Duration // lower bound of the broker clock's lead in this window
+	newest   time.Duration // how far the broker's clock is ahead, at least, in this window
 	previous time.Duration // the same for the previous window
 }
 
-// NewClock returns a Clock that calls the function now to get the local time. Pass time.Now, except
-// in tests.
+// NewClock returns a Clock that reads the local time from now, which is time.Now except in tests.
 func NewClock(now func() time.Time) *Clock { return &Clock{now: now, base: now()} }
 
 // ObserveBrokerTime records the broker timestamp of a record that has just been acknowledged.

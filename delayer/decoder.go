@@ -68,7 +68,6 @@ func (d *decoder) peekDelayAndOpHeaders(r *group.Record) (hasDelay, truncated bo
 	return hasDelay, truncated
 }
 
-// decodeHeaders decodes a record's headers into m.
 func (d *decoder) decodeHeaders(c *messageChunk, m *kafkasync.Message, r *group.Record) error {
 	at := len(c.headers)
 	err := d.DecodeHeaders(m, r.Headers, func(name string, value []byte) {

@@ -55,7 +55,7 @@ type Config struct {
 	Pairs    func() ([]kafkasync.Pair, <-chan struct{})
 	OpenSink func(context.Context) (sink.Sink, error) // called by each run
 	// Clock estimates the brokers' time. The whole node shares it, and the node's Kafka producers
-	// feed it through Clock.Appended.
+	// feed it through Clock.ObserveBrokerTime.
 	Clock  *Clock
 	Logger *slog.Logger
 
@@ -73,7 +73,7 @@ type Delayer struct {
 	lastKnown  map[rdkafka.PartitionKey]rdkafka.Position // see group.Assignment
 }
 
-// New checks cfg and returns its delayer. It starts nothing: Run does.
+// New validates cfg and returns a delayer. Call Run to start it.
 func New(cfg Config) (*Delayer, error) {
 	switch {
 	case cfg.Name == "" || cfg.Delay <= 0:
@@ -155,10 +155,10 @@ func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *groupMember)
 	polls := &offsetPoller{cfg: d.cfg, offsets: m.group, files: m.files, status: d.status, found: found, wake: m.group.InterruptPoll}
 
 	var wg sync.WaitGroup
-	var failed error // the publisher's
+	var failed error // the publisher's error
 	wg.Go(func() { failed = publish.publishBatches(flight, batches, acked) })
 	wg.Go(func() { polls.run(ctx) })
-	wg.Go(func() { // joined, because Wake must not be called on a closed group
+	wg.Go(func() { // in wg, because InterruptPoll must not be called after the group is closed
 		<-ctx.Done()
 		m.group.InterruptPoll()
 	})

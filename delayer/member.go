@@ -23,7 +23,7 @@ const (
 	// revokeGrace is how long a revocation waits for the in-flight batch to be acknowledged.
 	revokeGrace = 5 * time.Second
 
-	heldBytes    = 16 << 20 // for the chunks of all partitions together
+	heldBytes    = 16 << 20 // total size of the message buffers of all partitions
 	minShare     = 4 << 10
 	maxShare     = 256 << 10
 	sizeOfRecord = 160 // an estimate, used to limit the records per chunk
@@ -55,14 +55,14 @@ type groupMember struct {
 	tookAt time.Time // when a record was last taken, or a partition opened
 
 	maxChunkBytes, maxRecords int             // maximum size of a chunk, in bytes and in records
-	free                      []*messageChunk // for newChunk
+	free                      []*messageChunk // released chunks, which newChunk reuses
 
 	batches  chan<- *batch
 	acked    <-chan *batch
 	batch    *batch
 	inFlight bool // the publisher has the batch
-	// This flag is set once Kafka has acknowledged a resent message on a LogAppendTime topic. The
-	// timestamp in that acknowledgement tells this node the time on the brokers' clock.
+	// brokerClockProbed is set once Kafka has acknowledged a resent message on a LogAppendTime
+	// topic. The timestamp in that acknowledgement reveals the brokers' time.
 	brokerClockProbed bool
 
 	unread      int // consecutive offset polls that found a partition without a reader
@@ -182,7 +182,7 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 			b.addDueMessages(p, m.delay, now)
 		}
 		if b.full { // start the next batch with the partitions that were not reached
-			if p.inFlight { // it had its turn
+			if p.inFlight { // p is in this batch
 				i++
 			}
 			m.order = append(m.order[i:len(m.order):len(m.order)], m.order[:i]...)
@@ -229,7 +229,7 @@ func (m *groupMember) handleOffsetPoll(ctx context.Context, s offsetPoll) error 
 			if !p.stopResendingMessages() { // otherwise the next offset poll retries
 				others = append(others, p.position)
 			}
-		case f.Leaderless: // its end is not known
+		case f.Leaderless: // the end offset is unknown
 		default:
 			p.end = f.End
 		}

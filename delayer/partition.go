@@ -61,10 +61,9 @@ func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 				unreadable = fmt.Errorf("offset %d: %w", r.Offset, problem)
 			}
 		})
-		// Read the clock after the records, not before. A message becomes due no later than
-		// c.readAt plus the delay. If the clock were read first and the process then paused,
-		// c.readAt could be earlier than the time the record was written, and the message would be
-		// resent too early.
+		// Read the clock after the records, because a message is due at c.readAt plus the delay at
+		// the latest. If the clock were read first and the process then paused, c.readAt could
+		// predate the record, and the message would be resent too early.
 		c.readAt = m.clock.readNodeAndBrokerTime().node
 		if unreadable != nil {
 			m.status.logUndecodableRecord(p.position.Topic, p.position.Partition, unreadable)
@@ -177,7 +176,7 @@ func (p *partition) offsetToCommit(delay int64, now clockReading, topicHasDelay 
 type messageChunk struct {
 	records rdkafka.Records
 	held    []waitingMessage
-	readAt  int64 // the node's time after Take, in Unix milliseconds
+	readAt  int64 // the node's time after the read, in Unix milliseconds
 	next    int64 // offset after the last record
 	newest  int64 // timestamp of the last record that has one; 0 if none has
 
@@ -187,7 +186,7 @@ type messageChunk struct {
 
 // reset empties the chunk. afterTruncate says whether the next message follows a table truncate.
 func (c *messageChunk) reset(afterTruncate bool) {
-	clear(c.held) // the array would keep their strings alive, such as Pos
+	clear(c.held) // let the messages' strings, such as Pos, be freed
 	clear(c.headers)
 	c.held, c.headers = c.held[:0], c.headers[:0]
 	c.newest, c.afterTruncate = 0, afterTruncate
@@ -206,11 +205,11 @@ type waitingMessage struct {
 
 	written       int64 // record timestamp in Unix milliseconds, at most farFutureTimestamp
 	appended      bool  // the broker has set the timestamp (LogAppendTime)
-	afterTruncate bool  // follows a truncate, so it must not collapse with earlier messages
+	afterTruncate bool  // follows a truncate; never merged with earlier messages
 }
 
-// This far-future timestamp stands in for a missing record timestamp. Such a message becomes due
-// when the delay has passed since it was read. The value is small enough that adding a delay cannot
+// farFutureTimestamp stands in for a missing record timestamp. Such a message becomes due when the
+// delay has passed since it was read. The value is small enough that adding a delay cannot
 // overflow.
 const farFutureTimestamp = 1 << 60
 

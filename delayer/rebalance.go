@@ -29,7 +29,8 @@ func (m *groupMember) subscribe() (changed <-chan struct{}, err error) {
 	return changed, nil
 }
 
-// handleError handles an error event from Kafka.
+// handleError shows a Kafka error in the status. It returns an error only if the credential files
+// have changed, which requires a new client.
 func (m *groupMember) handleError(ctx context.Context, kafkaErr error) error {
 	if rdkafka.IsTopicMissing(kafkaErr) { // needs no operator action
 		m.log.DebugContext(ctx, "a table rule with a delay names a topic that does not exist", "err", kafkaErr)
@@ -66,7 +67,7 @@ func (m *groupMember) offsetsToCommit(partitions []*partition) []rdkafka.Positio
 	return positions
 }
 
-// dropPartition forgets a partition and closes its feed.
+// dropPartition forgets a partition and closes its reader.
 func (m *groupMember) dropPartition(p *partition) {
 	p.feed.Close()
 	m.order = slices.DeleteFunc(m.order, func(o *partition) bool { return o == p })
@@ -102,17 +103,16 @@ func (m *groupMember) leaveGroup(ctx context.Context) {
 const (
 	// commitEvery is the commit interval. It bounds how much is republished after a crash.
 	commitEvery = 500 * time.Millisecond
-	// confirmationTTL is how long an accepted commit proves that this process is a group member. It
-	// is shorter than the session timeout, so a process that was paused for a whole session must
-	// commit again before it publishes. It counts from when the commit was sent, so nothing is
-	// published while the broker takes longer than this to respond.
+	// confirmationTTL is how long an accepted commit proves that this process is a group member.
+	// The TTL is shorter than the session timeout, so a process that was paused for a whole session
+	// must commit again before publishing. The TTL starts when the commit is sent, so nothing is
+	// published while the broker's response time exceeds it.
 	confirmationTTL = sessionTimeout * 2 / 3
 )
 
 // isMembershipConfirmed reports whether the group has recently accepted a commit of this member.
 func (m *groupMember) isMembershipConfirmed() bool { return time.Since(m.Confirmed) < confirmationTTL }
 
-// hasDueMessage reports whether any message is due.
 func (m *groupMember) hasDueMessage(now clockReading) bool {
 	for _, p := range m.order {
 		if at, left := p.nextDueTime(m.delay, now); at != 0 && left == 0 && p.canPublishNow() {

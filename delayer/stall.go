@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// stallPolls is how many consecutive offset polls must find a stall. Together they take longer
-	// than a group needs to detect a dead member and reassign its partitions.
+	// stallPolls is how many consecutive offset polls must find a stall before the member rejoins.
+	// That takes longer than the group needs to detect a dead member and reassign its partitions.
 	stallPolls = 10
 	// unreadPolls is how many consecutive offset polls must find a partition that no member reads
 	// before it counts as stalled. The partition's Assigned event may still be on its way.
@@ -23,7 +23,7 @@ const (
 type offsetPoll struct {
 	partitions []group.Partition  // of all topics that this delayer reads
 	unclaimed  []rdkafka.Position // stalled partitions not assigned to another member
-	// If this error is set, the group member must stop and reconnect to Kafka, and the other fields
+	// If stopErr is set, the group member must stop and reconnect to Kafka, and the other fields
 	// are empty.
 	stopErr error
 }

@@ -84,9 +84,9 @@ const (
 	expired // the group has committed nothing, or its offsets have expired
 )
 
-// expiredAge is how long a record must be overdue for resending before the delayer warns that the
-// group's committed offset has expired. A missing offset alone does not justify the warning,
-// because a topic whose redelivery was only just configured has none either.
+// expiredAge is how overdue a record must be before the delayer warns that the group's committed
+// offset has expired. A missing offset alone does not prove expiry, because a topic whose delay was
+// only just configured has no offset either.
 const expiredAge = time.Hour
 
 // chooseStartOffset decides at which offset reading a partition starts. Normally that is the
@@ -159,7 +159,7 @@ func (s *startPoint) setOffsetFromTime(offsetAtTime int64) {
 	switch {
 	case s.cause == logTruncated:
 		s.offset = max(offsetAtTime, s.offset)
-	case offsetAtTime <= s.offset: // no record predates since, so the pair is new: see expiredAge
+	case offsetAtTime <= s.offset: // the delay is new, since no record is old: see expiredAge
 		s.cause = resumed
 	}
 }

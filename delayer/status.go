@@ -91,7 +91,7 @@ func (s *Status) setFetchError(err error) {
 	s.fetchErr = err
 }
 
-// countsFor returns the topic's counts. The caller holds s.mu.
+// countsFor returns the topic's counts, creating them if necessary. The caller holds s.mu.
 func (s *Status) countsFor(topic string) *Counts {
 	c := s.topics[topic]
 	if c == nil {

@@ -11,9 +11,8 @@
 //		})
 //	}
 //
-// The test's function runs in a bubble of testing/synctest. Everything that the handler waits for
-// must be in the bubble too: virtual time does not advance while the handler waits for a real
-// server.
+// The test's function runs in a testing/synctest bubble. Everything that the handler waits for must
+// be in the bubble too: virtual time does not advance while the handler waits for a real server.
 package consumertest
 
 import (
@@ -47,7 +46,6 @@ func Run(t *testing.T, cfg consumer.Config, h consumer.Handler, script func(k *K
 	})
 }
 
-// start starts a consumer.
 func (k *Kafka) start(h consumer.Handler) {
 	k.t.Helper()
 	k.startConsumerOnBroker(k.log, h)
@@ -93,8 +91,7 @@ func (f *raceSafeHandler) Validate() error {
 	return nil
 }
 
-// establishHappensBefore establishes a happens-before edge from the last unlock of the mutex to the
-// caller.
+// establishHappensBefore creates a happens-before edge from the last unlock of mu to the caller.
 func establishHappensBefore(mu *sync.Mutex) {
 	mu.Lock()
 	defer mu.Unlock()

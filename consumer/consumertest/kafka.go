@@ -80,7 +80,7 @@ func (k *Kafka) Publish(messages ...kafkasync.Message) []kafkasync.Message {
 // arrival is how long the consumer may take to pass a new message to the handler.
 const arrival = 10 * time.Millisecond
 
-// PartitionOf returns the partition to which Publish writes a key. Kafka may choose another one.
+// PartitionOf returns the partition to which Publish writes a key. A real Kafka may choose another.
 func PartitionOf(key []byte) int32 {
 	h := fnv.New32a()
 	_, _ = h.Write(key) // never fails
@@ -97,7 +97,7 @@ func (k *Kafka) PublishRecord(topic string, partition int32, key, value []byte, 
 }
 
 // Revoke revokes a partition gracefully: the consumer waits for the partition's handler and commits
-// its offsets. Revoke returns before that; call Pass to let it happen.
+// its offsets. Revoke does not wait for the commit; call Pass to advance time.
 func (k *Kafka) Revoke(topic string, partition int32) {
 	k.log.group().AssignToOtherProcess(rdkafka.KeyOf(topic, partition), false)
 	synctest.Wait()

@@ -45,9 +45,8 @@ func (m *inMemoryBroker) Join(context.Context) (joined group.Client, missing []s
 	return m.group().Join(Partitions*len(m.topics), m.injectCommitError), nil, nil
 }
 
-// injectCommitError lets a test make offset commits fail. The fake Kafka client calls it for each
-// operation, and passes the operation's name. It returns m.commitErr for a commit, and nil for any
-// other operation.
+// injectCommitError is the fault hook that the fake Kafka client calls with the name of each
+// operation. It returns m.commitErr for offset commits, and nil otherwise.
 func (m *inMemoryBroker) injectCommitError(point string) error {
 	if !strings.HasPrefix(point, "Committing") {
 		return nil

@@ -2,8 +2,8 @@
 // of a single node.
 //
 // kfake is not a durable log, so Open empties its directory and gives the broker a new ID. The new
-// ID tells each search index or cache that the old messages are gone. One that had handled all of
-// them just continues. The others are brought up to date from the database.
+// ID tells each store (a search index or cache) that the old messages are gone. A store that had
+// handled all of them just continues; the others are repaired from the database.
 //
 // The broker listens on loopback with mutual TLS, because kfake panics on an unknown request before
 // any authentication, and a forged message could empty an index.
@@ -39,7 +39,7 @@ const (
 	// minFreeBytes is the free disk space that the broker needs to start. On a full disk, the
 	// broker's first write would fail and shut down the node right after startup.
 	minFreeBytes = 32 << 20
-	// trimsPerRetention is how often messages are expired within one retention period.
+	// trimsPerRetention is how many times per retention period expired messages are deleted.
 	trimsPerRetention = 60
 )
 
@@ -168,7 +168,7 @@ func (b *Broker) Close() {
 	if b.cluster != nil {
 		b.cluster.Close()
 	}
-	// The next Open reports what cannot be deleted.
+	// Ignore the error: the next Open retries the deletion and reports a failure.
 	_ = os.RemoveAll(filepath.Join(filepath.Dir(b.lock.Name()), runDir))
 	_ = b.lock.Close() // nothing was written
 }
@@ -199,8 +199,8 @@ func (b *Broker) HasUnreadMessages(group, topic string) bool {
 	return false
 }
 
-// lockDir takes the exclusive lock of the broker's directory. It retries briefly, because Find
-// holds a shared lock for a moment.
+// lockDir takes the exclusive lock of the broker's directory. It retries briefly, because
+// isDirLocked may hold a shared lock for a moment.
 func lockDir(ctx context.Context, dir string) (*os.File, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("creating the directory of the embedded broker: %w", err)

@@ -34,7 +34,7 @@ const (
 // Endpoint holds what a client needs to connect to the broker.
 type Endpoint struct {
 	Brokers    []string
-	Properties map[string]string // of librdkafka
+	Properties map[string]string // librdkafka properties
 }
 
 func brokerDirPath(dataDir string) (string, error) {
@@ -102,8 +102,8 @@ func setUpSelfSignedTLS(certDir string) (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("generating a key: %w", err)
 	}
-	// The key lives as long as the process. The validity is wide so that a step of the clock cannot
-	// lock the node out.
+	// The key is discarded when the process exits. The validity period is long, so that a jump of
+	// the system clock cannot invalidate the certificate.
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "kafkasync embedded broker"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		NotBefore: time.Unix(0, 0), NotAfter: time.Now().AddDate(100, 0, 0),

@@ -11,10 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// maxRetentions limits how many messages a partition keeps for a slow consumer group. The limit is
-// the largest number of messages that the partition has ever received within this many retention
-// periods. Old messages stay as long as their number is within the limit, so that a slow consumer
-// can read a backfill of any size to the end.
+// maxRetentions bounds the backlog kept for a slow consumer group. A partition's limit is the most
+// messages that it has ever received within this many retention periods. The limit is a count, not
+// an age, so that a slow consumer can read a backfill of any size to the end.
 const maxRetentions = 24
 
 // probeBytes is the fetch size for checking that a stalled consumer's messages are readable. It
@@ -30,11 +29,11 @@ type partition struct {
 // offsets maps partitions to offsets.
 type offsets map[partition]int64
 
-// retention decides which messages expire. A message expires after one period, unless a group that
-// is still advancing has not read it. Expiring by time alone would loop: a backfill outruns a slow
-// target, the unread rows expire, and the store starts another backfill. A group that has not
-// advanced for a whole period, because its target is down, loses its messages, and its store is
-// reindexed.
+// retention decides which messages expire. A message expires after one period, unless a consumer
+// group that is still advancing has yet to read it. Expiring by age alone would cause a loop: a
+// backfill outruns a slow store, the unread rows expire, and the store starts another backfill. If
+// a group makes no progress for a whole period, for example because its search index is down, its
+// messages expire and its store is reindexed.
 type retention struct {
 	period time.Duration
 	ends   []sample // oldest first

@@ -12,15 +12,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// Work holds the callbacks and settings through which an Assignment is used. It has two users:
-// package consumer, and package delayer, which redelivers messages after a delay. The callbacks run
-// on the goroutine that owns the Assignment.
+// Work holds the callbacks and settings that an Assignment's user (package consumer or delayer)
+// provides. The callbacks run on the goroutine that owns the Assignment.
 type Work[P any] struct {
 	// Begin chooses start offsets. found are the partitions to read, and all is every partition of
 	// their topics. It returns an offset and the caller's per-partition state (P) for each element
 	// of found.
 	Begin func(ctx context.Context, found []*Partition, all []Partition) ([]rdkafka.Position, []P, error)
-	// Open gives a partition its record stream, which begins at the chosen start offset.
+	// Open gives a partition its reader, which begins at the chosen start offset.
 	Open func(p P, feed PartitionReader)
 	// Done returns each partition's offset to commit, with metadata. A negative offset is not
 	// committed.
@@ -28,8 +27,7 @@ type Work[P any] struct {
 	// Stop tells a partition to start no new work. It reports whether the partition is still busy
 	// with a handler call or with unacknowledged messages.
 	Stop func(p P) (busy bool)
-	// Drop closes the record stream that Open gave to a partition, before the partition is
-	// unassigned.
+	// Drop closes a partition's reader, before the partition is unassigned.
 	Drop func(p P)
 	// Divide is called after the set of assigned partitions has changed, so that the caller can
 	// divide its memory among them.
@@ -81,8 +79,7 @@ type Assignment[P any] struct {
 	stalls map[rdkafka.PartitionKey]stall
 }
 
-// stall counts the consecutive offset polls that found a partition not being fetched, and records
-// when the first one did.
+// stall tracks for how many consecutive offset polls, and since when, a partition has been stuck.
 type stall struct {
 	offset int64 // where the partition is stuck
 	polls  int
@@ -99,7 +96,7 @@ type pendingAssign struct {
 // pendingRevoke holds partitions that are released once they are idle, or at the deadline.
 type pendingRevoke[P any] struct {
 	positions  []rdkafka.Position
-	partitions []P // the ones that are being read
+	partitions []P // the revoked partitions that are being read
 	deadline   time.Time
 	lost       bool // another member may already own the partitions
 }
@@ -274,8 +271,8 @@ func (a *Assignment[P]) scheduleRetry(w *pendingAssign, why error) {
 	a.work.Show(a.work.Explain(why))
 }
 
-// chooseStartOffsets chooses the start offset of each partition that has a leader. moved are the
-// partitions that do not start at their committed offset.
+// chooseStartOffsets chooses the start offset of each partition that has a leader. The result moved
+// lists the partitions that do not start at their committed offset.
 func (a *Assignment[P]) chooseStartOffsets(ctx context.Context, assigned []rdkafka.Position) (positions []rdkafka.Position, partitions, moved []P, err error) {
 	if len(assigned) == 0 {
 		return nil, nil, nil, nil
@@ -330,9 +327,9 @@ func (a *Assignment[P]) Leave(ctx context.Context) {
 // partitions have been seen to stall without an error while the others continued; a new client
 // reads them again.
 //
-// at is the offset after the last record that the caller has read. end must come from the previous
-// poll of the end offsets, not the current one, so that librdkafka has had time to fetch up to it.
-// expectsFetching is false while no fetching is expected.
+// at is the offset after the last record read. end must come from the previous poll of the end
+// offsets, so that librdkafka has had time to fetch up to it. expectsFetching is false if the
+// caller is not waiting for records, which resets the check.
 func (a *Assignment[P]) CheckPartitionNotStalled(at rdkafka.Position, end int64, expectsFetching bool) error {
 	if !expectsFetching || at.Offset >= end {
 		delete(a.stalls, at.Key())

@@ -92,8 +92,8 @@ func (d *Decoder) internUnlessSameAsPrevious(previous *string, b []byte) string 
 }
 
 const (
-	// maxStrings is how many strings a decoder interns. There are few names, unless other programs
-	// write to the topic.
+	// maxStrings limits the number of interned strings. Only records from other programs have this
+	// many distinct names.
 	maxStrings = 1000
 	// maxInterned is the maximum length of an interned string. Recurring strings are short.
 	maxInterned = 256

@@ -1,6 +1,6 @@
 // Package group contains the consumer group code that packages consumer and delayer share:
 // membership, fetched records, librdkafka settings, offset commit metadata, and deduplication of
-// messages for the same row. Each of the two packages handles rebalances itself.
+// messages for the same row. Assignment handles rebalances for both.
 //
 // The calls to librdkafka, and the meaning of its errors, are in internal/kafka/rdkafka.
 package group
@@ -64,8 +64,8 @@ type PartitionReader interface {
 	// waiting for more. It stops at maxRecords records or at about the given size in bytes, but the
 	// first record may have any size. A Record is valid only during the callback. Its bytes are
 	// stored in the buffer, and stay valid until the buffer is reused. If the partition ends in
-	// something other than a record, such as a transaction marker, buffer.End reports how far it
-	// has been read.
+	// something other than a record, such as a transaction marker, buffer.PartitionEndOffset
+	// reports how far it has been read.
 	//
 	// After an error that satisfies rdkafka.IsOutOfRange, the reader delivers no more records.
 	// After one that satisfies rdkafka.IsRetriedFetchError, it may deliver more.
@@ -177,8 +177,8 @@ func (c *LostBrokerDetector) Check(ctx context.Context, member PartitionOwnershi
 // memory.
 var ErrOutgrown = errors.New("the consumer has been assigned many more partitions, and will rejoin its group to resize its fetch buffers")
 
-// outgrown limits a member to this many times the number of partitions that its prefetch buffers
-// were sized for.
+// outgrown is the factor by which a member's partition count may exceed the count that its prefetch
+// buffers were sized for.
 const outgrown = 4
 
 // CheckPrefetchBuffersSuffice returns ErrOutgrown if the member now has far more partitions than

@@ -19,7 +19,7 @@ func (a *PoolAdmin) EndOffsets(ctx context.Context, topics []string) ([]Partitio
 	})
 }
 
-// fetchEnds fetches the partitions of topics. It must time out by itself.
+// fetchEnds fetches the end offsets of the topics' partitions. It must apply its own timeout.
 type fetchEnds func(ctx context.Context, topics []string) ([]Partition, error)
 
 // endOffsetsBatcher runs one fetch at a time, for all callers that arrived during the previous
@@ -38,7 +38,7 @@ type endsBatch struct {
 	err   error
 }
 
-// fetchEndOffsets returns the partitions of topics, from a fetch that starts after the call.
+// fetchEndOffsets returns the end offsets of topics, from a fetch that starts after the call.
 func (e *endOffsetsBatcher) fetchEndOffsets(ctx context.Context, topics []string, fetch fetchEnds) ([]Partition, error) {
 	topics = slices.Compact(slices.Sorted(slices.Values(topics)))
 	b := e.addToNextBatch(ctx, topics, fetch)

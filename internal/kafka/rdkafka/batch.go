@@ -134,8 +134,8 @@ func (p *Producer) NoteNoRecordsInFlight() {
 	}
 }
 
-// Flush makes librdkafka send the records that it holds back for linger.ms. It returns true once
-// Poll has taken the reports of all records, and false after the limit. It cannot be cancelled.
+// Flush sends buffered records without waiting for linger.ms. It returns true once Poll has
+// consumed all their delivery reports, and false on timeout. It cannot be canceled.
 func (p *Producer) Flush(limit time.Duration) bool {
 	return C.rd_kafka_flush(p.handle, C.int(limit.Milliseconds())) == 0
 }

@@ -38,8 +38,8 @@ func DefaultProperties(clientID string) map[string]string {
 }
 
 // CLICommandPrefix returns the start of a command line for one of Kafka's tools, such as
-// kafka-topics.sh. If clients need TLS or SASL, so does the tool, or it hangs for a minute and
-// fails.
+// kafka-topics.sh. With TLS or SASL it adds --command-config, without which the tool hangs for a
+// minute and fails.
 func CLICommandPrefix(tool string, brokers []string, properties map[string]string) string {
 	line := tool + " --bootstrap-server " + strings.Join(brokers, ",")
 	if protocol := properties["security.protocol"]; protocol != "" && !strings.EqualFold(protocol, "plaintext") {

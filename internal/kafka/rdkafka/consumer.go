@@ -25,14 +25,14 @@ import (
 type Consumer struct {
 	client // its queue has rebalances, commit results, errors and logs, but no records
 
-	events   *wakeupPipe // signals the entries of that queue, and Interrupt
+	events   *wakeupPipe // signals new events in client.queue, and calls of Interrupt
 	arrivals *wakeupPipe // signals records; nil without WakeOnRecords
 
 	lost        bool      // the assignment was lost, and there is no new one yet
 	nextConnect time.Time // the earliest time of the next forceConnect
 
 	parts     int   // unanswered requests of an asynchronous Commit
-	commitErr error // the first error among the answered ones
+	commitErr error // the first error in the responses to that Commit
 }
 
 // Position is a partition, an offset, and the metadata committed with the offset.

@@ -10,8 +10,8 @@ import (
 )
 
 // CredentialFiles holds the hashes of the files that a client's properties name, such as
-// certificates. librdkafka reads these files only when a client is created, so replacing a rejected
-// client helps only if they have changed.
+// certificates. librdkafka reads these files only when a client is created, so after an
+// authentication failure, a new client helps only if the files have changed.
 type CredentialFiles map[string][sha256.Size]byte // by path; zero if unreadable
 
 // HashCredentialFiles hashes the files. Call it before creating the client, so that no later change

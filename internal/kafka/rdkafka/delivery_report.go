@@ -39,5 +39,5 @@ func (p *Producer) Poll() Report {
 	return r
 }
 
-// Interrupt makes the current Poll return, or the next one if there is none.
+// Interrupt makes the current Poll return, or the next one if none is running.
 func (p *Producer) Interrupt() { C.rd_kafka_queue_yield(p.queue) }

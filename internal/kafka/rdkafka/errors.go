@@ -65,9 +65,9 @@ func IsRetriedFetchError(err error) bool {
 	return IsTransient(err) || errors.As(err, &e) && e.Code() >= ck.ErrUnknown && !IsOutOfRange(err)
 }
 
-// MoreInformativeError chooses which of two consecutive errors a status should show. That is the
-// latest, unless it would hide an authentication failure, after which librdkafka also reports that
-// all brokers are down and every request times out.
+// MoreInformativeError chooses which of two consecutive errors to show in a status. It returns
+// latest, unless that would hide an authentication failure: after one, librdkafka also reports that
+// all brokers are down, and every request times out.
 func MoreInformativeError(previous, latest error) error {
 	if IsLoginRefused(previous) && IsTransient(latest) {
 		return previous

@@ -28,13 +28,13 @@ import (
 // A request that names its broker never enters that code, so GroupAdmin names the broker of every
 // request. It finds a coordinator by asking all brokers; the others answer NOT_COORDINATOR.
 type GroupAdmin struct {
-	// A consumer that joins no group. After NOT_COORDINATOR, rd_kafka_handle_OffsetFetch uses the
-	// client's group state, which is a null pointer in a producer.
+	// client is a consumer that joins no group. A producer would crash: after NOT_COORDINATOR,
+	// rd_kafka_handle_OffsetFetch uses the client's group state, which is null in a producer.
 	client *Consumer
 
 	mu           sync.Mutex
 	coordinators map[string]int32 // by group, as of its last response or the last List
-	lastBrokers  []int32          // the last result of brokers
+	lastBrokers  []int32          // broker IDs, as last fetched by the brokers method
 }
 
 // GroupListing is a consumer group that a broker has listed.
@@ -163,7 +163,7 @@ func parseCommittedOffsets(result *C.rd_kafka_event_t) (map[PartitionKey]Positio
 		}
 		list := C.rd_kafka_group_result_partitions(g)
 		for i, p := range fromPartitionList(list) {
-			// Omitting such a partition would make the group seem to have lost its offset.
+			// Fail on a transient error: omitting the partition would look like a lost offset.
 			if err := errorFromCode(partitionListElements(list)[i].err); IsTransient(err) && !IsTopicMissing(err) {
 				return nil, err
 			}

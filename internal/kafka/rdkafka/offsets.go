@@ -38,8 +38,8 @@ type TopicAdmin interface {
 	ListOffsets(context.Context, map[ck.TopicPartition]ck.OffsetSpec, ...ck.ListOffsetsAdminOption) (ck.ListOffsetsResult, error)
 }
 
-// EndsReader is a TopicAdmin that can fetch the partitions' end offsets at less cost. Its result
-// equals that of Offsets.FetchEndOffsets with KeepLeaderless set.
+// EndsReader is an optional interface of a TopicAdmin that can fetch end offsets more cheaply. Its
+// result equals that of Offsets.FetchEndOffsets with KeepLeaderless set.
 type EndsReader interface {
 	EndOffsets(ctx context.Context, topics []string) ([]PartitionOffsets, error)
 }
@@ -58,8 +58,8 @@ type Offsets struct {
 	KeepLeaderless bool
 }
 
-// Config returns the settings of a confluent-kafka-go client: Defaults, overridden by the user's
-// properties, overridden by the mandatory ones.
+// Config returns the settings of a confluent-kafka-go client. The user's properties override
+// DefaultProperties, and a few mandatory settings override both.
 func Config(clientID string, brokers []string, properties map[string]string) ck.ConfigMap {
 	m := ck.ConfigMap{}
 	for _, more := range []map[string]string{DefaultProperties(clientID), properties} {
@@ -68,7 +68,7 @@ func Config(clientID string, brokers []string, properties map[string]string) ck.
 		}
 	}
 	m["bootstrap.servers"], m["allow.auto.create.topics"] = strings.Join(brokers, ","), "false"
-	m["log_level"] = "0" // the calls and events have the errors that matter
+	m["log_level"] = "0" // relevant errors are also reported by calls and events
 	return m
 }
 

@@ -65,9 +65,9 @@ func (p *wakeupPipe) close() {
 	}
 }
 
-// nextEvent returns the next event of the consumer's queue, or nil. It waits in Go's network
-// poller: during the first 10 ms of a blocking C call, the runtime's monitor thread wakes up about
-// 60 times.
+// nextEvent returns the next event of the consumer's queue, or nil. It waits in Go's network poller
+// instead of in C, because during the first 10 ms of a blocking C call, the runtime's monitor
+// thread wakes up about 60 times.
 func (c *Consumer) nextEvent(timeout time.Duration) *C.rd_kafka_event_t {
 	if event := C.rd_kafka_queue_poll(c.queue, 0); event != nil {
 		return event
@@ -78,7 +78,7 @@ func (c *Consumer) nextEvent(timeout time.Duration) *C.rd_kafka_event_t {
 	return C.rd_kafka_queue_poll(c.queue, 0)
 }
 
-// Interrupt makes the current Poll return, or the next one if there is none.
+// Interrupt makes the current Poll return, or the next one if none is running.
 func (c *Consumer) Interrupt() { c.events.signal() }
 
 // WakeOnRecords makes Poll return when records arrive in an empty partition queue, at most once per

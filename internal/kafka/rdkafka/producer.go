@@ -14,8 +14,8 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// Producer is an instance of librdkafka. One goroutine may call Poll while
-// another one calls the other methods.
+// Producer is a librdkafka producer. One goroutine may call Poll while another one calls the other
+// methods.
 type Producer struct {
 	client // its queue has delivery reports, errors and log lines
 
@@ -71,8 +71,8 @@ func (p *Producer) Close() {
 	})
 }
 
-// Topic returns a topic handle for Batch.Add and Partitions. It sends no request, so call
-// Partitions before producing the first record.
+// Topic returns a topic handle for Batch.Add. It sends no request, so call FetchPartitionCount
+// before producing the first record.
 func (p *Producer) Topic(name string) (*Topic, error) {
 	for _, t := range p.topics {
 		if t.name == name {
@@ -101,8 +101,8 @@ func (t *Topic) PartitionForKey(key []byte) int32 {
 func (t *Topic) SetEndOffsets(ends []int64) {
 	for i, end := range ends {
 		if end > 0 {
-			// ks_recall stores the end offset, and fails only if memory runs out. The failure is
-			// ignored, because the next Produce would then fail too.
+			// ks_recall stores the end offset. Its only error, out of memory, is ignored, because
+			// the next Produce would then fail too.
 			C.ks_recall(t.handle, C.int32_t(i), C.int64_t(end))
 		}
 	}

@@ -2,8 +2,8 @@ package rdkafka
 
 import "time"
 
-// Patience is how long a synchronous Commit, and CloseWithTimeout, wait for a broker. A shutdown
-// makes several such calls in a row, and must finish before the service manager kills the process.
+// Patience is the timeout of a synchronous Commit and of CloseWithTimeout. A shutdown makes several
+// such calls in a row, and must finish before the service manager kills the process.
 const Patience = 3 * time.Second
 
 // CloseWithTimeout calls free, which destroys librdkafka objects and may block indefinitely on an

@@ -64,7 +64,7 @@ func RenewTokens(client TokenClient, token TokenFunc) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &tokenRenewer{client: client, token: token}
 	go r.run(ctx)
-	return func() { // does not wait for token, which may ignore its context
+	return func() { // does not wait for a running TokenFunc, which may ignore its context
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		cancel()

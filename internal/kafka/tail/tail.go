@@ -65,7 +65,7 @@ func Run(ctx context.Context, opts Options, fn func(kafkasync.Message) error) (e
 func consumerConfig(opts Options) *ck.ConfigMap {
 	m := ck.ConfigMap{
 		"client.id": "kafkasync-consume",
-		// Librdkafka requires one, even if no group is joined.
+		// librdkafka requires a group.id, even if no group is joined.
 		"group.id":                           "kafkasync-consume",
 		"enable.auto.commit":                 opts.Group != "",
 		"enable.auto.offset.store":           false,
@@ -190,7 +190,6 @@ func decode(record *ck.Message) (kafkasync.Message, error) {
 	return m, nil
 }
 
-// isPermanentError reports whether an error is permanent.
 func isPermanentError(code ck.ErrorCode) bool {
 	switch code {
 	case ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic, ck.ErrTopicAuthorizationFailed, ck.ErrGroupAuthorizationFailed,

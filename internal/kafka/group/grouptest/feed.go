@@ -18,7 +18,7 @@ type Feed struct {
 	at       rdkafka.PartitionKey
 	ended    bool // has returned a final error
 	closed   bool
-	reported bool // a one-time Refusal has been reported
+	reported bool // Refusal is an authorization error, and was already returned once
 }
 
 // Close implements group.PartitionReader.
@@ -28,8 +28,8 @@ func (f *Feed) Close() {
 	f.closed = true
 }
 
-// TakeFetchedRecords implements group.PartitionReader. It overwrites the buffer's memory, as the
-// reader for Kafka does.
+// TakeFetchedRecords implements group.PartitionReader. Like the real reader, it overwrites the
+// buffer.
 func (f *Feed) TakeFetchedRecords(buffer *rdkafka.Records, maxRecords, size int, each func(*group.Record)) error {
 	if err := f.x.faultHook("Take, before"); err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// Group is a consumer group. It balances like cooperative-sticky: a partition that moves is first
-// revoked, and assigned to another member once it has been given back.
+// Group is a consumer group. It rebalances like Kafka's cooperative-sticky assignor: a partition is
+// first revoked, and is reassigned only after its old owner has released it.
 type Group struct {
 	k          *Kafka
 	generation int

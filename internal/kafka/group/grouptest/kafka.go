@@ -19,7 +19,7 @@ type Kafka struct {
 	Session time.Duration // how long a silent member stays in its group
 	Refresh time.Duration // how soon groups notice a created, deleted or grown topic
 	Trip    time.Duration // round-trip time of a request
-	AtOnce  int           // maximum records per Take; 0 means no limit
+	AtOnce  int           // maximum records per read; 0 means no limit
 
 	mu         sync.Mutex
 	skew       time.Duration // how far the brokers' clock is ahead of the true time
@@ -41,7 +41,7 @@ type Topic struct {
 type Partition struct {
 	Begin   int64
 	Records []Record      // the first is at Begin
-	Led     chan struct{} // if set, the partition has no leader until it is closed
+	Led     chan struct{} // non-nil while the partition has no leader; then closed
 }
 
 // End returns the offset after the last record.

@@ -25,16 +25,16 @@ type Member struct {
 	Feeds   map[rdkafka.PartitionKey]*Feed
 
 	topics     []string
-	in         bool // the group counts it as a member
-	expelled   bool // the group has removed it, and it does not know yet
+	in         bool // currently a member of the group
+	expelled   bool // removed from the group, but not yet notified
 	generation int
 	alive      *time.Timer
 	signal     chan struct{}
 	woken      bool
 
-	buffers map[*rdkafka.Records][]byte // the memory of records
-	held    int                         // sum of their sizes
-	maxHeld int                         // the largest sum so far
+	buffers map[*rdkafka.Records][]byte // the backing memory of each caller's buffer
+	held    int                         // total size of buffers
+	maxHeld int                         // peak value of held
 }
 
 // Join returns a new member that expects about size partitions. Tests inject failures through
@@ -108,7 +108,7 @@ func (x *Member) expireSession() {
 // heartbeat renews the session.
 func (x *Member) heartbeat() { x.alive.Reset(x.k.Session) }
 
-// queueEvent queues an event. k.mu is held.
+// queueEvent queues an event for Poll. k.mu is held.
 func (x *Member) queueEvent(event any) {
 	x.Events = append(x.Events, event)
 	x.wakePoll()
@@ -303,7 +303,7 @@ func (x *Member) Commit(positions []rdkafka.Position, wait bool) error {
 	return x.faultHook("Commit, after")
 }
 
-// commit is the coordinator's side of a commit.
+// commit simulates how the group coordinator processes an offset commit.
 func (x *Member) commit(positions []rdkafka.Position, generation int) error {
 	if err := x.faultHook("Committing, before"); err != nil {
 		return err

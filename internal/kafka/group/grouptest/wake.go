@@ -12,7 +12,7 @@ func (x *Member) WakeOnRecords(time.Duration) error {
 	return nil
 }
 
-// wakeReaders ends the Poll of the members that have asked for it with WakeOnRecords. k.mu is held.
+// wakeReaders interrupts Poll for the topic's subscribers that called WakeOnRecords. k.mu is held.
 func (k *Kafka) wakeReaders(topic string) {
 	for _, x := range k.waking {
 		if x.in && slices.Contains(x.topics, topic) {
