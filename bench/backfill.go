@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// defaultBackfillRate is the default of backfill_rate.
+// defaultBackfillRate is the default of kafkasync's backfill_rate setting, in rows per second.
 const defaultBackfillRate = 20000
 
 // compareBackfills measures a backfill of the whole table, which reads and publishes it page by
@@ -19,8 +19,8 @@ const defaultBackfillRate = 20000
 // and producing the same records without a database.
 func (b *bench) compareBackfills(ctx context.Context, round int, r *benchReport) error {
 	name := fmt.Sprintf("all %d rows that exist", b.o.rows)
-	// Otherwise the node would first read the WAL or binlog that was written while other programs
-	// were measured.
+	// Skip the WAL or binlog that was written while other programs were measured, so that the node
+	// does not spend time reading it.
 	if err := b.skipReadersToLogEnd(ctx); err != nil {
 		return err
 	}
@@ -114,11 +114,11 @@ func (b *bench) repeatBackfills(ctx context.Context, node process, rate int) err
 	return nil
 }
 
-// runBackfill runs a backfill at up to rate rows per second (0 means unlimited), and returns it
-// once it is done.
+// runBackfill runs a backfill at up to rate rows per second (0 means unlimited), and returns its
+// final status.
 func (b *bench) runBackfill(ctx context.Context, node process, rate int) (done api.Backfill, err error) {
 	var started api.Result
-	// retries until the node knows the table
+	// Retry until the node knows the table.
 	err = pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
 		code, err := b.program.callHTTPAPI(ctx, http.MethodPost, "/api/backfills", api.StartBackfill{Pipeline: databaseName, Table: b.db.displayNameAndSampleHeaders().table, Rate: rate}, &started)
 		return code == http.StatusOK, errors.Join(node.checkAlive(), err)
@@ -139,7 +139,7 @@ func (b *bench) runBackfill(ctx context.Context, node process, rate int) (done a
 		}
 		return false, fmt.Errorf("backfill %d is gone", id)
 	})
-	if ctx.Err() != nil { // otherwise the next node would resume it during the next measurement
+	if ctx.Err() != nil { // cancel the backfill, or it would resume in the next measurement
 		_, canceled := b.program.callHTTPAPI(context.WithoutCancel(ctx), http.MethodPost, fmt.Sprintf("/api/backfills/%d/cancel", id), nil, &started)
 		err = errors.Join(err, canceled)
 	}

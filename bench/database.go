@@ -8,9 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-// database is a server that the benchmark has started, with the table "products". Its method
-// vacuumOrRotateLog runs the server's background maintenance, which would otherwise slow down only
-// one side of a comparison. "Log" here means the WAL or the binlog.
+// database is a server that the benchmark has started, with the table "products". In the method
+// names, "log" means the WAL or the binlog.
 type database interface {
 	session
 
@@ -44,8 +43,7 @@ type database interface {
 	// discardOldLog discards the existing WAL or binlog: a baseline reader such as pg_recvlogical
 	// will not get it, and the server may remove it.
 	discardOldLog(ctx context.Context) error
-	// scanAndDiscardRowIDs reads the id of every row of the table in one statement, and discards
-	// it.
+	// scanAndDiscardRowIDs reads the IDs of all products in one statement.
 	scanAndDiscardRowIDs(ctx context.Context) error
 	// removePipeline removes a pipeline's objects from the server.
 	removePipeline(ctx context.Context, pipeline string) error
@@ -61,14 +59,14 @@ type session interface {
 // that differ between database systems.
 type databaseLabels struct {
 	server     string // in the report
-	table, pos string // the values of the headers
+	table, pos string // sample values of the message headers "table" and "pos"
 }
 
 // logPosition is a position as a number: the LSN on Postgres, and the sequence number of the last
 // GTID on MySQL and MariaDB.
 type logPosition uint64
 
-// databaseKind is a database system.
+// databaseKind says how to install and start a database system.
 type databaseKind struct {
 	component devstack.Component
 	start     func(ctx context.Context) (database, error)

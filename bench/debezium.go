@@ -79,8 +79,8 @@ schema.history.internal.file.filename=history
 `, host, port)
 }
 
-// debeziumPublisher returns Debezium in a standalone Kafka Connect, with its defaults or with
-// settings for this workload. Its messages are JSON without schemas.
+// debeziumPublisher returns a publisher that runs Debezium in standalone Kafka Connect, with
+// default or tuned settings. Its messages are JSON without schemas.
 func (b *bench) debeziumPublisher(tuned bool) publisher {
 	name, heap := "Debezium "+devstack.DebeziumVersion, "2g" // as in connect-standalone.sh
 	if tuned {

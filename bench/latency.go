@@ -18,11 +18,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 )
 
-// writers is the number of connections that write while the latency is measured.
+// writers is the number of database connections that update rows in the latency benchmark.
 const writers = 8
 
-// latency summarizes the times from the acknowledgment of a commit until a consumer had the
-// message.
+// latency summarizes the times from a commit's acknowledgment until its message is consumed.
 type latency struct {
 	rate          float64 // achieved transactions per second
 	messages      int
@@ -100,8 +99,8 @@ func (b *bench) measureLatency(
 	return l, err
 }
 
-// measureChildToParentLatency measures the time from a change to a child table until the message
-// that republishes its parent row, a product (the touches setting).
+// measureChildToParentLatency measures fan-out (the touches setting): the time from an insert into
+// a child table until the message for its parent row, a product.
 func (b *bench) measureChildToParentLatency(ctx context.Context, table string) (l latency, err error) {
 	if err := b.db.exec(ctx, "CREATE TABLE "+table+" (id BIGINT PRIMARY KEY, product_id BIGINT NOT NULL)"); err != nil {
 		return l, fmt.Errorf("creating a table: %w", err)
@@ -166,7 +165,7 @@ func (b *bench) recordMessageArrivals(ctx context.Context, topic string, t *rowT
 			return nil // a message of a backfill
 		}
 		now := time.Now().UnixNano()
-		id, err := strconv.Atoi(strings.Trim(string(m.Key), `{"id:}`)) // Debezium's is {"id":1}
+		id, err := strconv.Atoi(strings.Trim(string(m.Key), `{"id:}`)) // Debezium's key is {"id":1}
 		if err != nil {
 			return fmt.Errorf("reading key %q: %w", m.Key, err)
 		}

@@ -104,7 +104,7 @@ func loadAverage() string {
 	return strings.Join(strings.Fields(string(text))[:3], " ")
 }
 
-// tick is the unit of times in /proc. It is the same on every Linux that Go supports.
+// tick is the unit of CPU times in /proc. It is the same on every Linux that Go supports.
 const tick = 10 * time.Millisecond
 
 // cpuTime returns the CPU time of a process, including threads that have exited.

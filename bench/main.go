@@ -3,9 +3,9 @@
 // prebuilt documents sent to OpenSearch for a store. With -peer, it also measures a competing
 // product. Run it with `make bench`.
 //
-// All sides of a comparison are measured in one run, in turns, on the same WAL or binlog of the
-// same real database or on the same topic, and a real Kafka acknowledges every row. A lost row is
-// an error; a slow result is not. The program uses only servers that it has started.
+// The programs in a comparison take turns within one run, on the same topic or the same WAL or
+// binlog of a real database. A real Kafka acknowledges every row. A lost row is an error; a slow
+// result is not. The command uses only servers that it has started.
 package main
 
 import (
@@ -29,10 +29,10 @@ type options struct {
 	rows, txs, rounds, rate int
 	products                int
 	latency, rest           time.Duration
-	source                  string // a key of kinds
-	only                    string // comma-separated parts; "" for all
+	source                  string // a key of databaseKinds
+	only                    string // comma-separated benchmark names; "" for all
 	peer                    string // peerDebezium, peerPGSync, or "" for none
-	format                  string // the message format of the rule
+	format                  string // the format of the message values
 	shares                  string // comma-separated values of background_share
 	manySizes, restartSizes string // comma-separated STORESxROWS
 	brokers                 string // comma-separated: kafka, embedded

@@ -20,7 +20,7 @@ type mysql struct {
 	mysqlSession
 	server *devstack.MySQL
 	labels databaseLabels
-	thread string // the query for a thread's OS ID, without its condition
+	thread string // the start of a query for a thread's OS ID; callers append the condition
 }
 
 func startMySQL(ctx context.Context) (database, error) {
@@ -38,8 +38,8 @@ func startMariaDB(ctx context.Context) (database, error) {
 }
 
 func openMySQL(ctx context.Context, start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error), redoLogSizeSetting string, m *mysql) (database, error) {
-	// The buffer pool holds the whole table, and the redo log all changes of a round. With less,
-	// the server would still be flushing pages while its binlog is read.
+	// Size the buffer pool for the whole table, and the redo log for all changes of a benchmark
+	// round. Otherwise the server would still be flushing pages while its binlog is read.
 	server, err := start(ctx, devstack.MySQLConfig{Settings: map[string]string{"innodb_buffer_pool_size": "1G", redoLogSizeSetting: "2G"}})
 	if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (m *mysql) sourceConfig() string {
 	return fmt.Sprintf("{%s: {url: %q}}", m.server.Flavour(), m.server.URL(""))
 }
 
-// createProductsTable creates the same table as for Postgres.
+// createProductsTable creates and fills the same products table as the Postgres implementation.
 func (m *mysql) createProductsTable(ctx context.Context, rows int) error {
 	statements := []string{mysqlTable, fmt.Sprintf(mysqlProcedure, updateProductsSQL("WHERE id = i")), fmt.Sprintf(mysqlRows, "SELECT 1 n")}
 	for n := 1; n < rows; n *= 2 { // each statement doubles the number of rows
@@ -120,7 +120,7 @@ const (
 				SET i = i + 1;
 			END WHILE;
 		END`
-	// MySQL 9 has no MD5.
+	// mysqlRows inserts products. It uses SHA2 because MySQL 9 has no MD5 function.
 	mysqlRows = `
 		INSERT INTO products
 			SELECT n, CONCAT('SKU-', LPAD(n, 12, '0')), CONCAT('Product number ', n), LEFT(REPEAT(SHA2(n, 256), 6), 370),
@@ -165,7 +165,7 @@ func (s mysqlSession) close(context.Context) error {
 		return nil
 	}
 	err := s.conn.Close()
-	if errors.Is(err, net.ErrClosed) { // exec has closed it
+	if errors.Is(err, net.ErrClosed) { // exec closed the socket when its context ended
 		return nil
 	}
 	return err

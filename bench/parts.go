@@ -97,8 +97,8 @@ func (b *bench) measureAllAndReport(ctx context.Context) (string, error) {
 	return r.markdown() + table + stores, err
 }
 
-// measureRounds runs the benchmarks of each round. Each round begins with the baseline, a Kafka
-// producer without a database, which the others are compared with.
+// measureRounds runs the selected benchmarks once per round. Each round first measures the
+// baseline: a Kafka producer without a database.
 func (b *bench) measureRounds(ctx context.Context, r *benchReport) error {
 	for _, p := range b.publishers() {
 		r.programs = append(r.programs, p.name)
@@ -122,10 +122,9 @@ func (b *bench) measureRounds(ctx context.Context, r *benchReport) error {
 	return nil
 }
 
-// runWarmUpRound runs the benchmarks once and discards the results, to warm up the Kafka broker.
-// The broker's JVM takes a core from everything else while it compiles the code for a new kind of
-// request. Bulk producing does not warm up all of that code, because streaming uses different
-// requests.
+// runWarmUpRound runs the benchmarks once and discards the results, to warm up the Kafka broker's
+// JIT compiler, which occupies a core while it compiles. The bulk producing in warmKafka is not
+// enough, because streaming sends other kinds of request.
 func (b *bench) runWarmUpRound(ctx context.Context) error {
 	for _, p := range b.o.selectedBenchmarks() {
 		if p.name != partCommit {

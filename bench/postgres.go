@@ -42,8 +42,7 @@ func (p *postgres) open(ctx context.Context) (err error) {
 	if p.conn, err = pgx.Connect(ctx, p.server.URL(databaseName)); err != nil {
 		return fmt.Errorf("connecting to Postgres: %w", err)
 	}
-	// The benchmark does not wait for its commits to be flushed. Readers get only flushed WAL
-	// anyway.
+	// Commit asynchronously. Replication clients still receive only flushed WAL.
 	return p.exec(ctx, "SET synchronous_commit = off")
 }
 
@@ -160,16 +159,15 @@ func (p *postgres) commitDummyUpdate(ctx context.Context) error {
 	return nil
 }
 
-// recvlogicalSlot is the slot of pg_recvlogical.
+// recvlogicalSlot is the replication slot from which the baseline, pg_recvlogical, reads.
 const recvlogicalSlot = "alone"
 
 // replicationSlotName returns the name that kafkasync gives to the slot and to the publication of a
 // pipeline.
 func replicationSlotName(pipeline string) string { return "kafkasync_" + pipeline }
 
-// replicationSenderThreadID returns the walsender of a pipeline's slot, once the slot has a
-// confirmed position. Before that, the slot is still being created, and may begin after changes
-// that are written now.
+// replicationSenderThreadID returns the PID of a pipeline's walsender, or 0 until its slot has a
+// confirmed position. Until then, the slot is still being created and could miss new changes.
 func (p *postgres) replicationSenderThreadID(ctx context.Context, pipeline string) (tid int, err error) {
 	return p.walsender(ctx, replicationSlotName(pipeline))
 }

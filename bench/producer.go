@@ -21,8 +21,8 @@ import (
 // without reading a database.
 const sameRecords = "same records, no database"
 
-// benchmarkPlainCProducer measures how fast Kafka accepts the records of the bulk UPDATE on this
-// machine: with a loop in C over librdkafka.
+// benchmarkPlainCProducer measures how fast Kafka accepts the bulk UPDATE's records from a plain C
+// loop over librdkafka.
 func (b *bench) benchmarkPlainCProducer(ctx context.Context, round int, r *benchReport) error {
 	if err := b.awaitIdle(ctx); err != nil {
 		return err
@@ -36,8 +36,8 @@ func (b *bench) benchmarkPlainCProducer(ctx context.Context, round int, r *bench
 	return nil
 }
 
-// warmKafka produces records before anything is measured. The JVM needs about this many records to
-// compile Kafka's hot code, and until then Kafka is several times slower.
+// warmKafka produces up to about 5 million records before anything is measured. The JVM needs that
+// many to compile Kafka's hot code, and until then Kafka is several times slower.
 func (b *bench) warmKafka(ctx context.Context) error {
 	const enough, maxRounds = 5_000_000, 5
 	b.progressf("warming Kafka up")

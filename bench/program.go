@@ -17,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-// token is the http.token of the measured node, which starting a backfill needs.
+// token is the measured node's API token (http.token), which is required to start a backfill.
 const token = "bench"
 
 // noDelay is a redelivery delay so long that no message is sent a second time during the run. The
@@ -69,7 +69,7 @@ func (b *bench) writeNodeConfig(ctx context.Context, pipeline, topic, childTable
 		return nil, err
 	}
 	table := b.db.displayNameAndSampleHeaders().table
-	var format, registry string // the binary of -binary may predate these keys
+	var format, registry string // omitted for JSON: an older -binary may not know these keys
 	if b.registry != nil {
 		format, registry = ", format: "+b.o.format, fmt.Sprintf("registry: {url: %q}", b.registry.URL())
 	}
@@ -86,7 +86,7 @@ func (b *bench) writeNodeConfig(ctx context.Context, pipeline, topic, childTable
 // process is a program that is measured.
 type process struct{ *devstack.Process }
 
-// startNode starts a node, once the server no longer streams to an earlier one.
+// startNode closes the replication connections of earlier nodes, and starts a kafkasync node.
 func (b *bench) startNode(ctx context.Context, p *program) (process, error) {
 	if err := b.db.endReplicationConns(ctx); err != nil {
 		return process{}, err

@@ -72,7 +72,7 @@ func (b *bench) measureCommitToKafka(ctx context.Context, p *publisherRun, rows 
 	if err != nil {
 		return s, err
 	}
-	// unlike the benchmark's own session, this one commits synchronously
+	// Use a new connection, because it commits synchronously, unlike the one in b.db.
 	writer, err := b.db.connect(ctx)
 	if err != nil {
 		return s, err
@@ -105,7 +105,7 @@ func (b *bench) measureCommitToKafka(ctx context.Context, p *publisherRun, rows 
 		return s, err
 	}
 	b.progressf("writing took %.1f s, the messages %.1f s more", committed.Sub(began).Seconds(), s.took.Seconds())
-	s.setCPUTimes(halfway, after) // the CPU time of other processes excludes the write
+	s.setCPUTimes(halfway, after) // count other processes' CPU time only after the commit
 	s.cpu, s.librdkafka, s.sender = after.all-before.all, after.librdkafka-before.librdkafka, max(0, after.sender-before.sender)
 	s.peak, err = peakMemory(p.PID())
 	return s, err

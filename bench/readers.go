@@ -84,7 +84,7 @@ func (b *bench) compareLogReaders(ctx context.Context, round int, r *benchReport
 	return nil
 }
 
-// measureReader measures a reader up to the position end.
+// measureReader measures kafkasync or pg_recvlogical as it reads the WAL or binlog up to end.
 func (b *bench) measureReader(ctx context.Context, reader string, w workload, end logPosition) (s sample, err error) {
 	if err := b.awaitIdle(ctx); err != nil {
 		return s, err

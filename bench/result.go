@@ -22,7 +22,6 @@ type sample struct {
 
 func (s sample) rowsPerSecond() float64 { return float64(s.rows) / s.took.Seconds() }
 
-// microsecondsPerRow returns a time divided by the number of rows, in microseconds.
 func (s sample) microsecondsPerRow(d time.Duration) float64 {
 	return float64(d.Nanoseconds()) / 1000 / float64(s.rows)
 }
@@ -40,14 +39,13 @@ type sampleSeries struct {
 	samples          []sample
 }
 
-// benchReport holds the content of the report.
 type benchReport struct {
 	about     [][2]string
 	programs  []string // the publishers, kafkasync first
 	lines     []*sampleSeries
 	latencies map[string][]latency // by program and round; empty if not measured
 	busy      map[string][]latency // the same, while other processes keep all cores busy
-	touched   []latency            // of touched rows
+	touched   []latency            // of parent rows that fan-out republishes
 	beside    []latency            // of changed rows, during backfills at the default rate
 	unlimited []latency            // the same, during backfills without a limit
 }
@@ -74,7 +72,6 @@ func (r *benchReport) seriesFor(workload, reader string) *sampleSeries {
 	return nil
 }
 
-// median returns the median of f over the samples.
 func (l *sampleSeries) median(f func(sample) float64) float64 {
 	return medianOfSorted(sortedValues(l.samples, f))
 }
@@ -111,7 +108,6 @@ func medianOfSorted(sorted []float64) float64 {
 	return (sorted[(n-1)/2] + sorted[n/2]) / 2
 }
 
-// markdown returns the report.
 func (r *benchReport) markdown() string {
 	var text strings.Builder
 	text.WriteString("| | |\n|---|---|\n")

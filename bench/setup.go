@@ -81,7 +81,7 @@ func (b *bench) startServersAndBuild(ctx context.Context) (err error) {
 		return err
 	}
 	if len(b.o.selectedBenchmarks()) == 0 {
-		b.o.rows = 1 // the stores have their own tables
+		b.o.rows = 1 // the store benchmarks create their own tables
 	}
 	b.progressf("filling a table with %d rows", b.o.rows)
 	if err := b.db.createProductsTable(ctx, b.o.rows); err != nil {
@@ -124,8 +124,7 @@ func (b *bench) close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// progressf prints a progress message. It ignores errors, because the result does not depend on
-// them.
+// progressf prints a timestamped progress message, and ignores write errors.
 func (b *bench) progressf(format string, args ...any) {
 	_, _ = fmt.Fprintf(b.progress, time.Now().Format("15:04:05 ")+format+"\n", args...)
 }

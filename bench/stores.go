@@ -23,8 +23,8 @@ const partStores = "stores"
 // updates during a bulk UPDATE and a reindex. It is quick enough for millions of products.
 const partEdits = "edits"
 
-// minProducts is the smallest number of products that gives each category a product, and the
-// latency measurement some samples.
+// minProducts is the lowest product count at which every category has a product and the latency
+// measurement has enough samples.
 const minProducts = 200
 
 // shopTables creates %d products in 100 categories, with 2.5 variants each.
@@ -43,8 +43,8 @@ const shopTables = `
 const shopQuery = `SELECT p.id, p.name, p.price, c.name AS category, (SELECT json_agg(v.sku ORDER BY v.id) FROM variants v WHERE v.product_id = p.id) AS skus ` +
 	`FROM products p LEFT JOIN categories c ON c.id = p.category_id`
 
-// stockTable creates half as many rows as there are products (%d), which belong to the variants of
-// a fifth of the products.
+// stockTable is the SQL for a stock table with one row for every two products (%d is the product
+// count). The rows refer to the variants of a fifth of the products.
 const stockTable = `
 	CREATE TABLE stock (id bigint PRIMARY KEY, variant_id bigint NOT NULL, quantity int NOT NULL DEFAULT 0);
 	INSERT INTO stock SELECT n, n %% (%[1]d / 5) + 1 FROM generate_series(1, %[1]d / 2) n;
@@ -76,8 +76,8 @@ type scenario struct {
 	measure func(context.Context, *shop) (metricValues, error)
 }
 
-// shop is a test database of products and a search index, which one benchmark scenario has to
-// itself for one round.
+// shop is a test database of products and its search index. Each scenario gets a new shop in each
+// round.
 type shop struct {
 	postgresSession
 	index
@@ -87,13 +87,13 @@ type shop struct {
 	enginePID int
 }
 
-// storeScenarios returns the columns of the report.
+// storeScenarios returns the store benchmark's scenarios, one for each column of the report.
 func (b *bench) storeScenarios() []scenario {
 	changes := []measureStep{(*shop).measureVariantUpdates, (*shop).measurePriceUpdate, (*shop).measureCategoryRename, (*shop).measurePeakMemory}
 	operations := []measureStep{(*shop).measureIdleCPU, (*shop).measureStoreWaitCommand, (*shop).measureSmallCategoryRename}
 	plain := b.kafkasyncIndexerStartFunc(storeSetup{delay: noDelay})
-	// Each bulk change starts from a freshly loaded index. Otherwise only the second would pay for
-	// merging away the documents that the first replaced.
+	// Reindex between the two bulk updates, so that each starts from a fresh index. Otherwise the
+	// second would be slowed by segment merges that purge the documents replaced by the first.
 	edits := scenario{"edits", b.measureIndexer(plain, (*shop).measureBulkUpdateBaseline, (*shop).measureLatencyDuringReindex, (*shop).measureLatencyDuringBulkUpdate)}
 	if b.o.shouldRunBenchmark(partBackground) {
 		return b.throttledReconcileScenarios()
@@ -148,7 +148,7 @@ func (b *bench) compareIndexers(ctx context.Context, engine *devstack.OpenSearch
 	sides := b.storeScenarios()
 	rounds := make([][]metricValues, len(sides))
 	for round := range b.o.rounds + 1 {
-		if round == 0 && b.o.shouldRunBenchmark(partBackground) { // a pass follows a whole initial load anyway
+		if round == 0 && b.o.shouldRunBenchmark(partBackground) { // the initial load is the warm-up
 			continue
 		}
 		for turn := range sides {
@@ -192,8 +192,8 @@ func (s *shop) withDatabase(ctx context.Context, measure func(context.Context, *
 	return measure(ctx, s)
 }
 
-// timeUpdateOfHalfThePrices changes half of all prices, so that they are above all others, and
-// returns how many seconds that took.
+// timeUpdateOfHalfThePrices raises the prices of half of the products above all other prices, and
+// returns the UPDATE's duration in seconds.
 func (s *shop) timeUpdateOfHalfThePrices(ctx context.Context) (float64, error) {
 	began := time.Now()
 	err := s.exec(ctx, fmt.Sprintf("UPDATE products SET price = price + 1000 WHERE id <= %d", s.products/2))
@@ -203,8 +203,8 @@ func (s *shop) timeUpdateOfHalfThePrices(ctx context.Context) (float64, error) {
 // indexer is a program that loads an index and keeps it current.
 type indexer struct {
 	began time.Time // when its first process was started
-	// main is the PID of the process that writes the documents, or 0 if unknown. The second PID is
-	// that of the kafkasync node or, for PGSync, of its Redis server.
+	// main is the PID of the process that writes the documents, or 0 if unknown. other is the PID
+	// of the kafkasync node or, for PGSync, of its Redis server.
 	main, other int
 	alive       func() error
 	end         func() error
@@ -261,8 +261,7 @@ func (s *shop) measurePeakMemory(_ context.Context, p *indexer, f metricValues) 
 func (s *shop) measureVariantUpdates(ctx context.Context, p *indexer, f metricValues) error {
 	var took []time.Duration
 	for n := range min(200, s.products/20) + 1 {
-		// Pause randomly, or every change would hit a polling program at the same point of its
-		// interval.
+		// Pause for a random time, so that the changes are not in phase with an indexer that polls.
 		if err := sleep(ctx, rand.N(150*time.Millisecond)); err != nil {
 			return err
 		}

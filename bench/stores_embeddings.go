@@ -47,8 +47,8 @@ func (b *bench) embeddingScenarios() []scenario {
 	}
 }
 
-// measureLoadWithVectors returns the measurement of an initial load; without vectors if dimensions
-// is 0.
+// measureLoadWithVectors returns a function that measures an initial load with embeddings, or
+// without them if dimensions is 0.
 func (b *bench) measureLoadWithVectors(dimensions int) func(context.Context, *shop) (metricValues, error) {
 	return func(ctx context.Context, s *shop) (metricValues, error) {
 		provider, setup := &devembed.Provider{Dimensions: dimensions}, storeSetup{delay: noDelay}

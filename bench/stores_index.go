@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// index is an index of OpenSearch, or an alias.
+// index identifies an OpenSearch index or alias. engine is the server's URL.
 type index struct{ engine, name string }
 
 // errNotFound means that an index or a document does not exist.
@@ -43,11 +43,11 @@ func (x index) sendRequest(ctx context.Context, method, path string, body []byte
 	return nil, fmt.Errorf("asking OpenSearch for %s %s%s: %w", method, x.name, path, err)
 }
 
-// remove deletes the index, or those behind the alias.
+// remove deletes all indexes whose names begin with x.name.
 func (x index) remove(ctx context.Context) error {
 	_, err := x.sendRequest(ctx, http.MethodDelete, "*", nil)
-	// after a reindex, the store may delete the previous index between the wildcard match and the
-	// deletion
+	// Retry once: after a reindex, the store may delete the old index just after OpenSearch has
+	// matched it with the wildcard.
 	if errors.Is(err, errNotFound) {
 		_, err = x.sendRequest(ctx, http.MethodDelete, "*", nil)
 	}
@@ -71,8 +71,8 @@ func (x index) count(ctx context.Context, query string) (int, error) {
 	return found.Count, err
 }
 
-// storeTimeout is how long an indexer may take for a change, or for its initial load, which is not
-// searchable until it is complete.
+// storeTimeout is how long an indexer may take to make a change, or its whole initial load,
+// searchable.
 const storeTimeout = 20 * time.Minute
 
 // pollUntilDone calls done until it reports true. Polling takes CPU from what is measured, so each
@@ -119,8 +119,8 @@ func (x index) countWrites(ctx context.Context) (int, error) {
 	return stats.All.Primaries.Indexing.Total, err
 }
 
-// bulkChange is a committed UPDATE, and the number of documents that will match a query once it is
-// indexed.
+// bulkChange describes a committed bulk UPDATE. The UPDATE is fully indexed once the given number
+// of documents match query.
 type bulkChange struct {
 	query        string
 	documents    int

@@ -108,8 +108,8 @@ const pgsyncSchema = `[{"database": %[1]q, "index": %[1]q, "nodes": {"table": "p
   {"table": "categories", "label": "category", "columns": ["name"], "relationship": {"type": "one_to_one", "variant": "scalar"}},
   {"table": "variants", "label": "skus", "columns": ["sku"], "relationship": {"type": "one_to_many", "variant": "scalar"}}]}}]`
 
-// startPGSync lets PGSync create its triggers and its slot, which is not measured, and starts it
-// with its own Redis.
+// startPGSync starts PGSync with its own Redis. It first runs PGSync's bootstrap, which creates the
+// triggers and the replication slot and is not timed.
 func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *indexer, err error) {
 	python, err := devstack.InstallPythonPackages(ctx, b.progress, peerPGSync, pgsyncPackages)
 	if err != nil {
@@ -133,7 +133,7 @@ func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *indexer, err error
 	file := filepath.Join(b.dir, s.name+".json")
 	command := func(program string, args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, filepath.Join(filepath.Dir(python), program), append(args, "--config", file)...)
-		// a clean environment, so that no user variable points it at another server
+		// Inherit no environment variables, which could point PGSync at another server.
 		cmd.Dir, cmd.Env = b.dir, env
 		return cmd
 	}

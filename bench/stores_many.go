@@ -43,7 +43,8 @@ const (
 	restartWrites  = ": documents written"
 )
 
-// settleTime is how long the work that follows a start may go on before the stores count as idle.
+// settleTime is how long the benchmark waits for startup work to end before it considers the stores
+// idle.
 const settleTime = 15 * time.Second
 
 // manyStoresSize is a number of stores, and the number of rows of each.
@@ -181,7 +182,7 @@ func (f *manyStores) measureSteadyState(ctx context.Context, got metricValues) e
 }
 
 func (f *manyStores) measureRowUpdateLatency(ctx context.Context, got metricValues) (err error) {
-	// Each edit goes to another store, because a store that has just loaded a row is faster.
+	// Edit a different store each time, because a store that has just loaded a row is faster.
 	var took []time.Duration
 	for n := range 21 {
 		store, text := n%f.stores, fmt.Sprintf("edit-%d.", n)

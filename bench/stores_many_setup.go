@@ -106,7 +106,8 @@ func (f *manyStores) createTables(ctx context.Context) error {
 	return nil
 }
 
-// searchIndexOfStore returns the alias of a store. No alias is a prefix of another store's indexes.
+// searchIndexOfStore returns the index alias of store i. The trailing "x" keeps one store's alias
+// (s1) from being a prefix of another store's index names (s10).
 func (f *manyStores) searchIndexOfStore(i int) index {
 	return index{f.engine, fmt.Sprintf("%s-s%dx", f.name, i)}
 }

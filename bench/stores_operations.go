@@ -234,7 +234,7 @@ func (s *shop) pauseThenReadSearchEngineUsage(ctx context.Context, p *indexer, p
 // engine. It changes a quarter of the prices. kafkasync sends each message twice, at once and again
 // after a delay, and the engine's work is measured for both.
 func (s *shop) measureRedeliveryCost(ctx context.Context, p *indexer, f metricValues) error {
-	// lets the engine merge the segments of the initial load
+	// The pause lets OpenSearch merge the segments of the initial load.
 	before, err := s.pauseThenReadSearchEngineUsage(ctx, p, shortDelay/2)
 	if err != nil {
 		return err

@@ -96,8 +96,8 @@ func (b *bench) timeStatement(ctx context.Context, s *shop, sql string) (time.Du
 
 // measureMaterializedView measures the database without kafkasync.
 func (b *bench) measureMaterializedView(ctx context.Context, s *shop, f metricValues) error {
-	// A concurrent refresh compares rows, and json has no equality operator. JIT would slow the
-	// query down.
+	// Use jsonb, because a concurrent refresh compares rows and json has no equality operator. Turn
+	// off JIT, which would slow the query down.
 	view := strings.Replace(shopQuery, "json_agg", "jsonb_agg", 1)
 	if err := s.exec(ctx, "SET jit = off; "+fmt.Sprintf(copyTable, "inserted")+
 		"; CREATE MATERIALIZED VIEW refreshed AS "+view+"; CREATE UNIQUE INDEX ON refreshed (id); ANALYZE refreshed"); err != nil {
@@ -179,15 +179,13 @@ func (s *shop) measureSingleSKUUpdates(ctx context.Context, await func(product i
 	return milliseconds(percentile(updates, 50)), waits, nil
 }
 
-// awaitMatchingRowsInTarget waits until the products from 1 to last satisfy a condition in the
-// target. It counts the rows only once the last one has arrived, because a count takes CPU from the
-// store.
+// awaitMatchingRowsInTarget waits until products 1 to last satisfy a condition in the target table.
+// It counts the rows only after the last product has arrived, to leave the CPU to the store.
 func (s *shop) awaitMatchingRowsInTarget(ctx context.Context, p *indexer, condition string, last int) error {
 	return s.pollUntilQueryTrue(ctx, p, 50*time.Millisecond, fmt.Sprintf(`SELECT CASE WHEN EXISTS (SELECT FROM stored WHERE id = $1::bigint AND %s)
 		THEN (SELECT count(*) FROM stored WHERE %[1]s) = $1 ELSE false END`, condition), last)
 }
 
-// pollUntilQueryTrue polls until a query returns true.
 func (s *shop) pollUntilQueryTrue(ctx context.Context, p *indexer, interval time.Duration, sql string, args ...any) error {
 	return pollEvery(ctx, interval, func() (done bool, err error) {
 		if err := s.conn.QueryRow(ctx, sql, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&done); err != nil {

@@ -19,9 +19,9 @@ type cpuUsage struct {
 // readCPUUsage reads the CPU usage of the machine, and of the process self and its descendants,
 // from /proc. cores is 0 if /proc cannot be read.
 func readCPUUsage(proc fs.FS, self int) (u cpuUsage) {
-	text, _ := fs.ReadFile(proc, "stat") // on error, the summary omits this line
+	text, _ := fs.ReadFile(proc, "stat") // on error, the demo's summary omits the CPU usage
 	for line := range strings.Lines(string(text)) {
-		// The name, then user, nice, system, idle, iowait, irq, softirq and steal.
+		// The fields are the core's name, user, nice, system, idle, iowait, irq, softirq and steal.
 		if f := strings.Fields(line); len(f) > 8 && strings.HasPrefix(f[0], "cpu") && f[0] != "cpu" {
 			u.cores, u.all, u.busy = u.cores+1, u.all+sum(f[1:9]), u.busy+sum(f[1:4])+sum(f[6:9])
 		}

@@ -14,8 +14,8 @@ const onStock = 200
 // in the database shop.
 type database interface {
 	info() dbInfo
-	// execChange runs a statement that inserts or updates rows of products, as one transaction. It
-	// reads from the table which rows have changed.
+	// execChange runs a statement that inserts or updates products, as one transaction. It queries
+	// the table to find out which rows have changed.
 	execChange(ctx context.Context, sql string) (*change, error)
 	// query runs a statement, and returns its rows as text. NULL is "".
 	query(ctx context.Context, sql string) ([][]string, error)
@@ -28,13 +28,13 @@ type database interface {
 // dbInfo describes a database, for the output and for the nodes' config file.
 type dbInfo struct {
 	version, addr string
-	source        []string // the lines below source:
+	source        []string // the config file's lines under the key "source"
 	schema        string   // the tables' schema in the config file
 	skus          string   // the aggregate that collects v.sku into a JSON array
 	shell         string   // the command that opens a client
 }
 
-// databaseKind is a database system.
+// databaseKind describes a database system: Postgres, MySQL or MariaDB.
 type databaseKind struct {
 	name          string
 	component     devstack.Component
@@ -44,7 +44,6 @@ type databaseKind struct {
 	seconds       bool // its binlog has commit times in whole seconds
 }
 
-// databaseKindByName returns the kind of that name.
 func databaseKindByName(source string) (databaseKind, error) {
 	switch source {
 	case "", "postgres":
@@ -63,7 +62,7 @@ func databaseKindByName(source string) (databaseKind, error) {
 type change struct {
 	sql  string
 	tag  string          // the client's response, such as "UPDATE 1000"
-	rows map[string]bool // the payloads of the changed rows
+	rows map[string]bool // the changed rows, as Kafka message values such as {"id":7}
 	// the end positions of the WAL or binlog before and after the transaction
 	from, to uint64
 }

@@ -55,7 +55,7 @@ type demo struct {
 	bulk     *change
 	killed   *devstack.Program // the leader that was killed
 	failover time.Duration     // from the kill until the first message from another node
-	stored   storeComparison   // the store at the end
+	stored   storeComparison   // the final comparison of the store with the tables
 }
 
 // Run runs the demo. It returns nil if the messages of all changed rows arrived; with
@@ -126,7 +126,7 @@ func (d *demo) runDemoStepsWithConsumer(ctx context.Context) error {
 	return err
 }
 
-// errDone is the cause with which the consumer ends after the last scene.
+// errDone is the cancellation cause that stops the Kafka consumer after the demo's last step.
 var errDone = errors.New("the demo is over")
 
 func (d *demo) runDemoSteps(ctx context.Context, startConsumer func()) error {

@@ -20,8 +20,8 @@ type messageLog struct {
 
 	mu                     sync.Mutex
 	arrivals               map[uint64]*receivedTransaction // by commit position
-	messages               int                             // instant messages, excluding the backfill's
-	delayMessages          int                             // their delay messages
+	messages               int                             // excludes backfills and redeliveries
+	delayMessages          int                             // delayed redeliveries of those messages
 	newest                 map[string]*rowSeqs             // by payload
 	rowsAwaitingRedelivery int                             // rows whose newest message has no delay message yet
 	existing               backfillMessages
@@ -39,7 +39,7 @@ type rowSeqs struct{ instant, delayMessage int64 }
 type backfillMessages struct {
 	rows  map[string]bool // by payload
 	first []receivedMessage
-	swept bool // the last message of the backfill has arrived
+	swept bool // the backfill's final message (the sweep) has arrived
 }
 
 // receivedTransaction holds the messages of one transaction.
@@ -108,7 +108,7 @@ func (l *messageLog) addBackfillMessage(m receivedMessage) {
 	defer l.mu.Unlock()
 	e := &l.existing
 	if m.Sweep != 0 {
-		e.swept = true // a sweep has no delay message
+		e.swept = true // a sweep ends the backfill, and is never redelivered
 		return
 	}
 	l.updatePendingRedeliveryCount(&m.Message)
@@ -150,8 +150,7 @@ func (l *messageLog) failoverTime() time.Time {
 // sends a second copy of each message after a delay. A row is counted from the arrival of its
 // newest message until the arrival of that message's second copy.
 //
-// Messages for which no second copy is announced are ignored. Most backfill messages are of this
-// kind.
+// It ignores messages without a redelivery delay, which include most backfill messages.
 func (l *messageLog) updatePendingRedeliveryCount(m *kafkasync.Message) {
 	if m.Delay == 0 && m.Delayed == 0 {
 		return

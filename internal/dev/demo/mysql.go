@@ -168,7 +168,7 @@ func (m *mysql) readProducts(ctx context.Context) (map[string]string, error) {
 	return byID, err
 }
 
-// nextTransactionNumber returns the number of the next transaction.
+// nextTransactionNumber returns the GTID sequence number that the next transaction will get.
 func (m *mysql) nextTransactionNumber(ctx context.Context) (uint64, error) {
 	executed, err := m.server.ExecutedGTIDs(ctx)
 	if err != nil {

@@ -127,7 +127,7 @@ func (c *change) readChangedRows(ctx context.Context, tx pgx.Tx, affected int64)
 }
 
 func (p *postgres) query(ctx context.Context, sql string) ([][]string, error) {
-	// returns all values as text
+	// The simple protocol returns all values as text.
 	rows, err := p.app.Query(ctx, sql, pgx.QueryExecModeSimpleProtocol)
 	if err != nil {
 		return nil, err
@@ -140,7 +140,6 @@ func (p *postgres) query(ctx context.Context, sql string) ([][]string, error) {
 	})
 }
 
-// walInsertPosition returns the WAL insert position.
 func walInsertPosition(ctx context.Context, conn *pgx.Conn) (uint64, error) {
 	var lsn string
 	if err := conn.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&lsn); err != nil {
@@ -149,7 +148,7 @@ func walInsertPosition(ctx context.Context, conn *pgx.Conn) (uint64, error) {
 	return parseLSN(lsn)
 }
 
-// logPositionPublishedUpTo returns the position that is confirmed to Postgres.
+// logPositionPublishedUpTo returns the replication slot's confirmed_flush_lsn.
 func (p *postgres) logPositionPublishedUpTo(ctx context.Context, _ string) (uint64, error) {
 	var lsn string
 	err := p.app.QueryRow(ctx, "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = 'kafkasync_shop'").Scan(&lsn)

@@ -42,10 +42,9 @@ func (d *demo) showInitialLoad(ctx context.Context, startConsumer func()) error 
 	if err := d.awaitInitialLoad(ctx); err != nil {
 		return err
 	}
-	return d.awaitRedeliveries(ctx) // their delay messages would disturb the next measurements
+	return d.awaitRedeliveries(ctx) // pending redeliveries would disturb the next measurements
 }
 
-// insertOneRow inserts one row.
 func (d *demo) insertOneRow(ctx context.Context) error {
 	d.screen.printTitle("One row")
 	c, err := d.execAndPrint(ctx, "INSERT INTO products (name) VALUES ('the first change')")
@@ -75,7 +74,7 @@ func (d *demo) bulkUpdate(ctx context.Context) error {
 	return d.screen.err
 }
 
-// showDelayedRedeliveries waits for the delay messages, and prints the first ones.
+// showDelayedRedeliveries waits for the delayed second copy of each message, and prints a few.
 func (d *demo) showDelayedRedeliveries(ctx context.Context) error {
 	d.screen.printTitle(fmt.Sprintf("Delay messages: each id is sent again after %s, to repair a consumer's missed or stale writes", delay))
 	if err := d.awaitRedeliveries(ctx); err != nil {
@@ -136,7 +135,7 @@ func (d *demo) killLeader(ctx context.Context) error {
 	if err := d.awaitBulkUpdatePartlyPublished(ctx, before); err != nil {
 		return err
 	}
-	// Ask for the leader only now: on a very busy machine it may change without a kill.
+	// Look up the leader just before the kill: on a very busy machine, leadership may have moved.
 	leader, held, err := d.stack.awaitLeader(ctx)
 	if err != nil {
 		return err
@@ -219,7 +218,6 @@ func (d *demo) awaitRedeliveriesAfterLeaderKill(ctx context.Context) error {
 	return d.screen.err
 }
 
-// restartKilledNode restarts the killed node.
 func (d *demo) restartKilledNode(ctx context.Context) error {
 	began := time.Now()
 	if err := d.killed.Start(ctx); err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// screen prints lines until the first error, which it keeps. It uses colours only on a
-// terminal, and only if NO_COLOR is not set.
+// screen prints the demo's output. After a write error, it keeps the error and prints nothing more.
+// It uses colours only on a terminal, and only if NO_COLOR is not set.
 type screen struct {
 	out    io.Writer
 	colour bool
@@ -51,7 +51,7 @@ func (s *screen) printWaiting(format string, args ...any) {
 // printTitle prints the title of a scene.
 func (s *screen) printTitle(text string) { s.line("\n%s", s.bold(text)) }
 
-// printRemark prints a remark.
+// printRemark prints a dimmed line.
 func (s *screen) printRemark(format string, args ...any) {
 	s.line("%s", s.dim(fmt.Sprintf(format, args...)))
 }
@@ -82,7 +82,7 @@ func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%.1f s", d.Seconds())
 }
 
-// printSummary prints the figures, and returns an error if a row is missing or wrong.
+// printSummary prints the demo's results, and returns an error if a row is missing or wrong.
 func (d *demo) printSummary() error {
 	total := d.ledger.tallyDeliveryOf(d.changes...)
 	d.screen.printTitle("Summary")

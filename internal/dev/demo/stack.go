@@ -73,7 +73,6 @@ func startStack(ctx context.Context, cfg Config, k databaseKind, t targetKind) (
 	return s, nil
 }
 
-// documentQuerySQL returns the query of the store.
 func (s *stack) documentQuerySQL() string { return fmt.Sprintf(storeQuery, s.db.info().skus) }
 
 func (s *stack) brokers() string { return strings.Join(s.kafka.ListenAddrs(), ",") }
@@ -97,7 +96,7 @@ func (s *stack) consume(ctx context.Context, l *messageLog) error {
 		func(m kafkasync.Message) error { return l.add(m) })
 }
 
-// withLogTails adds the end of the processes' logs to an error that they may have caused.
+// withLogTails appends the last log lines of the nodes and of the store process to err.
 func (s *stack) withLogTails(err error) error {
 	if s.nodes == nil {
 		return err // if the nodes did not start, the error already contains their log
@@ -111,7 +110,7 @@ func (s *stack) withLogTails(err error) error {
 	return err
 }
 
-// close stops everything, the processes of kafkasync first.
+// close stops the kafkasync processes, and then the servers.
 func (s *stack) close() error {
 	var errs []error
 	for _, programs := range []*devstack.Programs{s.stores, s.nodes} {

@@ -35,8 +35,8 @@ const relatedTables = `
 // categories is the number of categories.
 const categories = 100
 
-// storeTimeout replaces stallTimeout while the demo waits for the store, which may first have to
-// handle many messages that change no document.
+// storeTimeout is how long the demo waits for the store to make progress. It exceeds stallTimeout
+// because the store may first have to handle many messages that change no document.
 const storeTimeout = 3 * time.Minute
 
 // document is a product as the store holds it.
@@ -47,7 +47,7 @@ type document struct {
 	SKUs     []string
 }
 
-// matchesJSON reports whether a body is this document.
+// matchesJSON reports whether the JSON in body equals d.
 func (d document) matchesJSON(body []byte) bool {
 	var got document
 	if json.Unmarshal(body, &got) != nil {
@@ -57,8 +57,8 @@ func (d document) matchesJSON(body []byte) bool {
 	return got.Name == d.Name && got.Price == d.Price && got.Category == d.Category && slices.Equal(got.SKUs, d.SKUs)
 }
 
-// expectedDocuments returns the expected documents by ID. It uses neither the store's query nor its
-// code.
+// expectedDocuments builds the expected documents by ID from the tables, independently of the
+// store's query and code.
 func expectedDocuments(ctx context.Context, db database) (map[string]document, error) {
 	rows, err := db.query(ctx, `SELECT p.id, p.name, p.price, c.name, v.sku
 		FROM products p LEFT JOIN categories c ON c.id = p.category_id LEFT JOIN variants v ON v.product_id = p.id`)
@@ -80,14 +80,14 @@ func expectedDocuments(ctx context.Context, db database) (map[string]document, e
 	return all, nil
 }
 
-// storeComparison is the result of comparing the store with the join.
+// storeComparison is the result of comparing the store's documents with the source tables.
 type storeComparison struct {
 	rows  int // the number of products
 	wrong int // the number of products whose document is missing or differs
 	held  int // the number of documents in the store
 }
 
-// checkStoreMatchesTables returns nil if the store equals the join.
+// checkStoreMatchesTables returns an error if a document is missing, wrong or surplus.
 func (c storeComparison) checkStoreMatchesTables() error {
 	if c.wrong > 0 || c.held != c.rows {
 		return fmt.Errorf("the store has %s documents for %s products, and %s are missing or differ from the tables",
@@ -126,7 +126,6 @@ func awaitEqualDocuments(ctx context.Context, scr *screen, t target, want map[st
 	return c, nil
 }
 
-// compareStoreWithTables compares the store with the tables as they are now.
 func (d *demo) compareStoreWithTables(ctx context.Context) (storeComparison, error) {
 	want, err := expectedDocuments(ctx, d.stack.db)
 	if err != nil {
@@ -167,8 +166,8 @@ func (d *demo) awaitInitialLoad(ctx context.Context) error {
 	return d.screen.err
 }
 
-// showUpdatesToJoinedTables changes the two tables that the documents are joined with, shows a
-// document before and after, and compares all of them.
+// showUpdatesToJoinedTables changes the categories and variants tables, and prints an affected
+// document before and after. It also compares all documents with the tables.
 func (d *demo) showUpdatesToJoinedTables(ctx context.Context) (err error) {
 	d.screen.printTitle("The store stays in sync with all three tables of its query")
 	const product, category = onStock, onStock%categories + 1

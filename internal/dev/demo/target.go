@@ -18,7 +18,7 @@ import (
 // does.
 type target interface {
 	info() targetInfo
-	// get returns those of these documents that exist.
+	// get returns the documents with the given IDs, and omits missing ones.
 	get(ctx context.Context, ids []string) (map[string][]byte, error)
 	count(ctx context.Context) (int, error)
 	Close() error
@@ -31,7 +31,7 @@ type targetInfo struct {
 	read       string // the command that prints a document, once an ID is appended
 }
 
-// targetKind is a kind of target.
+// targetKind says how to install and start a target server: Redis or OpenSearch.
 type targetKind struct {
 	name      string
 	component devstack.Component

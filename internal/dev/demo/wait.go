@@ -48,8 +48,8 @@ func sendJSONRequest(ctx context.Context, method, url string, body io.Reader, re
 	return json.NewDecoder(resp.Body).Decode(response)
 }
 
-// pollUntil calls ask until it returns done. It returns false if progress does not change for
-// stallTimeout.
+// pollUntil calls ask until it reports done. It returns false if the progress value from ask stays
+// the same for stallTimeout.
 func pollUntil(ctx context.Context, ask func() (done bool, progress int)) (bool, error) {
 	return pollUntilDoneOrStalled(ctx, stallTimeout, 2*time.Millisecond, ask)
 }

@@ -20,7 +20,7 @@ func aptInstall(ctx context.Context, log io.Writer, packages ...string) error {
 	if err := aptGet(ctx, install...); err == nil {
 		return nil
 	}
-	// There is no package list yet, or the mirror no longer has the versions in it.
+	// The package list may be missing or outdated, so update it and retry.
 	if err := aptGet(ctx, "update"); err != nil {
 		return err
 	}

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 )
 
-// InstallCondaProgram installs a package of conda-forge, and returns the path of the program that
-// has its name.
+// InstallCondaProgram installs a conda-forge package, and returns the path of its program with the
+// same name.
 func InstallCondaProgram(ctx context.Context, log io.Writer, name, version string) (string, error) {
 	cache, err := cacheDir()
 	if err != nil {

@@ -61,7 +61,7 @@ func (t unpackedPackageDir) firstGlobMatch(patterns ...string) (string, error) {
 type debianPackages struct {
 	release string   // the code name of a Debian release
 	with    []string // packages to unpack with their dependencies
-	// packages to unpack without dependencies, because only single files of them are used
+	// packages to unpack without their dependencies, because only a few of their files are used
 	alone []string
 }
 
@@ -126,7 +126,7 @@ func newPrivateApt(ctx context.Context, dir, release string) (*privateApt, error
 		}
 	}
 	source := "deb "
-	// This file also holds the keys of older releases.
+	// This keyring also has the signing keys of older Debian releases.
 	if keys := "/usr/share/keyrings/debian-archive-keyring.gpg"; exists(keys) {
 		source += "[signed-by=" + keys + "] "
 	}
@@ -201,8 +201,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// prometheusPackageDir holds the Prometheus package of this machine's Debian release. Its programs
-// need no other package.
+// prometheusPackageDir returns the directory into which Prometheus is unpacked. The package is from
+// this machine's Debian release, so its programs need no other package.
 func prometheusPackageDir() (unpackedPackageDir, error) {
 	cache, err := cacheDir()
 	return unpackedPackageDir{filepath.Join(cache, "prometheus-debian")}, err

@@ -38,7 +38,7 @@ const (
 	ComponentPgBouncer Component = "pgbouncer" // the connection pooler
 	// ComponentMySQL is Debian's newest MySQL, unpacked into the cache directory.
 	ComponentMySQL   Component = "mysql"
-	ComponentMariaDB Component = "mariadb" // Debian 12's (10.11), unpacked in the same way
+	ComponentMariaDB Component = "mariadb" // version 10.11 from Debian 12, unpacked like MySQL
 	ComponentSystemd Component = "systemd" // for systemd-analyze; no service is started
 	ComponentRedis   Component = "redis"   // Debian's package of the server
 	// ComponentRuby includes Rails, Puma, the ActiveRecord drivers and the C library of the rdkafka
@@ -124,14 +124,13 @@ func installOnce(ctx context.Context, installed func() bool, install func() erro
 		return err
 	}
 	defer unlock()
-	if installed() { // by the process that held the lock before
+	if installed() { // another process installed it while we waited for the lock
 		return nil
 	}
 	return install()
 }
 
-// logInstalling logs what is being installed. It ignores errors, because the installation does not
-// depend on the log.
+// logInstalling logs what is being installed, and ignores write errors.
 func logInstalling(log io.Writer, format string, args ...any) {
 	_, _ = fmt.Fprintf(log, "installing "+format+"\n", args...)
 }
@@ -148,7 +147,7 @@ func createDirAtomically(dir string, build func(work, staged string) error) (err
 	if err := build(work, staged); err != nil {
 		return err
 	}
-	// another process may have been first
+	// ErrExist means that another process created dir first.
 	if err := os.Rename(staged, dir); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("moving the folder into place: %w", err)
 	}

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 )
 
-// elasticsearchJava is the Java version that runs all releases: 9 needs at least this version, and
-// 8.15 needs the security manager, which Java 24 has disabled.
+// elasticsearchJava is a Java version that runs all tested Elasticsearch releases. Release 9 needs
+// at least Java 21, and 8.15 needs the security manager, which Java 24 has disabled.
 const elasticsearchJava = "21"
 
 // elasticsearchReleases returns the full versions by their short names.

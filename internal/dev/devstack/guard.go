@@ -25,13 +25,13 @@ fi
 [ -z "$folder" ] || rm -rf -- "$folder"
 `
 
-// wrapScript writes its own PID to the guard's pipe and then execs the server, so the guard knows
-// the PID before the server runs.
+// wrapScript writes its own PID to the cleanup process's pipe and then execs the server, so the
+// cleanup process knows the PID before the server runs.
 const wrapScript = `echo $$ >&3; exec 3>&-; exec "$@"`
 
-// cleanupProcess is a process that outlives this one until it has stopped a server. A parent-death
-// signal would not be enough: only Linux has it, it is sent when the parent thread exits rather
-// than the process, and it removes no directory.
+// cleanupProcess is a child process that stops a server and removes its temporary directory, even
+// if this process is killed. A parent-death signal would not be enough: only Linux has it, it is
+// sent when the parent thread exits rather than the process, and it removes no directory.
 type cleanupProcess struct {
 	cmd  *exec.Cmd
 	pipe *os.File

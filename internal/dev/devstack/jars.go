@@ -24,8 +24,8 @@ func kafkaJarsDir() (string, error) {
 	return filepath.Join(cache, "kafka-"+kafkaVersion), nil
 }
 
-// The files of the startup cache, in a directory next to the jars. They halve the CPU time that a
-// new server needs.
+// The files of Kafka's startup cache, a directory next to the jars. They halve the CPU time needed
+// to start a new broker.
 const (
 	// The JVM's class data sharing archive. Java ignores an archive of another version, and some
 	// versions write none.

@@ -39,7 +39,7 @@ type Kafka struct {
 	libs       string
 	port       int
 	controller int
-	behind     []int // for each front, the port to which the proxy must connect
+	behind     []int // for each proxy in cfg.Fronts, the broker port that it must connect to
 }
 
 //go:embed kafka.log4j2.properties
@@ -76,8 +76,7 @@ func startKafka(ctx context.Context, libs string, cfg KafkaConfig) (*Kafka, erro
 	return k, nil
 }
 
-// configureAndStartOnFreePorts starts the server on free ports, and on others if another process
-// took one meanwhile.
+// configureAndStartOnFreePorts retries with other ports if another process takes one first.
 func (k *Kafka) configureAndStartOnFreePorts(ctx context.Context) error {
 	if err := os.WriteFile(k.filePath("log4j2.properties"), kafkaLogging, 0o644); err != nil {
 		return fmt.Errorf("configuring Kafka: %w", err)
@@ -156,7 +155,8 @@ func (k *Kafka) formatStorage(ctx context.Context) error {
 	}
 	first, err := os.ReadFile(filepath.Join(kafkaStartupCacheDir(k.libs), kafkaBootstrap))
 	if errors.Is(err, os.ErrNotExist) {
-		// One argument, because 1 in 64 IDs starts with "-" and would be parsed as an option.
+		// Pass --cluster-id=ID as one argument: 1 in 64 IDs starts with "-" and would otherwise be
+		// parsed as an option.
 		line := k.javaCommand(append(quickStartJVMOptions(), "kafka.tools.StorageTool", "format", "--cluster-id="+randomKafkaUUID(), "-c", k.filePath("server.properties"))...)
 		err = run(ctx, k.dir, line...)
 	} else if err == nil {

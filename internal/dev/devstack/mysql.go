@@ -68,7 +68,7 @@ func newMySQL(f mysqlFlavour, cfg MySQLConfig) (*MySQL, error) {
 	if err != nil {
 		return nil, err
 	}
-	inst, err := newServerInstance(f.name, cfg.Dir, "KILL") // its redo log recovers it after a kill
+	inst, err := newServerInstance(f.name, cfg.Dir, "KILL") // the redo log makes SIGKILL safe
 	if err != nil {
 		return nil, err
 	}
@@ -102,8 +102,8 @@ func (m *MySQL) startOnFreePort(ctx context.Context) error {
 	})
 }
 
-// initDataDir creates the data directory. It copies the one from the installation, unless
-// the settings need another layout.
+// initDataDir copies the data directory that was prepared at installation. If the settings change
+// the on-disk layout, it initializes a new one instead.
 func (m *MySQL) initDataDir(ctx context.Context) error {
 	var layout []string
 	for _, name := range []string{"lower_case_table_names", "innodb_page_size", "innodb_data_file_path", "innodb_undo_tablespaces"} {
@@ -124,7 +124,7 @@ func (m *MySQL) initDataDir(ctx context.Context) error {
 	return nil
 }
 
-// configure writes my.cnf, which also names the port.
+// configure writes my.cnf.
 func (m *MySQL) configure() error {
 	settings := map[string]string{
 		"bind_address": "127.0.0.1",
@@ -140,7 +140,7 @@ func (m *MySQL) configure() error {
 		"binlog_row_image":    "FULL",
 		"binlog_row_metadata": "FULL",
 		"sync_binlog":         "0",
-		// with 0, a kill would lose transactions that the binlog has
+		// with 0, killing the server would lose InnoDB commits that are already in the binlog
 		"innodb_flush_log_at_trx_commit": "2",
 		"character_set_server":           "utf8mb4",
 		"default_time_zone":              "+00:00",
@@ -224,9 +224,9 @@ func (m *MySQL) Start(ctx context.Context) error {
 	return proc.awaitReady(ctx, func(context.Context) bool { return m.isReady() })
 }
 
-// isReady reports whether the server executes statements. It reads the server's output, because a
-// connection could reach another process that has taken the port. A Galera node logs a second line
-// when it has joined the cluster, and answers with error 1047 until then.
+// isReady reports whether the server executes statements. It reads the server's log, because a test
+// connection could reach another process that has taken the port. A Galera node must also have
+// logged that it joined the cluster; until then, it answers with error 1047.
 func (m *MySQL) isReady() bool {
 	m.mu.Lock()
 	galera := m.cfg.Settings["wsrep_on"] == "ON"

@@ -32,8 +32,8 @@ func (m *MySQL) ClientCommandLine(database string) ([]string, error) {
 	return m.tree.command(program, "--no-defaults", "-h", "127.0.0.1", "-P", strconv.Itoa(m.port), "-u", "root", "-D", database)
 }
 
-// Connect opens a connection as root to a database, "" for none. It allows several
-// statements in one text. ctx limits only the connecting.
+// Connect opens a connection as root to a database, "" for none. The connection allows
+// multi-statement queries. ctx applies only while connecting.
 func (m *MySQL) Connect(ctx context.Context, database string) (*client.Conn, error) {
 	return m.ConnectAs(ctx, "root", m.cfg.Password, database)
 }
@@ -132,7 +132,8 @@ func (m *MySQL) CreateDatabase(ctx context.Context, name string) error {
 
 // DropDatabase closes all connections that use a database, and drops it.
 func (m *MySQL) DropDatabase(ctx context.Context, name string) error {
-	// MySQL's information_schema.processlist fails while any running statement has an emoji.
+	// Avoid information_schema.processlist: on MySQL, it fails while any running statement contains
+	// an emoji.
 	users, err := m.Query(ctx, "", "SHOW PROCESSLIST")
 	if err != nil {
 		return fmt.Errorf("dropping database %s: %w", name, err)
@@ -154,9 +155,9 @@ func (m *MySQL) DropDatabase(ctx context.Context, name string) error {
 	return nil
 }
 
-// CreateUser creates a user who may connect from anywhere and has no privileges yet.
-// The plugin checks the password: caching_sha2_password, or with MariaDB
-// mysql_native_password or ed25519.
+// CreateUser creates a user who may connect from anywhere and has no privileges yet. plugin is the
+// authentication plugin: caching_sha2_password on MySQL, mysql_native_password or ed25519 on
+// MariaDB.
 func (m *MySQL) CreateUser(ctx context.Context, name, plugin, password string) error {
 	sql := fmt.Sprintf(m.flavour.dialect.createUser, quoteLiteral(name), plugin, quoteLiteral(password))
 	if err := m.Exec(ctx, "", sql); err != nil {

@@ -37,7 +37,7 @@ type mysqlDialect struct {
 	semiSource  string // the prefix of the variables of a semi-synchronous primary
 	semiReplica string // the prefix of the variables of a semi-synchronous replica
 	semiClients string // the status variable with the number of semi-synchronous replicas
-	// the variable that makes the server read-only; that of MySQL also applies to root
+	// the variable that makes the server read-only; on MySQL, it also applies to root
 	readOnly     string
 	waitExecuted string // a query that returns 1 once the server has executed a set of GTIDs
 }
@@ -109,8 +109,8 @@ func flavourMariaDB() mysqlFlavour {
 	}
 }
 
-// createMySQLDataDir creates a data directory of MySQL. It takes two seconds, most of them for the
-// tables of mysql and sys.
+// createMySQLDataDir initializes a MySQL data directory. That takes two seconds, mostly to create
+// the mysql and sys schemas.
 func createMySQLDataDir(ctx context.Context, tree unpackedPackageDir, data string, settings []string) error {
 	// A small redo log keeps the directory cheap to copy for every server.
 	args := append(mysqldDirectoryArgs(tree, data, "--no-defaults"), "--initialize-insecure", "--innodb-redo-log-capacity=8M", "--auto-generate-certs=OFF", "--mysqlx=OFF")
@@ -167,7 +167,7 @@ func mysqldDirectoryArgs(tree unpackedPackageDir, data, defaults string) []strin
 		"--plugin-dir=" + tree.filePath("usr/lib/mysql/plugin"), "--datadir=" + data,
 	}
 	if os.Geteuid() == 0 {
-		args = append(args, "--user=root") // without this option it refuses to run as root
+		args = append(args, "--user=root") // without this option, the server refuses to run as root
 	}
 	return args
 }

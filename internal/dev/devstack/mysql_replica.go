@@ -134,8 +134,8 @@ func (m *MySQL) WaitExecuted(ctx context.Context, gtids string) error {
 	})
 }
 
-// Promote makes a replica a primary that accepts writes, once it has executed all transactions that
-// it has received; its primary may be down. It keeps its port, so clients must list both servers.
+// Promote makes a replica a writable primary, once it has executed all transactions that it has
+// received. The old primary may be down. The replica keeps its port, so clients must list both.
 func (m *MySQL) Promote(ctx context.Context) error {
 	dialect := m.flavour.dialect
 	if err := m.Exec(ctx, "", dialect.stop+" IO_THREAD"); err != nil {
@@ -150,7 +150,8 @@ func (m *MySQL) Promote(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("promoting the replica: %w", err)
 	}
-	// Not WaitExecuted, which would fail because the primary is down.
+	// WaitExecuted cannot be used here: it would report the replication error if the primary is
+	// down.
 	err = m.waitFor(ctx, "promoting the replica: waiting for it to execute "+received, func(conn *client.Conn) (bool, error) {
 		result, err := conn.Execute(fmt.Sprintf(dialect.waitExecuted, quoteLiteral(received)))
 		if err != nil {

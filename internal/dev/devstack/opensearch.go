@@ -14,19 +14,19 @@ import (
 
 const (
 	openSearchVersion = "3.5.0"
-	// nobody is the UID that the server runs as, because it refuses to run as root.
+	// nobody is the UID under which root runs OpenSearch, which refuses to run as root.
 	nobody = 65534
-	// quickSearch enables only the JVM's C1 compiler: the server starts faster, and tests are too
-	// short to gain from C2.
+	// quickSearch holds the JVM options for a fast start of OpenSearch. It enables only the C1
+	// compiler, because tests are too short to gain from C2.
 	quickSearch = "-Xms512m -Xmx512m -XX:TieredStopAtLevel=1"
 )
 
-// searchEngine is what differs between OpenSearch and Elasticsearch. Its directories are relative
-// to searchEngineInstallDir.
+// searchEngine holds the differences between OpenSearch and Elasticsearch. Its directories are
+// relative to searchEngineInstallDir.
 type searchEngine struct {
 	name     string // in lower case, also the name of its program and of its config file
-	prefix   string // of its environment variables
-	dirName  string // exists once it is installed
+	prefix   string // the prefix of its environment variables
+	dirName  string // the installation directory; exists only once installed
 	home     string // contains bin and config
 	jvm      string // the conda-forge environment that provides its Java
 	settings string // in addition to the common settings
@@ -157,7 +157,7 @@ func (s *OpenSearch) Start(ctx context.Context) error {
 	e := s.engine
 	c := command{line: []string{
 		"env", "HOME=" + s.dir, e.prefix + "_PATH_CONF=" + filepath.Join(s.dir, "config"), e.prefix + "_JAVA_OPTS=" + s.java,
-		// otherwise each start leaves a directory in the system's tmp
+		// without this, each start would leave a directory behind in the system's temp directory
 		e.prefix + "_TMPDIR=" + filepath.Join(s.dir, "tmp"),
 		e.prefix + "_JAVA_HOME=" + filepath.Join(s.cache, e.jvm, "lib", "jvm"), filepath.Join(s.cache, e.home, "bin", strings.ToLower(e.name)),
 	}}
@@ -187,8 +187,9 @@ func (s *OpenSearch) isReady(ctx context.Context) bool {
 // URL returns the server's address; it stays the same after a restart.
 func (s *OpenSearch) URL() string { return "http://" + loopbackHostPort(s.port) }
 
-// Kill ends the server with SIGKILL. From Elasticsearch 8 on, the server is a child of the launcher
-// and must be killed too, or it would write to its directory during a clean shutdown.
+// Kill ends the server with SIGKILL. From Elasticsearch 8 on, a launcher runs the server as a child
+// process. Kill also kills that child, which would otherwise shut down cleanly and keep writing to
+// its directory.
 func (s *OpenSearch) Kill() error { return s.kill() }
 
 // Close kills the server and removes its directory.

@@ -10,7 +10,7 @@ import (
 )
 
 // packagesDir returns the cache directory for a package list. The name includes a hash of the list,
-// so other versions get another directory.
+// so a changed list gets a new directory.
 func packagesDir(name string, list []byte) (string, error) {
 	cache, err := cacheDir()
 	if err != nil {
@@ -20,8 +20,8 @@ func packagesDir(name string, list []byte) (string, error) {
 }
 
 // InstallPythonPackages installs the packages of a requirements.txt, which must also list all of
-// their dependencies. It returns the path of a Python that has them. name becomes part of the name
-// of their directory in the cache.
+// their dependencies, into a virtual environment. It returns the path of that environment's Python.
+// name is the prefix of the environment's directory in the cache.
 func InstallPythonPackages(ctx context.Context, log io.Writer, name string, requirements []byte) (python string, err error) {
 	dir, err := packagesDir(name, requirements)
 	if err != nil {
@@ -49,8 +49,8 @@ func pythonPackagesInstalled(dir string) bool {
 	return exists(filepath.Join(dir, pythonList)) && exists(filepath.Join(dir, "bin", "python"))
 }
 
-// pipInstallInVirtualEnv installs packages with pip. They embed the path of their directory, so it
-// cannot be renamed afterwards.
+// pipInstallInVirtualEnv installs packages directly into dir. The installed files embed that path,
+// so the directory cannot be built elsewhere and then renamed.
 func pipInstallInVirtualEnv(ctx context.Context, log io.Writer, dir string, requirements []byte) error {
 	logInstalling(log, "packages of Python into %s", dir)
 	if err := createVirtualEnv(ctx, dir); err != nil {
@@ -75,7 +75,7 @@ func pipInstallInVirtualEnv(ctx context.Context, log io.Writer, dir string, requ
 	return nil
 }
 
-// createVirtualEnv creates a virtual environment in dir, which has no packages of the system.
+// createVirtualEnv replaces dir with a new Python virtual environment, without system packages.
 func createVirtualEnv(ctx context.Context, dir string) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return fmt.Errorf("removing what was left of another attempt: %w", err)
@@ -83,7 +83,6 @@ func createVirtualEnv(ctx context.Context, dir string) error {
 	return run(ctx, "", "python3", "-m", "venv", dir)
 }
 
-// npmInstall installs packages with npm.
 func npmInstall(ctx context.Context, log io.Writer, dir string, manifest, lock []byte) error {
 	if !onPath("node") || !onPath("npm") {
 		if err := aptInstall(ctx, log, "nodejs", "npm"); err != nil {

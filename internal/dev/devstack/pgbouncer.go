@@ -37,12 +37,12 @@ func StartPgBouncer(ctx context.Context, upstream *Postgres, cfg PgBouncerConfig
 	if err != nil {
 		return nil, err
 	}
-	inst, err := newServerInstance("PgBouncer", "", "KILL") // it stores nothing, so a kill loses nothing
+	inst, err := newServerInstance("PgBouncer", "", "KILL") // stateless, so SIGKILL is safe
 	if err != nil {
 		return nil, err
 	}
 	b := &PgBouncer{serverInstance: inst, cfg: cfg, upstream: upstream, program: program}
-	err = chown(b.dir, upstream.user) // like Postgres, it refuses to run as root
+	err = chown(b.dir, upstream.user) // like Postgres, PgBouncer refuses to run as root
 	if err == nil {
 		err = onFreePort(ctx, func(port int) error {
 			b.port = port

@@ -76,9 +76,9 @@ func onFreePort(ctx context.Context, start func(port int) error) error {
 	return onFreePorts(ctx, 1, func(ports []int) error { return start(ports[0]) })
 }
 
-// onFreePorts calls start with n free ports, and retries with others if a process took one of them
-// meanwhile. It detects that from the error text, which contains the server's log. Postgres, Java
-// and Go capitalize the message differently.
+// onFreePorts calls start with n free ports, and retries with others if a process took one first.
+// It looks for "address already in use" in the error, which contains the server's log. The match
+// ignores case, because Postgres, Java and Go capitalize the message differently.
 func onFreePorts(ctx context.Context, n int, start func(ports []int) error) error {
 	for try := 1; ; try++ {
 		ports := make([]int, n)

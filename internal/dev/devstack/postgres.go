@@ -185,8 +185,8 @@ func (p *Postgres) Start(ctx context.Context) error {
 }
 
 // isReady reports whether the server accepts connections. Like pg_ctl, it reads postmaster.pid,
-// whose first line is the PID and whose last line is the state. A test connection could reach
-// another process that has taken the port.
+// whose first line is the PID and whose last line is the state. It does not try to connect, because
+// another process may have taken the port.
 func (p *Postgres) isReady(pid int) bool {
 	text, err := os.ReadFile(p.dataFile("postmaster.pid"))
 	if err != nil {
@@ -196,17 +196,18 @@ func (p *Postgres) isReady(pid int) bool {
 	return lines[0] == strconv.Itoa(pid) && strings.TrimSpace(lines[len(lines)-1]) == "ready"
 }
 
-// Shutdown is a way to stop Postgres.
+// Shutdown is a Postgres shutdown mode, represented by its signal.
 type Shutdown syscall.Signal
 
-// The ways to stop.
+// The shutdown modes of Postgres.
 const (
 	Fast      = Shutdown(syscall.SIGINT)  // disconnects everyone, then writes a checkpoint
 	Immediate = Shutdown(syscall.SIGQUIT) // as in a crash: the next start recovers from the WAL
 )
 
-// Stop shuts the server down cleanly and keeps its directory. Walsenders whose client
-// does not confirm can delay that: after a minute Stop kills the server and returns an error.
+// Stop shuts the server down cleanly and keeps its directory. A replication client that does not
+// confirm its WAL can delay the shutdown; after a minute, Stop kills the server and returns an
+// error.
 func (p *Postgres) Stop() error { return p.stopProcess(syscall.Signal(Fast)) }
 
 // Restart stops the server in the given way and starts it on the same port.

@@ -65,7 +65,8 @@ func installPostgres(ctx context.Context, log io.Writer) error {
 	return errors.Join(err, os.Remove(file)) // later installations behave as usual
 }
 
-// postgresUser returns the user that the server runs as, because Postgres refuses to run as root.
+// postgresUser returns the credentials of the user postgres if this process runs as root, which
+// Postgres refuses to do. Otherwise it returns nil.
 func postgresUser() (*syscall.Credential, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil //nolint:nilnil // nil: the user of this process
@@ -193,10 +194,9 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 	})
 }
 
-// wrapBinariesInShellScripts replaces each program of the unpacked packages (tree) with a script
-// that runs it with their dynamic loader and libraries, at their final location dir. Scripts are
-// needed because Postgres programs start each other, and find their files by the path that they
-// were started with.
+// wrapBinariesInShellScripts replaces each Postgres program in tree with a script that runs it with
+// the unpacked dynamic loader and libraries. The scripts refer to dir, where tree will be moved.
+// They are needed because Postgres programs start each other, and find their files by argv[0].
 func (r postgresRelease) wrapBinariesInShellScripts(tree, dir unpackedPackageDir) error {
 	loader, libs, err := tree.dynamicLoader()
 	if err != nil {
@@ -220,8 +220,8 @@ func (r postgresRelease) wrapBinariesInShellScripts(tree, dir unpackedPackageDir
 	return nil
 }
 
-// installFromConda installs a conda-forge package. Its files embed the path of their directory, so
-// it cannot be renamed afterwards. Instead, dir becomes a symlink to it once it is complete.
+// installFromConda installs conda-forge packages into dir+".conda", and then makes dir a symlink to
+// that directory. A rename would not work, because the installed files embed their path.
 func installFromConda(ctx context.Context, dir, name string, others ...string) error {
 	if !onPath("micromamba") {
 		return fmt.Errorf("%s comes from conda-forge, and this machine has no micromamba: see https://mamba.readthedocs.io", name)
@@ -244,7 +244,7 @@ func installFromConda(ctx context.Context, dir, name string, others ...string) e
 }
 
 // makeWorldReadable lets every user read a directory and run its programs. The server runs as
-// another user, whom this process's umask may have shut out.
+// another user, and this process's umask may have denied that user access.
 func makeWorldReadable(ctx context.Context, dir string) error {
 	return run(ctx, "", "chmod", "-R", "a+rX", dir)
 }

@@ -62,7 +62,7 @@ func (p *Postgres) startAsStandby(ctx context.Context, primary *Postgres, settin
 	}
 	maps.Copy(all, settings)
 	p.cfg.Settings = all
-	p.cfg.HBA = nil // the copied pg_hba.conf already has them
+	p.cfg.HBA = nil // the copied pg_hba.conf already has the primary's rules
 	if err := errors.Join(p.configure(), p.writePrivateFile(p.dataFile("standby.signal"), "")); err != nil {
 		return err
 	}

@@ -28,8 +28,8 @@ type Process struct {
 	err  error         // the result of Wait; to be read only after done is closed
 }
 
-// StartProcess starts a command, with its output in the file log. Unless the command says
-// otherwise, the kernel kills the process when this one dies, even after a SIGKILL.
+// StartProcess starts a command, with its output in the file log. Unless cmd.SysProcAttr is set,
+// the kernel kills the child when the current process dies, even by SIGKILL.
 func StartProcess(name string, cmd *exec.Cmd, log string) (*Process, error) {
 	file, err := os.Create(log)
 	if err != nil {
@@ -112,7 +112,7 @@ func (p *Process) awaitReadyWithin(ctx context.Context, limit time.Duration, ask
 	return nil
 }
 
-// PID returns the PID.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
 // Ended returns a channel that is closed when the process has ended.
@@ -200,8 +200,8 @@ func readParentPIDAndState(path string) (ppid int, state byte) {
 	return ppid, fields[0][0]
 }
 
-// killAll kills processes and polls until they have exited, because they are not our children to
-// wait for. Postgres does not start while a child of the previous postmaster runs.
+// killAll kills processes and waits until they have exited. It polls, because they are not children
+// of this process. Postgres does not start while a child of the previous postmaster runs.
 func killAll(pids []int) error {
 	for _, pid := range pids {
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {

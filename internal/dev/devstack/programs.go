@@ -17,15 +17,15 @@ type ProgramsConfig struct {
 	// the programs' names, for errors and for their directories inside the common one
 	Names []string
 	Ports int // how many ports each program needs
-	// Lines writes the programs' files to dir, which has only an empty directory for each program,
-	// and returns a command line for each of them. It is called again with other ports if another
+	// Lines writes the programs' files to dir and returns each program's command line. dir starts
+	// with one empty subdirectory per program. Lines is called again with other ports if another
 	// process took one.
 	Lines func(dir string, ports [][]int) ([][]string, error)
 	// Ready reports whether a program is ready. That may depend on the other programs.
 	Ready func(ctx context.Context, ports []int) bool
 }
 
-// Programs are programs that listen on loopback ports. They and their temporary
+// Programs is a group of child processes that listen on loopback ports. They and their temporary
 // directory do not outlive the process that started them.
 type Programs struct {
 	All []*Program // in the order of their names
@@ -147,7 +147,7 @@ func (p *Program) Start(ctx context.Context) error {
 	return proc.awaitReady(ctx, func(ctx context.Context) bool { return p.ready(ctx, p.ports) })
 }
 
-// Name returns its name among the programs that were started with it.
+// Name returns the program's name from ProgramsConfig.Names.
 func (p *Program) Name() string { return p.name }
 
 // Addr returns the address of its first port, 127.0.0.1:port; it stays the same after a restart.

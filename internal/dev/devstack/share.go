@@ -57,7 +57,8 @@ func StartServerSharing(ctx context.Context, components ...Component) (*SharedSe
 	ctx, s.cancel = context.WithCancel(ctx)
 	s.url = "http://" + listener.Addr().String()
 	s.http = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// not the request's context: others wait for the same start
+		// Use ctx rather than r.Context(), because other requests wait for the same server to
+		// start.
 		s.handleServerRequest(ctx, w, Component(strings.TrimPrefix(r.URL.Path, "/")))
 	})}
 	go func() { _ = s.http.Serve(listener) }() // ends with Close
@@ -122,9 +123,9 @@ func (s *SharedServers) Close() error {
 	return err
 }
 
-// requestSharedServer requests a shared server from the URL in ShareVariable. The instance has no
-// process, so stopping it does nothing. The instance is nil if the variable is not set, or if the
-// component is not shared.
+// requestSharedServer requests a shared server from the URL in ShareVariable. Another process owns
+// the server, so stopping the returned instance does nothing. The instance is nil if the variable
+// is not set, or if the component is not shared.
 func requestSharedServer(ctx context.Context, c Component) (_ *serverInstance, port int, err error) {
 	url := os.Getenv(ShareVariable)
 	if url == "" {

@@ -134,9 +134,9 @@ func (a *authority) issue(name string, hosts []string, usage x509.ExtKeyUsage) (
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), keyPEM, err
 }
 
-// certificateTemplate returns the fields that all certificates share. They are valid for ten years,
-// because a server in a permanent directory reuses its certificate, and from yesterday, to allow
-// for clock skew.
+// certificateTemplate returns the fields that all certificates share. Validity starts a day ago, to
+// allow for clock skew. It lasts ten years, because a server in a permanent directory reuses its
+// certificate.
 func certificateTemplate(name string) *x509.Certificate {
 	return &x509.Certificate{
 		SerialNumber: big.NewInt(time.Now().UnixNano()),
@@ -240,7 +240,7 @@ func (m *MySQL) tlsSettings() map[string]string {
 	case m.cfg.TLS != nil:
 		return map[string]string{"ssl_ca": m.CA(), "ssl_cert": m.filePath(certFile), "ssl_key": m.filePath(keyFile)}
 	case m.flavour.key == flavourMySQL().key:
-		// only for MySQL: without a certificate, MariaDB accepts no TLS anyway
+		// Disable TLS. MariaDB needs no setting, because it accepts no TLS without a certificate.
 		return map[string]string{"tls_version": ""}
 	default:
 		return nil

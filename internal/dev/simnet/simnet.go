@@ -34,7 +34,7 @@ func (n *Network) Listen(_ context.Context, address string) (net.Listener, error
 	return l, nil
 }
 
-// Dialer returns the dial function of a host. The host "" is never cut off from another one.
+// Dialer returns the dial function of a host. Isolate never affects connections from the host "".
 func (n *Network) Dialer(host string) func(ctx context.Context, address string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		peer, _, _ := strings.Cut(address, ":")
@@ -113,9 +113,9 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// link is a connection: two pipes, with a buffer in each direction between them. A write to a bare
-// net.Pipe waits for the peer's read, so two peers that write at the same time would block each
-// other, which they do not with TCP.
+// link is a simulated connection: two pipes, with a buffer in each direction between them. The
+// buffers let both peers write at the same time, as with TCP. On a bare net.Pipe they would
+// deadlock, because a write waits for the peer's read.
 type link struct {
 	from, to string
 	inner    [2]net.Conn
@@ -157,6 +157,6 @@ func forward(from, to net.Conn) {
 			// that this direction reads from.
 			_, _ = to.Write(chunk)
 		}
-		_ = to.Close() // as above
+		_ = to.Close() // closing a pipe cannot fail
 	}()
 }

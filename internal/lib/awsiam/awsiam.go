@@ -28,17 +28,18 @@ import (
 )
 
 const (
-	// renewBefore is how long before their expiry temporary credentials are renewed. The SDK's
-	// default for a role is 0, and a request that is signed in the last moment arrives with expired
+	// renewBefore is how long before their expiry temporary credentials are renewed. With the SDK's
+	// default of 0 for a role, a request signed at the last moment would arrive with expired
 	// credentials.
 	renewBefore = 5 * time.Minute
 	// tokenLifetime is how long a token for MSK is valid, as in the signers that AWS publishes.
 	tokenLifetime = 15 * time.Minute
-	// requestTimeout bounds a request for credentials. The SDK's cache does not pass the caller's
-	// deadline on.
+	// requestTimeout bounds a request for credentials, because the SDK's credential cache ignores
+	// the caller's deadline when it makes the request.
 	requestTimeout = 10 * time.Second
-	// sessionName replaces the SDK's default, a timestamp. The name is part of the principal, and a
-	// Kafka broker refuses a re-authentication that changes the principal.
+	// sessionName is the STS role session name. It replaces the SDK's default, a timestamp, because
+	// the name is part of the principal, and Kafka refuses a re-authentication as another
+	// principal.
 	sessionName = "kafkasync"
 )
 
@@ -78,8 +79,8 @@ func (s *Signer) KafkaToken(ctx context.Context) (token string, expires time.Tim
 		return "", time.Time{}, fmt.Errorf("signing a token for MSK: %w", err)
 	}
 	expires = now.Add(tokenLifetime)
-	// A token is valid no longer than its credentials. The SDK's cache reports their expiry early
-	// by renewBefore.
+	// The token expires with its credentials at the latest. Add renewBefore to get their real
+	// expiry, because the SDK's cache has subtracted it.
 	if end := current.Expires.Add(renewBefore); current.CanExpire && end.Before(expires) {
 		expires = end
 	}
@@ -126,7 +127,8 @@ func (s *Signer) credentials(ctx context.Context) (current aws.Credentials, err 
 			return current, nil
 		}
 	}
-	// The next call resolves the chain again: a credentials file may have been written meanwhile.
+	// Drop the provider, so that the next call searches the credential chain again. A credentials
+	// file may have been written in the meantime.
 	if ctx.Err() == nil {
 		s.mu.Lock()
 		s.provider = nil
@@ -135,12 +137,12 @@ func (s *Signer) credentials(ctx context.Context) (current aws.Credentials, err 
 	return current, &kafkasync.Fault{
 		Class: kafkasync.Wait, What: "no AWS credentials are available", Err: err,
 		Fix:         "attach an IAM role to the instance, task or pod; or set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
-		Unreachable: true, // another node has credentials of its own
+		Unreachable: true, // another node may have working credentials
 	}
 }
 
-// loadProvider returns the provider that the default chain chooses, with its cache. It reads only
-// the environment and files.
+// loadProvider returns the caching credentials provider that the SDK's default chain selects. It
+// reads only the environment and files.
 func (s *Signer) loadProvider(ctx context.Context) (aws.CredentialsProvider, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,9 +2,8 @@
 // determines which transactions a server has executed, and whether the server has, or ever had, the
 // transactions of a position.
 //
-// Equal values have equal strings. These are the strings that the server prints and accepts, except
-// for MySQL's line breaks. Invalid input is rejected with an error that says what is expected.
-// MySQL's ids may have tags.
+// Equal values print as equal strings, in the server's own format but without MySQL's line breaks.
+// Parse errors say what input was expected. MySQL's tagged GTIDs are supported.
 //
 // The two flavours differ. A MySQL Set lists every transaction that it contains. A MariaPosition
 // holds only the newest transaction of each domain; it does not show which transactions came
@@ -59,7 +58,7 @@ func (id ID) String() string {
 const maxNumber = 1<<63 - 2
 
 func parseTransactionNumber(text string) (int64, error) {
-	// ParseInt would accept a sign.
+	// Check for digits first, because ParseInt would accept a sign.
 	if text == "" || strings.Trim(text, "0123456789") != "" {
 		return 0, fmt.Errorf("%q is not a transaction number", text)
 	}

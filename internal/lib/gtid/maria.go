@@ -206,7 +206,7 @@ func (p MariaPosition) TransactionsBehind(id MariaID) uint64 {
 	return id.Sequence - min(p.newest[id.Domain].Sequence, id.Sequence)
 }
 
-// IsNewestInDomain reports whether a transaction is the last one of its domain.
+// IsNewestInDomain reports whether id is p's newest transaction in id's domain.
 func (p MariaPosition) IsNewestInDomain(id MariaID) bool { return p.newest[id.Domain] == id }
 
 // Reached reports whether a reader at p has read everything up to other. This assumes increasing

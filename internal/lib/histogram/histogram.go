@@ -7,7 +7,7 @@ package histogram
 
 import "slices"
 
-// Histogram counts durations in seconds. New makes one.
+// Histogram counts durations, in seconds, in buckets. Create one with New.
 type Histogram struct {
 	Bounds []float64 // upper bounds, inclusive, ascending
 	// one for each bound, and one for the durations above the last bound; not cumulative
@@ -25,7 +25,7 @@ func New(bounds ...float64) Histogram {
 	return Histogram{Bounds: slices.Clone(bounds), Counts: make([]uint64, len(bounds)+1)}
 }
 
-// Observe counts n equal observations.
+// Observe records the same duration n times.
 func (h *Histogram) Observe(seconds float64, n uint64) {
 	at, _ := slices.BinarySearch(h.Bounds, seconds)
 	h.Counts[at] += n

@@ -25,7 +25,7 @@ func Size(n int64) string {
 	return fmt.Sprintf("%.1f %s", value, units[0])
 }
 
-// Seconds formats a duration in seconds. A negative number means unknown.
+// Seconds formats a number of seconds as "4.2 s", "1.5 min" or "2.0 h". Negative means unknown.
 func Seconds(s float64) string {
 	switch {
 	case s < 0:
@@ -67,7 +67,7 @@ func TimeUntilDue(waitingMessages int64, next *time.Time, now time.Time) string 
 	return "in " + Duration((left + unit - 1).Truncate(unit).Milliseconds())
 }
 
-// Duration formats a duration as in the config file: 30s, 5m, 1h30m, 7d.
+// Duration formats milliseconds as in the config file: 30s, 5m, 1h30m, 7d.
 func Duration(ms int64) string {
 	text := ""
 	for _, unit := range []struct {
@@ -106,7 +106,7 @@ func PerSecond(rate float64) string {
 	}
 }
 
-// Pluralize returns a number with its noun, whose plural ends in s.
+// Pluralize formats a count with its noun, such as "1 row" or "1,000 rows".
 func Pluralize(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -145,7 +145,7 @@ func ListUpTo(names []string, maxListed int) string {
 // List formats all names as "a, b and c".
 func List(names []string) string { return ListUpTo(names, len(names)) }
 
-// RedactSecret says whether a secret is set, without showing it.
+// RedactSecret returns "(set)" in place of a secret, or "(none)" if the secret is empty.
 func RedactSecret(secret string) string {
 	if secret == "" {
 		return "(none)"
@@ -161,7 +161,7 @@ func Abbreviate(text string, maxRunes int) string {
 	return text
 }
 
-// Indent prefixes every line of text but the first with blanks.
+// Indent adds the prefix blanks to every line of text except the first.
 func Indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }
 
 // Nodes formats node IDs as "node a", or "nodes a and b".

@@ -2,8 +2,8 @@
 // mean" hints for the config file and the commands.
 package typo
 
-// DidYouMean returns a "did you mean" hint with the nearest name, or otherwise if no name is
-// similar enough.
+// DidYouMean returns a "did you mean" hint with the name nearest to written. If no name is similar
+// enough, it returns the argument otherwise.
 func DidYouMean(written string, names []string, otherwise string) string {
 	if near := Nearest(written, names); near != "" {
 		return "did you mean " + near + "?"
@@ -23,7 +23,7 @@ func NearestWithin(maxEdits int, written string, names []string) string {
 	found := ""
 	for _, name := range names {
 		if max(len(name)-len(written), len(written)-len(name)) > maxEdits {
-			continue // also avoids the quadratic cost of distance on long inputs
+			continue // also avoids the quadratic cost of editDistance on long inputs
 		}
 		if d := editDistance(written, name); d <= maxEdits {
 			found, maxEdits = name, d-1

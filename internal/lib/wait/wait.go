@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// For waits for d, and reports whether ctx is still alive.
+// For sleeps for d and returns true, or returns false as soon as ctx ends.
 func For(ctx context.Context, d time.Duration) (elapsed bool) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -60,15 +60,15 @@ func Poll(ctx context.Context, interval time.Duration, done func() bool) bool {
 }
 
 // ClockAlignedPause returns a pause of about d that ends on a multiple of d, or on a whole second
-// if d is longer. An idle process spends most of its CPU time on waking up, and periodic tasks with
-// aligned pauses share their wakeups.
+// if d exceeds a second. Periodic tasks that use it wake up together, which saves CPU: an idle
+// process spends most of its CPU time on wakeups.
 func ClockAlignedPause(d time.Duration) time.Duration {
 	now := time.Now()
 	return now.Add(d).Round(min(d, time.Second)).Sub(now)
 }
 
-// Until polls done until it reports true or fails, or until ctx ends. The pause is an eighth of the
-// time so far, from 1 to 50 ms: a short wait ends promptly, and a long one costs little.
+// Until polls done until it reports true or fails, or until ctx ends. Each pause is an eighth of
+// the elapsed time, clamped to 1-50 ms, so a short wait ends promptly and a long one costs little.
 func Until(ctx context.Context, done func() (bool, error)) error {
 	for began := time.Now(); ; {
 		if ok, err := done(); ok || err != nil {
@@ -80,7 +80,7 @@ func Until(ctx context.Context, done func() (bool, error)) error {
 	}
 }
 
-// Signal wakes any number of goroutines. The zero value is ready.
+// Signal wakes all goroutines that wait for an event. The zero value is ready to use.
 type Signal struct {
 	mu   sync.Mutex
 	next chan struct{}
@@ -170,8 +170,8 @@ func (a *Attempts) RecordFailure(err error, began time.Time) (pause time.Duratio
 	return pause/2 + rand.N(pause/2+1), a.deduper.IsNewError(err)
 }
 
-// DutyCycle limits a periodic task, such as listing a large number of tables, to about 2% of the
-// time.
+// DutyCycle spaces out the runs of a periodic task, such as listing a large number of tables, so
+// that the task runs about 2% of the time.
 type DutyCycle struct{ last time.Duration }
 
 // PauseAfterRun returns how long to pause after a run. It uses the shorter of the last two runs,

@@ -1,7 +1,7 @@
 // Package devaws provides local stand-ins for AWS: an endpoint that issues temporary credentials,
 // and authentication for MSK, RDS and Amazon OpenSearch Service that verifies signature and expiry.
 //
-// It implements Signature Version 4 itself, so that the SDK does not check its own work.
+// It implements Signature Version 4 itself, to verify the AWS SDK's signatures independently.
 package devaws
 
 import (
@@ -55,9 +55,9 @@ func NewAccount(t testing.TB, credentialTTL time.Duration) *Account {
 	return a
 }
 
-// Env returns the variables, as NAME=value, with which the SDK's default chain finds this account
-// and nothing else: the instance metadata lookup is off, all endpoints are local, and the AWS
-// variables and files of this machine are hidden.
+// Env returns environment variables, as NAME=value, that point the AWS SDK's default credential
+// chain at this account only. They turn off the instance metadata lookup, make all endpoints local,
+// and hide this machine's AWS variables and files.
 func (a *Account) Env() []string {
 	var env []string
 	for _, variable := range os.Environ() {
@@ -67,7 +67,7 @@ func (a *Account) Env() []string {
 	}
 	return append(env,
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_EC2_METADATA_SERVICE_ENDPOINT="+a.url, "AWS_ENDPOINT_URL="+a.url,
-		// the chain creates its STS client before the SDK has read AWS_ENDPOINT_URL
+		// the credential chain creates its STS client before the SDK has read AWS_ENDPOINT_URL
 		"AWS_ENDPOINT_URL_STS="+a.url,
 		"AWS_CONFIG_FILE="+filepath.Join(a.dir, "config"), "AWS_SHARED_CREDENTIALS_FILE="+filepath.Join(a.dir, "credentials"),
 		"AWS_CONTAINER_CREDENTIALS_FULL_URI="+a.url+"/credentials",
@@ -121,8 +121,7 @@ func (a *Account) ExpireCredentials() {
 	}
 }
 
-// CountAccessKeysUsed returns how many different credentials have signed something that was
-// accepted.
+// CountAccessKeysUsed returns how many different access keys have made an accepted signature.
 func (a *Account) CountAccessKeysUsed() (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

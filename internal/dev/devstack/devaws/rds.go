@@ -30,9 +30,9 @@ func (a *Account) StartRDSMySQLProxy(t testing.TB, server string) string {
 	return a.startAuthenticatingProxy(t, server, (*handshake).authenticateMySQL)
 }
 
-// DropDatabaseConnections closes all connections to the RDS stand-ins, as a failover does. From
-// then on, they refuse the credentials issued so far. The other stand-ins still accept those
-// credentials, because a Kafka client relies on the expiry that it was given.
+// DropDatabaseConnections closes all connections to the RDS proxies, as a failover does. The
+// proxies then refuse all credentials issued so far. The fake MSK and OpenSearch services still
+// accept those credentials, because a Kafka client relies on the expiry that it was given.
 func (a *Account) DropDatabaseConnections() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -45,7 +45,7 @@ func (a *Account) DropDatabaseConnections() {
 	a.databaseConns = nil
 }
 
-// handshake is a connection that is authenticating.
+// handshake holds both sides of a proxied database connection while the client authenticates.
 type handshake struct {
 	account        *Account
 	tls            *tls.Config
@@ -149,8 +149,8 @@ func (l *handshake) authenticateMySQL() error {
 	if server.err != nil {
 		return server.err
 	}
-	// Advertise TLS. Its flag follows the version, the connection ID, the salt and one byte of
-	// capabilities.
+	// Advertise TLS. In the greeting, the flag follows the server version, the connection ID, the
+	// salt and the first byte of the capabilities.
 	greeting[bytes.IndexByte(greeting, 0)+15] |= mysqlTLS
 	client.write(greeting)
 	if len(client.read()) != mysqlHeader {

@@ -33,8 +33,8 @@ const (
 const (
 	// RetryAfter is the number of seconds in the Retry-After header of a simulated 429 response.
 	RetryAfter = 7
-	// Poison is a marker: a request with a text that contains it fails with status 500, as one with
-	// a long text does in llama.cpp.
+	// Poison makes a request fail with status 500 if any of its texts contains this string.
+	// llama.cpp fails in the same way on a long text.
 	Poison = "POISON"
 	// probe is the text with which kafkasync tests a provider (embedding.Probe).
 	// ReadAndResetRequestCounts does not count it as a text.
@@ -68,7 +68,7 @@ func (p *Provider) ReadAndResetRequestCounts() (texts, requests int) {
 	return texts, requests
 }
 
-// FakeEmbedding returns the vector of a text, which is unrelated to every other vector.
+// FakeEmbedding returns a pseudorandom vector that is determined by the model and the text.
 func FakeEmbedding(model, text string, dimensions int) []float32 {
 	random := rand.New(rand.NewChaCha8(sha256.Sum256([]byte(model + "\x00" + text))))
 	vector, scale := make([]float32, dimensions), float32(math.Sqrt(12/float64(dimensions)))

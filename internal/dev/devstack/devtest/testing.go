@@ -25,7 +25,7 @@ import (
 )
 
 // sharedServer is a server that the tests of this process share. A failed start is not retried,
-// because every test would wait for it again.
+// because each test would otherwise wait for another failing attempt.
 type sharedServer[S interface{ Close() error }] struct {
 	once   sync.Once
 	server S
@@ -61,7 +61,7 @@ func (s *sharedServer[S]) close() error {
 
 //nolint:gochecknoglobals // one server per test process is what this package is for
 var (
-	postgres sync.Map // version: *shared[*devstack.Postgres]
+	postgres sync.Map // by version: *sharedServer[*devstack.Postgres]
 	mysql    sharedServer[*devstack.MySQL]
 	mariadb  sharedServer[*devstack.MySQL]
 	kafka    sharedServer[*devstack.Kafka]
@@ -152,15 +152,15 @@ func InstallComponents(t testing.TB, components ...devstack.Component) {
 	panicIfTestHangs(t)
 }
 
-// Postgres returns the process's Postgres. A test that stops or configures its server
-// must start its own with devstack.StartPostgres.
+// Postgres returns the Postgres server that all tests of this process share. A test that stops or
+// configures its server must start its own with devstack.StartPostgres.
 func Postgres(t testing.TB) *devstack.Postgres {
 	t.Helper()
 	return SharedPostgresOfVersion(t, DefaultPostgresVersion())
 }
 
-// SharedPostgresOfVersion returns the process's Postgres of a version, as
-// devstack.PostgresConfig names it.
+// SharedPostgresOfVersion returns the Postgres server of the given version that all tests of this
+// process share. See devstack.PostgresConfig.Version for the values.
 func SharedPostgresOfVersion(t testing.TB, version string) *devstack.Postgres {
 	t.Helper()
 	one, _ := postgres.LoadOrStore(version, new(sharedServer[*devstack.Postgres]))
@@ -184,8 +184,8 @@ func closePostgres() error {
 	return errors.Join(errs...)
 }
 
-// MySQL returns the process's MySQL. A test that stops or configures its server, or purges its
-// binlog, must start its own with devstack.StartMySQL.
+// MySQL returns the MySQL server that all tests of this process share. A test that stops or
+// configures its server, or purges its binlog, must start its own with devstack.StartMySQL.
 func MySQL(t testing.TB) *devstack.MySQL {
 	t.Helper()
 	return mysql.getOrStart(t, func(ctx context.Context) (*devstack.MySQL, error) {
@@ -202,8 +202,8 @@ func MariaDB(t testing.TB) *devstack.MySQL {
 	}, devstack.ComponentMariaDB)
 }
 
-// Kafka returns the process's Kafka, which creates a topic when a record is written to it. A test
-// that stops its broker must start its own one with devstack.StartKafka.
+// Kafka returns the shared Kafka broker, which creates a topic when a record is written to it. A
+// test that stops its broker must start its own with devstack.StartKafka.
 func Kafka(t testing.TB) *devstack.Kafka {
 	t.Helper()
 	return kafka.getOrStart(t, devstack.SharedKafka, devstack.ComponentKafka)
@@ -213,8 +213,8 @@ func Kafka(t testing.TB) *devstack.Kafka {
 // Elasticsearch: "7.17", "8.15" or "9.1".
 const elasticsearchVariable = "DEVTEST_ELASTICSEARCH"
 
-// OpenSearch returns the process's OpenSearch, or the Elasticsearch that DEVTEST_ELASTICSEARCH
-// names.
+// OpenSearch returns the shared OpenSearch server, or Elasticsearch if DEVTEST_ELASTICSEARCH names
+// a version.
 func OpenSearch(t testing.TB) *devstack.OpenSearch {
 	t.Helper()
 	if version := os.Getenv(elasticsearchVariable); version != "" {
@@ -225,15 +225,16 @@ func OpenSearch(t testing.TB) *devstack.OpenSearch {
 	return search.getOrStart(t, devstack.SharedOpenSearch, devstack.ComponentOpenSearch)
 }
 
-// Registry returns the process's schema registry. Each test must use its own subjects, for example
-// by prefixing them with Topic.
+// Registry returns the shared schema registry. Each test must use its own subjects, for example by
+// prefixing them with Topic.
 func Registry(t testing.TB) *devstack.Registry {
 	t.Helper()
 	return registry.getOrStart(t, devstack.SharedRegistry, devstack.ComponentRegistry)
 }
 
-// Redis returns the process's Redis. Each test must use its own keys, for example by prefixing them
-// with Topic. A test that stops, configures or flushes its server must use StartDedicatedRedis.
+// Redis returns the shared Redis server. Each test must use its own keys, for example by prefixing
+// them with Topic. A test that stops, configures or flushes its server must use
+// StartDedicatedRedis.
 func Redis(t testing.TB) *devstack.Redis {
 	t.Helper()
 	return redis.getOrStart(t, func(ctx context.Context) (*devstack.Redis, error) {
@@ -253,8 +254,8 @@ func StartDedicatedRedis(t testing.TB, cfg devstack.RedisConfig) *devstack.Redis
 	return own.getOrStart(t, func(ctx context.Context) (*devstack.Redis, error) { return devstack.StartRedis(ctx, cfg) }, devstack.ComponentRedis)
 }
 
-// Database creates a database for the test on the process's Postgres and returns its
-// URL. After the test it is dropped with its slots, even if there are connections to it.
+// Database creates a database on the shared Postgres server and returns its URL. After the test,
+// the database and its replication slots are dropped, even if clients are still connected.
 func Database(t testing.TB) string {
 	t.Helper()
 	return DatabaseOn(t, Postgres(t))

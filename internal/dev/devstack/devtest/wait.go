@@ -6,9 +6,9 @@ import (
 )
 
 // Eventually polls ask until it returns "", and fails the test with the last problem once limit has
-// passed. The limit only catches conditions that never come true: choose at least twice the time
-// that the program itself waits. Eventually gives up before DEVTEST_LIMIT ends the process, which
-// would show neither the problem nor the logs.
+// passed. Choose a limit of at least twice the timeout of the code under test. Eventually also
+// gives up shortly before the DEVTEST_LIMIT timeout, whose panic would show neither the problem nor
+// the logs.
 func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) {
 	t.Helper()
 	for began := time.Now(); ; {
@@ -24,8 +24,8 @@ func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) 
 	}
 }
 
-// pollPause grows with the wait. A poll often costs a connection and a query, and a test that waits
-// out a one-minute timeout would otherwise keep a core busy.
+// pollPause returns the pause between polls, which grows with the time waited. A poll often costs a
+// connection and a query, so frequent polls would keep a core busy throughout a long wait.
 func pollPause(waited time.Duration) time.Duration {
 	return min(max(waited/20, 20*time.Millisecond), 250*time.Millisecond)
 }

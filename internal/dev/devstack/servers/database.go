@@ -9,18 +9,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-// database is a server with the example of the documentation: database shop, table products.
+// database is a running server with the documentation's example: database shop, table products.
 type database struct {
 	name   string // as it is printed
 	addr   string
 	source string // the pipeline's source in the config file
-	match  string // the rule's match in the config file
+	match  string // the table pattern in the config file
 	shell  string // the command that opens a client
 	run    string // the client's option for running one statement
 	close  func() error
 }
 
-// kind is a database system that can be started.
+// kind says how to install and start a database system.
 type kind struct {
 	name      string
 	component devstack.Component
@@ -40,8 +40,8 @@ func databaseKindByName(source string) (kind, error) {
 	return kind{}, fmt.Errorf("-source cannot be %q: want postgres, mysql or mariadb", source)
 }
 
-// startPostgres starts a server with the tables that the programs in examples read, so that they
-// run against it unchanged.
+// startPostgres starts a server with the tables that the programs in the examples directory read,
+// so that those programs run unchanged.
 func startPostgres(ctx context.Context) (*database, error) {
 	pg, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{})
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-// mark is the first line of a file that this program has written, and so may overwrite.
+// mark is the first line of a generated config file. Only a file that has it is overwritten.
 const mark = "# Written by `make servers`, which writes it anew each time; delete this line to keep the file.\n"
 
 // configText is the template of the kafkasync config file for the development servers. It puts
@@ -74,7 +74,7 @@ func writeConfig(file, listen string, db *database, kafka *devstack.Kafka) error
 	return nil
 }
 
-// The first port is the default of http.listen, which the documentation uses.
+// The port range to try for http.listen. It starts at the default port, as in the documentation.
 const (
 	firstHTTPPort = 7480
 	httpPorts     = 100
