@@ -10,10 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// catchUpForWaitCommand does this process's part of the command 'store wait'. It waits until the
-// messages that are now in the topic have been applied to the live index, and makes the documents
-// searchable. It then reports the command's request ID (record.Answer.CatchUp) to the leader as
-// completed.
+// catchUpForWaitCommand serves a 'store wait' request. It waits until the live index reflects the
+// messages now in the topic, and makes the documents searchable. It then acknowledges the request
+// (record.Answer.CatchUp) to the leader.
 func (gen *generation) catchUpForWaitCommand(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known != answer.Record.Served || answer.CatchUp == 0 || answer.CatchUp == gen.store.caughtUp.Load() {
 		return nil
@@ -24,13 +23,13 @@ func (gen *generation) catchUpForWaitCommand(ctx context.Context, answer *record
 	if err := gen.makeWritesSearchable(ctx); err != nil {
 		return err
 	}
-	// While the embedding provider is unavailable, the command 'store wait' does not wait for the
-	// vectors that are not computed yet, and mentions them in its result.
+	// 'store wait' waits for pending vectors only while the embedding provider is available.
+	// Otherwise the command just mentions them in its result.
 	waiting, err := gen.hasDocsAwaitingEmbedding(ctx)
 	if err != nil || waiting && gen.isEmbeddingAPIAvailable() {
 		return err
 	}
-	if waiting { // the last count may have run between two batches
+	if waiting { // recount, because the last count may predate a batch
 		if _, err := gen.listDocsAwaitingEmbedding(ctx, 0); err != nil {
 			return err
 		}
@@ -42,12 +41,12 @@ func (gen *generation) catchUpForWaitCommand(ctx context.Context, answer *record
 	return nil
 }
 
-// drainTopicForShutdown lets a node with an embedded Kafka broker stop without losing messages.
-// Before such a node stops, it asks the store to apply all messages in the topic to the live index.
-// This function waits until they are applied, and then confirms that to the leader.
+// drainTopicForShutdown serves the leader's request to drain the topic before the embedded Kafka
+// broker stops and loses its messages. It waits until all messages are applied to the live index,
+// and then acknowledges the request.
 //
-// It does not refresh the index: acknowledged writes are durable, and a busy search engine may
-// queue a refresh for longer than the node waits.
+// It does not refresh the index: acknowledged writes are durable, and on a busy search engine a
+// refresh may take longer than the shutdown can wait.
 func (gen *generation) drainTopicForShutdown(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known != answer.Record.Served || answer.Drain == 0 || answer.Drain == gen.store.drained.Load() {
 		return nil

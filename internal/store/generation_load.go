@@ -16,9 +16,8 @@ const retryInterval = 10 * time.Minute
 // createPlannedIndex creates the index or key space for a planned initial load or reindex. The
 // leader starts the backfill only afterwards.
 func (gen *generation) createPlannedIndex(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	// The index settings, such as the mapping, are only in the config file, and not in Raft. A
-	// process whose config file differs from the planned definition therefore cannot create the
-	// index.
+	// Index settings such as the mapping are in the config file, not in Raft. So only a process
+	// whose config file matches the planned definition can create the index.
 	if known.Stage != record.Planned || gen.def.Hash != gen.store.cfg.Definition.Hash {
 		return nil
 	}
@@ -33,21 +32,19 @@ func (gen *generation) createPlannedIndex(ctx context.Context, answer *record.An
 // purgeStaleDocsAndSwitchIndex finishes a backfill: it removes the documents whose rows no longer
 // exist and, if the index is new, switches applications to it.
 //
-// It first waits until the consumer group has handled all of the backfill's messages. To find the
-// deleted rows, it queries the database for each document that the backfill has not rewritten.
-// Without the wait, that would needlessly include the documents whose messages are still in Kafka.
+// Each document that the backfill has not rewritten is looked up in the database. To avoid needless
+// lookups, the function first waits until all of the backfill's messages are consumed.
 func (gen *generation) purgeStaleDocsAndSwitchIndex(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	isNew := known == answer.Record.Next
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
 	}
-	// A write-only target is reconciled by a backfill, after which all documents that were not
-	// resent are deleted. Postpone those deletes while the reconciliation is running, or while an
-	// operator has yet to approve a mass delete.
+	// A write-only target is reconciled by resending all rows and then purging the documents that
+	// were not resent. Postpone the purge while the reconciliation runs, or while a mass delete
+	// awaits approval.
 	//
-	// Do not postpone them while the index recovers from a restart of the embedded broker
-	// (known.Resending). That would deadlock: reconciliation waits for the recovery to end, and the
-	// recovery ends only with these deletes.
+	// The exception is recovery from a restart of the embedded broker (known.Resending):
+	// reconciliation waits for the recovery, which waits for the purge, so it would deadlock.
 	if gen.target.Reader == nil && !known.Resending && known.Passes.BlocksStaleDocumentPurge() {
 		return nil
 	}
@@ -62,10 +59,9 @@ func (gen *generation) purgeStaleDocsAndSwitchIndex(ctx context.Context, answer 
 			return err
 		}
 	}
-	// Another backfill may have ended meanwhile. Its stale documents must also be deleted before
-	// the new index goes live, so fetch the leader's current state. That state is complete, because
-	// a consumer reports the end of a backfill before it commits the offset, and all offsets are
-	// committed by now.
+	// Fetch the current state, because another backfill may have ended meanwhile, and its purge
+	// must also finish before the index goes live. No backfill can be missed: a consumer reports a
+	// backfill's end before it commits the offset, and all offsets are committed by now.
 	answer, err := gen.store.sendStatusToLeader(ctx, record.Report{})
 	if err != nil {
 		return err
@@ -88,9 +84,8 @@ func (gen *generation) purgeStaleDocuments(ctx context.Context, version int64) e
 // purgeStaleDocsByVersion deletes all documents with a lower version than the backfill's, in a
 // target that cannot be read back.
 //
-// That includes each document whose new content could not be built or written, because such a
-// rejected document keeps its old version. A mistake in the query could thus empty the target, so
-// the purge is postponed while more than record.MaxRefused documents are rejected.
+// A rejected document keeps its old version, so it is deleted too. A broken query could thus empty
+// the target, so the purge waits while more than record.MaxRefused documents are rejected.
 func (gen *generation) purgeStaleDocsByVersion(ctx context.Context, version int64) error {
 	answer, err := gen.store.sendStatusToLeader(ctx, record.Report{}) // fetches the rejections of all processes
 	if err != nil {
@@ -98,9 +93,8 @@ func (gen *generation) purgeStaleDocsByVersion(ctx context.Context, version int6
 	}
 	switch known := answer.Record.Generation(gen.name); {
 	case known == nil, 2*known.Swept >= version:
-		// These deletes are no longer needed. Either a reindex has replaced this index, or the
-		// leader is resending all rows to retry rejected documents. In the second case, the stale
-		// documents are deleted after that resend.
+		// Skip the purge. Either a reindex has replaced this index, or the leader is resending all
+		// rows to retry rejected documents, and another purge will follow.
 		return nil
 	case known.MoreRefused && (known != answer.Record.Next || !known.Adopt):
 		return &kafkasync.Fault{
@@ -114,8 +108,8 @@ func (gen *generation) purgeStaleDocsByVersion(ctx context.Context, version int6
 	return gen.target.Writer.DeleteBelowVersion(ctx, gen.name, version)
 }
 
-// makeThisIndexLive switches applications from the previous index generation, if any, to this
-// fully loaded one.
+// makeThisIndexLive switches applications from the previous index, if any, to this fully loaded
+// one.
 func (gen *generation) makeThisIndexLive(ctx context.Context, answer *record.Answer) error {
 	next, former := answer.Record.Next, answer.Record.Served
 	if err := gen.checkForDataLoss(ctx, answer, next); err != nil {

@@ -18,13 +18,12 @@ const (
 	// requests. The interval grows by checkCost for each store in the process, up to
 	// maxCheckInterval. With 100 stores, for example, it is 20 s.
 	checkCost, maxCheckInterval = 200 * time.Millisecond, 30 * time.Second
-	// markInterval is how often the store increments a counter that it keeps both in the target and
-	// in Raft (see Marker). If the target is restored from a backup, its copy of the counter falls
-	// behind, which reveals the restore. Only the restore of a backup that is newer than the last
-	// increment goes undetected.
+	// markInterval is how often the store increments the counter that it keeps both in the target
+	// and in Raft (see Marker). A restore from a backup sets the target's counter back, and so is
+	// detected, unless the backup was taken after the last increment.
 	markInterval = time.Minute
-	// countPause limits how often the rows of a SQL target table are counted. If a count query
-	// takes 1 s, the next one starts at least countPause seconds later.
+	// countPause limits how often the rows of a SQL target table are counted: the interval between
+	// two counts is at least countPause times the duration of the first.
 	countPause = 50
 )
 
@@ -53,9 +52,9 @@ func (gen *generation) delayHealthChecksIfStoreIdle(ctx context.Context, _ *reco
 	return nil
 }
 
-// checkForDataLoss returns ErrLost if the target was emptied or restored from a backup, which shows
-// as a counter (see Marker) that is missing or lower than the one in Raft. The one process that
-// runs the store's singleton tasks also increments that counter, and counts the documents.
+// checkForDataLoss returns ErrLost if the target was emptied or restored from a backup: the
+// target's counter (see Marker) is then missing, or lower than the copy in Raft. In the process in
+// charge of the store, it also increments the counter and counts the documents.
 func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known.Stage == record.Planned {
 		return nil
@@ -115,8 +114,8 @@ func (gen *generation) checkAliasPointsToLiveIndex(ctx context.Context, answer *
 	return gen.target.Switch.Watch(ctx, gen.name, next)
 }
 
-// mappingCheck is the result of checkIndexMappingFitsQuery. It is kept per index generation, so its
-// warnings disappear after the reindex that they recommend.
+// mappingCheck holds the warnings about an index's field types. It is kept per index, so the
+// warnings disappear once a reindex replaces the index.
 type mappingCheck struct {
 	at       time.Time
 	warnings []kafkasync.Fault

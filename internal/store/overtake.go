@@ -29,17 +29,16 @@ const (
 	smallTxnVisibleTimeout = time.Second
 )
 
-// smallTxnQueues holds the newest small transactions (edits) of each partition while the consumer
-// lags, so that they can be written ahead of the backlog. They may be dropped at any time, because
-// the consumer group handles every message again in order.
+// smallTxnQueues holds each partition's newest small transactions while the consumer lags, so that
+// they can be written ahead of the backlog. Dropping a queued message is safe, because the consumer
+// group still handles every message in offset order.
 type smallTxnQueues struct {
 	mu       sync.Mutex
 	behindAt time.Time // when a partition last had a large batch
 	queues   map[int32]*smallTxnQueue
 }
 
-// smallTxnQueue holds the messages of one partition's newest small transactions. While the consumer
-// lags, the store applies these messages to the target before the partition's older messages.
+// smallTxnQueue holds one partition's messages that are to be applied ahead of its backlog.
 type smallTxnQueue struct {
 	arrived chan struct{} // signaled when a message is queued
 
@@ -73,7 +72,7 @@ func (e *smallTxnQueues) add(m *kafkasync.Message) {
 		return
 	}
 	edit := *m
-	edit.Value, edit.Sweep = nil, 0 // a sweep must not be applied out of order
+	edit.Value, edit.Sweep = nil, 0 // a purge request must not be applied out of order
 	l.waiting = append(l.waiting[max(0, len(l.waiting)+1-maxQueuedSmallTxnMessages):], edit)
 	select {
 	case l.arrived <- struct{}{}:
@@ -102,7 +101,7 @@ func (e *smallTxnQueues) takeQueuedMessages(partition int32, minOffset int64, be
 	return taken, l.arrived
 }
 
-// noteConsumerLag notes that a partition is lagging now. It returns true if no partition has
+// noteConsumerLag records that a partition is lagging now. It returns true if no partition has
 // lagged recently, in which case the caller must start readNewestChangesWhileLagging.
 func (e *smallTxnQueues) noteConsumerLag() (isNewBacklog bool) {
 	e.mu.Lock()
@@ -156,18 +155,15 @@ func (gen *generation) isReadByApplications() bool {
 }
 
 // startPrioritizingSmallTxns lets new small transactions overtake a large batch. If the batch's
-// size shows that the consumer lags, it starts a goroutine that applies the partition's newest
-// small transactions. The goroutine skips the documents that the caller is writing. The returned
-// function stops the goroutine, and waits for its last write.
+// size shows that the consumer lags, a goroutine applies the partition's newest small transactions,
+// except to the documents in beingWritten. stop ends the goroutine and waits for its last write.
 //
-// Only the partition's message handler may call this function, and it must stop the goroutine
-// before it moves on. That way a document never has two writers at once. Otherwise the goroutine
-// could load a row, stall while the handler applies a truncate, and then write the deleted row
-// back.
+// Only the partition's message handler may call this function, and it must call stop before it
+// moves on, so that a document never has two writers. Otherwise the goroutine could load a row,
+// stall while the handler applies a truncate, and then write the deleted row back.
 func (gen *generation) startPrioritizingSmallTxns(ctx context.Context, batch []kafkasync.Message, beingWritten []Document) (stop func()) {
-	// A medium-sized batch also counts as lagging if there was a large batch recently. It may be
-	// the remainder of a bulk change, and must wait for a writer slot behind the large batches of
-	// all other partitions.
+	// Shortly after a large batch, a medium-sized one also counts as lag: it may be the tail of a
+	// bulk change, and competes with other partitions' large batches for a writer slot.
 	behind := isBacklog(batch) || len(batch) > smallTxnMessages && gen.smallTxns.consumerLaggedRecently()
 	if !behind || !gen.isReadByApplications() {
 		return func() {}

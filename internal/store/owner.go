@@ -40,13 +40,12 @@ func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer)
 		return nil, nil
 	}
 	claims, err := s.cfg.Target.Owners.ListIndexOwners(ctx)
-	// Return only the indexes that conflict with this store. Once the target has a live index,
-	// whoever owns it, ignore other stores' indexes that have no alias. Otherwise, after this store
-	// has taken over the target with 'store adopt', an unused index of the previous owner would
-	// block every reindex.
+	// Keep only the indexes that conflict with this store. Once the target has a live index, other
+	// stores' non-live indexes are no conflict. Otherwise an index left by the previous owner would
+	// block every reindex after a takeover with 'store adopt'.
 	established := known.Served != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Served })
 	return slices.DeleteFunc(claims, func(c Claim) bool {
-		if c.Generation == "" { // once served: the store's own rows, whose state tables were lost
+		if c.Generation == "" { // rows without metadata; ours if the store has a live index
 			return known.Served != nil
 		}
 		if c.Owner == (Owner{}) {
@@ -56,8 +55,8 @@ func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer)
 	}), err
 }
 
-// checkMayReplaceOthersIndexes returns an error unless the store may replace all these indexes of
-// other owners.
+// checkMayReplaceOthersIndexes returns an error unless the store may replace every index in
+// foreign.
 func (s *Store) checkMayReplaceOthersIndexes(answer *record.Answer, foreign []Claim) error {
 	for _, c := range foreign {
 		sibling := c.Owner.Installation == answer.Installation
@@ -69,9 +68,8 @@ func (s *Store) checkMayReplaceOthersIndexes(answer *record.Answer, foreign []Cl
 	return nil
 }
 
-// OwnershipConflictFault returns the error that tells a store not to write to its target, because
-// c.Owner already has an index there. place names the target, and to is the store that gets the
-// error.
+// OwnershipConflictFault returns the error for a store whose target already belongs to c.Owner.
+// place names the target, and the parameter to identifies the blocked store.
 func (c Claim) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
 	whose := fmt.Sprintf("store %s of another kafkasync installation", c.Owner.Store)
 	switch c.Owner.Installation {
@@ -116,10 +114,9 @@ func (gen *generation) createIndexIfTargetIsOurs(ctx context.Context, answer *re
 		return gen.ownerConflict
 	}
 	if gen.def.InPlace && len(foreign) > 0 && foreign[0].Generation > gen.name {
-		// This store is taking over another store's target, and will overwrite it in place. Each
-		// initial load or reindex is named after its start time, and such a target refuses a load
-		// that started before the one that it holds. This store's load did start earlier, so return
-		// ErrLost, which makes the leader start a new load.
+		// The store is taking over a target that is overwritten in place. Such a target refuses a
+		// generation older than the one it holds, and ours is older (the names are start times).
+		// ErrLost makes the leader start a new generation.
 		return ErrLost
 	}
 	gen.removeIndexesOfEphemeralRuns(ctx, slices.DeleteFunc(foreign, func(c Claim) bool { return c.Served }))
@@ -157,9 +154,9 @@ func (gen *generation) removeIndexesOfEphemeralRuns(ctx context.Context, indexes
 	}
 }
 
-// labelIndexAsOursIfUnlabeled labels the index as this store's if it has no owner label, which
-// earlier releases did not write. It does so again whenever this process takes over the store's
-// singleton tasks, because a process of an earlier release may have erased the label meanwhile.
+// labelIndexAsOursIfUnlabeled records this store as the owner of an index that has none, such as
+// one from an earlier release. It runs again whenever this process is put in charge of the store,
+// because a process of an earlier release may have erased the owner meanwhile.
 func (gen *generation) labelIndexAsOursIfUnlabeled(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	owner := gen.store.ownerIdentity(answer)
 	if !answer.InCharge || gen.target.Owners == nil || owner == (Owner{}) || known.Stage == record.Planned {

@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// flushInterval is how long a reconciliation pass collects suspects (documents that seem to
-	// differ) before it repairs them.
+	// flushInterval is how long a reconciliation collects mismatched documents before it repairs
+	// them.
 	flushInterval = 5 * time.Second
-	// saveInterval is how often a running comparison of the target with the query saves its
-	// position in the table to Raft, so that it can resume after a restart.
+	// saveInterval is how often a reconciliation saves its cursor in Raft, so that it can resume
+	// after a restart.
 	saveInterval = time.Minute
 )
 
@@ -42,13 +42,12 @@ type reconciliation struct {
 	stored      record.Pass // the record when this process started or resumed the pass
 	progress    record.PassProgress
 	guard       record.DeleteGuard // includes deletes that are not reported yet
-	targetCount int64              // documents in the target; counted by each flush before it writes
+	targetCount int64              // documents in the target; recounted before each repair
 	drift       *record.Drift      // includes this pass's findings; nil if there are none
 
 	suspects map[string]comparison // the documents that seemed to differ
-	// held is the set of documents that were not deleted because of the safety limit on mass
-	// deletes. It keeps a document that is found twice from being counted twice in progress.Held.
-	// It has at most maxSuspects entries.
+	// held is the set of documents whose deletion the mass delete limit has blocked, so that
+	// progress.Held counts each only once. It has at most maxSuspects entries.
 	held           map[string]bool
 	flushed, saved time.Time
 	unthrottled    *pacer
@@ -80,10 +79,10 @@ func (gen *generation) reconcileTargetWithQuery(ctx context.Context, answer *rec
 	return nil
 }
 
-// mayStartBackgroundReconcile reports whether a routine background reconciliation may start now:
-// one must be due, and the previous one must not have used up the store's share of database time.
-// It may sleep briefly, so that the stores of a pipeline do not all start at once. A store that has
-// recently repaired stale documents skips both the time limit and the sleep.
+// mayStartBackgroundReconcile reports whether a background reconciliation is due and fits into the
+// store's share of database time. It may sleep briefly, to stagger the starts of a pipeline's
+// stores. A store that has recently repaired stale documents skips both the time limit and the
+// sleep.
 func (gen *generation) mayStartBackgroundReconcile(ctx context.Context, answer *record.Answer) bool {
 	pace := gen.store.backgroundPacer
 	if pace == nil || !answer.Background || !answer.Record.IsBackgroundReconciliationDue(answer.Now) {
@@ -110,11 +109,10 @@ func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *
 	}
 	current := passes.Current
 	if gen.pass == nil || gen.pass.isAbortedOrReassigned() {
-		// Abort an interrupted reconciliation, instead of resuming it, in two cases. The first is
-		// that it has finished scanning the table. Its remaining phase lists all IDs in the target,
-		// and starts over after each restart. With frequent deployments, a large store might never
-		// finish that phase, and so never scan its table again. The second case is a background
-		// reconciliation after those have been disabled.
+		// Abort an interrupted reconciliation instead of resuming it if it is a background one and
+		// those are now disabled, or if its table scan is complete. The remaining phase, listing
+		// the target's IDs, starts over after each restart. With frequent deployments, a large
+		// store might never finish that phase, and so never scan its table again.
 		if current.Walked || current.IsRoutineDriftCheck() && gen.store.backgroundPacer == nil {
 			end := &record.ReconciliationEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
 			return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Pass: end, RequestPass: current.Why})
@@ -250,7 +248,7 @@ func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string
 		if err := p.recheckAndRepairMismatches(ctx); err != nil {
 			return err
 		}
-		if time.Since(p.saved) >= saveInterval { // after a flush, no suspect precedes the cursor
+		if time.Since(p.saved) >= saveInterval { // everything before the cursor is repaired
 			if err := p.saveProgress(ctx, false); err != nil {
 				return err
 			}
@@ -261,9 +259,8 @@ func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string
 		if one.want.exists && !p.walked {
 			p.progress.Checked++
 		}
-		// A background reconciliation does not overwrite or delete a document that another program
-		// has written, unless the store is meant to be the target's only writer. The weekly
-		// automatic run of 'store verify' checks such documents instead.
+		// Background reconciliation leaves other programs' documents to the weekly verification,
+		// unless the store is meant to be the target's only writer (it has a Watcher).
 		leave := one.changedByOtherProgram() && p.stored.IsRoutineDriftCheck() && p.generation.target.Watcher == nil
 		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.held[id] && !leave {
 			p.suspects[id] = one

@@ -23,15 +23,13 @@ type drift struct {
 	fields    []string
 }
 
-// findUnexplainedStaleDocs rechecks the documents that seemed to differ from the query
-// (p.suspects), and returns those that no pending Kafka message will update. It also removes the
-// documents that need no repair from p.suspects.
+// findUnexplainedStaleDocs rechecks the mismatched documents in p.suspects, and returns those that
+// no pending Kafka message will update. It removes from p.suspects those that need no repair.
 //
-// The result raises an alarm, so a doubtful document is left out: it is repaired either way, and a
+// The result triggers a warning, so doubtful cases are omitted. They are repaired anyway, and a
 // false alarm costs more than a missed one.
 func (p *reconciliation) findUnexplainedStaleDocs(ctx context.Context) (found drift, err error) {
-	// Most documents that seemed to differ only had a change in flight, which has been applied by
-	// now.
+	// Compare again: most mismatches were changes in flight, which have been applied by now.
 	if found.documents, err = p.recompareQueryWithTarget(ctx, p.suspects); err != nil {
 		return found, err
 	}
@@ -49,12 +47,11 @@ func (p *reconciliation) findUnexplainedStaleDocs(ctx context.Context) (found dr
 			wait.For(ctx, checkInterval+time.Second)
 		}
 		if p.staleDocumentsAreExpected() || p.generation.store.cfg.CatchUp(ctx) != nil || p.staleDocumentsAreExpected() {
-			// The documents may differ from the query only because changes have not reached the
-			// store yet. So do not report them as stale, and leave all deletes to a later
-			// reconciliation. There are two reasons not to delete now. If the pipeline merely lags,
-			// the deletes could needlessly trip the safety limit on mass deletes. If it has missed
-			// changes, a backfill follows, and only the end of that backfill can check the limit
-			// against the full number of deletes.
+			// The mismatches may be changes that have not reached the store yet, so report none,
+			// and leave the deletes to a later reconciliation. If the pipeline merely lags,
+			// deleting now could needlessly trip the mass delete limit. If it has missed changes, a
+			// backfill follows, and the full number of deletes is known only when that backfill
+			// ends.
 			maps.DeleteFunc(p.suspects, func(_ string, one comparison) bool { return !one.want.exists })
 			clear(found.documents)
 		} else if versions == nil {
@@ -86,9 +83,8 @@ func (p *reconciliation) staleDocumentsAreExpected() bool {
 		known.HasUnhandledSchemaChange() || passes.Regular != "" || passes.Requested != nil || p.progress.Held > 0
 }
 
-// readVersions returns the versions that the given documents have in the target. It also removes
-// from the given map each document that another program has deleted from the target. Such a
-// document must not be reported as a change that kafkasync has missed.
+// readVersions returns the versions of documents in the target. It removes from the documents map
+// those that another program has deleted, so that they are not reported as missed changes.
 func (p *reconciliation) readVersions(ctx context.Context, documents map[string]comparison) (map[string]int64, error) {
 	versions := map[string]int64{}
 	return versions, p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d Document) {
@@ -151,10 +147,9 @@ func exampleIDs(documents map[string]comparison) []string {
 	return slices.Sorted(maps.Keys(documents))[:min(len(documents), maxExamples)]
 }
 
-// recordDrift reports documents that were stale although no Kafka message was pending for them. The
-// caller has just tried to rewrite them. recordDrift logs a warning, and adds two counts to
-// p.drift: how many were stale, and how many still are. The next saveProgress sends p.drift to the
-// leader.
+// recordDrift logs a warning about stale documents that no pending Kafka message explains, after
+// the caller has tried to repair them. It adds to p.drift how many were stale, and how many still
+// are. The next saveProgress sends p.drift to the leader.
 func (p *reconciliation) recordDrift(ctx context.Context, found drift) error {
 	known := p.generation.cachedRaftState()
 	rejected := rejectionReasons(known)
@@ -185,7 +180,7 @@ func (p *reconciliation) recordDrift(ctx context.Context, found drift) error {
 	return nil
 }
 
-// distinctExamples returns up to maxExamples distinct strings, sorted and truncated for a record.
+// distinctExamples returns up to maxExamples distinct strings, sorted and cut to maxReason bytes.
 func distinctExamples(lists ...[]string) []string {
 	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 	all = all[:min(len(all), maxExamples)]

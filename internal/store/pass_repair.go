@@ -26,7 +26,7 @@ func (p *reconciliation) recheckAndRepairMismatches(ctx context.Context) (err er
 	if err := p.recordDrift(ctx, found); err != nil {
 		return err
 	}
-	if p.progress.Deleted > deleted { // save now, so that the guard survives a restart
+	if p.progress.Deleted > deleted { // save now, so that the delete count survives a restart
 		p.saved = time.Time{}
 	}
 	p.flushed = time.Now()
@@ -38,11 +38,10 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Wait until the consumers have handled all current messages, because they in turn wait until
-	// each message's transaction is visible to queries. A transaction can reach Kafka before it is
-	// visible, as while a synchronous standby is down. Without the wait, this repair could load the
-	// old row and write it with a higher version than the message's, and the target would then
-	// ignore the message's write.
+	// A transaction can reach Kafka before queries see it, as while a synchronous standby is down.
+	// The repair could then write the old row with a higher version than the message's, and the
+	// target would ignore the message's write. Consumers wait until a message's transaction is
+	// visible, so waiting for the consumers prevents that.
 	if err := p.generation.awaitMessagesHandled(ctx); err != nil {
 		return err
 	}
@@ -63,10 +62,9 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 	return nil
 }
 
-// recountDocumentsInTarget counts the documents in the target again. The safety limit on mass
-// deletes assumes that the reconciliation will delete every counted document that has no row. An
-// old count would include documents that Kafka messages have deleted since, as after a truncate,
-// and could trip the limit needlessly.
+// recountDocumentsInTarget updates p.targetCount, from which the mass delete limit estimates the
+// number of deletes. An old count would include documents deleted since, as by a truncate, and
+// could trip the limit needlessly.
 func (p *reconciliation) recountDocumentsInTarget(ctx context.Context) error {
 	defer p.recordTargetRequestTime(time.Now())
 	if err := p.generation.makeWritesSearchable(ctx); err != nil {
@@ -112,8 +110,9 @@ func (p *reconciliation) repair(ctx context.Context, docs []Document) error {
 	return p.repairDocsChangedSinceScan(ctx, changed)
 }
 
-// repairDocsChangedSinceScan rewrites existing documents. It skips unstable documents, which differ
-// on every load, unless Pass.Rewrite is set.
+// repairDocsChangedSinceScan loads and writes documents whose first two loads differed. A document
+// that differs again is nondeterministic, as with now(), and is written only if Pass.Rewrite is
+// set.
 func (p *reconciliation) repairDocsChangedSinceScan(ctx context.Context, changed []Document) error {
 	bodies, stored := make(map[string][]byte, len(changed)), make(map[string]documentState, len(changed))
 	for i := range changed {
@@ -134,9 +133,8 @@ func (p *reconciliation) repairDocsChangedSinceScan(ctx context.Context, changed
 	})
 }
 
-// writeWithholdingMassDeletes writes the repaired documents to the target. If the deletes among
-// them would exceed the safety limit on mass deletes, it skips the deletes and counts them as
-// withheld.
+// writeWithholdingMassDeletes writes repaired documents to the target. If their deletes would
+// exceed the mass delete limit, it skips the deletes and counts them in progress.Held.
 func (p *reconciliation) writeWithholdingMassDeletes(ctx context.Context, docs []Document, rejected map[string]error, stored map[string]documentState) error {
 	isDelete := func(d Document) bool { return d.Body == nil && rejected[d.ID] == nil }
 	var deletes, inserts int64

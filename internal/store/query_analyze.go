@@ -32,9 +32,8 @@ func (s *Store) checkQuery(ctx context.Context) error {
 	case !errors.Is(err, ErrUnknownTables), ctx.Err() != nil:
 		return err
 	case s.queryErr != nil && !errors.Is(s.queryErr, errNotAnalyzed):
-		// This analysis of the store's query has failed, and an earlier one has blocked the query
-		// as harmful. Keep the query blocked, because the load that it caused may be why the
-		// database does not respond now.
+		// The analysis has failed, and an earlier one blocked the query as harmful. Keep it
+		// blocked: the query's load on the database may be the cause of this failure.
 		return s.queryErr
 	default:
 		found = []kafkasync.Finding{kafkasync.FindingOf("S05", err)}
@@ -66,10 +65,9 @@ func (s *Store) whyQueryMustNotRun(query string) error {
 	if query != s.cfg.Definition.Query {
 		return nil
 	}
-	// Normally a query must pass checkQuery before it runs. But queries are checked one at a time,
-	// so after a restart the last of many stores waits for seconds. With the embedded Kafka broker,
-	// no other process can do the store's work meanwhile. In that setup, do not wait for the check
-	// if the live index was built with the same query and settings.
+	// A query must normally pass checkQuery first. But the checks run one at a time, so after a
+	// restart a store may wait for seconds, and with the embedded broker no other process can step
+	// in. In that setup, do not wait if the live index was built from the same definition.
 	known := &s.answer.Load().Record
 	if errors.Is(s.queryErr, errNotAnalyzed) && known.Broker != "" && known.Served != nil && known.Served.Definition.Hash == s.cfg.Definition.Hash {
 		return nil
@@ -81,8 +79,8 @@ const (
 	// deriveInterval is how often the store asks the database again which tables its query reads.
 	// It bounds how late a replaced view is noticed.
 	deriveInterval = 30 * time.Second
-	// deriveRetryInterval replaces deriveInterval as long as the Raft state has no list of the
-	// query's tables. During a rolling upgrade, a leader of an earlier release drops that list.
+	// deriveRetryInterval replaces deriveInterval while the Raft state does not list the query's
+	// tables. During a rolling upgrade, a leader of an earlier release drops that list.
 	deriveRetryInterval = 5 * time.Second
 )
 
@@ -98,7 +96,7 @@ func (gen *generation) refreshDependencies(ctx context.Context, answer *record.A
 	gen.analyzedAt = time.Now()
 	s.analysisDue.Store(gen.analyzedAt.Add(deriveInterval).UnixNano())
 	trace, err := &source.Trace{}, error(nil)
-	if !gen.def.Queue { // its consumers load the rows
+	if !gen.def.Queue { // a queue target runs no query
 		trace, err = s.cfg.Trace(ctx, source.Query{Table: gen.def.Table, SQL: gen.def.Query})
 	}
 	switch {

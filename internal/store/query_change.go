@@ -34,9 +34,9 @@ func (s *Store) indexOverwrittenByNewQuery(known *record.Record) *record.Generat
 	return newest
 }
 
-// mayReindexWithChangedQuery reports whether the leader may start a reindex with the query in the
-// config file. wouldDeleteMost is set if it may not because that query would delete more than half
-// of the documents. The caller holds s.mu.
+// mayReindexWithChangedQuery reports whether the leader may start a reindex with the config file's
+// query. wouldDeleteMost is set if the query is blocked because it would delete more than half of
+// the documents. The caller holds s.mu.
 func (s *Store) mayReindexWithChangedQuery() (allowed, wouldDeleteMost bool) {
 	answer := s.answer.Load()
 	if s.cfg.Definition.InPlace && answer.Now.IsZero() { // the record is not known yet
@@ -84,10 +84,9 @@ func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 	return last.hold
 }
 
-// checkNewQueryKeepsMostDocs compares the number of results of the config file's changed query with
-// the number of existing documents. The first error is non-nil if the change would delete more than
-// half of the documents. The second error means that counting has failed. tableRows is the last
-// known row count of the source table.
+// checkNewQueryKeepsMostDocs counts the results of the changed query. tooFew is non-nil if the
+// change would delete more than half of the existing documents; err means that counting failed.
+// tableRows is the source table's last known row count.
 func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.Generation, tableRows int64) (tooFew, err error) {
 	had, reader := tableRows, s.cfg.Target.Reader
 	if reader != nil {

@@ -35,10 +35,9 @@ func (s *scan) runThrottledQuery(ctx context.Context, step func() (rows int, err
 	return err
 }
 
-// runRecheckQuery runs a database query that takes a second look at a few possibly stale documents.
-// Normally the query is throttled like the rest of the scan. A background reconciliation, however,
-// can pause for minutes between queries, and the documents would stay stale that long. In that case
-// the query runs at once, and the scan makes up for it with a longer pause later.
+// runRecheckQuery runs a query that reloads a few mismatched documents. It is throttled like the
+// rest of the scan, except in a background reconciliation, whose pauses would leave the documents
+// stale for minutes. There the query runs at once, and lengthens the next pause instead.
 func (s *scan) runRecheckQuery(ctx context.Context, query func() (rows int, err error)) error {
 	if !s.pacer().background {
 		return s.runThrottledQuery(ctx, query)
@@ -48,7 +47,7 @@ func (s *scan) runRecheckQuery(ctx context.Context, query func() (rows int, err 
 	return err
 }
 
-// recordTargetRequestTime accounts for the duration of a request to the target.
+// recordTargetRequestTime adds the duration of a request to the target to the scan's work time.
 func (s *scan) recordTargetRequestTime(began time.Time) {
 	took := min(time.Since(began), maxFailedStep)
 	if s.work.Add(int64(took)); s.pacer().background {
@@ -75,8 +74,8 @@ func (s *idChecksums) add(id string) {
 	s[bucket] += hash
 }
 
-// tablePage holds the hashes of the documents that the query returns for one page of the table's
-// keys. Only the want side of each comparison is set; readTargetHashes sets the got side later.
+// tablePage holds the hashes of the query's documents for one page of the table's keys. Only
+// comparison.want is set; readTargetHashes sets comparison.got later.
 type tablePage struct {
 	comparisons map[string]comparison
 	next        string
@@ -104,10 +103,10 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 	defer cancel()
 	pages, cursor := make(chan tablePage, pagesAhead), s.cursor
 	helpers.Go(func() { s.loadPages(ctx, cursor, pages) })
-	// To find documents without a row, the scan compares checksums of the IDs in the table and in
-	// the target (see idChecksums). A fast scan computes the target's checksums now, in parallel. A
-	// throttled scan computes them at its end instead. It runs so long that new rows would make
-	// early checksums differ, and each difference causes extra database queries.
+	// Checksums of the IDs in the table and in the target reveal documents without a row (see
+	// idChecksums). A fast scan computes the target's checksums now, in parallel. A throttled scan
+	// does so at its end, because rows inserted during its long run would make the checksums
+	// differ, which costs extra queries.
 	if s.pacer().atFullSpeed() && s.listed == nil {
 		// An error can be ignored: s.listed stays nil, so listDocsMissedByTableScan computes the
 		// checksums later.
@@ -260,11 +259,10 @@ func (gen *generation) listIDsBelowVersion(ctx context.Context, below int64, eac
 // comparisons.
 const rechecks = 2
 
-// recheckMismatches takes documents that have differed from their rows, and removes the false
-// alarms from the map. It calls catchUp to wait for pending Kafka messages, and then compares the
-// documents again. A document stays in the map only if neither it nor its row has changed since the
-// first comparison. If either has changed, the row was updated, and the message for that update
-// rewrites the whole document anyway.
+// recheckMismatches removes the false alarms from suspects, the documents that differed from their
+// rows. It calls catchUp to wait for pending Kafka messages, and compares again. If a document or
+// its row has changed meanwhile, the document is removed: the message for that change rewrites the
+// whole document anyway.
 func (s *scan) recheckMismatches(ctx context.Context, suspects map[string]comparison, catchUp func(context.Context) error) error {
 	for i := 0; i < rechecks && len(suspects) > 0; i++ {
 		if err := catchUp(ctx); err != nil {

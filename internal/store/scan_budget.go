@@ -39,7 +39,8 @@ const (
 	// startInterval is the minimum time between the starts of two stores' background
 	// reconciliations. After a restart, all of them are due at once.
 	startInterval = 250 * time.Millisecond
-	// maxPause keeps the pause after one page below the lifetime of a search engine's scroll.
+	// maxPause caps the pause between two pages, so that the search engine's scroll does not
+	// expire.
 	maxPause = 5 * time.Minute
 	// maxStep and maxFailedStep cap the duration that is counted for one successful and one failed
 	// query. A longer query was stalled, not working: the process was frozen, or a server was down.
@@ -67,19 +68,17 @@ func newScanTimeBudget(timeFraction float64) *timeBudget {
 	return &timeBudget{share: timeFraction, debts: map[*pacer]time.Duration{}}
 }
 
-// recordQueryTime adds a query's duration to the given scan's debt, which is the query time that
-// the scan must still make up for by pausing. It also reduces the debts of all scans for the time
-// that has passed since the last call. With a share of 0.1, for example, 10 s of elapsed time
-// cancel 1 s of debt in total.
+// recordQueryTime adds a query's duration to p's debt: the query time that p must still make up for
+// by pausing. It also reduces all debts for the time elapsed since the last call. With a share of
+// 0.1, for example, 10 s cancel 1 s of debt in total.
 func (b *timeBudget) recordQueryTime(p *pacer, cost time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.debts[p] += cost
 	credit := time.Duration(float64(min(time.Since(b.settled), math.MaxInt64/2)) * b.share)
 	b.settled = time.Now()
-	// Each scan owes pauses for its past queries, and the elapsed time pays off part of that debt.
-	// Split this credit equally among the scans. If a scan owes less than its part, the remainder
-	// goes to the others.
+	// Split the credit equally among the scans. If a scan's debt is less than its part, the
+	// remainder goes to the others.
 	left := time.Duration(len(b.debts))
 	for _, debt := range slices.Sorted(maps.Values(b.debts)) {
 		if debt > credit/left {
@@ -97,8 +96,8 @@ func (b *timeBudget) recordQueryTime(p *pacer, cost time.Duration) {
 	}
 }
 
-// requiredPause returns how long a scan must pause to make up for the time that its past queries
-// took. The scan need not make up for query time of up to allowedDebt.
+// requiredPause returns how long p must pause until its debt (the query time that it has not yet
+// made up for) falls to allowedDebt.
 func (b *timeBudget) requiredPause(p *pacer, allowedDebt time.Duration) time.Duration {
 	b.recordQueryTime(p, 0)
 	b.mu.Lock()
@@ -154,8 +153,7 @@ func (p *pacer) awaitTurn(ctx context.Context) error {
 	}
 }
 
-// runPaced runs a step in the database after the pause that the earlier steps require, and returns
-// its duration.
+// runPaced waits until the throttle allows a query, runs the query, and returns its duration.
 func (p *pacer) runPaced(ctx context.Context, step func() (rows int, err error)) (time.Duration, error) {
 	if err := p.awaitTurn(ctx); err != nil {
 		return 0, err

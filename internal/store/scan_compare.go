@@ -17,8 +17,8 @@ type documentState struct {
 	hash   uint64
 }
 
-// rejectedHash is the hash of a document that cannot be built. It is even and every Hash is odd, so
-// such a document always differs.
+// rejectedHash stands for the hash of a document that cannot be built. Hash returns only odd
+// numbers, so such a document never matches the target's copy.
 const rejectedHash = 2
 
 func stateOfLoadedDocument(d *Document, rejected map[string]error) documentState {
@@ -31,8 +31,8 @@ func stateOfLoadedDocument(d *Document, rejected map[string]error) documentState
 	return documentState{}
 }
 
-// hashDocumentsFromQuery runs the store's query for the given IDs. The want side of each returned
-// comparison says whether the query returns the document, and with which hash.
+// hashDocumentsFromQuery runs the store's query for the given IDs, and returns comparisons in which
+// only the field want is set.
 func (gen *generation) hashDocumentsFromQuery(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
 	return pairs, gen.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
@@ -74,12 +74,11 @@ func (gen *generation) readTargetHashes(ctx context.Context, pairs map[string]co
 	return err
 }
 
-// findTargetDocsWithEqualHash is a cheap way to confirm that documents are unchanged. want maps IDs
-// to expected hashes, and the result holds documents that had that hash at the target's last index
-// refresh. The result may be incomplete, so the caller must check the other documents individually.
+// findTargetDocsWithEqualHash returns the documents that had their expected hash (want, by ID) at
+// the target's last refresh. It is cheap but may miss some, so the caller must look up the others.
 //
-// The target returns hashes without IDs. They can be mapped back because a document's body contains
-// its key. Documents with equal hashes, as when two keys have the same JSON, are left out.
+// The target returns hashes without IDs. A hash identifies its document, because the body contains
+// the key. If two documents have the same hash nevertheless, both are omitted.
 func (gen *generation) findTargetDocsWithEqualHash(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
 	equal := make(map[string]Stored, len(want))
 	lister, ok := gen.target.Reader.(HashLister)
@@ -133,7 +132,7 @@ func (gen *generation) readTargetStates(ctx context.Context, ids []string) (map[
 	return states, err
 }
 
-// makeWritesSearchable makes all acknowledged writes searchable.
+// makeWritesSearchable refreshes the index, if the target has such an operation.
 func (gen *generation) makeWritesSearchable(ctx context.Context) error {
 	if target, ok := gen.target.Reader.(Refresher); ok {
 		return target.Refresh(ctx, gen.name)

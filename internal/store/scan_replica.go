@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// replicaRenewal is how often a scan requires its read replica to catch up with the primary
-	// again, and how often a scan that reads the primary tries the replica again.
+	// replicaRenewal is how often a scan rechecks that the read replica has caught up with the
+	// primary. A scan that has fallen back to the primary retries the replica at the same interval.
 	replicaRenewal = 30 * time.Second
 	// maxReplicaLag is how long a scan that is not urgent waits for the read replica to catch up
 	// with the primary. An urgent scan waits only for maxUrgentReplicaLag, and then reads the
@@ -27,9 +27,8 @@ const (
 	replicaWarningTTL = 2 * time.Minute
 )
 
-// replicaScan holds the state that a full comparison of the target with the query needs to read
-// from a database replica. The replica serves only to find documents that seem to differ. Those
-// documents are loaded again from the primary before they are counted, written or deleted.
+// replicaScan is the state of a scan's use of a read replica. The replica only finds mismatched
+// documents, which are reloaded from the primary before they are counted, written or deleted.
 type replicaScan struct {
 	// mayWait reports what to do while the replica is down or lags: wait for it (true), or read the
 	// primary (false). It is nil if the scan never uses the replica.
@@ -39,16 +38,15 @@ type replicaScan struct {
 	used    bool // the scan's count of documents comes partly from the replica
 }
 
-// replicaFailure is the latest error from querying the source database's read replica, with its
-// time.
+// replicaFailure is the latest error from the source database's read replica.
 type replicaFailure struct {
 	err error
 	at  time.Time
 }
 
-// queryPreferringReplica runs a throttled database query on the read replica if possible, and
-// otherwise on the primary. The callback performs the query, and must use its argument to reach the
-// chosen server. The callback may be called several times, and must not write.
+// queryPreferringReplica runs a throttled query on the read replica if possible, and otherwise on
+// the primary. step performs the query through its argument, which reads from the chosen server.
+// step may be called several times, and must not write.
 func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *generation) (rows int, err error)) error {
 	r := &s.replica
 	for replicated, ok := s.generation.documents.(source.Replicated); ok && r.mayWait != nil; {

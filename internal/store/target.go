@@ -128,8 +128,7 @@ type VersionReader interface {
 	DocumentVersions(ctx context.Context, generation string, ids []string) (map[string]Stored, error)
 }
 
-// HashLister is a Reader with a cheaper way to read the versions and hashes of documents, in which
-// the result does not say which ID each entry belongs to.
+// HashLister is a Reader that can read versions and hashes more cheaply by omitting the IDs.
 type HashLister interface {
 	// ListHashes returns the version and hash of each listed document that exists, in any order. It
 	// may miss writes that a Refresher has not yet made searchable. It returns nothing if the index
@@ -169,8 +168,8 @@ type Mapper interface {
 // Watcher detects bulk changes by other programs that Marker cannot detect, such as a TRUNCATE of
 // the target table.
 type Watcher interface {
-	// Watch calls requestPass if another program has changed the target in bulk since the last
-	// successful call. requestPass schedules a full comparison of the target with the query.
+	// Watch calls requestPass, which schedules a reconciliation, if another program has changed the
+	// target in bulk since the last successful call.
 	Watch(ctx context.Context, generation string, requestPass func(why string) error) error
 }
 

@@ -29,11 +29,11 @@ type verifier struct {
 	*generation
 	result   record.Verification
 	scan     scan
-	had      int64 // documents in the target after the walk
+	had      int64 // documents in the target after the table scan
 	withheld bool  // the delete guard has blocked a delete
 	suspects map[string]comparison
-	// wrong is the set of documents found so far that are in the target but have no row. It keeps
-	// them from being counted twice, because Reader.List may return an ID twice.
+	// wrong is the set of documents found to have no row. Reader.List may return an ID twice, and
+	// such a document must be counted only once.
 	wrong map[string]bool
 }
 
@@ -70,7 +70,7 @@ func (gen *generation) verifyTargetAgainstQuery(ctx context.Context, answer *rec
 	r := &v.result
 	gen.store.cfg.Logger.InfoContext(ctx, "the store was verified", "checked", r.Checked, "missing", r.Missing, "different", r.Different, "extra", r.Extra, "repaired", r.Repaired)
 	event := record.Event{Generation: gen.name, Verified: r}
-	if v.withheld { // a pass reports the withheld deletes, and clears them if the rows return
+	if v.withheld { // reconciliation reports blocked deletes, and drops them if the rows return
 		event.RequestPass = "the weekly verification has found documents that the query does not return"
 	}
 	return gen.store.commitEventViaLeader(ctx, event)
@@ -94,9 +94,8 @@ func (v *verifier) run(ctx context.Context) (err error) {
 	return v.confirmMismatches(ctx)
 }
 
-// isAbortedOrReassigned reports whether this process must stop its run of 'store verify'. That is
-// the case if the leader has ended the run, has started a newer one, or has assigned the work to
-// another process.
+// isAbortedOrReassigned reports whether the leader has ended this verification, has started a newer
+// one, or has put another process in charge.
 func (v *verifier) isAbortedOrReassigned() bool {
 	a := v.store.answer.Load()
 	return !a.InCharge || !a.Record.Verification.IsRunning() || a.Record.Verification.ID != v.result.ID
@@ -155,10 +154,9 @@ func (v *verifier) confirmMismatches(ctx context.Context) error {
 			r.Examples = append(r.Examples, truncateText(id, maxReason))
 		}
 	}
-	// The safety limit on mass deletes needs the total number of documents that have no row.
-	// Estimate it as the documents in the target minus the documents that the query has returned.
-	// That estimate misses rows that were deleted after the table scan, so never go below r.Extra,
-	// the number of such documents already confirmed.
+	// The mass delete limit needs the total number of documents without a row. Estimate it as the
+	// target's count minus the query's count. That misses rows deleted after the table scan, so use
+	// at least r.Extra, the number confirmed so far.
 	extra, guard := max(r.Extra, v.had-r.Checked), v.cachedRaftState().Passes.DeleteGuardForNewScan(time.Now(), v.had)
 	if v.withheld = r.Automatic && r.Extra > 0 && !guard.AllowsDeleting(extra, v.had-extra); v.withheld {
 		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
@@ -184,9 +182,9 @@ func (v *verifier) repair(ctx context.Context, ids []string) error {
 	return err
 }
 
-// awaitAllChangesApplied waits until the index reflects all changes committed so far. First the
-// pipeline must publish those changes. It must also publish the rows that they affect indirectly,
-// such as all products of a renamed brand. Then the consumers must handle all of those messages.
+// awaitAllChangesApplied waits until the index reflects all changes committed so far. The pipeline
+// must publish the changes and their fan-out (such as all products of a renamed brand), and the
+// consumers must then handle those messages.
 func (v *verifier) awaitAllChangesApplied(ctx context.Context) error {
 	// The pipeline's reported lag can be too low, because its knowledge of where the WAL or binlog
 	// ends is always slightly out of date. The margin covers that error.

@@ -47,8 +47,8 @@ type batchWork struct {
 	docs     []Document      // deduplicated, and not loaded yet
 	commits  []source.Commit // the transactions that must be visible before loading
 	truncate int64           // the version of the last truncate; 0 if there is none
-	sweep    int64           // the highest sweep; 0 if there is none
-	pass     string          // why the generation needs a pass; "" if it needs none
+	sweep    int64           // the highest purge request (Message.Sweep); 0 if none
+	pass     string          // why a reconciliation is needed; "" if none is
 }
 
 func (gen *generation) planWritesForMessages(batch []kafkasync.Message) batchWork {
@@ -66,11 +66,9 @@ func (gen *generation) planWritesForMessages(batch []kafkasync.Message) batchWor
 			}
 			continue
 		}
-		// The last message of a backfill orders a purge of the documents that the backfill has not
-		// rewritten. But a backfill that is not specific to this store omits the tables that
-		// inherit from the store's table. In a target that cannot be read back, the purge deletes
-		// without a recheck, and would remove those tables' documents. Request a reconciliation
-		// instead.
+		// A backfill's last message requests a purge of the documents that were not resent. A
+		// backfill for all consumers omits child tables (INHERITS), and a write-only target purges
+		// without checking the database, so it would lose their documents. Reconcile instead.
 		if m.Sweep > 0 && m.For == "" && gen.target.Reader == nil && gen.cachedRaftState().QueryReadsChildTables() {
 			w.pass = m.Table + " was backfilled without its inheriting tables"
 		} else {
@@ -97,10 +95,9 @@ func (gen *generation) applyBatch(ctx context.Context, batch []kafkasync.Message
 		return gen.forwardMessagesToQueueTarget(ctx, batch)
 	}
 	w := gen.planWritesForMessages(batch)
-	// A committed transaction can reach Kafka before queries see it, so rows are loaded only once
-	// the batch's transactions are visible. While a write-only target is being reconciled, also
-	// wait for the transaction that triggered the reconciliation. Such a target is reconciled by a
-	// backfill of all rows, and backfill messages do not name that transaction.
+	// A transaction can reach Kafka before queries see it, so wait until the batch's transactions
+	// are visible. A write-only target is reconciled by a backfill, whose messages do not name the
+	// transaction that caused the reconciliation, so wait for that transaction too.
 	if pass := gen.cachedRaftState().Passes.Current; pass != nil && gen.target.Reader == nil {
 		w.commits = append(w.commits, pass.CommitsToAwait()...)
 	}
@@ -127,17 +124,16 @@ func (gen *generation) applyBatch(ctx context.Context, batch []kafkasync.Message
 // loadAndWriteBatchDocuments loads docs, the documents that the batch's messages refer to, and
 // writes them to the target.
 //
-// A large batch spends most of its time waiting for a slot of the writer semaphore. During that
-// wait, any newer small transaction may be written ahead of the batch. While the batch itself is
-// being written, that is allowed only for documents that are not in the batch.
+// A large batch spends most of its time waiting for a writer slot. Newer small transactions may
+// overtake it during that wait. Once it has the slot, they may write only documents outside the
+// batch.
 func (gen *generation) loadAndWriteBatchDocuments(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
 	if len(docs) == 0 {
 		return nil
 	}
 	var express chan struct{}
-	// A semaphore limits how many batches are written at once, and a reindex or the backlog of
-	// other partitions can take all of its slots. A small batch may therefore also use one extra
-	// slot, which is reserved for small transactions.
+	// A reindex or other partitions' backlog can occupy all writer slots, so a small batch may also
+	// use the slot reserved for small transactions.
 	if len(docs) <= smallTxnMessages && gen.isReadByApplications() {
 		express = gen.store.smallTxnWriter
 	}
@@ -224,8 +220,8 @@ func (gen *generation) loadDocumentsFromDB(ctx context.Context, docs []Document,
 	return gen.loadDocumentsWithSlotHeld(ctx, docs, use)
 }
 
-// loadDocumentsWithSlotHeld loads docs from the database in chunks, and calls use for each chunk,
-// as loadDocumentsFromDB does. The caller must already hold a slot of the writer semaphore.
+// loadDocumentsWithSlotHeld is like loadDocumentsFromDB, for a caller that already holds a slot of
+// the writer semaphore.
 func (gen *generation) loadDocumentsWithSlotHeld(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
 	if err := gen.store.whyQueryMustNotRun(gen.def.Query); err != nil {
 		return err
@@ -261,10 +257,9 @@ func (gen *generation) loadDocumentsWithSlotHeld(ctx context.Context, docs []Doc
 	return nil
 }
 
-// nextLoadChunk returns a copy of the documents to load with the next SQL statement. A document
-// that has failed before is loaded alone, because it may have failed by timing out. It would then
-// make the statement time out for the other documents too, and several such timeouts in a row would
-// be taken for a fault of the whole query.
+// nextLoadChunk returns a copy of the documents to load with the next SQL statement. A previously
+// rejected document is loaded alone, because it may time out again. That would fail the other
+// documents too, and repeated timeouts would be blamed on the whole query.
 func nextLoadChunk(docs []Document, maxDocs int, rejectedBefore map[string]string) []Document {
 	docs = docs[:min(len(docs), maxDocs)]
 	for i := range docs {

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// isFromDelayedRedelivery reports whether the newest message for a document is a delay message (the
-// second copy of a change, sent minutes later): see consumer.Version.
+// isFromDelayedRedelivery reports whether d's version comes from a delay message: the second copy
+// of a change, sent minutes later. Such versions are odd (see consumer.Version).
 func isFromDelayedRedelivery(d *Document) bool { return d.Version%2 == 1 }
 
 // isRedundantWrite reports whether the write for a delayed redelivery (the second copy of a

@@ -32,9 +32,8 @@ const (
 )
 
 // ContentHashForTarget returns the hash that a target keeps for the document. It excludes the
-// vectors, so that comparisons need no embedding provider. If the provider has rejected the
-// document's text, the hash is deliberately altered. A comparison with the query then reports the
-// document as different, as it does for any other rejected document.
+// vectors, so that comparisons need no embedding provider. If the provider has rejected the text,
+// the hash is altered, so that the document never matches the query, like any rejected document.
 func (d *Document) ContentHashForTarget() uint64 {
 	if d.VectorState == VectorsRefused {
 		return Hash(d.Body) ^ 2
@@ -189,9 +188,9 @@ func (gen *generation) recountDocsAwaitingEmbedding(ctx context.Context) error {
 	return err
 }
 
-// hasDocsAwaitingEmbedding reports whether a document that is not rejected still lacks an
-// up-to-date embedding. Its callers run several times a second, so it does not recount while the
-// last count, which may be too high, says yes.
+// hasDocsAwaitingEmbedding reports whether any document, other than a rejected one, still lacks a
+// current embedding. It is called several times a second, so it trusts a cached count that shows
+// such documents, although that count may be too high.
 func (gen *generation) hasDocsAwaitingEmbedding(ctx context.Context) (bool, error) {
 	known := gen.cachedRaftState()
 	if len(gen.embedSettings()) == 0 {
@@ -213,8 +212,8 @@ func (gen *generation) isEmbeddingAPIAvailable() bool {
 	return len(embeds) > 0 && gen.target.Embedder.CanEmbedNow(storeLeader{gen.store}, embeds)
 }
 
-// embedPendingDocuments rewrites the documents whose embeddings are not computed yet. The target is
-// the only record of them, so the backlog has no size limit and survives any crash.
+// embedPendingDocuments rewrites the documents whose embeddings are not computed yet. They are
+// marked as pending in the target itself, so the backlog has no size limit and survives any crash.
 func (gen *generation) embedPendingDocuments(ctx context.Context, _ *record.Answer, known *record.Generation) error {
 	for known.Stage == record.Sent && gen.pendingVectors.Load() > 0 && gen.isEmbeddingAPIAvailable() && gen.store.answer.Load().InCharge {
 		version, err := gen.reserveDocumentVersion(ctx)

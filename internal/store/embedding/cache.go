@@ -3,9 +3,8 @@ package embedding
 import "sync"
 
 const (
-	// cacheBytes is the size of each of the cache's two generations. One generation holds the
-	// vectors of all document chunks in flight, so retrying a write that the target has failed
-	// needs no provider request.
+	// cacheBytes limits each of the cache's two maps, fresh and stale. One map fits the vectors of
+	// all writes in progress, so retrying a failed write needs no provider request.
 	cacheBytes    = 16 << 20
 	entryOverhead = 128
 )

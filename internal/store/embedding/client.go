@@ -153,7 +153,7 @@ func (c *client) post(ctx context.Context, texts []string) ([]byte, error) {
 
 // errorMessage returns the message of an error response, without the API key.
 func (c *client) errorMessage(status int, body []byte) string {
-	if status == http.StatusUnauthorized || status == http.StatusForbidden { // may quote part of it
+	if status == http.StatusUnauthorized || status == http.StatusForbidden { // may quote the key
 		return ""
 	}
 	var answer struct {

@@ -17,9 +17,9 @@ const (
 	// requestsPerMinute is how many requests of the maximum size fit into the tokens_per_minute
 	// limit. With a limit of 100,000 tokens, for example, one request may have 5,000 tokens.
 	requestsPerMinute = 20
-	// smallWriteHeadStart shortens the wait for the rate limiter if a write has only a few
-	// documents. The value is twice the wait that one full-size request causes, so a small write
-	// never waits behind bulk writes.
+	// smallWriteHeadStart is subtracted from the rate limiter's wait for a write of only a few
+	// documents. It is twice the wait that a full-size request causes, so a small write never waits
+	// behind bulk writes.
 	smallWriteHeadStart = 2 * time.Minute / requestsPerMinute
 	// maxRequestTokens is a third of OpenAI's limit, because tokens are only estimated.
 	maxRequestTokens = 100_000
@@ -57,8 +57,8 @@ func (l *rateLimiter) tokenLimitPerRequest(leader store.Leader) int64 {
 	return tokens
 }
 
-// awaitRateLimit waits for a request's turn, and charges its tokens. It returns false if the
-// provider is unavailable, or if the turn comes after the deadline.
+// awaitRateLimit waits until the rate limit allows a request, and counts its tokens as used. It
+// returns false if the provider is unavailable, or if the wait would pass the deadline.
 func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader store.Leader, tokens int64, isSmallWrite bool, deadline time.Time) bool {
 	for {
 		l.mu.Lock()

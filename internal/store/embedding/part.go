@@ -29,8 +29,8 @@ type documentChunk struct {
 	missing []missingVector
 }
 
-// missingVector is a vector of a document that has not been computed for the current text yet.
-// Meanwhile the vector holds the previous values, if any.
+// missingVector identifies a vector that must still be computed for a document's current text.
+// Until then, the document keeps its previous vector, if any.
 type missingVector struct {
 	doc   *store.Document
 	embed int // index into documentChunk.embeds and Document.Vectors

@@ -10,9 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// Probe is the first text of every request. Its vector shows which model has answered: servers
-// accept any model name, and providers replace the model behind a name. The text is frozen, because
-// the fingerprint of its vector is stored.
+// Probe is the first text of every request. Its vector identifies the model that answered. The
+// model's name cannot, because servers accept any name, and providers replace the model behind a
+// name. The text must never change, because its vector's fingerprint is stored.
 const Probe = "kafkasync probe"
 
 const (

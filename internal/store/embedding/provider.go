@@ -18,7 +18,7 @@ const maxAttempts = 3
 
 var errNoTurn = errors.New("the request was not sent before its deadline")
 
-// provider embeds texts with one model, within the limits.
+// provider embeds texts with one model, within the configured rate and concurrency limits.
 type provider struct {
 	client *client
 	limits rateLimiter
@@ -123,7 +123,7 @@ func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text
 	}
 }
 
-// recordOutage starts or prolongs an outage.
+// recordOutage marks the provider as unavailable, and delays the next request to it.
 func (p *provider) recordOutage(err error) {
 	_, retryAfter := httpStatusOf(err)
 	p.limits.delayRequests(retryAfter)
@@ -160,7 +160,7 @@ func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text,
 		input = append(input, t.content)
 	}
 	vectors, tokens, err := p.client.embed(ctx, input)
-	if status, _ := httpStatusOf(err); status != 0 { // after other errors, the provider may still bill
+	if status, _ := httpStatusOf(err); status != 0 { // without a response, tokens may be billed
 		p.limits.adjustTokenUsage(leader, -estimate)
 	}
 	if err != nil {

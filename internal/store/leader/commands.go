@@ -123,10 +123,9 @@ func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 	})
 }
 
-// approveRiskyAction implements 'store adopt', with which an operator approves the risky action
-// that the status shows as blocked, such as a mass delete. If nothing is blocked yet, the command
-// approves in advance the outcome of a running load: the switch to a new index, or the deletes
-// after all rows were resent.
+// approveRiskyAction implements 'store adopt', which approves a blocked action such as a mass
+// delete. If nothing is blocked yet, it approves the outcome of the running load in advance: the
+// switch to the new index, or the purge after all rows were resent.
 func (o *storeCommand) approveRiskyAction(ctx context.Context) (api.Result, error) {
 	if o.isTargetOwnedByOther() {
 		return o.approveTargetTakeover(ctx)

@@ -23,9 +23,8 @@ import (
 // all documents must be compared with the query afterwards.
 const tableCaptureTimeout = 10 * time.Second
 
-// storeStateCache caches the decoded Raft state of each store. Whenever one store's state changes,
-// the pipeline rereads the state of all stores, and the cache avoids decoding the unchanged ones
-// again. Callers must not modify the cached values.
+// storeStateCache caches the decoded Raft state of each store, because the pipeline rereads all
+// stores whenever one changes. Callers must not modify the cached values.
 type storeStateCache struct {
 	mu     sync.Mutex
 	byText map[string]*record.Record
@@ -93,11 +92,10 @@ func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Gene
 	return err
 }
 
-// ignoreDependenciesIfNodeOutdated discards the list of the query's tables (e.Trace) that a store
-// process has reported, if any node runs a release that cannot use the list. If such a node became
-// leader, it would wait for the config file to have rules for tables that are captured only because
-// a store reads them. Until all nodes are upgraded, periodic reconciliation keeps a new index up to
-// date.
+// ignoreDependenciesIfNodeOutdated discards the reported query dependencies (e.Trace) while any
+// node runs a release that does not support them. As leader, such a node would stall on the tables
+// that are captured only for a store, because no table rule matches them. Until all nodes are
+// upgraded, periodic reconciliation keeps a new index up to date.
 func (s *Leader) ignoreDependenciesIfNodeOutdated(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
@@ -115,9 +113,8 @@ func (s *Leader) ignoreDependenciesIfNodeOutdated(ctx context.Context, name stri
 	}
 }
 
-// recordIfPipelineTracksQueryTables checks whether the running pipeline tracks the tables that the
-// store's query currently reads, and if so records that in the store's state. Tracking a table
-// means that the pipeline finds the documents affected by each change to the table.
+// recordIfPipelineTracksQueryTables updates the store's state once the pipeline tracks the tables
+// that the query now reads. To track a table is to map its changes to the affected documents.
 func (s *Leader) recordIfPipelineTracksQueryTables(name string, known *record.Record) {
 	for _, gen := range known.ActiveIndexes() {
 		if m := s.pipelines.Find(gen.Definition.Pipeline); m != nil && gen.Trace != nil {
@@ -143,9 +140,8 @@ func (s *Leader) mustWaitForQueryTableCapture(name string, gen *record.Generatio
 	covered := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered)
 	joins := func(table string) bool { return m.Captures(table) && !slices.Contains(covered, table) }
 	joining := joins(gen.Definition.Table) || slices.ContainsFunc(gen.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
-	// It is not enough that the pipeline captures the tables: the store's Raft state must say so
-	// too. If the index started loading first, the later update of that state would trigger a
-	// needless full comparison with the query (see RecordQueryTablesTracked).
+	// Also wait until the store's Raft state shows that the tables are captured. If loading began
+	// first, that update would trigger a needless reconciliation (see RecordQueryTablesTracked).
 	outdated := gen.Passes.Regular != dependency.WhyCDCMissesQueryResultChanges(gen.Trace, s.syncModesOfQueryTables(gen, m))
 	return (joining || outdated) && time.Since(since) < tableCaptureTimeout
 }

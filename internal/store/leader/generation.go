@@ -123,9 +123,8 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 	return d.backfillAllRowsToIndex(ctx, gen, (*record.Generation).RecordBackfillStarted)
 }
 
-// finishBackfill checks whether the backfill that loads a search index or other target has
-// published all rows to Kafka. If so, it sets gen.Stage to Sent. The store may then delete the
-// documents whose rows no longer exist.
+// finishBackfill moves gen to the stage Sent if its backfill has published all rows to Kafka. The
+// store may then delete the documents whose rows no longer exist.
 func (d *storeCoordinator) finishBackfill(ctx context.Context, gen *record.Generation) error {
 	view, table, id := d.pipeline.Backfills.View(), gen.Definition.Table, gen.Backfill
 	if id == 0 { // the generation relies on the pipeline's initial snapshot, unless that has ended early
@@ -150,11 +149,11 @@ func (d *storeCoordinator) finishBackfill(ctx context.Context, gen *record.Gener
 }
 
 // mayPurgeStaleDocuments reports whether the documents that a backfill did not resend may be
-// deleted. The parameter rows is how many rows the backfill sent. If that is less than half of what
-// the previous complete backfill sent, an operator must confirm the deletes.
+// deleted. rows is the number of rows sent. If that is less than half of the previous backfill's
+// count, an operator must confirm the deletes.
 //
-// An in-place reindex needs no confirmation if it sent at least half as many rows as the target now
-// has documents. That is the case if the store has already applied a TRUNCATE.
+// An in-place reindex uses the target's current document count instead if that is lower, as after a
+// TRUNCATE that the store has already applied.
 func (d *storeCoordinator) mayPurgeStaleDocuments(gen *record.Generation, rows int64) (bool, error) {
 	had, minimum := d.known.Rows, int64(0)
 	p, runs := d.report.Generations[gen.Name]

@@ -43,7 +43,7 @@ type Records interface {
 // It never contacts a target.
 type Leader struct {
 	cfg *config.Config
-	// The config with the stores from the last reload of the config file; nil before the first.
+	// reloaded holds the stores from the latest config reload; nil before the first.
 	reloaded       atomic.Pointer[config.Config]
 	records        Records
 	groups         Groups
@@ -51,7 +51,7 @@ type Leader struct {
 	log            *slog.Logger
 	started        time.Time
 	changed        wait.Signal // see StoreStateChanged
-	announced      wait.Signal // signaled when the news of any store changes
+	announced      wait.Signal // signaled when the revision of any store changes
 	decoded        storeStateCache
 	starting       chan struct{} // a semaphore for resetOffsetsAndStartBackfill
 	installationMu wait.Mutex    // held while the installation's id is created
@@ -79,7 +79,7 @@ type storeState struct {
 	written   uint64                    // documents written since this node became leader
 	embedded  record.EmbedCounts        // likewise
 	waits     sharedWaitState
-	news      int64       // see record.Answer.News
+	news      int64       // the revision: see record.Answer.News
 	announced wait.Signal // signaled when news changes
 
 	// recordMu is held while the store's Raft state is changed. It also guards groupDeleteAttempts.
@@ -90,7 +90,7 @@ type storeState struct {
 type receivedReport struct {
 	record.Report
 	received time.Time
-	at       time.Time // of the report, or of the process's last sign of life since then
+	at       time.Time // time of the process's last report or heartbeat
 }
 
 // Run tracks since when this node has been the leader, and discards the in-memory state while it is
@@ -289,10 +289,9 @@ func chooseProcessInChargeOfStore(live []record.Report, known *record.Record) st
 	return slices.MaxFunc(live, func(a, b record.Report) int { return cmp.Compare(rank(a), rank(b)) }).Process
 }
 
-// addPipelineProgress tells a store process what the pipeline has not published yet: it adds the
-// pipeline's lag, and the running backfills that republish rows after a change in another table. If
-// reserveSeq is set, it also reserves a message sequence number, from which the process derives a
-// document version.
+// addPipelineProgress adds the pipeline's lag and its running fan-out backfills to the answer. If
+// reserveSeq is set, it also reserves a message sequence number, from which the store process
+// derives a document version.
 func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer, reserveSeq bool) {
 	if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Streaming && now.LagSeconds >= 0 {
 		answer.Unpublished = time.Duration(now.LagSeconds*float64(time.Second)) + m.Dependencies.OldestQueuedChangeAge()

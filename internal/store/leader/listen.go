@@ -68,10 +68,8 @@ func (s *Leader) LongPollAllStores(ctx context.Context, o api.AllStoresLongPoll)
 	return result, err
 }
 
-// heartbeatAndListChangedStores handles a long poll from a 'kafkasync stores' process. It counts
-// the poll as a heartbeat for each store that the process runs. The poll says which revision of
-// each store's state the process last saw. The result maps each store that has changed since then
-// to its current revision number.
+// heartbeatAndListChangedStores counts a long poll as a heartbeat for each store in it. It returns
+// the current revision of each store whose revision differs from the one in the poll.
 func (s *Leader) heartbeatAndListChangedStores(o api.AllStoresLongPoll) map[string]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,7 +93,7 @@ func (s *Leader) heartbeatAndListChangedStores(o api.AllStoresLongPoll) map[stri
 	return differing
 }
 
-// forgetDeadProcesses forgets the processes that count as dead. The caller holds s.mu.
+// forgetDeadProcesses drops the reports of processes that have timed out. The caller holds s.mu.
 func (s *Leader) forgetDeadProcesses(h *storeState) {
 	for process, r := range h.reports {
 		if time.Since(r.at) > record.ProcessTimeout {
@@ -105,7 +103,7 @@ func (s *Leader) forgetDeadProcesses(h *storeState) {
 	}
 }
 
-// wakeLongPolls wakes the long polls for a store.
+// wakeLongPolls increments a store's revision, which ends the long polls for that store.
 func (s *Leader) wakeLongPolls(name string) {
 	h, _ := s.storeStateAndLiveReports(name, nil)
 	s.mu.Lock()

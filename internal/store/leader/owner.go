@@ -13,9 +13,9 @@ import (
 )
 
 // Ownership is a key-value map in Raft that holds this installation's id, and the permissions to
-// overwrite an index or other target that someone else owns. These values are not part of a store's
-// record.Record, because a leader of an earlier release drops unknown fields there, and 'store
-// drop' deletes the whole Record. Ownership is implemented by *raftstate.Node.
+// overwrite another owner's target. They are kept outside record.Record, because a leader of an
+// earlier release drops its unknown fields, and 'store drop' deletes the whole Record. Ownership is
+// implemented by *raftstate.Node.
 type Ownership interface {
 	IndexOwnershipValue(key string) string
 	UpdateIndexOwnershipValue(ctx context.Context, key string, change func(value string) string) error

@@ -15,10 +15,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// backfillAllRowsToIndex starts a backfill that sends the whole table to one index. Only that
-// index's consumer group applies the messages. Such a backfill is used for a reindex, after too
-// many rejected documents, and to repair a target that cannot be read back, such as an HTTP
-// endpoint. The callback recordBackfill saves the backfill's ID in the index's Raft state.
+// backfillAllRowsToIndex starts a backfill of the whole table that only gen's consumer group
+// applies. It is used for a reindex, after too many rejected documents, and to repair a write-only
+// target. recordBackfill saves the backfill's ID in the index's Raft state.
 func (d *storeCoordinator) backfillAllRowsToIndex(ctx context.Context, gen *record.Generation, recordBackfill func(*record.Generation, uint64)) error {
 	if err := d.pipeline.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return err
@@ -31,10 +30,9 @@ func (d *storeCoordinator) backfillAllRowsToIndex(ctx context.Context, gen *reco
 	return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { recordBackfill(gen, started[0].ID) })
 }
 
-// checkOrRestartBackfill checks the backfill with the given ID, without blocking. It returns the
-// backfill if it is done, an error if it is stuck, and nil while it runs. If there is no such
-// backfill, it starts a new one. Either the backfill was never started, or it ended and was dropped
-// from the list while no store process was running.
+// checkOrRestartBackfill returns the backfill with the given ID if it is done, an error if it is
+// stuck, and nil while it runs. It starts a new backfill if the ID is unknown: the backfill never
+// started, or was dropped from the list while no store process was running.
 func (d *storeCoordinator) checkOrRestartBackfill(ctx context.Context, gen *record.Generation, id uint64, recordBackfill func(*record.Generation, uint64)) (*backfill.Backfill, error) {
 	all := d.pipeline.Backfills.View().Backfills
 	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == id })
@@ -67,15 +65,15 @@ func (d *storeCoordinator) backfillIfManyDocsRejected(ctx context.Context, gen *
 	loading := gen == d.known.Next
 	return d.backfillAllRowsToIndex(ctx, gen, func(gen *record.Generation, id uint64) {
 		gen.MoreRefused, gen.Backfill = false, id
-		gen.Swept = gen.Sweep // the sweep after these rows replaces a postponed sweep
+		gen.Swept = gen.Sweep // this backfill's purge replaces any postponed purge
 		if loading {
 			gen.Stage = record.Backfilling
 		}
 	})
 }
 
-// cancelBackfills cancels the backfills of replaced index generations. Nobody consumes
-// them, and they would slow down the current generation's backfill.
+// cancelBackfills cancels the backfills of the given obsolete generations. Nobody consumes them,
+// and they would slow down the current generation's backfill.
 func (s *Leader) cancelBackfills(ctx context.Context, name string, generations []string, m *supervisor.Pipeline) error {
 	for _, b := range m.Backfills.View().Backfills {
 		obsolete := slices.ContainsFunc(generations, func(generation string) bool { return b.For == record.ConsumerGroupName(s.cfg.Name, name, generation) })
@@ -98,9 +96,8 @@ const (
 	// resendInterval is the minimum time between two periodic resends of all rows. Only a target
 	// whose documents cannot be read back, such as an HTTP endpoint, gets such resends.
 	resendInterval = time.Hour
-	// maxWorkPerRow limits the pause between two resends of all rows. The pause is proportional to
-	// the duration of the last resend. For that calculation, the duration is capped at about
-	// maxWorkPerRow times the number of rows.
+	// maxWorkPerRow caps the time per row that counts toward the duration of a resend of all rows.
+	// The pause before the next resend is proportional to that duration.
 	maxWorkPerRow = time.Millisecond
 	// caughtUpLag is the consumer lag below which the store is taken to have written all rows of a
 	// finished backfill.
@@ -119,10 +116,9 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 		if !isTimeToResendAllRows(gen, cmp.Or(r.PassShare, record.DefaultShare), now) {
 			return nil
 		}
-		// Only record the reconciliation as running. The next call of this method starts the
-		// backfill. The order matters: after a backfill, the store deletes all documents that were
-		// not resent. A running reconciliation holds those deletes back until they have been
-		// checked against the safety limit on mass deletes.
+		// Record the reconciliation as running first; the next call starts the backfill. A backfill
+		// ends with a purge of the documents that were not resent, and a running reconciliation
+		// holds that purge back until it has been checked against the mass delete limit.
 		return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Passes.Apply(event, now) })
 	}
 	b, err := d.checkOrRestartBackfill(ctx, gen, gen.Passes.Current.Backfill, func(gen *record.Generation, id uint64) {
@@ -155,7 +151,7 @@ func isTimeToResendAllRows(gen *record.Generation, timeShare float64, now time.T
 	if !p.IsRunDue(now) || gen.Sweep > gen.Swept && p.DeletesAwaitingApproval() == 0 {
 		return false
 	}
-	ended, pause := gen.LoadStartTime(), time.Duration(0) // the generation itself has sent every document
+	ended, pause := gen.LoadStartTime(), time.Duration(0) // the load was the last resend
 	if p.Last != nil {
 		// Cap the duration of the last resend. It includes any time in which the target was down,
 		// which must not lengthen the pause before the next resend.

@@ -23,10 +23,9 @@ import (
 //     the query, and writes those that differ.
 //   - Otherwise a backfill resends all rows.
 
-// RecordBrokerRestart records in each store's Raft state that the node has started a new embedded
-// broker, and decides whether the store can resume without a repair. It must return before a
-// pipeline acquires its lease. A new lease raises the pipeline's epoch, which invalidates the note
-// of a clean shutdown (record.CleanStop), so every store would need a repair.
+// RecordBrokerRestart records a restart of the embedded broker in each store's Raft state, and
+// decides whether the store can resume without a repair. It must return before a pipeline acquires
+// its lease, because the lease's new epoch would invalidate every record.CleanStop.
 func (s *Leader) RecordBrokerRestart(ctx context.Context) error {
 	return s.forEachStore(func(name string) error { return s.lockAndUpdateStoreRaftState(ctx, name, s.resetStateIfBrokerChanged) })
 }
@@ -69,17 +68,15 @@ func (s *Leader) lockAndUpdateStoreRaftState(ctx context.Context, name string, e
 // messages may have been lost. The store then compares all documents with the query. If the target
 // cannot be read, all rows are resent instead.
 func (d *storeCoordinator) recoverIndexOnNewBroker(ctx context.Context, gen *record.Generation) error {
-	// The recovery depends on whether the index's target can be read, which the store process
-	// reports in d.report.Verifiable. If the config file of that process names a different target
-	// by now, the flag says nothing about this index, so wait for another report.
+	// d.report.Verifiable, which selects the kind of recovery, describes the target in the
+	// reporting process's config file. If that is not this index's target, wait for another report.
 	if d.report.Definition.Place != gen.Definition.Place {
 		return nil
 	}
 	group, topic := record.ConsumerGroupName(d.cfg.Name, d.name, gen.Name), gen.Definition.Topic
-	// If possible, consume the topic on the new broker from its beginning. The pipeline has already
-	// published there the changes made during the downtime. A full comparison with the query would
-	// find those changes too. But it would need an operator's confirmation to delete most of the
-	// documents, even if the WAL or binlog shows that the rows were deleted.
+	// If possible, replay the new broker's topic from its beginning, which has the changes made
+	// during the downtime. Reconciliation would also find them, but would need an operator's
+	// approval for a mass delete, even one that the WAL or binlog confirms.
 	replays := d.cfg.BrokerID != "" && (gen.Resuming || d.report.Verifiable)
 	if replays {
 		lags, err := d.groups.Reset(ctx, group, topic, consumer.Earliest())
@@ -105,7 +102,7 @@ func (d *storeCoordinator) recoverIndexOnNewBroker(ctx context.Context, gen *rec
 	return d.backfillAllRowsToIndex(ctx, gen, (*record.Generation).RecordBackfillStarted)
 }
 
-// topicHasExpiredMessages reports whether a topic has lost its first messages.
+// topicHasExpiredMessages reports whether any partition no longer begins at offset 0.
 func topicHasExpiredMessages(lags []consumer.PartitionLag) bool {
 	return slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Begin > 0 })
 }
@@ -143,7 +140,7 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 		return errors.New("the store is not following its table yet")
 	}
 	stop := record.CleanStop{Epoch: s.pipelineEpoch(gen.Definition.Pipeline), Delayed: broker.HasPendingDelays(gen.Definition.Topic)}
-	if stop.Delayed && !live[0].Verifiable { // its pass would resend all rows
+	if stop.Delayed && !live[0].Verifiable { // reconciling this target would resend all rows
 		if s.mayQueryBeforeCommitVisible(gen) {
 			return errors.New("delay messages are pending, and the store relies on them to repair stale reads")
 		}
@@ -164,10 +161,10 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	})
 }
 
-// mayQueryBeforeCommitVisible reports whether the store may query a changed row before the
-// transaction is visible to queries. It would then write a stale document, which only the delayed
-// redelivery of the message repairs. One such case is a touches setting: the query that finds the
-// rows to republish does not wait for the transaction to become visible.
+// mayQueryBeforeCommitVisible reports whether the store may load a changed row before its
+// transaction is visible. The store would then write a stale document, which only the delay message
+// repairs. Fan-out (the touches setting) is one such case, because its query does not wait for the
+// transaction.
 func (s *Leader) mayQueryBeforeCommitVisible(gen *record.Generation) bool {
 	m := s.pipelines.Find(gen.Definition.Pipeline)
 	if m == nil || m.Router.HasFanOutRules() && m.Router.RepublishesUnchangedRows(gen.Definition.Table) {

@@ -66,8 +66,8 @@ func (s *Leader) AddStoresToStatus(status *api.Status) {
 	}
 }
 
-// addPipelineStatus adds what a store's processes cannot know: to them, a stalled pipeline looks
-// like an idle table.
+// addPipelineStatus adds the pipeline's lag and errors to a store's status. The store's processes
+// cannot report them, because a stalled pipeline looks to them like an idle table.
 func addPipelineStatus(one *api.Store, pipelines []api.Pipeline) {
 	i := slices.IndexFunc(pipelines, func(p api.Pipeline) bool { return p.Name == one.Pipeline })
 	if i < 0 {
@@ -207,9 +207,8 @@ func addIndexProgressToStatus(one *api.Store, known *record.Record, live []recor
 	}
 }
 
-// mergeProgress combines what a store's processes report about one index. The lag is the highest
-// lag of any process. The document counts come from the one process that the leader has chosen to
-// count documents and run reconciliation (see chooseProcessInChargeOfStore).
+// mergeProgress combines the processes' reports about one index. It takes the highest lag, and the
+// document counts of the process in charge of the store (see chooseProcessInChargeOfStore).
 func mergeProgress(generation string, known *record.Record, live []record.Report) record.Progress {
 	all := record.Progress{Documents: -1}
 	for i := range live {

@@ -23,13 +23,13 @@ import (
 // do not repeat each other's work. Leader.mu guards all fields except the turn channel.
 type sharedWaitState struct {
 	turn chan struct{} // a lock, held by the call that runs a phase of Leader.Wait
-	// These fields hold the start times of the last successful runs of two phases of Leader.Wait:
-	// waiting until changes are published to Kafka, and waiting until they are searchable.
+	// When the last successful run of each phase of Leader.Wait began. The phases wait for changes
+	// to be published to Kafka, and to be searchable.
 	publishPhaseBegan, searchablePhaseBegan time.Time
 	step                                    string // what the running phase is waiting for
 
-	catchUp, drain, analyze int64        // see record.Answer
-	token                   int64        // the last value of any of them
+	catchUp, drain, analyze int64        // request IDs: see record.Answer
+	token                   int64        // the last request ID issued
 	traced                  time.Time    // when a process last reported changed dependencies
 	neededPasses            []neededPass // the last few, oldest first
 }
@@ -82,7 +82,7 @@ type catchUpWaiter struct {
 
 	served  *record.Generation
 	step    string // what the call is waiting for; "" while another call runs a phase
-	skipped string // why a pass was needed, if the call did not wait for it
+	skipped string // the reason for a reconciliation that the call did not wait for
 }
 
 func (w *catchUpWaiter) run(ctx context.Context) error {
@@ -103,10 +103,9 @@ func (w *catchUpWaiter) run(ctx context.Context) error {
 	return w.runStepUnlessAlreadyDone(ctx, &w.state.searchablePhaseBegan, time.Now(), func() error { return w.awaitChangesSearchable(ctx) })
 }
 
-// runStepUnlessAlreadyDone calls phase, which performs one step of 'store wait', such as waiting
-// for the pipeline to publish. Concurrent requests take turns, and share their results: *lastStart
-// is when the step last began in a call that succeeded. If that is later than notBefore, the step
-// has already covered this request's changes, and phase is not called.
+// runStepUnlessAlreadyDone runs one phase of 'store wait', unless a concurrent request has already
+// covered it. Requests run their phases one at a time. *lastStart is when the phase's last
+// successful run began; if that is after notBefore, the phase is skipped.
 func (w *catchUpWaiter) runStepUnlessAlreadyDone(ctx context.Context, lastStart *time.Time, notBefore time.Time, phase func() error) error {
 	covered := func() bool {
 		w.mu.Lock()
@@ -176,7 +175,7 @@ func (w *catchUpWaiter) failIfStoreNeedsOperator(known *record.Record) error {
 	return nil
 }
 
-// pipelineOf returns nil if the store's pipeline is not known yet.
+// pipelineOf returns the store's pipeline, or nil if it is not known yet.
 func (w *catchUpWaiter) pipelineOf(known *record.Record) *supervisor.Pipeline {
 	if gen := known.NewestIndex(); gen != nil {
 		return w.pipelines.Find(gen.Definition.Pipeline)

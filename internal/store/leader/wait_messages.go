@@ -16,10 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxBackfillCascade is how many rounds of cascading backfills 'store wait' waits for. A changed
-// row can start a backfill that republishes rows of another table (the touches setting), which can
-// start a further backfill. Without a limit the wait might never end, because under load some such
-// backfill is always running.
+// maxBackfillCascade is how many rounds of fan-out backfills 'store wait' waits for. Such a
+// backfill republishes the rows affected by a change in another table, and can trigger further
+// ones. Under load, some are always running, so an unlimited wait might never end.
 const maxBackfillCascade = 5
 
 // awaitIndexLoaded waits until the store's live index is completely loaded and no reindex is
@@ -68,10 +67,9 @@ func (w *catchUpWaiter) awaitEarlierChangesInKafka(ctx context.Context, m *super
 	return w.awaitBackfills(ctx, m, w.served.Definition.Table)
 }
 
-// sendRequestToProcesses asks the store's processes to do something: to analyze the query, to catch
-// up or to drain. requestField points to the matching field of w.state. The method stores a new ID
-// there, wakes the processes, and returns the ID. The process that carries out the request echoes
-// the ID in its next status report.
+// sendRequestToProcesses asks the store's processes to analyze the query, catch up or drain,
+// depending on which field of w.state requestField points to. It stores a new request ID there and
+// returns the ID, which a process echoes in its status report when done.
 func (w *catchUpWaiter) sendRequestToProcesses(requestField *int64) int64 {
 	w.mu.Lock()
 	w.state.token = max(time.Now().UnixNano(), w.state.token+1)
@@ -82,10 +80,9 @@ func (w *catchUpWaiter) sendRequestToProcesses(requestField *int64) int64 {
 	return token
 }
 
-// awaitQuerySchemaCheck waits until a store process has checked again which tables the query reads.
-// The check is needed because the WAL does not show that a view was replaced. If the check finds a
-// schema change, the method also waits until the pipeline tracks the new set of tables, and a full
-// comparison with the query has been requested. requestID is the result of sendRequestToProcesses.
+// awaitQuerySchemaCheck waits until a store process has analyzed the query for requestID, which is
+// needed because the WAL does not show a replaced view. After a schema change, it also waits until
+// the pipeline tracks the query's new tables and a reconciliation has been requested.
 func (w *catchUpWaiter) awaitQuerySchemaCheck(ctx context.Context, requestID int64) error {
 	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
 		r := w.statusOfProcessInChargeOfStore(known)
@@ -113,9 +110,9 @@ func (w *catchUpWaiter) statusOfProcessInChargeOfStore(known *record.Record) *re
 	return &live[slices.IndexFunc(live, func(r record.Report) bool { return r.Process == process })]
 }
 
-// updateLiveIndexRecord changes the Raft state of the live index by calling the edit function. The
-// same update records whether the pipeline now tracks the tables that the query reads. Otherwise
-// 'store wait' would not learn that until a store process sends its next status report.
+// updateLiveIndexRecord applies edit to the live index's Raft state. It also records whether the
+// pipeline now tracks the query's tables, so that 'store wait' need not wait for the next status
+// report to do that.
 func (w *catchUpWaiter) updateLiveIndexRecord(ctx context.Context, edit func(*record.Generation)) error {
 	h, _ := w.storeStateAndLiveReports(w.name, nil)
 	h.recordMu.Lock()
@@ -152,9 +149,8 @@ func (w *catchUpWaiter) awaitCheckpointAtLogEnd(ctx context.Context, m *supervis
 	})
 }
 
-// awaitBackfills waits for two kinds of backfill. The first republishes rows after a change in
-// another table, such as all products of a renamed brand. The second resends the given table after
-// the pipeline has missed changes.
+// awaitBackfills waits for the fan-out backfills, which republish rows after a change in another
+// table, and for the backfills that repair gaps (missed changes) in the given table.
 func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
 	open := func(b backfill.Backfill) bool {
 		return b.Why == backfill.Touched && (b.State == backfill.Running || b.State == backfill.Paused)
@@ -212,9 +208,8 @@ func (w *catchUpWaiter) awaitChangesSearchable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// While catching up, the store may have read the last message of a backfill, which makes it
-		// delete stale documents. Those deletes need another index refresh, so repeat the whole
-		// wait in that case. Served.Sweep holds the sequence number of the latest such message.
+		// If Sweep has changed, the store has read the end of a backfill while catching up, and
+		// will purge stale documents. Those deletes need another index refresh, so repeat the wait.
 		known, err := decodeStoreRaftState(w.records.EncodedStoreState(w.name))
 		if err != nil || known.Served == nil {
 			return cmp.Or(err, errReplaced)

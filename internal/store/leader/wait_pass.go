@@ -13,21 +13,19 @@ import (
 )
 
 const (
-	// maxQuickReconciliation limits which comparisons of all documents with the query 'store wait'
-	// waits for. If a comparison is expected to take longer even at full speed, the command skips
-	// it, unless --strict is given.
+	// maxQuickReconciliation is the longest expected duration, at full speed, of a reconciliation
+	// that 'store wait' waits for. The command skips a longer one unless --strict is given.
 	maxQuickReconciliation = 5 * time.Second
-	// maxQuickReconciliationRows replaces maxQuickReconciliation if there is no measured duration:
-	// the comparison then counts as quick if the table has at most this many rows.
+	// maxQuickReconciliationRows is the largest table, in rows, whose reconciliation counts as
+	// quick if no duration has been measured.
 	maxQuickReconciliationRows = 10_000
-	// maxNeededPasses is how many of the comparisons that 'store wait' has requested are
-	// remembered: the running one, the next one, and the most recently finished one. The finished
-	// one is kept so that a client that repeats its request does not start another comparison.
+	// maxNeededPasses is how many reconciliations requested by 'store wait' are remembered: the
+	// running one, the next one, and the last finished one, so that a client's retry does not start
+	// another.
 	maxNeededPasses = 3
 )
 
-// neededPass identifies a comparison of all documents with the query that one or more 'store wait'
-// calls are waiting for.
+// neededPass identifies a reconciliation that 'store wait' calls are waiting for.
 type neededPass struct {
 	generation string
 	pass       int
@@ -95,17 +93,15 @@ func (w *catchUpWaiter) whyReconciliationNeeded(gen *record.Generation, m *super
 	case polls && poller.LastCatalogPollTime().Before(traced):
 		return "a table that the query reads may have been replaced", true
 	case gen.Trace != nil && dependency.WhyCDCMissesQueryResultChanges(gen.Trace, w.syncModesOfQueryTables(gen, m)) != "":
-		// A table that the query reads has only just stopped being captured. Once the Raft state
-		// reflects that, gen.Passes.Regular is set, and the first case of this switch matches
-		// instead.
+		// A table that the query reads has just stopped being captured, and gen.Passes.Regular does
+		// not show that yet.
 		return "a table that the query reads is not captured", true
 	}
 	return gen.Passes.RequestedRunReason(), false
 }
 
-// isReconciliationQuick reports whether comparing all documents with the query is expected to take
-// at most maxQuickReconciliation. If not, 'store wait' skips the comparison, unless --strict is
-// given.
+// isReconciliationQuick reports whether a reconciliation is expected to take at most
+// maxQuickReconciliation.
 func (w *catchUpWaiter) isReconciliationQuick(known *record.Record) bool {
 	r, gen := w.statusOfProcessInChargeOfStore(known), known.Served
 	if r == nil || !r.Verifiable || r.Analyzed == nil {

@@ -21,13 +21,12 @@ type aliases map[string]map[string]any
 // whole value.
 const aliasesKey = "kafkasync_aliases"
 
-// aliasPlan holds the aliases that an index gets when it goes live. On an index that is still
-// loading, those aliases would return every hit twice.
+// aliasPlan holds the aliases that an index gets when it goes live. If they were added while the
+// index is loading, searches would return hits from both the old and the new index.
 type aliasPlan struct {
 	Aliases aliases `json:"aliases"` // from the settings file and from index templates
-	// Unchecked is set while a new index may still have aliases that an index template added on
-	// creation. Create clears the flag after it has removed those aliases from the index and saved
-	// them in this plan.
+	// Unchecked is set until Create has moved the aliases that index templates put on the new index
+	// into this plan.
 	Unchecked bool `json:"unchecked,omitempty"`
 }
 
@@ -162,10 +161,9 @@ func (x *Index) checkMayMoveAliasFrom(previous *indexInfo, own string) error {
 	}
 }
 
-// detachAliases returns the actions that remove the aliases from the previous index. It also copies
-// each manually created alias into the map newAliases, so that the new index gets that alias.
-// Aliases from the settings file or an index template are not copied, because the user may have
-// removed them there. The new index gets such aliases from the current file and templates.
+// detachAliases returns the actions that remove the previous index's aliases, and copies the
+// manually created ones into newAliases. Aliases from the settings file or an index template are
+// not copied, because the user may have removed them there since.
 func (x *Index) detachAliases(previous *indexInfo, newAliases aliases) (actions []aliasAction) {
 	planned := previous.plannedAliases().Aliases
 	for _, name := range slices.Sorted(maps.Keys(previous.Aliases)) {

@@ -37,8 +37,8 @@ type Config struct {
 
 	Vectors []string // the fields under embed
 
-	// Columns returns the columns of the store's query, from which the mapping is derived. nil: the
-	// engine guesses all types.
+	// Columns returns the columns of the store's query, from which the mapping is derived. If it is
+	// nil, the engine guesses all types.
 	Columns func(ctx context.Context) ([]source.ResultColumn, error) `json:"-"`
 }
 

@@ -26,9 +26,9 @@ type Index struct {
 	settings []byte // see Settings
 
 	bulkSize  atomic.Int64              // the current limit of documents per bulk request
-	docValues atomic.Pointer[docValues] // of the generation that was read last
+	docValues atomic.Pointer[docValues] // cached for the index that was read last
 	anyShard  atomic.Bool               // the engine rejects preference=_primary
-	metaMu    sync.Mutex                // serializes _meta updates, or Claim could lower the mark
+	metaMu    sync.Mutex                // serializes _meta updates, which replace all keys
 	aliasMu   sync.Mutex                // serializes alias updates
 }
 
@@ -111,9 +111,9 @@ func (x *Index) Create(ctx context.Context, generation string, owner store.Owner
 	}
 }
 
-// createIndex adds gc_deletes, unless the user sets it or the engine forbids it, as Elastic
-// Serverless does. gc_deletes is how long the version of a deleted document keeps an older write
-// from resurrecting the document. The engine's default is a minute.
+// createIndex creates the index with gc_deletes raised from a minute to an hour, unless the user
+// sets it or the engine forbids it, as Elastic Serverless does. gc_deletes is how long the engine
+// keeps a deleted document's version, which stops an older write from resurrecting the document.
 func (x *Index) createIndex(ctx context.Context, generation string, body map[string]any) error {
 	const gcDeletes = "index.gc_deletes"
 	path := indexPath(x.indexName(generation), "")
@@ -208,8 +208,8 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 	return x.client.send(ctx, http.MethodPut, indexPath(index.name, "/_mapping"), map[string]any{"_meta": all}, nil)
 }
 
-// CheckAndRaiseDataLossCounter implements store.Marker. The mark is a counter in the index's _meta.
-// If it is below least, the index was restored from a backup, and the error is store.ErrLost.
+// CheckAndRaiseDataLossCounter implements store.Marker with a counter in the index's _meta. If the
+// counter is below least, the index was restored from a backup, and the error is store.ErrLost.
 // Otherwise the counter is raised to next.
 func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	x.metaMu.Lock()

@@ -44,10 +44,10 @@ func fieldMapping(t source.Base) string {
 	}
 }
 
-// addColumnTypeTemplates corrects the types that the engine would guess from a column's first
-// value: long for the price 10, float for 9.90, date for the text 2024-01-15, text for the date
-// infinity. The corrections are dynamic templates and come last, so the user's properties, dynamic
-// templates and "dynamic": false all take precedence, even those of an index template.
+// addColumnTypeTemplates adds dynamic templates that map fields by their SQL type. Otherwise the
+// engine would guess from the first value: long for the price 10, float for 9.90, date for the text
+// "2024-01-15", text for the date "infinity". The templates come last, so the user's properties,
+// dynamic templates and "dynamic": false take precedence, even in an index template.
 func addColumnTypeTemplates(mappings map[string]any, columns []source.ResultColumn) {
 	templates, _ := mappings["dynamic_templates"].([]any)
 	for _, c := range columns {

@@ -60,8 +60,8 @@ func (r *searchResult) requireComplete(index string) error {
 }
 
 // search sends a search or a count to the primary shards, because under OpenSearch's segment
-// replication a replica may lag behind a refresh. Elasticsearch, which has no segment replication,
-// rejects that preference. path has a query string.
+// replication a replica may lag behind a refresh. Elasticsearch has no segment replication and
+// rejects preference=_primary, so it is asked without it. path must include a query string.
 func (x *Index) search(ctx context.Context, generation, path string, body any, result *searchResult) (err error) {
 	path = indexPath(x.indexName(generation), path)
 	anyShard := x.anyShard.Load()
@@ -97,7 +97,7 @@ func (x *Index) List(ctx context.Context, generation string, belowVersion int64,
 		err = x.openScroll(ctx, generation, belowVersion, &result)
 	} else {
 		err = x.client.send(ctx, http.MethodPost, "/_search/scroll", map[string]string{"scroll": scrollKeepAlive, "scroll_id": pageToken}, &result)
-		// A partial page would look like the last.
+		// A partial result would be mistaken for the last page.
 		err = cmp.Or(err, result.requireComplete(x.indexName(generation)))
 	}
 	if err != nil {

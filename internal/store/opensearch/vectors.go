@@ -26,9 +26,9 @@ func (v VectorField) mapping() string {
 	return fmt.Sprintf(`{"type": "knn_vector", "dimension": %d, "method": {"name": "hnsw", "engine": "lucene", "space_type": "cosinesimil"}}`, v.Dimensions)
 }
 
-// metadataMapping returns the mapping of the field kafkasync. The engine's own _version cannot be
-// searched, so v repeats it. e holds the hash of each vector's model and text, and p marks vectors
-// that are not computed yet.
+// metadataMapping returns the mapping of each document's "kafkasync" object. "v" repeats _version,
+// which cannot be searched, and "h" is the content hash. "e" holds the hash of each vector's model
+// and text, and "p" is true while vectors are pending.
 func (x *Index) metadataMapping() json.RawMessage {
 	fields := `"v": {"type": "long"}, "h": {"type": "keyword", "index": false}`
 	if len(x.client.cfg.Vectors) > 0 {
@@ -50,8 +50,9 @@ func appendEmbeddingMetadata(body []byte, doc *store.Document) []byte {
 	return body
 }
 
-// Vectors implements store.VectorReader. It names the fields, because Elasticsearch 9.2 otherwise
-// omits vectors from _source. It skips documents that another program has changed.
+// Vectors implements store.VectorReader. It requests the vector fields by name, because
+// Elasticsearch 9.2 otherwise omits them from _source. It skips documents that another program has
+// changed.
 func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]store.Vector, error) {
 	vectors := make(map[string][]store.Vector, len(ids))
 	query := "?_source_includes=kafkasync," + url.QueryEscape(strings.Join(fields, ","))

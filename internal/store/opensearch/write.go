@@ -110,7 +110,8 @@ func (x *Index) retryDocsRejectedByMLModel(ctx context.Context, generation strin
 	return nil
 }
 
-// appendDocument appends the two lines of a document, or the one line of a document to be deleted.
+// appendDocument appends a document to a bulk request: an action line and, unless the action is a
+// delete, a source line.
 func appendDocument(body []byte, doc *store.Document) []byte {
 	do := `{"index":{"_id":`
 	if doc.Body == nil {

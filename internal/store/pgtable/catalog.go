@@ -121,8 +121,8 @@ func (t *target) cachedLayout(ctx context.Context) (*columnLayout, error) {
 	return t.reloadLayout(ctx)
 }
 
-// The SQL fragments below use the alias t for the table. The alias d is for documents, whose
-// columns c0, c1, ... correspond to layout.columns.
+// In the SQL below, t is the target table and d holds the documents, whose columns c0, c1, ...
+// correspond to columnLayout.columns.
 
 func tableColumnRef(_ int, c column) string { return "t." + quoteName(c.Name) }
 
@@ -133,7 +133,7 @@ func batchRowColumnRef(i int, c column) string { return fmt.Sprintf("d.c%d::%s",
 // so a table row and a document ID give the same text.
 func (l *columnLayout) keyTextSQL(ref func(int, column) string) string {
 	text := joinFormatted(l.key, func(i int, c column) string {
-		if l.kinds[i] == source.Float { // an ID has 0 for -0
+		if l.kinds[i] == source.Float { // adding 0 turns -0 into 0, as in a document ID
 			return "(" + ref(i, c) + " + 0)::text"
 		}
 		return ref(i, c) + `::text COLLATE "C"`
@@ -155,8 +155,8 @@ func (l *columnLayout) keyJoinSQL() string {
 	return all.String() + l.keyTextSQL(tableColumnRef) + " = " + l.keyTextSQL(batchRowColumnRef)
 }
 
-// rowCastToTextSQL returns the expression for the text of the written columns. Unlike =, a
-// comparison of this text works for every type, and distinguishes 1.0 from 1.00.
+// rowCastToTextSQL returns an expression that casts the written columns to one text value.
+// Comparing rows as text works for types without an = operator, and distinguishes 1.0 from 1.00.
 func (l *columnLayout) rowCastToTextSQL(columnRef func(int, column) string) string {
 	return "(ROW(" + joinFormatted(l.columns, columnRef) + `)::text COLLATE "C")`
 }
@@ -165,8 +165,7 @@ func (l *columnLayout) rowDigestSQL(ref func(int, column) string) string {
 	return "hashtextextended(" + l.rowCastToTextSQL(ref) + ", 0)"
 }
 
-// unnestKeysSQL returns the call that unnests the parameters from $first on, one for each key
-// column.
+// unnestKeysSQL returns one unnest call per key column, for the SQL parameters from firstParam on.
 func (l *columnLayout) unnestKeysSQL(firstParam int) string {
 	return joinFormatted(l.key, func(i int, _ column) string { return fmt.Sprintf("unnest($%d::text[])", firstParam+i) })
 }

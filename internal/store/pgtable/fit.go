@@ -52,8 +52,7 @@ func (t *target) schemaMismatchError(ctx context.Context, what string) error {
 // schemaProblems collects what is wrong with the table, and the statements that fix it.
 type schemaProblems struct {
 	what, sql []string
-	// needsReview is set if a statement removes or converts something, so that the user must review
-	// it.
+	// needsReview is set if a statement drops or converts something.
 	needsReview bool
 }
 
@@ -251,10 +250,10 @@ func canStoreType(c column, sqlType string) bool {
 	return slices.Contains([]string{"text", "character varying"}, unlimited) && strings.Contains("SEU", c.Category)
 }
 
-// constraintsSQL lists the constraints that can get in the way of the store's writes: the primary
-// key, the foreign keys that reference the table, exclusion indexes, and unique indexes that do not
-// include the primary key. The store writes rows one by one and in any order, so with such an
-// index, two rows that swap a unique value would be rejected forever.
+// constraintsSQL lists the constraints that can block the store's writes: the primary key, foreign
+// keys that reference the table, exclusion indexes, and unique indexes that do not include the
+// primary key. Rows are written one by one in any order, so such an index would forever reject two
+// rows that swap a value.
 const constraintsSQL = `SELECT CASE WHEN contype = 'f' THEN 'f' WHEN condeferrable THEN 'd' ELSE 'p' END, conname::text,
 		format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
 	FROM pg_constraint WHERE conparentid = 0 AND (contype = 'f' AND confrelid = $1::text::regclass OR contype = 'p' AND conrelid = $1::text::regclass)

@@ -58,10 +58,9 @@ func encodeOwnerAsJSON(owner store.Owner) string {
 	return string(text)
 }
 
-// requireLatestLoad returns an error unless the caller and the database agree on which initial load
-// or reindex is the table's latest. Both arguments are names of such loads, and sort by start time.
-// If the database has the older name, it has lost data. If it has the newer name, the caller is
-// outdated.
+// requireLatestLoad returns an error unless the caller's generation is the one stored in the
+// database. Generation names sort by start time. If the stored one is older, the database has lost
+// data; if it is newer, the caller is outdated.
 func (t *target) requireLatestLoad(callerLoad, storedLoad string) error {
 	switch {
 	case storedLoad == callerLoad:
@@ -196,10 +195,9 @@ func (t *target) SetOwnerIfUnset(ctx context.Context, generation string, owner s
 }
 
 // tableFingerprint returns a hash that changes when the table's rows may have changed without a
-// write by the store. It covers the written columns, the table's files, which TRUNCATE and a
-// restored dump replace, and the server's start time. The start time reveals a failover or a
-// point-in-time recovery, which can lose writes too recent for CheckAndRaiseDataLossCounter to
-// notice.
+// write by the store. It covers the written columns, the table's files (replaced by TRUNCATE or a
+// restore), and the server's start time. A new start time reveals a failover or point-in-time
+// recovery, which can lose writes too recent for CheckAndRaiseDataLossCounter to notice.
 func (t *target) tableFingerprint(ctx context.Context, conn *pgx.Conn, l *columnLayout) (string, error) {
 	var files string
 	err := conn.QueryRow(ctx, `SELECT concat(pg_postmaster_start_time(), pg_relation_filenode($1::text), ' ', pg_relation_filenode($2::text),
@@ -212,8 +210,7 @@ func (t *target) tableFingerprint(ctx context.Context, conn *pgx.Conn, l *column
 func (t *target) Watch(ctx context.Context, generation string, requestPass func(why string) error) error {
 	const doing = "checking for a TRUNCATE of"
 	l, err := t.reloadLayout(ctx)
-	// If the database has recorded a different initial load or reindex than the caller's, do
-	// nothing. Reporting that mismatch is the job of CheckAndRaiseDataLossCounter.
+	// Ignore a generation mismatch, which CheckAndRaiseDataLossCounter reports.
 	if err != nil || l.generation.Name != generation {
 		return t.wrapWithRemedy(doing, err)
 	}

@@ -46,9 +46,8 @@ type Config struct {
 }
 
 const (
-	// connections is the pool size per store and process. Each of the store's concurrent writers
-	// needs one. One more lets a lagging store write recent small changes at once, without waiting
-	// for its backlog.
+	// connections is the pool size per store and process: one for each concurrent writer, and one
+	// for small transactions that overtake a backlog.
 	connections = 5
 	// timeout bounds one use of a connection. It exceeds the session's statement_timeout.
 	timeout = 30 * time.Second

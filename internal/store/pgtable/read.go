@@ -66,7 +66,7 @@ func (t *target) readRows(ctx context.Context, ids []string, withValues bool, vi
 			})
 			return err
 		})
-	}, func(store.Document, error) {})) // no row has an invalid key
+	}, func(store.Document, error) {})) // ignore an invalid key: no row can have it
 }
 
 // columnTextOutputSQL returns an SQL expression that formats a column the way Postgres prints it.

@@ -13,11 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// These are the names of two extra JSON fields that pass a row's embedding metadata to the SQL
-// function that writes a batch. sourcesField holds the hashes of the embedded texts, and
-// pendingField says whether the vectors still have to be computed. The names cannot collide with a
-// vector field, because the embed setting does not allow them. The function stores both values in
-// the metadata table NAME_versions.
+// sourcesField and pendingField are extra JSON fields that pass embedding metadata to the SQL write
+// function, which stores it in NAME_versions: the hashes of the embedded texts, and whether vectors
+// are pending. The embed setting does not allow these names for a vector field.
 //
 // The vectors themselves are written like any other column, because pgvector's text format is a
 // JSON array.

@@ -165,7 +165,7 @@ func (t *target) Write(ctx context.Context, generation string, docs []store.Docu
 			return t.callWriteFunction(ctx, l, generation, docs)
 		},
 			func(d store.Document, why error) {
-				if d.Body != nil || !isBadValueError(why) { // no row has an invalid key
+				if d.Body != nil || !isBadValueError(why) { // deleting an invalid key is a no-op
 					rejected[d.ID] = rejectionReason(why)
 				}
 			})
@@ -251,8 +251,9 @@ func rejectionReason(err error) error {
 	return err
 }
 
-// DeleteBelowVersion implements store.Writer. It raises the minimum version of writes (floor)
-// first, so that no older write can insert a row that the scan for old rows has already passed.
+// DeleteBelowVersion implements store.Writer. It first raises the lowest writable version (floor),
+// so that a late, older write cannot insert a row into the part of the table that is already
+// scanned.
 func (t *target) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {

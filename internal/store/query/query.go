@@ -73,9 +73,8 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 	return found
 }
 
-// Misplaced identifies the warning that the /*ids*/ placeholder is in the wrong place. kafkasync
-// inserts the keys of the documents to load at that placeholder, and in the wrong place that filter
-// changes the query's result.
+// Misplaced is the ID of the warning that the /*ids*/ placeholder, where kafkasync inserts the keys
+// to load, is at a position where that filter changes the query's result.
 const Misplaced = "S11"
 
 // ForeignRows identifies the warning that the query can return rows whose key is not in the store's
@@ -96,10 +95,9 @@ func suggestedCreateIndexSQL(d *source.Dependency) (index string) {
 // adviceToAvoidTableScan returns advice on how to rewrite the query so that loading one document
 // does not scan all of table d. key is the number of columns in a document's key.
 func adviceToAvoidTableScan(q source.Query, d *source.Dependency, key int) string {
-	// The simplest way to avoid scanning d.Table is a WHERE clause that selects only the rows of
-	// the documents being loaded. kafkasync inserts those documents' keys at an /*ids*/
-	// placeholder. Such a clause is safe only if each row of d.Table holds one document's key, and
-	// affects no other document. Otherwise give general advice.
+	// Suggest a WHERE clause with the /*ids*/ placeholder, where kafkasync inserts the keys to
+	// load. That is safe only if each row of d.Table holds one document's key and affects no other
+	// document. Otherwise give general advice.
 	at := slices.IndexFunc(d.Lookups, func(l source.Lookup) bool { return l.Direct })
 	if at < 0 || d.Untraced != "" || len(d.Lookups) > 1 || d.Table == q.Table {
 		return "rewrite the query so that it can use an index to find a document's rows in " + d.Table +

@@ -9,9 +9,8 @@ import (
 // CleanStop records that a node with the embedded Kafka broker shut down without losing a store's
 // messages: the node first stopped the pipeline, and the store then applied every message.
 type CleanStop struct {
-	// Epoch is the epoch of the pipeline's last lease before the shutdown. Every run of the
-	// pipeline raises the epoch, so an outdated CleanStop is recognized even if an older kafkasync
-	// version has run in between and has not cleared it.
+	// Epoch is the pipeline's lease epoch at the shutdown. Every run of the pipeline raises the
+	// epoch, which invalidates this CleanStop even if an older release ran and did not clear it.
 	Epoch uint64 `json:"epoch"`
 	// Delayed is set if the broker still held unsent delayed redeliveries at the shutdown. They are
 	// lost with the broker, so the store must be reconciled with its query after the restart.
@@ -74,15 +73,14 @@ func (gen *Generation) RequestRepairAfterMessageLoss() {
 		gen.Passes.AbortCurrentRun()
 	}
 	gen.RequestReconciliation(WhyRepair, source.Commit{})
-	gen.Passes.Repair, gen.Retried = true, time.Time{} // a pass skips the rejected documents
+	gen.Passes.Repair, gen.Retried = true, time.Time{} // reconciliation skips rejected documents
 }
 
 // RecordBackfillStarted records the ID of the backfill that sends all rows to this index.
 //
-// A target that cannot be read, such as an HTTP endpoint, may already have an earlier backfill that
-// was started to reconcile it. The new backfill replaces that one, and gets its own check against
-// the safety limit on mass deletes. The method therefore forgets such a reconciliation if it is
-// still running, and any deletes that it left waiting for an operator's approval.
+// For a write-only target, this backfill supersedes any earlier one that was reconciling the
+// target, and gets its own mass delete check. The earlier reconciliation is therefore dropped,
+// along with any of its deletes that await approval.
 func (gen *Generation) RecordBackfillStarted(backfill uint64) {
 	gen.Stage, gen.Backfill, gen.Resuming = Backfilling, backfill, false
 	if pass := gen.Passes.Current; pass != nil && pass.Backfill != 0 {

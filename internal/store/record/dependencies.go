@@ -9,9 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// HasStartedLoading reports whether the index may already hold documents that no upcoming backfill
-// will rewrite. That is the case once its backfill has started, and while it resumes after a clean
-// shutdown.
+// HasStartedLoading reports whether the index's backfill has started, or the index is resuming
+// after a clean shutdown. It may then hold documents that no upcoming backfill will rewrite.
 func (gen *Generation) HasStartedLoading() bool {
 	return gen.Stage != Planned && gen.Stage != Created || gen.Resuming
 }
@@ -52,9 +51,7 @@ func (gen *Generation) queryTablesAlteredByDDL() bool {
 }
 
 // HasUnhandledSchemaChange reports whether a table, view or function that the query uses has
-// changed, and the change has not been handled yet. It is handled once the pipeline tracks the
-// tables that the query now reads: RecordQueryTablesTracked then requests a full comparison of the
-// index with the query.
+// changed, and RecordQueryTablesTracked has not yet requested a reconciliation for the change.
 func (gen *Generation) HasUnhandledSchemaChange() bool {
 	return gen.Trace != nil && (gen.Followed != cmp.Or(gen.Trace.Fingerprint, "none") || gen.queryTablesAlteredByDDL())
 }

@@ -76,7 +76,7 @@ func (r *Record) VectorFieldWithChangedModel(d *Definition) string {
 	return ""
 }
 
-// EmbedCounts are the counters of a store's embedding step.
+// EmbedCounts counts a store's work on vector embeddings.
 type EmbedCounts struct {
 	Tokens   uint64 `json:"tokens"`   // as reported by the provider, or else estimated
 	Embedded uint64 `json:"embedded"` // texts that the provider has embedded

@@ -6,9 +6,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// MinGuarded is the smallest store, in documents, to which the safety limit on mass deletes
-// applies: deleting more than half of such a store needs an operator's consent. Smaller stores are
-// exempt, because a small table can halve in ordinary use. A reindex is checked whatever the
+// MinGuarded is the smallest store, in documents, for which deleting more than half needs an
+// operator's approval. A smaller table can halve in ordinary use. A reindex is checked whatever the
 // store's size.
 const MinGuarded = 100
 
@@ -24,8 +23,8 @@ type NeedsApprovalError struct{ *kafkasync.Fault }
 // Unwrap returns the Fault.
 func (h NeedsApprovalError) Unwrap() error { return h.Fault }
 
-// NewMassDeleteBlockedError returns the delete guard's error. cause is a clause: "the query returns
-// only 3 documents".
+// NewMassDeleteBlockedError returns the error for a mass delete that awaits an operator's approval.
+// cause begins the message, such as "the query returns only 3 documents".
 func NewMassDeleteBlockedError(store, cause string) NeedsApprovalError {
 	return NeedsApprovalError{&kafkasync.Fault{
 		Class: kafkasync.Wait,
@@ -36,9 +35,8 @@ func NewMassDeleteBlockedError(store, cause string) NeedsApprovalError {
 	}}
 }
 
-// DeleteGuard holds the counts with which the safety limit on mass deletes is enforced over 24
-// hours. Reconciliation and the weekly repair delete a few documents at a time, so their deletes
-// must be added up.
+// DeleteGuard enforces the mass delete limit over a 24-hour window. Reconciliation and the weekly
+// repair delete a few documents at a time, so their deletes must be added up.
 type DeleteGuard struct {
 	Since   time.Time `json:"since,omitzero"`    // the start of the 24-hour window
 	Peak    int64     `json:"peak,omitempty"`    // the highest number of documents since then
@@ -56,10 +54,9 @@ func (g *DeleteGuard) AllowsDeleting(n, remaining int64) bool {
 	return !WouldDeleteOverHalf(g.Peak, max(g.Peak-g.Deleted-n, remaining), MinGuarded)
 }
 
-// DeleteGuardForNewScan returns the state of the safety limit on mass deletes for a new comparison
-// of the target with the query. That state is the peak document count and the number of deletes so
-// far. Both restart after 24 hours, unless deletes are waiting for an operator's confirmation. The
-// parameter documents is the target's current document count.
+// DeleteGuardForNewScan returns the mass delete counters for a new scan of a target that now has
+// the given number of documents. The counters restart after 24 hours, unless deletes are awaiting
+// approval.
 func (p *ReconciliationState) DeleteGuardForNewScan(now time.Time, documents int64) DeleteGuard {
 	g := p.Guard
 	if now.Sub(g.Since) >= 24*time.Hour && p.DeletesAwaitingApproval() == 0 {
@@ -72,11 +69,11 @@ func (p *ReconciliationState) DeleteGuardForNewScan(now time.Time, documents int
 // ApproveBlockedMassDelete records an operator's consent to the deletes from the live index that
 // the safety limit on mass deletes has blocked.
 func (r *Record) ApproveBlockedMassDelete(now time.Time) {
-	if p := &r.Served.Passes; p.Last != nil && p.Last.Backfill != 0 { // its sweep is waiting
+	if p := &r.Served.Passes; p.Last != nil && p.Last.Backfill != 0 { // a write-only target
 		r.Rows = p.Last.Checked
 		p.resetMassDeleteCounters(now)
 	} else {
-		r.StartVerification(true, now) // the hold is lifted when the verification ends
+		r.StartVerification(true, now) // repairs the index, and then resets the counters
 	}
 }
 

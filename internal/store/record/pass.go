@@ -22,9 +22,8 @@ type ReconciliationState struct {
 
 	Current *Pass `json:"current,omitempty"` // nil between passes
 	Last    *Pass `json:"last,omitempty"`    // the last complete pass
-	// Some documents are different each time the query runs, such as those that contain now(). Only
-	// some reconciliations rewrite them. Rewritten is the start time of the last one that did so
-	// and ran to completion.
+	// Rewritten is the start time of the last completed reconciliation that rewrote
+	// nondeterministic documents, such as those that contain now(). See Pass.Rewrite.
 	Rewritten time.Time   `json:"rewritten,omitzero"`
 	Guard     DeleteGuard `json:"guard,omitzero"`
 }
@@ -109,12 +108,11 @@ const (
 	DefaultShare = 0.05
 )
 
-// RequestReconciliation requests a full comparison of the index with the query. The comparison
-// starts after this call. If the commit argument is not zero, the comparison also waits until
-// queries can see that transaction. All requests that arrive before the comparison starts are
-// merged into one.
+// RequestReconciliation requests a new full comparison of the index with the query. If commit is
+// not zero, the comparison waits until queries can see that transaction. Requests that arrive
+// before the comparison starts are merged into one.
 func (gen *Generation) RequestReconciliation(why string, commit source.Commit) {
-	if gen.Definition.Queue { // its consumers load the rows
+	if gen.Definition.Queue { // a queue holds no documents to compare
 		return
 	}
 	if current := gen.Passes.Current; current != nil && current.IsRoutineDriftCheck() { // it could take hours
@@ -177,11 +175,10 @@ func (p *ReconciliationState) DeletesAwaitingApproval() (n int64) {
 	return n
 }
 
-// BlocksStaleDocumentPurge reports whether a write-only target must not purge its stale documents
-// yet. Such a target is reconciled by a backfill, after which the documents that were not resent
-// are purged. If the table was emptied by mistake, the purge would delete everything. So the purge
-// waits until the backfill's row count is known, and until an operator has confirmed any mass
-// delete.
+// BlocksStaleDocumentPurge reports whether a write-only target must postpone the purge of the
+// documents that a backfill did not resend. If the table was emptied by mistake, the purge would
+// delete everything. So it waits until the backfill's row count is known, and any mass delete is
+// approved.
 func (p *ReconciliationState) BlocksStaleDocumentPurge() bool {
 	return p.Current != nil || p.DeletesAwaitingApproval() > 0
 }

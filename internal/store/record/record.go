@@ -64,8 +64,8 @@ type Definition struct {
 	Embeds []Embed `json:"embeds,omitempty"`
 }
 
-// Stage says how far the sending of all rows to an index has got: in an initial load, in a reindex,
-// or after a restart of the embedded broker.
+// Stage is the progress of loading an index: in an initial load, in a reindex, or after a restart
+// of the embedded broker.
 type Stage string
 
 // The stages of loading an index, in order.
@@ -109,8 +109,8 @@ type Generation struct {
 	// initial load or reindex began. The higher the count, the longer the next reindex is delayed.
 	Losses int `json:"losses,omitempty"`
 
-	// Mark is the watermark that the target last confirmed, at Marked. A target with a lower
-	// watermark has lost writes.
+	// Mark is the data loss counter (see store.Marker) that the target last confirmed, at the time
+	// Marked. A target with a lower counter has lost writes.
 	Mark   int64     `json:"mark,omitempty"`
 	Marked time.Time `json:"marked,omitzero"`
 
@@ -139,14 +139,11 @@ type Generation struct {
 	// Trace describes the tables that the query reads. It is nil until a store process has analyzed
 	// the query. A leader of an earlier release drops this field when it saves the store's state.
 	Trace *source.Trace `json:"trace,omitempty"`
-	// Followed is the fingerprint (Trace.Fingerprint) of the query's dependencies as the pipeline
-	// last tracked them. If Trace has a different fingerprint, something that the query uses, such
-	// as a view, has been redefined since. It is "" until the pipeline tracks the query's tables.
+	// Followed is the Trace.Fingerprint of the dependencies that the pipeline tracks; "" until it
+	// tracks any. If Trace has a different one, a view or another dependency has been redefined.
 	Followed string `json:"followed,omitempty"`
-	// Identity is the last saved fingerprint of the definitions of the query's tables. If
-	// Trace.Identity differs from it, DDL has run since. It is "" until a store process has
-	// computed a fingerprint. A leader of an earlier release drops this field when it saves the
-	// store's state.
+	// Identity is the last saved fingerprint of the definitions of the query's tables, or "". If
+	// Trace.Identity differs, DDL has run since. A leader of an earlier release drops this field.
 	Identity string `json:"identity,omitempty"`
 }
 

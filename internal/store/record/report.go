@@ -7,8 +7,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ReportEvery is how often a process reports a busy store while no initial load or reindex is
-// running.
+// ReportEvery is how often a process sends the leader the status of a busy store, except during an
+// initial load or reindex.
 const ReportEvery = time.Second
 
 // IdleReportEvery is how often a process sends the leader the unchanged status of an idle store.
@@ -72,9 +72,8 @@ type Report struct {
 	// Kafka broker shuts down. The process copies the request's ID (Answer.Drain) here once they
 	// are applied.
 	Drained int64 `json:"drained,omitempty"`
-	// Analyzed echoes Answer.Analyze once this process has checked again which tables the query
-	// reads. A process of an earlier release leaves it nil. The leader then knows that the process
-	// also cannot run a reconciliation unthrottled (Answer.Hurry).
+	// Analyzed echoes Answer.Analyze once this process has analyzed the query again. It is nil from
+	// a process of an earlier release, which also does not support Answer.Hurry.
 	Analyzed *int64 `json:"analyzed,omitempty"`
 	// Number asks the leader to reserve one of the pipeline's message sequence numbers, and to
 	// return it in Answer.Seq. The process derives from it the version of documents that it writes
@@ -101,9 +100,9 @@ type Event struct {
 	Removed  bool   `json:"removed,omitempty"`  // the generation was deleted from the target
 	Outdated string `json:"outdated,omitempty"` // why the generation must be replaced
 
-	Mark  int64 `json:"mark,omitempty"`  // the target has this mark
-	Sweep int64 `json:"sweep,omitempty"` // a message with this sweep was read
-	Swept int64 `json:"swept,omitempty"` // this sweep is complete
+	Mark  int64 `json:"mark,omitempty"`  // the target's data loss counter
+	Sweep int64 `json:"sweep,omitempty"` // sequence number of a purge request that was read
+	Swept int64 `json:"swept,omitempty"` // sequence number of a completed purge request
 
 	Refused     []Refusal `json:"refused,omitempty"`
 	MoreRefused bool      `json:"more_refused,omitempty"` // more were rejected than Refused lists
@@ -120,21 +119,21 @@ type Event struct {
 
 	Trace *source.Trace `json:"trace,omitempty"` // the query's dependencies
 
-	Regular     *string              `json:"regular,omitempty"`      // the new value of Passes.Regular
-	RequestPass string               `json:"request_pass,omitempty"` // why the generation needs one more pass
+	Regular     *string              `json:"regular,omitempty"`      // sets ReconciliationState.Regular
+	RequestPass string               `json:"request_pass,omitempty"` // why a reconciliation is needed
 	Pass        *ReconciliationEvent `json:"pass,omitempty"`
 	Drift       *Drift               `json:"drift,omitempty"`
 	LoadWork    time.Duration        `json:"load_work,omitempty"` // with Served: see Generation.LoadWork
 
-	Embedding *Embedding `json:"embedding,omitempty"` // new probes, and tokens to add
+	Embedding *Embedding `json:"embedding,omitempty"` // new model fingerprints, and tokens used
 }
 
 // Answer is the leader's response to the status report that a store process sends periodically.
 type Answer struct {
 	Record Record    `json:"record"`
 	Now    time.Time `json:"now"` // by the leader's clock, like all times in the record
-	// InCharge is set for the one process that runs the store's singleton tasks. If two processes
-	// briefly run them, that only wastes work.
+	// InCharge is set for the one process that runs the store's singleton tasks, such as
+	// reconciliation. If two processes briefly run them, that only wastes work.
 	InCharge bool `json:"in_charge"`
 	// Processes is how many processes are running this store; 0 from a leader of an earlier
 	// release.
@@ -155,8 +154,8 @@ type Answer struct {
 	// Unpublished is the age of the oldest change that Kafka does not have yet; -1 while the
 	// pipeline is not streaming.
 	Unpublished time.Duration `json:"unpublished"`
-	// TouchBackfills are the IDs of the running backfills that republish rows because a row of
-	// another table has changed, such as all products of a renamed brand.
+	// TouchBackfills are the IDs of the running fan-out backfills, which republish rows after a
+	// change in another table, such as all products of a renamed brand.
 	TouchBackfills []uint64 `json:"lookups,omitempty"`
 	// CatchUp is the ID of the latest request from a 'store wait' command. A new ID asks the store
 	// to apply all messages that Kafka has, and to make the documents searchable. The store
@@ -170,8 +169,8 @@ type Answer struct {
 	// Analyze is a request ID. It is not 0 while a 'store wait' command needs a new analysis of
 	// which tables the live index's query reads.
 	Analyze int64 `json:"analyze,omitempty"`
-	// Hurry asks the process to run all reconciliations up to this ID without throttling, because a
-	// 'store wait' command is waiting for them.
+	// Hurry asks the process to run all reconciliations up to this ID at full speed (within a limit
+	// for the whole pipeline), because a 'store wait' command is waiting for them.
 	Hurry int `json:"hurry,omitempty"`
 	// Background is set if the leader supports background reconciliation, the slow routine
 	// comparison of all documents with the query.

@@ -22,7 +22,7 @@ type Counts struct {
 	Examples  []string `json:"examples,omitempty"` // some IDs
 }
 
-// Differences returns the number of differences.
+// Differences returns the number of missing, different and extra documents.
 func (c *Counts) Differences() int64 { return c.Missing + c.Different + c.Extra }
 
 // IsRunning reports whether a verification is in progress.
@@ -41,10 +41,9 @@ func (r *Record) StartVerification(repair bool, now time.Time) *Verification {
 // verifyInterval is the time between two automatic verifications.
 const verifyInterval = 7 * 24 * time.Hour
 
-// StartIndexVerificationIfDue schedules a comparison of the live index with the query, once
+// StartIndexVerificationIfDue starts a comparison of the live index with the query once
 // verifyInterval has passed since the last one. The comparison finds changes for which no message
-// was published. For example, a wrong touches setting fails to republish a parent row when its
-// child row changes.
+// was published, for example because of a wrong touches setting.
 func (r *Record) StartIndexVerificationIfDue(now time.Time) {
 	if r.Served == nil || r.Next != nil || r.Verification.IsRunning() {
 		return

@@ -8,11 +8,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// A Redis hash holds the metadata of the store's latest initial load or reindex. Its field "owner"
-// says which installation and store started that load. The value is the load's name, a space, and
-// the store.Owner as JSON. The name is included because an earlier release starts a new load
-// without updating the field. If the name does not match the current load, the owner is outdated
-// and is ignored.
+// The field "owner" of the store's metadata hash says which installation and store started the
+// latest generation. It holds the generation's name, a space, and the store.Owner as JSON. An
+// earlier release starts a generation without updating the field, so the owner is ignored if the
+// name is not the current generation's.
 
 // FormatOwnerField returns the value that records in Redis which installation and store started a
 // load: the load's name (generation), a space, and owner as JSON. It returns "" if owner is zero.
@@ -24,13 +23,12 @@ func FormatOwnerField(generation string, owner store.Owner) string {
 	return generation + " " + string(text)
 }
 
-// RequireOwner is Lua code for the beginning of a script that starts an initial load or reindex.
-// Loads are named after their start time, so two installations can choose the same name. If someone
-// else has already started a load of this name, the script returns "", which the caller treats as
-// data loss.
+// RequireOwner is the Lua prelude of a script that creates a generation. Generations are named
+// after their start time, so two installations can choose the same name. If the name already has
+// another owner, the script returns "", which the caller treats as data loss.
 //
-// KEYS[1] is the metadata hash, and ARGV[1] is the load's name. The script must first set the Lua
-// variable mine to the index in ARGV of the caller's FormatOwnerField value.
+// KEYS[1] is the metadata hash, and ARGV[1] is the generation's name. The Lua variable "mine" must
+// hold the index in ARGV of the caller's FormatOwnerField value.
 const RequireOwner = `
 local named, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if named == ARGV[1] and ARGV[mine] ~= '' and owner and owner ~= ARGV[mine] and owner:sub(1, #named) == named then return '' end

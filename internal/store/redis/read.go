@@ -17,10 +17,9 @@ const (
 	scanCount = 1000
 )
 
-// DocumentHashes implements store.Reader. Other targets store a hash with each document, and return
-// 0 if another program has changed the document. This method hashes the actual value instead, so
-// such a document simply has a different hash. Only a key that the store did not write has the hash
-// 0.
+// DocumentHashes implements store.Reader. It hashes the stored value itself, so a document that
+// another program has changed gets a different hash, not 0 as in other targets. The hash is 0 only
+// for a key that the store did not write.
 func (t *target) DocumentHashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
 	hashes := make(map[string]uint64, len(ids))
 	return hashes, t.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {
@@ -75,7 +74,7 @@ func (t *target) List(ctx context.Context, _ string, belowVersion int64, pageTok
 		return nil, "", fmt.Errorf("listing the documents in Redis: %w", err)
 	}
 	left, err := t.client.ZCount(ctx, t.versionsKey(), "-inf", fmt.Sprint("(", versionToScore(belowVersion))).Result()
-	if err != nil || left == 0 { // the usual case after a generation: skip the scan
+	if err != nil || left == 0 { // the usual case after a reindex: skip the scan
 		return nil, "", t.wrapWithRemedy("listing the documents in", err)
 	}
 	pairs, cursor, err := t.client.ZScan(ctx, t.versionsKey(), cursor, "", scanCount).Result()

@@ -46,9 +46,9 @@ const createScript = `local mine = 2` + RequireOwner + `
 if (named or '') < ARGV[1] then redis.call('HSET', KEYS[1], 'name', ARGV[1], 'mark', '0', 'owner', ARGV[2]) end
 ` + generationPrelude + `return 0`
 
-// markScript returns 0 if the stored watermark is below ARGV[2], which means that Redis has lost
-// data. Otherwise it raises the watermark to ARGV[3]. Watermarks are compared as strings, because
-// they may exceed the precision of a Lua number.
+// markScript returns 0 if the data loss counter (the hash field "mark") is below ARGV[2], which
+// means that Redis has lost data. Otherwise it raises the counter to ARGV[3]. The values are
+// compared as strings, because they may exceed the precision of a Lua number.
 const markScript = generationPrelude + `
 local function below(a, b) return #a < #b or #a == #b and a < b end
 if not mark or below(mark, ARGV[2]) then return 0 end
@@ -103,11 +103,10 @@ end
 if tonumber(ARGV[2]) > floor then redis.call('HSET', KEYS[1], 'floor', ARGV[2]) end
 return redis.call('ZCOUNT', KEYS[2], '-inf', '(' .. ARGV[2])`
 
-// testWriteScript tests whether Redis would accept the store's writes. It creates and deletes a
-// test key once with each data type that the store uses. Its first command adds data, so that the
-// test fails on a full Redis. That command also sets an expiry, in case the Redis user has no
-// permission to delete the key. The caller passes additional, unused KEYS, so that the test fails
-// on a sharding proxy, as a real write would.
+// testWriteScript creates and deletes a test key with each data type that the store uses. Its first
+// command adds data, so that it fails on a full Redis, and sets an expiry, in case the user may not
+// delete the key. The caller passes extra KEYS, so that the test fails on a sharding proxy, as a
+// real write would.
 const testWriteScript = `
 for _, command in ipairs({{'SET', KEYS[1], '', 'PX', 1}, {'ZADD', KEYS[1], 0, ''}, {'HSET', KEYS[1], '', ''}}) do
 	redis.call(unpack(command))
@@ -141,10 +140,9 @@ type writeCounter struct {
 	highest    int64
 }
 
-// updateHighestWriteCount records a write count that Redis has returned, and returns the highest
-// count so far. The parameter generation names the caller's initial load or reindex. A newer load
-// resets the highest count, because that load may have started in an empty Redis. A call for a load
-// that has since been replaced returns 0.
+// updateHighestWriteCount records a write count that Redis has returned, and returns the
+// generation's highest count so far, or 0 for a replaced generation. A newer generation resets the
+// count, because it may have started in an empty Redis.
 func (w *writeCounter) updateHighestWriteCount(generation string, count int64) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -194,9 +192,9 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 	return err
 }
 
-// CheckAndRaiseDataLossCounter implements store.Marker. The mark is a counter in the metadata hash.
-// If it is missing or below least, Redis was flushed or restored from a snapshot, and the error is
-// store.ErrLost. Otherwise the counter is raised to next.
+// CheckAndRaiseDataLossCounter implements store.Marker with a counter in the metadata hash. If the
+// counter is missing or below least, Redis was flushed or restored from a snapshot, and the error
+// is store.ErrLost. Otherwise the counter is raised to next.
 func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	found, err := t.runScript(ctx, "checking for lost writes in", markScript, generation, nil, least, next)
 	if err == nil && found == 0 {

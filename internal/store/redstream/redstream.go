@@ -42,7 +42,7 @@ type Config struct {
 // MaxShards bounds Config.Shards, because each write passes all stream keys to its script.
 const MaxShards = 1024
 
-// defaultMaxLength takes about 26 MB if the entries hold numeric ids.
+// defaultMaxLength is the default Config.MaxLength: about 26 MB if the entries hold numeric ids.
 const defaultMaxLength = 1_000_000
 
 // streams appends a table's messages to Redis streams. It implements the interfaces in

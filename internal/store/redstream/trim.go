@@ -18,8 +18,8 @@ import (
 // lagWarningAfter is how long an entry may wait for a consumer before the status warns.
 const lagWarningAfter = 10 * time.Minute
 
-// entryID is a stream entry's id, such as 1798011281700-11. As a string, that id would sort before
-// 1798011281700-9.
+// entryID is a parsed stream entry id, such as 1798011281700-11. Ids cannot be compared as strings,
+// because -11 would sort before -9.
 type entryID struct{ millisecond, number uint64 }
 
 // parseEntryID parses an entry id. For invalid input it returns the zero ID, which precedes all

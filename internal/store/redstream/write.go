@@ -74,10 +74,9 @@ for i = 5, #ARGV, 2 do
 end
 return redis.call('HINCRBY', KEYS[1], ARGV[2], 1)`
 
-// runScript runs a Lua script, and returns its integer result. It also helps to detect lost writes.
-// Each successful writeScript increments a counter in Redis, and returns the new value. runScript
-// remembers that value and passes it to later scripts. If the counter in Redis is then lower, Redis
-// has lost a write.
+// runScript runs a Lua script, and returns its integer result. It remembers the write count that
+// writeScript last returned, and passes it to later scripts, which report data loss if Redis has a
+// lower count.
 func (s *streams) runScript(ctx context.Context, doing, script, generation string, args ...any) (int64, error) {
 	select {
 	case s.scriptLock <- struct{}{}:

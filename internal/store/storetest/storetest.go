@@ -56,8 +56,7 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 	}
 }
 
-// generation is one index or key space in the target under test. A test reads and writes its
-// documents.
+// generation is one index or key space in the target under test.
 type generation struct {
 	store.Target
 	name string

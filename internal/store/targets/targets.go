@@ -18,8 +18,8 @@ import (
 type Kind struct {
 	Name string // the target's key in a store
 	Keys []Key  // the keys below Name
-	// Purpose describes the target where `kafkasync init` asks which one to use. LocalURL is the
-	// URL that init suggests, and may be empty.
+	// Purpose is the description that `kafkasync init` shows when it asks for a target. LocalURL is
+	// the URL that init suggests, and may be empty.
 	Purpose, LocalURL string
 	// IDsOnly is set if the target receives messages instead of documents. Its store has no query.
 	IDsOnly bool

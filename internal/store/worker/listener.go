@@ -35,10 +35,10 @@ type subscription struct {
 	listener *leaderPoller
 	store    *Store
 	node     client.Client // for the store's own polls
-	changed  wait.Signal   // signaled when news changes, or the shared poll fails
+	changed  wait.Signal   // signaled when revision changes, or the shared poll fails
 
 	revision  int64 // see record.Bulletin.News; guarded by listener.mu
-	delivered int64 // the last value of news that ended a call of listen
+	delivered int64 // the last revision that ended awaitStoreStateChange
 }
 
 func newLeaderPoller(process string, node *client.Client) *leaderPoller {
@@ -64,7 +64,7 @@ func (s *subscription) close() {
 func (l *leaderPoller) run(ctx context.Context) {
 	for node := *l.node; ctx.Err() == nil; {
 		bulletin, err := l.longPollForStateChanges(ctx, &node)
-		if l.notifySubscribedStores(&bulletin, err != nil); err != nil { // the stores' reports show a lasting error
+		if l.notifySubscribedStores(&bulletin, err != nil); err != nil { // a lasting error also fails the status reports
 			wait.For(ctx, record.ReportEvery)
 		}
 	}
@@ -105,10 +105,9 @@ func (l *leaderPoller) notifySubscribedStores(bulletin *record.Bulletin, failed 
 	l.failed = failed
 }
 
-// awaitStoreStateChange waits until the store's state on the leader is newer than knownRevision, or
-// until the timeout. The process learns of changes through one long poll for all of its stores. The
-// result is true if nothing has changed and the leader has counted that poll as this store's
-// heartbeat. The method implements store.Config.Listen.
+// awaitStoreStateChange implements store.Config.Listen. It waits until the shared long poll sees a
+// revision newer than knownRevision, or until the timeout. It returns true if nothing has changed
+// and the leader has counted the poll as this store's heartbeat.
 func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision int64, timeout time.Duration) (renewed bool, err error) {
 	timer := time.NewTimer(wait.ClockAlignedPause(timeout))
 	defer timer.Stop()
@@ -120,10 +119,8 @@ func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision 
 		switch {
 		case timedOut:
 			return polled == knownRevision && !failed, nil
-		// Return early if the long poll has seen a newer revision of the store's state than the
-		// caller has. Do so only once for each revision number. Different leaders number their
-		// revisions independently, so a previous leader's number can keep looking newer, and the
-		// caller would spin.
+		// Return for a newer revision, but only once per revision. Each leader numbers revisions
+		// independently, so a previous leader's can keep looking newer, and the caller would spin.
 		case polled > knownRevision && polled != s.delivered:
 			s.delivered = polled
 			return false, nil

@@ -43,7 +43,7 @@ type settings struct {
 
 func readStoreSettings(entry config.Store) settings {
 	s := settings{entry: entry}
-	s.entry.QueryAt = config.Place{} // an edit of another store moves the query
+	s.entry.QueryAt = config.Place{} // ignore the query's location, which other edits shift
 	for _, path := range entry.ReferencedFilePaths() {
 		content, _ := os.ReadFile(path) // building the store reports errors
 		s.files = append(s.files, string(content))
@@ -74,7 +74,7 @@ func (r *storeRunner) applyConfig(ctx context.Context, entries []config.Store) {
 	}
 }
 
-// stopChangedOrRemovedStores stops all stores but those that run with the wanted settings.
+// stopChangedOrRemovedStores stops each store that is not running with the settings in wanted.
 func (r *storeRunner) stopChangedOrRemovedStores(wanted map[string]settings) {
 	var stopping sync.WaitGroup
 	defer stopping.Wait()

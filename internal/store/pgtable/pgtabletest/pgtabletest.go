@@ -29,10 +29,9 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// CopyTableToTargetAndVerify writes the rows of a table to the table of the same name in the schema
-// copy, which it creates with the SQL that the target prints. It calls inspect with the reasons for
-// the rejected rows, by ID. Afterwards it checks that the target finds each row by its key, and
-// deletes the rows.
+// CopyTableToTargetAndVerify copies a table into the schema "copy", creating the target table with
+// the SQL that pgtable suggests. It calls inspect with the reasons for the rejected rows, by ID. It
+// then checks that the target finds each row by its key, and deletes the rows.
 func CopyTableToTargetAndVerify(t *testing.T, loader source.Loader, keys *route.Router, table string, conn *pgx.Conn, inspect func(rejected map[string]error)) {
 	t.Helper()
 	ctx, q := t.Context(), source.Query{Table: table, Exact: true}
@@ -65,8 +64,8 @@ func CopyTableToTargetAndVerify(t *testing.T, loader source.Loader, keys *route.
 	if got := listDocumentIDs(t, target.Reader); !slices.Equal(got, ids) {
 		t.Errorf("%s: got the IDs %.100q, want %.100q", table, got, ids)
 	}
-	// Empty kafkasync's table of row versions. The rows then look as if another program had
-	// inserted them, so DeleteOlder has to compute their document IDs from their primary keys.
+	// Empty the versions table. The rows then look as if another program had inserted them, so
+	// DeleteBelowVersion must compute their document IDs from their primary keys.
 	_, err = conn.Exec(ctx, "TRUNCATE "+route.BookkeepingTableNamePrefix("copy", name)+"_versions")
 	must(t, err)
 	must(t, target.Writer.DeleteBelowVersion(ctx, generation, 2))
