@@ -71,8 +71,8 @@ func (f *Fault) Error() string {
 func (f *Fault) Unwrap() error { return f.Err }
 
 // FaultOf splits err into the prefix that its wrappers added, such as "opening: ", and a copy of
-// the wrapped Fault. If err's text does not end with that of a Fault, as with joined errors, the
-// whole text becomes the What of a new Fault.
+// the wrapped Fault. If err's text does not end with a Fault's text, as with joined errors, FaultOf
+// returns a new Fault whose What field holds the whole text.
 func FaultOf(err error) (doing string, f Fault) {
 	if found, ok := errors.AsType[*Fault](err); ok {
 		if doing, ends := strings.CutSuffix(err.Error(), found.Error()); ends {

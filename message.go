@@ -25,11 +25,11 @@ func (o Op) String() string { return string(rune(o)) }
 // maxSeq is the largest integer that JavaScript, and many JSON readers, represent exactly.
 const maxSeq = 1<<53 - 1
 
-// Message says that one row changed. Key and Value contain only the
-// columns that the rule names, by default the primary key.
+// Message says that one row changed. Key and Value contain only the columns that the table's rule
+// in the config file names, by default the primary key.
 //
-// Two messages are about the same row if Pipeline, Table, Key and Value are
-// equal; Seq says which of them is newer, the offset does not.
+// Two messages are about the same row if their Pipeline, Table, Key and Value are equal. The newer
+// message is the one with the higher Seq, regardless of the Kafka offsets.
 type Message struct {
 	Topic     string
 	Partition int32 // set when the message is read; publishing ignores it
@@ -54,18 +54,18 @@ type Message struct {
 	Delay   time.Duration
 	Delayed time.Duration // on a delay message: the delay that has passed; else 0
 
-	// Sweep lets consumers purge rows that were deleted without a message. It is 0 except on the
-	// last message of a backfill (snapshot) of a whole table. There it is the value of Seq at which
-	// the backfill started. The backfill has sent every existing row with a Seq above Sweep. So if
-	// a consumer's copy of a row still has a Seq below Sweep, the row may no longer exist in the
-	// database, and should be checked.
+	// Sweep lets consumers purge rows that were deleted without a message. It is set only on the
+	// last message of a backfill (snapshot) of a whole table, and holds the Seq at which the
+	// backfill started. Every existing row was sent with a higher Seq. A row whose Seq in the
+	// consumer's data is still below Sweep may therefore be deleted in the database, and should be
+	// checked.
 	Sweep int64
 	// For names the consumer that a backfill is meant for; all others skip the message. "" means
 	// all consumers.
 	For string
 
-	// Extra holds headers that this version does not know; they follow the others. Code that
-	// publishes a message again must keep them, because a newer version may have written them.
+	// Extra holds the headers that this release does not know, which a newer release may have
+	// written. They follow the known headers. Code that republishes a message must keep them.
 	Extra []Header
 }
 
@@ -130,9 +130,8 @@ func (m *Message) AppendHeaders(dst []Header, buf []byte) ([]Header, []byte) {
 	return append(dst, m.Extra...), buf
 }
 
-// SetHeader sets the field of the message that belongs to a record's header. It
-// ignores headers that it does not know, so that the format can grow. A known
-// header with an invalid value is an error.
+// SetHeader parses a Kafka record header into the corresponding field of m. It ignores unknown
+// headers, so that the format can grow. A known header with an invalid value is an error.
 func (m *Message) SetHeader(key string, value []byte) error {
 	switch key {
 	case "op":

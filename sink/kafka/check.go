@@ -31,8 +31,8 @@ type Topic struct {
 	Delay      time.Duration // the longest delay of its rules; 0 if none
 	Tombstones bool
 	Truncates  bool
-	// Pipelines are the pipelines in the config file; messages of any other pipeline are in the
-	// topic by accident. It is nil if the topic may be shared.
+	// Pipelines lists the pipelines in the config file. Check warns if any other pipeline has
+	// written to the topic. It is nil if the topic may be shared.
 	Pipelines []string
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// defaultBatch is librdkafka's batch.size.
+// defaultBatch is the default of librdkafka's batch.size, in bytes.
 const defaultBatch = 1000000
 
 func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings map[string]string, brokers int) []kafkasync.Finding {

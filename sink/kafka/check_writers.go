@@ -17,10 +17,10 @@ import (
 // lastRecords is how many records of a topic CheckForOtherPipelinesOnTopics reads.
 const lastRecords = 100
 
-// CheckForOtherPipelinesOnTopics returns a warning (finding K09) for each pipeline from another
-// config file that wrote any of the topics' latest messages. It checks only topics whose Pipelines
-// field is set. It skips what it cannot read within 10 s, because publishing does not require the
-// Read ACL.
+// CheckForOtherPipelinesOnTopics reads the topics' latest messages, and returns a warning (finding
+// K09) for each pipeline among their writers that is not in this config file. It checks only topics
+// whose Pipelines field is set. It skips topics that it cannot read within 10 s, because publishing
+// does not require the Read ACL.
 func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding {
 	ctx, cancel := context.WithTimeout(ctx, checkReach)
 	defer cancel()

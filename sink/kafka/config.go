@@ -23,7 +23,7 @@ const (
 // Config holds the settings under kafka in the config file.
 type Config struct {
 	Brokers    []string
-	Properties map[string]string // librdkafka properties; see Refused for those not allowed
+	Properties map[string]string // librdkafka properties; see WhyPropertyForbidden
 	Topics     Topics
 
 	AWSRegion string // kafka.aws_iam_region; "" disables IAM authentication

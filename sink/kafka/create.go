@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// outage is how long the delayer, which redelivers messages after a delay, may be down without
-// losing one. The retention of new topics allows for it.
+// outage is how long the delayer (which resends messages after a delay) may be down without losing
+// a message. It is added to the retention of new topics.
 const outage = 7 * 24 * time.Hour
 
 // Settings of topics.
@@ -26,12 +26,13 @@ const (
 	timestampType  = "message.timestamp.type"
 )
 
-// defaultTopicSettings returns the settings for a new topic that the config file does not override.
-// Records get broker timestamps, so that the delayer needs only one clock, and are retained for
-// longer than the longest delay regardless of size.
+// defaultTopicSettings returns the default settings for a new topic, except those that the config
+// file overrides. Records get broker timestamps, so that redelivery delays are measured on a single
+// clock. Records are retained for longer than the longest delay, with no size limit.
 func (c Config) defaultTopicSettings() map[string]string {
 	defaults := map[string]string{timestampType: "LogAppendTime"}
-	// A compacted topic holds the rows themselves, so a default retention would expire rows.
+	// Set no retention for a compacted topic: it holds the latest state of each row, which must not
+	// expire.
 	if c.Topics.Delay > 0 && !strings.Contains(c.Topics.Config[cleanupPolicy], "compact") {
 		defaults[retentionTime] = strconv.FormatInt((c.Topics.Delay + outage).Milliseconds(), 10)
 		defaults[retentionBytes] = "-1"

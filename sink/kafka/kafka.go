@@ -37,10 +37,9 @@ var errClosed = errors.New("the Kafka producer is closed")
 // Options hold the logger, the callbacks and the memory limit of a Sink.
 type Options struct {
 	Logger *slog.Logger // nil: nothing is logged
-	// Notify, if set, is called on Publish's goroutine. When Kafka has acknowledged nothing for a
-	// second although messages are pending, and every second after that, it receives the reason as
-	// a *kafkasync.Fault. It receives nil when acknowledgements resume, or on Close. It must not
-	// block.
+	// Notify, if set, reports stalls. While messages are pending and Kafka acknowledges none, it is
+	// called every second with the reason, a *kafkasync.Fault. It is called with nil when
+	// acknowledgements resume, or on Close. It runs on Publish's goroutine, and must not block.
 	Notify func(error)
 	// Appended, if set, receives the newest broker timestamp (LogAppendTime) of each batch of
 	// acknowledged records. It is called from the goroutines that poll delivery reports, and must

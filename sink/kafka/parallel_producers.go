@@ -43,10 +43,10 @@ type parallelProducers struct {
 // extraProducerTopic holds a topic's librdkafka handle for each additional producer.
 type extraProducerTopic struct {
 	handles    []*rdkafka.Topic
-	partitions int32 // known to all additional producers
+	partitions int32 // the number of partitions that all additional producers know
 }
 
-// partitionMessages is a partition with its share of a batch.
+// partitionMessages holds the messages of a batch that go to one partition.
 type partitionMessages struct {
 	topic    *rdkafka.Topic // the main producer's handle
 	number   int32

@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// pollProducerEvents polls librdkafka for delivery reports, errors and log lines until the Sink
-// closes w, its counter of in-flight bytes.
+// pollProducerEvents polls librdkafka for delivery reports, errors and log lines, until the Sink
+// sets w.closed.
 func pollProducerEvents(p *rdkafka.Producer, w *inFlightWindow, log *slog.Logger, appended func(time.Time)) {
 	forwarder := logForwarder{log: log}
 	for !w.closed.Load() {
@@ -61,8 +61,8 @@ func (e *deliveryError) Unwrap() error { return e.err }
 
 const (
 	// cacheTag is the log facility for metadata that librdkafka cannot use yet, such as that of
-	// leaderless partitions. It logs several lines a second then, and checkForStalledAcks already
-	// reports leaderless partitions.
+	// leaderless partitions. Its lines are logged only at debug level: there are several a second,
+	// and checkForStalledAcks already reports leaderless partitions.
 	cacheTag = "METADATAUPDATE"
 	// pidTag is the log facility for acquiring the idempotent producer's ID.
 	pidTag = "GETPID"

@@ -139,7 +139,7 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 			return nil
 		}
 		if errors.Is(err, rdkafka.ErrAlone) {
-			if held == 0 { // nothing is in flight that the record could wait for
+			if held == 0 { // no acknowledgement is pending that the record could wait for
 				b.producer.NoteNoRecordsInFlight()
 			}
 			if err := s.awaitInFlightBelow(ctx, max(0, held-1)); err != nil {
@@ -160,9 +160,8 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 	return nil
 }
 
-// awaitInFlightBelow returns once at most maxBytes are in flight, or on a failure. It flushes the
-// records that librdkafka holds back for linger.ms, because no more records follow until it has
-// returned.
+// awaitInFlightBelow blocks until at most maxBytes are in flight, or publishing fails. No records
+// are added during the wait, so it flushes those that librdkafka holds back for linger.ms.
 func (s *Sink) awaitInFlightBelow(ctx context.Context, maxBytes int64) error {
 	w := s.window
 	for {

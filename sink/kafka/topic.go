@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// adminTry limits the first request, so that an unreachable broker is reported quickly. The
-	// timeout doubles with each retry, up to adminTryMax.
+	// adminTry is the timeout of an admin request's first attempt. It is short so that an
+	// unreachable broker is reported quickly, and doubles with each retry, up to adminTryMax.
 	adminTry    = time.Second
 	adminTryMax = 16 * time.Second
-	// metadataTry is short because librdkafka's calls cannot be cancelled.
+	// metadataTry is the timeout of a metadata request, which is short as it cannot be canceled.
 	metadataTry = 2 * time.Second
 	// propagationTime is how long a new topic may remain unknown to some brokers.
 	propagationTime = 30 * time.Second
@@ -71,8 +71,8 @@ func (s *Sink) addTopic(topic *rdkafka.Topic) {
 	s.topics[topic.Name()] = topic
 }
 
-// openExistingTopics creates the handles of many topics with two requests in all, where topicHandle
-// needs two for each topic. It skips a topic after any error: topicHandle then retries, creates the
+// openExistingTopics creates the handles of many topics with only two requests, whereas topicHandle
+// needs two per topic. It skips a topic after any error: topicHandle then retries, creates the
 // topic, or reports the error.
 func (s *Sink) openExistingTopics(ctx context.Context, names []string) {
 	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return s.topics[name] != nil })

@@ -87,7 +87,7 @@ type batch struct {
 	producer *rdkafka.Producer // the owner of the records' topic handles
 	records  rdkafka.Batch
 	messages []*kafkasync.Message // the message of each record
-	cost     int64                // of the records that librdkafka has not taken yet
+	cost     int64                // memory bytes of the records not yet handed to librdkafka
 
 	headers []kafkasync.Header // reused
 	values  []byte             // reused

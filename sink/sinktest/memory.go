@@ -29,10 +29,9 @@ type Memory struct {
 	Partitions int32 // of every topic; 0: 1
 	Anonymous  bool  // topics have no ids
 
-	// Before, if set, is called with the number of the Publish call (from 1,
-	// over all sinks) and its messages, before any is stored. It returns how many of
-	// them become durable before the call fails with err; with a nil err all
-	// do. It may block until ctx ends. The messages are valid only during the call.
+	// Before, if set, is called at the start of each Publish. call counts the Publish calls of all
+	// sinks, from 1. If Before returns an error, Publish stores only the first accept messages, and
+	// then fails with that error. Before may block until ctx ends, and must not retain msgs.
 	Before func(ctx context.Context, call int, msgs []kafkasync.Message) (accept int, err error)
 
 	mu      sync.Mutex

@@ -36,8 +36,7 @@ type Harness struct {
 	Break func(t *testing.T, s sink.Sink)
 	// Stuck opens a sink whose Publish waits until its context ends.
 	Stuck func(t *testing.T) sink.Sink
-	// Large is the total size in bytes of the batch that tests publishing more than the sink's
-	// in-flight limit at once. It must exceed that limit.
+	// Large is a batch size in bytes that exceeds the sink's in-flight limit.
 	Large int
 }
 

@@ -89,9 +89,9 @@ type Config struct {
 	Refresh func(table string) time.Duration
 	// Again reports whether an error from Publish means that the rows must be read again.
 	Again func(error) bool
-	// Children reports whether a backfill that is run for one consumer group only must include the
-	// rows of child tables (Postgres table inheritance). That is so if the group feeds a search
-	// index or cache whose SQL query also returns those rows.
+	// Children reports whether a backfill for the given consumer group must include the rows of
+	// child tables (Postgres table inheritance). It must if the group feeds a search index or cache
+	// whose SQL query returns those rows.
 	Children func(consumer string) bool
 	// Wake signals that a backfill was stored and can start immediately. If Wake is nil, the
 	// backfill starts at the next poll.
@@ -102,14 +102,14 @@ type Config struct {
 
 // Timing says how long a Runner waits in certain situations. A zero duration means one minute.
 type Timing struct {
-	// QuietFor applies to a table that was dropped and created again, as in a restore from a dump.
-	// It is how long the table must have had no inserts before consumers are told to delete the
-	// rows that the backfill did not send. Until then, those rows may still be restored.
+	// QuietFor is how long a recreated table must receive no inserts before consumers are told to
+	// delete the rows that its backfill did not send. Until then, a restore from a dump may still
+	// be loading those rows.
 	QuietFor time.Duration
 	// RetryRefusedAfter is the delay before retrying a backfill that needs an operator's action.
 	RetryRefusedAfter time.Duration
-	// Unguarded disables two safeguards: postponing the message that makes consumers delete stale
-	// rows (see sweep.go), and the cooldown between two automatic backfills of a table.
+	// Unguarded disables two safeguards: the delay before a risky purge of stale rows (see
+	// sweep.go), and the cooldown between two automatic backfills of a table.
 	Unguarded bool
 }
 

@@ -64,7 +64,7 @@ func (c *copier) fetchPage(ctx context.Context, bf *Backfill, page source.Page, 
 	page.Children = bf.For != "" && c.Children != nil && c.Children(bf.For)
 	count := int64(page.Limit)
 	if bf.isFanOutWithWhereClause() {
-		count *= 1 + route.MaxFanOutRules // a related row may have related rows of its own
+		count *= 1 + route.MaxFanOutRules // each row may fan out to rows of other tables
 	}
 	first, err := c.out.ReserveSequenceNumbers(ctx, count)
 	if err != nil {
@@ -95,12 +95,13 @@ func (c *copier) estimateRowCount(ctx context.Context, table string) (int64, err
 // source.EndReader.
 type tableEnd struct {
 	where, shape string
-	notBefore    time.Time // rate-limits the check for the end, which is slow on a busy server
+	notBefore    time.Time // earliest next query for the end, which is slow on a busy server
 }
 
 // hasCopiedAllPreexistingRows reports whether all unread rows were inserted after the backfill
-// started. Those rows have their own messages, and a table may grow faster than the rate limit lets
-// a backfill read. After an error it returns false, and the next page reports the problem.
+// started. The change stream publishes those rows, so the backfill can stop; otherwise it might
+// never catch up with a fast-growing table. After an error, the result is false, and reading the
+// next page reports the problem.
 func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackfill) bool {
 	reader, ok := c.reader.(source.EndReader)
 	began := time.Now()

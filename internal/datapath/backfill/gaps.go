@@ -45,7 +45,7 @@ func (s *schedule) missedChangesNeedingBackfill(gaps []source.Gap, alreadyAssign
 	}
 	s.readyToBackfill = still
 	if len(open) == 0 {
-		s.txWaitFault = nil // it would be stale by the next gap
+		s.txWaitFault = nil // nothing is waiting, so the reason is obsolete
 	} else if s.txWaitStarted.IsZero() {
 		s.txWaiter.requests <- open // never blocks: there is only one request at a time
 		s.txWaitStarted = time.Now()
@@ -53,10 +53,9 @@ func (s *schedule) missedChangesNeedingBackfill(gaps []source.Gap, alreadyAssign
 	return now, later
 }
 
-// checkIfOpenTransactionsEnded checks, without blocking, whether the wait for open database
-// transactions has finished. If so, it marks the missed changes that were waiting as ready to be
-// backfilled. If the wait has failed in a way that needs an operator, or has lasted too long, it
-// records the reason for the status.
+// checkIfOpenTransactionsEnded polls the background wait for open database transactions. Once they
+// have ended, it marks the waiting gaps (missed changes) as ready to backfill. If the wait takes
+// too long or its error needs an operator, the reason is recorded for the status.
 func (s *schedule) checkIfOpenTransactionsEnded() {
 	select {
 	case answer := <-s.txWaiter.answers:
@@ -79,11 +78,11 @@ func (s *schedule) checkIfOpenTransactionsEnded() {
 }
 
 // scheduleMissedChangeBackfills schedules a backfill for each table with missed changes. It also
-// drops the backfills that it scheduled earlier, but that are not in Raft yet and no longer needed,
-// for example because an operator's backfill has repaired the table.
+// drops scheduled backfills that are not in Raft yet and have become unnecessary, for example
+// because an operator's backfill has repaired the table.
 //
-// If a table was repaired only recently, the cause probably recurs. The new backfill then waits for
-// a cooldown, so that it can repair further missed changes in one go.
+// If a table was repaired only recently, it will probably miss changes again. Its new backfill
+// therefore waits for a cooldown, and then repairs all missed changes at once.
 func (s *schedule) scheduleMissedChangeBackfills(tables missedChangesByTable) {
 	maps.DeleteFunc(s.backfills, func(_ string, b *activeBackfill) bool { return b.ID == 0 && tables[b.Table] == nil })
 	for table := range tables {
@@ -130,11 +129,10 @@ func (s *schedule) awaitsOpenTransactions(b *activeBackfill, now time.Time) bool
 	return b.Why == Closing && b.ID != 0 || b.Why == Ordered && now.Sub(b.firstSeen) < maxWait
 }
 
-// txWaiter delays the backfill for a period of missed changes until all transactions that were open
-// at the end of that period have finished. Such a transaction may have written rows that are not in
-// the change stream, and that a backfill's SELECT cannot see before the commit. The waiter has its
-// own connection, because a transaction may stay open for hours, and backfills of other tables must
-// not wait for it.
+// txWaiter delays the repair of a gap (a range of missed changes) until the transactions that were
+// open at the gap's end have finished. Their writes may be missing from the change stream, and a
+// backfill cannot see them before they commit. txWaiter has its own connection, so that a
+// transaction that stays open for hours does not block the backfills of other tables.
 type txWaiter struct {
 	source   source.Readable
 	logger   *slog.Logger

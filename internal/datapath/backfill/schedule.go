@@ -26,8 +26,8 @@ type schedule struct {
 	txWaitStarted              time.Time           // when the pending txWaiter request was sent; zero if none
 	txWaitFault                *kafkasync.Fault    // why txWaiter is blocked, if an operator can fix it
 	readyToBackfill            map[source.Gap]bool // gaps whose open transactions have ended
-	tablesAwaitingTransactions map[string]bool     // tables with an ended gap that is not closable yet
-	covered                    map[string]bool     // known tables; false if their coverage is interrupted
+	tablesAwaitingTransactions map[string]bool     // tables whose gaps wait for open transactions
+	covered                    map[string]bool     // captured tables; false if interrupted
 	// backoffs holds, by table, the pause after a read that was slow or exhausted the database
 	// server's resources. The pause applies to all backfills of the table, because each of them
 	// would put the same load on the server.
@@ -42,14 +42,14 @@ type schedule struct {
 type activeBackfill struct {
 	Backfill // updated as rows are published, and stored about once a second
 
-	firstSeen            time.Time     // when this run learned of it
+	firstSeen            time.Time     // when the backfill was first loaded from Raft
 	lastServed           time.Time     // end of its last turn
 	notBefore            time.Time     // no turn before this time
 	next                 time.Time     // no page before this time; see throttleNextPage
 	limit                int           // size of the next page, adapted to the database's speed
 	fits                 int           // rows that fit into a page, judging by the last one; 0: unknown
 	overhead             time.Duration // overhead of a page, whatever its size; see adaptPageSize
-	indexQueryTime       time.Duration // total time of the index searches for touched rows
+	indexQueryTime       time.Duration // total time of a fan-out backfill's index queries
 	slow                 backoff       // the backoff after a page that timed out or keeps failing
 	failures             int           // consecutive failures to read the next page
 	purgePostponedReason string        // why the sweep is postponed, as last stored
@@ -81,8 +81,8 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context) {
 	}
 	s.complete = map[string]Backfill{}
 	stored, refreshed := map[string]bool{}, map[string]bool{}
-	// taken holds the missed changes that already belong to a backfill, and so get no new one. That
-	// includes a canceled backfill, because starting another would undo the cancellation.
+	// taken holds the gaps (missed changes) that already have a backfill, and so get no new one. A
+	// canceled backfill counts too, because starting another would undo the cancellation.
 	taken := map[source.Gap]bool{}
 	// busy holds the tables whose missed changes are being backfilled right now. Changes that were
 	// missed since then wait, so that one further backfill repairs all of them.
@@ -170,19 +170,17 @@ func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
 	return best
 }
 
-// mustWaitForRunningFanOut reports whether a fan-out backfill, which republishes the rows that a
-// change to another table affects, must wait for a running one of the same table. While it waits,
-// further changes can add their WHERE conditions to it, instead of each storing a backfill of its
-// own. See QueueFanOutBackfill.
+// mustWaitForRunningFanOut reports whether bf must wait for a running fan-out backfill of the same
+// table. (A fan-out backfill republishes the rows that a change to another table affects.) While bf
+// waits, QueueFanOutBackfill merges further changes into bf instead of storing a backfill for each.
 func (s *schedule) mustWaitForRunningFanOut(bf *Backfill) bool {
 	if bf.Why != Touched || bf.Since != 0 {
 		return false
 	}
 	for _, b := range s.backfills {
-		// Wait for a similar backfill that has already started, unless that one has a WHERE
-		// condition and reports an error. Kafka may be rejecting one of its rows, and that must not
-		// block a backfill that selects other rows. If both backfills select all rows, waiting
-		// costs nothing, because both would hit the rejected row.
+		// Wait for a similar backfill that has already started, unless it has a WHERE condition and
+		// is failing. Kafka may be rejecting one of its rows, which must not block bf from
+		// publishing other rows. Without WHERE conditions, bf would fail on the same row anyway.
 		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.isFanOutWithWhereClause()) && b.canMergeWith(bf) {
 			return true
 		}

@@ -17,9 +17,9 @@ type Why string
 // The reasons for a backfill.
 const (
 	Ordered Why = "order"   // an operator asked for it
-	Closing Why = "gap"     // started automatically to close gaps
+	Closing Why = "gap"     // started automatically to repair gaps (missed changes)
 	Refresh Why = "refresh" // the table rule has a refresh interval
-	Touched Why = "touch"   // changes to another table touch its rows
+	Touched Why = "touch"   // fan-out: a change to another table affects the rows
 )
 
 // State is the state of a backfill.
@@ -54,13 +54,13 @@ type Backfill struct {
 	Error string `json:"error,omitempty"` // why it waits or has failed
 	// Fault is the structured form of Error. Earlier releases stored only the text.
 	Fault *kafkasync.Fault `json:"fault,omitempty"`
-	Gaps  []source.Gap     `json:"gaps,omitempty"` // the gaps that it closes, as of its start
+	Gaps  []source.Gap     `json:"gaps,omitempty"` // the gaps that it repairs, as of its start
 
 	// Since is a message sequence number from just before the backfill read its first row, so all
 	// of the backfill's messages have higher ones. It is 0 until the backfill starts.
 	Since int64     `json:"since,omitempty"`
 	After string    `json:"after,omitempty"` // key of the last row that was published
-	Shape string    `json:"shape,omitempty"` // of the table; see source.Progress
+	Shape string    `json:"shape,omitempty"` // the table's key and columns; see source.Progress
 	Topic string    `json:"topic,omitempty"` // of its messages
 	Rows  int64     `json:"rows,omitempty"`  // published since it began
 	Total int64     `json:"total,omitempty"` // approximate rows in the table; -1: unknown
@@ -92,7 +92,7 @@ func (b *Backfill) hasEnded() bool {
 	return b.State == Done || b.State == Canceled || b.State == Failed
 }
 
-// resetProgress resets the progress.
+// resetProgress makes the backfill start over at the table's first row.
 func (b *Backfill) resetProgress() {
 	b.Since, b.After, b.Shape, b.Topic, b.Rows, b.Gaps, b.Sent, b.Took = 0, "", "", "", 0, nil, time.Time{}, 0
 	b.SetFault(nil)
@@ -118,9 +118,9 @@ func (b *Backfill) tableSchemaChanged(p *pageBuffer) bool {
 func (b *Backfill) tableSchemaOrTopicChanged(p *pageBuffer) bool {
 	topic := b.Topic
 	if len(p.messages) > 0 && !b.isFanOutWithWhereClause() {
-		// The first message normally shows the table's current topic. That is not so if a change to
-		// another table selected these rows with a WHERE condition. The page can then also hold
-		// messages for a third table, such as the rows' parents.
+		// Take the table's current topic from the first message. A fan-out backfill with a WHERE
+		// condition is excluded, because its page can also hold messages for other tables, such as
+		// the rows' parents.
 		topic = p.messages[0].Topic
 	}
 	b.Shape, b.Topic = cmp.Or(b.Shape, p.progress.Shape), cmp.Or(b.Topic, topic)

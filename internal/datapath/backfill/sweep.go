@@ -81,9 +81,9 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	}
 	delayed := p.messages[0].Delay > 0
 	for i := range p.messages {
-		// This message will tell consumers to delete stale rows, but it carries the id of an
-		// ordinary row. Do not schedule it for delayed redelivery. Only the newest pending
-		// redelivery per row id is published, so a later change to that row could replace it.
+		// Do not schedule the purge message for delayed redelivery. It carries the id of an
+		// ordinary row, and only the newest pending redelivery of each id is published, so a later
+		// change to that row could replace it.
 		p.messages[i].Delay = 0
 	}
 	p.messages[0].Sweep = bf.Since
@@ -91,10 +91,10 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	if err := c.out.Publish(ctx, p.messages, 0); err != nil || !delayed {
 		return err
 	}
-	// The message above borrowed the id of the table's first row, and that row is due for a delayed
-	// redelivery. Publish the row again as an ordinary message, which schedules a new redelivery.
-	// The pending one is now useless: its sequence number is lower than that of the message above,
-	// so consumers that compare versions reject it.
+	// The purge message borrowed the id of the table's first row, which awaits a delayed
+	// redelivery. Consumers that compare versions will now reject that redelivery, because its
+	// sequence number is lower than the purge message's. Publish the row again to schedule a new
+	// redelivery.
 	if err := c.fetchPage(ctx, bf, first, p); err != nil {
 		return err
 	}
@@ -169,8 +169,8 @@ func (w *worker) postponeStaleRowPurgeIfRisky(ctx context.Context, b *activeBack
 
 // whyPostponeStaleRowPurge returns why a backfill must not yet tell consumers to delete the rows
 // that it did not send, or nil. If only an operator can decide, the fault's Class is
-// kafkasync.Wait. The answer survives a restart, because its inputs are either stored or measured
-// again.
+// kafkasync.Wait. A restart does not change the result, because all inputs are either stored or
+// measured again.
 func (w *worker) whyPostponeStaleRowPurge(b *activeBackfill) *kafkasync.Fault {
 	before, known := w.schedule.complete[b.Table]
 	mayResolve := time.Since(b.Sent) < maxPurgeDelay
@@ -205,9 +205,8 @@ func (w *worker) hasRecentInserts(b *activeBackfill) bool {
 	return time.Since(b.quietSince) < w.Timing.QuietFor
 }
 
-// mustRestartBackfill reports whether a backfill must start over at the first row. The backfill has
-// already sent all rows, but has postponed telling consumers to delete stale rows. There are two
-// reasons to start over:
+// mustRestartBackfill reports whether a backfill that has sent all rows, and is waiting to purge
+// stale rows, must start over at the first row. There are two reasons:
 //   - More changes were missed in the meantime.
 //   - The database's row estimate shows that deleted rows were restored. Their keys may sort before
 //     the last key that was sent.

@@ -82,7 +82,7 @@ func (b *activeBackfill) adaptPageSize(page *source.Progress, usedIndex bool) {
 	if small || page.Took < b.overhead {
 		b.overhead = page.Took
 	}
-	// A long round trip has more jitter.
+	// Raise the time limit on a slow link, because a long round trip varies more.
 	rowsTook, maxTook := page.Took-b.overhead, max(targetPageReadTime, b.overhead/4)
 	switch {
 	case rowsTook > maxTook:
@@ -109,8 +109,8 @@ func (s *schedule) throttleNextPage(b *activeBackfill, page *source.Progress) {
 	}
 }
 
-// nextPageAt returns when a rate limit allows the next page. previous is when it allowed the last
-// page, which had the given number of rows.
+// nextPageAt returns the earliest time for the next page at a limit of rate rows per second.
+// previous and rows are the earliest time and the row count of the last page.
 func nextPageAt(previous, now time.Time, rows, rate int) time.Time {
 	if rate == 0 {
 		return previous
@@ -148,7 +148,7 @@ const (
 	unindexedFor = 10 * time.Minute
 )
 
-// errSlow is the error for a query of related rows that times out for lack of an index.
+// errSlow is the error for a fan-out query that times out for lack of an index.
 var errSlow = errors.New("the query is too slow")
 
 // isPageTimeout reports whether reading a page timed out.
@@ -197,9 +197,8 @@ func (r backoff) doubled() backoff {
 	return backoff{duration: duration, until: time.Now().Add(duration)}
 }
 
-// fanOutQueryRecentlyTimedOut reports whether a backfill's query is likely to time out. That is so
-// if its WHERE condition selects the rows affected by a change to another table, and a query of
-// that kind has recently timed out on the same table.
+// fanOutQueryRecentlyTimedOut reports whether bf is a fan-out backfill with a WHERE condition, on a
+// table where such a query has recently timed out. bf would then probably time out too.
 func (w *worker) fanOutQueryRecentlyTimedOut(bf *Backfill) bool {
 	return bf.isFanOutWithWhereClause() && time.Now().Before(w.unindexed[bf.Table])
 }

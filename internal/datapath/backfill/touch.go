@@ -20,17 +20,16 @@ const (
 	// maxFanOutBackfills limits how many unfinished fan-out backfills one table may have. Such a
 	// backfill republishes the rows that a change to another table affects.
 	maxFanOutBackfills = 8
-	// These constants decide when a fan-out backfill stops finding its rows through a database
-	// index, and scans the table instead. It switches once its index queries have taken longer in
-	// total than a scan would, estimated at scanPerRow per row. It never switches before
-	// minSearchTime, which is also the limit if the row count is unknown.
+	// A fan-out backfill switches from index queries to a table scan once the index queries have
+	// taken longer in total than a scan would, estimated at scanPerRow per row. It never switches
+	// before minSearchTime, which is also the limit if the row count is unknown.
 	scanPerRow, minSearchTime = 4 * time.Microsecond, 10 * time.Second
 )
 
-// QueueFanOutBackfill stores a backfill of the rows related to a changed row (the touches
-// setting). If one for the same table has not started yet, the two are merged, so that any number
-// of changes needs only a few backfills. If there are still too many, QueueFanOutBackfill
-// stores a backfill of all rows instead.
+// QueueFanOutBackfill stores a backfill of the rows that a change to another table affects (the
+// touches setting). If such a backfill of the same table has not started yet, the two are merged,
+// so that many changes need only a few backfills. If the table has too many backfills even so, a
+// backfill of all rows is stored instead.
 func QueueFanOutBackfill(ctx context.Context, repo Repository, r Router, query route.FanOutQuery) error {
 	if err := repo.CheckNodesSupportBackfills(ctx, true); err != nil {
 		return err
@@ -40,7 +39,7 @@ func QueueFanOutBackfill(ctx context.Context, repo Repository, r Router, query r
 		switch {
 		case !ok && query.Where != "":
 			return queueWholeTableBackfills(ctx, repo, r, query)
-		case !ok: // they are paused
+		case !ok: // the table's unfinished backfills are paused
 			return fmt.Errorf("cannot queue another backfill of related rows (the touches setting), "+
 				"because %d such backfills of %s are still unfinished", maxFanOutBackfills, query.Table)
 		}
@@ -63,15 +62,15 @@ func queueWholeTableBackfills(ctx context.Context, repo Repository, r Router, qu
 	return nil
 }
 
-// mergeQueryIntoPendingBackfill returns a backfill that will republish the rows that the query
-// selects. These are the rows affected by a change to another table. If a similar backfill has not
-// started yet, the query's WHERE condition is added to it with OR. Otherwise the result is a new
-// backfill, with false if the table already has maxFanOutBackfills unfinished ones.
+// mergeQueryIntoPendingBackfill returns a backfill that republishes the rows that query selects. If
+// a similar backfill has not started yet, the result is that backfill, with the query's WHERE
+// condition added with OR. Otherwise the result is a new backfill, and the bool is false if the
+// table already has maxFanOutBackfills unfinished ones.
 //
 // The caller must save the result even if its condition is unchanged. A worker may be starting that
-// backfill right now, and would read the rows too early to reflect the other table's change. Saving
-// detects this race: the worker also saves the backfill when it starts, so one of the two gets
-// ErrChanged and retries.
+// backfill right now, and could read the rows before the change that caused the query. The worker
+// also saves the backfill when it starts, so one of the two saves fails with ErrChanged and is
+// retried.
 func mergeQueryIntoPendingBackfill(all []Backfill, query route.FanOutQuery) (Backfill, bool) {
 	count, added := 0, Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Why: Touched, State: Running}
 	for _, bf := range all {
@@ -90,9 +89,9 @@ func mergeQueryIntoPendingBackfill(all []Backfill, query route.FanOutQuery) (Bac
 	return added, count < maxFanOutBackfills
 }
 
-// canMergeWith reports whether two backfills can be merged into one. Both must have been caused by
-// changes to other tables. They must read the same table and have the same value in the field
-// Through. Either both or neither must have a WHERE condition.
+// canMergeWith reports whether two backfills can be merged into one. Both must be fan-out backfills
+// of the same table, with the same Through setting. Either both or neither must have a WHERE
+// condition.
 func (b *Backfill) canMergeWith(other *Backfill) bool {
 	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.isFanOutWithWhereClause() == other.isFanOutWithWhereClause()
 }

@@ -15,10 +15,9 @@ const (
 	// turnTime is how long a backfill runs before the next one gets its turn. Progress is stored at
 	// the end of each turn, so this is also how much work a crash repeats.
 	turnTime = time.Second
-	// maxTurn caps how much one turn of a backfill adds to Backfill.Took, not counting the read of
-	// its last page. A turn lasts longer only if Kafka was down. Counting the outage would be
-	// harmful, because the table's next automatic backfill waits for ten times Took; see
-	// Backfill.EarliestNextAutoBackfill.
+	// maxTurn caps the time that one turn adds to Backfill.Took, not counting the read of the last
+	// page. A turn lasts longer only if Kafka was down. Such an outage must not count, because the
+	// cooldown before the table's next automatic backfill is ten times Took.
 	maxTurn = 5 * time.Second
 	// retryAfter is the delay before retrying a table that could not be read.
 	retryAfter = 10 * time.Second
@@ -122,9 +121,9 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.isFanOutWithWhereClause() {
 		// Do not save the fault to Raft if it is already there.
 		//
-		// Nor save a mere table lock for a backfill caused by a change to another table. While such
-		// a backfill runs without an error, further changes are collected in one waiting backfill.
-		// With a saved error, each of them would start its own; see mustWaitForRunningFanOut.
+		// Do not save a table lock error for a fan-out backfill either. With a saved error, each
+		// further change would start its own backfill, instead of joining the one that waits behind
+		// b; see mustWaitForRunningFanOut.
 		return
 	}
 	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)
@@ -193,8 +192,8 @@ func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *activeBackfill) e
 	}
 }
 
-// startBackfill reserves a sequence number that is lower than those of all rows that the backfill
-// will send, and records which missed changes the backfill will repair.
+// startBackfill records the sequence number at which a backfill starts (its rows all get higher
+// numbers), and the missed changes that the backfill will repair.
 func (w *worker) startBackfill(ctx context.Context, b *activeBackfill) error {
 	var gaps []source.Gap
 	if b.canRepairMissedChanges() && b.Why != Refresh {

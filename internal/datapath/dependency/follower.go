@@ -19,12 +19,12 @@ type trackedIndexes struct {
 	byGroup     map[string]*trackedIndex
 	byTable     map[string][]*tableDependency
 	builtAt     time.Time
-	described   map[string]source.Description // the root tables
+	described   map[string]source.Description // definitions of the indexes' root tables, by name
 	// describeFailed is set if the definition of an index's root table (one document per row) could
 	// not be read. No messages can be built for that index until a retry succeeds, so each change
 	// requests a reconciliation of the whole index instead.
 	describeFailed bool
-	partial        bool // the run has ended, or lacks a table or column that the generations need
+	partial        bool // the pipeline has stopped, or does not capture all that the indexes need
 }
 
 // trackedIndex is one index of a store, live or being built, with the state that is shared by all
@@ -33,10 +33,10 @@ type trackedIndex struct {
 	Generation
 
 	reconciliationJobs jobGroup
-	// These build the messages for the affected documents. A builder is not safe for concurrent
-	// use, so there are two. The first is for the goroutine that publishes the change stream, when
-	// the changed row itself contains the document's key. The second is for the worker, which finds
-	// keys with a query. Both are nil if the definition of the root table could not be read.
+	// These build the messages for the affected documents. There are two because a builder is not
+	// safe for concurrent use. streamBuilder is for keys found in the changed row, and
+	// workerBuilder for keys that the worker finds with a query. Both are nil if the root table's
+	// definition could not be read.
 	streamBuilder, workerBuilder *route.UpdateMessageBuilder
 }
 
@@ -177,12 +177,12 @@ func (t *Tracker) createMessageBuilders(ctx context.Context, index *trackedIndex
 }
 
 // HandleDDL implements pipeline.Dependents. For each store that reads an altered table, it requests
-// a full comparison of the index with the query.
+// a reconciliation: a full comparison of the index with the query.
 //
-// The comparison waits until the commit in the queued request is visible, which is normally the
-// DDL's commit. However, a batch's DDL is handled before its row changes, so an older row change
-// may replace the request's commit with its own. That is harmless: the database keeps the table
-// locked until the DDL is visible, so the comparison cannot read the table as it was before.
+// The reconciliation waits until the commit named in the request is visible, normally the DDL's
+// commit. An older row change in the same batch may overwrite that commit with its own, because DDL
+// is handled first. That is harmless: the table stays locked until the DDL is visible, so the
+// reconciliation cannot read the table's old state.
 func (t *Tracker) HandleDDL(tables []source.Alteration) {
 	followed := t.followed.Load()
 	for _, gen := range t.cfg.Records.Generations() { // not followed.generations, whose Started may be stale
@@ -268,7 +268,7 @@ type columnLayout struct {
 	table         *source.Table
 	reads, inputs []int
 	oldUnknown    []bool // by column of the table
-	lossy         bool   // the decoded value of an input may be wrong
+	lossy         bool   // the decoded value of a join column may be wrong
 }
 
 func newColumnLayout(table *source.Table, e *tableDependency) columnLayout {

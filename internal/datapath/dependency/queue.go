@@ -19,9 +19,9 @@ const (
 	maxBytes = 64 << 20
 	// rowOverhead and commitBytes estimate the memory of a row besides its values, and of a commit.
 	rowOverhead, commitBytes = 48, 96
-	// maxWait bounds the time from queueing a lookup (a query for the documents that a change
-	// affects) to finishing it, and thus how long the checkpoint is held back. After that, a full
-	// reconciliation pass replaces the lookup.
+	// maxWait limits how long a lookup (a query for the documents that a change affects) may be
+	// queued or running, and thus how long it holds back the checkpoint. After maxWait, a
+	// reconciliation of the whole index replaces the lookup.
 	maxWait = time.Minute
 )
 
@@ -68,7 +68,7 @@ type queue struct {
 	jobs   []*job // ordered by id; includes the running job
 	last   uint64 // the highest id so far
 	bytes  int
-	newest bool   // takeReadyJob last chose from the newest end
+	newest bool   // takeReadyJob last searched from the newest job backward
 	packed []byte // scratch buffer
 }
 
@@ -155,9 +155,9 @@ func (q *queue) makeReconciliationJobsDueNow() {
 	}
 }
 
-// takeReadyJob returns a job that may start now, or else the time when one may; the time is zero if
-// the queue is empty. It alternates between the oldest and the newest job, so that a single edit
-// overtakes a bulk change, and the checkpoint still advances.
+// takeReadyJob returns a job that may start now. If there is none, next is when one may start, or
+// zero if the queue is empty. It alternates between the newest job, so that a single edit overtakes
+// a bulk change, and the oldest job, so that the checkpoint still advances.
 func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -246,9 +246,8 @@ func (q *queue) removeJobAndEarlierInGroup(last *job) {
 	q.remove(func(j *job) bool { return j.group == last.group && j.id <= last.id })
 }
 
-// closeCurrentBatch ends the batch of changed rows that is being collected for one query for
-// affected documents. Further rows start a new batch. Each batch is one job in the queue, and the
-// result is the newest job for that query.
+// closeCurrentBatch stops adding changed rows to the open job of a group, so that further rows
+// start a new job. It returns the group's newest job.
 func (q *queue) closeCurrentBatch(l *jobGroup) (newest *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -36,10 +36,10 @@ import (
 // creates a new one, which then receives the updates that follow.
 type Generation struct {
 	Store, Name string
-	Group       string        // its consumer group; messages meant only for this index name it
-	Table       string        // the root table
+	Group       string        // its consumer group, to which messages can be addressed
+	Table       string        // the root table, which has one document per row
 	Started     bool          // it may have loaded documents
-	Trace       *source.Trace // nil until a process of the store has derived it
+	Trace       *source.Trace // the query's dependencies; nil until the query is analyzed
 }
 
 // Records gives access to the stores' Raft state.
@@ -91,9 +91,9 @@ const (
 	pollInterval = 200 * time.Millisecond
 	// describeInterval is the pause before a failed read of a table's definition is retried.
 	describeInterval = 10 * time.Second
-	// A new index may need tables that the pipeline captures only after a restart. Which tables is
-	// known once the index's query has been analyzed. To restart only once for several new indexes,
-	// the pipeline waits until no analysis has finished for traceGap, but for at most maxTraceWait.
+	// Capturing more tables for a new index requires a pipeline restart, and the tables are known
+	// only once the index's query has been analyzed. To restart only once for several new indexes,
+	// the pipeline waits until no analysis has finished for traceGap, but at most maxTraceWait.
 	traceGap, maxTraceWait = 2 * time.Second, 10 * time.Second
 )
 
@@ -129,10 +129,9 @@ func (t *Tracker) SelectTablesToCapture(ctx context.Context, run pipeline.StoreC
 	if !run.HasSkippedChanges() {
 		return nil
 	}
-	// The pipeline has skipped part of the WAL or binlog, so request a reconciliation of each
-	// search index that depends on joined tables. For other kinds of missed changes,
-	// HandleMissedChanges does this. It is not called after a skip, because the Raft state machine
-	// records those missed changes directly.
+	// The pipeline has skipped part of the WAL or binlog, so request a reconciliation of each index
+	// that depends on joined tables. HandleMissedChanges normally does this, but is not called
+	// after a skip: the Raft state machine records the skipped changes directly.
 	for i := range generations {
 		if gen := &generations[i]; len(tableDependenciesOf(t.cfg.Router, gen)) > 0 {
 			if err := t.cfg.Records.RequestReconciliation(ctx, gen, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {
@@ -237,8 +236,8 @@ func (t *Tracker) HandleMissedChanges(ctx context.Context, capturedBefore []sour
 	requested := map[string]bool{} // by group
 	for _, g := range gaps {
 		// The rows that existed before the table was first captured are also reported as missed
-		// changes. They matter only to an index that has already begun loading documents. An index
-		// that has not will read the current rows anyway.
+		// changes. Ignore them for an index that has not begun loading, because it will read the
+		// current rows anyway.
 		first, keep := g.Cause == source.Existing || !isCaptured(capturedBefore, g.Table), t.matchesConfiguredTableRule(g.Table)
 		for i := range generations {
 			gen := &generations[i]
@@ -262,9 +261,8 @@ func (t *Tracker) HandleMissedChanges(ctx context.Context, capturedBefore []sour
 }
 
 // BeginTracking implements pipeline.Dependents. It sets up the mapping from row changes to
-// documents. The stores may by now need tables that the pipeline does not capture, in which case
-// Run restarts the pipeline. The mapping is set up even then, because changes of the captured
-// tables arrive until the restart.
+// documents. It does so even if Run is about to restart the pipeline to capture more tables,
+// because changes keep arriving until the restart.
 func (t *Tracker) BeginTracking(ctx context.Context) {
 	generations := t.cfg.Records.Generations()
 	next := t.buildRowToDocumentMapping(ctx, generations, nil)
@@ -341,9 +339,9 @@ func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, generations []Gen
 	return generations
 }
 
-// TablesTrackedForIndex returns the tables and columns whose changes the running pipeline maps to
-// the documents of one index, and since when. The index is identified by its consumer group. The
-// result is nil if the pipeline does not do that for the index.
+// TablesTrackedForIndex returns the tables and columns that the running pipeline tracks for the
+// index with the given consumer group, and since when. It returns nil if the pipeline is not
+// mapping changes to that index's documents.
 func (t *Tracker) TablesTrackedForIndex(consumerGroup string) (*source.Trace, time.Time) {
 	current := t.followed.Load()
 	if current == nil || current.partial {

@@ -25,7 +25,7 @@ const (
 	// index.
 	suspendFor = time.Minute
 	// After a lookup query that scans a table, the same query pauses for scanDelayFactor times its
-	// duration. Such lookups thus use 5% of a connection, like reconciliation passes.
+	// duration. Like reconciliation, such lookups thus use a connection only 5% of the time.
 	scanDelayFactor = 19
 )
 
@@ -86,9 +86,8 @@ func (w *worker) waitForNewJobOrDeadline(ctx context.Context, until time.Time) {
 	}
 }
 
-// replaceJobsWithReconciliation writes to Raft a request to compare the whole index of j with its
-// query. That makes j unnecessary, so j is removed from the queue, with the earlier jobs that do
-// the same work for that index.
+// replaceJobsWithReconciliation stores in Raft a request to compare j's whole index with its query.
+// It then removes j and the earlier jobs of j's group, which the request makes unnecessary.
 func (w *worker) replaceJobsWithReconciliation(ctx context.Context, j *job, why string) error {
 	gen := &j.group.index.Generation
 	if err := w.records.RequestReconciliation(ctx, gen, why, j.commits[len(j.commits)-1]); err != nil {

@@ -57,7 +57,7 @@ func (p *Pipeline) newBackfillPublisher(lease Lease, stream *publisher, topicIDs
 
 // Send assigns sequence numbers to messages, publishes them and returns once they are durable.
 // Unlike Publish, Send does not slow down while streamed changes are waiting, and must not be used
-// for a topic with tombstones. The errors that stop the pipeline in Publish also stop it here.
+// for a topic with tombstones. Its errors affect the pipeline as described for Publish.
 func (o *BackfillPublisher) Send(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.seq.assignNumbers(ctx, o.lease, messages, time.Now()); err != nil {
 		return err
@@ -114,7 +114,7 @@ func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Me
 // splitByPartition splits the messages into at most maxParts groups. All messages for one Kafka
 // partition end up in the same group, in their original order.
 func (o *BackfillPublisher) splitByPartition(messages []kafkasync.Message) [][]kafkasync.Message {
-	if o.sink == nil { // the first page opens it
+	if o.sink == nil { // the sink is opened only when the first page is published
 		return [][]kafkasync.Message{messages}
 	}
 	for i := range o.parts {
@@ -179,9 +179,8 @@ func (o *BackfillPublisher) Close() error {
 	return o.sink.Close()
 }
 
-// IsRowAwaitingRedelivery reports whether m's row may have changed within the last few minutes. The
-// message of a change is delivered a second time after a delay, and for such a row that redelivery
-// may not have happened yet.
+// IsRowAwaitingRedelivery reports whether m's row may have changed so recently that the change's
+// message has not yet been delivered a second time. That redelivery follows after a few minutes.
 func (o *BackfillPublisher) IsRowAwaitingRedelivery(m *kafkasync.Message) bool {
 	return o.recentlyChanged.mayContain(m)
 }

@@ -14,9 +14,9 @@ const (
 	tombstoneRetention = 30 * time.Second
 	// maxPageAge is the longest time allowed between reading a page of rows and publishing it to a
 	// topic with recent tombstones. An older page must be reread, because the tombstones of its
-	// rows may have been forgotten. A database may stream a delete before other sessions can see
-	// it, so such a tombstone can even be older than the page. That is why tombstones are
-	// remembered for longer than maxPageAge.
+	// rows may have been forgotten. tombstoneRetention is longer than maxPageAge because a
+	// tombstone can even predate the page: a database may stream a delete before other sessions can
+	// see it.
 	maxPageAge = 15 * time.Second
 	// maxTombstones bounds each of the two key sets (recent and older) of recentTombstones.
 	maxTombstones = 50_000
@@ -31,7 +31,7 @@ type recentTombstones struct {
 	// held. Only add writes the other fields, always from the same goroutine.
 	locked chan struct{}
 
-	recent, older map[tombstoneKey]*deletion // rotate moves recent to older
+	recent, older map[tombstoneKey]*deletion // dropExpiredKeys moves recent to older
 	rotatedAt     time.Time                  // when recent was created
 	newest        time.Time                  // time of the last tombstone
 	overflowedAt  time.Time                  // when a tombstone last did not fit in recent
@@ -62,9 +62,8 @@ func (g *recentTombstones) lock(ctx context.Context) error {
 func (g *recentTombstones) unlock() { <-g.locked }
 
 // recordBeforePublishing records which rows the messages delete or reinsert. Call it before
-// publishing the messages. If there is such a row and a backfill is in the middle of a publish, the
-// call blocks until the backfill's rows are durable. A tombstone thus reaches Kafka after the
-// backfill's copy of its row.
+// publishing the messages. If there are such rows, it waits for a backfill's publish in progress,
+// so that a tombstone reaches Kafka after the backfill's copy of the row.
 func (g *recentTombstones) recordBeforePublishing(ctx context.Context, messages []kafkasync.Message, now time.Time) error {
 	deleted := now.Sub(g.newest) < 2*tombstoneRetention
 	first := 0
@@ -120,8 +119,8 @@ func (g *recentTombstones) reinsertsDeletedRow(m *kafkasync.Message) bool {
 	return d != nil && !d.reinserted
 }
 
-// dropExpiredKeys drops the older set of keys and starts a new set, once the recent set has been
-// collecting keys for the duration tombstoneRetention.
+// dropExpiredKeys rotates the two key sets once per tombstoneRetention: the older set is dropped,
+// and the recent set takes its place.
 func (g *recentTombstones) dropExpiredKeys(now time.Time) {
 	if g.recent == nil || now.Sub(g.rotatedAt) >= tombstoneRetention {
 		g.recent, g.older, g.rotatedAt = map[tombstoneKey]*deletion{}, g.recent, now

@@ -58,9 +58,9 @@ type Sender interface {
 type StoreCaptureState interface {
 	Checkpoint
 	CapturedTables() []source.Coverage
-	// QueryOnlyTables returns the tables that were captured only for stores, and
-	// SaveQueryOnlyTables replaces that list. Without the list, a table that a store's query no
-	// longer reads would look like a table whose rule was deleted by mistake.
+	// QueryOnlyTables returns the tables that were captured only because a store's query reads
+	// them. SaveQueryOnlyTables replaces that list. The list tells a table that stores no longer
+	// need from one whose rule was deleted from the config file by mistake.
 	QueryOnlyTables() []string
 	SaveQueryOnlyTables(ctx context.Context, tables []string) error
 }

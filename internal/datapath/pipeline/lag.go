@@ -14,8 +14,8 @@ type lagTracker struct {
 	// leftover is the commit time of the oldest change that an earlier run read but did not
 	// publish.
 	leftover time.Time
-	// caughtUpAt is when everything was last known to be published. While caughtUp is false, it is
-	// when this node acquired the lease.
+	// caughtUpAt is the last time at which all changes were known to be published. Until that first
+	// happens, caughtUp is false, and caughtUpAt is when this node acquired the lease.
 	caughtUpAt time.Time
 	caughtUp   bool
 	// behind is the number of WAL or binlog bytes known to follow the newest batch, or -1 before

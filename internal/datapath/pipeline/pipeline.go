@@ -62,10 +62,10 @@ type Config struct {
 	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows
 	// through out. An error ends the run.
 	RunBackfills func(ctx context.Context, out *BackfillPublisher) error
-	// QueueTouchQuery queues a backfill of the parent rows that a change republishes, such as the
-	// order of a changed order line. RunBackfills executes that backfill. After an error, the whole
-	// parent table is recorded as having missed changes instead. If the error is a Fault, the
-	// pipeline also makes no further calls during the current checkpoint.
+	// QueueTouchQuery queues a fan-out backfill, which republishes rows that a change to another
+	// table affects, such as the order of a changed order line. RunBackfills executes the backfill.
+	// If QueueTouchQuery fails, a gap (missed changes) is recorded for the whole affected table
+	// instead. After a Fault, it is not called again until the next checkpoint.
 	QueueTouchQuery func(ctx context.Context, l route.FanOutQuery) error
 	Dependents      Dependents
 	CommitEvery     time.Duration // checkpoint interval; default 200 ms
@@ -80,7 +80,7 @@ type Pipeline struct {
 	cfg    Config
 	log    *slog.Logger
 	status *Status
-	hurry  chan struct{} // see Hurry
+	hurry  chan struct{} // see RequestCheckpoint
 }
 
 // New validates the configuration; it starts nothing.
@@ -202,9 +202,9 @@ func (p *Pipeline) startPosition(ctx context.Context, lease Lease) (source.Posit
 	if head == "" {
 		return "", errors.New("preparing the source: the database reports no WAL or binlog position")
 	}
-	// Record that the tables need an initial backfill before committing the position, and in the
-	// same run. Otherwise a crash in between would lose the fact that the existing rows were never
-	// published.
+	// Record that the tables need an initial backfill before committing the position. In the
+	// opposite order, a crash in between would leave the existing rows unpublished forever. Both
+	// steps must happen in the same run.
 	if !lease.HasSkippedChanges() {
 		if err := markTablesForInitialBackfill(ctx, lease, head); err != nil {
 			return "", err

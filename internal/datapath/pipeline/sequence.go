@@ -35,7 +35,7 @@ type sequenceAllocator struct {
 func newSequenceAllocator(floor int64) *sequenceAllocator { return &sequenceAllocator{last: floor - 1} }
 
 // assignNumbers gives the messages sequence numbers, and first reserves more numbers if few are
-// left. A tombstone gets the number of the message before it.
+// left. A tombstone shares the number of the preceding message.
 func (s *sequenceAllocator) assignNumbers(ctx context.Context, c SequenceReservation, msgs []kafkasync.Message, now time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,9 +86,9 @@ func (s *sequenceAllocator) ensureNextRangeReserved(ctx context.Context, c Seque
 	return first, nil
 }
 
-// planNextRange returns the first of the next n sequence numbers. Only numbers below the given
-// limit are reserved in Raft. If too few of those would remain, newLimit is the higher limit that
-// the caller must reserve first. Otherwise newLimit is 0.
+// planNextRange returns the first of the next n sequence numbers. limit is the end of the range
+// reserved in Raft. If too few reserved numbers would remain, newLimit is the limit that the caller
+// must reserve first; otherwise newLimit is 0.
 func (s *sequenceAllocator) planNextRange(n, limit int64, now time.Time) (first, newLimit int64) {
 	first = max(s.last+1, now.UnixMicro())
 	if first+n+minReservedMicros > limit {

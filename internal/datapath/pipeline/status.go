@@ -43,9 +43,11 @@ type Snapshot struct {
 	// LagSeconds is the age of the oldest change that was read but not published. It keeps growing
 	// across a restart of the pipeline until reading resumes, so that an outage is visible.
 	//
-	// Without such a change it is 0, unless the server has unread WAL or binlog or the stream is
-	// not open. Then it is the time since the pipeline was last caught up, or since this node took
-	// the pipeline over. It is -1 while another node runs the pipeline.
+	// If no such change exists, LagSeconds is:
+	//   - -1 while another node runs the pipeline;
+	//   - the time since the pipeline was last caught up (or taken over by this node), if the
+	//     server has unread WAL or binlog or the stream is not open;
+	//   - otherwise 0.
 	LagSeconds float64
 	Err        error              // why the last run ended or this run waits; may be nil
 	Changes    map[TableOp]uint64 // published changes, since the process started
@@ -197,7 +199,6 @@ func (s *Status) ResetAfterLosingLeadership() {
 	s.lag, s.open = lagTracker{}, Transaction{}
 }
 
-// beginRun records the start of a run.
 func (s *Status) beginRun(epoch uint64, at source.Position, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -212,8 +213,8 @@ func (s *Status) RecordPaused(l Lease, now time.Time, why error) {
 	s.SetState(Paused, why)
 }
 
-// PublishedUntil returns a time before which all changes are published; the zero time if this node
-// knows none.
+// PublishedUntil returns a time such that all changes committed before it are published. It returns
+// the zero time if this node knows no such time.
 func (s *Status) PublishedUntil(now time.Time) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -232,14 +233,12 @@ func (s *Status) setStream(stream source.Stream, now time.Time) {
 	s.lag.setStream(watched, now)
 }
 
-// recordCheckpoint records a checkpoint.
 func (s *Status) recordCheckpoint(p source.Position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.position = p
 }
 
-// recordReadBatch records a batch that was read.
 func (s *Status) recordReadBatch(b *source.Batch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -323,8 +322,8 @@ func (s *Status) lagDuration(now time.Time) time.Duration {
 	return time.Duration(s.lag.lagSeconds(now) * float64(time.Second))
 }
 
-// countLeadingEqualToFirst counts the elements at the start of s that are like the first one; s is
-// not empty.
+// countLeadingEqualToFirst returns the length of the run of elements at the start of s that are
+// alike. s must not be empty.
 func countLeadingEqualToFirst[T any](s []T, alike func(a, b *T) bool) int {
 	n := 1
 	for n < len(s) && alike(&s[0], &s[n]) {

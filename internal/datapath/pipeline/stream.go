@@ -22,7 +22,7 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	publishCtx, endPublish := wait.WithGracePeriod(ctx, flightGrace)
 	defer endPublish()
 
-	topicIDs := topics.fetchedIDs // before the monitor's goroutine starts
+	topicIDs := topics.fetchedIDs // read before the monitor's goroutine can replace it
 	acked := &ackedPosition{moved: make(chan struct{}, 1)}
 	touched := &relatedRowQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
 	read := &reader{stream: stream, status: p.status}
@@ -185,9 +185,9 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		return err
 	}
 	if len(p.msgs) > 0 {
-		// A concurrent backfill must request delayed redelivery for a changed row if the backfill's
-		// message has a higher sequence number than the change (see recentlyChangedRows). Record
-		// the rows before numbering the changes, so that such a backfill always finds them.
+		// Record the changed rows before numbering the changes. A concurrent backfill whose message
+		// gets a higher sequence number is then sure to find the row in recentlyChanged, and to
+		// request the delayed redelivery that the row needs.
 		p.recentlyChanged.add(p.msgs, began)
 		if err := p.seq.assignNumbers(ctx, p.lease, p.msgs, began); err != nil {
 			return err
@@ -266,9 +266,8 @@ func (c *committer) newestCommittablePosition() (pos source.Position) {
 		}
 		pos = c.held.pos
 	}
-	// Get the acknowledged position first, and the ID of the last queued job second. A batch queues
-	// its jobs before its position is acknowledged. In this order, no job for a change up to that
-	// position can have a higher ID.
+	// Read the acknowledged position before the ID of the last queued job. A batch queues its jobs
+	// before its position is acknowledged, so the ID then covers all jobs up to that position.
 	c.held.pos = c.acked.newest()
 	if c.held.lastJobID = c.dependents.LastQueuedJobID(); c.dependents.JobsDoneUpTo(c.held.lastJobID) {
 		pos, c.held.pos = c.held.pos, ""

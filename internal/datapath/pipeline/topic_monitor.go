@@ -164,8 +164,8 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 		covered = append(covered, c.Table)
 	}
 	tables := m.tablesByTopic(covered)
-	// Raise the expected offsets before querying Kafka, so that an intact topic ends at or after
-	// the expected offsets.
+	// Update the expected end offsets before querying Kafka, not after. Otherwise they could
+	// include newer messages than Kafka's response, and an intact topic would look truncated.
 	m.recordAckedEndOffsets(m.sink)
 	pollCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -308,9 +308,8 @@ func describeMessageLoss(was, is sink.Topic) (to source.Position, cause string) 
 // some during an upgrade, report no topic IDs.
 func wasRecreated(was, is sink.Topic) bool { return was.ID != "" && is.ID != "" && was.ID != is.ID }
 
-// mergeTopicIDAndOffsets returns the topic ID and end offsets that the next check compares against.
-// They are the current ones (is), with the previous ones (was) filling in what Kafka did not
-// report.
+// mergeTopicIDAndOffsets returns the baseline for the next check: the current topic ID and end
+// offsets (is), with the previous values (was) wherever Kafka reported none.
 func mergeTopicIDAndOffsets(was, is sink.Topic) sink.Topic {
 	if wasRecreated(was, is) {
 		was = sink.Topic{}

@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// relatedRowRules are the rules under which a change to one row also counts as a change to related
-// rows in other tables.
+// relatedRowRules gives access to the fan-out rules, by which a change to one row republishes rows
+// of other tables.
 type relatedRowRules interface {
 	HasFanOutRules() bool
 	TablesRepublishedByChangeTo(table string) []string
@@ -31,7 +31,7 @@ type relatedRowQueue struct {
 	queueBackfill func(context.Context, route.FanOutQuery) error
 	lease         *runLease
 	log           *slog.Logger
-	failed        wait.ErrorDeduper // deduplicates errors of queueBackfill; used only by flush
+	failed        wait.ErrorDeduper // for queueBackfill's errors; used only by queueBackfills
 
 	mu         sync.Mutex
 	conditions route.FanOutQuerySet
@@ -90,9 +90,9 @@ func (t *relatedRowQueue) queueBackfills(ctx context.Context, checkpoint source.
 		return nil
 	}
 	err := t.lease.recordMissedChanges(ctx, missed)
-	// On failure, the related rows are neither queued for a backfill nor marked as missed. Return
-	// their conditions to the queue. Otherwise the final checkpoint of the stopping pipeline would
-	// commit the position, and those rows would never be republished.
+	// After a failure, the rows are neither queued for a backfill nor marked as missed, so put
+	// their conditions back in the queue. Otherwise the stopping pipeline's final checkpoint would
+	// commit the position, and the rows would never be republished.
 	if err != nil {
 		t.add(&taken)
 	}
@@ -157,8 +157,8 @@ func (l *runLease) saveTablesAndMissedChanges(ctx context.Context, covered []sou
 		add(g)
 	}
 	for _, g := range gaps {
-		// A table that only awaits its initial backfill has missed no change that would republish
-		// rows of other tables. Those tables get an initial backfill of their own.
+		// A gap that only stands for the initial load does not fan out: no change was missed, and
+		// the other tables get their own initial load.
 		if g.Cause == source.Existing {
 			continue
 		}

@@ -14,8 +14,8 @@ import (
 // each delete. A truncate may be skipped. Seq is not set; the caller must give a tombstone (nil
 // Value) the Seq of the preceding message.
 //
-// The messages of related rows in other tables (see Touch) follow. Queries for the related rows
-// that only the database can identify are added to buf.TouchQueries.
+// Fan-out messages for rows of other tables (see Touch) follow. If only the database can identify
+// those rows, a query for them is added to buf.TouchQueries instead.
 //
 // The bytes of the messages belong to buf, and are valid until its Reset. On an error, dst is
 // returned unchanged. A *kafkasync.Fault of class Stop means that the rule does not fit the table.
@@ -197,8 +197,8 @@ type Buffer struct {
 	plans map[string]*tableMessageLayout // by table name; a schema change replaces the plan
 
 	recent rowsSentInTransaction
-	// TouchQueries holds the queries for related rows (see Touch) that were collected since the
-	// last Reset.
+	// TouchQueries holds the fan-out queries collected since the last Reset. They select the rows
+	// of other tables that the changes republish; see Touch.
 	TouchQueries FanOutQuerySet
 }
 
@@ -245,7 +245,7 @@ const maxRecent = 4 << 20
 type rowsSentInTransaction struct {
 	position string // of the transaction
 	seed     maphash.Seed
-	rows     map[uint64][2]int // by hash, the start and end of the row in bytes
+	rows     map[uint64][2]int // by hash: each row's start and end index in the field bytes
 	bytes    []byte
 }
 

@@ -28,7 +28,7 @@ type tableMessageLayout struct {
 	values   []source.Value // of the payload, for the encoder
 	keyTexts []string       // nil unless the rule has a KeyFormat
 
-	isFanOutTarget bool        // a rule touches the table
+	isFanOutTarget bool        // changes to another table republish this table's rows
 	fanOut         *fanOutPlan // nil until the first change
 }
 

@@ -21,7 +21,7 @@ type Router struct {
 	pipeline string
 	enc      Encoding
 	rules    []*rule
-	needs    atomic.Pointer[needs] // of the stores; nil before SetTablesNeededByStores
+	needs    atomic.Pointer[needs] // tables that stores need; nil before SetTablesNeededByStores
 
 	// described holds the definitions of the tables that take part in fan-out (see Touch): those
 	// whose changes republish rows, and those whose rows are republished.
@@ -32,11 +32,11 @@ type Router struct {
 
 	encoderOf atomic.Pointer[func(PayloadLayout) (Encoder, error)] // see SetSchemaEncoderFactory
 
-	named map[string]claim // by topic, the claims of tables that a rule names without wildcards
+	named map[string]claim // topics reserved for tables that a rule names without wildcards
 
 	mu      sync.Mutex
-	claims  map[string]claim // of the current run, by topic
-	covered func() []string  // see ResetTopicReservations; nil before it
+	claims  map[string]claim // topic reservations of the current run, by topic
+	covered func() []string  // lists the captured tables; nil before ResetTopicReservations
 }
 
 // New returns the router of a pipeline. The rules must already have been validated by package

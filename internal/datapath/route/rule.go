@@ -16,8 +16,8 @@ import (
 type Rule struct {
 	Match string // case-sensitive glob on schema.table, see ValidateTablePattern
 	Skip  bool   // the tables are not captured
-	// The field Spares lists the database's system schemas, which wildcards do not match. For
-	// example, the pattern *.* does not capture mysql.user, but mysql.* does.
+	// Spares lists the database's system schemas, which wildcards do not match. For example, the
+	// pattern *.* does not capture mysql.user, but mysql.* does.
 	Spares     []string
 	Topic      string        // template over {pipeline}, {schema}, {table}; default "{table}"
 	Payload    []Column      // default: the primary key
@@ -35,7 +35,7 @@ type Rule struct {
 	Ignore []string // an update that changes only these columns is not published
 
 	Touches     []Touch
-	Unpublished bool // only the rows that a change touches are published, not the changed row
+	Unpublished bool // publish only the fan-out (Touches), not the changed row itself
 }
 
 // Column is one column of the payload.

@@ -41,8 +41,8 @@ type StoreRequirements struct {
 	Rule  Rule                    // for the Roots: see DefaultRuleForStoreTables
 	Roots []string                // the tables that have a document for each row
 	Reads map[string]source.Reads // by table, the columns whose changes are followed
-	// Released are tables that were captured only for stores, and that no store needs any more.
-	// Their capture ends as with a skip rule.
+	// Released lists the tables that were captured only for stores, and that no store needs any
+	// more. The pipeline stops capturing them, as if they had a skip rule.
 	Released []string
 	// Targets lists the tables that are the destination of a store, and that no store's query
 	// reads. A rule captures such a table only by its exact name, not by a pattern such as
@@ -87,10 +87,10 @@ func (r *Router) isStoreTarget(table string) bool {
 	return n != nil && slices.Contains(n.Targets, table)
 }
 
-// IsNoLongerNeededByStores reports whether the capture of a table may end because of a change to
-// the stores. There are two cases. The table was captured only for stores, and none reads it any
-// more. Or a store now writes to the table, which excludes it from the wildcard rules that may have
-// captured it before.
+// IsNoLongerNeededByStores reports whether a change to the stores explains why a table is no longer
+// captured. There are two cases:
+//   - The table was captured only for stores, and none reads it any more.
+//   - A store now writes to the table, which excludes the table from wildcard rules.
 func (r *Router) IsNoLongerNeededByStores(table string) bool {
 	n := r.needs.Load()
 	return n != nil && slices.Contains(n.Released, table) || r.isStoreTarget(table) && !r.Captures(table)
@@ -199,12 +199,11 @@ func integerKindOrZero(columnFormat source.TextFormat) source.Kind {
 	}
 }
 
-// FanOutRuleCoversJoin reports whether a store can skip its query for the documents that a changed
-// row affects. It can if the config file (the touches setting) already makes such a change
-// republish every row that the query would find.
+// FanOutRuleCoversJoin reports whether a configured fan-out rule (the touches setting) already
+// republishes every row that the lookup l would find, so that a store can skip the lookup.
 //
-// The parameters are the changed table, the table whose rows become documents, that table's key
-// columns, and the store's query.
+// l is the store's query for the documents that a change to table affects. root is the table whose
+// rows become documents, and key lists root's key columns.
 func (r *Router) FanOutRuleCoversJoin(table, root string, key []string, l *source.Lookup) bool {
 	written, _ := r.Rule(table)
 	equals := l.Equals

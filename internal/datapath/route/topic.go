@@ -72,10 +72,10 @@ type claim struct {
 	rule  *rule
 }
 
-// ResetTopicReservations must be called before each start of the pipeline. It forgets which table
-// reserved which topic before, because tables may have been renamed or dropped since, possibly
-// while another node ran the pipeline. capturedTables returns the currently captured tables, and
-// may be called until the next ResetTopicReservations.
+// ResetTopicReservations forgets which table has reserved which topic. Call it before each start of
+// the pipeline, because tables may have been renamed or dropped, possibly while another node ran
+// the pipeline. capturedTables returns the currently captured tables, and may be called until the
+// next reset.
 func (r *Router) ResetTopicReservations(capturedTables func() []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -48,8 +48,8 @@ func (t *Touch) joinColumnsOfChangedRow() []string {
 	return slices.Compact(names)
 }
 
-// ValidateFanOutRule returns what is wrong with a related-row rule (an entry of the touches
-// setting), and the suggested remedy. Both are "" if t is valid.
+// ValidateFanOutRule returns what is wrong with a fan-out rule (an entry of the touches setting),
+// and the suggested remedy. Both are "" if t is valid.
 func ValidateFanOutRule(rules []Rule, t Touch) (what, fix string) {
 	schema, table, ok := source.ParseName(t.Table)
 	if !ok || strings.ContainsAny(schema+table, "*?") {
@@ -59,8 +59,8 @@ func ValidateFanOutRule(rules []Rule, t Touch) (what, fix string) {
 		return "the where condition contains a comment", "remove the comment from the condition"
 	}
 	for _, unclear := range []string{`\'`, `\"`, "$$"} {
-		// With this kind of quoting, the end of an SQL string depends on the server and its
-		// settings, so findPlaceholderInsideQuotes could not find it.
+		// With this kind of quoting, where an SQL string ends depends on the server and its
+		// settings, so findPlaceholderInsideQuotes would be unreliable.
 		if strings.Contains(t.Where, unclear) {
 			return "the where condition contains the unsupported quoting " + unclear,
 				"write a string in single quotes, and double any quote inside it, as in 'it''s'"
@@ -130,16 +130,16 @@ func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 	return all
 }
 
-// ColumnsReferencingParents implements source.ReferenceSelector. When a row changes, the touches
-// setting can republish related rows of other tables, such as the row's parent. The result lists
-// the columns of the changed table that identify those related rows, typically foreign keys.
+// ColumnsReferencingParents implements source.ReferenceSelector. It returns the table's columns,
+// typically foreign keys, that select the rows of other tables to republish after a change (the
+// touches setting).
 func (r *Router) ColumnsReferencingParents(table string) []string {
 	return r.collectFanOutRuleColumns(table, (*Touch).joinColumnsOfChangedRow)
 }
 
-// ColumnsNeedingOldValue returns the columns of a table whose old and new values are compared on an
-// update (Touch.Changed). If any of them differs, related rows of other tables are republished. The
-// comparison requires the old row in the WAL or binlog.
+// ColumnsNeedingOldValue returns the columns in the table's Touch.Changed lists. An update that
+// changes one of them republishes rows of other tables. Detecting such a change requires the old
+// row in the WAL or binlog.
 func (r *Router) ColumnsNeedingOldValue(table string) []string {
 	return r.collectFanOutRuleColumns(table, func(t *Touch) []string { return t.Changed })
 }
@@ -272,7 +272,7 @@ func (r *Router) CheckFanOutRules(described map[string]source.Description) []kaf
 func (r *Router) whyParentRowMustBeQueried(t *Touch, child, parent source.Description) (why, fix string) {
 	key, payload, err := r.findRule(t.Table).chooseKeyAndPayload(t.Table, parent.Columns, parent.PrimaryKey)
 	if err != nil {
-		return "", "" // the check T03 reports this
+		return "", "" // 'kafkasync check' reports this error as finding T03
 	}
 	for _, c := range payload {
 		key = append(slices.Clip(key), c.Source)

@@ -18,11 +18,11 @@ type fanOutPlan struct {
 // column names resolved to indexes in the changed table's rows.
 type fanOutRulePlan struct {
 	table     string
-	columns   []int // the changed row's columns that identify the touched rows
+	columns   []int // the changed row's columns that select the rows to republish
 	changed   []int // see Touch.Changed
 	where     whereTemplate
-	condition bool // where is a Touch.Where
-	chained   bool // the touched table touches others
+	condition bool // the rule has a custom SQL condition (Touch.Where)
+	chained   bool // the target table has fan-out rules of its own
 
 	// These fields are set if the parent row can be republished from the changed row's values,
 	// without a query. direct is the message layout of the parent table, and cells says where each
@@ -120,7 +120,7 @@ func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf
 				// the seller if the renter is NULL.
 				return dst, nil
 			}
-		case source.Absent: // the touched rows are unknown, so select all
+		case source.Absent: // the affected rows are unknown, so republish all rows
 			buf.TouchQueries.Add(FanOutQuery{Table: t.table})
 			return dst, nil
 		default:
@@ -200,7 +200,7 @@ func (p *tableMessageLayout) planParentMessageFromChildRow(t *fanOutRulePlan, gi
 	rule := p.router.findRule(t.table)
 	key, payload, err := rule.chooseKeyAndPayload(t.table, parent.Columns, parent.PrimaryKey)
 	if err != nil {
-		return // the touched table cannot be published, which its source reports
+		return // the parent table cannot be published; the source reports why
 	}
 	topic, err := p.router.topicNameWithoutReserving(t.table, rule)
 	if err != nil {
@@ -217,7 +217,7 @@ func (p *tableMessageLayout) planParentMessageFromChildRow(t *fanOutRulePlan, gi
 	}
 	direct := p.router.buildMessageLayout(table, rule, topic, key, payload)
 	if direct.initEncoder(payload, parent.Types) != nil {
-		return // the backfill of the touched rows reports the error, and retries
+		return // the fan-out backfill reports the error, and retries
 	}
 	t.direct, t.cells, t.row = direct, cells, make([]source.Value, len(cells))
 }

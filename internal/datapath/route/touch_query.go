@@ -153,7 +153,6 @@ func newWhereTemplate(fanOut *Touch, columns, spacePadded []string, targetForms 
 	return c
 }
 
-// quoteColumn quotes the name of a column.
 func (c *whereTemplate) quoteColumn(column string) string {
 	quote := `"`
 	if c.mySQL {

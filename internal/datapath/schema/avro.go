@@ -9,8 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Every field is a union of null and the field's type. A type that cannot hold all values of its
-// column has a third branch with the value's JSON text, unless the format is Nullable.
+// These are the indexes of an Avro union's branches. Every field is a union of null and the field's
+// type. If the type cannot hold all values of the column, a third branch holds the value's JSON
+// text, unless Format.Nullable is set.
 const (
 	branchNull = iota
 	branchTyped

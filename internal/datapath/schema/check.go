@@ -30,7 +30,7 @@ func findSubjectConflicts(payloads []route.PayloadLayout) (found []kafkasync.Fin
 	for i := range payloads {
 		p := &payloads[i]
 		own, err := FromPayloadLayout(p)
-		if err != nil { // check has reported it
+		if err != nil { // checkPayloadSchema has reported the error
 			continue
 		}
 		subject := Subject(p)

@@ -76,7 +76,7 @@ func newClient(cfg Config) (*client, error) {
 // version is a schema in the registry.
 type version struct {
 	id     int
-	schema *Schema // nil for a foreign schema that Parse does not support
+	schema *Schema // nil if Parse does not support the schema
 	text   string  // the registry's text; set only if schema is nil
 }
 
@@ -98,8 +98,8 @@ func (c *client) fetchLatestVersion(ctx context.Context, subject, format string)
 			Fix:  "register a schema version without the registry rule; or set a different topic or subject for the table",
 		}
 	}
-	// Ignore the schema type in the response, because some registries omit it. Parsing is check
-	// enough: a schema of another format does not parse in the expected one.
+	// Ignore the schema type in the response, because some registries omit it. Parsing is a
+	// sufficient check: a schema in another format fails to parse.
 	if s, ok := Parse(format, found.Schema.Schema); ok {
 		return &version{id: found.ID, schema: s}, nil
 	}
@@ -170,8 +170,8 @@ func (c *client) register(ctx context.Context, subject string, s *Schema) (id in
 	return id, nil, c.wrapRequestError("registering a schema under subject "+subject, err)
 }
 
-// dryRunRegister is register without changing the registry, for a subject that has a version. The
-// ID is 0.
+// dryRunRegister checks whether register would succeed, without changing the registry. The subject
+// must already have a version. id is always 0.
 func (c *client) dryRunRegister(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
 	// The pseudo-version asRegistration runs the same check as a registration, including the
 	// _TRANSITIVE compatibility levels, but not every registry supports it.

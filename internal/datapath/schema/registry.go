@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// retryInterval is the wait before a rejected schema is submitted, and its rejection logged, again.
+// retryInterval is the delay before a rejected schema is submitted again. Each rejection is logged.
 const retryInterval = time.Minute
 
 // Registry registers schemas and caches their IDs for the life of the process. It is safe for

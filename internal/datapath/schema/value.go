@@ -63,13 +63,12 @@ func (s *Schema) Writer(p *route.PayloadLayout, id int) *Writer {
 	for i, column := range p.Names {
 		if at := s.fieldIndexForColumn(names[i], names); at >= 0 {
 			one := &w.slots[at]
-			// A value that does not fit its Avro field's type can be written as a string, if the
-			// field's union allows that. After the column's type has changed, this may apply to
-			// every value.
+			// A value that does not fit its Avro field's type can fall back to the union's string
+			// branch. After the column's type has changed, every value may need that fallback.
 			//
-			// In that case, disable the fallback for messages without a schema id. They are meant
-			// for the Elixir library KaufmannEx, which returns a decimal as raw bytes. Its users
-			// could not tell the string "9.90" from such bytes.
+			// For such a column, disable the fallback in messages without a schema id. These
+			// messages are meant for the Elixir library KaufmannEx, which returns a decimal as raw
+			// bytes, so its users could not tell the string "9.90" from a decimal.
 			retyped := s.fieldForColumn(p, i).Type != one.Type
 			one.column, one.orText = i, one.textBranch && (!p.Format.Bare || !retyped)
 			one.orNull = p.Format.Nullable && isAvroLogicalType(one.Type) && !retyped

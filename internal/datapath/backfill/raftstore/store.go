@@ -36,8 +36,8 @@ type Repository struct {
 	mu      sync.Mutex
 	decoded map[uint64]backfill.Backfill // cache of decoded backfills, by ID
 	last    []backfill.Backfill          // the last result of Decode
-	// fanOutSupportChecked is when the other nodes were last asked whether their release supports
-	// fan-out backfills, and none said no.
+	// fanOutSupportChecked is the time of the last check that found no node too old for fan-out
+	// backfills.
 	fanOutSupportChecked time.Time
 	// allSupportFanOut is set once every node has confirmed that its release supports fan-out
 	// backfills. The nodes are not asked again, because a completed upgrade is not undone.
@@ -118,9 +118,9 @@ func (b *Repository) View() backfill.View {
 func (b *Repository) Decode(stored []raftstate.Backfill) []backfill.Backfill {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	// Reuse the last result if no backfill has changed. This matters in a cluster that maintains
-	// many search indexes or caches. The leader reads all backfills whenever one of those reports
-	// its progress, and each of them also adds a backfill record.
+	// Reuse the last result if no backfill has changed. With many stores (search indexes or
+	// caches), this saves much work: each store adds a backfill record, and each store's progress
+	// report makes the leader read all records.
 	unchanged := func(s raftstate.Backfill, bf backfill.Backfill) bool {
 		return s.ID == bf.ID && s.Revision == bf.Revision
 	}
