@@ -19,17 +19,18 @@ import (
 // DefaultElectionTimeout suits a latency of up to about 50 ms between nodes.
 const DefaultElectionTimeout = 500 * time.Millisecond
 
-// A pipeline commits every 200 ms. A snapshot every 4096 entries keeps restarts short. The log
-// retains twice as many entries, so that a node can also start from the older of its two snapshots.
+// Each pipeline adds a Raft log entry every 200 ms, so frequent snapshots keep restarts short. The
+// log retains two snapshots' worth of entries, so that a node can also start from the older of its
+// two snapshots.
 const (
 	defaultSnapshotThreshold = 4096
 	trailingPerSnapshot      = 2
 	snapshotInterval         = 2 * time.Minute
 )
 
-// defaultDiskTimeout is far longer than a write to a busy disk takes. While Raft commits stall, a
-// pipeline keeps publishing with the message sequence numbers that it has reserved; the timeout
-// expires before those run out.
+// defaultDiskTimeout is far longer than a write to a busy disk takes. It is also short enough that
+// a pipeline, which keeps publishing while Raft commits stall, does not run out of reserved message
+// sequence numbers.
 const defaultDiskTimeout = 10 * time.Second
 
 // Peer is the ID and advertised address of a node.
@@ -138,7 +139,6 @@ func (c Config) validatePeers() (problems []error) {
 	return problems
 }
 
-// withDefaults returns c with defaults for the fields that are not set.
 func (c Config) withDefaults() Config {
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, DefaultElectionTimeout)
 	c.SnapshotThreshold = cmp.Or(c.SnapshotThreshold, defaultSnapshotThreshold)

@@ -16,17 +16,16 @@ import (
 )
 
 // ruleMatchesTopicAndDelay reports whether a redelivery rule (a topic glob and a delay) matches a
-// topic and its delay. This must stay outside the state machine, or a later release could never
-// change how globs match.
+// topic and its delay. Do not call it from the Raft state machine: that must behave the same in
+// every release, so glob matching could never change.
 func ruleMatchesTopicAndDelay(rule RedeliveryRule, topic kafkasync.Pair) bool {
 	return rule.Delay == topic.Delay && glob.Match(rule.Topics, topic.Topic)
 }
 
-// TopicsWithRedelivery returns the topics with delayed redelivery, sorted, as far as this node has
-// applied the log, and a channel that is closed when they may have changed. It does not block:
-// before Run has opened the node there are none, and while a node starts the list may hold entries
-// that were already removed. The caller may change the list, but not the end offsets (Ends) of its
-// entries.
+// TopicsWithRedelivery returns this node's sorted copy of the topics with delayed redelivery, and a
+// channel that is closed when the list may have changed. It does not block. The list is empty until
+// Run has opened the node, and may include removed entries during startup. The caller may modify
+// the slice, but not the end offsets (Ends) of its entries.
 func (n *Node) TopicsWithRedelivery() (pairs []kafkasync.Pair, changed <-chan struct{}) {
 	return n.machine.topicsWithRedelivery()
 }
@@ -61,9 +60,9 @@ func (n *Node) proposeForwardedRedeliveryRules(ctx context.Context, data []byte)
 }
 
 func (n *Node) saveRedeliveryRules(ctx context.Context, c state.SetRedeliveryRules) error {
-	// The member's latest redelivery rules may be committed but not yet applied. Without the
-	// barrier, a node whose rules go from A to B and back to A could find A still stored and skip
-	// the write, so B would wrongly stay registered.
+	// Apply all committed entries before comparing. Otherwise, if a node changes its rules from A
+	// to B and back to A, the comparison could still see the first A and skip the write, leaving B
+	// registered.
 	if err := n.barrier(ctx); err != nil {
 		return err
 	}

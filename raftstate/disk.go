@@ -73,10 +73,10 @@ func (d *disk) Set(key, value []byte) error {
 	return d.write(func() error { return d.BoltStore.Set(key, value) })
 }
 
-// SetUint64 stores the value of a key. It hides a failure to store the term, because the Raft
-// library would panic. While Raft is running, such a failure blocks until the node is disconnected
-// from its peers, and then returns nil. The library continues as if the term were stored, but none
-// of its messages reaches another node, and storing a vote in that term fails as well.
+// SetUint64 stores the value of a key. The Raft library would panic if storing the term failed. So
+// once Raft is running, SetUint64 hides that failure: it blocks until the node is disconnected from
+// its peers, and returns nil. The library then continues as if the term were stored, but its
+// messages reach no other node, and storing a vote fails too.
 func (d *disk) SetUint64(key []byte, value uint64) error {
 	err := d.write(func() error { return d.BoltStore.SetUint64(key, value) })
 	if err == nil || string(key) != keyTerm || !d.hasRaftStarted() {
@@ -155,8 +155,8 @@ func (d *disk) firstWriteError() error {
 	return d.err
 }
 
-// markRaftStarted records that Raft has started. From then on the Raft library does the writes and
-// does not return their errors to this package, so watchDisk waits on the channel d.failed instead.
+// markRaftStarted records that Raft has started. From then on, the Raft library does not return
+// write errors to this package, so watchDisk detects them through the channel d.failed.
 func (d *disk) markRaftStarted() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -177,7 +177,7 @@ func (d *disk) hasRaftStarted() bool {
 	return d.running
 }
 
-// unblockFailedTermWrite lets a blocked SetUint64 return. SetUint64 blocks after it has
-// failed to store the Raft term, so that the node cannot talk to its peers in a term that is not on
-// disk. This method is called once, when the node has been disconnected or Raft has stopped.
+// unblockFailedTermWrite lets SetUint64 return if it is blocked after failing to store the Raft
+// term. Blocking keeps the node from talking to its peers in a term that is not on disk. Call this
+// method once, after the node has been disconnected or Raft has stopped.
 func (d *disk) unblockFailedTermWrite() { close(d.released) }

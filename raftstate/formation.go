@@ -20,7 +20,8 @@ type clusterFormation struct {
 	leaderless time.Time // when the discovered cluster was first seen leaderless, or zero
 }
 
-// mayBootstrap reports whether this node may form a cluster now.
+// mayBootstrap reports whether this node may form a cluster now. It must be first in the config
+// file, and all other nodes must be reachable, have no cluster, and list the same nodes.
 func (f *clusterFormation) mayBootstrap(found pollResult) bool {
 	if !f.first || len(found.missing) > 0 {
 		return false
@@ -33,7 +34,6 @@ func (f *clusterFormation) mayBootstrap(found pollResult) bool {
 	return true
 }
 
-// hasNoCluster reports whether a node belongs to no cluster.
 func (info nodeInfo) hasNoCluster() bool { return info.empty && info.cluster == "" }
 
 // checkPeerConflicts returns a Fault if the poll found a problem that only an operator can resolve.
@@ -108,7 +108,7 @@ func (f *clusterFormation) describeWaitReason(found pollResult, err error) strin
 	}
 }
 
-// noLeaderError describes for the operator why a member knows of no leader.
+// noLeaderError explains to the operator why this node knows of no leader.
 func noLeaderError(found pollResult) error {
 	for _, m := range found.missing {
 		if refused := found.hangUps[m]; refused != nil {

@@ -13,11 +13,12 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// A Raft member is an incarnation: a node together with the data directory that holds its vote and
-// its log. A node that loses the directory rejoins under the same node ID but as a different
-// member, so it can neither vote twice in a term nor count as a replica of entries that it has
-// lost. Node "a" at 10.0.0.1:7400 appears in the Raft configuration as "a#3f2c..." at
-// "10.0.0.1:7400#3f2c...". A directory created by a release without incarnations is the member "a".
+// A Raft member is a node together with its data directory, which holds the node's vote and log.
+// Each directory has a random ID, called its incarnation. A node that loses its directory rejoins
+// as a different member, so it can neither vote twice in a term nor count as a replica of the lost
+// entries. Node "a" at 10.0.0.1:7400 appears in the Raft configuration as "a#3f2c..." at
+// "10.0.0.1:7400#3f2c...". If an older release created the directory without an ID, the member is
+// "a".
 
 const (
 	incarnationMark = "#"
@@ -94,10 +95,10 @@ func (s *storage) claimForNode(id string) error {
 	return nil
 }
 
-// loadIdentity loads the data directory's incarnation (its random ID) and cluster ID. A directory
-// without log entries gets a new incarnation at every start: a term or cluster ID stored by the
-// previous incarnation must not bind the new one, and nodes that remember the previous one must not
-// confuse the two.
+// loadIdentity loads the data directory's random ID (incarnation) and its cluster ID. A directory
+// without log entries gets a new random ID at every start. The node is then a new Raft member: it
+// is not bound by a term or cluster ID stored earlier, and other nodes cannot mistake it for the
+// old member.
 func (s *storage) loadIdentity() error {
 	empty, err := s.isEmpty()
 	if err != nil {
@@ -110,7 +111,7 @@ func (s *storage) loadIdentity() error {
 	if err != nil {
 		return err
 	}
-	if !formed { // the node joined a cluster and stored entries, but not this key yet
+	if !formed { // the node has joined a cluster, but has not written keyFormed yet
 		if err := s.log.Set([]byte(keyFormed), []byte{1}); err != nil {
 			return fmt.Errorf("recording that the cluster was formed: %w", err)
 		}
@@ -121,7 +122,7 @@ func (s *storage) loadIdentity() error {
 	if s.cluster, err = s.getString(keyCluster); err != nil {
 		return fmt.Errorf("reading the cluster id from the data directory: %w", err)
 	}
-	if s.cluster == "" { // created for a single node by a release without this key
+	if s.cluster == "" { // a single node's directory from an older release has no cluster ID
 		return s.setClusterID(newUUID())
 	}
 	return nil

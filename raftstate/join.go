@@ -18,11 +18,11 @@ import (
 // enrollInterval is the interval at which a node without a cluster polls the other nodes.
 const enrollInterval = 100 * time.Millisecond
 
-// listenTimeouts is how many election timeouts a node with an empty data directory waits before it
-// creates a cluster, if its config file lists no other node. The node may belong to an existing
-// cluster and have lost its data. In that case another member connects during the wait. A leader
-// dials an absent member several times per election timeout. If this node was itself the leader,
-// the others may take three timeouts to start an election and request its vote.
+// listenTimeouts is how many election timeouts a node waits before it creates a cluster, if its
+// data directory is empty and its config file lists no other node. The node may have lost its data
+// and still belong to a cluster, in which case a member connects during the wait. That takes
+// longest if this node was the leader: up to three timeouts, until the others request its vote.
+// Otherwise the leader dials it several times per timeout.
 const listenTimeouts = 4
 
 // discovery finds the node's cluster when the data directory is empty, and whenever no leader has
@@ -35,15 +35,15 @@ type discovery struct {
 	address          string // this node's advertised address
 	process          string // see Node.process
 
-	// seen holds each node's latest reply since this node last had a leader. Nodes with an empty
-	// data directory exit as soon as they find that a majority has lost its data, and this node
-	// must keep reporting the loss after they exit.
+	// seen holds each node's latest reply since the leader was lost. The replies are kept because a
+	// node with an empty data directory exits once it finds that a majority has lost its data, and
+	// this node must keep reporting that loss.
 	seen map[Peer]nodeInfo
 
-	admitted     <-chan struct{} // closed when a leader connects while this node is empty
+	admitted     <-chan struct{} // see Node.admitted
 	staleCallers <-chan string   // see Node.staleCallers
 	fatal        <-chan error    // delivers the error that stops the node
-	setWaiting   func(error)     // see Node.setWaiting
+	setWaiting   func(error)     // see Node.setNotParticipatingReason
 }
 
 // newDiscovery must be called after the node's storage and mux have been opened.
@@ -65,10 +65,10 @@ func newDiscovery(n *Node, s *storage) *discovery {
 // The first node starts as the only voter. The initial configuration lists the others as nonvoters,
 // with the data directory IDs that they reported. They are promoted one by one.
 //
-// A crash is safe at any point. Before the first entry is stored, nothing has happened. Afterwards
-// the directory holds everything that the node needs to resume. If the directory is also lost while
-// the others are still empty, a new cluster forms. If the others already have entries, some may
-// have been acknowledged, and no new cluster forms: see checkMajorityLost.
+// A crash is safe at any point. Before the first log entry is stored, the node simply starts over;
+// afterwards, it resumes from its directory. If that directory is lost too, a new cluster forms
+// only if all other nodes are still empty. Otherwise some of their entries may have been
+// acknowledged: see checkMajorityLost.
 func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, error) {
 	self := raft.Server{ID: serverID(s.cfg.ID, s.storage.incarnation), Address: serverAddress(s.address, s.storage.incarnation)}
 	if len(s.cfg.Peers) == 0 {
@@ -117,10 +117,10 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 	}
 }
 
-// detectExistingCluster returns an error if a member of an existing cluster dials this node, whose
-// config file lists no other node. Nodes may have been added since the file was written. If this
-// node has lost its data directory, their connections are the only sign that it must not bootstrap
-// a second cluster, which would run the same pipelines.
+// detectExistingCluster waits briefly, and fails if a member of an existing cluster dials this
+// node. It is for an empty node whose config file lists no other node. Nodes may have been added
+// since the file was written, so their connections are the only sign that a cluster exists.
+// Bootstrapping a second cluster would run the same pipelines twice.
 func (s *discovery) detectExistingCluster(ctx context.Context) error {
 	select {
 	case <-ctx.Done():

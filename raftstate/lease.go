@@ -15,10 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Lease is the right to run a pipeline, under one epoch. It may be used after its context has
-// ended, to commit positions that became durable meanwhile; once another lease has been granted,
-// every write through it fails with ErrFenced. Its methods may be called concurrently, except that
-// Commit is for one goroutine.
+// Lease is the exclusive right to run a pipeline. Each new lease has a higher epoch, and writes
+// through an older lease then fail with ErrFenced. Until then, a Lease can still commit positions,
+// even after its context is canceled. Its methods may be called concurrently, but only one
+// goroutine may call Commit.
 type Lease struct {
 	node           *Node
 	pipeline       string
@@ -71,7 +71,8 @@ func (l *Lease) PositionMinutesAgo() source.Position {
 	return cmp.Or(l.history.earlier, l.position)
 }
 
-// LeaseEpoch returns the number of this grant of the pipeline's lease; the first is 1.
+// LeaseEpoch returns the lease's epoch, which starts at 1 and grows with each new lease of the
+// pipeline.
 func (l *Lease) LeaseEpoch() uint64 { return l.epoch }
 
 // ServerSetupStarted reports whether an earlier holder of the lease began to set up the database
@@ -240,9 +241,9 @@ func (l *Lease) SkipChangesUpTo(ctx context.Context, resumeAt source.Position, c
 	return nil
 }
 
-// SetPipelinePausedSince returns once a quorum has recorded that the pipeline is paused since the
-// given time; the zero time resumes it. The change takes effect with the next lease. A member of an
-// old release (feature Level below PausesSince) would ignore the pause.
+// SetPipelinePausedSince returns once a quorum has stored the time at which the pipeline was
+// paused. The zero time resumes the pipeline. The change takes effect with the next lease. A node
+// on an old release (feature Level below PausesSince) would ignore the pause.
 func (l *Lease) SetPipelinePausedSince(ctx context.Context, since time.Time) error {
 	if _, err := l.node.propose(ctx, state.PauseTimesBucket().CommandToPut(l.pipeline, since)); err != nil {
 		return fmt.Errorf("recording whether pipeline %q is paused: %w", l.pipeline, err)
@@ -320,9 +321,9 @@ func (n *Node) SaveBackfill(ctx context.Context, pipeline string, f Backfill, re
 // historyInterval is the interval between the positions that a positionHistory keeps.
 const historyInterval = 5 * time.Minute
 
-// positionHistory remembers the pipeline's position of some minutes ago. A server that has lost
-// only its newest WAL or binlog still has that position in its history, whereas an older copy of
-// the server does not.
+// positionHistory remembers the pipeline's position from a few minutes ago. That position
+// distinguishes a server that has lost only its newest WAL or binlog, and so still has the position
+// in its history, from a stale copy of the server, which does not.
 type positionHistory struct {
 	earlier source.Position // between one and two historyIntervals old
 	next    source.Position // replaces earlier after another historyInterval
@@ -341,11 +342,10 @@ func (t *positionHistory) recordPosition(p source.Position, now time.Time) (minu
 	return t.earlier
 }
 
-// encodeCheckpointExtras packs the values of Lease.SourceSpecificState and Lease.PositionMinutesAgo
-// into one string, separated by a space. They share one field of the commit command (Intact),
-// because older releases could not decode an additional field. Those releases ignore what follows
-// the space (MySQL), or ignore the whole value, which only makes them overestimate missed changes
-// (Postgres).
+// encodeCheckpointExtras packs Lease.SourceSpecificState and Lease.PositionMinutesAgo into the
+// single field state.Commit.Intact, because older releases could not decode an additional field. On
+// MySQL, those releases ignore what follows the space. On Postgres they ignore the whole value,
+// which only makes them overestimate missed changes.
 
 func encodeCheckpointExtras(sourceState, minutesAgo source.Position) source.Position {
 	return sourceState + " " + minutesAgo

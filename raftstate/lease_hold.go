@@ -92,8 +92,8 @@ func (n *Node) awaitLeadership(ctx context.Context) (*leadershipTerm, error) {
 	}
 }
 
-// tryRegisterLeaseHolder registers a lease holder with this node's leadership term; it returns
-// false if the term is over.
+// tryRegisterLeaseHolder counts one more lease holder in t, this node's current period as leader.
+// It returns false if t has already ended.
 func (n *Node) tryRegisterLeaseHolder(t *leadershipTerm) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -104,9 +104,9 @@ func (n *Node) tryRegisterLeaseHolder(t *leadershipTerm) bool {
 	return true
 }
 
-// acquireLease grants the pipeline's lease to this node. Before the cluster's first lease, it also
-// assigns the cluster ID. It starts with a Raft barrier, because an existing ID may be in an entry
-// that is not applied yet, and the cluster would then be given a second one.
+// acquireLease grants the pipeline's lease to this node, and assigns the cluster ID if there is
+// none yet. It first applies all committed entries, so that it cannot overlook an existing ID and
+// assign a second one.
 func (n *Node) acquireLease(ctx context.Context, t *leadershipTerm, pipeline string) (*Lease, error) {
 	if err := n.barrier(ctx); err != nil {
 		return nil, err
@@ -149,9 +149,8 @@ func (n *Node) assignClusterID(ctx context.Context, t *leadershipTerm) error {
 		case <-time.After(maintainInterval):
 		}
 	}
-	// This entry comes after the promotions to voter in the Raft log, so it commits only once a
-	// quorum of the enlarged set of voters has stored it. It thus survives the loss of this node's
-	// disk.
+	// This Raft log entry follows the promotions to voter, so it commits only once a quorum of all
+	// the voters has stored it. The cluster ID therefore survives the loss of this node's disk.
 	if _, err := n.propose(ctx, state.SetClusterID{ClusterID: n.localClusterID()}); err != nil {
 		return fmt.Errorf("storing the cluster id: %w", err)
 	}

@@ -21,7 +21,7 @@ import (
 type stateMachine struct {
 	mu                      sync.RWMutex
 	state                   state.State
-	redeliveryTopicsChanged chan struct{} // closed, and replaced, when the state's pairs change
+	redeliveryTopicsChanged chan struct{} // closed and replaced when those topics change
 	err                     error         // why the machine has stopped applying entries
 	broken                  chan struct{} // closed when err is set
 
@@ -29,7 +29,8 @@ type stateMachine struct {
 	observe func(entry *raft.Log, out outcome)
 }
 
-// outcome is the result of Apply, which the proposer gets. Raft returns its own errors separately.
+// outcome is the result of applying a command, which Node.propose returns. Errors of Raft itself
+// are reported separately.
 type outcome struct {
 	record state.PipelineState
 	err    error
@@ -54,9 +55,8 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 	}
 	revision := m.state.RedeliveryRevision()
 	r, err := m.state.Apply(c)
-	// Wake the goroutines that watch the list of topics with delayed redelivery, if the command has
-	// changed that list. A new RedeliveryRevision indicates such a change. The exception is the
-	// command SetRedeliveryRules, which raises the revision without changing the list.
+	// Notify watchers if the list of topics with delayed redelivery has changed. A new revision
+	// indicates that, except after SetRedeliveryRules, which changes only the rules.
 	if _, registers := c.(state.SetRedeliveryRules); !registers && m.state.RedeliveryRevision() != revision {
 		m.notifyRedeliveryTopicsChanged()
 	}
@@ -79,16 +79,15 @@ func (m *stateMachine) haltOnUndecodable(what string, cause error) {
 	close(m.broken)
 }
 
-// notifyRedeliveryTopicsChanged wakes the goroutines that wait for a change of the redelivery
-// topics. m.mu is held, so that no reader gets the list from before a change with the channel from
-// after it.
+// notifyRedeliveryTopicsChanged wakes the goroutines that watch the redelivery topics. m.mu must be
+// held, or a reader could get the old list with the new channel, and miss the change.
 func (m *stateMachine) notifyRedeliveryTopicsChanged() {
 	close(m.redeliveryTopicsChanged)
 	m.redeliveryTopicsChanged = make(chan struct{})
 }
 
-// Snapshot fails once the machine has stopped at an entry that it could not read: the entry must
-// stay in the log, for a version that can read it.
+// Snapshot implements raft.FSM. It fails if the state machine has halted at an undecodable entry,
+// because that entry must stay in the log for a newer release to apply.
 func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -119,7 +118,7 @@ func (m *stateMachine) Restore(from io.ReadCloser) error {
 		return fmt.Errorf("restoring snapshot: %w", err)
 	}
 	m.state = s
-	m.notifyRedeliveryTopicsChanged() // even if the pairs are unchanged: a spurious wakeup is harmless
+	m.notifyRedeliveryTopicsChanged() // a spurious wakeup is harmless
 	return nil
 }
 
@@ -226,10 +225,10 @@ func (n *Node) changeConfiguration(ctx context.Context, step func(*raft.Raft) ra
 	return err
 }
 
-// awaitRaftOperation starts a Raft operation and waits for it. Futures take no context, so a
-// goroutine waits on the future. That goroutine does not leak: the quorum responds, or the
-// operation fails within the leader lease timeout (quorum lost) or Config.DiskTimeout (disk hung).
-// Only if no other node could take over does it wait for as long as the disk hangs.
+// awaitRaftOperation starts a Raft operation and waits for it. A raft.Future takes no context, so a
+// goroutine waits on it. The goroutine ends when the quorum responds, or when the operation fails
+// after the leader lease timeout (quorum lost) or Config.DiskTimeout (disk hung). The exception is
+// a hung disk when no other node could take over: then the goroutine keeps waiting.
 func (n *Node) awaitRaftOperation(ctx context.Context, start func(*raft.Raft) raft.Future) (raft.Future, error) {
 	r, err := n.acquireRaftForOperation()
 	if err != nil {
@@ -253,8 +252,8 @@ func (n *Node) awaitRaftOperation(ctx context.Context, start func(*raft.Raft) ra
 	}
 }
 
-// acquireRaftForOperation counts an operation as in flight; it fails with ErrStopped unless Raft is
-// open.
+// acquireRaftForOperation returns the Raft instance, or ErrStopped if Raft is not running. On
+// success, the caller must call n.inflight.Done.
 func (n *Node) acquireRaftForOperation() (*raft.Raft, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -277,7 +276,7 @@ func translateRaftError(err error) error {
 	}
 }
 
-// bucketValue returns the value of a key, as far as this node has applied the log.
+// bucketValue reads a key from this node's copy of the replicated state, which may be stale.
 func bucketValue[T any](m *stateMachine, bucket state.Bucket[T], key string) T {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

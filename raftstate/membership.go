@@ -126,9 +126,9 @@ func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Se
 }
 
 // admitNode handles a join request from a node that was added, lost its data directory, changed its
-// address, or was removed and added again while it was down. The new incarnation is added before
-// the old one is removed, so that a crash in between does not leave the node with neither.
-// maintainWhileLeader later promotes it to a voter.
+// address, or was removed and added again while it was down. It adds the node's new Raft member
+// before removing the old one, so that the node stays a member after a crash in between.
+// maintainWhileLeader later promotes the new member to a voter.
 func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnation, address string) error {
 	if err := checkPeer(Peer{ID: id, Address: address}); err != nil {
 		return err
@@ -228,8 +228,8 @@ func (m *membership) maintainWhileLeader(ctx context.Context, r *raft.Raft, self
 	}
 }
 
-// applyPendingChanges makes the changes that are possible now. The next round repeats a change that
-// failed.
+// applyPendingChanges runs one round of maintainWhileLeader: it removes stale members, corrects
+// this node's address and promotes nonvoters. The next round retries any failed change.
 func (m *membership) applyPendingChanges(ctx context.Context, r *raft.Raft, self raft.Server) error {
 	// Poll before locking, so that an unresponsive node does not block other changes.
 	ready := m.caughtUpNonvoters(ctx, r)

@@ -185,8 +185,8 @@ func (t trackedConn) Close() error {
 	return err
 }
 
-// inboundConn is an incoming connection of Raft. Every read error becomes io.EOF: the library logs
-// all others as errors, but a connection may end at any moment.
+// inboundConn is an incoming Raft connection that turns every read error into io.EOF. A dropped
+// connection is normal, but the Raft library logs anything other than io.EOF as an error.
 type inboundConn struct{ trackedConn }
 
 func (c inboundConn) Read(b []byte) (int, error) {

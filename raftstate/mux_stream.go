@@ -33,10 +33,10 @@ func (s *stream) Accept() (net.Conn, error) {
 	}
 }
 
-// Dial connects to a member. The handshake names the member's incarnation (data directory ID), so a
-// different node at the same address rejects the connection. Dial retries until the timeout,
-// because the library backs off exponentially after each failure, up to ten seconds. A node that
-// was down for a minute, as in a rolling restart, would otherwise receive nothing for that long.
+// Dial connects to a member. The handshake names the member's data directory ID, so a different
+// node at the same address rejects the connection. Dial retries until the timeout, because after
+// each failed Dial the Raft library backs off exponentially, up to ten seconds. That would delay
+// replication to a node that has just come back, as in a rolling restart.
 func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if _, incarnation := splitAddress(to); incarnation == awaited {
 		return nil, errors.New("the node was added to the cluster but has not joined yet")
@@ -107,9 +107,9 @@ const (
 	maxFrame = 16 << 20 // far above the size of a full status
 )
 
-// raftHandshake is the first frame of a Raft connection. It names the incarnation (data directory
-// ID) that the dialer expects, because another one may be listening at the address: a node that
-// lost its data directory, or one that took over the address.
+// raftHandshake is the first frame of a Raft connection. It names the data directory ID
+// (incarnation) that the dialer expects, because the listener may have lost its data directory, or
+// may be a different node that has taken over the address.
 type raftHandshake struct {
 	cluster     string
 	incarnation string // of the node that is called
@@ -148,7 +148,7 @@ func readFrame(from io.Reader, limit uint32) ([]byte, error) {
 	return payload, nil
 }
 
-// readConnType reads the first two bytes of a connection and returns its purpose.
+// readConnType reads the first two bytes of a connection, and returns forRaft or forPeer.
 func readConnType(from io.Reader) (byte, error) {
 	var head [2]byte
 	if _, err := io.ReadFull(from, head[:]); err != nil {

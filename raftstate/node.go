@@ -18,7 +18,8 @@ type Node struct {
 	caller           *peerClient
 	membership       *membership
 	addressOverrides addressOverrides
-	// process is a random ID that distinguishes this node from a clone of its data directory.
+	// process is a random ID that distinguishes this process from one that runs on a copy of the
+	// same data directory.
 	process string
 
 	mu      sync.Mutex
@@ -32,14 +33,14 @@ type Node struct {
 	waiting error               // why the node cannot participate yet, or nil
 
 	admit         sync.Once
-	admitted      chan struct{} // closed when a leader connects while this node is empty
-	staleCallers  chan string   // IDs of nodes that dial another incarnation of this node
+	admitted      chan struct{} // closed when a leader connects before this node has joined
+	staleCallers  chan string   // IDs of dialers that expect a different data directory here
 	fatal         chan error    // receives the error that ends Run
 	handovers     chan handover // requests for trackLeadership
 	trackingEnded chan struct{} // closed when trackLeadership has ended
 
-	holds    sync.WaitGroup // Holds under way
-	inflight sync.WaitGroup // operations that the library has not answered yet
+	holds    sync.WaitGroup // HoldLease calls in progress
+	inflight sync.WaitGroup // Raft operations in progress
 	tasks    sync.WaitGroup // background goroutines other than trackLeadership
 }
 
@@ -48,7 +49,7 @@ type phase int
 
 const (
 	idle    phase = iota // Run has not been called
-	opening              // Holds wait
+	opening              // HoldLease calls wait
 	open                 // Raft runs
 	closing              // HoldLease accepts no new calls; running ones may still commit
 	closed               // nothing is accepted
@@ -58,7 +59,7 @@ const (
 type leadershipTerm struct {
 	ended   chan struct{}
 	cause   error          // set before ended is closed
-	holders sync.WaitGroup // calls under a lease of this term
+	holders sync.WaitGroup // running HoldLease callbacks
 }
 
 // New checks the configuration; it touches neither disk nor network.
@@ -84,10 +85,10 @@ func New(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// trackLeadership starts and ends terms as this node gains and loses leadership. It returns when
-// ctx is canceled or the node must stop. The channel keeps only the latest value (see
-// raft.Raft.LeaderCh): if leadership is lost and regained between two reads, true follows true.
-// Every value therefore ends the previous term.
+// trackLeadership starts and ends a leadershipTerm whenever this node gains and loses leadership.
+// It returns when ctx is canceled or the node must stop. Every value from leads ends the previous
+// term, even true: the channel keeps only its latest value (see raft.Raft.LeaderCh), so a loss of
+// leadership in between may have been dropped.
 func (n *Node) trackLeadership(ctx context.Context, leads <-chan bool) error {
 	defer close(n.trackingEnded)
 	for {

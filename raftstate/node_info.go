@@ -99,9 +99,10 @@ func (n *Node) localClusterID() string {
 // is stale. Only a leader can update the configuration, so when most nodes have moved, they need
 // these addresses to elect one.
 //
-// The leader then updates only its own address. Other members keep their stale address until they
-// become the leader or lose contact with it, because changing the address of a member during
-// replication is a data race (raft 1.7.3: updateLastAppended reads the peer without its lock).
+// The elected leader updates only its own address in the configuration. Another member's address is
+// updated once that member becomes the leader or loses contact with the leader. Changing it during
+// replication would be a data race (raft 1.7.3: updateLastAppended reads the peer without its
+// lock).
 type addressOverrides struct {
 	mu sync.Mutex
 	to map[raft.ServerAddress]raft.ServerAddress // keyed by the configured address
@@ -124,7 +125,7 @@ func (v *addressOverrides) updateFromPoll(members []raft.Server, found pollResul
 	v.to = to
 }
 
-// forget deletes the relocation of a member that has moved back to its configured address.
+// forget deletes the override for a member that is back at its configured address.
 func (v *addressOverrides) forget(member raft.ServerAddress) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -14,18 +14,18 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// The peer protocol carries one request per connection. The request is a frame with
-// its kind, the cluster that the caller belongs to ("" if none yet), the milliseconds
-// that the caller waits, and a body that depends on the kind. The answer is a frame
-// with a status byte and a body that depends on the status.
+// The peer protocol carries one request per connection. The request frame holds the request's kind,
+// the caller's cluster ID ("" if none yet), the caller's timeout in milliseconds, and a body. The
+// response frame holds a status byte and a body.
 
-// requestKind identifies a request on the wire. The values must never change.
+// requestKind identifies a request on the wire. The values must never change. The comment on each
+// value says which node serves the request, and how.
 type requestKind byte
 
 const (
 	askNodeInfo requestKind = 1 + iota // any node: its nodeInfo, see node_info.go
 	askJoin                            // the leader: admit the caller, or store its new address
-	askName                            // the leader: register the caller's delay patterns
+	askName                            // the leader: register the caller's redelivery rules
 	askAdd                             // the leader: AddMember
 	askRemove                          // the leader: RemoveMember
 	askTransfer                        // the leader: TransferLeadership

@@ -147,8 +147,8 @@ func (n *Node) hasQuorumWithoutSelf(ctx context.Context, r *raft.Raft) bool {
 	return len(others) > voters/2 && len(n.caller.pollNodes(ctx, others).replies) > voters/2
 }
 
-// watchDisk disconnects this node from its peers when its disk fails, and only then unblocks the
-// Raft library. See disk.SetUint64.
+// watchDisk stops the node when a disk write fails. It disconnects the node from its peers before
+// it unblocks disk.SetUint64, so that no peer sees a Raft term that was never stored.
 func (n *Node) watchDisk(ctx context.Context, d *disk, w *mux) {
 	select {
 	case <-d.failed:
@@ -215,8 +215,8 @@ func (n *Node) shutdown(ctx context.Context, r *raft.Raft) error {
 		}
 	}
 	n.advanceLifecyclePhase(closing, closed)
-	// The library does not complete pending futures after Shutdown, which would leak the goroutines
-	// that wait on them. So wait while it is still running.
+	// Wait for pending Raft operations before Shutdown. The Raft library never completes them
+	// afterwards, which would leak the goroutines that wait on them.
 	n.inflight.Wait()
 	n.mu.Lock()
 	w := n.mux

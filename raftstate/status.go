@@ -25,8 +25,8 @@ type Status struct {
 	Nodes     []Member
 	Pipelines []Pipeline       // by name
 	Pairs     []kafkasync.Pair // sorted by topic and delay; do not modify their Ends
-	// Backfilled is true once the log has held a backfill command, which proves that every member
-	// can decode them.
+	// Backfilled is true once the Raft log has held a backfill command, which proves that every
+	// member can decode such commands.
 	Backfilled bool
 }
 
@@ -91,9 +91,8 @@ func membersOf(servers []raft.Server, leader raft.ServerID) (members []Member) {
 	return members
 }
 
-// maxBacklog is the number of committed but unapplied entries that still counts as caught up: one
-// batch of the Raft library. Without this allowance, Ready would fail whenever a commit is being
-// applied.
+// maxBacklog is how many committed Raft entries may be unapplied on a node that counts as ready. It
+// equals the Raft library's batch size. With 0, Ready would fail during every commit.
 const maxBacklog = 64
 
 // Ready returns nil when a leader is known and this node has applied the entries that it knows to
@@ -154,8 +153,8 @@ func roleName(s raft.RaftState) string {
 const lostAfter = 6
 
 // checkMajorityLost returns a Fault if so many voters have restarted with an empty data directory
-// that the rest are not a majority. The rest must not continue, because acknowledged entries may be
-// missing undetectably. It returns nil if no voters are known, which means that this node has
+// that the rest are not a majority. The rest must not continue, because they may lack acknowledged
+// entries and could not detect that. It returns nil if no voters are known, as on a node that has
 // joined but has not received an entry yet.
 func checkMajorityLost(members []raft.Server, nodes []nodeInfo) error {
 	voters, gone := 0, []string(nil)
@@ -177,9 +176,9 @@ func checkMajorityLost(members []raft.Server, nodes []nodeInfo) error {
 			"the remaining nodes have no quorum and cannot recover automatically",
 			len(gone), voters, strings.Join(gone, ", ")),
 		Risk: "any recent commits that were stored only in the lost directories",
-		// A backup lacks entries that the remaining nodes have applied. Restored nodes could elect
-		// a leader among themselves and commit different entries at those indexes, so the states
-		// would diverge permanently.
+		// Restoring a backup is unsafe, because it lacks entries that the remaining nodes have
+		// applied. The restored nodes could elect a leader and commit different entries at the same
+		// indexes, so the states would diverge permanently.
 		Fix: "if the lost directories still exist, for example on an unmounted disk, put them back and restart these nodes (never restore a " +
 			"backup or a machine snapshot); otherwise force a recovery of the cluster: " +
 			"see \"A majority of the data directories is lost\" in docs/operations.md",
@@ -210,8 +209,8 @@ func foreignClusterFault(node Peer, memberID string) error {
 	}
 }
 
-// contactedByUnknownClusterError is for an empty node that a cluster member has dialed although the
-// node's config file lists no other node.
+// contactedByUnknownClusterError returns the Fault for a node that has no data and no peers in its
+// config file, but was dialed by a member of an existing cluster.
 func contactedByUnknownClusterError(caller string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,

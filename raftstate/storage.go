@@ -20,8 +20,8 @@ const (
 	logFile = "raft.db"
 	// lockWait is how long openStorage waits for another process to unlock the directory.
 	lockWait = 200 * time.Millisecond
-	// retainedSnapshots is 2 because the older snapshot and the log after it still hold everything
-	// if the newest is damaged.
+	// retainedSnapshots is 2, so that if the newest snapshot is damaged, the state can be rebuilt
+	// from the older one and the log.
 	retainedSnapshots = 2
 
 	keyNode        = "kafkasync/node"        // ID of the node that owns the directory
@@ -40,7 +40,7 @@ type storage struct {
 	log   *disk
 	snaps *raft.FileSnapshotStore
 
-	incarnation string // "" if a release without incarnations created the directory
+	incarnation string // the directory's random ID; "" if an older release created it
 
 	mu      sync.Mutex
 	cluster string // cluster ID; "" before the node joins a cluster

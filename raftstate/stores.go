@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// Stores returns the records of the stores by their names, as far as this node has applied the log.
+// Stores returns this node's copy of the encoded state of each store, by store name.
 func (n *Node) Stores() map[string]string {
 	n.machine.mu.RLock()
 	defer n.machine.mu.RUnlock()

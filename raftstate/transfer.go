@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// drainTimeout is how long lease holders may take to commit before a leadership transfer.
+// drainTimeout is how long pipelines get to commit their positions before a leadership transfer.
 const drainTimeout = 5 * time.Second
 
 // handover asks trackLeadership to transfer leadership.
@@ -35,8 +35,8 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	return nil
 }
 
-// requestLeadershipTransfer passes the request to trackLeadership, which begins and ends terms, and
-// waits for the result.
+// requestLeadershipTransfer asks the trackLeadership goroutine to transfer leadership, and waits
+// for the result.
 func (n *Node) requestLeadershipTransfer(ctx context.Context, to string) error {
 	h := handover{to: to, deadline: time.Now().Add(drainTimeout), done: make(chan error, 1)}
 	if deadline, ok := ctx.Deadline(); ok {

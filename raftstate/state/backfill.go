@@ -16,8 +16,8 @@ type Backfill struct {
 }
 
 const (
-	// maxBackfillData bounds the size of a backfill in the log and in snapshots. Like every
-	// condition that rejects a command, it must be the same in every release.
+	// maxBackfillData bounds the size of a backfill in the Raft log and in snapshots. It must never
+	// change, because nodes on different releases must reject the same commands.
 	maxBackfillData = 64 << 10
 	// BackfillsSince is the lowest feature level (see Level) at which a node can decode Raft
 	// commands about backfills.
@@ -27,9 +27,9 @@ const (
 	// would drop the joined tables from the stores' saved state. It also captures only tables that
 	// the config file lists, so it would wait for the operator to add the others.
 	DependenciesSince = 3
-	// Level is this release's feature level. A node stops permanently at an unknown command, so a
-	// command is proposed only if every member has the level that it requires. The release that
-	// predates levels has level 0.
+	// Level is this release's feature level, which says which Raft commands it supports. An unknown
+	// command halts a node, so a command is proposed only if every member has the required level.
+	// The release from before feature levels has level 0.
 	Level = DependenciesSince
 )
 

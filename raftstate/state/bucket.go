@@ -85,9 +85,9 @@ func TopicOffsetsBucket() Bucket[[]string] {
 // equal to it), by store name.
 func StoreRecordsBucket() Bucket[string] { return newStringBucket("stores/") }
 
-// IndexOwnershipBucket holds the data that keeps two kafkasync installations, such as staging and
-// production, from writing to the same index or cache. That is this installation's random ID, and
-// the permissions that `kafkasync store adopt` has given to take over another installation's index.
+// IndexOwnershipBucket holds this installation's random ID, and the permissions from
+// `kafkasync store adopt` to take over another installation's index. This data keeps two
+// installations, such as staging and production, from writing to the same index or cache.
 func IndexOwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
 
 func newStringBucket(prefix string) Bucket[string] {

@@ -117,8 +117,8 @@ type SetRedeliveryRules struct {
 	DelayRules []RedeliveryRule // sorted, without duplicates
 }
 
-// UnregisterTopicForRedelivery is the command that unregisters a topic from delayed redelivery with
-// a given delay. It fails if the state has changed since the revision that its proposer read.
+// UnregisterTopicForRedelivery is the command that unregisters a topic and delay from delayed
+// redelivery. It fails if Revision is no longer the current State.RedeliveryRevision.
 type UnregisterTopicForRedelivery struct {
 	Topic    string
 	Delay    time.Duration

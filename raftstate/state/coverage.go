@@ -7,9 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxGaps bounds the gaps (ranges of missed changes) that are stored for one table. Above it the
-// two oldest are merged into one that spans both: an operator or a backfill closes gaps, and the
-// state must stay small meanwhile.
+// maxGaps limits the gaps (ranges of missed changes) stored per table, so that the state stays
+// small until an operator or a backfill closes them. Beyond the limit, the two oldest gaps are
+// merged into one.
 const maxGaps = 16
 
 // addMissedChangeRanges returns a copy of a list of gaps (ranges of missed changes) with new gaps
@@ -94,10 +94,10 @@ func (r *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 	r.gaps = gaps
 }
 
-// recordGapsForSkippedChanges completes an earlier SkipChanges Raft command. It marks each captured
-// table as having missed the changes between the start of the skip and the current position. A
-// table that is temporarily not captured is left out, because its missed changes are recorded when
-// capture resumes. If no tables are stored yet, nothing happens, and a later commit tries again.
+// recordGapsForSkippedChanges completes an earlier SkipChanges command: it records the skipped
+// range of the WAL or binlog as a gap (missed changes) for each captured table. It omits a table
+// that is temporarily not captured, whose gap is recorded when capture resumes. If no tables are
+// stored yet, it does nothing, and a later commit tries again.
 func (r *PipelineState) recordGapsForSkippedChanges() {
 	if r.skipped == nil || len(r.Covered) == 0 {
 		return

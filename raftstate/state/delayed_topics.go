@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// maxPartitions limits the partitions of a topic that is registered for delayed redelivery, because
-// the Raft log and snapshots hold one offset per partition. Like every condition that rejects a
-// command, it must be the same in every release.
+// maxPartitions limits the partitions of a topic with delayed redelivery, because the Raft log and
+// snapshots hold one offset per partition. It must never change, because nodes on different
+// releases must reject the same commands.
 const maxPartitions = 100_000
 
 // RedeliveryRule is a topic glob with a delay: messages of the matching topics are redelivered
@@ -25,8 +25,8 @@ type RedeliveryRule struct {
 	Delay  time.Duration
 }
 
-// registerTopicForRedelivery stores a pair of topic and delay, before the first message with its
-// delay is published.
+// registerTopicForRedelivery records that messages in a topic may be redelivered after a delay. A
+// pipeline registers the topic before it publishes the first such message.
 func (s *State) registerTopicForRedelivery(c RegisterTopicForRedelivery) (PipelineState, error) {
 	r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
 	if err != nil {
@@ -50,7 +50,7 @@ func (s *State) registerTopicForRedelivery(c RegisterTopicForRedelivery) (Pipeli
 		// upgrade.
 		return r, nil
 	case known.ID == "":
-		c.Pair.Ends = known.Ends // for the same reason
+		c.Pair.Ends = known.Ends // keep the offsets at which redelivery starts reading
 	default:
 		// The topic was recreated, and a pipeline may have published to the new topic before
 		// noticing. So redelivery must read each partition from offset 0, not from its current end.
@@ -88,16 +88,14 @@ func (s *State) setRedeliveryRules(c SetRedeliveryRules) (PipelineState, error) 
 	return PipelineState{}, nil
 }
 
-// unregisterTopicForRedelivery unregisters a topic from redelivery with the given delay, provided
-// that the state is still at the revision that the proposer read. The proposer, not the state
-// machine, checks that no node's topic patterns still match the topic. The state machine must
-// behave the same in every kafkasync version, so a check here would freeze the rules of glob
-// matching.
+// unregisterTopicForRedelivery removes a topic and delay from delayed redelivery, unless c.Revision
+// is stale. The proposer must check that no node's topic glob still matches the topic. This
+// function cannot: it must behave the same in every release, so glob matching could never change.
 func (s *State) unregisterTopicForRedelivery(c UnregisterTopicForRedelivery) (PipelineState, error) {
 	at, found := s.findRedeliveryTopic(c.Topic, c.Delay)
 	switch {
 	case !found:
-		return PipelineState{}, nil // a retry of a release that has already succeeded
+		return PipelineState{}, nil // already unregistered, so this is a retry
 	case c.Revision != s.revision:
 		return PipelineState{}, fmt.Errorf("the request is based on revision %d, "+
 			"but the current revision is %d: %w", c.Revision, s.revision, ErrChanged)

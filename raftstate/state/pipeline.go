@@ -16,8 +16,8 @@ type Pipeline struct {
 	Position  source.Position
 	Ceiling   int64             // all sequence numbers that were used are below it
 	Declared  bool              // the database setup has started
-	Covered   []source.Coverage // without dropped tables
-	Gaps      []source.Gap      // one without To has no end yet
+	Covered   []source.Coverage // the captured tables, except dropped ones
+	Gaps      []source.Gap      // missed changes; To is empty if the end is not known yet
 	Backfills []Backfill        // must not be modified
 	Paused    time.Time         // when an operator paused the pipeline, or zero
 }

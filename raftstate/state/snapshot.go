@@ -87,7 +87,7 @@ func DecodeSnapshot(data []byte) (State, error) {
 	}
 	if version > 3 {
 		s.lastBackfill = r.Uint()
-		r.Failed = r.Failed || s.lastBackfill == 0 // such a state is written as version 3
+		r.Failed = r.Failed || s.lastBackfill == 0 // a state without backfills must be version 3
 	}
 	if err := r.CheckFullyDecoded(); err != nil {
 		return State{}, fmt.Errorf("decoding a snapshot of format version %d: %w", version, err)

@@ -24,8 +24,8 @@ import (
 const seqLimit = 1 << 53
 
 var (
-	// ErrFenced refuses a command if another lease of the pipeline has been granted
-	// since, or if a commit is not newer than the last one of its lease.
+	// ErrFenced rejects a command from a lease that a newer lease has superseded, and a commit that
+	// arrives after a later commit.
 	ErrFenced = errors.New("the pipeline's lease was superseded by a newer lease")
 	// ErrChanged rejects a command that unregisters a topic from delayed redelivery, if the
 	// registered topics or the members' redelivery rules changed after the proposer had read them.
@@ -43,16 +43,16 @@ var (
 type State struct {
 	clusterID        string
 	pipelines        map[string]PipelineState
-	redeliveryTopics []kafkasync.Pair            // in use, by topic and delay
+	redeliveryTopics []kafkasync.Pair            // sorted by topic and delay
 	rulesByMember    map[string][]RedeliveryRule // redelivery rules by member; never an empty list
-	revision         uint64                      // incremented by every change of pairs or rulesByMember
+	revision         uint64                      // counts changes to the two fields above
 	lastBackfill     uint64                      // ID of the newest backfill of any pipeline
 }
 
 // PipelineState is the state of one pipeline. Its zero value is a pipeline whose lease was never
 // granted.
 type PipelineState struct {
-	Epoch     uint64 // count of grants of the lease
+	Epoch     uint64 // how many times the lease was granted
 	holder    string
 	N         uint64 // number of the last commit under Epoch
 	Position  source.Position
@@ -78,8 +78,8 @@ func New() State {
 	return State{pipelines: map[string]PipelineState{}, rulesByMember: map[string][]RedeliveryRule{}}
 }
 
-// Apply applies a command and returns the new record of its pipeline, if it has one. After an error
-// the state is unchanged.
+// Apply applies a command. If the command concerns a pipeline, Apply returns that pipeline's new
+// state. After an error the state is unchanged.
 func (s *State) Apply(c Command) (PipelineState, error) {
 	switch c := c.(type) {
 	case SetClusterID:
@@ -204,7 +204,7 @@ func (s *State) skipChanges(c SkipChanges) (PipelineState, error) {
 	if err != nil {
 		return r, err
 	}
-	if r.skipped == nil { // otherwise this skip extends an earlier loss that is still open
+	if r.skipped == nil { // otherwise extend the earlier skipped range, which has no end yet
 		r.skipped = &skippedWALRange{from: r.Position, cause: c.Cause}
 	}
 	r.Declared, r.Position, r.Intact = true, c.Position, ""

@@ -12,11 +12,10 @@ import (
 const (
 	// AwaitVisible first polls after minPollInterval, and doubles the pause up to maxPollInterval.
 	minPollInterval, maxPollInterval = time.Millisecond, 200 * time.Millisecond
-	// lostAfter is how long AwaitVisible waits for a transaction that the server does not know,
-	// before it assumes that a failover lost the transaction. Giving up at once would be wrong: the
-	// Loader may still be connected to the old primary, while the transaction is on the new one.
-	// The Loader switches servers when it receives the pipeline's next checkpoint, so the wait is
-	// several times as long as that takes.
+	// lostAfter is how long AwaitVisible waits for a transaction that is unknown to the server,
+	// before it assumes that a failover lost the transaction. The wait is needed because the Loader
+	// may still be connected to the old primary. The Loader switches servers at the pipeline's next
+	// checkpoint, which takes a fraction of this time.
 	lostAfter = 15 * time.Second
 )
 
@@ -61,9 +60,8 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 	}
 }
 
-// shouldGiveUpOnCommits reports whether AwaitVisible should stop waiting for commits that the
-// server does not know, and assume that a failover lost them. That is the case once the wait has
-// lasted for the duration lostAfter.
+// shouldGiveUpOnCommits reports whether commits that are unknown to the server should count as lost
+// in a failover. They do after a wait of lostAfter.
 //
 // One failover should cost only one such wait. So when a wait times out, its start time is saved.
 // Later calls give up at once if all their missing commits are older than that time.

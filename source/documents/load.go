@@ -20,8 +20,8 @@ const (
 	// changes to the table's key, and replaces the plan: a plan that was made for an empty table
 	// scans all rows.
 	statementLifetime = 10 * time.Second
-	// maxSlow is how many consecutive keys may time out individually before the load fails, so that
-	// a slow query wastes no more of the server's time.
+	// maxSlow is how many keys in a row may time out, each in its own statement, before the whole
+	// load fails. This limits the server time that a slow query wastes.
 	maxSlow = 5
 )
 
@@ -45,9 +45,8 @@ type Statement interface {
 }
 
 // MainTableFilter restricts a query's result to the keys that exist in its main table,
-// source.Query.Table. A UNION, for example, can return other keys. These must not become documents:
-// reindexing, reconciliation and verification list the keys of the main table, so they would never
-// see them.
+// source.Query.Table. A UNION, for example, can return other keys. Those must not become documents,
+// because reindexing, reconciliation and verification visit only the keys of the main table.
 type MainTableFilter struct {
 	Children bool // the rows of tables that inherit from the main table count too
 	// KeysSQL selects the key columns of the main table, to check which keys exist. It is "" if
@@ -236,7 +235,7 @@ func (l *load[C]) loadKeysBisectingOnError(ctx context.Context, start, end int) 
 	return l.each(start, nil, failed)
 }
 
-// runStatement runs the statement once.
+// runStatement loads the documents of l.keys[from:to], without retrying.
 func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to int) error {
 	statement, err := k.cachedStatement(ctx, l.query)
 	if err != nil {
@@ -293,8 +292,8 @@ func (k *pooledConn[C]) dropKeysWithoutRow(ctx context.Context, q source.Query, 
 	return keys[:kept], keyIndexes[:kept], err
 }
 
-// emitDocument calls each, unless an earlier call failed. In that case the remaining rows are read
-// and discarded, which keeps the connection usable.
+// emitDocument passes a document to the callback l.each. After the callback has failed, the
+// remaining rows are read and discarded, which keeps the connection usable.
 func (l *load[C]) emitDocument(i int, fields []source.Field, refused error) {
 	if l.callbackErr == nil {
 		l.callbackErr = l.each(i, fields, refused)

@@ -53,7 +53,7 @@ type Database[C Conn] struct {
 	// Watch returns a function that checks whether the given transactions are visible to other
 	// sessions yet. It returns nil if the database has no way to check that for any of them.
 	Watch func(commits []source.Commit) VisibilityCheck[C]
-	// Explain adds the context that an operator needs to an error.
+	// Explain wraps an error with the context that an operator needs.
 	Explain  func(error) error
 	Selector source.Selector
 	Replica  *Replica[C] // nil without a read replica

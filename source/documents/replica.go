@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// replayTimeout is how long one connection may wait for its replica. The connection is then closed,
-// so that a load balancer can choose another replica.
+// replayTimeout is how long a connection waits for its read replica to catch up. The connection is
+// then closed, so that a load balancer can choose another replica.
 const replayTimeout = time.Second
 
 // Replica holds the database-specific functions for a read replica.
@@ -110,10 +110,10 @@ func isReplicaBehindOrDiverged(err error) bool {
 	return errors.Is(err, errBehind) || errors.Is(err, errDiverged)
 }
 
-// awaitReplicaCaughtUp waits until the replica has replayed primaryPosition. It also requires that
-// the replica has no transaction that the primary lacks. A healthy replica can have one for a
-// moment, because MySQL sends a transaction before committing it. So both conditions are polled
-// until replayTimeout, after which the result is errBehind or errDiverged.
+// awaitReplicaCaughtUp waits until the replica has replayed primaryPosition and has no transaction
+// that the primary lacks. Even a healthy MySQL replica can briefly have such a transaction, because
+// the primary sends it before committing it. After replayTimeout, the result is errBehind or
+// errDiverged.
 func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primaryPosition source.Position) error {
 	for pause, began := 10*minPollInterval, time.Now(); ; pause = min(2*pause, maxPollInterval) {
 		at, reached, err := l.db.Replica.Replayed(replica, ctx, primaryPosition)

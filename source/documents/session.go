@@ -11,14 +11,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// OverriddenSetting is a session setting, such as the time zone, that has another value on the
-// Loader's connections than the default that an ordinary client gets.
+// OverriddenSetting is a session setting, such as the time zone, whose value on the Loader's
+// connections differs from the default for ordinary clients.
 type OverriddenSetting struct {
 	Name, Value, Default string
-	// Trials are more values to try for this setting, besides the client's default, when testing
-	// whether the setting changes the query's result. The test loads only a few rows, on which the
-	// default may happen to make no difference. For example, a time zone changes a date only near
-	// midnight.
+	// Trials are extra values with which to test whether the setting changes the query's result.
+	// The test loads only a few rows, so trying only Default could miss an effect: a time zone, for
+	// example, changes a date only near midnight.
 	Trials []string
 	// Formats lists the column types that the server prints differently under this setting, such as
 	// dates under DateStyle. A difference in printing alone does not count as a changed result,
@@ -86,7 +85,7 @@ func (d *documents[C]) diffDocumentsUnderSetting(ctx context.Context, k *pooledC
 		return "", err
 	case isQueryErr:
 		return "the query fails: " + queryErr.Error(), nil
-	case errors.As(failed, new(*RowError)): // the decoders may not read this output format
+	case errors.As(failed, new(*RowError)): // the decoders may not support the trial's format
 		return "", nil
 	case failed != nil:
 		return "", failed

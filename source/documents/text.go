@@ -87,9 +87,9 @@ func ParseQueryTemplate(q source.Query, syntax Syntax) (QueryTemplate, error) {
 	return t, nil
 }
 
-// eraseMySQLSelectModifiers blanks out the options of SELECT that MySQL or MariaDB refuse in a
-// derived table. None of them changes the result. The offsets of the other tokens stay, for error
-// messages.
+// eraseMySQLSelectModifiers replaces with spaces the SELECT options that MySQL or MariaDB reject in
+// a derived table. These options do not affect the result, and the spaces preserve the offsets for
+// error messages.
 func (s Syntax) eraseMySQLSelectModifiers(sql string) string {
 	result, options := []byte(sql), false
 	for at := 0; at < len(sql) && s == MySQL; {

@@ -56,10 +56,10 @@ func InsertPipelineName(fix, pipeline string) string {
 	return strings.ReplaceAll(fix, Pipeline, pipeline)
 }
 
-// Classify wraps err with doing, the name of the operation that failed, and converts a known error
-// to a Fault. explain returns that Fault (nil for an unknown error) and the cause to print. An
-// unknown error or a cancelled context stays a plain error, which the pipeline retries. A Fault
-// that is already in err's chain is kept. Classify returns nil for nil.
+// Classify prefixes err with doing, the name of the failed operation, and converts a known error to
+// a Fault. The callback explain returns the Fault, or nil for an unknown error, and the cause to
+// print. Unknown errors and context cancellation stay plain errors, which the pipeline retries. An
+// existing Fault in err's chain is kept. Classify returns nil for nil.
 func Classify(err error, doing string, explain func(error) (*kafkasync.Fault, error)) error {
 	if err == nil {
 		return nil

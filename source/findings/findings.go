@@ -1,7 +1,6 @@
 // Package findings collects the results of a source's checks of a server.
 //
-// A check is listed as passed only if no problem was reported under its id, before or after the
-// pass was reported.
+// A check is listed as passed only if no problem is ever reported under its id.
 package findings
 
 import (
@@ -102,9 +101,9 @@ type Rules interface {
 	AnyRuleMatches(table string) bool
 }
 
-// RepublishesUnchangedRows reports whether the rules of a source.Selector republish unchanged rows
-// of a table, for a periodic backfill (refresh) or when a related row changes (touches). The table
-// is then queried even if the pipeline has backfill: off.
+// RepublishesUnchangedRows reports whether the source.Selector sel republishes unchanged rows of a
+// table, for a periodic backfill (refresh) or for fan-out from another table (touches). The table
+// is then queried even if the pipeline has `backfill: off`.
 func RepublishesUnchangedRows(sel any, table string) bool {
 	rules, ok := sel.(interface{ RepublishesUnchangedRows(table string) bool })
 	return ok && rules.RepublishesUnchangedRows(table)

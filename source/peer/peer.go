@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// timeout is how long sent data may remain unacknowledged by the peer. A server that is busy with a
-// query for hours does not hit it: its kernel still acknowledges the data, as long as the unread
-// part fits into the receive buffer.
+// timeout is how long sent data may remain unacknowledged by the peer. A long-running query does
+// not trigger this timeout, because the server's kernel acknowledges data until its receive buffer
+// is full.
 const timeout = 30 * time.Second
 
 // SetTCPUserTimeout makes reads and writes on conn fail once the peer has been unreachable for 30

@@ -132,7 +132,7 @@ func testLargeTransaction(t *testing.T, h Harness) {
 	// indexes of the large transaction's changes
 	first, last := len(expectedChanges(small)), len(expectedChanges(small, large))
 	var got []changeText
-	var open source.Position // returned while the large transaction was arriving
+	var open source.Position // a position that came with part of the large transaction
 	for len(got) < len(want) {
 		earlier := len(got)
 		got = append(got, f.readBatch(t)...)

@@ -8,14 +8,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// FakeState is an in-process source.Memory, the replicated state that a source keeps between runs.
-// Each FakeState belongs to one run of a pipeline, with its own epoch.
+// FakeState is a fake source.Memory, the replicated state that a source keeps across restarts. Each
+// FakeState represents one run of a pipeline, with its own lease epoch.
 type FakeState struct {
 	// Lost is the error that VerifyLease returns. Set it to simulate losing the lease.
 	Lost error
 
 	epoch               uint64
-	setupStartedEarlier bool // declared by an earlier run
+	setupStartedEarlier bool // an earlier run called MarkServerSetupStarted
 	state               *clusterState
 }
 

@@ -24,7 +24,7 @@ type fixture struct {
 	memory *FakeState
 }
 
-// newFixture returns a new database and the position at which its reading starts.
+// newFixture creates a database, and calls PrepareFirstStart on it to get the starting position.
 func newFixture(t *testing.T, h Harness) fixture {
 	t.Helper()
 	w := fixture{h: h, db: h.New(t)}
@@ -79,7 +79,7 @@ func (w *fixture) openStream(t *testing.T, from source.Position) *streamReader {
 		stream, err := w.db.Source(t).Open(ctx, from, w.memory)
 		if err == nil {
 			f := &streamReader{stream: stream, prefix: w.h.Prefix}
-			// most tests have closed it already and checked the error
+			// Ignore the error: most tests have already closed the stream and checked the result.
 			t.Cleanup(func() { _ = f.stream.Close() })
 			return f
 		}
@@ -94,7 +94,6 @@ func (w *fixture) openStream(t *testing.T, from source.Position) *streamReader {
 	}
 }
 
-// readBatch reads one batch.
 func (f *streamReader) readBatch(t *testing.T) []changeText {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)

@@ -37,7 +37,7 @@ type Memory struct {
 	prefix string // the schema prefix of table names
 
 	mu         sync.Mutex
-	log        []*transaction // numbered from 1; a stream cannot be opened before the confirmed one
+	log        []*transaction // numbered from 1; confirmed transactions cannot be reread
 	tables     map[string]*source.Table
 	slotExists bool
 	confirmed  int // number of the last confirmed transaction
@@ -169,7 +169,8 @@ func (m *Memory) CountChangesBefore(p source.Position) (int, error) {
 	return count, nil
 }
 
-// PrepareFirstStart implements source.Source: it creates the slot, or adopts it.
+// PrepareFirstStart implements source.Source. It creates the slot, or reuses the slot of an
+// interrupted first start.
 func (m *Memory) PrepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
 	if err := m.hook(BeforeHead); err != nil {
 		return "", err

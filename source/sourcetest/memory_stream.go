@@ -10,11 +10,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// memoryStream reads a Memory. It is disconnected if it is no longer m.stream.
+// memoryStream reads the log of a Memory. It is connected only while m.stream points to it.
 type memoryStream struct {
 	m    *Memory
 	done int // number of transactions that were returned completely; guarded by m.mu
-	row  int // number of rows that were returned of the next transaction
+	row  int // number of rows already returned from the next transaction
 }
 
 // Next implements source.Stream.
@@ -66,7 +66,7 @@ func (s *memoryStream) fillBatch(b *source.Batch) (<-chan struct{}, error) {
 	return s.m.moved, nil
 }
 
-// toSourceChange converts the change to a source.Change whose values belong to b.
+// toSourceChange converts the change to a source.Change, allocating its values in the batch b.
 func (c *change) toSourceChange(b *source.Batch, t *transaction, number int) source.Change {
 	out := source.Change{Table: c.table, Op: c.op, Committed: t.committed, Place: "m" + strconv.Itoa(number)}
 	if c.op == kafkasync.Truncated {

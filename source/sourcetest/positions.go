@@ -19,11 +19,11 @@ func testFirstStartIsAtLogEnd(t *testing.T, h Harness) {
 	w.openStream(t, w.head).expectChanges(t, after)
 }
 
-// If a run is cut short between PrepareFirstStart and the first checkpoint, the next one must adopt
-// the objects that PrepareFirstStart has created, and not lose changes that were committed since.
+// If a pipeline crashes between PrepareFirstStart and its first checkpoint, the next run must reuse
+// the replication slot, and must not lose the changes committed in the meantime.
 func testInterruptedFirstStartReusesSlot(t *testing.T, h Harness) {
 	w := fixture{h: h, db: h.New(t)}
-	w.head = w.prepareFirstStart(t, NewStateAfterCrashInSetup()) // the earlier run was cut short before it had created anything
+	w.head = w.prepareFirstStart(t, NewStateAfterCrashInSetup()) // the crashed run created nothing
 	if !h.Prepares {
 		return
 	}
@@ -60,9 +60,8 @@ func testFirstStartRegistersTables(t *testing.T, h Harness) {
 	}
 }
 
-// testReopenAtEveryPosition opens a new stream at every position that was returned. The stream must
-// return all changes of every transaction that was not complete at that position, and
-// none before that.
+// A stream that is reopened at any previously returned position must return exactly the
+// transactions that end after that position, each in full.
 func testReopenAtEveryPosition(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	txs := []Tx{

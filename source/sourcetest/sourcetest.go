@@ -1,8 +1,8 @@
 // Package sourcetest defines the behaviour of a source.Source by a test suite that every source
 // must pass. Memory is an in-memory database that also passes the suite.
 //
-// internal/datapath/pipeline loses no change of a source that passes Run. The suite never parses
-// a position, and does not depend on how a source divides its changes into batches.
+// If a source passes Run, internal/datapath/pipeline loses none of its changes. The suite never
+// parses a position, and does not depend on how a source divides its changes into batches.
 package sourcetest
 
 import (
@@ -25,8 +25,8 @@ type Database interface {
 
 // Harness provides databases to the suite, and describes the source.
 type Harness struct {
-	// New returns a database that has the suite's tables, all empty, and on which no source has
-	// prepared anything. It ends with the test.
+	// New returns a database with the suite's tables, all empty. No source has set it up yet, and
+	// it lasts until the test ends.
 	New func(t *testing.T) Database
 	// Prefix is the prefix of table names in the source, such as "public.".
 	Prefix string
@@ -35,8 +35,8 @@ type Harness struct {
 	// Prepares is set if Source.PrepareFirstStart creates a lasting object on the server, such as a
 	// replication slot. It is false for a binlog.
 	Prepares bool
-	// IdleWithin is how long it may take until a commit without captured changes moves the
-	// position. If it is 0, the stream's position need not move.
+	// IdleWithin is the time within which the stream's position must advance after a commit that
+	// changes no captured table. If it is 0, the position need not advance.
 	IdleWithin time.Duration
 }
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// The suite's tables, by names that no SQL database reserves. Others is not captured.
+// The suite's tables. No SQL database reserves these names. Others is not captured.
 const (
 	Items  = "items"
 	Lines  = "order_lines"
@@ -41,13 +41,13 @@ type Kind int
 // The kinds of a step.
 const (
 	Insert    Kind = iota
-	Update         // of the text
+	Update         // changes the row's text column
 	Delete         //
-	Rekey          // of the row with the key From to Row
+	Rekey          // changes the row with the key From to have the key and text of Row
 	Fill           // inserts Count items, with ids from Row.Key[0] upwards
-	Truncate       // a transaction of its own, since it commits implicitly in some databases
-	AddColumn      // "extra text" to Row.Table; a transaction of its own
-	Other          // inserts a row, with the id Row.Key[0], that is not captured
+	Truncate       // needs its own transaction, because some databases commit it implicitly
+	AddColumn      // adds the text column "extra" to Row.Table; needs its own transaction
+	Other          // inserts the id Row.Key[0] into the table Others, which is not captured
 )
 
 // Step is one statement.

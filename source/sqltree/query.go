@@ -42,8 +42,8 @@ type Select struct {
 type Output struct {
 	Expr  []Token
 	Alias string
-	// Guessed is set if the alias is not preceded by AS. Because expressions are not parsed, it
-	// might instead be the operand of an unknown keyword.
+	// Guessed is set if Alias is not preceded by AS. Expressions are not parsed, so such a word
+	// might really be the operand of an unknown keyword.
 	Guessed bool
 }
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// TableNames returns the names in the FROM clauses of a query and its subqueries, except those of
-// CTEs. Unlike Parse it never fails, so it also works on SQL that no server has accepted yet.
+// TableNames returns the table names in the FROM clauses of a query and its subqueries, excluding
+// CTE names. Unlike Parse it never fails, so it also works on SQL that may be invalid.
 func TableNames(tokens []Token) [][]string {
 	var w tableNameCollector
 	w.collect(tokens, false)
@@ -20,7 +20,8 @@ type tableNameCollector struct {
 	ctes   []string // in lower case
 }
 
-// collect reads one level of parentheses. inFrom is set for a join in parentheses.
+// collect records the table and CTE names in tokens, recursing into parentheses. inFrom is set if
+// the tokens are a parenthesized join.
 func (w *tableNameCollector) collect(tokens []Token, inFrom bool) {
 	p := &parser{rest: tokens}
 	inQuery, atTable := false, inFrom // FROM also occurs in EXTRACT(... FROM ...)

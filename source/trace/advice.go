@@ -26,8 +26,8 @@ func (a *analysis) adviseIndexesForDocumentQuery(d *source.Dependency, it *fromI
 }
 
 // adviseLookupIndexes recommends indexes if a lookup (the query from a changed row to the affected
-// documents) scans a large table. The scanned table need not be the one that lacks an index,
-// because the server may join in the opposite direction.
+// documents) scans a large table. The missing index may belong to a different table than the
+// scanned one, because the server may choose the opposite join order.
 func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []Access) {
 	plan = slices.DeleteFunc(slices.Clone(plan), func(step Access) bool { return step.Scanned <= largeTable })
 	scans := func(it *fromItem) bool {
@@ -174,10 +174,10 @@ func (a *analysis) warnIfIDsFilterChangesResult() (warnings []source.Advice) {
 	return warnings
 }
 
-// tableWithUnsafeIDsFilter checks the filter `columns IN (42 /*ids*/)` in a store's query. When
-// documents are loaded, their keys replace the 42. The filter must not remove rows that those
-// documents need. That is certain if each row affects only the document whose key is in the
-// filtered columns, and the result is then nil. Otherwise the result is the filtered table.
+// tableWithUnsafeIDsFilter returns the table from which the filter `columns IN (42 /*ids*/)` could
+// remove rows that a document needs. The keys of the documents being loaded replace the 42. The
+// result is nil if the filter is safe: each row affects only the document whose key is in the
+// filtered columns.
 func (a *analysis) tableWithUnsafeIDsFilter(columns []expr) *fromItem {
 	for i, e := range columns {
 		r, ok := e.asColumnRef()

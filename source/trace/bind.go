@@ -75,9 +75,9 @@ func (b *binder) bindQuery(s *scope, parsed *sqltree.Query) *query {
 	return q
 }
 
-// resolveNamesInQuery resolves the names in a query and stores the result in q. It sets the output
-// names right after the first operand of a UNION, because in a recursive CTE the next operand
-// refers to them.
+// resolveNamesInQuery resolves the names in a query and stores the result in q. For a UNION, it
+// sets q.names right after the first branch, because the second branch of a recursive CTE refers to
+// those output columns.
 func (b *binder) resolveNamesInQuery(q *query, s *scope, parsed *sqltree.Query) {
 	s = scopeWithCTEs(s, parsed)
 	if parsed.Select != nil {
@@ -110,7 +110,7 @@ func (b *binder) resolveNamesInQuery(q *query, s *scope, parsed *sqltree.Query) 
 }
 
 func scopeWithCTEs(s *scope, parsed *sqltree.Query) *scope {
-	if parsed.Recursive { // each CTE can reference all of them
+	if parsed.Recursive { // under WITH RECURSIVE, all CTEs can reference each other
 		s = &scope{parent: s}
 	}
 	for i := range parsed.With {
@@ -267,10 +267,10 @@ func asOrdinalReference(output int, entry []sqltree.Token) expr {
 	return append(expr{keywordNode(strconv.Itoa(output + 1))}, unresolvedExpr(entry[1:])...)
 }
 
-// bindExprList resolves the names in the entries of GROUP BY, ORDER BY or DISTINCT ON. It returns
-// two lists, which differ only for an entry that refers to the select list. The first list, for
-// generated SQL, has the column's number. The second has the column's expression. For
-// `SELECT a + b AS n ... ORDER BY n`, the first list has 1, and the second has a + b.
+// bindExprList resolves the names in the entries of GROUP BY, ORDER BY or DISTINCT ON. The two
+// results differ only for an entry that refers to the select list. For
+// `SELECT a + b AS n ... ORDER BY n`, written holds the column number 1, for use in generated SQL,
+// and values holds the expression a + b.
 func (b *blockBinder) bindExprList(entries [][]sqltree.Token, inputs []field) (written, values []expr) {
 	for _, entry := range entries {
 		if at := b.findSelectListPosition(b.names, inputs, entry); at >= 0 {
@@ -280,7 +280,7 @@ func (b *blockBinder) bindExprList(entries [][]sqltree.Token, inputs []field) (w
 		}
 		e := b.bindExpr(b.scope, entry)
 		if len(entry) == 1 && len(entry[0].Path) == 1 && inputs == nil && slices.Contains(b.names, "") {
-			e = opaquePlaceholderFor(e) // may be the name that the server generated for an output
+			e = opaquePlaceholderFor(e) // may name an output column that has no alias
 		}
 		written, values = append(written, e), append(values, e)
 	}

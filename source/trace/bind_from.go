@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// bindFrom adds an entry of a FROM clause to a block, and returns the names that the entry defines.
-// earlier holds the names that LATERAL can see.
+// bindFrom adds an entry of a FROM clause to a SELECT, and returns the names that the entry
+// defines. earlier holds the names from preceding entries, which a LATERAL subquery can reference.
 func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *sqltree.From) namespace {
 	if b.failed() {
 		return namespace{}
@@ -128,8 +128,9 @@ func (b *binder) expandCTE(it *fromItem, c *cte) []field {
 	return renameFields(outputFields(it, it.query.names), c.Columns)
 }
 
-// bindJoin adds a join to a block. A RIGHT JOIN becomes a LEFT JOIN. A FULL JOIN, and a nullable
-// side that is itself a join, are wrapped in a derived table.
+// bindJoin adds a join to a SELECT's flat list of inner and left joins. A RIGHT JOIN becomes a LEFT
+// JOIN. A FULL JOIN is wrapped in a derived table, and so is a join nested in the nullable side of
+// an outer join.
 func (b *binder) bindJoin(blk *selectBlock, outer *scope, earlier namespace, j *sqltree.Join) namespace {
 	lefts, rights := &selectBlock{}, &selectBlock{}
 	left := b.bindFrom(lefts, outer, earlier, j.Left)
@@ -191,7 +192,8 @@ func (b *binder) wrapInDerivedTable(inner *selectBlock, n namespace) (*selectBlo
 	return &selectBlock{items: []*fromItem{it}}, exposed
 }
 
-// bindUsing returns the namespace of a join, and the terms that its USING or NATURAL implies.
+// bindUsing returns the names that a join defines, and the conditions that its USING or NATURAL
+// implies.
 func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespace, on []expr) {
 	all, names := left.concat(right), j.Using
 	listed := func(f field) bool { return b.hasColumn(names, f.name) }

@@ -70,8 +70,8 @@ func (b *binder) describeFunction(name *sqltree.Token) Function {
 	return f
 }
 
-// isImpureFunctionBody reports whether a function body may read anything but its arguments. It does
-// not stop at the first such read, because the source of every called function goes into the hash
+// isImpureFunctionBody reports whether a function body may read anything but its arguments. It
+// always scans the whole body, because the source of every called function must go into the hash
 // that detects changes to the query's definition.
 func (b *binder) isImpureFunctionBody(tokens []sqltree.Token, called *sqltree.Token) bool {
 	found := false

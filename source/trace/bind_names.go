@@ -27,7 +27,7 @@ type namespace struct {
 	fields []field // for unqualified names; a USING column appears once
 }
 
-// tableName is the target of a qualifier, such as t in t.x.
+// tableName is the table, subquery or join that a qualifier refers to, such as t in t.x.
 type tableName struct {
 	alias  string
 	schema string // of a table or a view
@@ -242,7 +242,7 @@ func (b *binder) tableHasColumn(s *scope, row, name *sqltree.Token) bool {
 
 // isMySQLZeroDateAsNullColumn reports whether an expression is a MySQL date column declared NOT
 // NULL. For such a column, IS NULL matches the date 0000-00-00, but only in some clauses of a
-// query. So an IS NULL test of the column could change its meaning if copied into generated SQL.
+// query. Copying that test into generated SQL could therefore change its meaning.
 func (e expr) isMySQLZeroDateAsNullColumn() bool {
 	c := e.columnInfo()
 	return c != nil && c.ZeroIsNull
@@ -301,9 +301,8 @@ func (b *binder) resolveName(s *scope, n node, noColumnAllowed bool, previousTok
 		}
 	case n.Is("between", "symmetric", "end", "by", "partition", "xor", "ilike", "similar", "regexp", "rlike", "interval", "binary", "array") &&
 		!b.isKnownColumn(s, n.Path[0]):
-		// BETWEEN, END and the like stay keywords, even next to a table function whose columns are
-		// unknown. If they were taken for its columns, a condition would be split at the wrong AND,
-		// such as the one in `x BETWEEN 1 AND 2`.
+		// Treat these words as keywords, even if a table function with unknown columns is in scope.
+		// Mistaking BETWEEN for a column would split `x BETWEEN 1 AND 2` into two conditions.
 	default:
 		value = b.resolveUnqualified(s, n.Path[0])
 	}

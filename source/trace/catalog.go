@@ -13,7 +13,7 @@ import (
 type Catalog interface {
 	// Relation returns the table or view that a name in a query refers to, or nil if there is none.
 	Relation(ctx context.Context, path []string) (*Relation, error)
-	// Function returns the combined description of all functions or operators with a name, or the
+	// Function describes all overloads of the named function or operator together. It returns the
 	// zero Function if there is none.
 	Function(ctx context.Context, name *sqltree.Token) (Function, error)
 	// Explain returns the server's plan for l, a query that finds the documents affected by changed
@@ -58,15 +58,15 @@ type Relation struct {
 	// differently from the View field. It goes into the hash that detects a changed view. If it is
 	// empty, the View field is hashed instead.
 	Definition string
-	// Unlogged is the kind of relation, such as "a materialized view", if its changes are missing
-	// from the WAL or binlog.
+	// Unlogged is set if the relation's changes are missing from the WAL or binlog. It describes
+	// the kind of relation, such as "a materialized view".
 	Unlogged    string
 	Partitioned bool
 	Children    []*Relation // all tables that inherit from it
 	Cascades    []Cascade
 	Indexes     [][]string // the columns of each index; "" for an expression
-	// Identity lists the columns whose old values are in the WAL or binlog, unless WholeRow is set.
-	// IdentityFix tells the user how to make the server log whole old rows.
+	// Identity lists the columns whose old values are in the WAL or binlog. If WholeRow is set, all
+	// old values are. IdentityFix tells the user how to make the server log whole old rows.
 	Identity    []string
 	WholeRow    bool
 	IdentityFix string

@@ -37,7 +37,8 @@ func parenthesize(e expr) node {
 	return node{Token: sqltree.Token{Kind: sqltree.Group, Text: "(", Space: true}, inner: e}
 }
 
-// parenthesizeUnlessColumn returns an expression as one node.
+// parenthesizeUnlessColumn turns an expression into a single node, by adding parentheses unless it
+// is a column reference.
 func parenthesizeUnlessColumn(e expr) node {
 	if len(e) == 1 && e[0].ref.item != nil {
 		return e[0]
@@ -206,8 +207,8 @@ func (e expr) split(word string) (parts []expr) {
 	return append(parts, e[from:])
 }
 
-// splitConjuncts splits a condition into terms that are all true exactly if the condition is. An
-// equality of rows becomes one term per field.
+// splitConjuncts splits a condition at its top-level ANDs. It also splits a row comparison such as
+// `(a, b) = (c, d)` into one equality per field.
 func (e expr) splitConjuncts() (all []expr) {
 	if e = e.stripParens(); len(e) == 0 {
 		return nil
@@ -301,8 +302,8 @@ func (e expr) leftOperandOfIn(subqueryAt int) (left expr, isWholeExpr bool) {
 	return left, !negated && from == 0 && subqueryAt == len(e)-1
 }
 
-// asSemiJoin recognizes a term that is true only if a subquery returns a row: EXISTS, IN or `=
-// (subquery)`. It returns the subquery, and the values that the row's outputs must equal.
+// asSemiJoin recognizes a condition that is true only if a subquery returns a row: EXISTS, IN or
+// `= (subquery)`. It returns the subquery, and the values that the row's columns must equal.
 func (e expr) asSemiJoin() (sub *fromItem, equals []expr) {
 	e = e.stripParens()
 	last := len(e) - 1

@@ -87,8 +87,9 @@ func comparesText(term expr) bool {
 	return ok && text(left) && text(right)
 }
 
-// buildLookupForTable builds the query that finds the documents affected by changes to table, which
-// is the FROM item's own table or inherits from it. It returns nil if no such query can be built.
+// buildLookupForTable builds the query that finds the documents affected by changes to table, or
+// returns nil if that is impossible. table is the FROM item's table or one of its inheritance
+// children.
 func (a *analysis) buildLookupForTable(it *fromItem, table *Relation) *lookup {
 	whole := a.buildAffectedDocumentsQuery(it, func(string) bool { return true })
 	hasOld := func(name string) bool { return table.WholeRow || slices.Contains(table.Identity, name) }
@@ -195,9 +196,9 @@ func hasSameTextFormatAsKey(c, key *Column) bool {
 }
 
 // columnsEqualToDocumentKey finds the columns of the changed rows that hold the document key, as
-// reviews.product_id does in `reviews.product_id = products.id`. It returns one column for each key
-// column. Every one of the joins in paths must equate the two, and isCompatible must accept them.
-// The result is nil if a key column has no such match.
+// reviews.product_id does in `reviews.product_id = products.id`. For each key column, it returns a
+// column that all joins in paths equate with the key column, and that isCompatible accepts. The
+// result is nil if a key column has no such match.
 func (a *analysis) columnsEqualToDocumentKey(paths []*joinPath, isCompatible func(c, key *Column) bool) []int {
 	var columns []int
 	for _, key := range a.keys {
@@ -235,8 +236,8 @@ func (p *joinPath) columnsEqualTo(start columnRef) []columnRef {
 	return class
 }
 
-// rowAffectsOnlyItsOwnDocument reports whether each row that a FROM item reads affects only the
-// document that has the row's own key.
+// rowAffectsOnlyItsOwnDocument reports whether a FROM item reads the store's main table, and each
+// of its rows affects only the document with the same key.
 func (a *analysis) rowAffectsOnlyItsOwnDocument(it *fromItem, table *Relation) bool {
 	if table.Name != a.key.relation.Name || it.walk != nil {
 		return false

@@ -23,7 +23,7 @@ type query struct {
 	freeDone bool
 }
 
-// selectBlock is one SELECT. Its items are a flat list of inner and left joins: see
+// selectBlock is one SELECT. Its FROM clause is flattened into a list of inner and left joins: see
 // binder.bindJoin.
 type selectBlock struct {
 	items   []*fromItem
@@ -33,8 +33,8 @@ type selectBlock struct {
 	tail    expr // the clauses after WHERE
 
 	// partitions holds the expression lists of GROUP BY, DISTINCT ON and each window's PARTITION
-	// BY. Rows affect each other only if they agree on one of these lists. An empty list means that
-	// all rows affect each other, as under LIMIT.
+	// BY. Two input rows can affect each other's result only if they have equal values for one of
+	// these lists. An empty list means that all rows can, as under LIMIT.
 	partitions [][]expr
 	distinct   bool
 	// synthetic is set if the block can return a row that corresponds to no input row, as ROLLUP or
@@ -126,7 +126,7 @@ func (it *fromItem) subqueryOrFunctionExpr() expr {
 	return it.call
 }
 
-// outerColumnRefs returns the references of a query to items outside of it.
+// outerColumnRefs returns a subquery's references to columns of the enclosing queries.
 func (q *query) outerColumnRefs() []columnRef {
 	if !q.freeDone {
 		own := map[*fromItem]bool{}

@@ -8,8 +8,8 @@ const (
 	// maxPaths limits the number of SELECTs in one query that finds the documents affected by a
 	// change.
 	maxPaths = 16
-	// maxInlined is the maximum number of operands of a set operation, such as UNION, that is
-	// rewritten as joins. Each operand needs a separate SELECT.
+	// maxInlined is the maximum number of branches in a UNION or other set operation that is
+	// flattened into joins. Each branch needs a separate SELECT.
 	maxInlined = 4
 )
 
@@ -26,7 +26,7 @@ type joinPath struct {
 	// inlinedOutputs maps each subquery that was replaced by its tables to the subquery's select
 	// list.
 	inlinedOutputs map[*fromItem][]expr
-	borrowed       map[*fromItem]bool // the items of the inlined tables
+	borrowed       map[*fromItem]bool // the FROM items of inlined subqueries
 	// deferredConditions holds the WHERE conditions of the inlined subqueries. Such a condition is
 	// added to this joinPath only after one of the tables that it references has been added.
 	deferredConditions []expr
@@ -73,8 +73,8 @@ func findJoinPathsToDocumentKey(changed, key *fromItem, available func(expr, int
 	return all
 }
 
-// nextUnionBranchCombination returns the next way to choose one operand from each flattened set
-// operation, such as UNION, or nil after the last one.
+// nextUnionBranchCombination enumerates the ways to choose one branch from each inlined UNION or
+// other set operation. It returns the combination after p.choices, or nil after the last one.
 func (p *joinPath) nextUnionBranchCombination() []int {
 	for i, options := range slices.Backward(p.options) {
 		if p.choices[i]+1 < options {
@@ -239,9 +239,9 @@ func (p *joinPath) inlineSubquery(sub *fromItem, equals []expr) bool {
 	return true
 }
 
-// flattenSubqueryIntoJoin flattens a subquery, or one operand of its set operation, into the join:
-// it adds the SELECT's conditions and returns its outputs. It returns nil if the subquery must be
-// copied unchanged.
+// flattenSubqueryIntoJoin merges a subquery's tables and WHERE conditions into the join, and
+// returns the subquery's select list. For a UNION or other set operation, it merges only the branch
+// that p.choices selects. It returns nil if the subquery cannot be flattened.
 func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRejectsNull bool) []expr {
 	blocks := q.blocks()
 	if q.recursion != nil || len(blocks) > maxInlined ||

@@ -4,9 +4,8 @@ import (
 	"slices"
 )
 
-// placement is a FROM item's position in the join order: the order in which the planner assumes
-// that nested loops read the tables. The item's guards are the conditions that its rows must
-// satisfy to affect a document.
+// placement is a FROM item's position in the join order, with the conditions chosen for it. The
+// analysis models the query as nested loops that read the tables in this order.
 //
 // The examples in plan.go and plan_pushdown.go come from ruleCases in rules_test.go, which runs
 // them on real servers. In each, r is the store's main table, and r.id is the document key.
@@ -26,9 +25,9 @@ type conditionScope struct {
 	// Either they come later in the join order, or the clause does not see their real values, as
 	// after ROLLUP.
 	excludedItems []*fromItem
-	// neverNullExtended lists the left-joined tables whose ON condition is being planned. ON is
+	// neverNullExtended lists the left-joined tables whose ON clause is being planned. ON is
 	// evaluated before the join adds its rows of NULLs, so subqueries in ON see only real rows of
-	// the table.
+	// these tables.
 	neverNullExtended []*fromItem
 }
 
@@ -53,9 +52,9 @@ type planner struct {
 
 func isJoinedToDocumentKey(it *fromItem) bool { return it.linked }
 
-// appendToJoinOrder appends a FROM item to the join order. The item counts as joined to the
-// document key if its conditions or its subquery reference an item that is. Otherwise its changed
-// rows cannot be mapped to documents, as with table a in this query:
+// appendToJoinOrder appends a FROM item to the join order. It marks the item as joined to the
+// document key if its conditions or its subquery reference another item with that mark. Without the
+// mark, the item's changed rows cannot be mapped to documents, as for table `a` here:
 //
 //	SELECT r.id, (SELECT max(x) FROM a) AS top FROM r
 func (p *planner) appendToJoinOrder(it *fromItem, conditions []expr, v conditionScope) {
@@ -64,8 +63,8 @@ func (p *planner) appendToJoinOrder(it *fromItem, conditions []expr, v condition
 	it.linked = it.linked || it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(conditions, func(g expr) bool { return g.referencesAny(isJoinedToDocumentKey) })
 }
 
-// planItemAfterItsSubqueries appends to the join order first the tables in a FROM item's
-// subqueries, and then the item itself.
+// planItemAfterItsSubqueries appends the tables in a FROM item's subqueries to the join order,
+// followed by the item itself.
 func (p *planner) planItemAfterItsSubqueries(it *fromItem, conditions []expr, v conditionScope) {
 	p.addSubqueriesToJoinOrder(it.call, false, v)
 	if it.query != nil {
@@ -135,8 +134,8 @@ func newConjuncts(exprs []expr, subqueriesPlanned bool) (terms []*term) {
 	return terms
 }
 
-// rejectsNull reports whether a term cannot be true when an outer join fills an item's columns with
-// NULLs. It recognizes only an equality on one of these columns.
+// rejectsNull reports whether a condition can never be true if an outer join fills the FROM item's
+// columns with NULLs. It recognizes only an equality on one of these columns.
 func (e expr) rejectsNull(it *fromItem) (rejects bool) {
 	e.forEachSideOfEquality(func(side, _ expr) {
 		r, ok := side.asColumnRef()
@@ -161,8 +160,8 @@ func (p *selectPlanner) planConditionSubqueries(terms []*term, v conditionScope)
 // document, if the item comes next in the join order.
 //
 // A condition applies only to the last of its tables in the join order. Below, `b.y = a.z` applies
-// to table b, but not to table a. If it applied to both and both rows were deleted, the search for
-// each row's documents would need the other row, and would find nothing:
+// to table `b`, but not to table `a`. Otherwise, if matching rows were deleted from both tables,
+// the lookup for each row would join to the other deleted row, and find no documents:
 //
 //	SELECT r.id FROM r JOIN a ON a.y = r.x JOIN b ON b.x = r.id AND b.y = a.z
 //
@@ -171,8 +170,9 @@ func (p *selectPlanner) planConditionSubqueries(terms []*term, v conditionScope)
 //
 //	SELECT r.id, a.y FROM r JOIN a ON a.id = r.x LEFT JOIN b ON b.id = a.y AND a.z = r.z
 //
-// WHERE never applies to the nullable side, because a row that fails WHERE has still replaced the
-// null-extended row. Below, a new row of table a fails `a.id IS NULL`, and so removes the document:
+// WHERE never applies to the nullable side of a left join, because even a row that fails WHERE
+// keeps the join from producing its row of NULLs. Below, inserting a row into table `a` removes the
+// document, although that row fails `a.id IS NULL`:
 //
 //	SELECT r.id FROM r LEFT JOIN a ON a.x = r.y WHERE a.id IS NULL
 func (p *selectPlanner) applicableConditions(it *fromItem) (terms []*term) {
@@ -264,9 +264,10 @@ func (p *selectPlanner) rankAsNextInJoinOrder(it *fromItem) int {
 //	  WHERE NOT EXISTS (SELECT 1 FROM b WHERE b.y = a.id AND b.x = r.id)) AS n
 //	FROM r
 //
-// A subquery in the ON clause of a left join comes right after the item. It is joined even to the
-// item's rows that its own condition rejects. In this query, inserting into `b` can make a row of
-// `a` fail ON. The affected document is found by joining from `b` to that rejected row to `r`:
+// A subquery in the ON clause of a left join comes right after the item, and is joined to the
+// item's rows even if they fail the subquery's condition. In this query, inserting into `b` can
+// make a row of `a` fail ON. The affected document is found by joining from `b` through that row to
+// `r`:
 //
 //	SELECT r.id, a.z FROM r LEFT JOIN a
 //	  ON a.x = r.id AND NOT EXISTS (SELECT 1 FROM b WHERE b.x = coalesce(a.y, 0))
@@ -366,7 +367,8 @@ func conditionForInSubquery(output, value expr, nullCountsAsFalse bool) expr {
 	return joinExprs(cases, "or")
 }
 
-// planSelectListSubqueries plans the subqueries in the select list and in the clauses after WHERE.
+// planSelectListSubqueries adds to the join order the tables of the subqueries in the select list
+// and in the clauses after WHERE.
 //
 // A change to a subquery's table is normally mapped to documents by joining it to the tables in the
 // SELECT's FROM clause. That fails if the SELECT can return a row that comes from no input row. In

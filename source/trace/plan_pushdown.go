@@ -45,8 +45,8 @@ func (p *planner) addQueryToJoinOrder(q *query, subquery *fromItem, outerConditi
 	p.addSubqueriesToJoinOrder(q.tail, false, v)
 }
 
-// referencesColumn reports whether an expression references certain columns of a FROM item: those
-// for which matches returns true.
+// referencesColumn reports whether an expression references a column of the FROM item for which
+// matches returns true.
 func (e expr) referencesColumn(it *fromItem, matches func(column int) bool) bool {
 	return slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool { return r.item == it && matches(r.column) })
 }
@@ -168,8 +168,8 @@ func (p *planner) joinOnGroupingColumns(b *selectBlock, subquery *fromItem, oute
 	first := b.rebind()
 	theirs := first.commonGroupingExprs()
 	if len(theirs) != len(common) || len(first.outputs) != len(b.outputs) {
-		// b.rebind() copies the SELECT by analyzing its SQL again. That has failed, and the copy is
-		// incomplete, so the original tables cannot be joined to it.
+		// b.rebind failed to analyze the SELECT's SQL again, so the copy is incomplete and cannot
+		// be joined to the original tables.
 		return nil
 	}
 	first.partitions = nil

@@ -2,12 +2,11 @@ package trace
 
 import "slices"
 
-// recursiveWalk describes how to find the documents that a changed row affects through a recursive
-// CTE. The search collects values from the table that the CTE traverses. It starts with the changed
-// row's value in column `from`. It then repeatedly finds the rows whose column `to` holds a
-// collected value, and collects their `from`. For example, from = parent_id and to = id collects
-// all ancestors in a tree. Each collected value is then mapped to documents as if the changed row
-// had that value in column `from`.
+// recursiveWalk describes how to follow a recursive CTE from a changed row to the affected
+// documents. It starts with the changed row's value in column `from`, finds the rows that have this
+// value in column `to`, and repeats with their `from`. For example, from = parent_id and to = id
+// visits all ancestors in a tree. Each visited value is then mapped to documents as if the changed
+// row had that value in column `from`.
 type recursiveWalk struct {
 	queryItem *fromItem // the FROM item in the user's query that reads the table
 	from, to  int
@@ -33,8 +32,8 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 		return
 	}
 	anchor, recursive := q.operands[0].block, q.operands[1].block
-	// A condition on an output that each iteration copies unchanged also applies to the anchor, the
-	// CTE's non-recursive SELECT.
+	// Push an outer condition down into the CTE's non-recursive SELECT (the anchor) only if each
+	// iteration copies the condition's columns unchanged.
 	carried := slices.DeleteFunc(slices.Clone(outerConditions), func(g expr) bool {
 		return g.referencesColumn(subquery, func(at int) bool {
 			return !recursive.outputs[at].equals(columnExpr(columnRef{item: q.recursion, column: at}))

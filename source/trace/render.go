@@ -273,8 +273,8 @@ func (p *sqlPrinter) printOneSelectPerOrBranch(documentKey []expr, maxSelects in
 	return all
 }
 
-// impliedGINIndexConditions returns `array @> ARRAY[element]` for a term that implies it. Only
-// that form can use a GIN index.
+// impliedGINIndexConditions returns `array @> ARRAY[element]` for a condition such as
+// `element = ANY (array)`. Only the @> form can use a GIN index.
 func (p *sqlPrinter) impliedGINIndexConditions(term expr) (implied []expr) {
 	if array, element, ok := p.path.asArrayMembership(term); ok {
 		list := node{Token: sqltree.Token{Kind: sqltree.Group, Text: "["}, inner: element}

@@ -14,11 +14,10 @@ func (a *analysis) readsTableInheritingFromMain(it *fromItem) bool {
 	})
 }
 
-// addLookupsForInheritingTables handles the tables that inherit from the store's main table. A row
-// of such a child table has its own document, but its changes are not published on the main table's
-// topic. So each child table that the query reads gets a source.Lookup that takes the document key
-// from the changed row itself, which also works for a deleted row. The result is whether the query
-// reads any child table.
+// addLookupsForInheritingTables handles the child tables that inherit from the store's main table,
+// and reports whether the query reads any. A child row has its own document, but its changes are
+// not published on the main table's topic. So each child table that the query reads gets a
+// source.Lookup that takes the document key from the changed row itself, even a deleted one.
 func (a *analysis) addLookupsForInheritingTables(key []string) bool {
 	root := a.key.relation
 	if root == nil || !slices.ContainsFunc(root.Children, func(child *Relation) bool { return a.tables[child.Name] != nil }) {

@@ -49,7 +49,7 @@ type Input struct {
 	Table   string // the store's main table (one row per document), as the source names it
 	Key     []string
 	SQL     string
-	Plan    []Access // of the statement that loads documents
+	Plan    []Access // the EXPLAIN plan of the statement that loads documents
 }
 
 // analysis holds the state of one call to Analyze.
@@ -63,8 +63,8 @@ type analysis struct {
 	tables map[string]*source.Dependency
 }
 
-// Analyze returns the tables that a query depends on, and for each the way to find the documents
-// that a changed row affects. It fails only if a call to the catalog fails.
+// Analyze returns the tables that a query depends on. For each table, it describes how to find the
+// documents that a changed row affects. It fails only if a call to the catalog fails.
 func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, error) {
 	a := &analysis{tables: map[string]*source.Dependency{}, binder: &binder{
 		Dialect: in.Dialect, relations: map[string]*Relation{}, functions: map[string]Function{},
