@@ -8,16 +8,16 @@ import (
 const minArenaBytes = 64 << 10
 
 // Batch is a sequence of changes in commit order. If Pos is set, the stream may be reopened at Pos
-// once these changes, and all before them, are durable elsewhere. Pos is the end of the last
-// complete transaction in this batch, or of an earlier one while the server itself could still lose
-// the later ones. The batch may also contain changes after Pos, from an incomplete transaction. A
-// batch without changes advances Pos past WAL or binlog that holds no captured changes.
+// once this batch and all earlier ones are stored durably. Pos is the end of the batch's last
+// complete transaction, or of an earlier one if the server could still lose the later ones. Changes
+// of an incomplete transaction may follow Pos. An empty batch advances Pos past WAL or binlog that
+// holds no captured changes.
 //
 // A Batch keeps its memory across Reset, so that reading does not allocate per row. The zero Batch
 // is ready to use.
 type Batch struct {
 	Changes []Change
-	Altered []Alteration // at most one per captured table, the first; Pos covers them like Changes
+	Altered []Alteration // only the first for each captured table; Pos applies to these too
 	Pos     Position
 	Behind  int64 // bytes of WAL or binlog known to follow this batch; 0 when caught up
 
@@ -26,8 +26,7 @@ type Batch struct {
 	size   int
 }
 
-// Reset empties the batch and keeps its memory. Its earlier changes are no longer
-// valid.
+// Reset empties the batch and keeps its memory. Its earlier changes are no longer valid.
 func (b *Batch) Reset() {
 	clear(b.Changes) // drops references to tables of older schemas
 	b.Changes, b.Altered = b.Changes[:0], b.Altered[:0]
@@ -71,7 +70,7 @@ const (
 )
 
 const (
-	gatherBehind  = 64 << 10 // the minimum lag, in bytes, at which a stream gathers
+	gatherBehind  = 64 << 10 // minimum lag, in bytes, at which a stream waits for more changes
 	gatherChanges = 4096
 	gatherFor     = 5 * time.Millisecond
 )
@@ -98,6 +97,5 @@ func (g *BatchLinger) IsBatchReady(b *Batch, now time.Time) bool {
 // IsWaiting reports whether the batch contains changes and waits for more.
 func (g *BatchLinger) IsWaiting() bool { return !g.until.IsZero() }
 
-// Deadline returns when the stream stops waiting for more changes and returns the batch. It is the
-// zero time if the stream is not waiting for more.
+// Deadline returns when the stream stops waiting for more changes, or zero if it is not waiting.
 func (g *BatchLinger) Deadline() time.Time { return g.until }

@@ -23,7 +23,8 @@ type CatalogPoller interface {
 	LastCatalogPollTime() time.Time
 }
 
-// EarlyLoader is a Source whose Documents.AwaitVisible can return just before a commit is visible.
+// EarlyLoader is a Source whose Documents.AwaitVisible can return just before a commit is visible,
+// so that a document may be loaded too early.
 type EarlyLoader interface {
 	// MayLoadBeforeVisible reports whether AwaitVisible is unreliable on the server that checkpoint
 	// was read from. If so, a query that runs after AwaitVisible can still miss the commit. An

@@ -35,8 +35,7 @@ func ChooseColumnsToDecode(s Selector, table string, logDefinition Definition, c
 	added := withoutNames(now.Columns, logDefinition.Columns)
 	wanted, unfit := s.WantedColumns(table, slices.Concat(logDefinition.Columns, added), logDefinition.PrimaryKey)
 	if unfit != nil {
-		// If the rule does not fit the current table either, return that error, because the user
-		// has to correct the rule for the current table.
+		// Prefer the error for the current definition, because the user must make the rule fit it.
 		if _, unfit = s.WantedColumns(table, now.Columns, now.PrimaryKey); unfit != nil && len(now.Columns) > 0 {
 			err = unfit
 		}
@@ -50,8 +49,7 @@ func ChooseColumnsToDecode(s Selector, table string, logDefinition Definition, c
 	return wanted, logDefinition.PrimaryKey, nil
 }
 
-// keyColumnAddedLaterFault returns the Fault for rows that were written before a key column was
-// added.
+// keyColumnAddedLaterFault returns the Fault for rows written before a key column was added.
 func keyColumnAddedLaterFault(table, column string, logged, now Definition) *kafkasync.Fault {
 	fix := "remove key: and payload: from the rule for " + table + " until the pipeline has published these older changes; " +
 		"their messages will identify each row by the table's previous primary key: " + strings.Join(logged.PrimaryKey, ", ")

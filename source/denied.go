@@ -1,14 +1,13 @@
 package source
 
-// DeniedError is in the chain of the Fault for a query that the database user lacks the privileges
-// to run. That Fault's suggested remedy grants all missing privileges.
+// DeniedError means that the database user lacks the privileges to run a query. It is wrapped in a
+// Fault whose suggested fix grants all missing privileges.
 type DeniedError struct {
 	// Tables lists the tables that the query reads. The list may be incomplete.
 	Tables []string
-	// Trace describes the tables and columns that the query depends on. It is derived from the
-	// database catalog alone, and is nil if the user may not even read the catalog. A Trace also
-	// holds generated SQL statements, which in this case the server has not validated. So use it
-	// only to give advice, never to sync a store.
+	// Trace holds the query's dependencies, derived from the catalog alone. It is nil if the user
+	// may not read the catalog. The server has not validated the SQL in this Trace, so use it only
+	// for advice, never to sync a store.
 	Trace *Trace
 	Err   error
 }

@@ -61,12 +61,12 @@ type Commit struct {
 type Query struct {
 	Table string // as the source names it: "public.products"
 	SQL   string // "": the document is the row itself
-	// Exact makes each field NULL, or Text in the Postgres input format of ResultColumn.SQLType.
-	// The usual JSON forms lose values such as NaN, and the bounds of an array.
+	// Exact requests lossless values: each field is NULL, or Text in the Postgres input format of
+	// ResultColumn.SQLType. The default JSON forms lose NaN and array bounds, for example.
 	Exact bool
 }
 
-// QueryError is in the chain of the Fault for a mistake in a query.
+// QueryError is a mistake in a user's query. It is wrapped in a Fault.
 type QueryError struct {
 	Line, Column int // 1-based, within Query.SQL; 0 if unknown
 	Err          error
@@ -93,10 +93,9 @@ type Loader interface {
 	NewDocumentReader(q Query) Documents
 	// ResultColumns returns the names and types of the columns that a query returns.
 	ResultColumns(ctx context.Context, q Query) ([]ResultColumn, error)
-	// DiffSessionFromDefaults returns the session settings, such as the time zone, that have
-	// another value on the Loader's connections than in an ordinary client such as psql. It loads
-	// the documents of the given keys to find out whether each difference changes the query's
-	// result.
+	// DiffSessionFromDefaults returns the session settings, such as the time zone, that differ
+	// between the Loader's connections and an ordinary client such as psql. It loads the documents
+	// of keys to test whether each difference changes the query's result.
 	DiffSessionFromDefaults(ctx context.Context, q Query, keys []string) ([]SessionDifference, error)
 	// Close closes the connections.
 	Close(ctx context.Context)

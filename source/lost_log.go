@@ -5,9 +5,8 @@ import "errors"
 // LostError reports that WAL or binlog which the pipeline still needs is permanently unreadable.
 type LostError struct {
 	Err error // the Fault
-	// After is the position at which reading can resume after the unreadable part. It is "" if the
-	// server has lost everything from the pipeline's position on; then call
-	// Repairable.RecoverFromLogLoss.
+	// After is the position at which reading can resume after the unreadable part. If it is "",
+	// everything from the pipeline's position on is lost: call Repairable.RecoverFromLogLoss.
 	After Position
 	// Overflow is set if the server retained so much WAL for the pipeline that its disk was at
 	// risk. Creating a new slot immediately could fill the disk again.

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Memory is the state that the cluster stores for a source besides its position, and the lease
-// under which the source runs. A write returns once a quorum has stored it, and fails if the lease
-// has been granted to another run.
+// Memory gives a source access to its state in Raft (other than its position) and to the pipeline's
+// lease. A write returns once a quorum has stored it, and fails if the lease has since been granted
+// to another run of the pipeline.
 type Memory interface {
 	SetupRecord
 	Register
@@ -56,21 +56,21 @@ type Register interface {
 type Lease interface {
 	// ClusterID returns the cluster's id.
 	ClusterID() string
-	// LeaseEpoch returns the number of this grant of the pipeline's lease.
+	// LeaseEpoch returns the lease's epoch, which increases each time the lease is granted.
 	LeaseEpoch() uint64
 	// VerifyLease asks a Raft quorum whether this node may still run the pipeline. A nil result
 	// means that, at the time of the call, the pipeline's lease had not been granted again.
 	VerifyLease(ctx context.Context) error
 }
 
-// Coverage states that every change of a table is published, from a position on.
+// Coverage is an entry in the list of captured tables. It states that every change of the table is
+// published, starting at the position Since.
 type Coverage struct {
 	Table string // as the source names it: "public.products"
 	// ID distinguishes the table from another table of the same name. It also changes if publishing
 	// of the table is interrupted. Only the source interprets it.
 	ID string
-	// Since is the position at which capture of the table began; "": at the pipeline's first
-	// position.
+	// Since is the position at which capture of the table began; "" for the pipeline's start.
 	Since Position
 	// Until is the position at which capture of the table was interrupted; "" if it was not. When
 	// capture resumes, the changes in between are a Gap.
@@ -84,10 +84,9 @@ const droppedID = "dropped@"
 // WithTableDropped marks a table as dropped, for the list of captured tables. until is a position
 // at which the table no longer existed.
 //
-// The table stays in the list because consumers may still hold its rows. If a table with the same
-// name is created later, the entry causes a Gap for it even if it is empty, so that a backfill
-// replaces the old rows. Earlier releases do not know the mark. They take the entry for a table
-// whose capture is interrupted, which also causes that Gap.
+// The table stays in the list because consumers may still hold its rows. If a table of the same
+// name is created later, even an empty one, the entry causes a Gap, so that a backfill replaces the
+// old rows. Earlier releases read the entry as an interrupted capture, with the same effect.
 func (c Coverage) WithTableDropped(droppedAt time.Time, until Position) Coverage {
 	if _, dropped := c.DroppedAt(); !dropped {
 		c.ID, c.Until = fmt.Sprintf("%s%d %s", droppedID, droppedAt.Unix(), c.ID), until
@@ -145,8 +144,7 @@ const Recreated = "the table was dropped and created again"
 type Gap struct {
 	Table string
 	From  Position // "": the table's beginning
-	// position at which the missed changes were detected; distinguishes this gap from a later gap
-	// of the same table
+	// To is the position at which the gap was detected. It distinguishes gaps of the same table.
 	To    Position
 	Cause string // text for an operator
 }

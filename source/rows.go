@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// ErrLocked is in the chain of the Fault for a table that another session keeps locked.
+// ErrLocked means that another session keeps a table locked. It is wrapped in a Fault.
 var ErrLocked = errors.New("the read timed out while waiting for the lock")
 
-// ErrExhausted is in the chain of the Fault for a table whose read exhausts a resource that all
-// sessions of the server share. Each attempt can make the application's statements fail, so retries
-// are far apart.
+// ErrExhausted means that reading a table exhausts a resource that all sessions share. It is
+// wrapped in a Fault. Retries are infrequent, because each can make the application's SQL fail.
 var ErrExhausted = errors.New("reading the table exhausts a shared server resource, " +
 	"so each attempt can make statements in other sessions fail")
 
@@ -42,23 +41,22 @@ type Reader interface {
 
 // EndReader is a Reader that can tell where a table ends now.
 type EndReader interface {
-	// WhereUpToCurrentLastRow returns a condition for Page.Where that matches the table's current
-	// last row and every row before it in page order, but no row after it. It is "" if the table is
-	// empty. shape identifies the table's current key and columns. The condition is invalid for a
-	// page that reports another value in Progress.Shape, because the table was altered in between.
+	// WhereUpToCurrentLastRow returns a condition for Page.Where that excludes the rows after the
+	// table's current last row, or "" if the table is empty. shape identifies the table's key and
+	// columns. If a page's Progress.Shape differs, the table was altered and the condition is void.
 	WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error)
 }
 
 // Page specifies the rows to read.
 type Page struct {
 	Table string // as the source names it: "public.products"
-	// a condition in the database's own SQL, evaluated for each row of the page; "": all rows
+	// Where is an SQL condition that is evaluated for each row of the page; "" matches all rows.
 	Where string
 	// Indexed means that Where matches few rows and can use an index. Only those rows are then read
 	// and counted.
 	Indexed bool
-	// Local means that a user wrote Where, so its timestamps are in the server's time zone, as in
-	// the database's own client. Otherwise they are in UTC.
+	// Local means that timestamps in Where are in the server's time zone instead of UTC. It is set
+	// if a user wrote Where, to match the database's own client.
 	Local bool
 	// Children adds the rows of the tables that inherit from Table, as Postgres does without ONLY.
 	Children bool
@@ -73,8 +71,7 @@ type Progress struct {
 	// Page.Limit if the table ended, or if the page reached MaxBatchBytes first.
 	Read int
 	More bool // the page was cut short at MaxBatchBytes, so the table has more rows
-	// key of the last row that was read, in a form that only the source reads; Page.After if there
-	// is none
+	// Last is an opaque cursor with the key of the last row read, or Page.After if none was read.
 	Last string
 	// Shape is equal for two pages if they were read with the same key and the same columns. If
 	// it changes between two pages, the table has to be read again from the beginning.

@@ -14,9 +14,8 @@ type Selector interface {
 	// columns and its primary key in key order. It fails if a rule names a column that the table
 	// does not have, or if there is no key.
 	WantedColumns(table string, columns, primaryKey []string) ([]string, error)
-	// Key returns the columns of the message key, given the primary key in key order. A source
-	// rejects a table if the WAL or binlog lacks their old values when a row is deleted or its key
-	// changes.
+	// Key returns the columns of the message key, given the primary key in key order. The WAL or
+	// binlog must hold their old values for deletes and key changes, or the table is rejected.
 	Key(table string, primaryKey []string) []string
 }
 
@@ -83,8 +82,8 @@ func ColumnsReadByStores(s Selector, table string, columns []string) []string {
 	return nil
 }
 
-// AppendColumnsReadByStores returns the wanted columns followed by the other columns in the WAL or
-// binlog (logged) that the queries of stores read. optional is how many it has added.
+// AppendColumnsReadByStores appends to wanted the other columns that the queries of stores read, if
+// the WAL or binlog has them (logged). optional is the number of columns appended.
 func AppendColumnsReadByStores(s Selector, table string, wanted, logged []string) (all []string, optional int) {
 	added := withoutNames(ColumnsReadByStores(s, table, logged), wanted)
 	return append(slices.Clip(wanted), added...), len(added)
@@ -123,8 +122,7 @@ const (
 	FormUUID    TextFormat = "uuid"
 )
 
-// FormatsValuesSameAs reports whether equal values have the same text in columns of the forms f and
-// other.
+// FormatsValuesSameAs reports whether equal values have the same text in formats f and other.
 func (f TextFormat) FormatsValuesSameAs(other TextFormat) bool {
 	integer := func(f TextFormat) bool { return f == FormInt || f == FormBigInt }
 	return f != FormUnknown && f == other || integer(f) && integer(other)

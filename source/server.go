@@ -9,12 +9,10 @@ import (
 // the pipeline.
 type Server interface {
 	Repairable
-	// CheckReachable returns nil if the database accepts the kind of connection that a run needs
-	// before ctx ends.
+	// CheckReachable returns nil if a connection like the pipeline's can be opened before ctx ends.
 	CheckReachable(ctx context.Context) error
-	// CheckLogRetained checks that the server still has the WAL or binlog from position at, for a
-	// pipeline that has been paused or stopped since the given time. If not, it returns an error of
-	// class Stop.
+	// CheckLogRetained returns an error of class Stop if the server no longer has the WAL or binlog
+	// from position at. since is when the pipeline was paused or stopped.
 	CheckLogRetained(ctx context.Context, at Position, since time.Time) (RetainedLog, error)
 	// CaptureProblems returns the tables that the config file selects but whose changes may not all
 	// reach Kafka. The map holds the reason for each table name.
@@ -35,10 +33,9 @@ type slots interface {
 	// UnpublishTableSQL returns the statement that stops publishing a table; "" if the database
 	// needs none.
 	UnpublishTableSQL(table string) string
-	// RequireOwnSlot returns an error if the pipeline did not create the configured slot. The
-	// argument at is the pipeline's position, which identifies the server that it has read. The
-	// config file may point to a different server by now, on which another client has a slot of the
-	// same name.
+	// RequireOwnSlot returns an error if the pipeline did not create the configured slot. That can
+	// happen if the config file now points to another server, which has a slot of the same name.
+	// The pipeline's position, at, identifies the server that the pipeline has read.
 	RequireOwnSlot(ctx context.Context, at Position) error
 	// DropOldSlotsSQL returns the statements that drop slots which the pipeline may have used under
 	// an earlier config.

@@ -25,10 +25,9 @@ type Table struct {
 	Columns    []string // the columns of the rows in a Change, in their order
 	Types      []Type   // by index in Columns
 	PrimaryKey []string // in the order of the key; empty if the table has none
-	// LacksOld matters if the config says to republish a parent row when a row of this table
-	// changes, such as the order of an order line. It is set if the WAL or binlog lacks the old
-	// values of the columns that reference the parent. An update may then have moved the row to
-	// another parent although Change.Old is nil.
+	// LacksOld is set if the WAL or binlog lacks the old values of the columns that reference a
+	// parent row, such as an order line's order_id. An update may then have moved the row to
+	// another parent although Change.Old is nil. This matters only for fan-out ("touches").
 	LacksOld bool
 	// Optional is the number of columns at the end of Columns that are decoded only because the
 	// queries of stores read them: see StoreSelector.
@@ -81,8 +80,8 @@ type Change struct {
 	Place     string // the transaction's position; the message header "pos"
 }
 
-// Alteration is DDL that may change the results of a query of a table without producing row events.
-// Only the binlog has DDL; for Postgres, see Trace.Identity.
+// Alteration is DDL on a table that may change query results without producing row events. Only the
+// binlog has DDL; for Postgres, see Trace.Identity.
 type Alteration struct {
 	Table  string
 	Commit Commit
@@ -94,10 +93,9 @@ type Source interface {
 	// captured tables in the Memory, and returns the position at which reading starts. For
 	// Postgres, it creates the publication, then saves the list, then creates the slot.
 	//
-	// It calls Memory.MarkServerSetupStarted before it creates anything. If an object already
-	// exists and an earlier run has made that call, the object is left over from that run and is
-	// adopted. If no earlier run has made that call, the object belongs to another program, and the
-	// error is a Fault of class Stop.
+	// It calls Memory.MarkServerSetupStarted before it creates anything. An object that already
+	// exists is adopted if an earlier run made that call. Otherwise the object belongs to another
+	// program, and the error is a Fault of class Stop.
 	PrepareFirstStart(ctx context.Context, memory Memory) (Position, error)
 	// Open starts reading the WAL or binlog at the given position. The position must come from
 	// PrepareFirstStart or a Batch, and the caller must have stored it durably. Canceling ctx does
@@ -114,11 +112,10 @@ type Source interface {
 // Repairable is a source that can resume after a loss of WAL or binlog, and supports admin commands
 // such as recover. Its methods are called under the pipeline's lease, while no run is active.
 type Repairable interface {
-	// RecoverFromLogLoss makes the server readable again after the WAL or binlog that the pipeline
-	// needs was lost. It is for a LostError that offers no position to skip to (LostError.After).
-	// It returns the position at which reading resumes: the current end of the WAL or binlog, or a
-	// later position. The caller must then record, for every captured table, that the changes since
-	// `from` were missed. Until it has done so, Open fails as before.
+	// RecoverFromLogLoss makes the server readable again after a LostError whose After is "". It
+	// returns the position at which reading resumes: the current end of the WAL or binlog, or
+	// later. The caller must then record a gap (missed changes) since `from` for every captured
+	// table. Until then, Open fails as before.
 	//
 	// `earlier` is the position that the pipeline had a few minutes before `from`. A server whose
 	// history lacks it is rejected, so that a stale standby or a restored copy is not mistaken for

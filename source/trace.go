@@ -44,10 +44,9 @@ type Trace struct {
 	// reveals DDL, which the Postgres WAL does not report. Identity is "" if the source reports DDL
 	// in Batch.Altered instead, or if an earlier release stored this Trace.
 	Identity string `json:"identity,omitempty"`
-	// Earlier holds the values that Identity had before empty partitions were added. Adding an
-	// empty partition changes no document, so a stored hash that is in this list still counts as
-	// current. The first hash omits the most recently created empty partition, the second omits the
-	// last two, and so on.
+	// Earlier holds the values that Identity had before empty partitions were added: without the
+	// newest empty partition, without the newest two, and so on. A stored hash in this list still
+	// counts as current, because an empty partition changes no document.
 	Earlier []string `json:"earlier,omitempty"`
 
 	Key    []string     `json:"key"`    // the key columns of the root table
@@ -72,10 +71,9 @@ type Dependency struct {
 	// uses, or in the expression of a generated column that they use. Only the name is compared, so
 	// an occurrence counts even if it means a column of another table. See WatchedColumns.
 	Mentioned []string `json:"mentioned,omitempty"`
-	// Lookups are the queries that find the documents affected by a changed row of this table.
-	// There is one for each occurrence of the table in the query that could be analyzed. No such
-	// query is needed where each row is itself a document, as in "FROM orders" for documents of
-	// orders.
+	// Lookups are the queries that find the documents affected by a changed row of this table, one
+	// for each analyzable occurrence of the table in the query. An occurrence whose rows are
+	// themselves the documents needs none, as with "FROM orders" for documents of orders.
 	Lookups []Lookup `json:"lookups,omitempty"`
 	// Untraced is "" if the queries in Lookups find every document that a change to this table
 	// affects. Otherwise it holds the reason why they may miss some.
@@ -83,8 +81,7 @@ type Dependency struct {
 	// Unlogged is set if the table's changes do not appear in the WAL or binlog, as for a
 	// materialized view. Such a table has Untraced set, and is named in Trace.Volatile.
 	Unlogged bool `json:"unlogged,omitempty"`
-	// Scanned estimates the rows that are read to load one document, if the plan scans the whole
-	// table; else 0.
+	// Scanned estimates the rows read per document if the plan scans the whole table, else 0.
 	Scanned int64    `json:"scanned,omitempty"`
 	Advice  []Advice `json:"advice,omitempty"`
 }
@@ -130,10 +127,10 @@ type Lookup struct {
 	Equals []string `json:"equals,omitempty"`
 
 	// The fields below define the SQL query that finds the affected documents. They are set even if
-	// the changed row already holds the document's key, so that the query need not run.
+	// Direct makes that query unnecessary.
 	SQL   string   `json:"sql"`
 	Types []string `json:"types"` // the SQL type of each column in Inputs
-	// for a recursive query: the recursive SELECT that walks the tree from the changed rows
+	// Step is the recursive SELECT that walks a tree from the changed rows, for a recursive query.
 	Step       string `json:"step,omitempty"`
 	KeyColumns int    `json:"key_columns"`
 }
@@ -160,9 +157,9 @@ type Advice struct {
 	SQL string `json:"-"` // the statements in Fix; not stored
 }
 
-// ErrLookupFailed means that the server rejects the query for the affected documents, or that this
-// query times out even for few rows. A retry will not help. Instead, all documents must be compared
-// with the store's query, and that query's dependencies must be analyzed again.
+// ErrLookupFailed means that the query for the affected documents is rejected, or times out even
+// for few rows. A retry will not help: the store must be reconciled with its query, and its
+// dependencies analyzed again.
 var ErrLookupFailed = errors.New("the query that finds the affected documents failed")
 
 // Finder runs lookups, the queries that find the documents affected by changed rows, over read-only

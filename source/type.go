@@ -1,7 +1,7 @@
 package source
 
-// Type is the type of a column, in as much detail as a registry schema needs. The zero Type is that
-// of a column that did not exist yet when the row was written.
+// Type is a column's type, in enough detail to build a schema for a schema registry. The zero Type
+// stands for a column that did not exist yet when the row was written.
 type Type struct {
 	Base             Base
 	Precision, Scale int // of TypeDecimal

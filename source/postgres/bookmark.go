@@ -8,8 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// NewCaughtUpCheck implements source.Bookmarker. It writes a heartbeat, because the WAL may end
-// with records that never move a stream's position.
+// NewCaughtUpCheck implements source.Bookmarker. It writes a heartbeat and uses its LSN as the
+// target, because the last records in the WAL may never advance a stream's position.
 func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
 	server, err := parseCheckpoint(checkpoint)
 	if err != nil {
@@ -30,8 +30,7 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 	}, nil
 }
 
-// LastCatalogPollTime implements source.CatalogPoller. It returns when the catalog was last polled
-// for changes to the tables and the publication.
+// LastCatalogPollTime implements source.CatalogPoller.
 func (s *Source) LastCatalogPollTime() time.Time {
 	return *cmp.Or(s.catalogPolledAt.Load(), &time.Time{})
 }

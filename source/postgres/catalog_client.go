@@ -24,7 +24,7 @@ const catalogIdleTimeout = time.Second
 // partitions, and each definition can make the decoder query the catalog.
 type catalogClient struct {
 	conn *pgx.ConnConfig
-	keys *primaryKeyHistory // nil: no key is remembered
+	keys *primaryKeyHistory // may be nil
 
 	mu        sync.Mutex
 	open      *pgx.Conn   // nil: the next query connects

@@ -60,7 +60,7 @@ type checker struct {
 	tables   []table     // all tables in the database
 	captured []table
 	pub      *publication // nil: none
-	slot     *slotState   // nil: none, or one of another plugin or database
+	slot     *slotState   // nil if missing, or if it belongs to another plugin or database
 	// slotConflict is set if a slot with our name belongs to another plugin or database.
 	slotConflict  *kafkasync.Fault
 	heldByStandby bool // the server sends no changes until a standby is back
@@ -116,7 +116,7 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 		c.reportFailure("P07", err)
 		return false
 	}
-	c.pub.markGeneratedKeysIfPublished(c.tables) // before they are copied
+	c.pub.markGeneratedKeysIfPublished(c.tables) // before the tables are copied to c.captured
 	for _, t := range c.tables {
 		if c.sel.Captures(t.Name) {
 			c.captured = append(c.captured, t)

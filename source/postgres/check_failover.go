@@ -25,7 +25,7 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	if c.HasProblem("P15") || c.slot != nil && c.slot.Plugin != "pgoutput" {
 		return
 	}
-	if c.server.detectProvider().name == neon { // its storage looks like a standby, and keeps the slots
+	if c.server.detectProvider().name == neon { // Neon's storage acts as a standby, and keeps slots
 		return
 	}
 	primary, standbys := c.inspectStandbys(ctx)
@@ -59,7 +59,7 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 // reportSlotWithoutFailover reports a slot without the failover option. The fix uses psql, because
 // only a replication protocol command can set the option.
 func (c *checker) reportSlotWithoutFailover(primary string, standbys bool) {
-	host, port, _ := net.SplitHostPort(primary) // address has joined them
+	host, port, _ := net.SplitHostPort(primary) // cannot fail: primary comes from joinHostPort
 	fix := fmt.Sprintf(`psql "host=%s port=%s user=%s dbname=%s replication=database" -c 'ALTER_REPLICATION_SLOT "%s" (FAILOVER true)' # stop kafkasync first`,
 		host, port, c.source.conn.User, c.source.conn.Database, c.slot.Name)
 	what := fmt.Sprintf("slot %s is not synchronized to standby servers: its failover option is off", c.slot.Name)
@@ -111,9 +111,8 @@ func (c *checker) checkSynchronizedSlots(replicated bool, physical []physicalSlo
 			alive = append(alive, p.Name)
 		}
 	}
-	// waitFor returns the advice to make the server wait for exactly the connected standbys, by
-	// listing them in synchronized_standby_slots. If no standby is connected, the advice is an
-	// empty list, with which the server stops waiting and sends changes again.
+	// waitFor advises setting synchronized_standby_slots to the connected standbys. If there are
+	// none, the list is empty, which makes the server send changes without waiting.
 	waitFor := func(remark string) string {
 		return c.server.adviseSettingChange(setting{name: "synchronized_standby_slots", value: strings.Join(alive, ", "), remark: remark}).Text
 	}
@@ -148,7 +147,7 @@ type standby struct {
 	Address  string
 	Err      error // why it could not be inspected
 	Slot     *slotState
-	SyncOff  bool // sync_replication_slots is there and off
+	SyncOff  bool // the setting sync_replication_slots exists and is off
 	Feedback bool
 	SlotName string
 	// Shown reports whether our role can see primary_conninfo, and HasDatabase whether that setting
@@ -211,7 +210,7 @@ func (c *checker) warnOfAbandonedSlot(id string, s standby) bool {
 	// Patroni enables hot_standby_feedback on standbys to which it copies a slot.
 	ignored := c.server.Patroni && !s.Feedback
 	if !synchronises && !ignored && s.Slot.Retained < maxRetained {
-		return false // another program may copy it
+		return false // an external tool may be synchronizing the slot
 	}
 	c.Warnf(id, "the standby retains WAL for its own slot until the disk is full. After a failover, the pipeline's slot is missing",
 		fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", quoteText(s.Slot.Name), s.Address),
@@ -258,9 +257,9 @@ const hasStandbySQL = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slo
 	OR EXISTS (SELECT FROM pg_stat_replication JOIN pg_stat_activity a USING (pid) WHERE a.datid IS NULL)`
 
 // hintAtUnlistedStandbys points out that a server before Postgres 17 does not copy the slot to its
-// standbys. It is for standbys that source.postgres.url does not list, since the host name in that
-// URL may still point to one of them after a failover. The severity is only a hint, because an
-// external tool may copy the slot, which cannot be seen from the primary.
+// standbys. This matters even if source.postgres.url lists no standby, because its host name may
+// point to one after a failover. It is only a hint, because an external tool may copy the slot,
+// which the primary cannot see.
 func (c *checker) hintAtUnlistedStandbys(ctx context.Context, conn *pgx.Conn) {
 	var followed bool
 	if err := conn.QueryRow(ctx, hasStandbySQL).Scan(&followed); err != nil {
@@ -289,8 +288,7 @@ func (c *checker) checkPatroni() {
 	c.Warnf("P36", why, fix, "Patroni drops slot %s at each restart, unless its configuration names the slot", c.source.cfg.Slot)
 }
 
-// distinctHosts returns the distinct servers in the URL. pgx lists a server once per TLS mode it
-// may try.
+// distinctHosts returns the URL's servers without duplicates; pgx lists each once per TLS mode.
 func distinctHosts(settings *pgx.ConnConfig) []string {
 	all := []string{joinHostPort(settings.Host, settings.Port)}
 	for _, f := range settings.Fallbacks {

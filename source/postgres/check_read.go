@@ -12,9 +12,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// tablesToRead returns the captured tables that the pipeline SELECTs from. If backfills are
-// enabled, these are all tables that have messages of their own. Otherwise they are only the tables
-// whose unchanged rows are republished, either periodically or when a related row changes.
+// tablesToRead returns the captured tables that the pipeline SELECTs from. With backfills enabled,
+// these are all tables that are published to Kafka. Otherwise they are only the tables whose
+// unchanged rows are republished, periodically or by fan-out.
 func (c *checker) tablesToRead() []table {
 	rules, knows := c.sel.(interface{ IsUnpublishedTable(table string) bool })
 	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool {
@@ -39,9 +39,8 @@ func (c *checker) checkSelectPrivilege(ctx context.Context, conn *pgx.Conn) {
 	c.Okf("P32", "role %s can read the tables", c.server.Role)
 }
 
-// checkFanOutQueryPrivileges checks that the role may run each touches[].where condition of the
-// config file. Such a condition selects the parent rows that a change republishes, and may read
-// other tables in a subquery.
+// checkFanOutQueryPrivileges checks that the role may run each touches[].where condition. Such a
+// condition selects the parent rows to republish after a change, and may read other tables.
 //
 // Each condition is run with LIMIT 0, and with NULL in place of the changed row's values. That NULL
 // can cause errors of its own, so only privilege errors are reported.

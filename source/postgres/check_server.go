@@ -20,7 +20,7 @@ type serverFacts struct {
 	Version     int
 	VersionText string
 	Recovery    bool
-	ReadOnly    bool // also where it is a primary
+	ReadOnly    bool // transaction_read_only, which a primary can have too
 	WALLevel    string
 	Encoding    string // of the database
 	Database    string
@@ -36,7 +36,7 @@ type serverFacts struct {
 
 	PasswordLeft time.Duration // until the role's password expires, at most a year
 
-	ProviderRoles   []string // those of hostingProviderRoleNames that exist
+	ProviderRoles   []string // the hosting providers' roles that exist on this server
 	Aurora, Patroni bool
 	NoAlterSystem   bool     // allow_alter_system is off, since Postgres 17
 	Commanded       []string // the settings on the server's command line
@@ -156,8 +156,7 @@ func (c *checker) checkSettings() {
 	c.Okf("P28", "the database is encoded in %s", s.Encoding)
 }
 
-// checkReplicationLimits checks for a free slot, a free walsender, and a sufficient
-// wal_sender_timeout.
+// checkReplicationLimits checks for a free slot and walsender, and a sufficient wal_sender_timeout.
 func (c *checker) checkReplicationLimits() {
 	s := c.server
 	c.reportFaultIfAny("P03", s.requireFreeSlotAndSender(c.slot))
@@ -210,7 +209,7 @@ func (s *serverFacts) adviseWALRetention(megabytes int, remark string) string {
 // it, otherwise under P04.
 func (c *checker) reportConnectError(err error) {
 	if errors.Is(err, errPooled) || hasSQLState(err, "08P01") {
-		// 08P01 here means that a parameter was rejected that every Postgres server accepts.
+		// 08P01: a startup parameter was rejected that Postgres itself always accepts.
 		c.reportFailure("P05", err)
 		return
 	}
@@ -264,10 +263,10 @@ func (c *checker) hintIfSuperuser() {
 		"role %s is a superuser, which is more than kafkasync needs", c.server.Role)
 }
 
-// checkSyncReplication checks for two hazards of synchronous replication. First, the server sends
-// us a commit as soon as it is in the local WAL, but other sessions see the row only after the
-// standby has acknowledged it, which takes long if the standby is down. Second, if any client can
-// become a synchronous standby, commits may end up waiting for us.
+// checkSyncReplication checks for two hazards of synchronous replication. First, a change can be
+// published long before its row is visible: the server streams a commit at once, but shows it to
+// other sessions only after the standby, which may be down, acknowledges it. Second, if any client
+// can become a synchronous standby, the application's commits may wait for kafkasync.
 func (c *checker) checkSyncReplication(ctx context.Context, conn *pgx.Conn) {
 	var standbys, awaited string
 	err := conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").

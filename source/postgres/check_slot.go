@@ -66,7 +66,7 @@ func (c *checker) checkWALHeadroom() {
 		}
 		c.Warnf("P20", "once the slot is invalidated, its unread changes are lost and recorded as a gap", raise(4*c.server.SlotKeepMB),
 			"slot %s is %s behind, and will be invalidated if the lag grows by another %s", s.Name, formatBytes(s.Retained), left)
-	case noDanger, pinned, extended: // these lose nothing
+	case noDanger, pinned, extended: // no WAL is lost in these states
 	}
 }
 
@@ -81,13 +81,12 @@ func (s *slotState) timeToInvalidation(now time.Time) time.Duration {
 	return time.Duration(float64(idle) * float64(s.SafeWALSize) / float64(s.Retained)).Round(time.Minute)
 }
 
-// checkpointWait is how long the check waits for a follower to learn the leader's latest
-// checkpoint.
+// checkpointWait is how long to wait for a Raft follower to learn the leader's latest checkpoint.
 const checkpointWait = 2 * time.Second
 
-// checkPipelineCanResume checks that streaming can resume at the checkpoint, as the pipeline does
-// at startup. A node may be streaming and confirming meanwhile, so the order of reads matters:
-// first the slot, then the checkpoint, which is never behind the slot, then the end of the WAL.
+// checkPipelineCanResume checks that streaming can resume at the checkpoint. A running node may
+// advance the positions meanwhile, so they are read from lowest to highest: the slot's position,
+// the checkpoint, the end of the WAL.
 func (c *checker) checkPipelineCanResume(ctx context.Context, conn *pgx.Conn) {
 	if c.opts.Checkpoint == nil || c.identity.system == "" {
 		// If the server could not be identified, the connection check (P04) has reported why.
@@ -199,10 +198,10 @@ func (c *checker) reportOpenTransaction(t openTransaction) {
 
 // checkInactiveSlots reports inactive slots that a removed pipeline may have left behind.
 //
-// A slot named kafkasync_<pipeline> causes a warning. It may also belong to another kafkasync
-// instance that is being upgraded, so the suggested remedy is not SQL but `pipeline drop`, which
-// drops only slots of its own cluster. A slot with any other name causes just a hint: most such
-// slots belong to other programs, some of which connect only a few times a day.
+// A slot named kafkasync_<pipeline> causes a warning. The suggested fix is `pipeline drop`, which
+// drops only its own cluster's slots, because the slot may belong to another kafkasync instance
+// that is down for an upgrade. Other names cause only a hint: most such slots belong to other
+// programs, some of which connect only a few times a day.
 func (c *checker) checkInactiveSlots(ctx context.Context, conn *pgx.Conn) {
 	names, err := inactiveSlots(ctx, conn, c.source.cfg.Slot, c.opts.Slots)
 	if err != nil {

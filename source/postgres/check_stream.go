@@ -21,9 +21,8 @@ import (
 const (
 	// probeWait is how long `kafkasync check` waits for the slot to deliver a test heartbeat.
 	probeWait = 10 * time.Second
-	// probeMaxLag is the largest slot lag, in bytes, at which `kafkasync check` still writes a test
-	// heartbeat and reads it back from the slot. The check must first read all the WAL that
-	// precedes the heartbeat.
+	// probeMaxLag is the largest slot lag, in bytes, at which `kafkasync check` tests the slot with
+	// a heartbeat. The test must read all the WAL before the heartbeat.
 	probeMaxLag = 64 << 20
 )
 
@@ -69,9 +68,8 @@ const emitSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
 // checkHeartbeatDelivery writes a heartbeat and waits until the slot delivers it, either to a
 // running node or to this check. The heartbeat takes the same path as every change.
 func (c *checker) checkHeartbeatDelivery(ctx context.Context, conn *pgx.Conn) {
-	// Skip this test if an earlier check found a problem with the server, the connection, the
-	// publication or the slot, or if a standby holds back the changes. The test message could not
-	// arrive, so waiting for it would only time out.
+	// The heartbeat cannot arrive if an earlier check found a problem with the server, connection,
+	// publication or slot, or if the server is waiting for a standby.
 	if c.HasProblem("P02", "P04", "P07", "P15", "P16", "P17", "P18", "P19") || c.heldByStandby {
 		return
 	}
@@ -102,8 +100,7 @@ func (c *checker) checkHeartbeatDelivery(ctx context.Context, conn *pgx.Conn) {
 	}
 }
 
-// checkRunningNodeAcksHeartbeat writes a heartbeat and waits until the running node has confirmed
-// it.
+// checkRunningNodeAcksHeartbeat writes a heartbeat and waits for the running node to confirm it.
 func (c *checker) checkRunningNodeAcksHeartbeat(ctx context.Context, conn *pgx.Conn) {
 	started := time.Now()
 	at, err := emitLogicalMessage(ctx, conn, "")

@@ -33,7 +33,7 @@ func (c *checker) checkTableRules(ctx context.Context, conn *pgx.Conn) {
 	}
 	if len(c.captured) > 0 {
 		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
-	} else if len(unmatched) == 0 { // which would have the same cause
+	} else if len(unmatched) == 0 { // otherwise the cause was reported above
 		c.reportFailure("T01", c.source.noMatchingTablesFault())
 	}
 	if len(left) > 0 {
@@ -74,9 +74,9 @@ func (c *checker) checkTables() {
 	c.Okf("P14", "the tables are WAL-logged")
 }
 
-// withImpactOfTableProblem sets f.Risk, the consequence shown to the operator, according to whether
-// the table is already published. The pipeline still starts as long as it can publish another
-// table.
+// withImpactOfTableProblem sets f.Risk, the consequence shown to the operator, which depends on
+// whether the table is already published. A table's problem does not keep the pipeline from
+// starting, as long as another table can be published.
 func (c *checker) withImpactOfTableProblem(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 	switch {
 	case c.isInPublication(t) && !t.hasUsableReplicaIdentity():
@@ -128,9 +128,8 @@ func containsAll(set, wanted []string) bool {
 	return !slices.ContainsFunc(wanted, func(w string) bool { return !slices.Contains(set, w) })
 }
 
-// checkKeyNotNull checks that the key columns are NOT NULL. A nullable key does not prevent the
-// pipeline from starting, because the column may contain no NULL, but the pipeline stops at a row
-// that does.
+// checkKeyNotNull checks that the key columns are NOT NULL. The pipeline starts with a nullable
+// key, but stops at the first row whose key is NULL.
 func (c *checker) checkKeyNotNull(t *table) {
 	key := c.sel.Key(t.Name, t.primaryKey())
 	for i := range t.Columns {
@@ -144,8 +143,8 @@ func attributeNames(columns []attribute) []string {
 	return slicesx.Map(columns, func(a attribute) string { return a.Name })
 }
 
-// checkFanOutColumnsHaveOldValues checks that the WAL contains the old values of the columns that
-// the touches setting (fan-out) uses to find the related rows to republish.
+// checkFanOutColumnsHaveOldValues checks that the WAL contains the old values of the columns by
+// which fan-out (the touches setting) finds the parent rows to republish.
 func (c *checker) checkFanOutColumnsHaveOldValues(t *table) {
 	columns := source.ColumnsReferencingParents(c.sel, t.Name)
 	if len(columns) > 0 {
@@ -180,7 +179,7 @@ func (c *checker) checkIgnoredColumnsHaveOldValues(t *table) {
 }
 
 // checkWatchedColumnsHaveOldValues checks that the WAL contains the full old row. The
-// touches[].changed setting needs it, to republish related rows only when certain columns change.
+// touches[].changed setting needs that row to fan out only when certain columns change.
 func (c *checker) checkWatchedColumnsHaveOldValues(t *table) {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok || len(rules.ColumnsNeedingOldValue(t.Name)) == 0 {
@@ -234,12 +233,12 @@ func (c *checker) checkInheritanceChildren(ctx context.Context, conn *pgx.Conn) 
 		oids[i] = c.captured[i].OID
 	}
 	rows, _ := conn.Query(ctx, childTablesSQL, oids)
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[childTable]) // also the Query error
+	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[childTable]) // includes Query's error
 	if err != nil {
 		c.reportFailure("P14", classifyError(err, "listing child tables"))
 		return
 	}
-	children := map[uint32][]childTable{} // by the captured table
+	children := map[uint32][]childTable{} // by parent OID
 	for _, h := range found {
 		children[h.Parent] = append(children[h.Parent], h)
 	}
@@ -285,9 +284,8 @@ func (c *checker) findChildHoldingRowsOfParent(ctx context.Context, conn *pgx.Co
 // checkPublication checks that the publication includes all changes of the captured tables, or that
 // the pipeline can extend it.
 func (c *checker) checkPublication() {
-	// The findings below may suggest a CREATE or ALTER PUBLICATION statement. List a table in it
-	// even if the table's entry in the config file has an error. The operator then need not alter
-	// the publication again after correcting the config.
+	// A suggested CREATE or ALTER PUBLICATION also lists tables whose rule has an error, so that
+	// the operator need not alter the publication again after correcting the config file.
 	publishable := slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool { return !t.hasUsableReplicaIdentity() || t.isUnlogged() })
 	name, p := c.source.cfg.Publication, c.pub
 	switch {

@@ -97,8 +97,8 @@ func reloadCertificates(conn *pgx.ConnConfig) (current *pgx.ConnConfig, reloadEr
 
 // withCertificateReloadError adds the error of reloadCertificates, if any, to a connection error.
 func withCertificateReloadError(err, reloadErr error) error {
-	// urlFault gives a text that omits the URL, which may contain a password. Only that text is
-	// used, so that the connection error still decides whether to retry.
+	// urlFault's text omits the URL, which may contain a password. Use only the text and not the
+	// Fault, so that the class of err still decides whether to retry.
 	fault := urlFault(reloadErr)
 	if fault == nil {
 		return err
@@ -146,7 +146,7 @@ func closeConn(ctx context.Context, c interface{ Close(context.Context) error })
 // configureToConnectToPrimary makes a URL with several servers connect to the primary, unless the
 // URL sets target_session_attrs. The publication and the heartbeat cannot be written on a standby.
 func configureToConnectToPrimary(conn *pgx.ConnConfig) {
-	for _, f := range conn.Fallbacks { // with sslmode=prefer also the same server without TLS
+	for _, f := range conn.Fallbacks { // with sslmode=prefer, a fallback may be the same server
 		if conn.ValidateConnect == nil && (f.Host != conn.Host || f.Port != conn.Port) {
 			conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
 		}
@@ -167,11 +167,10 @@ func splitTimeoutAmongHosts(conn *pgx.ConnConfig, limit time.Duration) {
 	}
 }
 
-// sessionSQL overrides role, database and server settings that would end our session during a large
-// transaction or prevent changes to the publication. It also sets synchronous_commit to local:
-// otherwise our commits (heartbeats, publication changes) would block the pipeline while a
-// synchronous standby is down. These are not startup parameters, because a server rejects those its
-// version does not know, and a pooler those it is not configured to ignore.
+// sessionSQL overrides settings that would end our session during a large transaction, or prevent
+// changes to the publication. It also sets synchronous_commit to local, so that our commits
+// (heartbeats, publication changes) do not block while a synchronous standby is down. Startup
+// parameters cannot be used instead, because servers and poolers reject unknown ones.
 //
 // A server-wide default_transaction_read_only is left on: it is used to fence an old primary, or a
 // managed server with a full disk.
@@ -204,7 +203,7 @@ func enforcedConnParameters(application string) map[string]string {
 		"DateStyle":                           "ISO",
 		"IntervalStyle":                       "postgres",
 		"bytea_output":                        "hex",
-		"extra_float_digits":                  "1", // floats as short as they can be, and exact
+		"extra_float_digits":                  "1", // the shortest exact form of a float
 		"TimeZone":                            "UTC",
 		"statement_timeout":                   "0",
 		"lock_timeout":                        "0",
@@ -221,7 +220,7 @@ func removeIgnorableLibpqOptions(conn *pgx.ConnConfig) {
 		switch name {
 		// The watchdog detects a dead connection.
 		case "keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count", "tcp_user_timeout",
-			// libpq ignores some of these too.
+			// libpq itself ignores some of the following options.
 			"sslcompression", "gsslib", "gssdelegation", "authtype", "tty",
 			// Host shuffling can be dropped, because kafkasync always picks the primary.
 			"load_balance_hosts",
@@ -282,13 +281,13 @@ func (c Config) String() string {
 	return fmt.Sprintf("{URL:%s Password:%s Slot:%s Publication:%s}", human.RedactSecret(c.URL), human.RedactSecret(c.Password), c.Slot, c.Publication)
 }
 
-// GoString is String, so that %#v shows no secret either.
+// GoString returns the same text as String, so that %#v does not reveal secrets.
 func (c Config) GoString() string { return c.String() }
 
-// MarshalText is String, so that no encoder shows a secret either.
+// MarshalText returns the same text as String, so that encoders do not reveal secrets.
 func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
-// LogValue is String for a logger.
+// LogValue returns the same text as String, so that logs do not reveal secrets.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 // errOtherServer is returned when a connection that is pinned to one server (see pinToServer)

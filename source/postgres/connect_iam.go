@@ -17,8 +17,8 @@ import (
 // useIAMAuth makes every connection with these settings, or a copy of them, authenticate with a
 // fresh RDS IAM token.
 func useIAMAuth(conn *pgx.ConnConfig, region string) error {
-	// A token is valid for one host, and pgx does not tell the hook which host it has reached. The
-	// token is sent as a cleartext password.
+	// Require a single host, because a token is valid for one host and pgx does not tell the hook
+	// which host it reached. Require TLS, because the token is sent as a cleartext password.
 	if conn.TLSConfig == nil || len(conn.Fallbacks) > 0 {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "IAM authentication needs TLS and a single host",
@@ -26,7 +26,7 @@ func useIAMAuth(conn *pgx.ConnConfig, region string) error {
 		}
 	}
 	signer, address := awsiam.New(region), net.JoinHostPort(conn.Host, strconv.Itoa(int(conn.Port)))
-	conn.Password = "" // from PGPASSWORD or a password file
+	conn.Password = "" // discard any password from PGPASSWORD or a password file
 	conn.AfterNetConnect = func(ctx context.Context, own *pgconn.Config, c net.Conn) (_ net.Conn, err error) {
 		// Each connection has its own copy of the settings.
 		own.Password, err = signer.DatabaseToken(ctx, address, own.User)

@@ -53,7 +53,7 @@ func reapplyStartupParamsIfProxied(ctx context.Context, conn *pgconn.PgConn, par
 	}
 	var calls []string
 	for _, name := range slices.Sorted(maps.Keys(parameters)) {
-		if name != "replication" && name != "options" { // these are no settings
+		if name != "replication" && name != "options" { // these two are not server settings
 			calls = append(calls, fmt.Sprintf("set_config(%s, %s, false)", quoteText(name), quoteText(parameters[name])))
 		}
 	}
@@ -73,8 +73,7 @@ func requireDedicatedBackends(ctx context.Context, settings *pgx.ConnConfig) err
 		if err != nil {
 			return err
 		}
-		// Keep both connections open, or the second could legitimately reuse the backend of the
-		// first.
+		// Keep the first connection open, or the second could legitimately reuse its backend.
 		defer closeConn(ctx, conn)
 		for range 2 {
 			var pid uint32

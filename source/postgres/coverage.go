@@ -43,9 +43,9 @@ type captureTracker struct {
 	// origin is where streaming starts. All positions of this run share its server and timeline.
 	origin walPosition
 
-	last tableInventory // of the last poll
-	// The next two fields are a snapshot of the database's tables from when the stored list of
-	// captured tables was last updated. Each catalog poll compares with it to detect changes.
+	last tableInventory // result of the last catalog poll
+	// comparedTables and schemaHash are a snapshot of the catalog, taken when the list of captured
+	// tables was last updated. Each poll detects changes by comparing against this snapshot.
 	comparedTables  []inventoryEntry
 	schemaHash      string                           // tableInventory.schemaHash of that snapshot
 	awaitingCapture map[string]*tableAwaitingCapture // keyed by publicationMembershipID
@@ -55,7 +55,7 @@ type captureTracker struct {
 	uncapturable map[string]bool // tables in the publication that cannot be captured
 	skipped      *skippedTables
 	retryAt      time.Time     // when to try again to publish the remaining tables
-	refreshTook  time.Duration // how long the last poll read the catalog
+	refreshTook  time.Duration // duration of the last poll's catalog queries
 	// confirmedLSN returns the LSN that was confirmed to the server. A restarted pipeline never
 	// reads WAL older than this. The function is nil while the stream is being opened.
 	confirmedLSN func() pglogrepl.LSN
@@ -128,8 +128,8 @@ func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn
 	if err != nil {
 		return nil, err
 	}
-	// A pipeline without table rules captures tables only for stores, so it has none once
-	// its last store is dropped. It keeps reading, or its slot would retain WAL.
+	// Having no tables is not an error for a pipeline that serves only stores: its last store may
+	// have been dropped. It must keep reading, or its slot would retain WAL.
 	if len(published) == 0 && (len(ct.problems) > 0 || source.HasConfiguredTableRules(ct.source.selector)) {
 		return nil, ct.noPublishableTablesError()
 	}
@@ -207,9 +207,8 @@ func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Con
 	if err := ct.syncCapturedTables(ctx, conn, inv); err != nil {
 		return err
 	}
-	// Take the snapshot of the tables now, because publishTables may read them from the catalog
-	// again. DDL that shows up only in that second read has not been handled, so the next poll must
-	// still see it as a change.
+	// Take the snapshot before publishTables, which may reread the catalog. DDL that only the
+	// reread sees has not been handled, so the next poll must still detect it as a change.
 	compared, shape := inv.entries, inv.schemaHash
 	if _, err := ct.publishTables(ctx, conn, inv, found); err != nil {
 		return err
@@ -224,9 +223,9 @@ func (ct *captureTracker) tablesOrPublicationChanged(inv *tableInventory) bool {
 	return inv.publication == nil || inv.publication.requireAllOperations() != nil || inv.schemaHash != ct.schemaHash || !slices.Equal(inv.entries, ct.comparedTables)
 }
 
-// shouldRetryAddingToPublication reports whether it is time to try again to add the configured
-// tables that are still missing from the publication. The retry runs on a timer, because polling
-// the list of tables does not reveal when the obstacle, such as a missing privilege, is gone.
+// shouldRetryAddingToPublication reports whether configured tables are missing from the publication
+// and a retry is due. Retries use a timer, because a catalog poll does not show when the obstacle,
+// such as a missing privilege, is gone.
 func (ct *captureTracker) shouldRetryAddingToPublication(inv *tableInventory, now time.Time) bool {
 	return now.After(ct.retryAt) && slices.ContainsFunc(inv.entries, func(e inventoryEntry) bool {
 		return !e.Published && ct.source.selector.Captures(e.Name)

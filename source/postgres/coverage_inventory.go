@@ -20,8 +20,7 @@ type tableInventory struct {
 	publication *publication // nil: there is none
 	entries     []inventoryEntry
 	// schemaHash is a hash of the keys, replica identities, columns and partitions of all tables.
-	// These properties decide whether a table can be added to the publication. An inventoryEntry
-	// does not hold them, so only the hash reveals that one of them has changed.
+	// It reveals changes that entries does not, and that affect whether a table can be published.
 	schemaHash string
 
 	names, memberships map[string]int // indexes in entries
@@ -59,8 +58,7 @@ const (
 	WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384`
 )
 
-// readTableInventory reads all user tables, and whether each is in the publication, from the
-// catalog.
+// readTableInventory lists all user tables, and whether each is in the publication.
 func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string) (tableInventory, error) {
 	lsn, err := endOfWAL(ctx, conn)
 	if err != nil {
@@ -70,7 +68,7 @@ func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string)
 	if err != nil {
 		return tableInventory{}, err
 	}
-	var shape string // before the entries, so that no change between the two is missed
+	var shape string // read before the entries, so that DDL between the two queries is not missed
 	if err := conn.QueryRow(ctx, shapeSQL).Scan(&shape); err != nil {
 		return tableInventory{}, classifyError(err, "checking for schema changes")
 	}
@@ -92,7 +90,7 @@ func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string)
 }
 
 func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *publication) ([]inventoryEntry, error) {
-	sql, publication := inventory14SQL, uint32(0) // no membership has the publication 0
+	sql, publication := inventory14SQL, uint32(0) // OID 0 matches no publication
 	if p != nil {
 		publication = p.OID
 		if p.Server >= schemasVersion {
@@ -140,8 +138,8 @@ func publicationMembershipID(addedAs byte, addedByOID, tableOID uint32, publicat
 // parseOIDFromCapturedTableID extracts the table's OID from source.Coverage.ID, the ID under which
 // a captured table is stored. For t16411.16385@742["id"], it returns 16385.
 func parseOIDFromCapturedTableID(id string) uint32 {
-	// decodeCapturedTableID would also parse the primary key columns in the brackets. That is too
-	// slow here, because with many tables this is a hot path.
+	// decodeCapturedTableID also parses the key columns, which is too slow for this hot path when
+	// there are many tables.
 	membership, _, _ := strings.Cut(id, "[")
 	_, digits, _ := strings.Cut(membership, ".")
 	digits, _, _ = strings.Cut(digits, "@")
@@ -152,9 +150,8 @@ func parseOIDFromCapturedTableID(id string) uint32 {
 	return uint32(oid)
 }
 
-// findIfStillInPublication returns the table for which publicationMembershipID gave id. It returns
-// nil if that table has since been dropped or removed from the publication, or the publication's
-// options have changed.
+// findIfStillInPublication returns the table whose publicationMembershipID is id. It returns nil if
+// the table was since dropped or unpublished, or the publication's options have changed.
 func (inv *tableInventory) findIfStillInPublication(id string) *inventoryEntry {
 	return inv.lookupEntry(inv.memberships, id)
 }

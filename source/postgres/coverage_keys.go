@@ -32,10 +32,8 @@ func encodeCapturedTableID(membership string, key []string) (string, error) {
 	return membership + string(order), nil
 }
 
-// decodeCapturedTableID splits the stored ID of a captured table, such as
-// t16411.16385@742["id"], into two parts. The first identifies the table's entry in the
-// publication. The second lists the primary key columns, and is nil if they are missing or
-// malformed.
+// decodeCapturedTableID splits a captured table's stored ID, such as t16411.16385@742["id"], into
+// its publication membership ID and its primary key columns. key is nil if missing or malformed.
 func decodeCapturedTableID(id string) (membership string, key []string) {
 	at := strings.IndexByte(id, '[')
 	if at < 0 {
@@ -69,9 +67,8 @@ func (o *primaryKeyHistory) setNewest(tableOID uint32, key []string) {
 	o.byTable[tableOID] = append(others[max(0, len(others)-maxOrders+1):], key)
 }
 
-// addIfUnknown appends a primary key to a table's history as the newest entry, unless the history
-// already has a key with the same columns. Unlike setNewest, it never reorders the history. Use it
-// for a key that may be outdated.
+// addIfUnknown adds a primary key to a table's history, unless a key with the same columns is
+// there. Unlike setNewest, it never reorders the history, so it suits a key that may be outdated.
 func (o *primaryKeyHistory) addIfUnknown(table uint32, key []string) {
 	if o.newestMatchingKey(table, func(known []string) bool { return sameSet(known, key) }) == nil {
 		o.setNewest(table, key)
@@ -105,9 +102,9 @@ func (ct *captureTracker) loadPrimaryKeys() {
 	}
 }
 
-// storePrimaryKeys stores the current primary keys of the tables. If a table's Kafka message keys
-// have changed, consumers hold its rows under the old keys. So it records a gap (missed changes,
-// which a backfill repairs) up to the end of the WAL.
+// storePrimaryKeys stores the tables' current primary keys. If a key change alters a table's Kafka
+// message keys, it also records a gap, so that a backfill resends the rows that consumers hold
+// under the old keys.
 func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []table) error {
 	keys, err := queryKeyColumns(ctx, conn, found)
 	if err != nil {
@@ -149,9 +146,9 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 	return nil
 }
 
-// appendMissedChangesIfTableHasRows records in gaps that a captured table must be resent, because
-// DDL has changed its rows or their keys without writing row changes to the WAL. An empty table
-// need not be resent: any rows that it once had were deleted, and the WAL does report that.
+// appendMissedChangesIfTableHasRows appends a gap for a table whose rows or keys were changed by
+// DDL, which writes no row changes to the WAL. An empty table needs no gap, because the WAL did
+// report the deletion of any rows that it had.
 func (ct *captureTracker) appendMissedChangesIfTableHasRows(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	if c.Until != "" {
 		return gaps, nil // its capture is interrupted, so it is resent anyway when capture resumes
@@ -163,10 +160,9 @@ func (ct *captureTracker) appendMissedChangesIfTableHasRows(ctx context.Context,
 	return ct.appendMissedChangesUpToNow(ctx, conn, gaps, c, cause)
 }
 
-// appendMissedChangesUpToNow appends a record that a table's changes were missed up to the end of
-// the WAL.
+// appendMissedChangesUpToNow appends a gap for a table, up to the current end of the WAL.
 func (ct *captureTracker) appendMissedChangesUpToNow(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
-	end, err := endOfWAL(ctx, conn) // after the migration, which is already visible in the catalog
+	end, err := endOfWAL(ctx, conn) // past the DDL, which the catalog already shows
 	if err != nil {
 		return gaps, err
 	}
@@ -202,7 +198,7 @@ func queryKeyColumns(ctx context.Context, conn *pgx.Conn, found []table) (map[ui
 	var at keyColumns
 	_, err = pgx.ForEachRow(rows, []any{&oid, &at.Numbers, &at.Names}, func() error {
 		keys[oid] = at
-		at.Names = nil // the next row must not write into this one's array
+		at.Names = nil // so that the next Scan does not overwrite the stored slice
 		return nil
 	})
 	return keys, err
@@ -247,7 +243,7 @@ func (s *Source) keyChangeAltersMessages(t *table, oldKey []string) bool {
 	if err != nil {
 		return false // nothing of the table is published
 	}
-	if sameSet(oldKey, now) { // another column has taken the name
+	if sameSet(oldKey, now) { // a different column now has the old key column's name
 		return slices.ContainsFunc(is, func(name string) bool { return slices.Contains(now, name) })
 	}
 	was, err := s.selector.WantedColumns(t.Name, slices.Concat(columns, oldKey), oldKey)

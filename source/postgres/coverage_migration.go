@@ -17,9 +17,9 @@ import (
 // causeRenamed tells the user why a renamed table must be resent.
 const causeRenamed = "the table was renamed, and its existing rows were not published under the new name"
 
-// resolveRenames adjusts after, the updated list of captured tables, so that each name has exactly
-// one entry, which describes the table that now has the name. before is the previous list. It also
-// returns the gaps (missed changes) of the renamed tables.
+// resolveRenames compares the previous and the updated list of captured tables, before and after.
+// It returns the updated list with exactly one entry per name, for the table that now has that
+// name, and the gaps (missed changes) of the renamed tables.
 func (ct *captureTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
 	renamed := renamedTables(before, after)
 	gaps, err := ct.missedChangesOfRenamedTables(ctx, conn, before, renamed)
@@ -65,10 +65,10 @@ func (ct *captureTracker) withoutTopicConflicts(inv *tableInventory, before, aft
 	return slices.DeleteFunc(after, func(c source.Coverage) bool { return renamed[c.Table] == c.ID && refused[c.Table] != nil })
 }
 
-// undoRenamesIfOldNameReused undoes a recorded rename in the list of captured tables, if a new
-// table has since taken the old name and both tables map to the same Kafka topic. The caller then
-// detects the rename again, this time together with the new table, and gives the topic to the new
-// table. This is needed when one catalog poll sees the rename and a later one the CREATE TABLE.
+// undoRenamesIfOldNameReused handles a rename and a CREATE TABLE under the old name that two
+// different catalog polls have seen. If both tables map to the same Kafka topic, it undoes the
+// rename in the list of captured tables. The caller then detects both changes together, and gives
+// the topic to the new table.
 func (ct *captureTracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []source.Coverage) []source.Coverage {
 	known, ok := ct.source.selector.(topicAssigner)
 	for i := range covered {
@@ -106,9 +106,9 @@ func renamedTables(before, after []source.Coverage) map[string]string {
 	return renamed
 }
 
-// missedChangesOfRenamedTables returns a gap (a record of missed changes) for each renamed table,
-// whose rows were not published under the new name. An empty table needs none, unless another table
-// had its new name before, because consumers still hold that table's rows.
+// missedChangesOfRenamedTables returns a gap for each renamed table, because its rows were not
+// published under the new name. An empty table needs a gap only if it took the name of another
+// table, whose rows consumers still hold.
 func (ct *captureTracker) missedChangesOfRenamedTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage, renamed map[string]string) ([]source.Gap, error) {
 	var gaps []source.Gap
 	for _, name := range slices.Sorted(maps.Keys(renamed)) {
@@ -121,7 +121,7 @@ func (ct *captureTracker) missedChangesOfRenamedTables(ctx context.Context, conn
 				continue
 			}
 		}
-		end, err := endOfWAL(ctx, conn) // after the renaming, which the catalog shows already
+		end, err := endOfWAL(ctx, conn) // past the rename, which the catalog already shows
 		if err != nil {
 			return nil, err
 		}
@@ -146,7 +146,7 @@ type rewriteState struct {
 	// that was never rewritten or truncated, whose relfilenode still equals its OID.
 	files  map[uint32]uint32
 	oldest int64     // oldest open transaction just before the last poll
-	at     time.Time // of that poll
+	at     time.Time // time of the last poll
 	server walPosition
 }
 
@@ -295,8 +295,7 @@ func (ct *captureTracker) detectTableRewrites(ctx context.Context, conn *pgx.Con
 			return classifyError(err, "looking for rewritten tables")
 		}
 		// The query looks for an ANALYZE since the previous poll, because ANALYZE hides the signs
-		// of a TRUNCATE. The server subtracts this duration from its own clock, which a busy server
-		// reads late. The extra second keeps the start of the period from slipping past that poll.
+		// of a TRUNCATE. The extra second covers a busy server's delay in starting the query.
 		truncated, err := queryTruncatedPartitions(ctx, conn, other, time.Since(ct.rewrites.at)+time.Second)
 		if err != nil {
 			return classifyError(err, "looking for truncated partitions")
@@ -320,8 +319,7 @@ func (ct *captureTracker) recordChangesMissedByRewrites(ctx context.Context, con
 		case rewritten[table]:
 			gaps, err = ct.appendMissedChangesIfTableHasRows(ctx, conn, gaps, c, causeRewritten)
 		case truncated[table] && c.Until == "":
-			// Record the missed changes even if the table is now empty, because consumers still
-			// hold its rows.
+			// Record a gap even if the table is now empty, because consumers still hold its rows.
 			gaps, err = ct.appendMissedChangesUpToNow(ctx, conn, gaps, c, causeTruncated)
 		}
 		if err != nil {

@@ -45,7 +45,7 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 		return err
 	}
 	var ready []inventoryEntry
-	empty := map[uint32]bool{} // by table: no rows of it are missing
+	empty := map[uint32]bool{} // by OID: the table had no rows to miss
 	waiting := map[string]*tableAwaitingCapture{}
 	for _, e := range pending {
 		c := ct.awaitingCapture[e.Membership]
@@ -124,8 +124,8 @@ func (ct *captureTracker) recordRowsSkippedAtCaptureStart(ctx context.Context, c
 // transactions that are open now have already seen the table as published.
 //
 // If our role cannot alter the publication, or the publication does not list tables by name, the
-// stream has to reconnect instead, because the cache is per connection. The stream ends once the
-// LSN at which the older transactions had ended is confirmed.
+// stream must reconnect instead, because the cache is per connection. The reconnect waits until the
+// pipeline has confirmed a position past the end of the older transactions.
 func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) (fresh, later []inventoryEntry, _ error) {
 	if !hasWalsenderCacheBug(ct.last.publication.Server) {
 		return ready, nil, nil
@@ -261,7 +261,7 @@ func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []
 		return err
 	}
 	for _, g := range missing {
-		if source.IsCapturedOnlyForStores(ct.source.selector, g.Table) { // it has no rows to send
+		if source.IsCapturedOnlyForStores(ct.source.selector, g.Table) { // needs no backfill
 			ct.source.log.InfoContext(ctx, "started capturing changes of a table at the current WAL position", "table", g.Table)
 			continue
 		}
@@ -293,10 +293,9 @@ func oldestOpenXID(ctx context.Context, conn *pgx.Conn) (oldest int64, err error
 	return oldest, classifyError(err, "checking for open transactions")
 }
 
-// readOldestXIDAndAllocateNew returns the ID of the oldest open transaction, and allocates a new
-// ID, which is higher than all earlier ones. pg_snapshot_xmax is no substitute: it is only one past
-// the newest finished transaction, and may itself be the ID of an open one. Each allocation writes
-// a small WAL record, so call this only when an ID is needed.
+// readOldestXIDAndAllocateNew returns the oldest open transaction's ID, and allocates an ID higher
+// than all earlier ones. pg_snapshot_xmax is no substitute, because open transactions can have that
+// ID or higher ones. Each call writes a small WAL record, so use it sparingly.
 func readOldestXIDAndAllocateNew(ctx context.Context, conn *pgx.Conn) (oldestOpen, allocated int64, err error) {
 	err = conn.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).Scan(&oldestOpen, &allocated)
 	return oldestOpen, allocated, classifyError(err, "allocating a transaction id")
@@ -326,7 +325,7 @@ func isTableEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool
 	return empty, classifyError(err, "checking whether a table is empty")
 }
 
-// logBlockingTransaction logs, once each, the open transactions that delay a new table's capture.
+// logBlockingTransaction logs each open transaction that delays a new table's capture, once.
 func (ct *captureTracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e inventoryEntry, c *tableAwaitingCapture) {
 	if time.Since(c.since) < explainWaitAfter {
 		return

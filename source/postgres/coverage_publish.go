@@ -7,9 +7,9 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// addToPublication adds new tables to the publication. A table that cannot be added is not
-// captured, and the reason is logged once. It must not block the others, or retained WAL would fill
-// the server's disk.
+// addToPublication adds new tables to the publication. A table that cannot be added is left
+// uncaptured, and the reason is logged once. Failing instead would block the other tables, and
+// retained WAL would fill the server's disk.
 func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []table) error {
 	clear(ct.uncapturable)
 	registered := ct.memory.CapturedTables()
@@ -51,9 +51,8 @@ func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, 
 	if err != nil {
 		return err
 	}
-	// Update the caller's inventory of tables, so that it shows the added tables as published. The
-	// new inventory may also contain unrelated schema changes. The next catalog poll still detects
-	// those, because applyCatalogChanges keeps the old inventory for comparison.
+	// Update the caller's inventory to show the added tables as published. The next poll still
+	// detects any unrelated DDL in it, because applyCatalogChanges compares with the old inventory.
 	now.lsn = inv.lsn
 	*inv = now
 	if now.publication == nil {

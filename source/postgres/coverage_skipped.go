@@ -34,24 +34,22 @@ type skippedTables struct {
 	source  *Source
 	memory  *lockedPipelineState
 	catalog *catalogClient
-	// The decoder caches, for each table, its decision whether to skip the table's rows.
-	// Incrementing decisionVersion invalidates that cache. This happens when a skipped table may be
-	// about to be captured.
+	// decisionVersion is incremented to invalidate the decoder's cached decisions about which
+	// tables to skip, for example when a skipped table is about to be captured.
 	decisionVersion atomic.Uint64
 
 	mu sync.Mutex
 	// capturable holds the OIDs of the tables in the publication that meet the requirements for
 	// capture, such as having a key. Each call to addToPublication updates it.
 	capturable map[uint32]bool
-	skipped    map[uint32]bool // tables of which rows were skipped
+	skipped    map[uint32]bool // OIDs of the tables with skipped rows
 
 	// Only the stream's goroutine uses the fields below. capturedNames caches the names of the
 	// captured tables by OID. The cache is valid while capturedNamesVersion equals decisionVersion.
 	capturedNames        map[uint32]string
 	capturedNamesVersion uint64
-	// skippedAtVersion caches, by table OID, that a table is not captured, so that a decoding error
-	// in its rows can be ignored. An entry is valid while it equals decisionVersion+1. The offset
-	// keeps a missing entry, which reads as 0, from being valid.
+	// skippedAtVersion holds the OIDs of uncaptured tables, whose decoding errors can be ignored.
+	// An entry is valid while it equals decisionVersion+1; the +1 makes a missing entry invalid.
 	skippedAtVersion map[uint32]uint64
 	lost             undecodableRows
 }
@@ -90,7 +88,7 @@ func (o *skippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name s
 	if covered := o.capturedTableName(oid); covered != "" {
 		return o.skipUndecodableRow(ctx, oid, covered, why)
 	}
-	if !o.markSkipped(ctx, oid, name, why) { // its capture has just started
+	if !o.markSkipped(ctx, oid, name, why) { // the table's capture has just started
 		return o.skipUndecodableRow(ctx, oid, o.capturedNamesByOID()[oid], why)
 	}
 	o.skippedAtVersion[oid] = now
@@ -270,9 +268,8 @@ func (s *Source) probeTableRead(ctx context.Context, table string) error {
 	return err
 }
 
-// nextRaftWriteTime returns the earliest time at which the tables with undecodable rows may be
-// saved as having missed changes. Saves are rate-limited, because each is a Raft write. It returns
-// the zero time if there is nothing to save.
+// nextRaftWriteTime returns the earliest time at which the gaps for undecodable rows may be saved,
+// or zero if there are none. Saves are rate-limited, because each is a Raft write.
 func (l *undecodableRows) nextRaftWriteTime() time.Time {
 	if len(l.tables) == 0 {
 		return time.Time{}
@@ -280,8 +277,8 @@ func (l *undecodableRows) nextRaftWriteTime() time.Time {
 	return l.savedAt.Add(minGapInterval)
 }
 
-// saveSkippedRowsAsMissed records missed changes for each table with rows skipped since the last
-// call. upTo is the end of the last transaction read.
+// saveSkippedRowsAsMissed records a gap for each table with rows skipped since the last call. upTo
+// is the end of the last transaction read.
 func (o *skippedTables) saveSkippedRowsAsMissed(ctx context.Context, upTo source.Position) error {
 	if len(o.lost.tables) == 0 {
 		return nil

@@ -23,15 +23,14 @@ import (
 type documentConn struct {
 	*pageReader
 
-	server         walPosition  // the checkpoint for which it was opened; zero if there was none
+	server         walPosition  // identifies the server; zero if opened without a checkpoint
 	row            source.Batch // holds the values of one document
 	prefersIndexes bool         // preferIndexesSQL has run
 }
 
-// NewLoader returns a loader that runs SQL queries for the documents of a search index or cache. It
-// does not connect yet. The loader must query the same primary that the pipeline reads, and
-// identifies that server by the position that the checkpoint callback returns. If the position is
-// "", the loader accepts any primary.
+// NewLoader returns a loader that runs the queries of stores (search indexes or caches). It
+// connects on first use, to the primary that the pipeline reads. The position that checkpoint
+// returns identifies that server; "" accepts any primary.
 func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 	return s.newLoader(checkpoint)
 }
@@ -90,9 +89,8 @@ func (c *documentConn) IsPrimaryFor(_ context.Context, checkpoint source.Positio
 	return at.system == c.server.system && at.timeline == c.server.timeline, err
 }
 
-// txSnapshotSQL reads the running transactions, the next transaction ID and the end of the WAL. The
-// next ID is derived from age(), the distance of an ID to the next one, because asking for it
-// directly would allocate it.
+// txSnapshotSQL reads the running transactions, the next transaction ID and the end of the WAL.
+// Asking for the next ID would allocate it, so it is computed instead: age(x) is the next ID - x.
 const txSnapshotSQL = `SELECT pg_current_snapshot()::text, age('3'::xid)::bigint + 3, pg_current_wal_insert_lsn()::text`
 
 // txSnapshot is the result of txSnapshotSQL. IDs are 32 bits wide, as in the WAL, and wrap around.

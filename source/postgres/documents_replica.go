@@ -51,8 +51,9 @@ func (s *Source) replicaConfig() (*pgx.ConnConfig, error) {
 // visiblePositionSQL returns a walPosition that includes all visible commits. The database's OID is
 // appended to the system identifier.
 //
-// No function returns a standby's timeline. The WAL receiver shows it only to pg_read_all_stats,
-// and the control file can lag until the next restartpoint.
+// No function returns a standby's timeline, so the query takes the highest of several sources: the
+// WAL receiver, visible only to pg_read_all_stats, and the control file, which can lag until the
+// next restartpoint.
 const visiblePositionSQL = `SELECT (SELECT system_identifier FROM pg_control_system()) || '-' ||
 	(SELECT oid FROM pg_database WHERE datname = current_database()) || ':' ||
 	CASE WHEN pg_is_in_recovery() THEN greatest((SELECT received_tli FROM pg_stat_wal_receiver),

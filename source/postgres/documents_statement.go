@@ -25,8 +25,8 @@ type documentStatement struct {
 	c     *documentConn
 	spec  source.Query
 	text  documents.QueryTemplate
-	query string   // as its author wrote it
-	key   []string // the columns of the key of a message
+	query string   // the user's SQL
+	key   []string // the columns of the Kafka message key
 	kinds []source.Kind
 	scope documents.MainTableFilter
 
@@ -34,7 +34,7 @@ type documentStatement struct {
 	// the requested keys as one text[] parameter per key column. Each result row holds the 1-based
 	// index of its key in those arrays, the key columns, and the document fields.
 	sql, name string
-	decoders  []pgoutput.ValueDecoder // of the columns that follow the index
+	decoders  []pgoutput.ValueDecoder // for the key columns and the document fields
 	fields    []source.Field
 	columns   []source.ResultColumn
 }
@@ -71,7 +71,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	}
 	// Privileges are checked only when a statement runs.
 	if err := s.Run(ctx, nil, nil); err != nil {
-		if failed, ok := errors.AsType[*documents.RowError](err); ok && !failed.Slow { // no row can be the cause
+		if failed, ok := errors.AsType[*documents.RowError](err); ok && !failed.Slow { // no rows were read
 			return nil, documents.InvalidQueryFault(s.spec, -1, failed.Err)
 		}
 		return nil, err
@@ -247,7 +247,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 		for readErr == nil && rows.NextRow() {
 			readErr = s.emitRowIfKeyMatches(rows.Values(), keys, found)
 		}
-		_, _ = rows.Close() // results has the error, too
+		_, _ = rows.Close() // results.Close returns the same error
 	}
 	if err := results.Close(); err != nil {
 		return s.classifyRunError(err)
@@ -263,7 +263,7 @@ func (s *documentStatement) emitRowIfKeyMatches(row [][]byte, keys []documents.K
 		return fmt.Errorf("reading documents: the server returned a row for key number %q, which is not one of the %d requested keys", row[0], len(keys))
 	}
 	if s.c.row.Size() > source.MaxBatchBytes {
-		s.c.row = source.Batch{} // one large document does not keep its memory
+		s.c.row = source.Batch{} // free the memory of a large document
 	}
 	s.c.row.Reset()
 	for i, text := range row[1:] {
@@ -306,8 +306,7 @@ func encodeTextArray(keys []documents.Key, column int) []byte {
 	return append(array, '}')
 }
 
-// classifyRunError is like classifyError, for an execution error that a particular row may have
-// caused.
+// classifyRunError is like classifyError, but returns a RowError if a row may be the cause.
 func (s *documentStatement) classifyRunError(err error) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" {

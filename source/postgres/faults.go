@@ -128,8 +128,7 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 	return nil
 }
 
-// lostWALFault returns the Fault for an error that means the WAL the slot needs is gone or cannot
-// be decoded, or nil for any other error.
+// lostWALFault returns a Fault if err means that the slot's WAL is gone or undecodable, else nil.
 func lostWALFault(err error) *kafkasync.Fault {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) {
@@ -163,8 +162,7 @@ func lostWALFault(err error) *kafkasync.Fault {
 	return nil
 }
 
-// isLockTableFull reports whether a statement failed because the server's shared lock table is
-// full.
+// isLockTableFull reports whether the error means that the server's shared lock table is full.
 func isLockTableFull(pg *pgconn.PgError) bool {
 	// Without this hint, 53200 means that the server is out of memory.
 	return pg.Code == "53200" && strings.Contains(pg.Hint, "max_locks_per_transaction")
@@ -176,8 +174,8 @@ func matchesMessageOrRoutine(pg *pgconn.PgError, words, function string) bool {
 	return pg.Routine == function || strings.Contains(pg.Message, words)
 }
 
-// whyServerCannotSendRow returns why the server can never send a row, as a phrase that follows "a
-// row". It returns "" for any other error.
+// whyServerCannotSendRow returns why the server can never send a row, worded to complete the
+// sentence "a row ...". It returns "" for any other error.
 func whyServerCannotSendRow(pg *pgconn.PgError) string {
 	switch {
 	case pg.Code == "22021" || pg.Code == "22P05":
@@ -251,9 +249,8 @@ func faultForSQLState(code string) kafkasync.Fault {
 }
 
 // notInPrerequisiteStateFault distinguishes the causes of SQLSTATE 55000 (object not in
-// prerequisite state) by words of the message. The server may send the message in another language,
-// so the function looks for setting names and protocol terms, which stay the same. For an unknown
-// cause, the pipeline waits (class Wait).
+// prerequisite state). The message may be translated, so it looks for setting names and protocol
+// terms. An unknown cause gives a Fault of class Wait.
 func notInPrerequisiteStateFault(pg *pgconn.PgError) *kafkasync.Fault {
 	text := pg.Message + " " + pg.Detail
 	has := func(words ...string) bool {

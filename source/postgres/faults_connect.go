@@ -49,8 +49,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	switch pg.Code {
 	case "08P01":
 		if strings.Contains(pg.Message, "startup parameter") {
-			// Postgres itself accepts all startup parameters that we send, so a pooler rejected
-			// one.
+			// Postgres accepts all our startup parameters, so this error comes from a pooler.
 			return faults.NewWaitClassFault("the URL points to a connection pooler, not to Postgres itself", fixPooler)
 		}
 	case "28P01":
@@ -150,7 +149,7 @@ func networkFault(err error) *kafkasync.Fault {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "no server in the URL accepts writes",
 			Fix:         "if a failover is in progress, wait for it to finish; otherwise add the primary to source.postgres.url",
-			Unreachable: true, // the primary, among those that answer
+			Unreachable: true, // servers answer, but none is the primary
 		}
 	}
 	if errors.Is(err, errOtherServer) {
@@ -254,7 +253,7 @@ func tlsFault(err error) *kafkasync.Fault {
 	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &header), network != nil && network.Op == "remote error":
 		return faults.NewWaitClassFault("the TLS handshake with the server failed",
 			"correct sslmode, sslrootcert, sslcert and sslkey in source.postgres.url, or the server's certificate")
-	case strings.Contains(err.Error(), "channel binding required"): // pgx has no type for it
+	case strings.Contains(err.Error(), "channel binding required"): // pgx has no error type
 		return faults.NewWaitClassFault("the URL requires channel binding, but the server did not use it",
 			"set sslmode=verify-full and store the role's password as scram-sha-256; or remove channel_binding=require from source.postgres.url")
 	}

@@ -89,9 +89,8 @@ func (h *relation) adviseLoggingFullOldRows(option string) faults.Fix {
 	return h.adviseReplicaIdentityFull().Append("; or " + or)
 }
 
-// adviseMissingPrimaryKey returns the statement that adds the primary key that a table's rule
-// needs. It returns "" if the rule needs none, or if a primary key alone would not satisfy the
-// rule.
+// adviseMissingPrimaryKey returns a statement that adds a primary key, if the table's rule fails
+// without one and would work with one. Otherwise it returns "".
 func adviseMissingPrimaryKey(sel source.Selector, t *table) string {
 	all := attributeNames(t.Columns)
 	if len(t.primaryKey()) > 0 || len(all) == 0 {

@@ -76,9 +76,9 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	if err := s.ensurePublication(ctx, conn, tablesToPublishBeforeSlotCreation(found, memory.CapturedTables())); err != nil {
 		return "", err
 	}
-	// Store the list of captured tables before creating the slot. If the next run finds the slot
-	// after a crash, a table published in the meantime is then not in the list. That is correct:
-	// the slot may lack its earlier changes, so it must be treated as a new table.
+	// Store the list of captured tables before creating the slot. After a crash, a table that was
+	// published in the meantime is then not in the list. So it is treated as new, which is correct
+	// because the slot may lack its earlier changes.
 	if err := s.storeInitialCapturedTables(ctx, conn, memory, found, server); err != nil {
 		return "", err
 	}
@@ -106,11 +106,10 @@ func tablesToPublishBeforeSlotCreation(configured []table, alreadyCaptured []sou
 // storeInitialCapturedTables saves the list of captured tables before the slot is created. At the
 // very first start, the list consists of the given tables that are in the publication.
 //
-// A list may exist already, after a crash or after `kafkasync recover` has skipped a range of WAL.
-// Then no table is added here. None of an unlisted table's changes are in Kafka, but `recover`
-// records only the skipped range as missed. So an unlisted table is added later like a new table,
-// which records its whole history as missed. A listed table that was dropped, or whose capture was
-// interrupted, keeps that state until it is added again.
+// If a list already exists, after a crash or after `kafkasync recover` has skipped some WAL, no
+// table is added to it here. An unlisted table must be added later like a new table, which records
+// its whole history as a gap; `recover` records only the skipped range. A listed table that was
+// dropped, or whose capture was interrupted, keeps that state until it is added again.
 func (s *Source) storeInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.Memory, found []table, server walPosition) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {

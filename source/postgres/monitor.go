@@ -37,7 +37,7 @@ type monitor struct {
 	abort            func(error)
 	tracker          *captureTracker
 	slot             *slotWatch
-	withoutStreaming bool // the stream was opened without the option streaming
+	withoutStreaming bool // pgoutput's streaming option is off
 	head             atomic.Uint64
 	// caughtUpAt is when the stream was last at the end of the WAL, or else the time of the first
 	// poll. It is nil before the first poll.
@@ -47,7 +47,6 @@ type monitor struct {
 	done       chan struct{}
 }
 
-// waitUntilStopped returns when run has ended.
 func (m *monitor) waitUntilStopped() { <-m.done }
 
 // lagBytes returns how many bytes of WAL are known to follow lsn.
@@ -55,8 +54,8 @@ func (m *monitor) lagBytes(lsn pglogrepl.LSN) int64 {
 	return max(0, int64(m.head.Load()-uint64(lsn)))
 }
 
-// timeSinceResponse returns the time since the server last answered the monitor. This includes the
-// pause between two polls, so it can be longer than the server has kept a query waiting.
+// timeSinceResponse returns the time since the server last answered the monitor, including the
+// pause between two polls.
 func (m *monitor) timeSinceResponse() time.Duration { return time.Since(*m.answeredAt.Load()) }
 
 // updateCaughtUpTime sets caughtUpAt to the current time if the stream has reached the end of the
@@ -198,9 +197,9 @@ func emitLogicalMessage(ctx context.Context, conn *pgx.Conn, content string) (pg
 
 const (
 	watchdogEvery = time.Second
-	// probeAfter is how long all our connections may be silent before the watchdog opens a new one
-	// to test whether the server is reachable. A healthy server is silent for at most half this
-	// time: it sends replication messages, or answers the monitor's periodic status query.
+	// probeAfter is how long the server may be silent on all connections before the watchdog tests
+	// it with a new one. A healthy server sends a replication message, or answers the monitor,
+	// within half this time.
 	probeAfter = 5 * time.Second
 	// giveUpAfter is the silence after which the stream ends if the server does not answer a new
 	// connection either.
@@ -219,7 +218,6 @@ type watchdog struct {
 	done    chan struct{}
 }
 
-// waitUntilStopped returns when run has ended.
 func (w *watchdog) waitUntilStopped() { <-w.done }
 
 // run watches the server until ctx ends.
@@ -252,7 +250,7 @@ func (w *watchdog) unreachableFault(silent time.Duration, err error) error {
 		to = " to node " + w.node
 	}
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
-		err = known.Err // without the advice in it: Fix below replaces it
+		err = known.Err // drop its advice, which Fix below replaces
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, Unreachable: true, Err: err,

@@ -115,10 +115,9 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	return st, nil
 }
 
-// recordGapsForTruncatedWAL records that all captured tables have missed changes. It is called when
-// the server's WAL ends before the checkpoint, as after a restore. The loss must be recorded at
-// once, because the evidence disappears: new writes soon extend the WAL past the checkpoint, and a
-// restarted pipeline would then resume there without noticing anything.
+// recordGapsForTruncatedWAL records a gap for every captured table, when the server's WAL ends
+// before the checkpoint, as after a restore. This cannot wait: new writes soon extend the WAL past
+// the checkpoint, and a restarted pipeline would then resume without noticing the loss.
 func recordGapsForTruncatedWAL(ctx context.Context, memory source.Memory, at walPosition) error {
 	const cause = "the server's WAL ends before the position that was already read: " +
 		"the server was restored to an earlier point, or lost the end of its WAL"

@@ -27,7 +27,7 @@ func (s *Source) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, pu
 	if s.textOnly.Load() {
 		return false, nil
 	}
-	var userDefined []uint32 // types, also those of extensions
+	var userDefined []uint32 // OIDs of user-defined and extension types
 	for i := range published {
 		for _, oid := range s.wantedColumnTypes(&published[i]) {
 			switch {
@@ -87,14 +87,13 @@ func (s *Source) pluginArguments(binary bool) []string {
 	return arguments
 }
 
-// firstUserTypeOID is above the OIDs of all built-in types, for which pgoutput sends no Type
-// message.
+// firstUserTypeOID exceeds all built-in type OIDs. pgoutput sends no Type message below it.
 const firstUserTypeOID = 10_000
 
 // baseType is the underlying type of a domain. Any other type is its own base type.
 type baseType struct {
 	oid     uint32
-	textual bool // its binary form is its text: an enum, citext
+	textual bool // its binary format equals its text format, as for an enum or citext
 }
 
 const baseTypesSQL = `WITH RECURSIVE base (oid, at) AS (

@@ -63,7 +63,7 @@ type Options struct {
 	// TempDir is an existing directory for temporary files, which are gone when the process exits.
 	// If empty, the system's default is used.
 	TempDir string
-	Slots   []string // of all pipelines in the config file
+	Slots   []string // slot names of all pipelines in the config file
 	// Skips makes the stream skip unreadable rows and record them as missed, so that a backfill
 	// resends the table. Otherwise the stream ends with a Fault of class Stop.
 	Skips bool
@@ -78,10 +78,9 @@ type Source struct {
 	selector    source.Selector
 	log         *slog.Logger
 	conn        *pgx.ConnConfig
-	// reconnectAt lists the new tables that the walsender may have wrongly cached as unpublished,
-	// and for which only a new connection can clear that cache (see invalidateWalsenderCache). The
-	// key identifies the table's entry in the publication. The value is the LSN that must be
-	// confirmed before reconnecting. Only the captureTracker of the running stream uses the map.
+	// reconnectAt maps the publication membership ID of a new table to the LSN that must be
+	// confirmed before the stream reconnects. The reconnect clears a walsender cache that may list
+	// the table as unpublished (see invalidateWalsenderCache). Only the captureTracker uses it.
 	reconnectAt map[string]pglogrepl.LSN
 	// originalNames holds, by OID, the names under which renamed tables were first captured. Only
 	// the captureTracker of the running stream uses it.
@@ -96,7 +95,7 @@ type Source struct {
 	textOnly          atomic.Bool                  // see plugin.go
 	streamingOffUntil atomic.Uint64                // see plugin.go
 	streamStart       atomic.Pointer[walPosition]  // where the last stream began; nil: none was opened
-	rewrites          atomic.Pointer[rewriteState] // state of the last run
+	rewrites          atomic.Pointer[rewriteState] // relfilenodes that the last stream saw
 	// slotExistedAtLastDrop is whether the slot existed at the last attempt to drop it.
 	slotExistedAtLastDrop atomic.Bool
 	keys                  primaryKeyHistory
@@ -161,7 +160,7 @@ func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
 // replicationConfig returns the settings of a connection to a walsender. w reads everything that
 // the server sends.
 func (s *Source) replicationConfig(w *messageReader, application string) *pgconn.Config {
-	current, _ := reloadCertificates(s.conn) // connect, which comes first, tells the error
+	current, _ := reloadCertificates(s.conn) // the earlier call to connect reports the error
 	conn := &current.Config
 	setReplicationParams(conn)
 	conn.RuntimeParams["application_name"] = application
@@ -176,8 +175,8 @@ func setReplicationParams(conn *pgconn.Config) {
 	// On Postgres 18 and later, skipped changes are reported only by a warning (see
 	// errorIfServerSkippedChanges).
 	conn.RuntimeParams["client_min_messages"] = "warning"
-	// The host name may resolve to a different server than for the previous connection, and a
-	// standby would look like a primary that was restored to an earlier point.
+	// Require a primary. The host name may now resolve to a standby, which would be mistaken for a
+	// primary that was restored to an earlier point.
 	conn.ValidateConnect = withSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
 }
 

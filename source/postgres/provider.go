@@ -24,8 +24,8 @@ type provider struct {
 	role             string // a role that only its servers have
 	domain           string // suffix of its host names; "": none
 	settingsLocation string // where its users change a setting of the server
-	logical          string // what they do instead of setting wal_level; "": they set it
-	drops            string // when it drops a slot by itself; "": never
+	logical          string // how to enable logical decoding; "": by setting wal_level
+	drops            string // when the provider drops an inactive slot; "": never
 }
 
 // Hosting providers that need special handling, beyond different wording in the advice.
@@ -81,8 +81,8 @@ func providerForHost(host string) provider {
 	return provider{}
 }
 
-// detectProvider detects the server's provider. No service gives its users superuser access, so if
-// we are a superuser, any provider roles were restored from a dump and are ignored.
+// detectProvider detects the server's provider. Provider roles are ignored if we are a superuser:
+// no managed service allows that, so the roles must have been restored from a dump.
 func (s *serverFacts) detectProvider() provider {
 	all := providers()
 	byRole := slices.IndexFunc(all, func(p provider) bool { return slices.Contains(s.ProviderRoles, p.role) })

@@ -206,8 +206,8 @@ func (s *Source) addMissingTables(ctx context.Context, conn *pgx.Conn, p *public
 	return extendPublication(ctx, conn, p, missing)
 }
 
-// extendPublication adds tables to the publication. Like createPublicationIfAllowed, it does not
-// try without the privileges.
+// extendPublication adds tables to the publication. It checks the privileges first, to keep failing
+// statements out of the server log.
 func extendPublication(ctx context.Context, conn *pgx.Conn, p *publication, missing []table) error {
 	if err := firstFault(p.requireCanAddTables(missing)); err != nil {
 		return err
@@ -230,8 +230,8 @@ func (p *publication) canAddTables(missing []table) bool {
 	return p.Owned && len(tablesNotOwned(missing)) == 0
 }
 
-// withAddTableAdvice appends ALTER PUBLICATION to the remedy that err suggests for an unpublishable
-// table, if our role could not add the table itself afterwards.
+// withAddTableAdvice extends the suggested fix in err, the reason why a table cannot be published.
+// It appends ALTER PUBLICATION ... ADD TABLE if our role may not run that statement itself.
 func withAddTableAdvice(err error, p *publication, t *table) error {
 	missing := []table{*t}
 	var fault *kafkasync.Fault

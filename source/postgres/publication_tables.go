@@ -32,10 +32,9 @@ type topicAssigner interface {
 	Release(table string)
 }
 
-// uncapturableTables checks the tables in the argument found, and maps the name of each one that
-// cannot be captured to the reason. Only one table can use a Kafka topic. The tables that are
-// already captured, listed in before, have priority, and then the oldest table. p is nil if there
-// is no publication yet.
+// uncapturableTables returns, by table name, why tables in found cannot be captured. If several
+// tables map to one Kafka topic, a table that is already captured (listed in before) gets the
+// topic, or else the oldest table does. p is nil if there is no publication yet.
 func (s *Source) uncapturableTables(p *publication, before []string, found []table) map[string]error {
 	fit, why := s.splitPublishable(p, found)
 	if known, ok := s.selector.(topicAssigner); ok {
@@ -196,7 +195,7 @@ func (s *Source) findPublicationFilterProblems(p *publication, t *table) (found 
 func (t *table) requiredColumns(sel source.Selector) []string {
 	columns, err := sel.WantedColumns(t.Name, attributeNames(t.Columns), t.primaryKey())
 	if err != nil {
-		columns = nil // reported by problems
+		columns = nil // tableProblems reports the error
 	}
 	identity := t.identityColumns()
 	for _, a := range t.Columns {
@@ -250,9 +249,8 @@ func (p *publication) markGeneratedKeyIfPublished(rootTableOID uint32, h *relati
 	}
 }
 
-// UnpublishTableSQL returns the statement that takes a table out of the publication, for an
-// operator to run: this package itself leaves a table in the publication as long as it can be
-// published.
+// UnpublishTableSQL returns the statement with which an operator can remove a table from the
+// publication. This package leaves a table in the publication as long as it can be published.
 func (s *Source) UnpublishTableSQL(table string) string {
 	return dropFromPublicationSQL(s.cfg.Publication, quoteTable(table))
 }
@@ -330,9 +328,9 @@ func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint s
 	return nil
 }
 
-// unpublishTablesWithFailingDML takes tables out of the publication whose UPDATE and DELETE fail: a
-// table that lost its primary key while it was published, or one that inherits from a published
-// table and was added to the publication along with it.
+// unpublishTablesWithFailingDML removes tables from the publication because their UPDATE and DELETE
+// statements fail. Such a table lost its primary key while it was published, or is an inheritance
+// child that was added along with its parent.
 func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []table) error {
 	withdrawn, again := false, false
 	for i := range failing {

@@ -21,9 +21,9 @@ import (
 const (
 	// pageTimeout bounds the query for one page.
 	pageTimeout = time.Minute
-	// pageLockTimeout is how long a page waits for a table that is locked. Other tables can be read
-	// meanwhile. It is far below the default deadlock_timeout of 1s, so in a deadlock with a
-	// TRUNCATE or a migration the reader gives up before Postgres aborts the application.
+	// pageLockTimeout is how long a page query waits for a locked table; other tables can be read
+	// meanwhile. It is far below the default deadlock_timeout of 1s, so that in a deadlock with a
+	// TRUNCATE or a migration, our query fails instead of the application's.
 	pageLockTimeout = 200 * time.Millisecond
 	// syntaxOrAccess is the SQLSTATE class "syntax error or access rule violation", which includes
 	// undefined columns.
@@ -106,7 +106,7 @@ func (p *pageReader) readPage(ctx context.Context, page source.Page, b *source.B
 		return source.Progress{}, err
 	}
 	progress := source.Progress{Last: page.After, Shape: plan.shape, Total: plan.total}
-	if page.Children { // these rows differ from those of the table alone
+	if page.Children { // a different set of rows than the table's own
 		progress.Shape, progress.Total = plan.shape+".children", -1
 	}
 	if plan.unreadable != nil && page.After != "" {
@@ -164,7 +164,7 @@ func (q *pagePlan) scanRows(rows *pgconn.ResultReader, b *source.Batch, read tim
 	for rows.NextRow() {
 		if b.Size() >= source.MaxBatchBytes {
 			progress.More = true
-			break // the rest is received and thrown away; the next page asks for fewer rows
+			break // the remaining rows are discarded; the next page asks for fewer
 		}
 		if decoders == nil {
 			decoders = textDecodersFor(rows.FieldDescriptions()[1 : 1+len(q.wanted)])

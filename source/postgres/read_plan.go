@@ -25,11 +25,11 @@ const (
 // pagePlan holds what is needed to read the pages of one table.
 type pagePlan struct {
 	table     *source.Table
-	quoted    string   // its name in SQL, with ONLY where it may have children
+	quoted    string   // quoted table name, with ONLY unless the table is partitioned
 	wanted    []string // quoted columns of a row
 	types     []uint32 // of the wanted columns
-	key       []string // quoted columns whose order is that of the pages
-	casts     []string // the types of these columns
+	key       []string // quoted columns by which the pages are sorted
+	casts     []string // SQL types of the key columns
 	shape     string
 	total     int64
 	createdAt time.Time
@@ -224,7 +224,7 @@ func (q *pagePlan) sampleRowSQL(ctx context.Context, conn *pgx.Conn, key []strin
 		return "", classifyError(err, "reading the column types")
 	}
 	for range q.key {
-		columns = append(columns, "''") // in place of the last key, which is not used
+		columns = append(columns, "''") // placeholder for a pagination column, which is not used
 	}
 	return "SELECT " + strings.Join(columns, ", "), nil
 }

@@ -64,7 +64,7 @@ func unreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 		keys := slices.Concat(key, t.paginationColumns(key))
 		wanted, err := sel.WantedColumns(t.Name, attributeNames(t.Columns), t.primaryKey())
 		if err != nil {
-			wanted = nil // reported by problems
+			wanted = nil // tableProblems reports the error
 		}
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(wanted, keys)))) {
 			oids, columns, keyed = append(oids, t.OID), append(columns, name), append(keyed, slices.Contains(keys, name))
@@ -115,7 +115,7 @@ func privilegesFault(role string, all []table, found []missingPrivilege) *kafkas
 	} else if len(tables) > 0 {
 		add("the role lacks SELECT", "GRANT SELECT ON %s TO %s;", strings.Join(tables, ", "))
 	}
-	grants := strings.Join(fixes, " ") // without BYPASSRLS, which needs a decision
+	grants := strings.Join(fixes, " ") // omits BYPASSRLS, which the operator must decide on
 	if bypass {
 		add("row-level security hides rows from the role", fixBypass)
 	}

@@ -93,9 +93,9 @@ func (s *Source) dropSlot(ctx context.Context, conn *pgx.Conn) error {
 	return classifyError(err, "dropping slot "+slot.Name)
 }
 
-// sharedSQL asks whether another role owns a publication, and which slots in the database may
-// belong to its subscribers. A slot does not record what its reader subscribes to, but slot and
-// publication usually share a name, so a slot named after another publication is omitted.
+// sharedSQL returns whether another role owns a publication, and the database's slots that may be
+// reading it. Postgres does not record which publication a slot reads. The two usually share a
+// name, so slots named after other publications are omitted.
 const sharedSQL = `SELECT pg_get_userbyid(pubowner) <> current_user, ARRAY (
 		SELECT slot_name::text FROM pg_replication_slots
 		WHERE plugin = 'pgoutput' AND database = current_database()
@@ -121,7 +121,7 @@ func (s *Source) DropServerObjects(ctx context.Context) (left []string, err erro
 		return nil, nil
 	case err != nil:
 		return nil, classifyError(err, "checking which slots may use the publication")
-	case len(slots) > 0: // such as that of another installation with a pipeline of the same name
+	case len(slots) > 0: // for example, another installation has a pipeline of the same name
 		return []string{"-- run this only if the publication is not needed by the reader of slot " + strings.Join(slots, " or ") + ": " + statement}, nil
 	case foreign: // other programs may subscribe to it
 		return []string{statement}, nil
@@ -227,7 +227,7 @@ func inactiveSlots(ctx context.Context, conn *pgx.Conn, ownSlot string, configur
 	rows, _ := conn.Query(ctx, `SELECT slot_name FROM pg_replication_slots
 		WHERE plugin = 'pgoutput' AND database = current_database() AND NOT temporary AND active_pid IS NULL
 		  AND slot_name <> ALL ($1::text[]) ORDER BY 1`, append([]string{ownSlot}, configuredSlots...))
-	names, err := pgx.CollectRows(rows, pgx.RowTo[string]) // also the Query error
+	names, err := pgx.CollectRows(rows, pgx.RowTo[string]) // includes Query's error
 	return names, classifyError(err, "listing inactive slots")
 }
 

@@ -20,16 +20,16 @@ import (
 // slotState is a row of pg_replication_slots, with details of the slot's reader.
 type slotState struct {
 	Name      string
-	Plugin    string // "" of a physical slot
-	Database  string // "" of a physical slot
+	Plugin    string // "" for a physical slot
+	Database  string // "" for a physical slot
 	Temporary bool
 	TwoPhase  bool
-	Failover  bool // since Postgres 17: standbys that synchronize slots have it too
-	Synced    bool // since Postgres 17: it is such a copy, on a standby or a promoted standby
+	Failover  bool // since Postgres 17: the slot may be synchronized to standbys
+	Synced    bool // since Postgres 17: the slot was synchronized from a primary
 
 	ActivePID   int32      // the walsender that reads the slot; 0: none
 	Application string     // application_name of the reader; "" if the role may not see it
-	Address     string     // of the reader; "" if it is local or the role may not see it
+	Address     string     // the reader's IP address; "" if it is local or the role may not see it
 	ActiveSince *time.Time // when that walsender started; nil if the role may not see it
 	// InactiveSince is by the server's clock, on Postgres 17 and later. It is zero if the slot is
 	// active or the time is unknown.
@@ -207,7 +207,7 @@ func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPos
 			s.cfg.Slot, timeline, at.timeline)
 	}
 	if len(inactive) > 0 {
-		return fault // a new slot beside the former one would let that fill the server's disk
+		return fault // no LostError: next to a new slot, the old one would fill the disk
 	}
 	return &source.LostError{Err: fault, Overflow: s.atRisk.Load()}
 }

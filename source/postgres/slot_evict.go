@@ -17,7 +17,7 @@ import (
 
 const (
 	maxApplication  = 63 // bytes of application_name that the server stores
-	clusterInName   = 8  // characters of the cluster's id
+	clusterInName   = 8  // characters of the cluster ID in application_name
 	evictionTimeout = 5 * time.Second
 )
 
@@ -82,9 +82,9 @@ func (s *slotState) describeActiveWalsender() string {
 // It first verifies that this node still holds the pipeline's lease, which may have moved to
 // another node unnoticed. On success the slot is free, and *slot is updated.
 //
-// The argument at is the pipeline's checkpoint. An earlier run cannot have confirmed a later
-// position. A reader that has done so is a second instance that runs on a copy of this cluster's
-// data_dir. It is not terminated, because the two instances would evict each other forever.
+// An earlier run cannot have confirmed a position past the checkpoint, at. A reader that has done
+// so is a second instance that runs on a copy of this cluster's data_dir. It is not terminated,
+// because the two instances would evict each other forever.
 func (s *Source) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState, at walPosition, memory source.Memory) error {
 	if slot.ActivePID == 0 {
 		return nil
@@ -129,7 +129,7 @@ func (s *Source) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *s
 	var gone bool
 	err := conn.QueryRow(ctx, terminateSQL, slot.Name, slot.ActivePID, slot.Application, slot.ActiveSince, evictionTimeout.Milliseconds()).Scan(&gone)
 	switch {
-	case errors.Is(err, pgx.ErrNoRows): // it has ended by itself
+	case errors.Is(err, pgx.ErrNoRows): // the walsender has already exited
 		return nil
 	case hasSQLState(err, "42501"):
 		return &kafkasync.Fault{

@@ -51,22 +51,22 @@ type stream struct {
 	confirmed atomic.Uint64 // the server may remove WAL before this LSN
 	reached   atomic.Uint64 // at.lsn, for other goroutines
 	openEnd   atomic.Uint64 // commit LSN of the transaction that is being read; 0 if there is none
-	openRest  atomic.Uint64 // bytes of WAL from its newest change to openEnd
+	openRest  atomic.Uint64 // bytes of that transaction that are still unread
 	cancel    context.CancelCauseFunc
 	ended     chan struct{} // closed when the goroutine has ended; err is valid from then on
 	err       error
 	closed    bool // Close was called; only Close uses it
 
 	// The fields below belong to the run goroutine.
-	at        walPosition   // the end of what Next has returned
-	changeLSN pglogrepl.LSN // of the newest change
+	at        walPosition   // position up to which Next has returned changes
+	changeLSN pglogrepl.LSN // LSN of the newest change
 	// streamedLSN is how far the server had decoded when it sent the latest chunk of an in-progress
 	// transaction.
 	streamedLSN pglogrepl.LSN
 	reported    pglogrepl.LSN
 	reportedAt  time.Time
 	receivedAt  time.Time
-	unanswered  int // requests for an answer since the server last sent something
+	unanswered  int // keepalive requests sent since the server's last message
 	// busyAt is when isDecoding last found the walsender busy, or failed to find out.
 	busyAt time.Time
 	// pendingErr is an error that followed complete transactions in the same batch; the next call
@@ -127,7 +127,7 @@ func (s *stream) run(ctx context.Context) {
 			s.err = s.sendFeedback()
 		}
 		if s.err != nil && s.pendingErr != nil {
-			s.err = s.pendingErr // the cause: the server closed the connection after this error
+			s.err = s.pendingErr // the root cause: the server disconnected after this error
 		}
 	}
 }
@@ -145,7 +145,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	case <-s.ended:
 		return s.terminationError()
 	}
-	err := <-done // until then the goroutine writes to b
+	err := <-done // the run goroutine writes to b until it replies
 	if errors.Is(err, errStopped) {
 		return context.Cause(ctx)
 	}
@@ -188,7 +188,7 @@ func (s *stream) fillBatch(ctx context.Context, r request) error {
 		}
 		err := s.receiveIntoBuffer(ctx, r.stop, until)
 		if errors.Is(err, errStopped) && g.IsWaiting() {
-			return nil // the server does not send the changes in the batch again
+			return nil // return the partial batch, because the server will not resend its changes
 		}
 		if err != nil {
 			return err
@@ -203,9 +203,9 @@ func (s *stream) fillBatch(ctx context.Context, r request) error {
 // fill the socket buffers, and the connection would time out (see package peer). So after two
 // unanswered keepalive requests, only new positions are sent.
 //
-// Stopping after one request would be too early. The server may have read that request without
-// flushing its reply. It would then find nothing more to read, and take us for dead. The second
-// request waits in the socket as a sign of life.
+// One request is not enough. The server may have read it without flushing the reply, and would then
+// see no more feedback and time us out. The second request stays unread in the socket, and shows
+// the server that we are alive.
 func (s *stream) receiveIntoBuffer(ctx context.Context, stop <-chan struct{}, until time.Time) error {
 	if s.reported != s.confirmedLSN() || s.unanswered < 2 && time.Since(s.reportedAt) >= s.feedbackEvery {
 		if err := s.sendFeedback(); err != nil {
@@ -243,7 +243,7 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop <-chan struct{}, un
 		return classifyError(err, "reading the WAL")
 	case min(time.Since(s.receivedAt), time.Since(s.busyAt)) > silenceTimeout:
 		busy, err := s.isDecoding(ctx)
-		if err != nil { // it may have no free connection, and be decoding all the same
+		if err != nil { // the server may be decoding, but have no free connection for the check
 			s.source.log.WarnContext(ctx, "the server has sent nothing for a long time, and the query that checks whether it is "+
 				"still decoding WAL failed", "err", err)
 		} else if !busy {

@@ -309,8 +309,8 @@ func (s *Source) resumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, re
 	return queryLSN(ctx, conn, "moving slot "+slot.Name+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", slot.Name)
 }
 
-// requireDescendantTimeline rejects a server whose timeline is neither that of p nor a descendant
-// of it. If reached is set, the server's history must also contain p.
+// requireDescendantTimeline rejects a server whose timeline is neither p's timeline nor a
+// descendant of it. If reached is set, the server's WAL must also have reached p.
 func requireDescendantTimeline(ctx context.Context, replication *pgconn.PgConn, server walPosition, p source.Position, reached bool) error {
 	at, err := parseCheckpoint(p)
 	if err != nil {

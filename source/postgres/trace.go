@@ -138,8 +138,8 @@ func (s *planStep) relationScans() (all []*planStep) {
 	return all
 }
 
-// isFullScan reports whether a step scans a whole table or index. firstColumnByIndex covers only
-// B-tree indexes.
+// isFullScan reports whether a plan node scans a whole table or index. firstColumnByIndex maps the
+// name of each B-tree index to its leading column.
 func (s *planStep) isFullScan(alias string, firstColumnByIndex map[string]string) bool {
 	if s.Index == "" {
 		return s.Type == "Seq Scan" || slices.ContainsFunc(s.Plans, func(child *planStep) bool {
@@ -154,8 +154,8 @@ func (s *planStep) isFullScan(alias string, firstColumnByIndex map[string]string
 	return s.IndexCond == "" || err == nil && firstColumnByIndex[s.Index] != "" && !slices.ContainsFunc(condition, names)
 }
 
-// scannedSQL also takes the row count from the cumulative statistics, because a table may have been
-// loaded since it was last analyzed.
+// scannedSQL returns each relation's partition root, row count and leading B-tree index columns.
+// The count also uses pg_stat, because the table may have been loaded since its last ANALYZE.
 const scannedSQL = `SELECT rn.nspname, r.relname, greatest(c.reltuples, pg_stat_get_live_tuples(c.oid), 1)::bigint,
 		(SELECT json_object_agg(x.relname, a.attname) FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid
 			JOIN pg_am m ON m.oid = x.relam AND m.amname = 'btree'

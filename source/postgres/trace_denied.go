@@ -75,7 +75,7 @@ func (c *catalogForDeniedQuery) analyzeQueryDependencies(ctx context.Context, in
 			return nil, err
 		}
 	}
-	if _, err := trace.Analyze(ctx, c, in); err != nil { // completes the plan
+	if _, err := trace.Analyze(ctx, c, in); err != nil { // this first run only completes c.plan
 		return nil, err
 	}
 	in.Plan = c.plan
@@ -84,7 +84,7 @@ func (c *catalogForDeniedQuery) analyzeQueryDependencies(ctx context.Context, in
 		return nil, err
 	}
 	for i := range t.Tables {
-		t.Tables[i].Scanned = 0 // only assumed
+		t.Tables[i].Scanned = 0 // the full scans were assumed, not taken from a real plan
 	}
 	return t, nil
 }

@@ -12,8 +12,8 @@ import (
 )
 
 // maxNewPartitions limits how many new partitions are checked for being empty. DDL on a query's
-// tables normally causes a full comparison of the target with the query, but adding up to this many
-// empty partitions between two checks for DDL does not (see source.Trace.Earlier).
+// tables normally triggers a reconciliation, but adding up to this many empty partitions between
+// two checks does not (see source.Trace.Earlier).
 const maxNewPartitions = 64
 
 // relationRowsSQL returns one text for each of the given tables and for each of their partitions

@@ -130,7 +130,7 @@ func (w *messageReader) fillBuffer() error {
 	n, err := w.r.Read(w.buf[w.to:])
 	w.to += n
 	if n > 0 {
-		return nil // an error comes again with the next read
+		return nil // any error recurs on the next read
 	}
 	return err
 }
@@ -200,9 +200,9 @@ func (s *stream) Confirm(_ context.Context, p source.Position) error {
 // confirmedLSN returns the LSN that was confirmed last.
 func (s *stream) confirmedLSN() pglogrepl.LSN { return pglogrepl.LSN(s.confirmed.Load()) }
 
-// sendFeedback sends the confirmed LSN as the written, flushed and applied position. A zero in any
-// of them would mean "everything" to some readers (pglogrepl), or block synchronous commits. If the
-// server has been silent, feedback also requests a keepalive.
+// sendFeedback sends the confirmed LSN as the written, flushed and applied position. None is left
+// zero, which some implementations (pglogrepl) treat as "everything", and which can block
+// synchronous commits. If the server has been silent, the feedback also requests a keepalive.
 func (s *stream) sendFeedback() error {
 	now, lsn := time.Now(), s.confirmedLSN()
 	ask := now.Sub(s.receivedAt) > s.feedbackEvery/2
@@ -287,7 +287,7 @@ func (s *stream) Behind() (bytes int64, since time.Time) {
 func (s *stream) updateUnreadBytes() {
 	end, rest := s.streamedLSN, pglogrepl.LSN(0)
 	switch {
-	case s.decoder.InStream(): // it has not committed, so nothing of it is to be published yet
+	case s.decoder.InStream(): // the transaction is uncommitted, so none of it counts as lag
 		s.streamedLSN = max(s.streamedLSN, s.changeLSN)
 		end = s.streamedLSN
 	case s.decoder.IsDecodingBufferedTx(): // its WAL is already read, so count the buffered changes

@@ -70,7 +70,7 @@ type Decoder struct {
 	// TextOnly is set if a column has no binary decoder, so the next stream must use text. It may
 	// be nil.
 	TextOnly *atomic.Bool
-	TempDir  string // for files with the changes of streamed transactions; "": the system's
+	TempDir  string // for spooling streamed transactions; "" for the system default
 	// Unstreamed is set to the end LSN of a streamed transaction whose changes could not be
 	// buffered. A connection that starts before that LSN must not enable streaming. It may be nil.
 	Unstreamed *atomic.Uint64
@@ -79,20 +79,20 @@ type Decoder struct {
 	// chunk of a streamed transaction, and while it decodes a buffered transaction after its
 	// commit.
 	Open      bool
-	CommitLSN pglogrepl.LSN // of the transaction
+	CommitLSN pglogrepl.LSN // commit LSN of the current transaction
 	// End is the end of the last complete transaction, or of later WAL that the caller knows to
 	// contain no changes.
 	End pglogrepl.LSN
 
 	relations map[uint32]*relation
-	row       *relation // of the message that is being decoded; nil: it has no row
+	row       *relation // table of the row being decoded; nil for other messages
 	// describedOIDs lists the table OIDs of the Relation messages received since the last row.
 	// Before a partition's first row, the server sends two such messages: one for the partitioned
 	// table, then one for the partition.
 	describedOIDs []uint32
-	types         map[uint32]typeName // of user-defined types, also those of extensions
+	types         map[uint32]typeName // names of user-defined and extension types, by OID
 	committed     time.Time
-	xid           uint32 // of the transaction, never of one of its savepoints
+	xid           uint32 // ID of the top-level transaction, never of a subtransaction
 	commitLSNText string // CommitLSN as text, formatted on first use
 	streams       streams
 }
@@ -245,7 +245,7 @@ func (d *Decoder) decodeTruncate(ctx context.Context, b *source.Batch, r *reader
 	for range n {
 		rel, err := d.readRowRelation(ctx, r)
 		if err != nil {
-			err = d.skipRowOrFail(ctx, err) // of this table alone
+			err = d.skipRowOrFail(ctx, err) // skips only this table
 		}
 		if err != nil || r.broken {
 			return err
@@ -267,7 +267,7 @@ func (d *Decoder) decodeRelation(r *reader) {
 	if before := d.relations[m.oid]; before != nil {
 		rel.root = before.root
 		if !m.primaryKeyDiffers(&before.message) {
-			rel.partitions = before.partitions // the server does not describe them again
+			rel.partitions = before.partitions // the server does not resend their Relation messages
 		}
 	}
 	if d.relations == nil {
@@ -291,7 +291,7 @@ func (d *Decoder) readRowRelation(ctx context.Context, r *reader) (*relation, er
 	if !known {
 		return nil, fmt.Errorf("decoding the WAL: a row refers to table OID %d, which has no Relation message", oid)
 	}
-	rel.root = oid // also at a truncate, which describes no partitions
+	rel.root = oid // also for a TRUNCATE, which has no Relation messages for partitions
 	for _, heap := range d.describedOIDs {
 		d.relations[heap].root = oid
 	}

@@ -6,10 +6,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// decodeOldRow decodes the row before the change. A tuple of kind K contains only the replica
-// identity, whose columns are NOT NULL, and the server sends all other columns as NULL. So each
-// NULL means that the WAL lacks the column. The flags in the Relation message are no substitute:
-// those of a partitioned table do not reflect the replica identities of its partitions.
+// decodeOldRow decodes the row before the change. In a tuple of kind K, the server sends NULL for
+// every column outside the replica identity. Identity columns are never NULL, so each NULL is
+// decoded as Absent. The Relation message's key flags cannot be used instead, because a partition's
+// replica identity can differ from its parent's.
 func (rel *relation) decodeOldRow(b *source.Batch, r *reader, kind byte) ([]source.Value, error) {
 	row, err := rel.decodeRow(b, r, true)
 	if err != nil || kind == 'O' {

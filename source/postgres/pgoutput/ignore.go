@@ -52,7 +52,7 @@ func changesOnlyIgnoredColumns(r reader, ignored []bool) bool {
 		case r.broken:
 			return false
 		case ignored[i], is == 'u': // u: unchanged TOAST
-		case is == omitted: // an ignored update would not have been kept
+		case is == omitted: // the update was buffered, so it is not an ignored one
 			return false
 		case was != is || !bytes.Equal(before, after):
 			return false

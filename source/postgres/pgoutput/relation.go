@@ -20,7 +20,7 @@ import (
 // rules are evaluated only once a row or a truncate refers to the relation's OID.
 type relation struct {
 	message relationMessage
-	arrived uint64 // its number among the Relation messages of the connection
+	arrived uint64 // sequence number of its Relation message on this connection
 	// partitions lists the partitions whose rows were sent under this relation, including detached
 	// ones (see partitionOIDsOrOwnOID).
 	partitions []uint32
@@ -31,11 +31,11 @@ type relation struct {
 	logsKeys   bool  // requireOldKeysInWAL has passed, and need not check again
 	skipped    bool  // cached decision to skip the table's rows
 	unreadable error // cached reason why the table's rows cannot be decoded
-	// Both cached values expire when SkipPolicy.DecisionVersion no longer returns this number.
+	// skipped and unreadable are valid only while SkipPolicy.DecisionVersion returns this number.
 	decisionVersion uint64
 
 	table   *source.Table // nil: no rule captures it, and its rows are ignored
-	columns []column      // of a tuple, in its order
+	columns []column      // all columns, in tuple order
 	last    int           // index of the last wanted column; decoding stops after it
 	ignored []bool        // see ignoredColumnMask
 }
@@ -46,7 +46,7 @@ type column struct {
 	typeOID  uint32
 	modifier int32
 	identity bool // part of the replica identity
-	slot     int  // its index in a row of the table; -1: not wanted
+	slot     int  // index in the decoded row; -1 if the column is not wanted
 	optional bool // see source.Table.Optional
 	codec         // set if the column is wanted
 }
@@ -91,7 +91,7 @@ func (d *Decoder) applyCaptureRules(ctx context.Context, rel *relation) error {
 	if d.Skipped == nil {
 		return d.chooseColumnsToDecode(ctx, rel, name)
 	}
-	now := d.Skipped.DecisionVersion() // before the decision, so that a change during it counts
+	now := d.Skipped.DecisionVersion() // read first, so that a concurrent change expires the result
 	if rel.unreadable != nil && rel.decisionVersion == now {
 		return rel.unreadable
 	}
@@ -137,7 +137,7 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 		columns[i] = c.name
 	}
 	primary, unknown := d.primaryKey(ctx, m)
-	var failed error // of the catalog
+	var failed error // error of the catalog query
 	wanted, primary, err := source.ChooseColumnsToDecode(d.Selector, name, source.Definition{Columns: columns, PrimaryKey: primary}, func() (source.Definition, error) {
 		var now source.Definition
 		now, failed = d.currentDefinition(ctx, m.oid)
@@ -147,7 +147,7 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 		return now, failed
 	})
 	if err != nil && failed == nil && unknown != nil {
-		return unknown // it matters only if the rule names no key itself
+		return unknown // an unknown primary key matters only if the rule names no key
 	}
 	if err != nil {
 		return fmt.Errorf("choosing the columns of %s: %w", name, err)

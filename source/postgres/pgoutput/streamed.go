@@ -23,7 +23,7 @@ const (
 type streams struct {
 	running map[uint32]*transaction // by id
 	current *transaction            // between Stream Start and Stream Stop; else nil
-	replay  *replay                 // of a transaction that has committed; nil: none
+	replay  *replay                 // the committed transaction being decoded, or nil
 	limit   int                     // overrides maxStreamedBytes in tests, unless 0
 	record  []byte                  // reusable buffer
 	arrived uint64                  // number of Relation messages of this connection
@@ -55,8 +55,8 @@ type streamedTable struct {
 	*bufferedColumns
 	captured bool
 	message  string        // the Relation message
-	at       spoolPosition // of its record
-	arrived  uint64        // its number among the Relation messages of the connection
+	at       spoolPosition // where the Relation message is in the spool
+	arrived  uint64        // sequence number of the Relation message on this connection
 }
 
 // InStream reports whether the server is sending a chunk of an in-progress transaction.
@@ -124,7 +124,7 @@ func (t *transaction) rollBackTo(sub uint32) {
 	t.spool.truncateAt(from)
 	for oid, table := range t.tables {
 		if !table.at.before(from) {
-			delete(t.tables, oid) // the server describes it again
+			delete(t.tables, oid) // the server resends the table's Relation message
 		}
 	}
 	t.table, t.afterRelation = 0, false
@@ -135,7 +135,7 @@ func (d *Decoder) bufferMessage(kind byte, r *reader) error {
 	if kind == 'M' || kind == 'O' {
 		return nil // logical message, origin: not used
 	}
-	t, id := d.streams.current, r.uint32() // of the subtransaction, or the transaction's own
+	t, id := d.streams.current, r.uint32() // ID of the transaction or subtransaction
 	if kind == 'Y' {
 		d.decodeTypeMessage(r) // the type information that we use never changes
 		return nil
@@ -183,10 +183,9 @@ func (t *transaction) abandonBuffering(why error) {
 	t.savepoints, t.tables, t.abandoned = nil, nil, why
 }
 
-// bufferRelation encodes a Relation message for the transaction's buffer, and appends it to the
-// slice record. It also stores one flag per column, which says whether buffered rows include that
-// column. It appends nothing if the transaction already has an identical message: after each
-// rollback to a savepoint, the server describes all tables again.
+// bufferRelation appends a Relation message to record, with a mask of the columns that buffered
+// rows include. It skips a message that the transaction already has, because the server resends all
+// Relation messages after each rollback to a savepoint.
 func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byte {
 	message := r.rest
 	m := parseRelation(r)

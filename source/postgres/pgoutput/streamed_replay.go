@@ -20,9 +20,9 @@ type replay struct {
 	*transaction
 	end       pglogrepl.LSN
 	relations map[uint32]*relation
-	rest      reader                      // of the block that was read last
-	layouts   map[uint32]*bufferedColumns // by table, as of the last record
-	table     uint32                      // of the next row, if its record names no other
+	rest      reader                      // unread part of the current block
+	layouts   map[uint32]*bufferedColumns // by table OID, from its latest Relation message
+	table     uint32                      // table OID for row records that omit it
 	message   []byte                      // the current message; its memory is reused
 }
 
@@ -56,9 +56,9 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 }
 
 // checkNoRolledBackSavepoints returns an error if changes of a rolled-back savepoint are still
-// buffered. The server fails to send Stream Abort if it spilled more than 4096 changes of the
-// savepoint to disk before streaming them. It spills what it cannot stream yet: changes from before
-// the connection's start position, and the chunks of a value of several megabytes.
+// buffered. That happens because the server omits Stream Abort for a savepoint of which it has
+// spilled more than 4096 changes to disk. The server spills what it cannot stream yet: changes from
+// before the connection's start position, and the chunks of a multi-megabyte value.
 func (d *Decoder) checkNoRolledBackSavepoints(ctx context.Context, t *transaction) error {
 	if d.Transactions == nil || len(t.savepoints) == 0 {
 		return nil

@@ -49,7 +49,7 @@ func builtinTypes() []builtin {
 		{pgtype.VarcharOID, "varchar", codec{text, text}},
 		{pgtype.BPCharOID, "bpchar", codec{text, text}},
 		{pgtype.NameOID, "name", codec{text, text}},
-		// Read as text: only the server can convert a byte beyond ASCII from its encoding.
+		// No binary decoder: only the server can convert a non-ASCII byte from its encoding.
 		{pgtype.QCharOID, "char", codec{decodeCharText, nil}},
 		{pgtype.UUIDOID, "uuid", codec{text, decodeUUID}},
 		{pgtype.ByteaOID, "bytea", codec{decodeByteaText, verbatimDecoder(source.Binary)}},
@@ -66,8 +66,8 @@ func builtinTypes() []builtin {
 // HasBinaryDecoder reports whether values of a built-in type are decoded from binary output too.
 func HasBinaryDecoder(oid uint32) bool { return codecOf(oid).binary != nil }
 
-// TextDecoder returns the decoder for the text form of a type. That of a user-defined type returns
-// the text unchanged.
+// TextDecoder returns the decoder for a type's text format. For a user-defined type, the decoder
+// returns the text unchanged.
 func TextDecoder(oid uint32) ValueDecoder { return codecOf(oid).text }
 
 // KindOf returns the kind of the values of a type.

@@ -31,7 +31,7 @@ func decodeTimestampText(b *source.Batch, text []byte) (source.Value, error) {
 	}
 	out[at] = 'T'
 	if zone, isUTC := bytes.CutSuffix(out, []byte("+00")); isUTC {
-		out = append(zone, 'Z') // in place: the zone is longer
+		out = append(zone, 'Z') // does not allocate: "Z" is shorter than "+00"
 	}
 	return source.Value{Kind: source.Text, Bytes: out}, nil
 }
