@@ -25,8 +25,8 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 	}, nil
 }
 
-// MayLoadBeforeVisible implements source.EarlyLoader. It reports whether a query for a changed row
-// may run before the change is visible to it. That can happen on MySQL without GTIDs, which does
+// MayLoadBeforeVisible implements source.EarlyLoader. It reports whether a query may read a row
+// before the row's change is visible. That can happen on MySQL without GTIDs, where the server does
 // not show whether a given transaction is visible.
 func (*Source) MayLoadBeforeVisible(checkpoint source.Position) bool {
 	at, err := parsePosition(checkpoint)

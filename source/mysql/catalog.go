@@ -71,8 +71,8 @@ func (q *catalogClient) describe(ctx context.Context, schema, table string) (*ro
 	return c.describe(ctx, schema, table)
 }
 
-// describeWithBinlogEnd is like describe, but also returns the end of the binlog as read after the
-// description. The position is nil if the user lacks the privilege to read it.
+// describeWithBinlogEnd is like describe, but then also queries the end of the binlog. That
+// position is nil if the user lacks the privilege to read it.
 func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, schema, table string) (*rows.TableInfo, *transactionEnd, error) {
 	c, err := q.session(ctx)
 	if err != nil {
@@ -301,7 +301,7 @@ func quoteText(text string) string {
 	if strings.ContainsAny(text, `'"\`) || !utf8.ValidString(text) {
 		return fmt.Sprintf("CONVERT(0x%x USING utf8mb4)", text)
 	}
-	// Only a plain literal lets information_schema open one table instead of all of them.
+	// With a plain literal, an information_schema query opens only the named table, not all tables.
 	return "'" + text + "'"
 }
 
@@ -356,9 +356,8 @@ func textFormatOfColumnType(dataType, columnType, collation string) source.TextF
 			return "char"
 		}
 	case "varchar":
-		// Under these two kinds of collation, equal values always have the same text. Many other
-		// collations ignore trailing spaces, so that 'a' equals 'a '. The CHAR case above needs no
-		// such check, because CHAR values never have trailing spaces.
+		// Under these two kinds of collation, equal values have identical text. Many others ignore
+		// trailing spaces, so that 'a' equals 'a '. (CHAR values never have trailing spaces.)
 		if strings.HasSuffix(collation, "_0900_bin") || strings.HasSuffix(collation, "_nopad_bin") {
 			return "varchar"
 		}

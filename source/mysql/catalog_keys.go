@@ -22,8 +22,8 @@ type indexFacts struct {
 	virtual bool // includes a VIRTUAL generated column
 }
 
-// canServeAsPrimaryKey reports whether the index qualifies as the table's key. The server uses the
-// first index that does.
+// canServeAsPrimaryKey reports whether the index qualifies as the table's primary key. The server
+// uses the first index that qualifies.
 func (i *indexFacts) canServeAsPrimaryKey() bool {
 	return i.name == primaryIndex || i.usable && !i.virtual
 }
@@ -76,9 +76,9 @@ func (f *tableFacts) readIndexes(ctx context.Context, c *session, operation, inv
 	return nil
 }
 
-// addIndexColumn adds a column to an index, except for the ROW END column. MariaDB adds that column
-// to the indexes of a system-versioned table, whose history rows are not read. If ROW END is
-// implicit, it is not in f.columns.
+// addIndexColumn adds a column to an index. It skips the ROW END column, which MariaDB adds to the
+// indexes of a system-versioned table, because history rows are not read. An implicit ROW END
+// column is not in f.columns.
 func (f *tableFacts) addIndexColumn(index, column string, descends, unusable, virtual bool) {
 	if len(f.indexes) == 0 || f.indexes[len(f.indexes)-1].name != index {
 		f.indexes = append(f.indexes, indexFacts{name: index, usable: true})

@@ -36,8 +36,8 @@ type CheckOptions struct {
 // connection fails or the server is unsupported, that is the last finding, and the remaining checks
 // are skipped.
 //
-// A Fix that begins with SQL is SQL to its end, with remarks as SQL comments. If the user lacks the
-// privileges for it, an administrator has to run it.
+// If a Fix begins with SQL, the whole Fix is SQL, and its remarks are SQL comments. An
+// administrator must run that SQL if the database user lacks the privileges.
 func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
 	c := &checker{cfg: cfg, sel: sel, opts: opts}
 	c.run(ctx)
@@ -52,8 +52,8 @@ type checker struct {
 	cfg  Config
 	sel  source.Selector
 	opts CheckOptions
-	// source connects with a random replica server_id. With the pipeline's server_id, the check
-	// would disconnect the binlog stream of a running pipeline.
+	// source uses a random server_id. With the pipeline's server_id, the check would disconnect the
+	// binlog stream of a running pipeline.
 	source *Source
 
 	conn   *client.Conn

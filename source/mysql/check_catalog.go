@@ -18,7 +18,7 @@ type checkedTable struct {
 	engine       string
 	partitioned  bool
 	columns      []checkedColumn
-	primary      []string     // in key order; of the substitute index if there is no primary key
+	primary      []string     // columns of the primary key, or of the unique index used instead
 	prefixed     []string     // primary key columns of which only a prefix is indexed
 	keys         []uniqueKey  // excluding the primary key
 	cascades     []foreignKey // foreign keys through which a parent changes rows of this table
@@ -113,8 +113,8 @@ func (c *checker) loadTables(ctx context.Context) error {
 	return c.readForeignKeys(ctx)
 }
 
-// chooseUniqueIndexAsKey gives a table without a primary key the unique index that the server uses
-// instead.
+// chooseUniqueIndexAsKey sets t.primary, for a table without a primary key, to the columns of the
+// unique index that the server uses instead.
 func (c *checker) chooseUniqueIndexAsKey(ctx context.Context, t *checkedTable) error {
 	if len(t.primary) > 0 {
 		return nil

@@ -47,7 +47,7 @@ func (c *checker) connect(ctx context.Context) bool {
 }
 
 // findHostToResumeFrom returns the host that can resume from a running node's checkpoint, or "" if
-// that is unknown. The first writable server may be an old primary that has come back.
+// unknown. This need not be the first writable host, which may be a restarted old primary.
 func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 	if len(c.source.address.hosts) == 1 || c.opts.Checkpoint == nil {
 		return ""
@@ -130,7 +130,7 @@ func (c *checker) checkNetwork(ctx context.Context) {
 func (c *checker) checkNoLoadBalancer(ctx context.Context) {
 	first, err := c.source.identifyServer(ctx, c.conn, c.server.host)
 	if err != nil {
-		return // checkBinlogAccess reports it
+		return // checkBinlogAccess reports this error
 	}
 	limit, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -166,7 +166,7 @@ func (c *checker) checkClock(ctx context.Context) {
 		return
 	}
 	says := time.UnixMicro(int64(seconds * 1e6))
-	// This is the smallest skew that is consistent with the round trip.
+	// The server read its clock between asked and answered, so the skew is at least this large.
 	by := max(asked.Sub(says), says.Sub(answered))
 	if by > maxClockSkew {
 		c.Warnf("M28", "the reported lag is inaccurate, because it is computed from message timestamps (ts), which come from the server's clock",

@@ -172,10 +172,9 @@ func (c *checker) checkCheckpoint(ctx context.Context, server *session, end posi
 }
 
 // checkBackfillAccess checks that a backfill could read the captured tables. If backfills are off,
-// it checks only the tables that are still queried, because of a refresh or touches setting in the
-// config file. It requests a page of zero rows from the backfill reader, so the server plans the
-// statement and checks privileges, but reads nothing. Each statement runs in its own transaction,
-// so no snapshot stays open.
+// it checks only the tables that a refresh or touches setting still queries. It requests zero rows,
+// so the server plans the statement and checks privileges, but reads nothing. Each statement runs
+// in its own transaction, so no snapshot stays open.
 func (c *checker) checkBackfillAccess(ctx context.Context) {
 	filled := c.captured
 	if !c.opts.Backfill {
@@ -215,9 +214,9 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
 }
 
-// checkFanOutWhereClauses checks the WHERE conditions that select which rows of t are
-// republished when a related row changes (the touches setting). The server must accept them, and
-// the user must be able to read the tables of their subqueries.
+// checkFanOutWhereClauses checks the WHERE conditions that select which rows of t a fan-out (the
+// touches setting) republishes. The server must accept the conditions, and the user must be able to
+// read the tables in their subqueries.
 func (c *checker) checkFanOutWhereClauses(ctx context.Context, r *reader, t *checkedTable) {
 	rules, ok := c.sel.(interface{ FanOutWhereClauses(table string) []string })
 	if !ok {

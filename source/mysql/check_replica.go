@@ -64,9 +64,8 @@ func (f serverFacts) disabledReplicaLoggingVariable() string {
 	return ""
 }
 
-// checkReplicaSettings checks that a server writes replicated changes to its binlog, and commits
-// them in their original order. It is called for the current server if that is a replica, and for
-// each standby host in the configured connection URL.
+// checkReplicaSettings checks that a replica or standby writes replicated changes to its binlog,
+// and commits them in their original order.
 func (c *checker) checkReplicaSettings(f serverFacts) {
 	if name := f.disabledReplicaLoggingVariable(); name != "" {
 		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published",

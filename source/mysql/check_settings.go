@@ -48,7 +48,6 @@ func (c *checker) checkBinlog(f serverFacts) {
 	c.Okf("M35", "the binlog is synced to disk at each commit")
 }
 
-// displayName describes the server for use in a finding.
 func (f serverFacts) displayName() string {
 	if f.standby {
 		return "the standby at " + f.host

@@ -100,7 +100,6 @@ func (c *checker) checkTables() {
 	}
 }
 
-// checkColumns checks the columns that the table's rule asks for.
 func (c *checker) checkColumns(t *checkedTable) {
 	wanted, err := c.sel.WantedColumns(t.fullName(), t.columnNames(), t.primary)
 	if err != nil {
@@ -221,8 +220,8 @@ func (c *checker) isTransactionalEngine(engine string) bool {
 	return slices.ContainsFunc(c.transactionalEngines, func(name string) bool { return strings.EqualFold(name, engine) })
 }
 
-// storesText reports whether the column stores text as the client wrote it. ENUM and SET values are
-// spelled as in the column definition.
+// storesText reports whether the column keeps the client's spelling of a value. ENUM and SET
+// columns do not: they use the spelling in the column definition.
 func (f *checkedColumn) storesText() bool { return f.dataType != "enum" && f.dataType != "set" }
 
 // isCaseInsensitive reports whether a collation ignores case.
@@ -283,7 +282,7 @@ func (c *checker) checkRowImages() {
 		t := &c.captured[i]
 		wanted, err := c.sel.WantedColumns(t.fullName(), t.columnNames(), t.primary)
 		if err != nil {
-			continue // T03 reports it
+			continue // check T03 reports this error
 		}
 		key := c.sel.Key(t.fullName(), t.primary)
 		touches := source.ColumnsReferencingParents(c.sel, t.fullName())
@@ -336,9 +335,9 @@ func (c *checker) checkRowImages() {
 	c.Okf("M07", "the binlog contains whole column values, not partial JSON updates")
 }
 
-// warnOfMissingOldValues warns if a table rule needs to know whether a column has changed (the
-// setting touches[].changed), but the binlog omits the column's old value. omitted lists the
-// columns that the binlog omits. The function returns those that it has not warned about.
+// warnOfMissingOldValues warns if a table rule must detect changes to a column (touches[].changed),
+// but the binlog omits the column's old value. omitted lists the columns that the binlog omits. The
+// result is omitted without the columns that were warned about.
 func (c *checker) warnOfMissingOldValues(t *checkedTable, omitted []string, fix faults.Fix) []string {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok {

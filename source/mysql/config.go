@@ -35,7 +35,7 @@ type Config struct {
 
 	AWSRegion string // if set, authenticate with IAM tokens for this region instead of a password
 
-	// ReadURL is the URL of a read replica, or "". ReadPassword is its Password.
+	// ReadURL is the URL of a read replica, or "". ReadPassword is the password for that replica.
 	ReadURL, ReadPassword string
 }
 

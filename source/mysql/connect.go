@@ -16,14 +16,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/peer"
 )
 
-// connectTimeout bounds one attempt over all hosts.
+// connectTimeout is the total time allowed for trying each host in the URL once.
 const connectTimeout = 10 * time.Second
 
 // session is an ordinary SQL connection. It is not safe for concurrent use.
 type session struct {
 	conn       *client.Conn
 	server     server
-	binlogFile uint64 // number of the binlog file that committed saw last; 0 before the first call
+	binlogFile uint64 // file number last seen by queryLastCommittedPosition; initially 0
 }
 
 func (c *session) close() { closeGracefully(c.conn) }
@@ -145,9 +145,9 @@ func (s *Source) authenticate(ctx context.Context, host string) (conn *client.Co
 	return conn, secure, nil
 }
 
-// sessionSettings apply to every SQL connection. MariaDB does not know the collation that the
-// library requests, and would fall back to its default charset, even for table names. MySQL 8.0.30
-// and later can generate an invisible primary key and hide it from the catalog.
+// sessionSettings apply to every SQL connection. Without SET NAMES, MariaDB would use its default
+// charset, even for table names, because it does not know the collation that go-mysql requests. The
+// second setting reveals the invisible primary keys that MySQL 8.0.30 and later can generate.
 const sessionSettings = "NAMES utf8mb4 /*!80030 , show_gipk_in_create_table_and_information_schema = ON */"
 
 // isTLSUnsupported reports whether err is the library's untyped error for a server without TLS.
@@ -156,8 +156,8 @@ func isTLSUnsupported(err error) bool { return strings.Contains(err.Error(), "do
 // leaveConnUnwrapped is dial's wrap argument for an ordinary connection.
 func leaveConnUnwrapped(c net.Conn) (net.Conn, error) { return c, nil }
 
-// dial connects and authenticates. go-mysql ignores ctx during the handshake. So if ctx is canceled
-// during the handshake, dial interrupts it by closing the connection.
+// dial connects and authenticates. go-mysql ignores ctx during the handshake, so dial closes the
+// connection itself if ctx is canceled.
 func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap func(net.Conn) (net.Conn, error)) (*client.Conn, error) {
 	password, err := s.address.passwordFor(ctx, host)
 	if err != nil {

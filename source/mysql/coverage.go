@@ -10,10 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// newCapturedTableEntry returns an entry for the stored list of captured tables. The entry says
-// that capture of the table began at the given position. Its ID depends only on the table's name.
-// The binlog contains the changes of all tables, so no ALTER TABLE interrupts capture unless it
-// renames the table.
+// newCapturedTableEntry returns the record that a table has been captured since the given position.
+// The record's ID depends only on the table's name: the binlog contains the changes of all tables,
+// so an ALTER TABLE interrupts capture only if it renames the table.
 func newCapturedTableEntry(table string, since source.Position) source.Coverage {
 	return source.Coverage{Table: table, ID: "binlog/" + table, Since: since}
 }
@@ -37,9 +36,9 @@ const (
 	causeLost      = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
 )
 
-// capturedTableTracker maintains the list of captured tables that is stored in Raft. The list
-// records since which binlog position each table is captured. That position is the table's CREATE
-// TABLE if the stream reads that statement, and otherwise the stream's start position.
+// capturedTableTracker maintains the list of captured tables that is stored in Raft. Each entry has
+// the binlog position at which capture began: that of the table's CREATE TABLE if the stream read
+// that statement, and otherwise the stream's start position.
 type capturedTableTracker struct {
 	memory   source.Memory // the pipeline's state in Raft
 	selector source.Selector
@@ -57,9 +56,9 @@ type capturedTableTracker struct {
 	// in the stored list of captured tables. The value is true if any row of the table was
 	// published.
 	//
-	// These tables are stored only after the stream has read the binlog up to binlogEndAtListing,
-	// which is where the binlog ended when the server listed them. Before that, the stream may
-	// still read a table's CREATE TABLE, which would prove that none of its changes were missed.
+	// They are stored once the stream reaches binlogEndAtListing, the end of the binlog when they
+	// were listed. Until then, the stream may still read a table's CREATE TABLE, which would prove
+	// that none of its changes were missed.
 	notStoredYet       map[string]bool
 	binlogEndAtListing position
 	caughtUp           bool // the stream has reached binlogEndAtListing
@@ -94,9 +93,8 @@ func (s *Source) newCapturedTableTracker(memory source.Memory, catalog binlogSer
 	return c
 }
 
-// storedEntryForTable returns a table's entry in the stored list of captured tables. It uses a map,
-// because it is called for the first rows of every table, and a linear search would take quadratic
-// time.
+// storedEntryForTable returns a table's entry in the stored list of captured tables. It is called
+// for every table, so it uses a map to avoid quadratic time.
 func (c *capturedTableTracker) storedEntryForTable(table string) (source.Coverage, bool) {
 	if c.storedByName == nil {
 		covered := c.memory.CapturedTables()
@@ -168,11 +166,10 @@ func (c *capturedTableTracker) captureTableSeenInBinlog(ctx context.Context, tab
 	return c.storeTablesAsCaptured(ctx, []string{table}, nil, c.from, cause)
 }
 
-// syncTablesOnceCaughtUp updates the stored list of captured tables after the server has listed its
-// tables. It does nothing until the stream has read all binlog that existed at the time of that
-// listing. It then resumes publishing for tables that were skipped because of a problem, such as a
-// missing key, that is now fixed. It also adds the tables in c.notStoredYet to the stored list. The
-// position argument is the end of the last complete transaction.
+// syncTablesOnceCaughtUp does nothing until the stream reaches c.binlogEndAtListing, the end of the
+// binlog when the server last listed its tables. It then resumes the skipped tables that have
+// become publishable, for example by gaining a key, and stores c.notStoredYet as captured. at is
+// the end of the last complete transaction.
 func (c *capturedTableTracker) syncTablesOnceCaughtUp(ctx context.Context, at position) error {
 	if c.caughtUp || !c.readTo().hasReached(c.binlogEndAtListing) {
 		return nil
@@ -196,18 +193,17 @@ func (c *capturedTableTracker) isUnpublishableTableVisibleAgain(l *tableListing)
 	})
 }
 
-// captureNewlyVisibleTables looks for new tables in the list that the server has returned. They are
-// stored as captured once the stream reaches l.end, where the binlog ended at the time of the
-// query. The list is needed because the binlog does not reveal tables that became visible through a
-// GRANT after the stream started.
+// captureNewlyVisibleTables finds the new tables in the server's table list. They are stored as
+// captured once the stream reaches l.end. The list is needed because the binlog does not reveal the
+// tables that a GRANT made visible after the stream started.
 func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l *tableListing, at position) error {
-	// The stream is waiting to reach the GTID set that came with an earlier table list. That set
-	// included transactions that were still in progress (gtid_owned). Any of them that the new set
-	// lacks were rolled back and will never be in the binlog, so stop waiting for them.
+	// binlogEndAtListing includes transactions that were in progress (gtid_owned) at an earlier
+	// table listing. Those missing from l.end were rolled back and will never reach the binlog, so
+	// stop waiting for them.
 	c.binlogEndAtListing.set = c.binlogEndAtListing.set.Intersect(l.end.set)
 	removed := c.removed
 	c.removed = nil
-	if len(removed) > maxCached { // removed is incomplete: wait for the next listing
+	if len(removed) > maxCached { // the list hit its size limit: wait for the next listing
 		return nil
 	}
 	changed := false
@@ -303,17 +299,17 @@ func (c *capturedTableTracker) saveTablesAndLogGaps(ctx context.Context, covered
 	return nil
 }
 
-// initialCapturedTables returns the list of captured tables that PrepareFirstStart stores. A list
-// may already exist (storedTables), for example from an interrupted first start. In that case, the
-// result leaves out the tables that storedTables lacks or marks as dropped. The stream starts
-// capturing those tables later, and records that their changes were missed.
+// initialCapturedTables returns the list of captured tables that PrepareFirstStart stores. If a
+// list already exists (storedTables), as after an interrupted first start, tables that it lacks or
+// marks as dropped are not added. The stream captures those later, and records their missed
+// changes.
 func initialCapturedTables(storedTables []source.Coverage, tables []string) []source.Coverage {
 	covered := slices.DeleteFunc(slices.Clone(storedTables), func(c source.Coverage) bool { return !isDropped(c) })
 	for _, table := range tables {
 		known := slices.IndexFunc(storedTables, func(c source.Coverage) bool { return c.Table == table })
 		switch {
 		case known >= 0 && isDropped(storedTables[known]):
-		case known >= 0 && storedTables[known].Until != "": // Omitted until its gap is closed.
+		case known >= 0 && storedTables[known].Until != "": // stays skipped until its gap is closed
 			covered = append(covered, storedTables[known])
 		case known >= 0 || len(storedTables) == 0:
 			covered = append(covered, newCapturedTableEntry(table, ""))

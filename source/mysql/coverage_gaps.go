@@ -14,9 +14,9 @@ import (
 // changes) to Raft. Thousands of events per second may each cause a gap.
 const gapFlushInterval = time.Second
 
-// queueGap queues a gap (a record of missed changes) for tables whose rows the current event
-// changed without their being published. The checkpoint stays before the event until
-// storeQueuedMissedChanges has stored the gap.
+// queueGap queues a gap (a record of missed changes) for each table, because the current event
+// changed rows that were not published. The checkpoint stays before the event until
+// storeQueuedMissedChanges has stored the gaps.
 func (c *capturedTableTracker) queueGap(ctx context.Context, at position, cause string, tables ...string) {
 	noticed := at.encode()
 	for _, table := range tables {
@@ -59,10 +59,9 @@ func (c *capturedTableTracker) flushDeadline() time.Time {
 	return c.lastFlush.Add(gapFlushInterval)
 }
 
-// storeQueuedMissedChanges writes the queued records of missed changes to Raft, at most once per
-// gapFlushInterval unless the stream has ended. If a record is about a new table, that table is
-// added to the stored list of captured tables. The result is true if the queue is now empty. Only
-// then may the checkpoint advance.
+// storeQueuedMissedChanges writes the queued gaps (missed changes) to Raft, at most once per
+// gapFlushInterval unless the stream has ended. A new table with a gap is also stored as captured.
+// The result is true if the queue is now empty; only then may the checkpoint advance.
 func (c *capturedTableTracker) storeQueuedMissedChanges(ctx context.Context, streamEnded bool) (bool, error) {
 	if len(c.pendingGaps) == 0 {
 		return true, nil
@@ -88,8 +87,8 @@ func (c *capturedTableTracker) storeQueuedMissedChanges(ctx context.Context, str
 }
 
 // skipUnreadableEvent skips an event that cannot be decoded, and records the changes of the
-// affected tables as missed. The event must not be skipped if Options.Skips is off, or if a
-// backfill could not read one of the tables. The function then returns decodeErr as a fault.
+// affected tables as missed. If Options.Skips is off, or a backfill could not read one of the
+// tables, it returns decodeErr as a fault instead.
 func (c *capturedTableTracker) skipUnreadableEvent(ctx context.Context, at position, decodeErr error, tables ...string) error {
 	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.selector, table) })
 	if !c.skips && (len(published) > 0 || len(tables) == 0) {

@@ -8,10 +8,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 )
 
-// tableListing is the result of asking the server for its tables: those that the config file
-// captures, and where the binlog ended right afterwards. Each of these tables was created before
-// end. If the stream reaches end without having seen a new table's CREATE TABLE, the table is older
-// than the stream, and may have rows that the binlog does not deliver.
+// tableListing holds the server's captured tables, and the end of the binlog right after they were
+// listed. If the stream reaches end without seeing a new table's CREATE TABLE, the table predates
+// the stream, and may have rows that the binlog will not deliver.
 type tableListing struct {
 	tables []string
 	end    position
@@ -23,9 +22,9 @@ func (s *Source) takeTableListing(ctx context.Context, c *session) (*tableListin
 	if err != nil {
 		return nil, err
 	}
-	// MySQL commits in this order: binlog, InnoDB (the table is listed from now on), gtid_executed.
-	// A listing between the last two steps shows a table whose GTID is still in gtid_owned. The
-	// GTID only moves from gtid_owned to gtid_executed, so gtid_owned is read first.
+	// MySQL commits to the binlog, then to InnoDB, then moves the GTID from gtid_owned to
+	// gtid_executed. A new table is listed after the second step, so its GTID may be in either
+	// variable. Read gtid_owned first, so that a GTID that moves in between is not missed.
 	var owned gtid.Set
 	if !s.mariaDB() && c.server.gtid {
 		if owned, err = c.queryOwnedGTIDs(ctx); err != nil {

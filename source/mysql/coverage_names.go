@@ -11,10 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// onTableCreated starts capturing a table at its CREATE TABLE, so that none of its changes are
-// missed. That requires evidence that the statement really created the table: either the argument
-// `proven` is true, or the table is known to have been dropped. Without evidence, the table may be
-// older. Its capture then starts later, and its earlier changes are recorded as missed.
+// onTableCreated starts capturing a table at its CREATE TABLE, so that no changes are missed. It
+// does so only if the table is certainly new: proven is true, or the table is known to have been
+// dropped. Otherwise capture starts later, and the earlier changes are recorded as missed.
 func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string, at position, proven bool) error {
 	delete(c.originalNames, table) // the entry belonged to an earlier table of this name
 	known, _ := c.storedEntryForTable(table)

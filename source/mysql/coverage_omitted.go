@@ -42,14 +42,14 @@ func reserveTopicForTable(s source.Selector, table string) error {
 	return nil
 }
 
-// skippedTables holds the reasons why captured tables are omitted (skipped as unpublishable).
-// Status requests read it concurrently with the stream.
+// skippedTables records why captured tables are skipped as unpublishable. Status requests read it
+// concurrently with the stream.
 type skippedTables struct {
 	mu  sync.Mutex
 	why map[string]*kafkasync.Fault
 }
 
-// setReason stores why a table is omitted, and reports whether the reason is new.
+// setReason records why a table is skipped, and reports whether the reason is new.
 func (o *skippedTables) setReason(table string, why error) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -62,7 +62,6 @@ func (o *skippedTables) setReason(table string, why error) bool {
 	return before == nil || before.Error() != fault.Error()
 }
 
-// setReasonAndLogIfNew records why a table is omitted, and logs the reason if it is new.
 func (o *skippedTables) setReasonAndLogIfNew(ctx context.Context, log *slog.Logger, table string, why error) {
 	if o.setReason(table, why) {
 		log.WarnContext(ctx, "skipping a table that cannot be published; consumers do not receive its changes", "table", table, "err", why)
@@ -165,10 +164,9 @@ func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table 
 	return c.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
-// isReplayingBinlogBefore reports whether the stream's position precedes stoppedAt, the position at
-// which a table was dropped or stopped being published. If so, the stream is rereading old events.
-// The result is false if the positions cannot be compared, because they come from different kinds
-// of database or from unrelated servers, as after `recover --new-slot`.
+// isReplayingBinlogBefore reports whether the stream is rereading events from before stoppedAt, the
+// position at which a table was dropped or stopped being published. It returns false for positions
+// from different kinds of database or from unrelated servers, as after `recover --new-slot`.
 func isReplayingBinlogBefore(stoppedAt source.Position, current position) bool {
 	from, err := parsePosition(stoppedAt)
 	return err == nil && from.hasReached(current) && !current.hasReached(from)
@@ -221,10 +219,10 @@ func (c *capturedTableTracker) reserveTopicsForAllTables(ctx context.Context, at
 	return nil
 }
 
-// stopCapturingUnconfiguredTables updates the stored list of captured tables for those that the
-// config file no longer captures. A table that a rule excludes explicitly is removed from the list.
-// A table that matches no rule at all stays in the list, marked as interrupted, so that its missed
-// changes are known if its rule is restored.
+// stopCapturingUnconfiguredTables stops capturing the tables that the config file no longer
+// selects. A table that a rule explicitly excludes is removed from the stored list. A table that
+// matches no rule stays listed as interrupted, so that its missed changes are known if its rule is
+// restored.
 func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Context, at position) error {
 	rules, ok := c.selector.(findings.Rules)
 	if !ok {

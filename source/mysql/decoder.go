@@ -37,8 +37,8 @@ type decoder struct {
 	tx       transaction
 	prepared preparedXA      // XA transactions awaiting commit or rollback
 	payload  *events.Payload // the current compressed transaction, or nil
-	// returnedChangeCount is the number of changes in all batches that the stream has returned so
-	// far. The numbering of the current batch's changes continues from there.
+	// returnedChangeCount counts the changes in all earlier batches. The current batch's changes
+	// are numbered from there.
 	returnedChangeCount int
 	skip                int                     // rows of the current event that earlier batches already contain
 	domains             []uint32                // MariaDB's GTID domains, as listed at the start of the file
@@ -105,9 +105,9 @@ func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *event
 	}
 }
 
-// handleOtherEvent ignores the event types that are known to carry no changes. An event of an
-// unknown type may contain rows of the tables that the current statement has mapped. So either the
-// changes of these tables are recorded as missed, or the pipeline stops (see skipUnreadableEvent).
+// handleOtherEvent ignores the event types that carry no changes. An unknown event may contain rows
+// of the current statement's tables, so either their changes are recorded as missed, or the
+// pipeline stops (see skipUnreadableEvent).
 func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error {
 	switch kind := e.Header.EventType; kind {
 	case replication.STOP_EVENT, replication.HEARTBEAT_EVENT, replication.HEARTBEAT_LOG_EVENT_V2,
@@ -147,8 +147,8 @@ func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
 	return dec.endTransaction(e)
 }
 
-// advanceFileOffset updates the file offset. MariaDB 11.4 and later set the offset of only some
-// events, so the sizes of the others are added up.
+// advanceFileOffset moves dec.offset past an event. MariaDB 11.4 and later omit the offset from
+// some events; for those, the event's size is added instead.
 func (dec *decoder) advanceFileOffset(e *events.Event) {
 	switch {
 	case e.Header.EventType == replication.ROTATE_EVENT || e.IsArtificial() && e.Header.EventType != replication.HEARTBEAT_EVENT:
@@ -193,18 +193,18 @@ func (dec *decoder) advanceToNextFile() {
 	}
 }
 
-// advancePastFileHeader moves a position at the start of a file past MySQL's header events. An idle
-// server reports that offset as the end of its binlog.
+// advancePastFileHeader moves a position from the start of a binlog file to the end of the file's
+// header events. An idle MySQL server reports that offset as the end of its binlog.
 func (dec *decoder) advancePastFileHeader(e *events.Event) {
 	if dec.at.kind == kindFile && dec.at.file.file == dec.file && dec.at.file.offset == firstOffset && !dec.tx.open && dec.prepared.empty() && e.Header.LogPos > firstOffset {
 		dec.at.file.offset, dec.moved = e.Header.LogPos, true
 	}
 }
 
-// handleGTIDList reads the GTID list at the start of each MariaDB binlog file. If the previous file
-// listed a GTID domain and this file does not, the domain was deleted on the server. The stream has
-// read all of the domain's transactions, so the domain is removed from the checkpoint. If it
-// stayed, the server would seem to have lost those transactions at the next start.
+// handleGTIDList reads the GTID list at the start of each MariaDB binlog file. A GTID domain that
+// the previous file listed and this one lacks was deleted on the server. The stream has read all of
+// its transactions, so the domain is removed from the checkpoint. Otherwise the server would seem
+// to have lost those transactions at the next start.
 func (dec *decoder) handleGTIDList(e *events.Event) error {
 	if e.IsArtificial() { // only reports how far the server has skipped
 		return nil
@@ -272,10 +272,9 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 	return nil
 }
 
-// addRows decodes the rows of an event and adds them to the batch. If the table definition came
-// from the catalog, the rows may be older and not fit it. The table is then skipped until the
-// binlog has a new definition. If a single row cannot be read, that row and the rest of the event
-// are skipped.
+// addRows decodes the rows of an event and adds them to the batch. If the rows do not fit a table
+// definition from the catalog, which may be newer, the table is skipped until the binlog has a new
+// definition. If a single row cannot be read, that row and the rest of the event are skipped.
 func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Event, d *tableDefinition) error {
 	seen := 0
 	var callbackErr error // set by the callback, so not a decoding error
@@ -366,7 +365,8 @@ func copyRow(b *source.Batch, row []source.Value) []source.Value {
 	return copied
 }
 
-// takeNewPosition returns the end of the last complete transaction, if it is new and not held back.
+// takeNewPosition returns the end of the last complete transaction. It returns false if that
+// position was already returned, or if a prepared XA transaction blocks the checkpoint.
 func (dec *decoder) takeNewPosition() (transactionEnd, bool) {
 	if !dec.moved || dec.preparedXABlocksCheckpoint() {
 		return transactionEnd{}, false
@@ -380,9 +380,9 @@ func (dec *decoder) takeNewPosition() (transactionEnd, bool) {
 	return dec.ended, true
 }
 
-// preparedXABlocksCheckpoint reports whether prepared XA transactions hold the position back. A
-// GTID set can exclude a prepared transaction so that it is read again; the other kinds of position
-// cannot.
+// preparedXABlocksCheckpoint reports whether prepared XA transactions keep the checkpoint from
+// advancing. Only a MySQL GTID set can advance while leaving out a prepared transaction, which is
+// then read again after a restart.
 func (dec *decoder) preparedXABlocksCheckpoint() bool {
 	return dec.at.kind != kindMySQL && !dec.prepared.empty()
 }

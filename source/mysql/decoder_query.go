@@ -70,9 +70,8 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 			return err
 		}
 	}
-	// s.Proven means that a CREATE TABLE did not find the table already there. That is certain
-	// inside a transaction: the only DDL logged there is CREATE TABLE ... SELECT, and only if the
-	// table is new.
+	// s.Proven means that a CREATE TABLE really created the table. That always holds inside a
+	// transaction, where the only logged DDL is a CREATE TABLE ... SELECT of a new table.
 	s.Proven = s.Proven || vars.changedCatalog || dec.tx.untilCommit
 	dec.addAlteredTables(b, &s)
 	if err := dec.applyDDL(ctx, b, s, mayUseTemporaryTable(e)); err != nil {
@@ -155,19 +154,18 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 	if err := dec.trackPrimaryKeyChange(ctx, s); err != nil {
 		return err
 	}
-	// The statement may have made a skipped table publishable, for example by adding a key. But do
-	// not check the catalog while the stream is still catching up, because the catalog may describe
-	// a later version of the table. During that time, a table is resumed only when publishable rows
-	// of it appear in the binlog.
+	// The statement may have made a skipped table publishable, for example by adding a key. Do not
+	// check that while catching up, because the catalog may describe a later version of the table.
+	// Until then, a table resumes only when the binlog has publishable rows of it.
 	if err := dec.trackCreateRenameOrDrop(ctx, s); err != nil || !dec.coverage.caughtUp {
 		return err
 	}
 	return dec.coverage.resumeNowPublishableTables(ctx, dec.at, changed)
 }
 
-// tablesAffectedBy returns a predicate for the tables to re-examine after a statement: those that
-// it names, those that may gain or lose a topic as a result, or all tables if its effect is
-// unknown. Examining a table may cost a query.
+// tablesAffectedBy returns a predicate for the tables to re-examine after DDL, each of which may
+// cost a query. It matches the tables that the statement names, and those that may gain or lose a
+// Kafka topic as a result. If the statement's effect is unknown, it matches all tables.
 func (dec *decoder) tablesAffectedBy(s ddl.Statement) func(table string) bool {
 	gone := dec.lowercaseAllIfServerDoes(slices.Concat(s.Old, s.Dropped))
 	named := slices.Concat(gone, dec.lowercaseAllIfServerDoes(slices.Concat(s.Tables, s.Discard, []string{s.Altered, s.Reindexed})))
@@ -183,10 +181,9 @@ func (dec *decoder) tablesAffectedBy(s ddl.Statement) func(table string) bool {
 
 func matchEveryTable(string) bool { return true }
 
-// trackPrimaryKeyChange requests a backfill if a statement has changed which columns identify a
-// table's rows. It examines statements that replace the primary key or drop one of its columns. If
-// no primary key is left, a unique index may serve as the key instead. That case is handled when
-// the table's next rows are decoded.
+// trackPrimaryKeyChange requests a backfill if a statement changes which columns identify a table's
+// rows, by replacing the primary key or dropping one of its columns. A switch from the primary key
+// to a unique index is detected later, when the table's next rows are decoded.
 func (dec *decoder) trackPrimaryKeyChange(ctx context.Context, s ddl.Statement) error {
 	if table := dec.lowercaseIfServerDoes(s.Rekeyed); table != "" && dec.selector.Captures(table) {
 		former := dec.lastKnownPrimaryKey(table)
@@ -207,7 +204,6 @@ func (dec *decoder) trackPrimaryKeyChange(ctx context.Context, s ddl.Statement) 
 	return nil
 }
 
-// lastKnownPrimaryKey returns the last known primary key of a table; nil if there is none.
 func (dec *decoder) lastKnownPrimaryKey(table string) []string {
 	if known := dec.tables.published[table]; known != nil {
 		return known.PrimaryKey
@@ -229,8 +225,8 @@ func (dec *decoder) requestBackfillIfKeyChanged(ctx context.Context, table strin
 	return dec.coverage.requestBackfillForNewPrimaryKey(ctx, table, dec.at)
 }
 
-// The next two methods implement tableObserver. They forward to the capturedTableTracker, and add
-// the decoder's position.
+// markTablePublishable and stopPublishingTable implement tableObserver. They call the
+// capturedTableTracker with the decoder's position.
 func (dec *decoder) markTablePublishable(ctx context.Context, table string, keyChanged bool) error {
 	if err := dec.coverage.startOrResumeCapturingTable(ctx, table, dec.at); err != nil || !keyChanged {
 		return err
@@ -316,7 +312,6 @@ func (dec *decoder) handleTruncateOfPossibleTempTable(ctx context.Context, b *so
 	return nil
 }
 
-// addTruncate adds a truncate change to the batch.
 func (dec *decoder) addTruncate(ctx context.Context, b *source.Batch, name string) error {
 	table := dec.tables.published[name]
 	if table == nil {

@@ -25,10 +25,9 @@ type uncapturedTable struct {
 	temporary bool // the statement used temporary tables, and this may be one
 }
 
-// handleStatementDML handles DML that was logged as a statement instead of as rows. Each captured
-// table that the statement targets gets a gap (missed changes), unless the statement deleted all
-// rows. The statement may also have changed captured tables through a trigger, a view or a
-// function. Unless that can be ruled out, those tables get a gap as well.
+// handleStatementDML handles DML that was logged as a statement instead of as rows. A DELETE of all
+// rows is published as a truncate. Otherwise each captured target table gets a gap (missed
+// changes). So does any captured table that a trigger, a view or a function may have changed.
 func (dec *decoder) handleStatementDML(ctx context.Context, b *source.Batch, e *events.Event, edit *ddl.Edit, vars statusVars, sql string) error {
 	temporary := mayUseTemporaryTable(e)
 	for _, table := range edit.Tables {
@@ -76,8 +75,8 @@ func mayUseTemporaryTable(e *events.Event) bool {
 }
 
 // isServerGeneratedDelete reports whether the server itself logged a DELETE because a restart
-// emptied a MEMORY table. No trigger ran in that case. On MariaDB, this is the only DELETE outside
-// BEGIN; MySQL adds a comment.
+// emptied a MEMORY table. Such a DELETE runs no triggers. MariaDB logs no other DELETE without a
+// BEGIN; MySQL marks the statement with a comment.
 func (dec *decoder) isServerGeneratedDelete(sql string) bool {
 	if dec.tables.mariaDB {
 		return !dec.tx.untilCommit
@@ -147,13 +146,13 @@ type statusVars struct {
 	noEffect bool
 }
 
-// Codes of the status variables that are used.
+// Codes of the query event's status variables that parseStatusVars interprets.
 const (
 	modeVariable      = 1
 	charsetVariable   = 4
 	databasesVariable = 12
 	ddlXIDVariable    = 17  // XID of the DDL transaction
-	mariaXIDVariable  = 129 // the same
+	mariaXIDVariable  = 129 // MariaDB's equivalent of ddlXIDVariable
 	phaseVariable     = 130
 )
 

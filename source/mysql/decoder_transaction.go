@@ -31,7 +31,7 @@ type transaction struct {
 	onePhase    string // XID of an XA COMMIT ... ONE PHASE
 	file        string // file and offset identify a transaction without a GTID
 	offset      uint64
-	cachedName  string         // cached result of name
+	cachedName  string         // cached result of positionText
 	returned    map[string]int // for each table, the number of its last change in earlier batches
 	savepoints  map[string]int // the number of the last change before each savepoint
 }
@@ -170,7 +170,6 @@ func (dec *decoder) readCompressedTransaction(ctx context.Context, b *source.Bat
 	}
 }
 
-// freeCompressedTransaction frees the compressed transaction that is being read, if there is one.
 func (dec *decoder) freeCompressedTransaction() {
 	if dec.payload == nil {
 		return
@@ -240,14 +239,14 @@ func (dec *decoder) advancePosition(e *events.Event) error {
 // servers log part of a transaction followed by ROLLBACK TO in that case, and also if the
 // transaction changed a non-transactional table, such as a MyISAM table.
 
-// trackPublishedChanges is called for each batch that the stream returns.
+// trackPublishedChanges notes a batch that the stream returns, in case a rollback follows.
 func (dec *decoder) trackPublishedChanges(b *source.Batch) {
 	dec.trackUncommittedRows(b)
 	dec.returnedChangeCount += len(b.Changes)
 }
 
-// trackUncommittedRows records the tables for which a batch has rows of the open transaction. These
-// rows are published before it is known whether they were rolled back.
+// trackUncommittedRows records which tables in the batch have rows from the open transaction. These
+// rows are published before the stream knows whether the transaction rolls them back.
 func (dec *decoder) trackUncommittedRows(b *source.Batch) {
 	var last *source.Table
 	for i := len(b.Changes) - 1; i >= 0 && dec.tx.containsChange(&b.Changes[i]); i-- {
@@ -313,9 +312,9 @@ func (dec *decoder) handleRollbackTo(ctx context.Context, b *source.Batch, savep
 }
 
 // requestBackfillsAfterRollback requests a backfill of each table whose changes were published and
-// then rolled back. The decoder numbers all changes consecutively, and the rollback has undone
-// those after lastKeptChange. One backfill republishes the whole table. So the table's published
-// changes need no more tracking, even if a later rollback undoes more of them.
+// then rolled back. Changes are numbered consecutively, and the rollback undid those after
+// lastKeptChange. A backfill republishes the whole table, so later rollbacks can ignore the table's
+// published changes.
 func (dec *decoder) requestBackfillsAfterRollback(ctx context.Context, lastKeptChange int) {
 	for table, newest := range dec.tx.returned {
 		if newest > lastKeptChange {
@@ -330,9 +329,8 @@ func (dec *decoder) requestBackfillsAfterRollback(ctx context.Context, lastKeptC
 const maxPause = 100 * time.Millisecond
 
 // awaitRestOfTransaction waits for the next event of an open MariaDB transaction, and reports
-// whether one arrived. Waiting keeps the transaction in one batch, unless it has too many rows. If
-// it ends with a rollback, its rows can then be dropped before they are published. began is the
-// start time of the read.
+// whether one arrived. Waiting keeps the transaction in one batch, size permitting, so that a
+// rollback can drop its rows before they are published. The wait ends maxPause after began.
 func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bool {
 	if !s.decoder.tx.open || !s.source.mariaDB() {
 		return false

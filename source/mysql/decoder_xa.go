@@ -24,7 +24,7 @@ const maxPrepared = 16 << 20
 type preparedXA struct {
 	byXID  map[string]*xaBranch
 	bytes  int
-	since  time.Time // when the first of them was read
+	since  time.Time // when byXID last became non-empty
 	warned bool
 }
 
@@ -34,7 +34,7 @@ type xaBranch struct {
 	uncaptured map[uint64]bool // ids of the tables that no rule captures
 	tables     map[string]bool // the captured tables
 	tooLarge   error           // non-nil if the events exceed maxPrepared
-	since      time.Time       // when it was read
+	since      time.Time       // when the transaction was read from the binlog
 	warned     bool
 }
 
@@ -141,10 +141,9 @@ func (dec *decoder) warnIfXAHoldsCheckpoint(ctx context.Context) {
 		"xids", strings.Join(slices.Sorted(maps.Keys(dec.prepared.byXID)), " "))
 }
 
-// warnOfLongPreparedXA warns once about each MySQL XA transaction that has stayed in the prepared
-// state for a minute (longPrepared), because its application may have died. The position advances
-// without the transaction. But a restart rereads the transaction, so the server must keep the
-// binlog file that contains it.
+// warnOfLongPreparedXA warns once about each MySQL XA transaction that has stayed prepared for
+// longPrepared, because its application may have died. The checkpoint still advances, but a restart
+// rereads the transaction, so the server must keep its binlog file.
 func (dec *decoder) warnOfLongPreparedXA(ctx context.Context) {
 	if dec.at.kind != kindMySQL {
 		return
@@ -163,7 +162,6 @@ func (dec *decoder) warnOfLongPreparedXA(ctx context.Context) {
 	}
 }
 
-// handleXAStatement handles an XA statement.
 func (dec *decoder) handleXAStatement(ctx context.Context, b *source.Batch, e *events.Event, sql string) error {
 	words, onePhase := strings.CutSuffix(strings.ToUpper(strings.TrimSpace(sql)), " ONE PHASE")
 	words = strings.Join(strings.Fields(words), " ")
@@ -205,8 +203,8 @@ func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *eve
 		return dec.commitOnePhase(ctx, b, e, xid)
 	}
 	if dec.at.kind == kindMySQL {
-		// The GTID stays out of the position until the transaction ends, so that a restart rereads
-		// it.
+		// Add the GTID to the position only at XA COMMIT or XA ROLLBACK, so that a restart rereads
+		// the prepared transaction.
 		dec.prepared.byXID[xid].ids = []gtid.ID{dec.tx.id}
 		dec.tx = transaction{}
 		return nil

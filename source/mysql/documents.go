@@ -47,8 +47,8 @@ func (s *Source) connectForDocuments(ctx context.Context, checkpoint source.Posi
 	return nil, best
 }
 
-// setUp applies the session settings of a backfill, plus a statement timeout. It rejects a server
-// that the checkpoint does not belong to.
+// setUp applies the session settings of a backfill, plus a statement timeout. It fails if the
+// server is not the primary for the checkpoint (see IsPrimaryFor).
 func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) error {
 	belongs, err := c.IsPrimaryFor(ctx, checkpoint)
 	if err != nil {

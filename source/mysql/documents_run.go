@@ -221,7 +221,8 @@ func sqlStateClass(serverErr *mysql.MyError) string {
 	return serverErr.State[:min(2, len(serverErr.State))]
 }
 
-// classifyError blames the query for an error, unless the server or the connection has caused it.
+// classifyError reports err as a fault in the user's query, unless the server or the connection
+// caused it.
 func (s *documentStatement) classifyError(err error) error {
 	var serverErr *mysql.MyError
 	switch {
@@ -235,8 +236,8 @@ func (s *documentStatement) classifyError(err error) error {
 	return classifyError(err, "loading documents of "+s.of.Table)
 }
 
-// isQueryError reports whether the statement itself caused an error. Most errors have the general
-// SQLSTATE class HY, so the function lists the errors that have other causes.
+// isQueryError reports whether the statement itself caused an error. Most errors share the generic
+// SQLSTATE class HY, so any error counts unless it is known to have another cause.
 func isQueryError(serverErr *mysql.MyError) bool {
 	// The SQLSTATE classes are 08 (connection error), 40 (deadlock) and 70 (interrupted by KILL).
 	return !slices.Contains([]string{"08", "40", "70"}, sqlStateClass(serverErr)) &&
@@ -249,8 +250,8 @@ var (
 	unknownColumn = regexp.MustCompile(`^Unknown column '([^']+)'`)
 )
 
-// errorOffset returns the offset of an error in a query, or -1. The server quotes the text that
-// follows a syntax error, and names an unknown column.
+// errorOffset returns the offset of an error in a query, or -1. It searches the query for what the
+// error message quotes: the text after a syntax error, or the name of an unknown column.
 func errorOffset(serverErr *mysql.MyError, query string) int {
 	if near := nearText.FindStringSubmatch(serverErr.Message); near != nil {
 		if strings.HasSuffix(query, near[1]) {

@@ -15,9 +15,9 @@ import (
 
 // groupConcatSetting raises the length at which the server silently truncates an aggregate.
 //
-// The value must not be near a power of two. MySQL uses it to compute the size of a derived table's
-// column as a 32-bit number. Each expression around the aggregate multiplies that size by the bytes
-// per character. With 2^28, the size overflowed to 0, and the aggregate came back as "".
+// The value must not be near a power of two. MySQL derives the 32-bit size of a derived table's
+// column from it, multiplying by the bytes per character for each enclosing expression. With 2^28,
+// the size overflowed to 0, and the aggregate came back as "".
 const groupConcatSetting = "group_concat_max_len = 250000000"
 
 // sqlModeAssignmentSQL returns the assignment that copies some flags of the server's global
@@ -35,8 +35,8 @@ func sqlModeAssignmentSQL() string {
 	return "sql_mode = CONCAT_WS(',', " + strings.Join(modes, ", ") + ")"
 }
 
-// OverriddenSettings implements documents.Conn. UTC has many names, so a time zone is compared by
-// its offsets in two seasons.
+// OverriddenSettings implements documents.Conn. UTC has many names, so the server's time zone
+// counts as UTC if its offset is zero both now and in six months.
 func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.OverriddenSetting, error) {
 	rows, err := c.session.queryStrings(ctx, "reading the default session settings", `SELECT @@session.sql_mode, @@global.sql_mode,
 		@@session.time_zone, @@global.time_zone,
@@ -59,8 +59,7 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 	return all, nil
 }
 
-// Set implements documents.Conn. The value is in hex, because the rules for quotes depend on
-// sql_mode.
+// Set implements documents.Conn. It sends the value in hex, because quoting depends on sql_mode.
 func (c *documentConn) Set(ctx context.Context, name, value string) error {
 	_, err := execSQL(ctx, c.session.conn, "setting "+name, "SET SESSION "+name+" = _utf8mb4 X'"+hex.EncodeToString([]byte(value))+"'")
 	return err

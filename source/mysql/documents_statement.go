@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/documents"
 )
 
-// documentStatement implements documents.Statement. The keys are literals, so the statement is
-// prepared for each run: the optimizer chooses indexes by value, and a cached statement would not
-// notice a new column.
+// documentStatement implements documents.Statement. It prepares a new statement for each run, with
+// the keys as literals, because the optimizer chooses indexes by value, and a cached statement
+// would not notice a new column.
 type documentStatement struct {
 	c      *documentConn
 	of     source.Query
@@ -106,8 +106,9 @@ func isSameTableColumn(a, b *mysql.Field) bool {
 // MainTableFilter implements documents.Statement. It says which keys can have a document.
 func (s *documentStatement) MainTableFilter() documents.MainTableFilter { return s.scope }
 
-// selectWholeRowSQL returns the default query, which selects the row itself. * omits invisible
-// columns, such as MySQL's generated primary key, so invisible key columns are added.
+// selectWholeRowSQL returns the default query, which selects the whole row. SELECT * omits
+// invisible columns, such as MySQL's generated primary key, so invisible key columns are listed
+// explicitly.
 func (s *documentStatement) selectWholeRowSQL(ctx context.Context, table string) (string, error) {
 	visible, err := s.resultColumns(ctx, "SELECT * FROM "+table)
 	hidden := slices.DeleteFunc(slices.Clone(s.key), func(name string) bool { return slices.Contains(fieldNames(visible), name) })
@@ -167,8 +168,9 @@ func (s *documentStatement) KeyKinds() []source.Kind {
 
 // sqlForKeys returns the statement for some keys.
 func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
-	// With one key MySQL makes the row a constant, and then evaluates some subqueries wrongly: a
-	// GROUP_CONCAT with ORDER BY returns "" for NULL. An IN list of two values is a range instead.
+	// Given a single key, MySQL treats the row as a constant and evaluates some subqueries wrongly:
+	// GROUP_CONCAT with ORDER BY returns "" for NULL. Repeating the key forces a range scan
+	// instead.
 	single := len(keys) == 1 && !s.c.source.mariaDB()
 	if single {
 		keys = []documents.Key{keys[0], keys[0]}

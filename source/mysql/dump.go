@@ -224,10 +224,10 @@ const (
 	// seekTimeout is the read timeout while the server seeks to the start position, which may be
 	// deep in a large file. The server sends no heartbeats meanwhile.
 	seekTimeout = 2 * time.Minute
-	// responseTimeout distinguishes a busy server from an unreachable one. A server that is reading
-	// a large compressed transaction from disk sends no heartbeats. But it still answers the polls
-	// that arrive every second on a second connection. So a binlog read that times out continues if
-	// the server has answered a poll within responseTimeout.
+	// responseTimeout distinguishes a busy server from an unreachable one. While a server reads a
+	// large compressed transaction from disk, it sends no heartbeats, but still answers the
+	// monitor's polls. So a binlog read that times out is retried if the server answered a poll
+	// within responseTimeout.
 	//
 	// The value is shorter than silenceTimeout. Otherwise the last answer of an unreachable server
 	// could still count as recent when the binlog read times out.

@@ -97,9 +97,9 @@ func serverErrorFault(serverErr *mysql.MyError) *kafkasync.Fault {
 // erConnectionKilled is a MariaDB error code for which the library has no constant.
 const erConnectionKilled = 1927
 
-// faultForBinlogReadError returns the fault for error 1236, and whether binlog that is still needed
-// was lost. MySQL and MariaDB use this code for every failure to send the binlog, so only the
-// message identifies the cause. The message is never localized.
+// faultForBinlogReadError returns the fault for error 1236. lost means that a needed part of the
+// binlog is gone. MySQL and MariaDB use this code for every failure to send the binlog, so only the
+// message, which is never localized, identifies the cause.
 func faultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
 	has := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
@@ -131,9 +131,9 @@ func faultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
 		"changes after the last checkpoint", "fix the cause that the server's error message names; if that is not possible, run "+fixNewSlot), false
 }
 
-// binlogPurgedFault returns the fault for a purged binlog. The missing range may grow while the
-// pipeline waits, so it is kept out of Fault.What, which is compared to recognize a repeat of the
-// same fault.
+// binlogPurgedFault returns the fault for a purged binlog. Fault.What omits the missing range,
+// which may grow while the pipeline waits, because repeats of a fault are recognized by an
+// identical What.
 func binlogPurgedFault(missing error) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server has purged binlog files that are still needed", Risk: "changes between the last checkpoint and the " +

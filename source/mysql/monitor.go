@@ -41,7 +41,7 @@ type monitor struct {
 
 	purged atomic.Pointer[purgedGTIDs] // from the last poll; nil once the stream has taken it
 
-	uncommitted time.Duration // how long a position had awaited its commit at the last poll
+	uncommitted time.Duration // how long the checkpoint had awaited a commit, as of the last poll
 
 	mu         sync.Mutex
 	file       string // the binlog file that the stream reads
@@ -55,7 +55,7 @@ type monitor struct {
 type purgedGTIDs struct {
 	set     gtid.Set
 	asOf    transactionEnd
-	applies bool // role.applies
+	applies bool // the server applies replicated changes without logging them
 }
 
 type binlogFile struct {
@@ -82,10 +82,9 @@ func (m *monitor) setStreamPosition(file string, at uint64, pos position) {
 	m.file, m.at = file, at
 }
 
-// inferStreamOffset estimates the stream's file and offset for measuring lag, when MariaDB stores
-// its binlog in InnoDB and events carry no offsets. If the stream has read all GTIDs up to
-// endOfBinlog, that end becomes the stream's offset. Otherwise the previous estimate stays, and
-// everything written after it counts as unread.
+// inferStreamOffset estimates the stream's file and offset for measuring lag, because events in
+// MariaDB's InnoDB-based binlog carry no offsets. Once the stream has read all GTIDs up to
+// endOfBinlog, that becomes the estimate. Until then, the previous estimate stays.
 func (m *monitor) inferStreamOffset(endOfBinlog transactionEnd) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -169,9 +168,8 @@ func (m *monitor) pollUntilError(ctx context.Context) error {
 	}
 }
 
-// awaitNextPoll sleeps until the next regular poll. Meanwhile the stream may hold back a
-// checkpoint, because the server has sent transactions that it has not committed yet (see
-// semiSync). In that case awaitNextPoll keeps asking the server how far it has committed.
+// awaitNextPoll waits for the next regular poll. Meanwhile, if the checkpoint is waiting for
+// transactions to commit (see semiSync), it keeps querying how far the server has committed.
 func (m *monitor) awaitNextPoll(ctx context.Context, c *session) error {
 	next := time.NewTimer(checkInterval)
 	defer next.Stop()
@@ -243,9 +241,9 @@ func (m *monitor) binlogFilesUpTo(ctx context.Context, c *session, file string, 
 	}
 	files, err := c.binlogFiles(ctx)
 	if i := slices.IndexFunc(files, func(f binlogFile) bool { return f.name == file }); i >= 0 && isInnoDBBinlog(file) {
-		// MariaDB preallocates the files of an InnoDB-based binlog, so their listed sizes say
-		// nothing about their contents. End the list at the current file, and use the real end
-		// offset as that file's size.
+		// MariaDB preallocates the files of an InnoDB-based binlog, so their listed sizes are not
+		// the bytes written. End the list at the current file, with its real end offset as its
+		// size.
 		files = append(files[:i], binlogFile{file, at})
 	}
 	return files, err
@@ -268,10 +266,9 @@ func (m *monitor) watchTables(ctx context.Context) {
 	for rest := time.Duration(0); wait.For(ctx, rest); {
 		rest = listInterval
 		if m.listing.Load() != nil {
-			// Wait until the stream has processed the previous list. A list can contain a table
-			// that was dropped after the list was read. The stream filters out such tables, but it
-			// remembers a DROP TABLE only until it has processed the next list. If two lists were
-			// outstanding, the second could bring back a dropped table.
+			// Wait until the stream has processed the previous list. A list may include a table
+			// that has since been dropped. The stream filters these out, but remembers a DROP TABLE
+			// for only one list, so a second pending list could bring the dropped table back.
 			continue
 		}
 		began := time.Now()

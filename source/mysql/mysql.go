@@ -5,9 +5,9 @@
 // identity of their server. Memory does not grow with the size of a transaction: rows are read as
 // they arrive.
 //
-// The package writes nothing to the server, and never guesses. An unknown event, or a statement
-// logged instead of the rows of a captured table, is skipped and recorded as a gap that a backfill
-// closes; if backfills may not close it, the stream ends. A table that cannot be published is
+// The package writes nothing to the server, and never guesses. An unknown event, or DML on a
+// captured table that was logged as a statement, is skipped and recorded as a gap for a backfill to
+// repair. If no backfill is allowed, the stream ends instead. A table that cannot be published is
 // skipped ("omitted"), and the other tables continue.
 //
 // Start reading at stream.go. A stream takes events from the binlog dump (dump.go, package events)
@@ -63,7 +63,7 @@ type Source struct {
 	catchUp       catchUpTimer
 	omitted       skippedTables
 	unloggedErr   atomic.Pointer[error] // why all tables are missing changes, or nil
-	warned        warnings              // about gaps
+	warned        warnings              // rate-limits the warnings about gaps
 	originalNames map[string]string     // original names of renamed tables, by current name
 	lostAt        source.Position       // the last position for which recordMissedChangesIfBinlogLost recorded a gap
 

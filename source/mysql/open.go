@@ -23,8 +23,8 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.M
 	return st, nil
 }
 
-// parseCheckpoint parses the pipeline's checkpoint. A checkpoint that cannot be parsed is from a
-// Postgres source that the pipeline read before.
+// parseCheckpoint parses the pipeline's checkpoint. If that fails, the checkpoint is assumed to
+// date from when the pipeline's source was Postgres.
 func (s *Source) parseCheckpoint(from source.Position) (position, error) {
 	at, err := parsePosition(from)
 	if err != nil {
@@ -67,9 +67,8 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	}
 	registry := s.newCapturedTableTracker(memory, binlogServer{s, c.server}, at.encode(), listed)
 	st := s.newStream(c.server, d, at, registry, r.semiSync)
-	// The start position can differ from the stored checkpoint: after a failover, or if the server
-	// has executed transactions that it never wrote to the binlog. Make the stream return the new
-	// position to the pipeline, which then stores it as the checkpoint.
+	// The start position can differ from the stored checkpoint after a failover, or if the server
+	// executed transactions without logging them. Report it as new, so that the pipeline stores it.
 	st.decoder.moved = at.encode() != checkpoint.encode()
 	err = registry.syncWithConfigRules(ctx, at)
 	st.catalog.close()

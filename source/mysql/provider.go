@@ -7,8 +7,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// orHosted is appended to advice that needs administrator privileges or the server's option file.
-// Hosting providers offer neither.
+// orHosted is appended to advice that needs administrator privileges or the server's option file,
+// neither of which is available on a hosted server.
 const orHosted = "for a hosted server, see docs/hosted.md"
 
 // hostingProvider is a managed database service.

@@ -173,9 +173,8 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 		return progress, r.classifyPageReadError(ctx, p, page, err)
 	}
 	if page.After != "" && p.result == nil {
-		// The page starts after a cursor, but no row was read with this plan yet, as after a
-		// restart. Fetch the column types first: they are needed to write the cursor's key as SQL
-		// literals.
+		// Writing the cursor's key as SQL literals needs the column types. They are unknown until
+		// this plan has read a row, as after a restart, so fetch them first.
 		if err := r.initRowDecoder(ctx, p); err != nil {
 			return progress, r.classifyPageReadError(ctx, p, page, err)
 		}
@@ -184,9 +183,9 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 	if err != nil {
 		return progress, fmt.Errorf("reading rows of %s after %q: %w", page.Table, page.After, err)
 	}
-	// Unless page.Where can use an index, it is selected as an extra boolean column, so that each
-	// query reads at most page.Limit rows. As a WHERE clause that matches few rows, it would make
-	// the server scan for minutes to fill one page.
+	// If page.Where cannot use an index, select it as an extra boolean column, so that each query
+	// reads at most page.Limit rows. In the WHERE clause, a condition that matches few rows would
+	// make the server scan for minutes to fill one page.
 	list := strings.Join(p.list, ", ")
 	if page.Indexed {
 		if after != "" {

@@ -11,10 +11,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// AwaitOpenTransactions implements source.Reader. The server sends a transaction to binlog readers
-// shortly before it becomes visible to other sessions, and semi-synchronous replication waits for a
-// replica in between. AwaitOpenTransactions waits for the transactions that are currently in that
-// window. Later transactions are read from the binlog in full.
+// AwaitOpenTransactions implements source.Reader. It waits for the transactions that were sent to
+// binlog readers but are not yet visible to other sessions. That window is short, unless
+// semi-synchronous replication is waiting for a replica. Later transactions are read from the
+// binlog in full.
 func (r *reader) AwaitOpenTransactions(ctx context.Context) error {
 	err := r.connect(ctx)
 	if err == nil {

@@ -35,8 +35,8 @@ func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page sou
 	if err := r.setTimeZone(ctx, "DEFAULT"); err != nil || !slices.Contains(p.types, "timestamp") {
 		return err
 	}
-	// The server sends a TIMESTAMP in the session's time zone, where an hour repeats when daylight
-	// saving time ends. So use the zone's current fixed offset.
+	// The server sends TIMESTAMP values in the session's time zone, which is ambiguous for an hour
+	// when daylight saving time ends. So replace the zone with its current fixed offset.
 	const operation = "reading the server's time zone"
 	rows, err := r.session.queryStrings(ctx, operation, "SELECT TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), NOW())")
 	if err != nil {
@@ -55,7 +55,6 @@ func (r *reader) setTimeZone(ctx context.Context, zone string) error {
 	return err
 }
 
-// invalidConditionFault returns the fault for an invalid condition.
 func invalidConditionFault(where string, err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the condition %q cannot be used", where), Err: err,
@@ -79,9 +78,8 @@ func (r *reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError)
 	if refused == nil || serverErr.Code == mysql.ER_DBACCESS_DENIED_ERROR {
 		return fault
 	}
-	// MySQL's error message names the denied table, but not its database. Take the database from
-	// the WHERE condition if that qualifies the table, and otherwise from the table being
-	// backfilled.
+	// MySQL's error names the denied table, but not its database. Use the database that qualifies
+	// the table in the WHERE condition, or else that of the table being backfilled.
 	schema, _ := source.SplitName(page.Table)
 	qualified := regexp.MustCompile("(`[^`]+`|[\\pL\\pN_$]+)\\.`?" + regexp.QuoteMeta(refused[1]) + "(?:[^\\pL\\pN_$]|$)")
 	if named := qualified.FindStringSubmatch(page.Where); named != nil {

@@ -158,7 +158,7 @@ func (p *readPlan) afterCursorSQL(last string, ahead time.Duration) (string, err
 		}
 		const layout = time.DateTime + ".000000"
 		if at, err := time.Parse(layout, text); err == nil && i < len(p.order) && p.order[i].timestamp {
-			// The zero date fails to parse, and needs no conversion.
+			// Convert from UTC. A zero date fails to parse above, and needs no conversion.
 			text = at.Add(ahead).Format(layout)
 		}
 		parts[i+1] = text

@@ -74,8 +74,8 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 	}
 	p, err := r.source.buildReadPlan(table, facts)
 	// MariaDB hides the primary key from a user who may not read its columns. The backfill would
-	// then key its messages by another unique index, while the binlog stream uses the real primary
-	// key. So check the user's privileges.
+	// then use a different message key (another unique index) than the binlog stream, so check the
+	// user's privileges.
 	if _, substitute := facts.keyColumns(); err != nil || substitute && r.source.mariaDB() && len(r.source.selector.Key(table, nil)) == 0 {
 		err = cmp.Or(r.session.requireTableLevelPrivilege(ctx, facts.schema, facts.name), err)
 	}

@@ -94,8 +94,8 @@ func (s *Source) CheckReachable(ctx context.Context) error {
 	return nil
 }
 
-// CheckLogRetained checks that the server still has the binlog after a position while the pipeline
-// is paused or stopped. The server purges by its retention settings, regardless of readers.
+// CheckLogRetained checks, for a paused or stopped pipeline, that the server still has the binlog
+// after a position. The server purges by its retention settings, regardless of readers.
 func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, since time.Time) (source.RetainedLog, error) {
 	kept := source.RetainedLog{Bytes: -1}
 	if from == "" {

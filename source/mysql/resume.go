@@ -52,8 +52,8 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 	switch lacks := at.Minus(executed); {
 	case lacks.Empty():
 	case lacks.HasTransactionFrom(c.server.uuid), from.readFromServer == c.server.uuid && !at.Overlaps(executed):
-		// The server lost its own transactions, which no other server will resend and whose GTIDs
-		// it will reuse; or its binlog was reset.
+		// Either the binlog was reset, or the server lost transactions that originated on it. No
+		// other server will resend those, and this server will reuse their GTIDs.
 		return newBinlogLostError(lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
 	case !at.Overlaps(executed):
 		return serverMismatchFault(c.server.host, "the server has none of the transactions that the pipeline has read")
@@ -144,8 +144,8 @@ func (c *session) ownServerID(ctx context.Context) (uint32, error) {
 	return uint32(number), nil
 }
 
-// missingGTIDs returns the GTIDs in a position that MariaDB's binlog lacks. It also returns the two
-// variables that it has read: gtid_binlog_state as history, and gtid_slave_pos as replicated.
+// missingGTIDs returns the GTIDs in a position that MariaDB's binlog lacks. history is the server's
+// gtid_binlog_state, and replicated is its gtid_slave_pos.
 func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids []gtid.MariaID, history gtid.MariaHistory, replicated gtid.MariaPosition, err error) {
 	rows, err := c.queryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos, @@global.log_slave_updates")
 	if err != nil {
@@ -157,11 +157,10 @@ func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids 
 	if replicated, err = gtid.ParseMariaPosition(rows[0][1]); err != nil {
 		return nil, history, replicated, fmt.Errorf("reading the server's replication position: %w", err)
 	}
-	// Do not report a GTID as missing if it is the last one that the server has replicated in its
-	// domain, according to gtid_slave_pos. Such a GTID is absent from the binlog if the server was
-	// restored from a backup, or does not log replicated changes. But the server can still stream
-	// from that GTID. If gtid_slave_pos is further ahead, the GTID does count as missing: the
-	// pipeline needs the transactions in between, and the binlog lacks them.
+	// A GTID is not missing if it is the last one replicated in its domain (gtid_slave_pos). The
+	// server can stream from that GTID even if its binlog lacks it, as after a restore from a
+	// backup or when replicated changes are not logged. If gtid_slave_pos is further ahead, the
+	// GTID is missing: the pipeline needs the transactions in between, and the binlog lacks them.
 	unlogged := rows[0][2] == "0"
 	return slices.DeleteFunc(history.GTIDsNeverInBinlog(at), func(id gtid.MariaID) bool {
 		return (unlogged || !history.HasDomain(id.Domain)) && replicated.IsNewestInDomain(id)
@@ -196,9 +195,8 @@ func (c *session) hasOwnGTIDsInPosition(ctx context.Context, at position) (bool,
 	return at.maria.WithoutServer(own).DomainCount() < at.maria.DomainCount(), err
 }
 
-// describeTruncation checks whether this position lies beyond the end of the server's binlog files.
-// If so, the binlog was truncated, and the result is an explanation for the user. Otherwise the
-// result is "". An old file that was purged does not count as truncation.
+// describeTruncation returns an explanation for the user if this position lies beyond the end of
+// the server's binlog files, and otherwise "". A purged old file does not count as truncation.
 func (o filePosition) describeTruncation(files []binlogFile) string {
 	for _, f := range files {
 		if f.name != o.file {

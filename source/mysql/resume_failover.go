@@ -12,9 +12,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// connectToServerWithPosition connects to the server whose binlog can be read from a position. That
-// is usually the first writable server. But an old primary that comes back is writable too, unless
-// its option file sets read_only, and it lacks the transactions read since the failover.
+// connectToServerWithPosition connects to the server whose binlog can be read from a position,
+// usually the first writable one. The exception is a restarted old primary: it is writable unless
+// its option file sets read_only, but lacks the transactions read since the failover.
 func (s *Source) connectToServerWithPosition(ctx context.Context, at position) (*session, error) {
 	c, err := s.connect(ctx)
 	if err != nil {
@@ -31,10 +31,9 @@ func (s *Source) connectToServerWithPosition(ctx context.Context, at position) (
 	return s.connectToNewPrimary(ctx, c, at, err)
 }
 
-// connectToNewPrimary connects to the server that replaced an old primary: its binlog can be read
-// from the position, and contains everything in the old primary's binlog. If no other server
-// qualifies, it returns refused (the old primary's error), or the error of a server that is still
-// catching up.
+// connectToNewPrimary connects to the server that replaced an old primary. The new server's binlog
+// must be readable from the position, and contain all of the old primary's binlog. If no server
+// qualifies, the error is refused (the old primary's error), or that of a server still catching up.
 func (s *Source) connectToNewPrimary(ctx context.Context, old *session, at position, refused error) (*session, error) {
 	// Try only the hosts that follow the old primary in the connection URL. Those before it were
 	// already tried, and are unreachable or read-only.
@@ -91,7 +90,8 @@ func (s *Source) splitBrainFault(one, other string) error {
 	}
 }
 
-// catchUpTimeout is how long a server may go without applying any of its missing transactions.
+// catchUpTimeout is how long to wait for a server that lacks already-read transactions and is
+// making no progress in applying them.
 const catchUpTimeout = 30 * time.Second
 
 // behindError is the error for a server that lacks transactions that were already read, but may
@@ -118,15 +118,14 @@ type catchUpTimer struct {
 	last  time.Time // when the timer was last consulted
 }
 
-// catchUpTimerExpiry is how long a catchUpTimer may go unused before it starts over. The timer
-// limits the wait for a server to apply missing transactions. The leader uses it more often than
-// this, even while the pipeline is paused. So if the timer was unused for this long, another node
-// was the leader meanwhile, and the timer's state may date from an earlier database failover.
+// catchUpTimerExpiry is how long a catchUpTimer may go unused before it resets. The leader uses the
+// timer more often, even for a paused pipeline. A longer pause therefore means that another node
+// was the leader, and the timer's state may date from an earlier database failover.
 const catchUpTimerExpiry = 5 * time.Minute
 
 // makeRetryableWhileCatchingUp makes the error of verifyResume retryable if the server lacks
-// transactions but may still be applying them. It returns any other error unchanged. It also
-// returns err unchanged once the server has made no progress for p.limit.
+// transactions but may still be applying them. It returns err unchanged for any other error, or
+// once the server has made no progress for p.limit.
 func (p *catchUpTimer) makeRetryableWhileCatchingUp(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

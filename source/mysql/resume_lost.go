@@ -12,10 +12,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// A server can lose the end of its binlog through a crash (with sync_binlog other than 1), a
-// restore or a reset. It then reuses the lost GTIDs for new transactions. Once it has reached the
-// checkpoint again, nothing appears to be missing, and the new transactions would never be read. So
-// a gap is recorded while the loss is still visible, in the GTIDs or in the binlog files.
+// A server can lose the end of its binlog in a crash (with sync_binlog other than 1), a restore or
+// a reset. It then reuses the lost GTIDs. Once its GTIDs pass the checkpoint again, nothing appears
+// to be missing, and the transactions with reused GTIDs would never be read. So a gap (missed
+// changes) is recorded while the GTIDs or the binlog files still show the loss.
 
 // lostError is the error for a server whose binlog once had certain transactions and has lost them,
 // for example in a crash. Unlike a lagging replica, such a server will not catch up.
@@ -46,9 +46,8 @@ func (s *Source) recordMissedChangesIfBinlogLost(ctx context.Context, err error,
 // unreadFile is a placeholder file name, which means that nothing has been read yet.
 const unreadFile = "unread.000001"
 
-// saveFilePosition stores the file and offset of the end of the last transaction read. It uses
-// Memory.SourceSpecificState, which is stored with the checkpoint and which earlier releases
-// ignore.
+// saveFilePosition stores the binlog file and offset at which the last transaction read ends. They
+// are saved with the checkpoint, in Memory.SourceSpecificState, which earlier releases ignore.
 func saveFilePosition(memory source.Memory, read filePosition) {
 	memory.SetSourceSpecificState(position{kind: kindFile, file: read}.encode())
 }
@@ -74,9 +73,8 @@ func (s *stream) saveBinlogFileAndOffset(e transactionEnd) {
 // before the last transaction that was read from them. If so, it records missed changes for all
 // tables, once per position.
 //
-// The danger is that the server reuses the lost GTIDs, so that the new transactions look as if they
-// were already read. A server reuses only its own GTIDs. So the check is skipped if the position
-// has no transaction that originated on this server.
+// The server may reuse the lost GTIDs, so that new transactions seem to have been read already. A
+// server reuses only its own GTIDs, so the check is skipped if the position contains none of them.
 func (s *Source) detectBinlogTruncation(ctx context.Context, c *session, memory source.Memory, at position) error {
 	read := savedFilePosition(memory)
 	since := func(known source.Coverage) bool { return known.Since != at.encode() }
@@ -180,10 +178,9 @@ func (s *Source) orderServersByProgress(ctx context.Context, a, b *session) (new
 	return a, b, s.splitBrainFault(a.server.host, b.server.host)
 }
 
-// requireSharedHistory returns an error unless the server's binlog once contained the position pos.
-// A server that has since purged or reset its binlog is accepted. A server that was restored from a
-// backup older than pos is not. Both a reset and a restore lose the position, but only a reset
-// binlog starts at file number 1.
+// requireSharedHistory returns an error unless the server's binlog once contained pos. It accepts a
+// binlog that was since purged or reset, but not a server restored from a backup older than pos. To
+// tell a reset from a restore, it checks whether the first binlog file has the number 1.
 func (s *Source) requireSharedHistory(ctx context.Context, c *session, pos source.Position, memory source.Memory) error {
 	at, err := s.parseCheckpoint(pos)
 	if err != nil {

@@ -205,8 +205,8 @@ func formatRetention(d time.Duration) string {
 }
 
 // oldestBinlogAge returns the age of the oldest binlog file if earlier files were purged since the
-// server started, and otherwise 0. Many providers purge by a setting of their own, which is not
-// visible in any other way.
+// server started, and otherwise 0. This age is the only sign of the retention limits that many
+// hosting providers apply on their own.
 func (s *Source) oldestBinlogAge(ctx context.Context, conn *client.Conn, host string) (time.Duration, error) {
 	from, err := s.identifyServer(ctx, conn, host)
 	if err != nil {
@@ -214,8 +214,8 @@ func (s *Source) oldestBinlogAge(ctx context.Context, conn *client.Conn, host st
 	}
 	files, err := (&session{conn: conn, server: from}).binlogFiles(ctx)
 	if err != nil || len(files) == 0 || isInnoDBBinlog(files[0].name) {
-		// Return 0 for "unknown". A file's age comes from its first event, which is fetched by file
-		// name. An InnoDB-based binlog does not support such requests.
+		// The age is unknown. It comes from the file's first event, which an InnoDB-based binlog
+		// cannot send by file name.
 		return 0, err
 	}
 	if _, number, err := splitBinlogName(files[0].name); err != nil || number == 1 {
@@ -233,7 +233,7 @@ func (s *Source) oldestBinlogAge(ctx context.Context, conn *client.Conn, host st
 	if err != nil {
 		return 0, fmt.Errorf("reading the status variable Uptime: %w", err)
 	}
-	const starting = time.Minute // a server restored from a copy also starts with a later file
+	const starting = time.Minute // ignore files from startup: a restored server starts above file 1
 	if age := time.Since(began); age < running-starting {
 		return max(age.Round(time.Second), time.Second), nil
 	}

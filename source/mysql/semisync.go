@@ -10,10 +10,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 )
 
-// semiSync holds a position back until the server has committed all transactions up to it. With
+// semiSync delays a checkpoint until the server has committed all transactions up to it. With
 // semi-synchronous replication, the server sends a transaction to binlog readers immediately, but
 // commits it only after a replica acknowledges it. If the server fails in between, the promoted
-// replica may lack the transaction, and a position that includes it would be invalid there.
+// replica may lack the transaction, and a checkpoint that includes it would be invalid there.
 type semiSync struct {
 	pending  chan struct{} // signaled when a position is waiting
 	released chan struct{} // signaled when the position may be released
@@ -90,9 +90,8 @@ func (s *semiSync) setWaitsForReplica(replica bool) {
 	}
 }
 
-// updateCommittedPosition records how far the server has committed. If a checkpoint is being held
-// back for transactions that are still not committed, it returns for how long. Otherwise it returns
-// 0.
+// updateCommittedPosition records how far the server has committed. It returns how long the pending
+// checkpoint has been waiting for a commit, or 0 if none is waiting.
 func (s *semiSync) updateCommittedPosition(committed committedPosition) (waited time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -126,7 +125,6 @@ func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *session) 
 	return nil
 }
 
-// queryLastCommittedPosition queries how far the server has committed.
 func (c *session) queryLastCommittedPosition(ctx context.Context, mariaDB bool) (committedPosition, error) {
 	const operation = "checking which transactions the server has committed"
 	if !mariaDB {
@@ -156,10 +154,9 @@ func (c *session) queryLastCommittedPosition(ctx context.Context, mariaDB bool) 
 		}
 	}
 	if s.file != c.binlogFile {
-		// Binlog_snapshot_file has changed. MariaDB can report the new file too early, while the
-		// last transactions of the old file are still waiting for a replica. Those must not count
-		// as committed yet. So run the query for the end of the binlog, which blocks until they
-		// commit.
+		// MariaDB can report a new Binlog_snapshot_file while the old file's last transactions are
+		// still waiting for a replica, and so are not committed. Query the end of the binlog, which
+		// blocks until they commit.
 		if _, _, err := c.binlogEnd(ctx, mariaDB); err != nil {
 			return committedPosition{}, err
 		}

@@ -206,9 +206,8 @@ func (c *session) queryRole(ctx context.Context, mariaDB bool) (r role, err erro
 		r.applies, err = c.isRunningMariaDBReplica(ctx)
 	default:
 		if r.applies, err = c.isRunningMySQLReplica(ctx); isDenied(err) {
-			// The database user lacks the privilege to read the replica status. So it is unknown
-			// whether the server applies replicated changes without writing them to its binlog.
-			// Assume that it does not.
+			// Without the privilege to read the replica status, assume that the server applies no
+			// unlogged replicated changes.
 			r.unlogged, err = "", nil
 		}
 	}
@@ -266,8 +265,8 @@ func unloggedChangesFault(host, setting string) *kafkasync.Fault {
 // the changes that it has already applied stay missing from the binlog.
 const thenBackfill = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
 
-// warnIfReplicatedChangesNotLogged records for the status whether replicated changes are missing
-// from the binlog, and warns once.
+// warnIfReplicatedChangesNotLogged warns once if replicated changes are missing from the binlog,
+// and saves the result for the pipeline's status.
 func (s *Source) warnIfReplicatedChangesNotLogged(ctx context.Context, host string, r role) {
 	var why error
 	if r.applies {
@@ -278,11 +277,10 @@ func (s *Source) warnIfReplicatedChangesNotLogged(ctx context.Context, host stri
 	}
 }
 
-// werePurgedGTIDsNeverLogged reports whether transactions in MySQL's gtid_purged were never
-// written to the binlog, as opposed to deleted from it. That is so if they were replicated from
-// another server, and this server does not log replicated changes. The conclusion holds only if the
-// position was read from this same server. On any other server, they may be the next transactions
-// to read.
+// werePurgedGTIDsNeverLogged reports whether transactions in MySQL's gtid_purged were never written
+// to the binlog, rather than deleted from it. That is the case if they came from another server and
+// this server does not log replicated changes. It returns false if the position was read from a
+// different server, because the pipeline may then still need these transactions.
 func (c *session) werePurgedGTIDsNeverLogged(ctx context.Context, at position, purged gtid.Set) (bool, error) {
 	if at.readFromServer != c.server.uuid || purged.HasTransactionFrom(c.server.uuid) {
 		return false, nil
@@ -291,10 +289,9 @@ func (c *session) werePurgedGTIDsNeverLogged(ctx context.Context, at position, p
 	return r.unlogged != "", err
 }
 
-// addGTIDsMissingFromBinlog returns the position to send in the binlog dump request. It is the
-// given position plus the transactions that MySQL applied without writing them to the binlog. If
-// the request lacked their GTIDs, the server would refuse it. The checkpoint is not affected: the
-// stream updates that later.
+// addGTIDsMissingFromBinlog returns the position for the binlog dump request: at, plus the
+// transactions that MySQL applied without logging them. The server would refuse a request without
+// their GTIDs. The stream adds them to the checkpoint later.
 func (c *session) addGTIDsMissingFromBinlog(ctx context.Context, r role, at position) (position, error) {
 	if r.unlogged == "" || at.kind != kindMySQL {
 		return at, nil

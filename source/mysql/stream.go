@@ -142,14 +142,13 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 // executed but never written to the binlog, as after restoring a dump. Without their GTIDs in the
 // position, the next stream would seem to need purged binlog.
 //
-// The GTIDs come from gtid_purged, which a background goroutine polls together with the binlog's
-// end position. But gtid_purged also contains transactions that were logged and then purged. So
-// this function does nothing until the stream has reached the polled end position. By then, the
-// stream has read every logged transaction in the set.
+// The GTIDs come from gtid_purged, which also contains transactions that were logged and then
+// purged. To be sure that the stream has read those, the function does nothing until the stream
+// reaches the binlog end that the monitor polled together with gtid_purged.
 //
-// The changes of the added transactions are recorded as missed, with one exception. A replica that
-// does not log replicated changes would cause a new record every second, so the pipeline's status
-// reports that problem instead (see warnIfReplicatedChangesNotLogged).
+// The added transactions are recorded as a gap (missed changes), except on a replica that does not
+// log replicated changes. That would cause a new gap every second, so the pipeline's status reports
+// the problem instead (see warnIfReplicatedChangesNotLogged).
 func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 	gone := s.monitor.purged.Load()
 	if gone == nil || s.decoder.tx.open || s.decoder.isCurrentEventBefore(&gone.asOf) {
@@ -169,9 +168,8 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 		return nil
 	}
 	l := s.monitor.listing.Swap(nil)
-	// The server's list may include a table that became visible through a recent GRANT. A
-	// connection opened before that GRANT may not see the table, so make the catalog client
-	// reconnect.
+	// Reconnect the catalog client: an older connection may not see a listed table that became
+	// visible through a recent GRANT.
 	s.catalog.close()
 	if s.decoder.coverage.isUnpublishableTableVisibleAgain(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables
@@ -209,8 +207,8 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 			return nil, err
 		}
 		s.waiting = nil
-		// Look for newly visible tables after each event rather than after each batch. That is
-		// possible only between transactions, and under load every batch ends inside one.
+		// Check for newly visible tables after each event, not each batch: the check works only
+		// between transactions, and under load every batch ends inside a transaction.
 		if err := s.syncWithServerTableList(ctx); err != nil {
 			return nil, err
 		}

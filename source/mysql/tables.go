@@ -26,7 +26,7 @@ type tableDefinition struct {
 	// fromCatalog means that the definition comes at least partly from the catalog, and so may be
 	// newer than the rows.
 	fromCatalog bool
-	omitErr     error // why the table is omitted
+	omitErr     error // why the table is skipped as unpublishable
 }
 
 // tableCache caches the definitions of the tables in the binlog. A table map event precedes the
@@ -186,10 +186,9 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	return d, t.observer.markTablePublishable(ctx, name, rekeyed)
 }
 
-// shouldSkipTable reports whether a table that failed with err is skipped, so that the other tables
-// can continue. A table is not skipped if the config file lists it by its full name and the error
-// is a mistake in that file, such as an unknown column. The pipeline then stops instead, so that
-// the table's rows can still be read once the mistake is corrected.
+// shouldSkipTable reports whether to skip a table that failed with err, so that the other tables
+// can continue. If the config file names the table in full and has a mistake, such as an unknown
+// column, the pipeline stops instead, so that the rows can still be read after the fix.
 func (t *tableCache) shouldSkipTable(table string, err error) bool {
 	var unpublishable *unpublishableError
 	if !errors.As(err, &unpublishable) {
@@ -339,9 +338,8 @@ func (t *tableCache) definitionByTableID(id uint64) (*tableDefinition, error) {
 	return d, nil
 }
 
-// tablesOfCurrentStatement returns the captured tables for which the current statement has a
-// TABLE_MAP event. The second result is false if the statement has no TABLE_MAP event for any
-// table.
+// tablesOfCurrentStatement returns the captured tables in the current statement's TABLE_MAP events.
+// known is false if the statement has no such events.
 func (t *tableCache) tablesOfCurrentStatement() (names []string, known bool) {
 	for _, d := range t.open {
 		if d.name != "" && !slices.Contains(names, d.name) {
@@ -351,5 +349,4 @@ func (t *tableCache) tablesOfCurrentStatement() (names []string, known bool) {
 	return names, len(t.open) > 0
 }
 
-// forgetTableIDsOfStatement forgets the table ids of the current statement.
 func (t *tableCache) forgetTableIDsOfStatement() { clear(t.open) }

@@ -25,8 +25,8 @@ type catalogGuess struct {
 	keyIsUniqueIndex bool
 }
 
-// noteDefinitionReadFromCatalog notes that a table's rows are being decoded with its definition
-// from the catalog, so that checkForMisdecodedRows can detect later if that definition was too new.
+// noteDefinitionReadFromCatalog records that a table's rows are decoded with a definition from the
+// catalog. checkForMisdecodedRows later detects whether that definition was newer than the rows.
 func (dec *decoder) noteDefinitionReadFromCatalog(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd) {
 	dec.guesses[table] = catalogGuess{asOf: binlogEnd, keyIsUniqueIndex: keyIsUniqueIndex}
 }

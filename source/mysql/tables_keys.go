@@ -20,9 +20,9 @@ func containsAny(columns, others []string) bool {
 	})
 }
 
-// didPrimaryKeyChangeMessageIDs reports whether a new primary key changes the id columns of a
-// table, which are the columns whose values its Kafka messages contain. It records the new key for
-// the next comparison. If the table is missing from the catalog, the result is true.
+// didPrimaryKeyChangeMessageIDs reports whether a new primary key changes which of a table's
+// columns its Kafka messages contain. It returns true if the table is missing from the catalog. It
+// records the new key for the next comparison.
 //
 // reusedNames lists the column names that now refer to a different column, as after dropping a
 // column and adding one of the same name. A key with such a column counts as a new key.
@@ -36,9 +36,9 @@ func (t *tableCache) didPrimaryKeyChangeMessageIDs(ctx context.Context, name str
 }
 
 // didUniqueIndexChangeMessageIDs reports whether different columns now identify a table's rows in
-// Kafka messages. It is called if the binlog shows new key column names, although no statement has
-// replaced the primary key. If the table has a primary key, a column was merely renamed, and the
-// result is false. Otherwise a unique index serves as the key, and that may now be another index.
+// Kafka messages. It is called when the key's column names change although no statement replaced
+// the primary key. With a primary key, a column was merely renamed, and the result is false.
+// Without one, a different unique index may now serve as the key.
 func (t *tableCache) didUniqueIndexChangeMessageIDs(ctx context.Context, name string, formerKey []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
@@ -59,7 +59,7 @@ func (t *tableCache) messageIDColumnsChanged(info *rows.TableInfo, name string, 
 	}
 	is, err := t.selector.WantedColumns(name, now.Columns, now.PrimaryKey)
 	if err != nil {
-		return false // the table is unpublishable, and is omitted with a gap
+		return false // the table is unpublishable, so it is skipped and gets a gap anyway
 	}
 	was, err := t.selector.WantedColumns(name, slices.Concat(now.Columns, formerKey), formerKey)
 	return err == nil && !slices.Equal(was, is)

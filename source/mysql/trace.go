@@ -155,8 +155,8 @@ func jsonTableColumnSQL(sqlType, name string) (columnType, value string) {
 	return sqlType, name
 }
 
-// changedRowsJSON returns rows as an array of objects. A NULL is left out, since MariaDB converts a
-// JSON null to the type of the column.
+// changedRowsJSON returns rows as a JSON array of objects. It omits NULL values, because MariaDB
+// would convert a JSON null to the column's type.
 func changedRowsJSON(l *source.Lookup, rows [][]source.Value) []byte {
 	objects := make([]map[string]string, len(rows))
 	for n, row := range rows {

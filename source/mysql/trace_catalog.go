@@ -93,8 +93,8 @@ var shownView = regexp.MustCompile(`(?s)^CREATE .*? VIEW ` + shownName + `(?:\.`
 //
 // information_schema converts string literals to utf8mb3, which turns an emoji into "?", and drops
 // introducers such as _binary. So a view with string literals is read again with SHOW CREATE VIEW,
-// which keeps both. That output is just as unambiguous, because a table name lacks its database
-// only if that is the session's default database.
+// which keeps both. Its table names are unambiguous too: it omits only the session's default
+// database.
 func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation, where string) error {
 	rows, err := c.session.queryStrings(ctx, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+where)
 	if err != nil || len(rows) == 0 {
@@ -181,7 +181,7 @@ func describeColumnForTracing(dataType, columnType, charset, collation string, l
 		c.Family, c.Exact, c.Textual, c.Prefix = "binary", true, true, strings.HasSuffix(dataType, "blob") || length > longestIndexed
 	case "json", "uuid", "inet4", "inet6":
 		c.Type, c.Exact = passedCast+dataType, dataType != "json"
-	default: // the binlog's form of BIT, geometry and VECTOR does not convert back
+	default: // BIT, geometry and VECTOR values from the binlog cannot be passed back to SQL
 		c.Type, c.Textual = "", true
 	}
 	return c
@@ -206,8 +206,8 @@ func (c *traceCatalog) addIndexes(ctx context.Context, r *trace.Relation, where 
 // parent's columns and the actions.
 var cascadeLine = regexp.MustCompile(`(?m)^  CONSTRAINT .* FOREIGN KEY \((.*)\) REFERENCES (.+) \(([^()]*)\)(.*)$`)
 
-// loadCascadingForeignKeys reads the table's definition, because information_schema shows a foreign
-// key only to a user who may change the table.
+// loadCascadingForeignKeys fills r.Cascades from SHOW CREATE TABLE, because information_schema
+// shows a foreign key only to a user who may change the table.
 func (c *traceCatalog) loadCascadingForeignKeys(ctx context.Context, r *trace.Relation, schema string) error {
 	if !c.unloggedCascades || r.Unlogged != "" {
 		return nil

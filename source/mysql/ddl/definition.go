@@ -67,8 +67,8 @@ func (p *parser) parseIndexDDL() Statement {
 	return Statement{Verb: Alter, Reindexed: table}
 }
 
-// parseCreateSelect returns the Edit of CREATE TABLE ... SELECT, or nil if there is no SELECT. In
-// row format, the server logs the statement without its SELECT.
+// parseCreateSelect describes the row changes of CREATE TABLE ... SELECT, or returns nil if there
+// is no SELECT. In row format, the server logs the statement without its SELECT.
 func (p *parser) parseCreateSelect() *Edit {
 	for outer := true; len(p.rest) > 0; {
 		switch {
@@ -231,7 +231,6 @@ func (p *parser) tableNameIfIndexesChange(table string) string {
 	return ""
 }
 
-// parseColumnName parses a column name.
 func (p *parser) parseColumnName() string {
 	p.accept("COLUMN")
 	_ = p.accept("IF", "EXISTS") || p.accept("IF", "NOT", "EXISTS")

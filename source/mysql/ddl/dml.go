@@ -18,7 +18,6 @@ type Edit struct {
 // tableRef is a table reference in a statement.
 type tableRef struct{ table, alias string }
 
-// parseDML parses a DML statement.
 func (p *parser) parseDML() *Edit {
 	e := &Edit{Calls: p.firstStoredRoutine()}
 	for p.acceptPunct("(") {
@@ -208,7 +207,7 @@ func (p *parser) skipToNextTable() bool {
 // firstStoredRoutine returns the first called function or procedure that is not built in, or "" if
 // there is none.
 func (p *parser) firstStoredRoutine() string {
-	// A cache: a statement may have thousands of rows that call the same function.
+	// Cache the built-in names: a statement may call the same function for thousands of rows.
 	harmless := map[string]bool{}
 	for i := 1; i < len(p.rest); i++ {
 		name, opens := p.rest[i-1], p.rest[i]

@@ -88,8 +88,7 @@ func HasNoStrayCloseParen(where string) bool {
 	return true
 }
 
-// isIdentifierByte reports whether a byte may be part of an unquoted identifier. All non-ASCII
-// bytes may.
+// isIdentifierByte reports whether c can be part of an unquoted identifier.
 func isIdentifierByte(c byte) bool {
 	return c >= 0x80 || c == '_' || c == '$' || c >= '0' && c <= '9' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
 }

@@ -52,8 +52,8 @@ type Statement struct {
 	Discard   []string // tables whose rows are dropped or exchanged without row events
 	Redefined string   // a table whose columns or primary key change
 	Rekeyed   string   // a table that gets a new primary key
-	Named     []string // with Rekeyed: added or renamed columns, which may reuse a key's name
-	Reindexed string   // a table whose unique indexes, and so its substitute key, may change
+	Named     []string // columns added or renamed in Rekeyed; may reuse a key column's name
+	Reindexed string   // a table whose unique indexes may change; one may serve as its key
 	Reduced   string   // a table that loses columns
 	Lost      []string // the columns that Reduced loses
 	Dropped   []string // dropped tables
@@ -150,7 +150,7 @@ func (p *parser) peek(word string) bool {
 	return len(p.rest) > 0 && p.rest[0].kind == wordToken && strings.EqualFold(p.rest[0].text, word)
 }
 
-// accept skips keywords if they are the next tokens, and reports whether they are.
+// accept consumes the given sequence of keywords if it comes next, and reports whether it did.
 func (p *parser) accept(words ...string) bool {
 	if len(p.rest) < len(words) {
 		return false
@@ -173,7 +173,7 @@ func (p *parser) acceptAny(words ...string) {
 	}
 }
 
-// acceptPunct skips a punctuation character if it is the next token, and reports whether it is.
+// acceptPunct consumes the punctuation character if it comes next, and reports whether it did.
 func (p *parser) acceptPunct(text string) bool {
 	if !p.peekPunct(text) {
 		return false
@@ -220,7 +220,6 @@ func (p *parser) parseTableName() (string, bool) {
 	return source.FullName(first, second), ok
 }
 
-// parseSavepointName parses a savepoint name.
 func (p *parser) parseSavepointName() string {
 	name, _ := p.parseIdentifier()
 	return strings.ToLower(name)

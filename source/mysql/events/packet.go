@@ -27,7 +27,7 @@ type packetReceiver struct {
 	head    []byte                         // the header bytes received so far
 	event   Event
 	left    int   // bytes of the event still to come
-	err     error // Write's error, which go-mysql flattens to text
+	err     error // Write's error, kept because go-mysql returns only its text
 }
 
 // Write implements io.Writer.

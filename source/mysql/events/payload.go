@@ -84,8 +84,8 @@ func readPackedInt(p []byte) (n uint64, rest []byte, err error) {
 	return binary.LittleEndian.Uint64(wide[:]), p[1+size:], nil
 }
 
-// Peek returns the next inner event, or nil at the end. The event is valid until the following one
-// is read.
+// Peek returns the transaction's next event without consuming it, or nil at the end. The event is
+// valid until the following one is read.
 func (p *Payload) Peek() (*Event, error) {
 	if p.next != nil {
 		return p.next, nil
@@ -111,7 +111,7 @@ func (p *Payload) Peek() (*Event, error) {
 	if err != nil {
 		return nil, err
 	}
-	e.Header.LogPos = 0 // set before the server knew the event's binlog offset
+	e.Header.LogPos = 0 // meaningless: the server set it before knowing the binlog offset
 	p.next = &e
 	return p.next, nil
 }

@@ -9,9 +9,9 @@ import (
 // ErrClosed is returned by calls that were waiting when the stream was closed.
 var ErrClosed = errors.New("the stream is closed")
 
-// Queue holds the received events that are still in use, up to a limit in bytes. It accepts a
-// larger event, such as a compressed transaction of a gigabyte, only while it is empty, and accepts
-// the next event only after that one is freed. One goroutine fills the queue, and another pops.
+// Queue holds received events, up to a limit in bytes. An event above the limit, such as a
+// compressed transaction of a gigabyte, is accepted only into an empty queue, and blocks further
+// events until it is freed. One goroutine fills the queue, and another pops.
 type Queue struct {
 	limit  int
 	Filled chan struct{} // signaled when there is an event to pop, or the queue has ended
@@ -35,10 +35,9 @@ func NewQueue(limit int) *Queue {
 
 const (
 	maxSpare = 16 // log2 of the largest buffer that is kept for reuse
-	// spareShare limits the total size of the buffers that are kept for reuse, as a multiple of the
-	// queue's limit. During large transactions the queue alternates between full and empty, so the
-	// buffers of a whole queue are worth keeping. They take up to twice the queue's limit, because
-	// each buffer is rounded up to a power of two.
+	// spareShare limits the total size of the free buffers, as a multiple of the queue's limit.
+	// Large transactions repeatedly fill and drain the queue, so a full queue's buffers are worth
+	// keeping. Rounded up to powers of two, they take up to twice the limit.
 	spareShare = 2
 )
 

@@ -42,7 +42,6 @@ func textDecoder(charset string) (decoder, error) {
 		"MODIFY ... CHARACTER SET utf8mb4", charset)
 }
 
-// isKnownCharset reports whether textDecoder knows a charset.
 func isKnownCharset(charset string) bool {
 	_, err := textDecoder(charset)
 	return err == nil
@@ -84,9 +83,8 @@ func singleByteDecoder(charset, charsAbove127 string) decoder {
 	}
 }
 
-// newToUTF8Decoder returns a function that converts text in this charset to UTF-8. The characters
-// that MySQL maps differently from golang.org/x/text are converted one by one, from a table. Each
-// run of text between them goes to golang.org/x/text in one call.
+// newToUTF8Decoder returns a decoder from this charset to UTF-8. It uses golang.org/x/text, except
+// for the characters that MySQL maps differently (d.exceptions).
 func (d *multiByteCharset) newToUTF8Decoder() decoder {
 	convert := d.encoding.NewDecoder()
 	return func(a *arena, wire []byte) (source.Value, error) {

@@ -24,10 +24,10 @@ type multiByteCharset struct {
 type codeRange struct {
 	first, last uint32
 	to          rune
-	text        string // replaces to if the characters are not consecutive
+	text        string // the characters, if not consecutive; the field to is then unused
 }
 
-// runeForCode returns the character of a code, false if it is not in the block.
+// runeForCode returns the character for a code, or false if the code is outside the range.
 func (b *codeRange) runeForCode(code uint32) (rune, bool) {
 	lead, trail := code>>8, code&0xff
 	if lead < b.first>>8 || lead > b.last>>8 || trail < b.first&0xff || trail > b.last&0xff {

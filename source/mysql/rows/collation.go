@@ -10,7 +10,7 @@ func CharsetOf(collation uint64) string {
 	case collation >= 2048 && collation < 2048+5*256: // MariaDB's UCA 14.0.0
 		return [...]string{"utf8mb3", "utf8mb4", "ucs2", "utf16", "utf32"}[(collation-2048)/256]
 	case collation >= 1024 && collation < 2048:
-		// MariaDB's NO PAD: the padded collation's id + 1024.
+		// In MariaDB, a NO PAD collation's id is that of its padded variant plus 1024.
 		return CharsetOf(collation - 1024)
 	case collation >= 576 && collation < 768: // MariaDB's own
 		return [...]string{"utf8mb3", "utf8mb4", "ucs2", "utf16", "", "utf32"}[(collation-576)/32]

@@ -29,7 +29,7 @@ const (
 	jsonOpaque = 15
 )
 
-// maxJSONDepth is the servers' own limit.
+// maxJSONDepth is the nesting limit that the servers impose on JSON documents.
 const maxJSONDepth = 100
 
 // decodeJSON prints a document as the server does. INSERT IGNORE turns NULL into an empty document,

@@ -36,9 +36,9 @@ func (d *jsonPrinter) printString(text []byte) {
 	d.bytes = append(d.bytes, '"')
 }
 
-// printDouble prints a number so that it cannot be mistaken for an integer (MySQL source, my_gcvt).
-// It uses the shortest digits that round-trip, with an exponent if that is below -15, or if it is
-// at least 15 and the number is whole.
+// printDouble prints a number so that it cannot be mistaken for an integer (MySQL source, my_gcvt),
+// using the shortest digits that round-trip. It uses scientific notation if the exponent is below
+// -15, or if the number is whole and the exponent is at least 15.
 func (d *jsonPrinter) printDouble(f float64) {
 	const farthest = 15
 	var buf [32]byte

@@ -150,7 +150,7 @@ func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, ne
 			}
 		}
 		switch len(e.rest.rest) {
-		case 0: // also after a zero-length row, such as one of only defaults
+		case 0: // end of the event; a row can have zero bytes, as when it has only defaults
 			return nil
 		case left:
 			return fmt.Errorf("decoding rows of %s: the event lists no columns, but contains %d bytes of row data", l.table, left)
@@ -194,15 +194,15 @@ func (l *Layout) decodeRow(e *rowsEvent) (old, now []source.Value, err error) {
 // errTruncated is the error for a body that ends inside a row.
 var errTruncated = errors.New("the event is truncated")
 
-// decodeImage decodes one row image into l.old or l.new. The image holds the count columns that are
-// set in present. partial has a bit for each JSON column, which is set if the image holds only a
-// diff.
+// decodeImage decodes one row image into l.old or l.new. present is the bitmap of the columns in
+// the image, and count is their number. partial is the bitmap of the JSON columns for which the
+// image holds only a diff.
 func (l *Layout) decodeImage(r *rowReader, present []byte, count int, partial []byte, which int) error {
 	row := l.old
 	if which == imageAfter {
 		row = l.new
 	}
-	clear(row) // absent
+	clear(row) // every column starts as source.Absent
 	nulls := r.take((count + 7) / 8)
 	if r.broken {
 		return errTruncated

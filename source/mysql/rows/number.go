@@ -76,8 +76,8 @@ func decimalDecoder(precision, scale int) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) { return a.decodeDecimal(wire, precision, scale) }
 }
 
-// decodeDecimal decodes a DECIMAL(precision, scale). All bits of a negative number are inverted,
-// and then the first bit of every number, so that the bytes sort like the numbers.
+// decodeDecimal decodes a DECIMAL(precision, scale). To make the bytes sort like the numbers, the
+// encoding inverts all bits of a negative number, and then flips the first bit of every number.
 func (a *arena) decodeDecimal(wire []byte, precision, scale int) (source.Value, error) {
 	first, whole := bytesForLeftoverDigits((precision-scale)%groupDigits), decimalSize(precision-scale)
 	last := whole + scale/groupDigits*4

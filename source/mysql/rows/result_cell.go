@@ -74,7 +74,7 @@ func newTextResultColumn(f *mysql.Field, dataType string) (c resultColumn, err e
 		c.decode, err = textDecoder(charset)
 	case "enum", "set":
 		if charset == charsetBinary {
-			charset = "utf8mb4" // the labels are text even so
+			charset = "utf8mb4" // labels are text, even with the binary charset
 		}
 		c.decode, err = textDecoder(charset)
 	case "binary":

@@ -18,7 +18,7 @@ import (
 type TableInfo struct {
 	Columns    []ColumnInfo // in binlog order
 	PrimaryKey []int        // indexes into Columns, in key order; empty if there is no key
-	Substitute bool         // PrimaryKey is a substitute unique index; not in the binlog
+	Substitute bool         // PrimaryKey is really a unique index; only the catalog shows this
 	Partial    error        // why the catalog may have hidden columns and the key, or nil
 	// versioned means that the last key column may be ROW END, which MariaDB adds to the keys of a
 	// system-versioned table. See CompleteFromCatalog.
@@ -50,8 +50,8 @@ type ColumnInfo struct {
 	Fraction int  // DATETIME_PRECISION; set with DataType
 	RowEnd   bool // GENERATED ALWAYS AS ROW END; set with DataType
 	// ambiguous means that the binlog does not identify the type; see CompleteFromCatalog. MariaDB
-	// logs BINARY(16), UUID and INET6 alike, and also BINARY(4) and INET4. It does not log whether
-	// its old temporal types have fractional seconds.
+	// logs BINARY(16), UUID and INET6 identically, as it does BINARY(4) and INET4. Nor does it log
+	// whether its old temporal types have fractional seconds.
 	ambiguous bool
 }
 
@@ -232,7 +232,7 @@ func enumOrSetInfo(m *replication.TableMapEvent, n int, lists [][][]byte, listIn
 		return "", nil, err
 	}
 	if charset == charsetBinary {
-		convert = decodeUTF8 // the labels are text even so
+		convert = decodeUTF8 // labels are text, even with the binary charset
 	}
 	var a arena
 	for _, raw := range lists[listIndex] {

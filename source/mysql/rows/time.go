@@ -16,7 +16,7 @@ type dateTimeFields struct {
 }
 
 // isZeroDate reports whether the month or the day is 0, which only MySQL and MariaDB allow. Such a
-// date is printed as the server does.
+// date is printed in the server's format.
 func (c dateTimeFields) isZeroDate() bool { return c.month == 0 || c.day == 0 }
 
 // decodeDate decodes 15 bits of year, 4 of month and 5 of day.

@@ -9,7 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// decoder converts the binlog encoding of a column to a value, whose bytes live in wire or in a.
+// decoder converts a column's binlog encoding to a value. The value's bytes point into wire or into
+// the arena.
 type decoder func(a *arena, wire []byte) (source.Value, error)
 
 // maxKeptMemory is how much memory a buffer keeps between events.

@@ -22,7 +22,7 @@ type Type struct {
 // server prints.
 type Sample struct{ SQL, Want string }
 
-// samplesExpectingServerText are values that are decoded as the server prints them.
+// samplesExpectingServerText returns samples that must decode to the text that the server prints.
 func samplesExpectingServerText(sql ...string) (samples []Sample) {
 	for _, s := range sql {
 		samples = append(samples, Sample{SQL: s})
