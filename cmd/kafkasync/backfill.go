@@ -124,7 +124,7 @@ func newBackfillActionCmd(action, short, long string) *cobra.Command {
 	}, nil, func(args []string) (string, any) { return "/api/backfills/" + args[0] + "/" + action, struct{}{} })
 }
 
-// progressLine returns a backfill as one line, with a bar if the number of rows is known.
+// progressLine formats a backfill as one line, with a progress bar if the row count is known.
 func progressLine(b *api.Backfill, now time.Time) string {
 	const width = 24
 	share := b.Share()
@@ -188,7 +188,6 @@ func unstartedBackfillsLine(s *api.Status) string {
 	return "The backfill of " + human.ListUpTo(tables, 3) + " has not started yet.\n"
 }
 
-// backfillTableRows returns the backfills as a table.
 func backfillTableRows(all []api.Backfill, now time.Time) [][]string {
 	rows := [][]string{{"BACKFILL", "PIPELINE", "TABLE", "WHY", "STATE", "ROWS", ""}}
 	for i := range all {
@@ -206,7 +205,7 @@ func backfillTableRows(all []api.Backfill, now time.Time) [][]string {
 	return rows
 }
 
-// maxBackfills is how many backfills the status lists.
+// maxBackfills is the maximum number of backfills that 'kafkasync status' lists.
 const maxBackfills = 20
 
 // activeBackfills returns the backfills for the status: those that are running, paused, or have an
@@ -223,12 +222,12 @@ func activeBackfills(all []api.Backfill) []api.Backfill {
 	return shown[:min(len(shown), maxBackfills)]
 }
 
-// watchBackfills shows the progress of backfills until they have ended. If ids is nil, it shows
-// all backfills, and also waits for those that have not started yet. It returns an error if one
-// fails meanwhile.
+// watchBackfills shows the progress of the backfills with the given ids until they have ended. If
+// ids is nil, it shows all backfills, including those that have not started yet. It returns an
+// error if a backfill fails while being watched.
 func watchBackfills(ctx context.Context, node *client.Client, out io.Writer, asJSON bool, ids []uint64) error {
 	f := backfillWatcher{out: out, asJSON: asJSON, ids: ids, printed: map[uint64]string{}}
-	if ids != nil { // they have just been started
+	if ids != nil { // the caller has just started these backfills
 		f.seen = backfillOutcome{old: map[uint64]bool{}, missed: map[uint64]int{}}
 		for _, id := range ids {
 			f.seen.missed[id] = 0
@@ -270,9 +269,9 @@ type backfillWatcher struct {
 	seen    backfillOutcome
 }
 
-// showStatus shows a status, and reports whether all backfills have ended.
+// showStatus prints the watched backfills in s, and reports whether they have all ended.
 func (f *backfillWatcher) showStatus(s *api.Status) (ended bool, err error) {
-	if s.Cluster.Leader == "" { // a node that has just started may not know of them yet
+	if s.Cluster.Leader == "" { // a node that has just started may not know the backfills yet
 		return false, f.printProgress(nil, "The cluster has no leader, and only the leader can list backfills.\n")
 	}
 	all, rest := s.Backfills, unstartedBackfillsLine(s)
@@ -323,11 +322,10 @@ func (f *backfillWatcher) printProgress(all []api.Backfill, footer string) error
 
 // backfillOutcome tracks how the watched backfills end.
 type backfillOutcome struct {
-	// old holds the IDs of the backfills that had already ended at the first poll, whose failures
-	// do not count. It is nil before that poll.
+	// old holds the IDs of the backfills that had already ended at the first poll. Their failures
+	// are ignored. The map is nil before the first poll.
 	old map[uint64]bool
-	// missed maps each awaited backfill's ID to the number of consecutive polls that did not list
-	// it.
+	// missed counts, by backfill ID, the consecutive polls that did not list the backfill.
 	missed map[uint64]int
 	// err is set once a backfill fails while being watched. It is remembered, because later polls
 	// may no longer list that backfill.
@@ -359,7 +357,7 @@ func (o *backfillOutcome) recordStatesAndCheckAllEnded(all []api.Backfill) (ende
 			ended = false
 		case first:
 			o.old[b.ID] = true
-		case b.State == "failed" && !o.old[b.ID] && b.Why != "touch": // a failed touch backfill falls back to resending the whole table
+		case b.State == "failed" && !o.old[b.ID] && b.Why != "touch": // a failed fan-out backfill falls back to resending the whole table
 			o.err = errReported
 		}
 	}

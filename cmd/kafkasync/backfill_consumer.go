@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// watchBackfillsAndLag shows the progress of a consumer's backfills until their rows are in Kafka,
-// and then the consumer's lag until it has read them.
+// watchBackfillsAndLag shows the progress of a consumer's backfills until their rows are in Kafka.
+// It then shows the consumer's lag until the consumer has read those rows.
 func (g *consumerGroupFlags) watchBackfillsAndLag(cmd *cobra.Command, node *client.Client, name string, ids []uint64) error {
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
 	if err := watchBackfills(ctx, node, out, g.asJSON, ids); err != nil {
@@ -32,9 +32,9 @@ func (g *consumerGroupFlags) watchBackfillsAndLag(cmd *cobra.Command, node *clie
 	})
 }
 
-// watchConsumerLag shows a consumer's lag behind the current end offsets of its topics, until it is
-// 0 or ctx ends. Later messages do not count: under continuous writes, a consumer may never reach
-// the end.
+// watchConsumerLag shows a consumer's lag until the lag is 0 or ctx ends. The lag is measured
+// against the first end offsets seen, because under continuous writes a consumer may never reach
+// the latest ones.
 func watchConsumerLag(ctx context.Context, out io.Writer, name string, lag func() ([]consumer.PartitionLag, error)) error {
 	type partition struct {
 		topic  string

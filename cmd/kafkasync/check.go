@@ -115,8 +115,8 @@ func sortFindings(findings []setup.Finding, errorsFirst bool) {
 	})
 }
 
-// errorForFindings returns the error of the check command: err, which comes from printing the
-// findings, or errReported if a finding has the severity error.
+// errorForFindings returns err if it is not nil. Otherwise it returns errReported if any finding is
+// an error, so that 'kafkasync check' fails.
 func errorForFindings(findings []setup.Finding, err error) error {
 	if err == nil && countFindings(findings, kafkasync.SeverityError) > 0 {
 		return errReported
@@ -136,8 +136,8 @@ func appendFindings(text *strings.Builder, findings []setup.Finding) {
 		if f.Pipeline != "" {
 			said = "pipeline " + f.Pipeline + ": " + said
 		}
-		// If many tables have the same problem, only the first finding gives the reason, and the
-		// fix if that is the same.
+		// If consecutive findings have the same ID and reason, print the reason only once. Omit a
+		// repeated fix too.
 		again := i > 0 && findings[i-1].ID == f.ID && findings[i-1].Why == f.Why
 		if f.Why != "" && !again {
 			said += "\n" + withLabel("why", f.Why)

@@ -57,8 +57,7 @@ func firstExistingFile(paths ...string) (string, error) {
 	return "", errNoFile
 }
 
-// loadPartialConfig reads the file for a command that uses only some of its keys: see
-// config.LoadPart.
+// loadPartialConfig loads only the given keys of the config file. See config.LoadPart.
 func loadPartialConfig(cmd *cobra.Command, file string, keys ...string) (*config.Config, error) {
 	path, err := findConfigFile(cmd, file)
 	if err != nil {
@@ -71,8 +70,8 @@ func loadPartialConfig(cmd *cobra.Command, file string, keys ...string) (*config
 // address. The user did not ask for that file, so its token and certificate must not be used for
 // any other node.
 //
-// If the file cannot be used and admin is true, the error explains why there is no token. Read-only
-// commands get no error, because they may work without a token.
+// For an admin command (admin is true), the error explains why the file's token cannot be used.
+// Read-only commands get no error, because they may work without a token.
 func systemConfigListsNode(path, address string, admin bool) (bool, error) {
 	cfg, err := config.LoadPart(path, "cluster.nodes", "http.listen")
 	switch {

@@ -104,7 +104,6 @@ func explainReadError(ctx context.Context, options tail.Options, err error) erro
 	}
 }
 
-// newMessagePrinter returns the function that prints a message.
 func newMessagePrinter(w io.Writer, asJSON bool) func(kafkasync.Message) error {
 	return func(m kafkasync.Message) error {
 		if asJSON {
@@ -157,7 +156,7 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 	return err
 }
 
-// operationName returns the header "op" as a word.
+// operationName returns the display name of a message's operation, such as "created".
 func operationName(op kafkasync.Op) string {
 	switch op {
 	case kafkasync.Created:
@@ -185,8 +184,8 @@ func quoteIfUnprintable(text []byte) string {
 	return s
 }
 
-// jsonMessage is a message as --json shows it: headers that it does not carry are
-// absent, times are milliseconds.
+// jsonMessage is the --json form of a message. Missing headers are omitted, and times are in
+// milliseconds.
 type jsonMessage struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`

@@ -47,7 +47,7 @@ func (g *consumerGroupFlags) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&g.asJSON, "json", false, "print a JSON array")
 }
 
-// consumerConfig returns the configuration of package consumer for a group.
+// consumerConfig builds the consumer.Config of the named group from the flags and the config file.
 func (g *consumerGroupFlags) consumerConfig(cmd *cobra.Command, name string) (consumer.Config, error) {
 	c := consumer.Config{Name: name, Brokers: g.brokers, Topics: g.topics}
 	if len(g.brokers) > 0 && !cmd.Flags().Changed("config") {
@@ -78,7 +78,7 @@ func (g *consumerGroupFlags) fetchLag(ctx context.Context, cmd *cobra.Command, n
 	}
 	all, err := consumer.Lag(ctx, c)
 	if len(all) > 0 {
-		err = nil // some partitions have no leader, which the table shows
+		err = nil // only some partitions have no leader, and the output marks them
 	}
 	return c, all, err
 }
@@ -214,9 +214,9 @@ func parseResetPosition(to string) (consumer.Start, error) {
 
 func isLeaderless(p consumer.PartitionLag) bool { return p.End < 0 }
 
-// partitionLine is a partition as --json shows it. Done is -1 if the consumer has committed
-// nothing. If the partition has no leader, Begin and End are -1, and Behind is 0, so that a sum is
-// right for the others.
+// partitionLine is the --json form of a partition's lag. Done is -1 if the consumer has committed
+// nothing. If the partition has no leader, Begin and End are -1. Behind is then 0, so that it does
+// not distort the total lag of the other partitions.
 type partitionLine struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`

@@ -39,8 +39,8 @@ func (l *dlqFlags) addFlags(cmd *cobra.Command) {
 	flags.IntVar(&l.limit, "limit", 0, "stop after `N` messages in total, reading each partition oldest first; 0 means no limit")
 }
 
-// forEachDeadLetter calls do for each selected dead letter, and returns the number of records that
-// are not dead letters.
+// forEachDeadLetter calls do for each dead letter in topic that matches the flags. It returns the
+// number of records that it skipped because they are not dead letters.
 func (l *dlqFlags) forEachDeadLetter(ctx context.Context, c consumer.Config, topic string, do func(*consumer.DeadLetter) error) (skipped int, err error) {
 	since := time.Time{}
 	if l.since != "" {

@@ -13,8 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/embedded"
 )
 
-// withEmbeddedBroker starts the embedded broker, points cfg at it, and calls run. A failure of the
-// broker cancels run's context. The broker outlives run, which publishes while it shuts down.
+// withEmbeddedBroker starts the embedded broker, points cfg at it, and calls run. A broker failure
+// cancels run's context. The broker is closed only after run returns, because run still publishes
+// during its shutdown.
 func withEmbeddedBroker(ctx context.Context, cfg *config.Config, log *slog.Logger, run func(context.Context, node.Broker) error) error {
 	retention := max(node.DefaultTiming().Retention, 2*cfg.Kafka.Topics.Delay)
 	broker, err := embedded.Open(ctx, embedded.Config{DataDir: cfg.DataDir, Retention: retention, Logger: log})
@@ -43,8 +44,8 @@ func useEmbeddedBroker(cfg *config.Config) error {
 	return err
 }
 
-// loadKafkaConfig reads the file for a command that connects to Kafka. brokers are those of
-// --brokers, which replace the embedded broker.
+// loadKafkaConfig loads the Kafka settings from the config file. If the file selects the embedded
+// broker and brokers (the --brokers flag) is empty, it also looks up that broker's address.
 func loadKafkaConfig(cmd *cobra.Command, file string, brokers []string) (*config.Config, error) {
 	cfg, err := loadPartialConfig(cmd, file, "kafka.brokers", "kafka.config", "kafka.aws_iam_region")
 	if err != nil || !cfg.Embedded || len(brokers) > 0 {

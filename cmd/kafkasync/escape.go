@@ -10,9 +10,9 @@ import (
 	"unicode/utf8"
 )
 
-// controlCharEscaper is the stdout and stderr of every command. Row values reach the output in
-// document IDs and in the errors of targets, so it writes control characters as \uXXXX, which means
-// the same inside a JSON string. Each Write must end at a character boundary.
+// controlCharEscaper wraps the stdout and stderr of every command, and writes control characters as
+// \uXXXX, which is also valid inside a JSON string. Such characters can come from row values in
+// document IDs and error messages. Each Write must end at a character boundary.
 type controlCharEscaper struct{ raw io.Writer }
 
 func (e controlCharEscaper) Write(p []byte) (int, error) {
@@ -37,8 +37,8 @@ func isTerminalControlChar(r rune) bool {
 	return r != '\n' && r != '\t' && (unicode.IsControl(r) || r >= utf8.RuneSelf && unicode.Is(unicode.Bidi_Control, r))
 }
 
-// unwrapControlCharEscaper returns the writer that an escaper wraps, for our own cursor movements
-// and for logs, which quote their values.
+// unwrapControlCharEscaper returns the writer underneath a controlCharEscaper, or else w. It is for
+// output that must not be escaped: cursor movements, and logs, which already quote their values.
 func unwrapControlCharEscaper(w io.Writer) io.Writer {
 	if e, ok := w.(controlCharEscaper); ok {
 		return e.raw
@@ -46,9 +46,9 @@ func unwrapControlCharEscaper(w io.Writer) io.Writer {
 	return w
 }
 
-// escapeNewlines rewrites the newlines in all strings reachable from pointer, so that a row value
-// cannot forge a line such as "All is well". Fields named Fix keep their lines: they hold our own
-// commands.
+// escapeNewlines escapes the newlines in all strings reachable from pointer, so that a row value
+// cannot forge an output line such as "All is well". Fields named Fix are skipped, because they
+// hold kafkasync's own multi-line commands.
 func escapeNewlines(pointer any) { escapeNewlinesInValue(reflect.ValueOf(pointer)) }
 
 func escapeNewlinesInValue(v reflect.Value) {

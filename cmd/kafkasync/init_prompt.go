@@ -71,8 +71,8 @@ func (q *prompter) Secret(ctx context.Context, question string) (string, error) 
 	return string(answer), nil
 }
 
-// readInterruptibly returns the result of read, or an error once ctx ends, as with Ctrl-C. A
-// blocking read cannot be canceled, so its goroutine runs until the program exits.
+// readInterruptibly returns the result of read, or an error if ctx ends first, for example on
+// Ctrl-C. A blocking read cannot be canceled, so its goroutine then runs until the program exits.
 func readInterruptibly[T any](ctx context.Context, read func() (T, error)) (T, error) {
 	type answer struct {
 		text T

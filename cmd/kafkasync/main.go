@@ -148,7 +148,7 @@ func newManPagesCmd() *cobra.Command {
 	}
 }
 
-// writeManPages writes a page for the command and for each one below it.
+// writeManPages writes a man page for root and for each of its subcommands.
 func writeManPages(root *cobra.Command, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("writing the manual pages: %w", err)
@@ -191,7 +191,7 @@ func newVersionCmd() *cobra.Command {
 	return cmd
 }
 
-// addVersionFlag adds --version and -v, which print what the command version prints.
+// addVersionFlag adds --version and -v, which print the same as 'kafkasync version'.
 func addVersionFlag(root *cobra.Command) {
 	var text strings.Builder
 	_ = writeBuildInfo(&text, readBuildInfo()) // writing to a strings.Builder cannot fail
@@ -200,8 +200,9 @@ func addVersionFlag(root *cobra.Command) {
 	root.Flags().BoolP("version", "v", false, "print the version")
 }
 
-// release is the name of a release, which the linker sets: -ldflags "-X main.release=2026-11-30".
-// Go derives the module version from a tag only if that is a semantic version.
+// release is the release name, set by the linker: -ldflags "-X main.release=2026-11-30". It is
+// needed because Go derives the module version from a Git tag only if the tag is a semantic
+// version.
 var release string //nolint:gochecknoglobals // the linker can set nothing else
 
 func readBuildInfo() build {

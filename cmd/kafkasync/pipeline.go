@@ -162,7 +162,7 @@ SYSTEM_ID:TIMELINE:LSN.`,
 	})
 }
 
-// position is the position of a pipeline as --json shows it.
+// position is the --json output of 'kafkasync position show'.
 type position struct {
 	Pipeline string `json:"pipeline"`
 	Position string `json:"position"` // "" before the first start

@@ -17,8 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// errReported fails a command whose output already shows the problem, so that nothing more is
-// printed.
+// errReported makes a command fail without an error message, because its output already shows the
+// problem.
 var errReported = errors.New("the error has already been printed")
 
 // usageError is the error of an invalid command line.
@@ -41,8 +41,7 @@ func printError(stderr io.Writer, err error) {
 	_, _ = io.WriteString(stderr, strings.TrimRight(text, "\n")+"\n")
 }
 
-// formatError returns the text of an error, with the risk and the fix of a Fault on lines of their
-// own.
+// formatError formats an error for the terminal. A Fault's risk and fix go on separate lines.
 func formatError(err error) string {
 	doing, fault := kafkasync.FaultOf(err)
 	return strings.Join(append([]string{doing + fault.Summary()}, riskAndFixLines(fault.Risk, fault.Fix)...), "\n  ")
@@ -61,7 +60,7 @@ func riskAndFixLines(risk, fix string) []string {
 	return lines
 }
 
-// withLabel prefixes text with a label, and aligns its further lines with the first one.
+// withLabel returns "label: text", with the later lines of text aligned under its first line.
 func withLabel(label, text string) string {
 	label += ": "
 	return label + human.Indent(strings.Repeat(" ", len(label)), text)
@@ -119,8 +118,8 @@ type terminal struct {
 	last string // the last text; "" before the first one
 }
 
-// Write draws the text from the top of the screen. What does not fit is left out, because the
-// alternate screen cannot be scrolled and would lose its first lines.
+// Write draws text from the top of the screen. Lines that do not fit are dropped, because the
+// alternate screen has no scrollback, and the first lines would otherwise scroll out of view.
 func (t *terminal) Write(text []byte) (int, error) {
 	var frame strings.Builder
 	if t.last == "" {

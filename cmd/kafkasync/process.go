@@ -31,7 +31,7 @@ func (f *processFlags) childArgs() []string {
 	return []string{"-c", f.file, "--config-override", f.override, "--log-format", f.format, "--log-level", f.level.String()}
 }
 
-// configPath returns the config file to read now.
+// configPath returns the --config-override file if that file exists, and otherwise the -c file.
 func (f *processFlags) configPath() string {
 	if _, err := os.Stat(f.override); err == nil {
 		return f.override
@@ -52,14 +52,16 @@ func (f *processFlags) newLogger(cmd *cobra.Command) (*slog.Logger, error) {
 	}
 }
 
-// catchSIGHUP delivers SIGHUP, which would otherwise kill the process, until stop is called.
+// catchSIGHUP relays SIGHUP to a channel, so that it does not kill the process, until stop is
+// called.
 func catchSIGHUP() (hangups <-chan os.Signal, stop func()) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGHUP)
 	return signals, func() { signal.Stop(signals) }
 }
 
-// loadConfig is config.Load that SIGTERM can interrupt: the file may be a pipe without a writer.
+// loadConfig calls config.Load, but returns early if ctx ends. Loading blocks if the file is a pipe
+// without a writer.
 func loadConfig(ctx context.Context, path string) (*config.Config, error) {
 	return readInterruptibly(ctx, func() (*config.Config, error) { return config.Load(path) })
 }

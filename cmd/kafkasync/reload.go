@@ -47,7 +47,7 @@ first. In a cluster, also send SIGHUP to each 'kafkasync stores' process.`,
 	return cmd
 }
 
-// reloadAllNodes reloads every node of the config file, also after one of them has failed.
+// reloadAllNodes sends a reload to every node in the config file, even if some of them fail.
 func (r *nodeClientFlags) reloadAllNodes(cmd *cobra.Command) error {
 	path, err := findConfigFile(cmd, r.file)
 	if err != nil {

@@ -31,7 +31,7 @@ func (r *nodeClientFlags) newClient(cmd *cobra.Command, keys ...string) (*client
 	return newNodeClient(cmd, r.file, r.address, keys...)
 }
 
-// runEWithNodeClient returns the RunE of a command that needs a client of the node.
+// runEWithNodeClient returns a cobra RunE function that creates a node client and passes it to run.
 func (r *nodeClientFlags) runEWithNodeClient(run func(*cobra.Command, []string, *client.Client) error, keys ...string) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		node, err := r.newClient(cmd, keys...)
@@ -42,7 +42,7 @@ func (r *nodeClientFlags) runEWithNodeClient(run func(*cobra.Command, []string, 
 	}
 }
 
-// completePipelineNames completes the first argument with the names in the file.
+// completePipelineNames completes the first argument with the pipeline names in the config file.
 func (r *nodeClientFlags) completePipelineNames(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var names []string
 	if cfg, err := loadPartialConfig(cmd, r.file, "pipelines.name"); err == nil && len(args) == 0 {
@@ -53,7 +53,7 @@ func (r *nodeClientFlags) completePipelineNames(cmd *cobra.Command, args []strin
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// completeNodeIDs completes the first argument with the ids of the nodes in the file.
+// completeNodeIDs completes the first argument with the node IDs in the config file.
 func (r *nodeClientFlags) completeNodeIDs(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var ids []string
 	if cfg, err := loadPartialConfig(cmd, r.file, "cluster.nodes"); err == nil && len(args) == 0 {
@@ -64,8 +64,7 @@ func (r *nodeClientFlags) completeNodeIDs(cmd *cobra.Command, args []string, _ s
 	return ids, cobra.ShellCompDirectiveNoFileComp
 }
 
-// completion completes the arguments of a command: (*remote).completePipelineNames or
-// (*remote).completeNodeIDs.
+// completion is a shell completion function, such as (*nodeClientFlags).completePipelineNames.
 type completion = func(r *nodeClientFlags, cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective)
 
 // asAdminAPICommand sets up cmd to send one request to the admin API and print the response.

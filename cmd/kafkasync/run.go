@@ -84,8 +84,8 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 		return usageError{err}
 	}
 	if os.Getenv("GOGC") == "" {
-		// The live heap is small and does not grow: collecting twice as often costs little and
-		// saves 8 MB.
+		// The live heap is small and stable, so running the garbage collector twice as often costs
+		// little, and saves 8 MB.
 		debug.SetGCPercent(50)
 	}
 	p := &nodeProcess{cfg: cfg, log: log, hangups: hangups, file: r.file}
@@ -137,7 +137,7 @@ func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
 	var others sync.WaitGroup
 	defer others.Wait()
 	defer stop()
-	others.Go(func() { _ = p.watcher.Run(ctx, p.hangups) }) // it ends only with ctx
+	others.Go(func() { _ = p.watcher.Run(ctx, p.hangups) }) // returns only when ctx ends
 	if p.child != nil {
 		child.Go(func() {
 			// Start the stores only once the node is ready. Otherwise each store would warn that

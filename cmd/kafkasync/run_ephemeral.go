@@ -21,7 +21,8 @@ import (
 // ephemeralDirs is the name pattern of the temporary data dirs of 'run --ephemeral'.
 const ephemeralDirs = "kafkasync-ephemeral-*"
 
-// newEphemeralDir creates a temporary data dir, and deletes those that killed nodes have left.
+// newEphemeralDir creates a temporary data directory, and deletes any that killed nodes left
+// behind.
 func newEphemeralDir(cfg *config.Config) (string, error) {
 	if !cfg.Embedded {
 		return "", &kafkasync.Fault{
@@ -42,8 +43,8 @@ func newEphemeralDir(cfg *config.Config) (string, error) {
 	return dir, nil
 }
 
-// isolateConfigForEphemeralRun changes cfg so that the run shares nothing with a normal run of the
-// same file.
+// isolateConfigForEphemeralRun gives cfg its own data directory, and its own slot and publication
+// or MySQL server ID, so that it shares nothing with a normal run of the same config file.
 func isolateConfigForEphemeralRun(cfg *config.Config, dir string) {
 	cfg.Ephemeral, cfg.DataDir = true, dir
 	cfg.Pipelines = slices.Clone(cfg.Pipelines) // the reload watcher keeps the file's values
@@ -53,8 +54,8 @@ func isolateConfigForEphemeralRun(cfg *config.Config, dir string) {
 		// repair a table that was dropped and recreated.
 		p.ByHand, p.Backfill.Mode = false, "all"
 		if p.MySQL.Flavour != "" {
-			// The server disconnects a reader if another one uses the same id. Default ids are
-			// below 2^31.
+			// MySQL disconnects a binlog reader if another one uses the same server ID. The default
+			// IDs are below 2^31, so pick a higher one.
 			p.MySQL.ServerID = 1<<31 + rand.Uint32N(1<<30)
 			continue
 		}
@@ -82,8 +83,8 @@ func runEphemeral(ctx context.Context, p *nodeProcess, run func(context.Context)
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // nothing reads the dir again
-	// After Ctrl-C in a test run, the terminal sends SIGINT and the test fixture sends SIGTERM. As
-	// a second signal, SIGTERM would kill the node before the slot is dropped.
+	// Ignore SIGTERM as a second signal, which would kill the node before it drops its slot. After
+	// Ctrl-C in a test run, the terminal sends SIGINT and the test fixture then sends SIGTERM.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
 	isolateConfigForEphemeralRun(p.cfg, dir)
 	if p.child != nil {

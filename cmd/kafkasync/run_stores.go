@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// storesSupervisor supervises the 'kafkasync stores' process of a single node. It is a separate
-// process, so that a document that crashes it or exhausts its memory does not affect the node.
+// storesSupervisor runs the 'kafkasync stores' child process in a single-node setup. The stores get
+// their own process, so that a document that causes a crash or exhausts memory spares the node.
 type storesSupervisor struct {
 	args    []string
 	stderr  io.Writer
@@ -98,7 +98,7 @@ func (c *storesSupervisor) runChildForwardingReloads(ctx context.Context, progra
 		case err := <-ended:
 			return err
 		case <-c.reloads:
-			// if the process has ended, the next one reads the new file
+			// if the child has exited, its replacement will read the new config file
 			_ = cmd.Process.Signal(syscall.SIGHUP)
 		}
 	}

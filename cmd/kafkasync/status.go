@@ -79,7 +79,7 @@ func newNodeClient(cmd *cobra.Command, file, address string, keys ...string) (*c
 	}
 	cfg, err := config.LoadPart(path, append(keys, "cluster.nodes", "http.listen", "http.read_token", "http.tls.cert")...)
 	if err != nil && unnamed && len(keys) == 0 {
-		return client.New(config.HTTP{}, address) // it may need no token
+		return client.New(config.HTTP{}, address) // the node may not require a token
 	}
 	if err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ func newNodeClient(cmd *cobra.Command, file, address string, keys ...string) (*c
 	return newClusterClient(cfg)
 }
 
-// newClusterClient returns a client of the nodes of a config.
+// newClusterClient returns an HTTP client that fails over between the nodes in cfg.
 func newClusterClient(cfg *config.Config) (*client.Client, error) {
 	var addresses []string
 	if len(cfg.Cluster.Nodes) > 1 {
@@ -171,8 +171,8 @@ func (s statusPrinter) showError(problem error) error {
 	return err
 }
 
-// timestampHeader returns a timestamp that separates consecutive updates, unless each one replaces
-// the last.
+// timestampHeader returns the time to print above each update of --watch. It returns "" without
+// --watch, and on a terminal, where each update replaces the previous one.
 func (s statusPrinter) timestampHeader() string {
 	if _, redrawn := unwrapControlCharEscaper(s.out).(*terminal); redrawn || !s.follow {
 		return ""

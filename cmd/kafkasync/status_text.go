@@ -52,8 +52,8 @@ func appendHealthSummary(text *strings.Builder, v health.Verdict) {
 	}
 }
 
-// appendUnappliedConfigEdits prints the edits of the nodes' config files that wait for a reload or
-// a restart.
+// appendUnappliedConfigEdits prints each node's config file changes that still need a reload or a
+// restart.
 func appendUnappliedConfigEdits(text *strings.Builder, c api.Cluster) {
 	for _, n := range c.Nodes {
 		for _, f := range n.PendingConfig {
@@ -75,7 +75,7 @@ func appendProblem(text *strings.Builder, p *health.Problem) {
 	text.WriteString(strings.Join(append(lines, riskAndFixLines(p.Risk, p.Fix)...), "\n  ") + "\n")
 }
 
-// appendSection prints a table after an empty line, unless it has only a heading.
+// appendSection prints an empty line and a table, unless the table has only its header row.
 func appendSection(text *strings.Builder, rows [][]string) {
 	if len(rows) > 1 {
 		text.WriteByte('\n')
@@ -98,7 +98,7 @@ func appendCluster(text *strings.Builder, c api.Cluster) {
 	appendSection(text, rows)
 }
 
-// withoutColumns takes the columns with these headings out of a table.
+// withoutColumns removes the columns with the given headings from rows, in place.
 func withoutColumns(rows [][]string, headings ...string) [][]string {
 	for _, heading := range headings {
 		at := slices.Index(rows[0], heading)
@@ -178,7 +178,7 @@ func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now t
 	}
 }
 
-// appendError prints an error of the status.
+// appendError prints a component's last error, with its risk and fix.
 func appendError(text *strings.Builder, t api.LastError) {
 	fault := t.AsFault()
 	lines := append([]string{human.Indent("  ", withLabel("error", fault.What))}, riskAndFixLines(fault.Risk, fault.Fix)...)
@@ -276,8 +276,7 @@ func repairBackfillTableRows(repairs []api.Repair) [][]string {
 	return rows
 }
 
-// missedChangesGroupingKey returns the fields that gaps (ranges of missed changes) share if they
-// were recorded together.
+// missedChangesGroupingKey returns a key that is equal for gaps that were recorded together.
 func missedChangesGroupingKey(g api.Gap) [4]string {
 	return [4]string{g.Pipeline, g.From, g.To, g.Cause}
 }

@@ -52,14 +52,14 @@ that belongs to another program or another kafkasync installation.`)),
 		destructive(subcommand("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
 }
 
-// warnOfUnappliedConfigEdits tells the operator that a command has acted on the running config, if
-// the file has changed since.
+// warnOfUnappliedConfigEdits prints a warning if a node's config file has changes that are not in
+// effect, because the command has just used the node's older, running config.
 func warnOfUnappliedConfigEdits(cmd *cobra.Command, _ []string) {
 	node, err := newNodeClient(cmd, cmd.Flag("config").Value.String(), cmd.Flag("address").Value.String())
 	if err != nil {
 		return
 	}
-	answer, _ := node.Status(cmd.Context()) // the command itself has succeeded
+	answer, _ := node.Status(cmd.Context()) // ignore the error: the command itself has succeeded
 	var text strings.Builder
 	appendUnappliedConfigEdits(&text, answer.Status.Cluster)
 	cmd.PrintErr(text.String())

@@ -60,8 +60,8 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	if ephemeralDir != "" {
 		isolateConfigForEphemeralRun(cfg, ephemeralDir)
 	}
-	// With the embedded broker, a separately started process would keep the broker's old address
-	// after a restart of the node
+	// The embedded broker's address changes when the node restarts, and a separately started
+	// process would keep using the old address.
 	if cfg.Embedded && !supervised {
 		return &kafkasync.Fault{
 			What: "'kafkasync stores' cannot be started separately when the config file has kafka: embedded",
@@ -82,7 +82,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 		return err
 	}
 	watcher := reload.New(loaded, reload.Config{Path: flags.configPath, Apply: process.Reload, Logger: log.With("process", "stores")})
-	if !supervised { // otherwise the node already reports them
+	if !supervised { // a supervising node reports unapplied config changes itself
 		process.Warnings = watcher.UnappliedConfigWarnings
 	}
 	var watching sync.WaitGroup

@@ -9,9 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// acknowledgeLostMessages records that an operator has handled the delay messages (delayed second
-// copies) that were lost so far. Each node counts its own losses in memory, so the command is sent
-// to every node.
+// acknowledgeLostMessages clears the warning about lost delay messages (copies that should have
+// been resent after a delay). Each node counts its losses in memory, so all nodes are notified.
 func (op *Operator) acknowledgeLostMessages(ctx context.Context, _ api.Acknowledge) (api.Result, error) {
 	lost := op.Delays.AcknowledgeLostMessages()
 	var unreachable []string

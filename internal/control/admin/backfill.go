@@ -85,13 +85,13 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackf
 			bf.SetFault(nil)
 		case "cancel":
 			if failed {
-				// No backfill starts automatically for the missed changes in the Gaps field of a
-				// canceled backfill. Canceling a failed backfill should only acknowledge the
-				// failure, not prevent a retry, so clear the field.
+				// Clear Gaps, so that another backfill can still repair these gaps automatically.
+				// Gaps listed in a canceled backfill are never retried, but canceling a failed
+				// backfill should only acknowledge the failure.
 				bf.Gaps = nil
 			}
 			bf.State, bf.Ended = backfill.Canceled, time.Now()
-			bf.SetFault(nil) // or it would be shown as failed
+			bf.SetFault(nil) // otherwise the status would show the backfill as failed
 			result.Text = fmt.Sprintf("Backfill %d of %s was canceled. If the backfill was repairing a gap (missed changes), "+
 				"the gap stays open.",
 				cmd.ID, bf.Table)

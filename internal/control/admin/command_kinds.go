@@ -21,7 +21,7 @@ type commandKind struct {
 	execute func(op *Operator, ctx context.Context, cmd api.Command) (api.Result, error)
 }
 
-// commandKinds lists all kinds. A new one also needs a route in package web.
+// commandKinds lists all kinds of admin commands. A new kind also needs a route in package web.
 func commandKinds() []commandKind {
 	return []commandKind{
 		newCommandKind("recover", (*Operator).recoverPipeline, func(cmd *api.Recover) *string { return &cmd.Pipeline }),
@@ -45,9 +45,9 @@ func commandKinds() []commandKind {
 	}
 }
 
-// newCommandKind returns a commandKind whose commands are executed by do. Some commands omit the
-// pipeline name from their JSON, because the HTTP API takes it from the URL path. For those,
-// pipelineField returns a pointer to that field; for the others it is nil.
+// newCommandKind returns a commandKind whose commands are executed by do. pipelineField is nil
+// unless the command's JSON omits the pipeline name, which the HTTP API takes from the URL path.
+// pipelineField then returns a pointer to the command's pipeline field.
 func newCommandKind[O api.Command](name string, do func(*Operator, context.Context, O) (api.Result, error), pipelineField func(*O) *string) commandKind {
 	return commandKind{
 		name: name,

@@ -83,7 +83,7 @@ func (op *Operator) dropSlotAndPublication(ctx context.Context, name string, l *
 		if found, left, err = m.Source.DropObjectsOfPipeline(ctx, name, l.Position(), l.CapturedTables()); found {
 			return true, left, err
 		}
-		errs = append(errs, err) // the slot may be on the server that failed
+		errs = append(errs, err) // keep every error: the slot may be on a server that failed
 	}
 	return false, database.DropSlotAndPublicationSQL(name, l.Position()), errors.Join(errs...)
 }
@@ -98,9 +98,9 @@ func (op *Operator) MarkPipelineDropped(pipeline string) bool {
 	return m != nil
 }
 
-// deletePipelineFromRaft deletes a pipeline from the Raft state. It first notifies all nodes, so
-// that none restarts the pipeline from scratch even if this node crashes in between. Nodes that
-// could not be notified are listed in the result.
+// deletePipelineFromRaft deletes a pipeline from the Raft state. It first tells all nodes about the
+// drop, so that no node restarts the pipeline from scratch, even if this node crashes. It adds the
+// unreachable nodes to result.Text.
 func (op *Operator) deletePipelineFromRaft(ctx context.Context, pipeline string, l *raftstate.Lease, result *api.Result) error {
 	op.MarkPipelineDropped(pipeline)
 	var unreachable []string
@@ -166,9 +166,9 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 	return result, err
 }
 
-// dropOldPostgresObjectsSQL returns the SQL statements that drop what the pipeline may have created
-// under an earlier configuration: a previous slot, or all its Postgres objects if it now reads
-// another kind of database. at is the pipeline's position.
+// dropOldPostgresObjectsSQL returns SQL that drops what the pipeline may have created under an
+// earlier config. That is an old slot or, if the pipeline no longer reads from Postgres, its slot
+// and publication. at is the pipeline's position.
 func dropOldPostgresObjectsSQL(ctx context.Context, m *supervisor.Pipeline, at source.Position) ([]string, error) {
 	if m.Slotless {
 		return database.DropSlotAndPublicationSQL(m.Name, at), nil

@@ -41,9 +41,8 @@ func (op *Operator) removeFromCapturedTables(ctx context.Context, cmd api.Forget
 	})
 }
 
-// checkCapturedTableRemovable returns an error if a table cannot be removed from the pipeline's
-// list of captured tables: it is not in the list, or this node's rules would immediately add it
-// again.
+// checkCapturedTableRemovable returns an error if the table is not in the pipeline's list of
+// captured tables, or if this node's rules would add it back immediately after its removal.
 func (op *Operator) checkCapturedTableRemovable(m *supervisor.Pipeline, table string) error {
 	covered := cluster.PipelineState(op.Peers, m.Name).Covered
 	names := make([]string, len(covered))

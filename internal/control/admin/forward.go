@@ -14,7 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// forwardTimeout is longer than the command timeout, and shorter than the HTTP timeout.
+// forwardTimeout limits the wait for the leader's response to a forwarded command. It is longer
+// than the command's own timeout, and shorter than the HTTP server's.
 const forwardTimeout = cluster.CommandTimeout + 3*time.Second
 
 // Forwarded is a command sent to the leader. Pipeline is set for commands whose JSON omits the
@@ -36,7 +37,6 @@ func encodeForwarded(cmd api.Command) (Forwarded, error) {
 	return kind.forward(cmd)
 }
 
-// decodeCommand decodes the forwarded command.
 func (f Forwarded) decodeCommand() (api.Command, error) {
 	kinds := commandKinds()
 	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.name == f.Kind && f.Kind != "" })

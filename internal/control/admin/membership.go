@@ -111,7 +111,6 @@ func (op *Operator) checkRemovalKeepsQuorum(ctx context.Context, state raftstate
 			"'kafkasync member list' shows the nodes")
 }
 
-// findMember finds a node of the cluster by its ID.
 func findMember(state raftstate.Status, id string) (raftstate.Member, error) {
 	var ids []string
 	for _, m := range state.Nodes {
@@ -124,7 +123,6 @@ func findMember(state raftstate.Status, id string) (raftstate.Member, error) {
 	return raftstate.Member{}, api.Refuse(api.NotFound, fmt.Sprintf("node %s is not a member of the cluster", id), "", fix)
 }
 
-// transferLeadership transfers leadership to another node.
 func (op *Operator) transferLeadership(ctx context.Context, cmd api.Transfer) (api.Result, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()

@@ -73,8 +73,8 @@ func (op *Operator) ExecuteCommand(ctx context.Context, cmd api.Command) (api.Re
 	return op.executeLocally(ctx, cmd)
 }
 
-// requireSupportOnAllNodes rejects a pause or a backfill command while a node of an earlier release
-// may be the leader. That node would not recognize the command, and could not give a useful error.
+// requireSupportOnAllNodes rejects a pause, backfill or gap command if some node's release is too
+// old for it. If that node were the leader, it would fail the command without a useful error.
 func (op *Operator) requireSupportOnAllNodes(ctx context.Context, cmd api.Command) error {
 	var pipeline string
 	switch o := cmd.(type) {
@@ -131,8 +131,8 @@ func (op *Operator) submitToSupervisor(ctx context.Context, m *supervisor.Pipeli
 	return err
 }
 
-// newlyMissedChangeRanges returns the pipeline's gaps (missed changes) that are not in before, or
-// whose end position is not known yet.
+// newlyMissedChangeRanges returns the pipeline's gaps (missed changes) that are new compared with
+// the list before, or that have no end position yet.
 func (op *Operator) newlyMissedChangeRanges(pipelineName string, before []source.Gap) []api.Gap {
 	var gaps []api.Gap
 	for _, g := range cluster.PipelineState(op.Peers, pipelineName).Gaps {

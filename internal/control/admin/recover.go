@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// refreshLater ends the output of a command that makes a pipeline skip to a position that is not
-// known yet. It tells the operator that the backfills start only once the pipeline is streaming. A
-// backfill that started sooner could read a row before a skipped change updates that row.
+// refreshLater tells the operator that backfills start only once the pipeline is streaming again.
+// It is printed after a skip to a position that is not known yet. A backfill that started sooner
+// could read a row before a skipped change updates that row.
 const refreshLater = "Once the pipeline is streaming, backfills resend the rows of the affected tables, unless backfills are off. " +
 	"'kafkasync status' shows the progress."
 
@@ -48,9 +48,9 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 		case cmd.NewSlot:
 			result.Text, result.Left, err = restartWithNewSlot(ctx, m, l, cause)
 		case cmd.AdoptSlot:
-			// The stores take ownership of their targets (such as indexes) before the pipeline
-			// takes over the existing slot. If the stores fail, the operator can repeat the
-			// command; once the pipeline has resumed on the slot, a repeat would be refused.
+			// Let the stores take over their targets, such as indexes, before the pipeline adopts
+			// the slot. If this step fails, the operator can still repeat the command, which is
+			// refused once the pipeline has resumed.
 			if err = op.Stores.AllowTargetTakeover(ctx, m.Name); err == nil {
 				result.Text, err = resumeFromExistingSlot(ctx, m, l, cause)
 			}
@@ -113,10 +113,10 @@ func stopReasonIfRecoveryAllowed(s pipeline.Snapshot, acceptDataLoss bool) (caus
 	return supervisor.ShortenDataLossReason(cause), nil
 }
 
-// restartWithNewSlot makes the next run start from scratch at the database's current position. The
-// old slot, if any, is dropped before the position is cleared. A crash in between leaves a position
-// without a slot, which keeps the pipeline stopped, and the command can be repeated. In the reverse
-// order, the run after a crash would adopt the slot that was to be discarded.
+// restartWithNewSlot makes the pipeline start from scratch at the database's current position. It
+// drops the old slot, if any, and then clears the saved position. After a crash between these
+// steps, the pipeline stays stopped, and the command can be repeated. In the reverse order, the
+// pipeline would adopt the old slot after a crash.
 //
 // cleanupSQL holds the statements that drop what the pipeline may have created under an earlier
 // configuration.

@@ -19,7 +19,7 @@ type Backfill struct {
 	// the rows of this table that depend on it must be republished).
 	Why       string     `json:"why"`
 	State     string     `json:"state"` // running, paused, canceled, done or failed
-	LastError            // why it waits or has failed
+	LastError            // why the backfill is waiting or has failed
 	Rows      int64      `json:"rows"`  // published since it began
 	Total     int64      `json:"total"` // estimated number of rows in the table; -1 if unknown
 	Began     *time.Time `json:"began"` // null before its first row
@@ -57,7 +57,7 @@ func (b *Backfill) Share() float64 {
 	return min(1, float64(b.Rows)/float64(b.Total))
 }
 
-// Progress says how many rows were published, and of how many.
+// Progress formats the published and the estimated total rows, as in "120 of about 500 rows".
 func (b *Backfill) Progress() string {
 	if b.Total > b.Rows {
 		return human.WithCommas(b.Rows) + " of about " + human.WithCommas(b.Total) + " rows"
@@ -111,8 +111,7 @@ type Repair struct {
 	State    string    `json:"state"` // see SentAgain and Healed
 }
 
-// The values of Repair.State, which say how far the resending of a table after missed changes has
-// got.
+// The values of Repair.State: how far the resent rows have got.
 const (
 	SentAgain = "sent again" // all rows, and the request to purge stale ones, are in Kafka
 	Healed    = "healed"     // all known consumers have also read them

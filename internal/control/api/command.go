@@ -76,28 +76,28 @@ type Reload struct {
 	SHA256 string `json:"sha256"` // in hex; if set, the node refuses a file with another checksum
 }
 
-// Result is the outcome of a command. As for Status, its JSON is a public contract.
+// Result is the outcome of a command. Like Status, its JSON is a public contract.
 type Result struct {
 	Done bool   `json:"done"` // false: a dry run; nothing was changed
 	Text string `json:"text"` // a description of what was done, or would be
-	// Gaps are the ranges of missed changes that the command has recorded. A range without an end
-	// will end at the next position that the pipeline commits. In a dry run of CloseGap, they are
-	// instead the ranges that the command would delete.
+	// Gaps lists the gaps (ranges of missed changes) that the command recorded. An open-ended gap
+	// will end at the next position that the pipeline commits. In a dry run of CloseGap, the field
+	// lists the gaps that the command would delete.
 	Gaps []Gap    `json:"gaps"`
 	Left []string `json:"left"` // statements that an operator has to run on the server
-	// Backfills are those that the command has started or changed.
+	// Backfills lists the backfills that the command started or changed.
 	Backfills []Backfill `json:"backfills,omitempty"`
-	// Verification is the ID of the verification of a store that the command has begun.
+	// Verification is the ID of the verification that "store verify" started.
 	Verification int `json:"verification,omitempty"`
 	// Except is set by the command "store wait". It describes what may still be missing from the
 	// store although the wait succeeded, such as rejected documents.
 	Except []string `json:"except,omitempty"`
-	// Answer is the leader's reply to a process that runs stores: a record.Answer for a
-	// StoreHeartbeat command, or a record.Bulletin for a AllStoresLongPoll command.
+	// Answer is the leader's reply to a store process: a record.Answer for StoreHeartbeat, or a
+	// record.Bulletin for AllStoresLongPoll.
 	Answer json.RawMessage `json:"answer,omitempty"`
 }
 
-// The codes of a Refusal. They are HTTP status codes, also between nodes.
+// The values of Refusal.Code. They are HTTP status codes, even in requests between nodes.
 const (
 	Invalid     = 400
 	NotFound    = 404

@@ -8,7 +8,7 @@ import (
 // CommandLine holds the arguments of a kafkasync command.
 type CommandLine []string
 
-// WithFlag adds a flag and its value, unless that is "".
+// WithFlag appends a flag and its value, unless the value is empty.
 func (c CommandLine) WithFlag(flag, value string) CommandLine {
 	if value == "" {
 		return c
@@ -16,7 +16,7 @@ func (c CommandLine) WithFlag(flag, value string) CommandLine {
 	return append(c, flag, value)
 }
 
-// WithFlagIf adds a flag if it is set.
+// WithFlagIf appends flag if set is true.
 func (c CommandLine) WithFlagIf(set bool, flag string) CommandLine {
 	if !set {
 		return c

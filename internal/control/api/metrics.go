@@ -6,11 +6,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/histogram"
 )
 
-// ChartMinutes is how many minutes the charts show.
+// ChartMinutes is how many minutes of history the charts on the status page show.
 const ChartMinutes = 60
 
-// Minute is what a pipeline did in one minute. Nodes send it to one another as JSON: fields are
-// only ever added.
+// Minute holds a pipeline's throughput and lag during one minute. Nodes exchange it as JSON, so
+// fields may be added, but never changed or removed.
 type Minute struct {
 	Start    time.Time `json:"start"`
 	Messages uint64    `json:"messages"` // published

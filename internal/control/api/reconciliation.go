@@ -6,16 +6,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// Reconciliation is the state of a store's reconciliation passes. A pass compares all documents
-// with the query, and so applies the changes that produce no Kafka message.
+// Reconciliation is the status of a store's reconciliations. A reconciliation compares all
+// documents with the query, and so also applies changes that produce no Kafka message.
 type Reconciliation struct {
-	Regular string `json:"regular"` // why passes repeat; "" if they run only on request
-	Pending string `json:"pending"` // why a requested pass is running or due; "" if none is
+	Regular string `json:"regular"` // why reconciliations repeat; "" if they run only on request
+	Pending string `json:"pending"` // why a requested one is running or due; "" if none is
 	// AgeSeconds is the time since the last complete comparison with the query started. Every
 	// database change from before that start has reached the documents. It is -1 until the first
 	// comparison has ended.
 	AgeSeconds      float64 `json:"age_seconds"`
-	DurationSeconds float64 `json:"duration_seconds"` // of that pass
+	DurationSeconds float64 `json:"duration_seconds"` // of the last complete reconciliation
 	WorkSeconds     float64 `json:"work_seconds"`     // its time in the database and the target
 
 	// The document counts of the last complete comparison with the query.
@@ -25,7 +25,7 @@ type Reconciliation struct {
 	Unstable      int64  `json:"unstable"` // documents that differ on every load
 	UnstableField string `json:"unstable_field"`
 
-	HeldDeletes int64 `json:"held_deletes"` // wait for an operator
+	HeldDeletes int64 `json:"held_deletes"` // deletes that await an operator's approval
 }
 
 // NewReconciliationStatus returns the API status of an index's full comparisons with its query. It
@@ -38,17 +38,18 @@ func NewReconciliationStatus(p *record.ReconciliationState, now time.Time) *Reco
 	if last := p.Last; last != nil {
 		r.AgeSeconds, r.DurationSeconds = max(0, now.Sub(last.Began).Seconds()), last.Ended.Sub(last.Began).Seconds()
 		r.Checked, r.Written, r.Deleted, r.WorkSeconds = last.Checked, last.Written, last.Deleted, last.Work.Seconds()
-		if !last.IsRoutineDriftCheck() { // messages keep the unstable documents of a traced store current
+		if !last.IsRoutineDriftCheck() { // otherwise messages keep unstable documents current
 			r.Unstable, r.UnstableField = last.Unstable, last.UnstableField
 		}
 	}
 	return r
 }
 
-// Drift describes stale documents that no captured change explains.
+// Drift describes documents that differ from the store's query, although no captured change
+// explains the difference.
 type Drift struct {
 	Documents  int64   `json:"documents"`   // since the initial load or the last reindex
-	AgeSeconds float64 `json:"age_seconds"` // of the last finding
+	AgeSeconds float64 `json:"age_seconds"` // since drift was last found
 	Recent     bool    `json:"recent"`      // drift was found within the last hour
 
 	// These fields describe the last comparison with the query that found stale documents.

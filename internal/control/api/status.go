@@ -37,8 +37,8 @@ type Cluster struct {
 	Nodes  []Node `json:"nodes"`
 }
 
-// Troubled reports whether the cluster itself has a problem. Only then are its id and Raft details
-// worth showing.
+// Troubled reports whether the cluster has no leader, or has a node that is unreachable, far behind
+// or reports an error. Only then does the status show the cluster ID and Raft details.
 func (c Cluster) Troubled() bool {
 	const farBehind = 1000 // Raft entries; a healthy node lags by a few at most
 	return c.Leader == "" || slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Error != "" || !n.Reachable || n.Behind >= farBehind })
@@ -55,7 +55,7 @@ type Node struct {
 	// committed Raft entries that the node has not applied; a lower bound if there is no leader
 	Behind    uint64 `json:"behind"`
 	Reachable bool   `json:"reachable"`
-	// PendingConfig lists the edits of its config file that wait for a reload or a restart.
+	// PendingConfig lists the changes to the node's config file that need a reload or a restart.
 	PendingConfig []kafkasync.Fault `json:"pending_config,omitempty"`
 	LastError
 }
@@ -65,7 +65,7 @@ type Pipeline struct {
 	Name       string  `json:"name"`
 	State      string  `json:"state"`  // streaming, starting, waiting or stopped
 	Holder     string  `json:"holder"` // the node that holds the lease; "" if none
-	Epoch      uint64  `json:"epoch"`  // grants of the lease so far
+	Epoch      uint64  `json:"epoch"`  // how many times the lease has been granted
 	Position   string  `json:"position"`
 	LagBytes   int64   `json:"lag_bytes"`   // of WAL or binlog; -1 if unknown
 	LagSeconds float64 `json:"lag_seconds"` // -1 while it is not known
@@ -74,9 +74,9 @@ type Pipeline struct {
 	// pipeline has the State "waiting", because existing clients do not know a "paused" state.
 	PausedSince *time.Time `json:"paused_since,omitempty"`
 	Tables      []string   `json:"tables"` // the captured tables
-	// Topics maps each captured table to its topic, unless its rule has publish: false. TouchesOnly
-	// maps each table with publish: false to the related tables whose rows are republished when it
-	// changes; the list is empty if the table is captured only because a store's query reads it.
+	// Topics maps each captured table to its topic, except tables with publish: false. TouchesOnly
+	// maps each of those tables to its fan-out targets: the tables whose rows are republished when
+	// it changes. That list is empty if the table is captured only for a store's query.
 	Topics      map[string]string   `json:"topics,omitempty"`
 	TouchesOnly map[string][]string `json:"touches_only,omitempty"`
 	// Uncovered lists tables whose changes may be missing although a rule captures them.
@@ -91,9 +91,9 @@ type Pipeline struct {
 	CatchUpSeconds *float64 `json:"catch_up_seconds"`
 	// Transaction is a large, partly published transaction; null if there is none.
 	Transaction *Transaction `json:"transaction"`
-	// Removed is set if the pipeline is no longer in the config file. The JSON lists these
-	// pipelines separately, because clients count the configured ones: the consumer library
-	// requires a pipeline name if there are several.
+	// Removed is set if the pipeline is no longer in the config file. The JSON lists removed
+	// pipelines separately, so that clients can count the configured ones. For example, the
+	// consumer library requires a pipeline name only if several are configured.
 	Removed bool `json:"-"`
 }
 
@@ -129,7 +129,8 @@ func NewUncapturedTable(table string, why error) UncapturedTable {
 	return UncapturedTable{table, t.Error, t.Fault}
 }
 
-// Delay is the status of the messages of one topic that are sent a second time after one delay.
+// Delay is the status of delayed redelivery for one topic and delay. Delayed redelivery sends each
+// message a second time after the delay.
 type Delay struct {
 	Topic   string `json:"topic"`
 	DelayMS int64  `json:"delay_ms"`
@@ -138,9 +139,9 @@ type Delay struct {
 	Waiting     int64      `json:"waiting"`
 	NextDue     *time.Time `json:"next_due"` // null if nothing waits
 	LateSeconds float64    `json:"late_seconds"`
-	LastError              // of the delayer of this delay
-	// Lost counts the messages that were due to be sent a second time after DelayMS, and are known
-	// not to have been. It is the sum over the nodes that respond, each counting since its start.
+	LastError              // of the worker that resends these messages
+	// Lost counts the messages whose second delivery is known to have been missed. It sums the
+	// counts of the responding nodes, each since that node started.
 	Lost     int64 `json:"lost"`
 	Deserted bool  `json:"deserted"` // no table is published to the topic any more
 	// Acknowledged is the part of Lost that an operator has acknowledged.
@@ -166,10 +167,9 @@ type Gap struct {
 // but are not displayed as missed changes.
 func (g *Gap) IsInitialSnapshot() bool { return g.Cause == source.Existing }
 
-// ShouldListAsProblem reports whether these missed changes belong in the status's list of problems,
-// because nothing will resend them automatically. Two cases are excluded: the initial snapshot,
-// which has missed no changes, and a backfill with an error, which is listed as a problem of its
-// own.
+// ShouldListAsProblem reports whether the status should list the gap as a problem, because nothing
+// will repair it automatically. It returns false for the initial snapshot, which is not a loss, and
+// if the gap's backfill has an error, which is listed separately.
 func (g *Gap) ShouldListAsProblem() bool {
 	return !g.Closing && !g.IsInitialSnapshot() && g.Fault == nil
 }
@@ -218,7 +218,7 @@ type ConsumerTopic struct {
 	Behind int64  `json:"behind"`
 }
 
-// plainStatus has no methods, so that encoding and decoding it do not call those of Status again.
+// plainStatus is Status without its JSON methods, which would otherwise call themselves.
 type plainStatus Status
 
 // statusJSON is the JSON layout of a Status.
@@ -242,7 +242,7 @@ func (s Status) MarshalJSON() ([]byte, error) {
 			s.Pipelines = append(s.Pipelines, p)
 		}
 	}
-	// The encoder that calls this method decides whether < and > are escaped.
+	// Do not escape < and > here: the calling encoder escapes them if it is configured to.
 	var out bytes.Buffer
 	enc := json.NewEncoder(&out)
 	enc.SetEscapeHTML(false)
@@ -264,7 +264,7 @@ func (s *Status) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// EmptyIfNil returns an empty list for nil, which JSON would encode as null.
+// EmptyIfNil replaces a nil slice with an empty one, so that JSON encodes it as [] and not null.
 func EmptyIfNil[T any](l []T) []T {
 	if l == nil {
 		return []T{}

@@ -66,7 +66,7 @@ type Embeddings struct {
 type StoreTable struct {
 	Name   string          `json:"name"`
 	Mode   string          `json:"mode"`   // TableTraced or TableReconciled
-	Reason string          `json:"reason"` // why it is reconciled
+	Reason string          `json:"reason"` // why Mode is TableReconciled
 	Advice []source.Advice `json:"advice"` // what would make it faster
 	// DelaySeconds bounds the staleness: every change to the table that is more than this many
 	// seconds old has reached the documents. Absent if unknown.
@@ -107,7 +107,7 @@ const (
 
 // StoreFill is the progress of an initial load or reindex.
 type StoreFill struct {
-	Why       string `json:"why"`       // why it replaces another one; "" for the first
+	Why       string `json:"why"`       // the reason for the reindex; "" for the initial load
 	Documents int64  `json:"documents"` // in the target; -1 while that is not known
 	Total     int64  `json:"total"`     // estimated number of rows in the table; -1 if unknown
 }
@@ -128,9 +128,9 @@ type WaitForStore struct {
 	// Strict makes the command wait even for a slow comparison of all documents with the query,
 	// which it otherwise skips. It also makes the command fail if the store has rejected documents.
 	Strict bool `json:"strict,omitempty"`
-	// WaitedSeconds is the time since the client's first attempt. If the command has to wait for a
-	// comparison of all documents with the query, a retry can then use one that began after the
-	// first attempt, instead of starting another.
+	// WaitedSeconds is the time since the client's first attempt. It lets a retry reuse a
+	// reconciliation (a comparison of all documents with the query) that began after the first
+	// attempt, instead of starting another.
 	WaitedSeconds float64 `json:"waited_seconds,omitempty"`
 	// SkipPass tells the leader not to wait for a reconciliation (a comparison of all documents
 	// with the query). A running reconciliation sets it when it waits for the store to catch up,
@@ -156,7 +156,7 @@ func (o WaitForStore) Timeout() (time.Duration, error) {
 	return cmp.Or(time.Duration(o.TimeoutSeconds*float64(time.Second)), MaxWait), nil
 }
 
-// TimeSinceFirstAttempt returns WaitedSeconds.
+// TimeSinceFirstAttempt returns WaitedSeconds as a duration.
 func (o WaitForStore) TimeSinceFirstAttempt() time.Duration {
 	return time.Duration(o.WaitedSeconds * float64(time.Second))
 }
@@ -170,20 +170,19 @@ type StoreHeartbeat struct {
 	Report json.RawMessage `json:"report"`
 }
 
-// StoreLongPoll is a long poll for new instructions from the leader. A store's process sends it
-// between two heartbeats. News is the last revision number of the instructions that the process has
-// seen. The leader responds once the revision differs, or after Timeout. Like StoreHeartbeat, it is
-// no part of the public contract.
+// StoreLongPoll is a store process's long poll for new instructions from the leader, sent between
+// heartbeats. News is the last revision of the instructions that the process has seen. The leader
+// responds once the revision differs, or after Timeout. It is not part of the public API.
 type StoreLongPoll struct {
 	Store   string        `json:"store"`
 	News    int64         `json:"news"`
 	Timeout time.Duration `json:"timeout"`
 }
 
-// AllStoresLongPoll is a single long poll for new instructions for all stores of a process, and is
-// also the process's heartbeat. News holds the last revision number that the process has seen for
-// each store. The leader responds with the current numbers (a record.Bulletin) once any of them
-// differs, or after a second. It is no part of the public contract.
+// AllStoresLongPoll is like StoreLongPoll for all stores of a process, and doubles as the process's
+// heartbeat. News holds the last revision seen for each store. The leader responds with the current
+// revisions (a record.Bulletin) once any differs, or after a second. It is not part of the public
+// API.
 type AllStoresLongPoll struct {
 	Process string           `json:"process"`
 	News    map[string]int64 `json:"news"` // by store

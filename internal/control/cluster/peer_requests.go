@@ -1,5 +1,5 @@
-// Package cluster is the protocol in which nodes query one another, and the helpers that read the
-// Raft state of the cluster.
+// Package cluster defines the requests between nodes, and helpers that read the cluster's Raft
+// state.
 package cluster
 
 import (
@@ -30,12 +30,11 @@ const (
 	AskSelf = "self/1"
 	// AskLacks asks a node which of the given tables its config file does not mention.
 	AskLacks = "lacks/1"
-	// AskForget asks a node whether its rules still capture a table that an operator wants to
-	// remove from the list of captured tables.
+	// AskForget asks a node whether its rules still capture the table in a "table forget" command.
 	AskForget = "forget/1"
-	// AskReach asks a node whether it can reach Kafka and the databases, to find out whether it
-	// could take over as leader. A leader also needs the captured tables in its config file, so the
-	// request lists them, and the response names those that are missing.
+	// AskReach asks a possible next leader whether it can reach Kafka and the databases. The
+	// request lists the captured tables, and the response also names those that the node's config
+	// file omits.
 	AskReach = "reach/1"
 	// AskLead tells the next leader why leadership is being transferred to it. The response is only
 	// an acknowledgement.
@@ -93,8 +92,8 @@ func HandleRequest[Q, A any](q Question, do func(Q) (A, error)) ([]byte, error) 
 const (
 	// LeaderTimeout is how long a node waits for the status of the cluster from the leader.
 	LeaderTimeout = 3 * time.Second
-	// PollTimeout is how long a node waits for the other nodes to respond. It is shorter than
-	// LeaderTimeout, or one unresponsive node would keep a follower from getting any status.
+	// PollTimeout is how long a node waits for the other nodes. It must be shorter than
+	// LeaderTimeout, so that the leader still answers a follower in time when another node hangs.
 	PollTimeout = time.Second
 )
 
@@ -110,7 +109,7 @@ type SelfReport struct {
 	Role      string      `json:"role"`
 	Applied   uint64      `json:"applied"`   // index of its last applied Raft entry
 	Committed uint64      `json:"committed"` // its commit index
-	Lacks     Tables      `json:"lacks"`     // covered tables missing from its config file
+	Lacks     Tables      `json:"lacks"`     // captured tables that its config file omits
 	Delays    []api.Delay `json:"delays"`
 	Level     int         `json:"level"` // see raftstate.Level
 

@@ -32,8 +32,8 @@ func OtherNodeIDs(s raftstate.Status) (ids []string) {
 	return ids
 }
 
-// MapNoLeaderToUnavailable converts an error caused by a missing or changing leader to a refusal.
-// It returns other errors unchanged.
+// MapNoLeaderToUnavailable converts an error caused by a missing or changing leader to an
+// api.Refusal with the code Unavailable. It returns other errors unchanged.
 func MapNoLeaderToUnavailable(err error) error {
 	if errors.Is(err, raftstate.ErrNoLeader) || errors.Is(err, raftstate.ErrLeadershipLost) || errors.Is(err, raftstate.ErrStopped) {
 		return api.Refuse(api.Unavailable, "the cluster has no leader", "", "retry after the election; 'kafkasync status' shows the leader")
@@ -55,7 +55,7 @@ func PipelineState(peers Peers, name string) raftstate.Pipeline {
 	return raftstate.Pipeline{}
 }
 
-// RequireLeader refuses a command if this node does not lead.
+// RequireLeader returns an api.Refusal if this node is not the leader.
 func RequireLeader(peers Peers) error {
 	s := peers.Status()
 	if IsLeader(s) {

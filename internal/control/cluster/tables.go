@@ -26,7 +26,7 @@ func CapturedTables(pipelines []raftstate.Pipeline) Tables {
 	return covered
 }
 
-// Without returns the tables of c that other does not have.
+// Without returns the tables that are in c but not in other.
 func (c Tables) Without(other Tables) Tables {
 	rest := Tables{}
 	for pipeline, tables := range c {

@@ -37,8 +37,8 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	return slices.Concat(kind.check(ctx, sel, o), checkFanOutRules(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
 }
 
-// touchSelector is a table selector whose rules may have a touches setting, which republishes
-// related rows when a row changes. *route.Router implements it.
+// touchSelector is a table selector with fan-out rules (the touches setting), which republish other
+// tables' rows when a row changes. *route.Router implements it.
 type touchSelector interface {
 	source.Selector
 	HasFanOutRules() bool
@@ -46,8 +46,7 @@ type touchSelector interface {
 	CheckFanOutRules(described map[string]source.Description) []kafkasync.Finding
 }
 
-// checkFanOutRules checks the rules' touches settings (which republish related rows)
-// against the table definitions.
+// checkFanOutRules checks the fan-out rules (the touches setting) against the table definitions.
 func checkFanOutRules(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
 	rules, ok := sel.(touchSelector)
 	if !ok || !rules.HasFanOutRules() {
@@ -59,7 +58,7 @@ func checkFanOutRules(ctx context.Context, kind engine, sel source.Selector, o C
 	}
 	described, err := db.Describe(ctx, rules.FanOutSourceAndTargetTables(nil))
 	if err != nil {
-		return nil // as above
+		return nil // also reported by the database's own checks
 	}
 	return rules.CheckFanOutRules(described)
 }

@@ -22,14 +22,14 @@ type Source interface {
 	source.Readable
 	source.Describer
 	source.Server
-	// NewLoader returns a loader of store documents that reads from the server that the checkpoint
-	// belongs to.
+	// NewLoader returns a loader of store documents. The loader reads from the database server to
+	// which the position returned by checkpoint belongs.
 	NewLoader(checkpoint func() source.Position) source.Loader
 	// Tables names the tables whose changes are read, as of the last Open; nil before it.
 	Tables() []string
 }
 
-// engine is a kind of database, with the settings for one database.
+// engine opens and checks one configured database. It is implemented for Postgres and MySQL.
 type engine interface {
 	open(o openOptions) (Source, error)
 	check(ctx context.Context, sel source.Selector, o CheckOptions) []kafkasync.Finding
@@ -130,8 +130,8 @@ type mysqlEngine struct {
 	dir    string // the node's data directory, for temporary files
 }
 
-// open gives each node a server ID of its own, because two nodes read at the same time while one
-// takes over from the other.
+// open creates the MySQL source with a server ID that is unique to this node, because two nodes
+// read the binlog at the same time during a failover.
 func (e mysqlEngine) open(o openOptions) (Source, error) {
 	e.cfg.ServerID += uint32(e.number)
 	return mysql.New(e.cfg, mysql.Options{

@@ -37,10 +37,10 @@ type Runner struct {
 	running map[time.Duration]*runningDelayer
 }
 
-// New returns a Runner that calls newDelayer to create the redelivery worker for each delay. A
-// topic's redelivery delay is removed from the Raft state once no node's table rules have used it
-// for unregisterAfter. By then every pipeline that ran with older rules has stopped, and its
-// in-flight messages are in Kafka.
+// New returns a Runner that calls newDelayer to create the worker for each delay. The Runner
+// unregisters a topic's delay from Raft once no node's table rules have used it for
+// unregisterAfter. By then, all pipelines with the older rules have stopped, and their messages
+// have reached Kafka.
 func New(registry Registry, newDelayer func(delay time.Duration) (*delayer.Delayer, error), unregisterAfter time.Duration, log *slog.Logger) *Runner {
 	return &Runner{registry: registry, open: newDelayer, unregisterAfter: unregisterAfter, log: log, running: map[time.Duration]*runningDelayer{}}
 }
@@ -99,7 +99,7 @@ func (d *Runner) startAndStopDelayers(ctx context.Context, pairs []kafkasync.Pai
 		}
 	}
 	d.mu.Unlock()
-	for _, entry := range stopping { // unlocked, so that Status does not block
+	for _, entry := range stopping { // wait without holding d.mu, so that Status does not block
 		<-entry.stopped
 	}
 }
@@ -110,7 +110,7 @@ func (d *Runner) startDelayer(ctx context.Context, delay time.Duration) {
 	instance, err := d.open(delay)
 	if err != nil {
 		d.log.ErrorContext(ctx, "the sender of delay messages (delayer) "+
-			// A bug, because the config was validated.
+			// This error indicates a bug, because the config was validated.
 			"cannot be created", "delay", delay.String(), "err", err)
 		return
 	}

@@ -22,11 +22,11 @@ type topicAndDelay struct {
 	delay time.Duration
 }
 
-// runUnusedRedeliveryCleanup keeps removing from the Raft state the delayed redeliveries that are
-// no longer needed: no node's rules configure that delay for the topic, and no message still waits
-// to be sent again. It runs on every node, but fails silently on followers.
+// runUnusedRedeliveryCleanup periodically unregisters unused pairs of topic and delay from Raft. A
+// pair is unused if no node's rules configure it, and no message is waiting to be resent. The loop
+// runs on every node, but has an effect only on the leader.
 func (d *Runner) runUnusedRedeliveryCleanup(ctx context.Context) {
-	since := map[topicAndDelay]time.Time{} // when each pair became unmatched and empty
+	since := map[topicAndDelay]time.Time{} // since when each pair has been unused
 	for range wait.Ticks(ctx, d.unregisterAfter/releaseChecks) {
 		d.unregisterUnusedRedeliveries(ctx, since, time.Now())
 	}
@@ -65,8 +65,8 @@ func (d *Runner) unregisterUnusedRedeliveries(ctx context.Context, unusedSince m
 	maps.DeleteFunc(unusedSince, func(key topicAndDelay, _ time.Time) bool { return !seen[key] })
 }
 
-// hasNoPendingMessages reports whether it is certain that no message of p's topic still waits to be
-// sent again after p's delay.
+// hasNoPendingMessages reports whether all messages of p.Topic have been resent after p.Delay. It
+// returns false if that is unknown.
 func (d *Runner) hasNoPendingMessages(p kafkasync.Pair) bool {
 	d.mu.Lock()
 	entry := d.running[p.Delay]

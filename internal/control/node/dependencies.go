@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// newDependencyTracker returns the component that watches the tables that a pipeline's store
-// queries read, and finds the documents affected by each change to them.
+// newDependencyTracker returns a pipeline's dependency tracker, which maps each changed row to the
+// store documents that depend on that row.
 func (n *Node) newDependencyTracker(name string, router *route.Router, db database.Source, log *slog.Logger) *dependency.Tracker {
 	return dependency.New(dependency.Config{
 		Cluster: n.cfg.Name, Router: router, Records: storeStateOfPipeline{n, name}, Database: db, Logger: log,
@@ -32,8 +32,8 @@ func (r storeStateOfPipeline) Generations() []dependency.Generation {
 	return r.node.stores.IndexesOfPipeline(r.pipeline)
 }
 
-// consumerQueryReadsChildTables reports whether a consumer group feeds a store's index whose query
-// also returns the rows of child tables (Postgres table inheritance).
+// consumerQueryReadsChildTables reports whether consumerGroup belongs to a store whose query also
+// returns the rows of child tables (Postgres table inheritance).
 func (r storeStateOfPipeline) consumerQueryReadsChildTables(consumerGroup string) bool {
 	return slices.ContainsFunc(r.Generations(), func(gen dependency.Generation) bool {
 		return gen.Group == consumerGroup && gen.Trace != nil && gen.Trace.Children
@@ -46,10 +46,10 @@ func (r storeStateOfPipeline) RequestReconciliation(ctx context.Context, gen *de
 	return r.node.stores.RequestReconciliation(ctx, gen, why, after)
 }
 
-// newTableMatcher returns a function that reports whether this node's config file accounts for a
-// captured table. It does if a table rule matches the table, or if the table is captured only
-// because a store's query reads it. Tables of the second kind are looked up in Raft, because only
-// the leader's router knows them.
+// newTableMatcher returns a function that reports whether this node can run the pipeline with a
+// captured table: a table rule must match the table, unless it is captured only for a store's
+// query. Those query-only tables are looked up in Raft, because only the leader's router knows
+// them.
 func (n *Node) newTableMatcher(name string, router *route.Router) func(table string) bool {
 	return func(table string) bool {
 		return router.AnyRuleMatches(table) || slices.Contains(pipeline.ParseQueryOnlyTables(n.raft.Topics(name)), table)

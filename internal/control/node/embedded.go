@@ -12,7 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// drainTimeout leaves time for the rest of the shutdown within Docker's default of ten seconds.
+// drainTimeout limits how long a shutdown waits for the stores to apply their remaining messages.
+// The whole shutdown should fit within Docker's default stop timeout of ten seconds.
 const drainTimeout = 4 * time.Second
 
 // Broker is the embedded broker. It is implemented by *embedded.Broker.
@@ -39,10 +40,9 @@ func (n *Node) attachEmbeddedBroker(ctx context.Context) {
 	if err == nil {
 		err = n.stores.RecordBrokerRestart(ctx)
 	}
-	// After an error, Raft may still hold the markers that say a store had applied all messages at
-	// the last shutdown. Trusting such a marker after a later crash would hide lost messages. The
-	// pipelines can start anyway: each start increments the epoch of the pipeline's lease, and
-	// markers from older epochs are ignored.
+	// After an error, Raft may still hold the stores' clean-stop markers, which could hide lost
+	// messages after a later crash. Starting the pipelines is safe anyway: each start increments
+	// the pipeline's lease epoch, and markers from older epochs are ignored.
 	if err != nil && ctx.Err() == nil {
 		n.log.WarnContext(ctx, "some stores cannot resume, and reconcile all of their documents instead", "err", err)
 	}
@@ -85,10 +85,9 @@ func (n *Node) topicsToRedeliver() ([]kafkasync.Pair, <-chan struct{}) {
 	return pairs, changed
 }
 
-// withOldBrokerOffsetsClearedOnce wraps run so that its first attempt deletes the topic offsets
-// that the pipeline saved before the embedded broker restarted. The new broker is empty, so with
-// the old offsets the pipeline would conclude at every start that Kafka had lost messages. It would
-// then resend every table, even to stores that are up to date.
+// withOldBrokerOffsetsClearedOnce wraps run so that its first call deletes the pipeline's saved
+// topic offsets. The embedded broker is empty after a restart. With the old offsets, the pipeline
+// would conclude that messages were lost, and resend every table even to up-to-date stores.
 func withOldBrokerOffsetsClearedOnce(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	forgotten := false // the runs of a pipeline never overlap
 	return func(ctx context.Context, lease pipeline.Lease) error {

@@ -14,8 +14,8 @@ import (
 // dropTimeout bounds how long an ephemeral node tries to drop a slot when it exits.
 const dropTimeout = 5 * time.Second
 
-// ephemeralSlot is the replication slot of a pipeline under 'run --ephemeral'. Postgres's temporary
-// slots do not fit: they end with their connection, and the pipeline reconnects.
+// ephemeralSlot is a pipeline's replication slot under 'run --ephemeral', which the node drops at
+// exit. A temporary Postgres slot would not work, because it would be lost at every reconnect.
 type ephemeralSlot struct {
 	source source.Repairable
 	log    *slog.Logger

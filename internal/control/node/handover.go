@@ -16,8 +16,8 @@ import (
 
 const (
 	handoverEvery = 500 * time.Millisecond
-	// handoverRetryAfter is how long a node waits before it polls the others again, after it has
-	// attempted a handover or found no candidate.
+	// handoverRetryAfter is how long the leader waits before it looks for a successor again, after
+	// it has attempted a leadership transfer or found no candidate.
 	handoverRetryAfter = 5 * time.Second
 	transferTimeout    = 10 * time.Second
 	// unreachedTransferTimeout bounds a leadership transfer from a node that cannot reach Kafka or
@@ -48,9 +48,9 @@ func (r handoverReason) logText() (problem, successor string, attrs []any) {
 // another node's file lacks fewer of them. The other reason is an unreachable server: see
 // handover_unreachable.go.
 //
-// Leadership does not bounce back for the first reason: only the leader's rules can add captured
-// tables, so the new leader's file keeps lacking fewer. Tables that every file lacks, such as those
-// of a pipeline that was removed but not dropped, cause no transfer.
+// A transfer for missing tables is never reversed. Only the leader's rules can add captured tables,
+// so the new leader's file always lacks fewer. Tables that every file lacks, such as those of a
+// pipeline that was removed but not dropped, cause no transfer.
 type leadershipHandover struct {
 	report   *status.Collector
 	transfer func(ctx context.Context, to string) error
@@ -58,8 +58,7 @@ type leadershipHandover struct {
 
 	// the earliest time to ask the other nodes again which captured tables their config files lack
 	nextConfigPoll time.Time
-	// the last logged reason why this node, whose config file omits captured tables, could not
-	// transfer leadership to another node
+	// why no node could take over from this one despite its missing tables, as last logged
 	loggedObstacle string
 	probes         connectivityProbeState
 }
@@ -105,7 +104,7 @@ func (h *leadershipHandover) stepDownIfOwnConfigLacksTables(ctx context.Context,
 	return h.transferToFirstEligible(ctx, voters, handoverReason{From: state.ID, Lacks: lacks}, func(id string) string {
 		theirs := replies[id].Answer
 		if len(theirs.Without(lacks)) == 0 && len(lacks.Without(theirs)) > 0 {
-			theirs = nil // it omits only tables that this node omits too
+			theirs = nil // eligible: it omits only some of the tables that this node omits
 		}
 		return whyCannotTakeOver(id, replies[id].Err, theirs)
 	})

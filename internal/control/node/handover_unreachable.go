@@ -16,9 +16,9 @@ const (
 	// reachCheckAfter is how long a pipeline must have been waiting before the leader probes its
 	// servers. The probe of an unresponsive server takes status.ProbeTimeout.
 	reachCheckAfter = 3 * time.Second
-	// reachCheckInterval is the pause after a successful probe. A node that became the leader
-	// because it could reach the servers also stays the leader for at least this long, so that an
-	// unstable network does not make leadership flap.
+	// reachCheckInterval is the pause after a successful probe. It is also the minimum time that a
+	// node stays leader after taking over because of its connectivity, so that an unstable network
+	// does not make leadership flap.
 	reachCheckInterval = 30 * time.Second
 )
 
@@ -27,16 +27,15 @@ const (
 type connectivityProbeState struct {
 	since  map[string]time.Time      // when each pipeline was first seen not streaming
 	next   time.Time                 // when to probe again
-	chosen atomic.Pointer[time.Time] // when this node was made leader because it could reach them
+	chosen atomic.Pointer[time.Time] // when this node took over because of its connectivity
 
-	// the last logged reason why leadership cannot move to a node that can reach Kafka and the
-	// database
+	// why no node with better connectivity could take over, as last logged
 	loggedObstacle string
 }
 
-// stepDownIfKafkaOrDBUnreachable transfers leadership if a pipeline is waiting for servers that
-// this node cannot reach, to a node that can. It reports whether a server is unreachable. The new
-// leader does not transfer it back for the same reason while it reaches the servers.
+// stepDownIfKafkaOrDBUnreachable checks whether a pipeline is stalled on a server that this node
+// cannot reach, and reports the result. If so, it tries to transfer leadership to a node that can
+// reach the server. The new leader does not transfer it back while it can reach its servers.
 func (h *leadershipHandover) stepDownIfKafkaOrDBUnreachable(ctx context.Context, state raftstate.Status) bool {
 	waiting := h.stalledPipelines()
 	if len(waiting) == 0 {
@@ -77,8 +76,8 @@ func (h *leadershipHandover) stepDownIfKafkaOrDBUnreachable(ctx context.Context,
 	return true
 }
 
-// stalledPipelines returns the pipelines that have not streamed for reachCheckAfter although this
-// node leads, without those that have stopped or are paused.
+// stalledPipelines returns the pipelines that have been starting or waiting on this leader for at
+// least reachCheckAfter. Stopped and paused pipelines do not count.
 func (h *leadershipHandover) stalledPipelines() (names []string) {
 	now, since := time.Now(), map[string]time.Time{}
 	for _, p := range h.report.PipelineSnapshots() {

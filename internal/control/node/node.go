@@ -162,8 +162,7 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// backgroundTask is a goroutine that does not end with the node's context, but when stopAndWait is
-// called.
+// backgroundTask is a goroutine that outlives the node's context, and runs until stopAndWait.
 type backgroundTask struct {
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -190,7 +189,8 @@ func (t *backgroundTask) stopAndWait() {
 // removedEvery is how often the leader checks for pipelines that are no longer in its config file.
 const removedEvery = 10 * time.Second
 
-// warnOfRemovedPipelines logs each removed pipeline once, while this node leads.
+// warnOfRemovedPipelines makes the leader log one warning for each pipeline that is in the Raft
+// state but not in the config file.
 func (n *Node) warnOfRemovedPipelines(ctx context.Context) {
 	warned := map[string]bool{}
 	for range wait.Ticks(ctx, removedEvery) {

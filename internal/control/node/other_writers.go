@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// sharedTopicCheck warns, in a pipeline's first run in this process, if a pipeline from another
-// config file writes to its topics. Only the goroutine that executes the runs uses it.
+// sharedTopicCheck warns if a pipeline from another config file writes to this pipeline's topics.
+// The check runs once per process. Only the goroutine that runs the pipeline may use it.
 type sharedTopicCheck struct {
 	cfg   *config.Config
 	check func(context.Context, []kafka.Topic) []kafkasync.Finding
@@ -31,16 +31,16 @@ func (o *sharedTopicCheck) withNewPipelineDetection(run func(context.Context, pi
 	}
 }
 
-// warnOnceIfOthersWriteTopics logs a warning if a pipeline from another config file wrote the
-// latest messages in the topics of these tables. For a pipeline that has never run, it blocks until
-// the messages are read, because the initial snapshot would soon bury them. Otherwise it reads them
-// in the background, so that a failover is not delayed.
+// warnOnceIfOthersWriteTopics logs a warning if the latest messages in the tables' topics came from
+// a pipeline of another config file. For a new pipeline it reads them synchronously, because the
+// initial snapshot would soon append newer messages. Otherwise it reads them in the background, so
+// that a failover is not delayed.
 func (o *sharedTopicCheck) warnOnceIfOthersWriteTopics(ctx context.Context, router *route.Router, tables []string) {
 	if o.inspected {
 		return
 	}
 	o.inspected = true
-	found, _ := router.Topics(tables) // the run reports the error
+	found, _ := router.Topics(tables) // the pipeline reports this error itself
 	var topics []kafka.Topic
 	for _, t := range found {
 		if !t.Named {
@@ -56,6 +56,6 @@ func (o *sharedTopicCheck) warnOnceIfOthersWriteTopics(ctx context.Context, rout
 	if o.isNewPipeline {
 		warn()
 	} else {
-		go warn() // it ends with the run, or after 10 s
+		go warn() // ends when the pipeline stops, or after 10 s
 	}
 }

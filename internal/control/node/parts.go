@@ -51,7 +51,7 @@ type Dependencies struct {
 	Reload func(context.Context, api.Reload) (api.Result, error)
 }
 
-// ProductionDependencies returns the real parts of the node that cfg describes.
+// ProductionDependencies returns the real database, Kafka and Raft dependencies for cfg.
 func ProductionDependencies(cfg *config.Config) Dependencies {
 	return Dependencies{
 		NewSource: database.New,

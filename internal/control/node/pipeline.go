@@ -20,8 +20,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// withCurrentPublisherTracking wraps runBackfills, which runs alongside the stream. While it
-// runs, current points to the publisher that it was given.
+// withCurrentPublisherTracking wraps runBackfills so that current holds the publisher argument
+// while runBackfills is running, and nil otherwise.
 func withCurrentPublisherTracking(current *atomic.Pointer[pipeline.BackfillPublisher], runBackfills func(context.Context, *pipeline.BackfillPublisher) error) func(context.Context, *pipeline.BackfillPublisher) error {
 	return func(ctx context.Context, out *pipeline.BackfillPublisher) error {
 		current.Store(out)
@@ -30,7 +30,6 @@ func withCurrentPublisherTracking(current *atomic.Pointer[pipeline.BackfillPubli
 	}
 }
 
-// newPipeline creates a pipeline from its config.
 func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	router, err := route.New(p.Name, p.Rules, p.Encoding)
 	if err != nil {
@@ -106,10 +105,9 @@ func (n *Node) withStaleOffsetsAndSlotRemoved(
 	return run
 }
 
-// withDelayRulesSavedToRaft wraps the function that runs a pipeline. The wrapper first registers in
-// Raft the topics and delays for which this node's config file enables delayed redelivery. The
-// cluster never stops a registered redelivery, so every message that the pipeline then publishes to
-// those topics is redelivered.
+// withDelayRulesSavedToRaft wraps run so that it first registers this node's delayed redelivery
+// rules (topics and delays) in Raft. The cluster never stops a registered redelivery, so every
+// message that the pipeline then publishes to those topics is resent after its delay.
 func (n *Node) withDelayRulesSavedToRaft(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if err := n.raft.RegisterRedeliveryRules(ctx, n.delayRules); err != nil {
@@ -134,7 +132,7 @@ func topicNamesOf(router *route.Router, tables []string) ([]string, error) {
 	return slicesx.Map(topics, func(t route.Topic) string { return t.Name }), err
 }
 
-// tablesByTopic returns which of the tables each topic carries.
+// tablesByTopic groups the tables by the topic that they are published to.
 func tablesByTopic(router *route.Router, tables []string) map[string][]string {
 	carried := map[string][]string{}
 	topics, _ := router.Topics(tables) // topicNamesOf reports the error

@@ -13,8 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/schema"
 )
 
-// schemas holds a pipeline's registry client, which is created in the first run. Its cached schema
-// ids outlive a run, so a registry outage blocks only new schemas.
+// schemas holds a pipeline's schema registry client, which is created when the pipeline first runs.
+// The client's cached schema IDs survive pipeline restarts, so a registry outage blocks only new
+// schemas.
 type schemas struct {
 	registry atomic.Pointer[schema.Registry]
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 )
 
-// Timing holds the intervals that are a matter of policy. Safety depends on none of them.
+// Timing holds a node's tunable intervals. Correctness does not depend on their values.
 type Timing struct {
 	RecoverAfter      time.Duration // see supervisor.Recovery
 	ReleaseDelayAfter time.Duration // see delays.New
@@ -25,7 +25,8 @@ func DefaultTiming() Timing {
 	}
 }
 
-// timingOf returns the intervals of a node. An ephemeral node has no production data to protect.
+// timingOf returns the intervals for cfg. An ephemeral node gets no grace periods or delete guards,
+// because it has no production data to protect.
 func timingOf(cfg *config.Config) Timing {
 	t := DefaultTiming()
 	if cfg.Ephemeral {

@@ -17,12 +17,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// describeEvery is how often to check whether a table named in a touches setting (which republishes
-// related rows) was altered.
+// describeEvery is how often to check whether a table in a fan-out rule (touches) was altered.
 const describeEvery = 10 * time.Second
 
-// newFanOutBackfillEnqueuer returns the function that stores a backfill of the rows related to a
-// changed row (see the touches setting), and wakes the backfill runner.
+// newFanOutBackfillEnqueuer returns a function that queues a backfill of the rows that a change
+// fans out to (the touches setting), and wakes the backfill runner.
 func newFanOutBackfillEnqueuer(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.FanOutQuery) error {
 	return func(ctx context.Context, l route.FanOutQuery) error {
 		if err := backfill.QueueFanOutBackfill(ctx, store, router, l); err != nil {

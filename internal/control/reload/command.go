@@ -22,8 +22,8 @@ type outcome struct {
 	err           error
 }
 
-// Reload does what SIGHUP does, and returns whether the config file was accepted. Run must be
-// running.
+// Reload reloads the config file, as SIGHUP does, and returns an error if the file is rejected. It
+// requires Run to be running in another goroutine.
 func (w *Watcher) Reload(ctx context.Context, request api.Reload) (api.Result, error) {
 	if path := w.cfg.Path(); request.SHA256 != "" && request.SHA256 != Checksum(path) {
 		return api.Result{}, api.Refuse(api.Conflict,
@@ -73,7 +73,7 @@ func Checksum(path string) string {
 	if err != nil {
 		return ""
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // read-only, so the error does not matter
 	sum := sha256.New()
 	if _, err := io.Copy(sum, io.LimitReader(f, maxHashedBytes)); err != nil {
 		return ""

@@ -36,11 +36,12 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Watcher compares the config file with the config that a process runs.
+// Watcher reloads the stores in the config file on request, and detects changes to the file that
+// are not in effect yet.
 type Watcher struct {
 	cfg     Config
-	running config.Config // with the stores of the last reload
-	files   string        // the hash of the files that those stores refer to, at the last reload
+	running config.Config // the config in effect
+	files   string        // the hash of the files that its stores refer to, as of the last reload
 	seen    string        // the hash of all files at the last comparison
 	refused error         // the error of the last reload; nil once a file has changed again
 	pending atomic.Pointer[[]kafkasync.Fault]
@@ -49,7 +50,7 @@ type Watcher struct {
 	clustered bool                // the stores run in processes that the node does not reload
 }
 
-// New returns a Watcher. loaded is the config as config.Load has returned it.
+// New returns a Watcher. loaded must be the unmodified result of config.Load.
 func New(loaded config.Config, cfg Config) *Watcher {
 	w := &Watcher{cfg: cfg, running: loaded, files: hashFiles(referencedFiles(loaded.Stores)...)}
 	w.requests, w.clustered = make(chan chan<- outcome), len(loaded.Cluster.Nodes) > 1
@@ -91,8 +92,8 @@ func (w *Watcher) reloadAndLog(ctx context.Context) outcome {
 	return o
 }
 
-// filesChanged reports whether a file has changed since the last call. A config from a pipe cannot
-// be read twice, and never changes.
+// filesChanged reports whether the config file, or a file that a store refers to, has changed since
+// the last call. It returns false if the config file is a pipe, which cannot be read twice.
 func (w *Watcher) filesChanged() bool {
 	path := w.cfg.Path()
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
@@ -135,8 +136,7 @@ func (w *Watcher) reload(ctx context.Context) outcome {
 	return outcome{storesChanged: changed, needsRestart: changedKeys(&w.running, loaded)}
 }
 
-// recomputeUnappliedConfigEdits recomputes the list of config edits that wait for a reload or a
-// restart.
+// recomputeUnappliedConfigEdits updates the list that UnappliedConfigWarnings returns.
 func (w *Watcher) recomputeUnappliedConfigEdits() {
 	var pending []kafkasync.Fault
 	defer func() { w.pending.Store(&pending) }()
@@ -179,7 +179,7 @@ func invalidConfigFault(err error) kafkasync.Fault {
 func (w *Watcher) storesChanged(loaded *config.Config) bool {
 	return w.running.StoresProblem != nil || hashFiles(referencedFiles(loaded.Stores)...) != w.files ||
 		!slices.EqualFunc(w.running.Stores, loaded.Stores, func(a, b config.Store) bool {
-			a.QueryAt = b.QueryAt // changes when a comment is added above the store
+			a.QueryAt = b.QueryAt // ignore the position: adding a comment above shifts it
 			return reflect.DeepEqual(a, b)
 		})
 }
@@ -210,7 +210,8 @@ func changedKeys(a, b *config.Config) (keys []string) {
 	return keys
 }
 
-// referencedFiles lists each file once, because hundreds of stores may share one.
+// referencedFiles returns the files that the stores refer to. It removes duplicates, because
+// hundreds of stores may share a file.
 func referencedFiles(stores []config.Store) (paths []string) {
 	for i := range stores {
 		paths = append(paths, stores[i].ReferencedFilePaths()...)
@@ -230,7 +231,7 @@ func hashFiles(paths ...string) string {
 		}
 		if f, err := os.Open(path); err == nil {
 			_, _ = io.Copy(sum, io.LimitReader(f, maxHashedBytes))
-			_ = f.Close() // only read
+			_ = f.Close() // read-only, so the error does not matter
 		}
 	}
 	return string(sum.Sum(nil))

@@ -18,8 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Finding is a kafkasync.Finding with the pipeline that it concerns; "" if it concerns no single
-// pipeline.
+// Finding is a check result together with the name of its pipeline. Pipeline is "" if the result
+// does not concern a single pipeline.
 type Finding struct {
 	kafkasync.Finding
 
@@ -71,8 +71,8 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	return slices.Concat(findings, checkStores(ctx, cfg, running), measuredLatencyFindings(running)), nil
 }
 
-// checkKafka checks the brokers and topics. The embedded broker has nothing to configure, and runs
-// only with the node.
+// checkKafka checks the brokers and topics. It does not contact the embedded broker, which has no
+// settings and exists only while the node runs.
 func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) []kafkasync.Finding {
 	if !cfg.Embedded {
 		return kafka.Check(ctx, cfg.Kafka, topics)
@@ -107,9 +107,8 @@ func checkpointFetcher(cfg config.HTTP, pipeline string) func(context.Context) (
 		if err != nil {
 			return "", err
 		}
-		// Ask the leader. A follower may still have an older checkpoint than the position that the
-		// pipeline has confirmed to the database, which would look as if another client had read
-		// the slot.
+		// Ask the leader, because a follower's checkpoint may be behind the slot's confirmed
+		// position. The check would then wrongly conclude that another client had read the slot.
 		status, err := node.LeaderStatus(ctx)
 		if err != nil {
 			return "", err
@@ -122,8 +121,8 @@ func checkpointFetcher(cfg config.HTTP, pipeline string) func(context.Context) (
 	}
 }
 
-// recordingRouter is a Router that records the captured tables of the database, because only they
-// tell which topics a rule such as public.* needs.
+// recordingRouter is a Router that records the tables it captures during a database check. That
+// list is needed to expand a wildcard rule, such as public.*, into topics.
 type recordingRouter struct {
 	*route.Router
 

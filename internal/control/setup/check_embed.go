@@ -31,7 +31,7 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 		e := &one.Embed[i]
 		found = append(found, okFinding("S30", fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Pluralize(v.Dimensions(), "dimension"), e.To)))
 	}
-	if sampleDoc.Body == nil { // finding S02 or S04 reports the cause
+	if sampleDoc.Body == nil { // the query check (S02) or the sample check (S04) reports why
 		return found
 	}
 	keys, next, err := one.Documents.Keys(ctx, "", sampleRows)
@@ -71,8 +71,8 @@ func checkEmbeddedTextIsStable(e embedding.Config, keys []string, loads [3][][]b
 	return nil
 }
 
-// estimateEmbeddingTokens extrapolates from sample documents to a table. rows is 0 if it is not
-// known.
+// estimateEmbeddingTokens estimates from sample documents how many tokens it takes to embed the
+// whole table. rows is the table's row count, or 0 if unknown.
 func estimateEmbeddingTokens(e embedding.Config, sample [][]byte, rows int64) kafkasync.Finding {
 	var tokens int64
 	cut := 0

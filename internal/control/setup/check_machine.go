@@ -56,10 +56,9 @@ func checkDataDir(dir string) kafkasync.Finding {
 // stateFile is the file that a node locks in its directory. It exists from the node's first start.
 const stateFile = "raft.db"
 
-// checkDataDirAndAddresses checks that data_dir is writable and that the configured addresses are
-// free. The addresses may be in use if this config file's own node is already running, which the
-// result nodeRunning reports. A node that responds at the HTTP address counts as that node only if
-// a directory under data_dir is locked.
+// checkDataDirAndAddresses checks that data_dir is writable, and that the configured addresses are
+// free or used by this config's own node. nodeRunning reports whether that node is running: a node
+// responds at the HTTP address, and a directory under data_dir is locked.
 func checkDataDirAndAddresses(ctx context.Context, cfg *config.Config) (_ []kafkasync.Finding, nodeRunning bool) {
 	dir := filepath.Join(cfg.DataDir, cfg.NodeID)
 	used, _ := nodeDirs(cfg.DataDir) // checkDataDir reports the error
@@ -74,8 +73,8 @@ func checkDataDirAndAddresses(ctx context.Context, cfg *config.Config) (_ []kafk
 	return append([]kafkasync.Finding{dirFinding, address}, checkRaftAddressTLSAndPeers(ctx, cfg, nodeRunning)...), nodeRunning
 }
 
-// nodeDirs returns the directories of all nodes that have run with this data_dir. Any of them
-// counts, because check may be run without the node's ID.
+// nodeDirs returns the state directories of all nodes that have used dataDir. It does not filter by
+// node ID, because 'kafkasync check' may be run without one.
 func nodeDirs(dataDir string) ([]string, error) {
 	entries, err := os.ReadDir(dataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -109,7 +108,7 @@ func isDirLocked(dir string) bool {
 // nodeResponds is true if that node responds at the address.
 func checkHTTPListenAddress(ctx context.Context, cfg config.HTTP, dataDirLocked bool) (_ kafkasync.Finding, nodeResponds bool) {
 	server, err := web.New(web.Config{Listen: cfg.Listen, CertFile: cfg.TLS.Cert, KeyFile: cfg.TLS.Key},
-		nil, nil, nil, slog.New(slog.DiscardHandler)) // it only listens
+		nil, nil, nil, slog.New(slog.DiscardHandler)) // used only to test Listen
 	if err != nil {
 		return httpAddressFinding(err), false
 	}
@@ -155,7 +154,8 @@ func checkRaftAddressTLSAndPeers(ctx context.Context, cfg *config.Config, nodeIs
 	if cfg.Cluster.TLS.Cert != "" {
 		findings = append(findings, checkClusterTLS(cfg.Cluster.TLS))
 	}
-	// only a warning: after one of three nodes is removed, the other two must still start
+	// An even number of nodes is only a warning: if one of three is removed, the other two must
+	// start.
 	if n := len(cfg.Cluster.Nodes); n%2 == 0 {
 		findings = append(findings, kafkasync.Finding{
 			ID: "C09", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("cluster.nodes lists an even number of nodes (%d)", n),

@@ -12,14 +12,14 @@ import (
 )
 
 // warnIfTargetHasOtherOwner warns if a store's target, such as its index, belongs to another store
-// or kafkasync installation. It cannot compare installation ids, because this installation's id is
-// in the Raft state. So it detects a conflict in just two cases: this installation has never run
-// but the target has an owner, or a running node's status shows the store waiting for the target.
+// or kafkasync installation. This installation's ID is in the Raft state, and so is not available
+// for comparison. A conflict is therefore reported only if the target has an owner and either this
+// installation has never run, or its running node shows the store waiting for the target.
 func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *worker.Store, running *api.Status) []kafkasync.Finding {
 	if one.Target.Owners == nil {
 		return nil
 	}
-	claims, _ := one.Target.Owners.ListIndexOwners(ctx) // S03 reports a target that fails
+	claims, _ := one.Target.Owners.ListIndexOwners(ctx) // the target check (S03) reports this error
 	at := slices.IndexFunc(claims, func(c store.Claim) bool { return c.Served && !c.Owner.Ephemeral })
 	if at < 0 {
 		return nil

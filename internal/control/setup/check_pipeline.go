@@ -52,10 +52,10 @@ func reviseSlotFindingFromDataDir(found []kafkasync.Finding, p config.Pipeline, 
 	return found
 }
 
-// unknownSlotFinding returns the finding for a slot that exists although no node has ever used
-// data_dir. The slot belongs to the cluster if the other nodes have a checkpoint of the pipeline:
-// this node is new or has lost its data directory, and will receive their state. Dropping the slot
-// would then lose changes, so that is suggested only if they have no checkpoint.
+// unknownSlotFinding returns the finding for an existing slot when data_dir is still unused. If the
+// other nodes have a checkpoint for the pipeline, the slot belongs to the cluster, and this node is
+// merely new or has lost its data. Dropping the slot would then lose changes, so the finding
+// suggests it only if there is no checkpoint.
 func unknownSlotFinding(p config.Pipeline, dataDir string, others func() (*api.Status, error)) kafkasync.Finding {
 	f := kafkasync.Finding{ID: "P15", Severity: kafkasync.SeverityError}
 	slot := p.Postgres.Slot
@@ -109,7 +109,7 @@ func fetchStatusFromPeers(ctx context.Context, cfg *config.Config) (*api.Status,
 	return &status, err
 }
 
-// topics merges the topics of the pipelines, which may share one.
+// topics collects the topics of all pipelines, and merges those that several pipelines share.
 type topics struct {
 	all []kafka.Topic
 	at  map[string]int // by name
@@ -211,8 +211,8 @@ func missedChangesFindings(status *api.Status, pipeline string) []Finding {
 	return found
 }
 
-// tablesAndBackfillCommands lists each table with missed changes once, and the command that resends
-// it.
+// tablesAndBackfillCommands returns the distinct tables of the gaps, and the commands that backfill
+// them.
 func tablesAndBackfillCommands(gaps []api.Gap) (tables, fixes string) {
 	const maxListed = 20
 	var names, commands []string

@@ -14,7 +14,7 @@ import (
 // checkSessionSettings reports the session settings that make a store's query return different
 // documents than in the database's own client.
 func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Finding {
-	if one.Query == "" { // the row itself has a documented format
+	if one.Query == "" { // without a query, a document is the row in a documented format
 		return nil
 	}
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
@@ -50,8 +50,8 @@ func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Fi
 	return found
 }
 
-// checkIndexMapping reports the fields of the served index whose type cannot hold the values of
-// their column.
+// checkIndexMapping reports the fields of the live index whose mapped type cannot hold their
+// column's values.
 func checkIndexMapping(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	if one.Target.Mapper == nil {
 		return nil

@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// checkSource checks a pipeline's database for the tables that it captures: those of its rules, and
-// those that its stores need. A problem with a table that only a store's query reads is just a
-// warning, because periodic comparisons of all documents with the query still pick up its changes.
+// checkSource checks a pipeline's database, including the tables that its rules and its stores
+// need. If only a store's query reads a table, that table's errors are downgraded to warnings,
+// because periodic reconciliation of the store still picks up the table's changes.
 func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *recordingRouter, opts database.CheckOptions) []kafkasync.Finding {
 	generations := analyzeStoreQueries(ctx, cfg, p)
 	needs := dependency.TablesNeededByStores(cfg.Name, seen.Router, generations)

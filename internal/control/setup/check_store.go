@@ -20,7 +20,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// sampleRows is how many documents check loads.
+// sampleRows is how many sample documents 'kafkasync check' loads for each store.
 const sampleRows = 100
 
 // checkStores checks the configured stores: their settings, their queries, sample documents, and
@@ -95,8 +95,8 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 	return append(found, okFinding("S03", "the "+one.Store.Target.Kind+" target responds, and accepts the sample document "+trial.ID))
 }
 
-// checkQuery checks a store's query. It loads sample documents only if the query is valid and safe
-// for the database. trial is one of them.
+// checkQuery checks a store's query. If the query is valid and safe to run, it also loads sample
+// documents, and returns one of them as trial, for a test write to the target.
 func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial store.Document) {
 	if err := one.ValidateQuery(ctx); err != nil {
 		found = append(found, findingForQueryError(err, one.QueryAt))
@@ -140,7 +140,7 @@ func findingForQueryError(err error, queryStart config.Place) kafkasync.Finding 
 	switch {
 	case mistake.Line > 0 && queryStart.Block:
 		queryStart.Line, queryStart.Column = queryStart.Line+mistake.Line-1, queryStart.Column+max(mistake.Column, 1)-1
-	case mistake.Line > 0: // YAML may have joined its lines
+	case mistake.Line > 0: // YAML may have folded the query's lines, so the file position is unknown
 		f.What += fmt.Sprintf(" (line %d, column %d of the query)", mistake.Line, max(mistake.Column, 1))
 	}
 	f.What = fmt.Sprintf("%s:%d:%d: %s", queryStart.File, queryStart.Line, queryStart.Column, f.What)

@@ -23,7 +23,8 @@ type fractionChecker interface {
 	CheckTruncatedDecimals(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error)
 }
 
-// checkValuesAreSearchable reports values in the first documents that searches would not find.
+// checkValuesAreSearchable reports values in sample documents that searches would miss: text in
+// binary columns, and numbers that would lose their fractional part.
 func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
 	votes := map[string]int{} // by field: binary values that are text, minus those that are not
@@ -38,7 +39,7 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 		})
 	}
 	if err != nil {
-		return nil // S04 reports a query that fails
+		return nil // the sample check (S04) reports this error
 	}
 	maps.DeleteFunc(votes, func(_ string, n int) bool { return n <= 0 })
 	var found []kafkasync.Finding
@@ -47,7 +48,7 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 	}
 	if target, ok := one.Target.Mapper.(fractionChecker); ok {
 		documents, _ := loadSampleDocuments(ctx, one, keys)
-		truncated, _ := target.CheckTruncatedDecimals(ctx, documents) // S03 reports a target that fails
+		truncated, _ := target.CheckTruncatedDecimals(ctx, documents) // the target check (S03) reports this error
 		found = append(found, truncated...)
 	}
 	return found

@@ -59,9 +59,9 @@ func (e UsageError) Unwrap() error { return e.error }
 
 func usageErrorf(format string, args ...any) error { return UsageError{fmt.Errorf(format, args...)} }
 
-// Run writes a new config file. If the file exists and the flags describe a new store, Run returns
-// the lines that the user should add to the file. Otherwise, for an existing file, it writes the
-// index mappings that an earlier init could not.
+// Run executes 'kafkasync init', which normally writes a new config file. If the file exists and
+// the flags describe a new store, Run returns the lines that the user should add. If it exists
+// otherwise, Run writes the index mappings that an earlier init could not generate.
 func (i *Init) Run(ctx context.Context) (*Result, error) {
 	flags := *i
 	result, err := i.run(ctx)
@@ -259,7 +259,7 @@ func errorsAndWarnings(findings []Finding) (problems []Finding) {
 	return problems
 }
 
-// commandsToTypeAfterInit returns what to type once the file is written.
+// commandsToTypeAfterInit returns the shell commands that check the config file and start the node.
 func commandsToTypeAfterInit(file string) string {
 	switch file {
 	case LocalFile:
@@ -321,7 +321,7 @@ func (i *Init) chooseDatabasePasswordSource(ctx context.Context, d *configDraft)
 		}
 		d.Password, d.typed = "${file:"+path+"}", ""
 		return nil
-	case d.Password != "" && i.PasswordVariable == "": // the URL has a reference
+	case d.Password != "" && i.PasswordVariable == "": // the URL's password is already a ${...} reference
 		return nil
 	case !set && i.PasswordVariable != "":
 		return usageErrorf("the environment variable %s (from --password-env) is not set", i.PasswordVariable)

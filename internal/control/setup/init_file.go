@@ -18,22 +18,22 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// tokenVariable is the environment variable that the config file refers to for http.token, if it is
-// set. Otherwise the file gets a random token.
+// tokenVariable names the environment variable for http.token. If the variable is set, the
+// generated config file refers to it; otherwise init generates a random token.
 const tokenVariable = "KAFKASYNC_TOKEN"
 
-// configDraft holds what init writes.
+// configDraft holds the contents of the config file that 'kafkasync init' will write.
 type configDraft struct {
 	DataDir, Listen string
-	Token           string   // a reference, or a random token
+	Token           string   // a ${...} reference, or a random token
 	Brokers         []string // none: the embedded broker
 	Properties      []property
 	Pipeline        string
 	Kind            string // postgres, mysql or mariadb
 	URL             string // without a password
-	Password        string // a reference, or ""
+	Password        string // a ${...} reference, or ""
 	Rules           []draftRule
-	Store           string // its entry below stores:, or ""
+	Store           string // the store's YAML entry, or ""
 
 	database     string   // the database named in a MySQL URL
 	variable     string   // the environment variable that Password refers to
@@ -116,7 +116,7 @@ func (d *configDraft) setAdminToken() {
 	}
 }
 
-// fileMode returns who may read the file: only its owner, if it holds a token.
+// fileMode returns the config file's permissions: owner-only if the file contains a literal token.
 func (d *configDraft) fileMode() fs.FileMode {
 	if strings.HasPrefix(d.Token, "${") {
 		return 0o644
@@ -226,7 +226,8 @@ func (d *configDraft) takePasswordFromURL(text string, unescape func(string) (st
 	}
 }
 
-// extractPasswordParam stores a password parameter, and returns the URL's other parameters.
+// extractPasswordParam moves the password parameter of a URL's query string into d, and returns the
+// rest of the query string.
 func (d *configDraft) extractPasswordParam(query string) (string, error) {
 	var left []string
 	for one := range strings.SplitSeq(query, "&") {

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// onlyTopics is the answer of a user who wants no store.
+	// onlyTopics is the prompt answer that selects Kafka topics only, without a store.
 	onlyTopics = "topics"
 	// embeddedKafka is the value of the --brokers flag that selects the embedded broker.
 	embeddedKafka = "embedded"
@@ -55,7 +55,8 @@ func (i *Init) askForStore(ctx context.Context) (err error) {
 	return err
 }
 
-// askForTarget returns a value for --store; "" for topics only.
+// askForTarget prompts for the store's target, and returns it as a --store value. It returns "" if
+// the user wants only Kafka topics.
 func (i *Init) askForTarget(ctx context.Context) (string, error) {
 	var menu strings.Builder
 	for _, kind := range targets.All() {
@@ -76,9 +77,9 @@ func (i *Init) askForTarget(ctx context.Context) (string, error) {
 	}
 }
 
-// chooseKafkaBrokers sets Brokers if no flag has. The default is localBroker. If init is creating a
-// store and nothing listens at that address, the default is the embedded broker instead, unless the
-// store's target or --kafka-config needs a real Kafka.
+// chooseKafkaBrokers sets i.Brokers if --brokers was not given. The default is localBroker. If init
+// is creating a store and nothing listens at that address, the default is the embedded broker
+// instead, unless the store's target or --kafka-config needs a real Kafka.
 func (i *Init) chooseKafkaBrokers(ctx context.Context, store *draftStore, localBroker string) (err error) {
 	if i.Brokers == "" {
 		defaultValue, question := localBroker, "Kafka broker (HOST:PORT)"
@@ -103,8 +104,8 @@ func isListening(ctx context.Context, address string) bool {
 	return err == nil && conn.Close() == nil
 }
 
-// addRerunCommandToError adds to an error the command that repeats init with the answers so far.
-// before holds the flags without the answers.
+// addRerunCommandToError wraps err with a command line that reruns init with the user's answers as
+// flags. before holds the flags as they were before the prompts.
 func (i *Init) addRerunCommandToError(err error, before *Init) error {
 	if err == nil || i.Ask == nil || errors.Is(err, context.Canceled) || i.commandLine() == before.commandLine() {
 		return err
@@ -125,7 +126,7 @@ func (e *AnswersError) Unwrap() error { return e.Err }
 func (i *Init) commandLine() string {
 	var database configDraft
 	if database.setDatabase(i.URL) != nil {
-		database.URL = "" // it may hold a password at an unknown position
+		database.URL = "" // omit an unparsable URL, which may contain a password
 	} else if database.Kind != "postgres" && !strings.HasPrefix(database.URL, "${") {
 		address, parameters, _ := strings.Cut(database.URL, "?")
 		database.URL = strings.TrimSuffix(address+database.database+"?"+parameters, "?")
@@ -155,7 +156,7 @@ func (i *Init) commandLine() string {
 		{"listen", i.Listen},
 		{"config", i.File},
 	}
-	if _, err := parseKafkaProperties(i.Properties); err == nil { // otherwise one of them may be a secret
+	if _, err := parseKafkaProperties(i.Properties); err == nil { // omit invalid properties, which may contain a secret
 		for _, p := range i.Properties {
 			flags = append(flags, [2]string{"kafka-config", p})
 		}

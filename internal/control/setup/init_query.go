@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 )
 
-// maxQueryBytes leaves room in the config file, which holds the query and is limited to 1 MiB.
+// maxQueryBytes limits the query, so that it fits into the config file's limit of 1 MiB.
 const maxQueryBytes = 256 << 10
 
 // onlyComments matches SQL without a statement.
@@ -22,7 +22,7 @@ func readQuery(path string) (string, error) {
 	if err != nil {
 		return "", usageErrorf("cannot read the SQL file given with --query: %w", err)
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // read-only, so the error does not matter
 	data, err := io.ReadAll(io.LimitReader(f, maxQueryBytes+1))
 	if err != nil {
 		return "", usageErrorf("cannot read the SQL file given with --query: %w", err)

@@ -33,9 +33,9 @@ func (i *Init) loadExistingConfig() (*config.Config, error) {
 	return config.Parse(i.File, text, d.lookupEnv)
 }
 
-// resumeEarlierInit writes the index mappings that an earlier init could not, and adds their paths
-// to the existing config file. It returns nil if no mapping is missing, or if the flags describe a
-// store or name tables, which means that the user wants something new.
+// resumeEarlierInit writes the index mappings that an earlier init could not generate, and adds
+// their paths to the config file. It returns nil if no mapping is missing, or if the flags ask for
+// a new store or new tables.
 func (i *Init) resumeEarlierInit(ctx context.Context) (*Result, error) {
 	info, err := os.Stat(i.File)
 	if err != nil || !info.Mode().IsRegular() || i.Store+i.Table+i.QueryFile+i.Index != "" || len(i.Tables) > 0 {
@@ -183,7 +183,7 @@ func replaceFile(file string, content []byte) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = os.Remove(f.Name()) }() // it is gone after the rename
+	defer func() { _ = os.Remove(f.Name()) }() // a no-op after a successful rename
 	_, err = f.Write(content)
 	if owner, ok := info.Sys().(*syscall.Stat_t); ok && err == nil {
 		err = f.Chown(int(owner.Uid), int(owner.Gid))

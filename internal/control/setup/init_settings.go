@@ -26,8 +26,8 @@ func (d *configDraft) writeStoreIndexMapping(ctx context.Context, cfg *config.Co
 	return err
 }
 
-// newIndexMappingPath returns where init writes the settings file of a store; "" if the target has
-// no such file, if the store names one already, or if a file exists there.
+// newIndexMappingPath returns the path for a store's new index mapping file. It returns "" if the
+// target needs no mapping, the store already has one, or the file already exists.
 func newIndexMappingPath(s *config.Store, configFile string) string {
 	kind, _ := targets.Find(s.Target.Kind)
 	path := filepath.Join(filepath.Dir(configFile), s.Name+".json")
@@ -37,8 +37,8 @@ func newIndexMappingPath(s *config.Store, configFile string) string {
 	return path
 }
 
-// writeIndexMappingFile writes the settings file of a store beside the config file, and returns its
-// path, or "" if it wrote none. A query that the database refuses gets no file: check reports why.
+// writeIndexMappingFile writes a store's index mapping next to the config file, and returns its
+// path. It returns "" if it wrote nothing, for example because the database rejects the query.
 func writeIndexMappingFile(ctx context.Context, cfg *config.Config, s *config.Store, configFile string) (string, error) {
 	path := newIndexMappingPath(s, configFile)
 	if path == "" {

@@ -21,7 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// draftStore is the store that init writes.
+// draftStore holds the settings of the store that 'kafkasync init' adds to the config file.
 type draftStore struct {
 	Name, Table string
 	Pipeline    string // "" if the file has only one
@@ -34,7 +34,7 @@ type draftStore struct {
 	queryFile string
 }
 
-// urlPassword matches a URL with a literal password, as opposed to a reference.
+// urlPassword matches a URL with a literal password, as opposed to a ${...} reference.
 var urlPassword = regexp.MustCompile(`^[a-z]+://[^/@:]*:([^$/@]|\$[^{])[^/]*@`)
 
 // parseStoreFlags reads the flags for a store; it returns nil without them.
@@ -115,8 +115,8 @@ const draftStoreText = `  - name: {{yaml .Name}}
       url: {{yaml .URL}}
 `
 
-// Block returns the query as the lines of a YAML block scalar, whose first line sets the
-// indentation.
+// Block formats the query as the body of a YAML block scalar. Leading whitespace is trimmed,
+// because YAML takes the block's indentation from its first line.
 func (s *draftStore) Block() string {
 	const margin = "      "
 	return margin + human.Indent(margin, strings.ReplaceAll(strings.TrimSpace(s.Query), "${", "$${"))
@@ -251,15 +251,14 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 	return errorsAndWarnings(all), nil
 }
 
-// includeTableAndDescribeRuleEdit handles a rule that keeps a store's table from being published.
-// It changes the rules in memory, so that the following checks see the table as published. It
-// returns the instructions for making the same edit in the config file, or "" if there is no such
-// rule.
+// includeTableAndDescribeRuleEdit overrides a rule in p that keeps table from being published, so
+// that later checks see the table as published. It returns instructions for making the same edit in
+// the config file, or "" if there is no such rule.
 func includeTableAndDescribeRuleEdit(p *config.Pipeline, table string) string {
 	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.PatternIncludes(r.Match, table) })
 	how := "add this as the first rule under tables:\n      - match: " + table
 	switch {
-	case at >= 0 && p.Rules[at].Unpublished: // keep the rule's touches
+	case at >= 0 && p.Rules[at].Unpublished: // edit the rule in place, to keep its fan-out (touches)
 		p.Rules = slices.Clone(p.Rules)
 		p.Rules[at].Unpublished, how = false, "remove 'publish: false' from the rule for "+p.Rules[at].Match
 	case at >= 0 && p.Rules[at].Skip:

@@ -24,7 +24,7 @@ type catalog struct {
 // listTables asks the database for its tables.
 func (d *configDraft) listTables(ctx context.Context) (catalog, error) {
 	found, err := d.listTablesOnce(ctx)
-	if _, ok := errors.AsType[*flavourError](err); ok { // a URL that starts with mysql:// is usual for MariaDB too
+	if _, ok := errors.AsType[*flavourError](err); ok { // retry as the other flavour: MariaDB URLs often start with mysql://
 		other := map[string]string{"mysql": "mariadb", "mariadb": "mysql"}[d.Kind]
 		d.URL = strings.Replace(d.URL, d.Kind+"://", other+"://", 1)
 		d.Kind = other
@@ -56,7 +56,7 @@ func (d *configDraft) listTablesOnce(ctx context.Context) (catalog, error) {
 	if err := ctx.Err(); err != nil {
 		return catalog{}, fmt.Errorf("inspecting the database: interrupted: %w", context.Cause(ctx))
 	}
-	// the check ended before it listed the tables
+	// Without finding T01, the database check failed before it listed the tables.
 	if !slices.ContainsFunc(findings, func(f kafkasync.Finding) bool { return f.ID == "T01" }) {
 		return catalog{}, errorFromFailedDatabaseCheck(findings)
 	}
@@ -83,9 +83,8 @@ func errorFromFailedDatabaseCheck(findings []kafkasync.Finding) error {
 
 // markUnpublishable records the tables that cannot be published, from the errors that name them.
 func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.Router) {
-	// These are the IDs of the errors for which init skips a table. An error such as a missing
-	// privilege also names a table, but is not listed, because the user should fix it on the server
-	// instead.
+	// The IDs of the findings that make init skip a table. Other errors that name a table, such as
+	// a missing privilege, are left for the user to fix on the server.
 	ofTables := []string{"T03", "P11", "P12", "P13", "P14", "M20", "M21", "M22", "R05"}
 	for _, f := range findings {
 		if f.Severity != kafkasync.SeverityError || !slices.Contains(ofTables, f.ID) {

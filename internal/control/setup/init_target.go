@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
-// checkDestinationTable tries a write to the table that a new store will write to, and returns
-// findings with the CREATE TABLE and GRANT statements that are missing. It is for a store that init
-// adds to an existing config file; for a new file, Check reports them.
+// checkDestinationTable makes a test write to a new store's Postgres table, and returns findings
+// with any missing CREATE TABLE and GRANT statements. It is needed only when init adds a store to
+// an existing config file; for a new file, Check reports the same findings.
 func (s *draftStore) checkDestinationTable(ctx context.Context, cfg config.Config, p config.Pipeline) []Finding {
 	if kind, _ := targets.Find(s.Target); !kind.Exact {
 		return nil

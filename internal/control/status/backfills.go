@@ -31,7 +31,7 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 				continue
 			}
 			status.Backfills = append(status.Backfills, BackfillOf(p.Name, &one))
-			if one.State == backfill.Done { // the same gap may have been recorded again
+			if one.State == backfill.Done { // a finished backfill does not cover a gap that was recorded again later
 				status.Repairs = append(status.Repairs, r.recentlyRepairedGaps(p.Name, &one)...)
 				continue
 			}
@@ -102,8 +102,8 @@ func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 	return n
 }
 
-// MissedChangesStatusOf converts a gap (missed changes) for the status, with the remedy to suggest
-// while no backfill is assigned to it.
+// MissedChangesStatusOf converts a gap (missed changes) to its API form. The suggested fix assumes
+// that no backfill has started for the gap yet.
 func MissedChangesStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api.Gap {
 	fix, closing := "wait: a backfill will resend the table", true
 	switch {
@@ -136,7 +136,7 @@ func backfillStartCommand(pipeline, table string) string {
 // backfill is meant to repair; "" if the backfill's state suggests none.
 func remedyForBackfillState(pipeline string, one *backfill.Backfill) string {
 	switch {
-	case one.State == backfill.Canceled: // no other backfill begins automatically
+	case one.State == backfill.Canceled: // after a cancel, no backfill starts automatically
 		return backfillStartCommand(pipeline, one.Table)
 	case one.Error != "":
 		return one.Error

@@ -51,9 +51,8 @@ func (r *Collector) ClusterStatus(ctx context.Context) api.Status {
 	return status
 }
 
-// leaderlessStatus returns the status of the cluster when this node does not lead and no leader
-// answers. Such a node does not know whether the pipelines run, so it shows all of them as waiting
-// or starting.
+// leaderlessStatus returns a follower's own view of the cluster, for when no leader responds. A
+// follower cannot tell whether the pipelines are running, so all are shown as waiting or starting.
 func (r *Collector) leaderlessStatus(ctx context.Context, askedLeaderID string, cause error) api.Status {
 	state := r.Peers.Status()
 	state.Leader = ""
@@ -78,8 +77,8 @@ func (r *Collector) leaderlessStatus(ctx context.Context, askedLeaderID string, 
 	return status
 }
 
-// noLeaderFault returns an error that says whether the nodes that answer can elect a leader, with a
-// fix.
+// noLeaderFault explains why no leader responds, and how to fix that, depending on whether a
+// majority of the voting nodes is reachable.
 func noLeaderFault(id, askedLeaderID string, nodes []api.Node, cause error) *kafkasync.Fault {
 	var answer, silent []string
 	for _, n := range nodes {
@@ -187,7 +186,7 @@ func unresponsiveFault(m raftstate.Member, err error) *kafkasync.Fault {
 		Fix: fmt.Sprintf("start the node: %s; if the node is running, check why it is unreachable at %s", start, m.Address),
 	}
 	switch {
-	case errors.Is(err, context.DeadlineExceeded): // the library's text would not help
+	case errors.Is(err, context.DeadlineExceeded): // replace the unhelpful error text
 		fault.Err = fmt.Errorf("timed out after %s", cluster.PollTimeout/time.Second*time.Second)
 		fault.Fix = fmt.Sprintf("check whether the node's machine is down, the process hangs, or the network drops traffic to %s; "+
 			"a restart is safe: %s", m.Address, start)

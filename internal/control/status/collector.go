@@ -47,7 +47,7 @@ type Delays interface {
 	Status() []api.Delay
 }
 
-// Stores reports on the stores, which only the leader knows.
+// Stores provides the status of the stores, which is available only on the leader.
 type Stores interface {
 	AddStoresToStatus(status *api.Status)
 	ChartSamples(now time.Time) map[string]pipeline.MetricsSample
@@ -59,7 +59,7 @@ type Groups interface {
 	Close()
 }
 
-// Collector knows the state of this node, and asks the other nodes for the state of the cluster.
+// Collector builds the cluster status from this node's state and the other nodes' reports.
 type Collector struct {
 	Config
 
@@ -91,7 +91,7 @@ func (r *Collector) RecordUnreachableServers(probe *Reachability) { r.unreached.
 // Ready returns nil when the quorum is reachable and this node has caught up with it.
 func (r *Collector) Ready() error { return r.CheckReady() }
 
-// History returns what this node knows of the last hour, by pipeline, the oldest minute first.
+// History returns the last hour's per-minute throughput and lag by pipeline, oldest minute first.
 func (r *Collector) History() map[string][]api.Minute { return r.history.perMinuteStatsOfLastHour() }
 
 // PipelineSnapshots returns the state of each pipeline, in the order of r.Pipelines. On a follower
@@ -169,7 +169,8 @@ func timeOrNil(t time.Time) *time.Time {
 	return new(t.Truncate(time.Millisecond))
 }
 
-// StoreMetrics returns the stores for the metrics; none unless this node leads.
+// StoreMetrics returns the status of the stores for the metrics, or nil if this node is not the
+// leader.
 func (r *Collector) StoreMetrics() []api.Store {
 	state := r.Peers.Status()
 	if !cluster.IsLeader(state) {
@@ -225,8 +226,8 @@ func (r *Collector) AllPipelinesAreStreaming(state raftstate.Status) bool {
 	return true
 }
 
-// tableDestinations returns the topic of each published table. For each table that has no messages
-// of its own, it returns the related tables whose rows are republished when it changes.
+// tableDestinations returns the topic of each published table. It maps each unpublished table to
+// its fan-out targets: the tables whose rows are republished when it changes.
 func tableDestinations(router *route.Router, tables []string) (topics map[string]string, republishedParents map[string][]string) {
 	topics, republishedParents = make(map[string]string, len(tables)), map[string][]string{}
 	for _, table := range tables {
@@ -256,7 +257,8 @@ func uncapturedTables(s source.Server) []api.UncapturedTable {
 	return list
 }
 
-// removedPipelineStatuses returns removed pipelines as the status shows them.
+// removedPipelineStatuses returns status entries for pipelines that are no longer in the config
+// file.
 func removedPipelineStatuses(removed []raftstate.Pipeline) (shown []api.Pipeline) {
 	for _, p := range removed {
 		shown = append(shown, api.Pipeline{

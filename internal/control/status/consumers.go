@@ -17,8 +17,8 @@ import (
 const (
 	consumersEvery   = 10 * time.Second
 	consumersTimeout = 10 * time.Second
-	// consumersFactor limits the load on a Kafka cluster with many groups: the pause is this
-	// multiple of the time that a poll took.
+	// consumersFactor limits the load on a Kafka cluster with many consumer groups: the pause
+	// between two polls is this many times the duration of the last poll.
 	consumersFactor   = 10
 	consumersMaxPause = time.Minute // bounds the staleness of the lag
 )
@@ -100,7 +100,7 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 	return nil
 }
 
-// update compares the groups with what was seen before.
+// update recomputes each group's lag, idle time and catch-up estimate from this poll and the last.
 func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 	all, seen := make([]api.Consumer, 0, len(groups)), make(map[string]groupSeen, len(groups))
 	for _, g := range groups {
@@ -167,8 +167,8 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 	}
 }
 
-// consumerProgress tracks how far all consumers of each topic have read. It follows one set of end
-// offsets at a time, and records the next set once every consumer is past the current one.
+// consumerProgress tracks, by topic, how far all consumers have read. It records the topic's end
+// offsets, waits until every consumer has passed them, and then records new ones.
 type consumerProgress map[string]topicProgress
 
 type topicProgress struct {

@@ -87,12 +87,12 @@ func (h *chartHistory) sampleOrCopyFromLeader(ctx context.Context) {
 	}
 }
 
-// recordSample adds the present state of the pipelines that this node runs.
+// recordSample adds the current message counts and lag to the history.
 func (h *chartHistory) recordSample(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for name, pulse := range h.takeSamples(now) {
-		if pulse.LagSeconds < 0 { // another node runs it
+		if pulse.LagSeconds < 0 { // the pipeline runs on another node
 			delete(h.recent, name)
 			continue
 		}
@@ -132,7 +132,7 @@ func (h *chartHistory) mergeSamplesFromLeader(fromLeader map[string][]api.Minute
 	}
 	for name, minutes := range h.minutes {
 		if h.minutes[name] = trimToChartWindow(minutes, now); len(h.minutes[name]) == 0 {
-			delete(h.minutes, name) // of a pipeline that was removed
+			delete(h.minutes, name) // the pipeline was removed
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// errDeposed means that the node which was asked does not lead any more.
+// errDeposed means that the queried node is no longer the leader.
 var errDeposed = errors.New("the node is no longer the leader")
 
 // fetchStatusFromLeader asks the leader for the status of the cluster. It gives up with errDeposed

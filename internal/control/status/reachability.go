@@ -24,8 +24,8 @@ type ProbeResult struct {
 	Unreachable   bool `json:"unreachable,omitempty"` // it does not answer at all
 }
 
-// Reachability says which servers a node can reach now, and which captured tables its config file
-// omits: a node must not replace a leader whose file has those tables.
+// Reachability says which servers a node can reach, and which captured tables its config file
+// omits. The leader uses both to decide whether the node could take over.
 type Reachability struct {
 	Kafka     ProbeResult            `json:"kafka"`
 	Databases map[string]ProbeResult `json:"databases"` // by pipeline
@@ -70,9 +70,8 @@ func (r *Reachability) UnreachableServers(pipelines []string) (names []string) {
 	return r.serversWhere(pipelines, func(a ProbeResult) bool { return a.Unreachable })
 }
 
-// ServersSuccessorCannotReach compares this node's connectivity with that of a possible next
-// leader. It returns nil if successor would be a better leader, and otherwise the servers that
-// successor cannot reach. A better leader meets two conditions:
+// ServersSuccessorCannotReach returns nil if successor would be a better leader than this node, and
+// otherwise the servers that successor cannot reach. A better leader meets two conditions:
 //
 // It reaches every server that this node reaches, so that no pipeline is worse off.
 //
@@ -121,8 +120,8 @@ func CouldBeBlockedOnKafkaOrDB(s pipeline.State) bool {
 	return s == pipeline.Starting || s == pipeline.Waiting
 }
 
-// unreachableServersFault returns a Fault that names the servers of a pipeline that this node
-// cannot reach; nil if it is not the leader, or if the pipeline waits for another reason.
+// unreachableServersFault returns a Fault that names the servers that a pipeline needs but this
+// node cannot reach. It returns nil on a follower, or if the pipeline waits for another reason.
 func (r *Collector) unreachableServersFault(state raftstate.Status, s pipeline.Snapshot) error {
 	found := r.unreached.Load()
 	if found == nil || !cluster.IsLeader(state) || !CouldBeBlockedOnKafkaOrDB(s.State) {

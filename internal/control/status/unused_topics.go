@@ -81,10 +81,10 @@ func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]b
 	topics = map[string]bool{}
 	for _, m := range r.Pipelines {
 		tables := covered[m.Name]
-		for _, u := range uncapturedTables(m.Source) { // an uncovered table may still be published
+		for _, u := range uncapturedTables(m.Source) { // a table with a capture problem may still be published
 			tables = append(tables, u.Table)
 		}
-		// a map, because there may be thousands of tables
+		// Use a set, because there may be thousands of tables.
 		published := make(map[string]bool, len(tables))
 		for _, table := range tables {
 			published[table] = true

@@ -33,7 +33,7 @@ func (c *command) run(ctx context.Context, pipelineName string,
 	defer cancel()
 	err := holdLease(ctx, pipelineName, c.do)
 	if err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-		// Libraries return only "deadline exceeded".
+		// Add the cause, because libraries return only "context deadline exceeded".
 		return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 	}
 	return err

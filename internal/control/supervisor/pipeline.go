@@ -34,7 +34,7 @@ type Pipeline struct {
 	// Dependencies finds the store documents that are affected by this pipeline's row changes.
 	Dependencies *dependency.Tracker
 
-	// Hurry asks for a checkpoint ahead of the next regular one.
+	// Hurry makes the pipeline commit a checkpoint now, instead of at the next interval.
 	Hurry func()
 
 	Topics   func(tables []string) ([]route.Topic, error)
@@ -65,8 +65,8 @@ func (all Pipelines) RemovedFromConfig(stored []raftstate.Pipeline) (removed []r
 	return removed
 }
 
-// BackfillMode returns which gaps (missed changes) of a pipeline are backfilled automatically: none
-// if the config file lacks the pipeline.
+// BackfillMode returns the pipeline's setting for automatic backfills, or backfill.Off if the
+// pipeline is not in the config file.
 func (all Pipelines) BackfillMode(name string) backfill.AutoStartMode {
 	if p := all.Find(name); p != nil {
 		return p.Backfills.Mode

@@ -17,8 +17,8 @@ import (
 
 // Recovery configures the automatic recovery after a loss of WAL or binlog.
 type Recovery struct {
-	// After is how long the loss must persist before the pipeline skips the changes. During a
-	// failover, a server may receive its slot or catch up a moment later.
+	// After is how long WAL or binlog must stay missing before the pipeline skips the lost changes.
+	// During a database failover, the new server may get the slot or catch up a moment later.
 	After time.Duration
 	// ReachKafka returns nil if Kafka is reachable.
 	ReachKafka func(ctx context.Context) error
@@ -50,10 +50,10 @@ type skippableLease interface {
 	SaveWALLimitExceededTimes(ctx context.Context, times []time.Time) error
 }
 
-// recoverIfLogLost maps the error that ended a run to the error that the supervisor acts on. A loss
-// of WAL or binlog becomes a Fault of class Wait at first, and errRecovered once the loss has
-// outlasted the grace period and the pipeline has been recovered. A loss with a known end
-// (LostError.After) is skipped at once, because no server will ever send those changes.
+// recoverIfLogLost returns err unchanged unless err reports lost WAL or binlog. During the grace
+// period, it returns the loss as a Fault of class Wait. Afterwards it skips the lost changes and
+// returns errRecovered. A loss with a known end (LostError.After) is skipped at once, because no
+// server will ever send those changes.
 func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLease, err error) error {
 	var lost *source.LostError
 	switch {
@@ -100,10 +100,9 @@ func recentWALLimitOverflows(overflows []time.Time, now time.Time) []time.Time {
 // binlog did not succeed.
 func (r *autoRecovery) hasFailed() bool { return r != nil && r.loss != "" }
 
-// pendingLoss is a pipeline's error while WAL or binlog is lost and the automatic recovery has not
-// happened yet, for example during its grace period. The embedded error supplies the text and
-// decides whether the pipeline retries or stops. errors.As also finds the *source.LostError, so
-// that an operator can recover the pipeline manually in the meantime.
+// pendingLoss is a pipeline's error between a loss of WAL or binlog and the automatic recovery. The
+// embedded error supplies the text, and decides whether the pipeline retries or stops. errors.As
+// also finds the *source.LostError, so that an operator can recover manually meanwhile.
 type pendingLoss struct { //nolint:errname // it only annotates an error
 	error
 

@@ -23,10 +23,10 @@ func PipelineNotInConfigFault(name string) *kafkasync.Fault {
 	}
 }
 
-// withDataLossCheckAfterRename wraps run to record gaps if the pipeline replaces a removed one.
-// Changes between the removed pipeline's last position and the new pipeline's first were published
-// by neither. The gap is stored before that first position is committed, so that a crash cannot
-// hide it.
+// withDataLossCheckAfterRename wraps run to record gaps (missed changes) if a new pipeline replaces
+// a removed one, as after a rename. Neither pipeline publishes the changes between the old one's
+// last position and the new one's first. The gaps are stored before that first position is
+// committed, so that a crash cannot hide them.
 func withDataLossCheckAfterRename(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {

@@ -17,8 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Supervisor runs one pipeline repeatedly, each time under a new lease. Nothing else retries a run.
-// A retry skips nothing, because every run starts at the checkpoint.
+// Supervisor runs one pipeline, and restarts it under a new lease whenever it ends. No other
+// component restarts a pipeline. A restart skips no changes, because it resumes at the checkpoint.
 type Supervisor struct {
 	name string
 	hold func(ctx context.Context, pipeline string, fn func(context.Context, *raftstate.Lease) error) error
@@ -130,10 +130,9 @@ func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) 
 	return <-received, err
 }
 
-// withResumeHint takes the error that stopped a pipeline, and adds instructions for resuming the
-// pipeline to the error's suggested remedy (Fault.Fix). The operator needs them because a node does
-// not detect that the cause is gone. Nothing is added if the remedy is "kafkasync recover", because
-// that command resumes the pipeline.
+// withResumeHint appends instructions for resuming a stopped pipeline to err's suggested fix. They
+// are needed because the node does not notice when the cause is gone. A fix that starts with
+// "kafkasync recover" is left unchanged, because that command resumes the pipeline.
 func withResumeHint(name string, err error) error {
 	doing, fault := kafkasync.FaultOf(err)
 	if fault.Fix == "" || strings.HasPrefix(fault.Fix, "kafkasync recover ") {

@@ -17,7 +17,7 @@ type chart struct {
 	Bars  []bar
 }
 
-// bar is a minute in a chart whose height is chartHeight.
+// bar is one minute of a chart, whose total height is chartHeight.
 type bar struct {
 	X, Y, Height float64
 	Text         string // the minute and its value
@@ -29,7 +29,7 @@ const (
 	minBarHeight = 0.5 // keeps a minute with 0 distinct from one without data
 )
 
-// rateChart draws a rate. what names the quantity, and current is nil while the rate is unknown.
+// rateChart builds a chart of a per-second rate. what is its label, and current is nil if unknown.
 func rateChart(what string, current *float64, minutes []api.Minute, now time.Time) chart {
 	c := newChart(minutes, now, api.Minute.Rate, human.PerSecond)
 	c.Now = "not known"
@@ -69,7 +69,7 @@ func newChart(minutes []api.Minute, now time.Time, value func(api.Minute) float6
 	c := chart{Most: text(peak)}
 	for _, m := range minutes {
 		ago, v := age(m), value(m)
-		// keeps a lag of milliseconds from filling the chart
+		// Scale to a peak of at least 1, so that a lag of milliseconds does not fill the chart.
 		height := max(minBarHeight, chartHeight*v/max(peak, 1))
 		when := "this minute"
 		if ago > 0 {

@@ -56,7 +56,8 @@ func cspHash(text string) string {
 // pageLayout is the layout data that both pages share.
 type pageLayout struct {
 	Title string
-	// reload periodically if scripts are disabled; off where that would discard search input
+	// Live makes the page reload itself if JavaScript is off. It is unset on the page with a search
+	// box, where a reload would discard the input.
 	Live    bool
 	Cluster api.Cluster
 	Verdict health.Verdict

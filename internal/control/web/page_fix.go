@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// step is one part of a suggested remedy (fix) on the status page: a line of prose, or a code block
+// step is one part of an error's suggested fix on the status page: a line of prose, or a code block
 // to paste.
 type step struct {
 	Paste string // commands, SQL statements or config lines; "" for prose
 	Prose []span
 }
 
-// span is a piece of a sentence.
+// span is a run of plain text or inline code within a sentence.
 type span struct {
 	Text   string
 	Quoted bool // shown as inline code

@@ -1,10 +1,10 @@
 // Package web is the HTTP server of a node: the status page, the status as JSON, health and
 // readiness checks, metrics, and the admin API.
 //
-// A configured token protects every request in its scope, and read requests have no side effects.
-// The package makes no decisions about the cluster, never reveals a token, and never blocks the
-// components that it reports on. The node that receives a request checks the token; nodes do not
-// use HTTP among themselves.
+// If configured, http.token protects all commands, and http.read_token all cluster state. Read
+// requests have no side effects. The package makes no decisions about the cluster, never reveals a
+// token, and never blocks the components that it reports on. The node that receives a request
+// checks the token; nodes do not use HTTP among themselves.
 package web
 
 import (
@@ -62,8 +62,8 @@ type Server struct {
 	log     *slog.Logger
 }
 
-// New checks the configuration and starts nothing. /metrics shows the collectors that the caller
-// has registered with metrics.
+// New validates cfg and returns a Server that is not listening yet. The /metrics endpoint serves
+// the collectors that are registered with metrics.
 func New(cfg Config, report Reporter, operator Operator, metrics prometheus.Gatherer, log *slog.Logger) (*Server, error) {
 	if _, _, err := net.SplitHostPort(cfg.Listen); err != nil {
 		return nil, fmt.Errorf("reading http.listen: %w", err)

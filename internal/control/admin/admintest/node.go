@@ -119,7 +119,7 @@ func (n *Node) NewStatusCollector() *status.Collector {
 	return status.New(status.Config{Peers: n.Raft, CheckReady: n.Raft.Ready, Delays: &FakeDelayers{}, Pipelines: n.Pipelines, Stores: NoStores{}})
 }
 
-// AwaitState waits for a state of the pipeline.
+// AwaitState waits until the pipeline is in the wanted state.
 func (n *Node) AwaitState(t *testing.T, want pipeline.State) {
 	t.Helper()
 	n.Eventually(t, "the pipeline to be "+string(want), func() bool { return n.Pipelines[0].Status.Snapshot(time.Now()).State == want })
@@ -224,8 +224,7 @@ type FakeDelayers struct{ Unacknowledged uint64 }
 // Status returns nil.
 func (*FakeDelayers) Status() []api.Delay { return nil }
 
-// AcknowledgeLostMessages returns the number of unacknowledged lost redeliveries, and resets it to
-// 0.
+// AcknowledgeLostMessages returns l.Unacknowledged, and resets it to 0.
 func (l *FakeDelayers) AcknowledgeLostMessages() (lost uint64) {
 	lost, l.Unacknowledged = l.Unacknowledged, 0
 	return lost

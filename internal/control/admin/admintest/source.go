@@ -19,7 +19,7 @@ type Source struct {
 	OldSlots          []string                        // the result of DropOldSlotsSQL
 	GuardFault        atomic.Pointer[kafkasync.Fault] // the error of CheckLogRetained
 	SeekSkipsNothing  bool
-	HasRemovedSlots   bool  // it reads the slot of every removed pipeline
+	HasRemovedSlots   bool  // the result of UsesSlotOfRemovedPipeline
 	ForeignSlot       error // the result of RequireOwnSlot
 	KeepWritableCalls atomic.Int32
 	ReachError        func() error // the result of CheckReachable; may be nil

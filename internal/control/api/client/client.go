@@ -21,8 +21,8 @@ import (
 
 const (
 	answerTimeout = 10 * time.Second
-	// nextTimeout is the request timeout if there are other nodes to try. It is longer than the
-	// time that a node waits for its leader.
+	// nextTimeout replaces answerTimeout if the client has other nodes to fail over to. It exceeds
+	// the time that a node waits for the leader's response.
 	nextTimeout    = 5 * time.Second
 	commandTimeout = 35 * time.Second // the node answers a command within 30 s
 	maxIdleConns   = 32               // the stores of a process report concurrently

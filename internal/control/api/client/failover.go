@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// askNext is how long to wait for a node before trying the next one in parallel: a frozen node
-// accepts connections but never responds. A healthy node responds within askNext even if one of its
-// peers is frozen.
+// askNext is how long to wait for a node's response before also querying the next node. A frozen
+// node accepts connections but never responds. A healthy node responds within askNext, even if one
+// of its peers is frozen.
 const askNext = 1500 * time.Millisecond
 
 // Answer is the cluster status as returned by one node.
@@ -25,8 +25,9 @@ type Answer struct {
 	Raw    []byte // as received: a newer node may send fields that Status lacks
 }
 
-// Status queries the nodes until one that knows the leader responds. If none knows a leader, Status
-// returns the response of another node, preferably a cluster member.
+// Status returns the cluster status from the first responding node that knows the leader. If no
+// node knows a leader, it returns another response, preferably from a node that has joined the
+// cluster.
 func (c *Client) Status(ctx context.Context) (Answer, error) {
 	return queryWithFailover(ctx, c, fetchNodeStatus, func(a Answer) rank {
 		switch {
@@ -61,9 +62,9 @@ func fetchNodeStatus(ctx context.Context, node *Client) (Answer, error) {
 	return a, nil
 }
 
-// selectReadyNode makes a ready node the current node or, if none is ready, any node that responds.
-// A node without a leader responds, but cannot execute commands. Commands do not fail over, because
-// a second node could execute the command again.
+// selectReadyNode chooses the node that will receive a command. It prefers a ready node, because a
+// node without a leader cannot execute commands, and falls back to any node that responds. The
+// command itself never fails over, because a second node could execute it again.
 func (c *Client) selectReadyNode(ctx context.Context) error {
 	if len(c.others) == 0 {
 		return nil

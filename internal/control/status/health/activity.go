@@ -8,7 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// ProgressLine is a status line about the work of a pipeline or store other than plain streaming.
+// ProgressLine is a line of the status that describes ongoing work, such as a backfill or a
+// reindex.
 type ProgressLine struct {
 	Text  string
 	Share float64 // the fraction done, from 0 to 1; -1 if unknown
@@ -63,8 +64,8 @@ func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all [
 	return append(all, pendingInitialSnapshotLines(s, p, begun)...)
 }
 
-// pendingInitialSnapshotLines reports the tables whose rows from before the pipeline's first start
-// are unpublished, except the tables of the given backfills.
+// pendingInitialSnapshotLines returns status lines for the tables whose initial snapshot has not
+// been published yet. It omits the tables of the given backfills.
 func pendingInitialSnapshotLines(s *api.Status, p *api.Pipeline, backfills []*api.Backfill) (all []ProgressLine) {
 	sent := make(map[string]bool, len(backfills))
 	for _, b := range backfills {

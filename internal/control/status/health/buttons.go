@@ -58,8 +58,8 @@ func VerifyAndRebuildButtons(s *api.Store) []StatusPageButton {
 	}
 }
 
-// maxRebuilt is the maximum number of tables for a consumer's Rebuild button, because the page
-// embeds one request per table. More tables need the CLI.
+// maxRebuilt is the maximum number of tables for which a consumer gets a Rebuild button. The status
+// page embeds one request per table, so larger rebuilds need the CLI.
 const maxRebuilt = 20
 
 // RebuildButtons returns the button that resends all rows of a consumer's topics. It returns nil if

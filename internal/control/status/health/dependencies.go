@@ -11,9 +11,9 @@ import (
 // maxShownAdvice is how many SQL statements a status line shows in full.
 const maxShownAdvice = 2
 
-// tableStatusLines returns status lines for the tables that a store's query reads: one line for
-// those whose changes are mapped to single documents (traced), and one line per reason for those
-// that need a full reconciliation. A query that reads only its own table needs no line.
+// tableStatusLines describes how changes to a query's tables reach the store. Traced tables, whose
+// changes update only the affected documents, share one line. Tables that need a full
+// reconciliation get one line per reason. A query that reads only its own table needs no line.
 func tableStatusLines(tables []api.StoreTable) (all []ProgressLine) {
 	groups := [][]api.StoreTable{nil} // the traced tables come first
 	for _, t := range tables {

@@ -19,7 +19,7 @@ type Problem struct {
 	Buttons []StatusPageButton // the commands of Fix that the status page can send
 
 	who   string // the affected component, as listed in Also
-	cause string // What without who; "" if no other component can share the cause
+	cause string // What, without the component; "" if no other component can share the cause
 }
 
 // problemFromLastError converts a component's last error to a Problem. The Problem's headline is
@@ -35,7 +35,8 @@ func problemFromLastError(t api.LastError, component, headlinePrefix string) Pro
 // library's error. It parses text because earlier releases, stored backfills and store processes
 // pass errors on as one string.
 //
-// If explained is false, the message has no Fault sentence, and the cause is "<operation> failed".
+// explained says whether the message includes a Fault's sentence. If not, the cause is "<operation>
+// failed".
 func splitCauseAndDetail(text string, explained bool) (cause, detail string) {
 	parts := splitErrorChain(text)
 	from := 0

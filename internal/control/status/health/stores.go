@@ -37,7 +37,7 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 		all = append(all, a)
 	case v != nil:
 		a := ProgressLine{Text: "was verified " + v.Ended.UTC().Format("2006-01-02 15:04 UTC"), Share: -1}
-		if !HasUnrepairedDocuments(s) { // otherwise a Problem shows the counts
+		if !HasUnrepairedDocuments(s) { // unrepaired documents are listed among the problems instead
 			a.Text += ": " + FormatStoreVerifyResult(&v.Counts)
 		}
 		all = append(all, a)

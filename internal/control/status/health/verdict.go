@@ -22,10 +22,9 @@ const (
 	// failedShownFor is how long the status reports a failed backfill. The report ends earlier if a
 	// newer backfill of the same table is started.
 	failedShownFor = 24 * time.Hour
-	// failedTouchShownFor replaces failedShownFor for a backfill that the "touches" setting
-	// started. Such a backfill republishes only the rows related to a changed row. The time is
-	// short because a backfill of the whole table takes over after a failure. If the cause
-	// persists, that backfill fails too, and is reported in turn.
+	// failedTouchShownFor replaces failedShownFor for a fan-out backfill (the touches setting). It
+	// is short because a backfill of the whole table takes over after the failure. If the cause
+	// persists, that backfill fails too, and is reported instead.
 	failedTouchShownFor = time.Hour
 )
 
@@ -120,8 +119,8 @@ func cutLast(s, sep string) (before, after string) {
 	return s[:at], s[at+len(sep):]
 }
 
-// groupBy groups elements by kind, in order of first appearance. It skips elements that have no
-// kind.
+// groupBy groups elements by the key that kindOf returns, in order of first appearance. It skips
+// elements for which kindOf returns false.
 func groupBy[T any, K comparable](all []T, kindOf func(*T) (kind K, has bool)) (groups [][]*T) {
 	at := map[K]int{}
 	for i := range all {
@@ -251,9 +250,9 @@ func delayedRedeliveryProblems(s *api.Status) (found []Problem) {
 	return found
 }
 
-// unusedTopicProblems reports the topics that no table is routed to any more. The topic of a
-// dropped table stays in the status, and would be reported for ever. So a topic is reported only
-// while its last messages still await their delayed redelivery.
+// unusedTopicProblems reports the topics that no table is routed to any more. A topic is reported
+// only while its last messages await their delayed redelivery. Otherwise the topic of a dropped
+// table, which stays in the status, would be reported forever.
 func unusedTopicProblems(s *api.Status) (found []Problem) {
 	var topics []string
 	for _, d := range s.Delays {

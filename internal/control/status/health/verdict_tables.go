@@ -59,8 +59,8 @@ func rejectedSchemaProblems(s *api.Status) (found []Problem) {
 	return found
 }
 
-// mergeProblems combines problems of one kind: it returns the first one that has a fix, with the
-// fixes of all.
+// mergeProblems merges similar problems into one. It takes the first problem that has a fix, and
+// gives it the fixes of all the problems.
 func mergeProblems(all []Problem) Problem {
 	one := all[max(0, slices.IndexFunc(all, func(p Problem) bool { return p.Fix != "" }))]
 	fixes := make([]string, len(all))
