@@ -150,7 +150,7 @@ func (d *decoder) copy(b []byte) []byte {
 	// In the arena, any retained small value would keep this large one alive.
 	case len(b) > arenaBytes/8:
 		return append([]byte{}, b...)
-	case len(b) > len(d.arena):
+	case len(b) > len(d.arena), d.arena == nil: // an empty key or value must not become null
 		d.arena = make([]byte, arenaBytes)
 	}
 	// Limit the capacity, so that appending to c cannot overwrite the next value.

@@ -296,22 +296,14 @@ func (p *idDecoder) decodeFromPayload(into reflect.Value, key, payload []byte) e
 // decodeFromKey reads the id of a message that has no JSON payload.
 func (p *idDecoder) decodeFromKey(into reflect.Value, key []byte) error {
 	if len(p.fields) == 0 {
-		quoted, err := json.Marshal(string(key))
-		if err != nil {
-			return err
-		}
-		if into.Kind() == reflect.Bool {
-			quoted = key
-		}
-		return decodeColumn(into, column{"of the key", quoted})
+		return decodeSingleColumnKey(into, "of the key", key)
 	}
-	parts := []json.RawMessage{key}
-	if len(p.fields) > 1 {
-		if err := json.Unmarshal(key, &parts); err != nil || len(parts) != len(p.fields) {
-			return fmt.Errorf("the id type %s requires a message key with %d columns, but the key is %.200q", p.of, len(p.fields), key)
-		}
-	} else if quoted, err := json.Marshal(string(key)); err == nil {
-		parts[0] = quoted
+	if len(p.fields) == 1 {
+		return decodeSingleColumnKey(into.Field(p.fields[0].at), p.fields[0].column, key)
+	}
+	var parts []json.RawMessage
+	if err := json.Unmarshal(key, &parts); err != nil || len(parts) != len(p.fields) {
+		return fmt.Errorf("the id type %s requires a message key with %d columns, but the key is %.200q", p.of, len(p.fields), key)
 	}
 	for i, f := range p.fields {
 		if err := decodeColumn(into.Field(f.at), column{f.column, parts[i]}); err != nil {
@@ -319,6 +311,16 @@ func (p *idDecoder) decodeFromKey(into reflect.Value, key []byte) error {
 		}
 	}
 	return nil
+}
+
+// decodeSingleColumnKey decodes a message key that is one column's plain text, not JSON.
+func decodeSingleColumnKey(into reflect.Value, name string, key []byte) (err error) {
+	if into.Kind() != reflect.Bool {
+		if key, err = json.Marshal(string(key)); err != nil {
+			return err
+		}
+	}
+	return decodeColumn(into, column{name, key})
 }
 
 // parseColumns returns the columns of a payload, in order.

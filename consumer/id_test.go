@@ -65,6 +65,7 @@ func TestID_ReadsEveryKeyType(t *testing.T) {
 		{"tombstone of text", id[string](payload(`["x"]`, "")), `["x"]`},
 		{"tombstone, composite", id[composite](payload(`["acme",7]`, "")), "{acme 7}"},
 		{"tombstone, a struct of one", id[single](payload("3", "")), "{3}"},
+		{"tombstone, a struct of one bool", id[struct{ On bool }](payload("true", "")), "{true}"},
 		{"tombstone, bool", id[bool](payload("true", "")), "true"},
 	}
 	for _, tt := range tests {
