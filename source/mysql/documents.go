@@ -170,10 +170,6 @@ func (w *commitWatch) pollGTIDs(ctx context.Context, c *session) (a documents.Vi
 // pollSemiSyncWaits checks whether the awaited commits have become visible to queries. It is for
 // MySQL servers that have GTIDs turned off. Such a server shows only how many commit groups are
 // waiting for a semi-sync replica.
-//
-// If n groups were waiting at the first poll, the commits count as visible once n+1 groups have
-// finished, or none is waiting. The +1 covers a group that was already in the binlog at the first
-// poll, but was still queued behind the waiting groups.
 func (w *commitWatch) pollSemiSyncWaits(ctx context.Context, c *session) (documents.Visibility, error) {
 	now, err := c.querySemiSyncCounters(ctx)
 	if err != nil {
@@ -182,7 +178,7 @@ func (w *commitWatch) pollSemiSyncWaits(ctx context.Context, c *session) (docume
 	if w.waits == nil {
 		w.waits = &now
 	}
-	return documents.Visibility{Running: now.waiting > 0 && now.ended <= w.waits.ended+w.waits.waiting}, nil
+	return documents.Visibility{Running: !now.allFinishedSince(*w.waits)}, nil
 }
 
 // pollVisibilityOnMariaDB checks whether MariaDB has committed everything that was in its binlog at

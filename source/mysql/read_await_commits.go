@@ -56,7 +56,7 @@ func (r *reader) awaitPendingCommits(ctx context.Context) error {
 		}
 		settled = func() (bool, error) {
 			now, err := c.querySemiSyncCounters(ctx)
-			return now.waiting == 0 || now.ended >= before.ended+before.waiting, err
+			return now.allFinishedSince(before), err
 		}
 	}
 	for {
@@ -93,6 +93,13 @@ func (c *session) queryCommittingGTIDs(ctx context.Context) ([]string, error) {
 // semiSyncCounters counts the transactions that are waiting for a replica, and those that have
 // finished waiting.
 type semiSyncCounters struct{ waiting, ended int }
+
+// allFinishedSince reports whether all transactions that were in the binlog at the time of before have
+// finished waiting. If n commit groups were waiting then, n+1 must have finished: one more group
+// may have been in the binlog already, queued behind the others.
+func (c semiSyncCounters) allFinishedSince(before semiSyncCounters) bool {
+	return c.waiting == 0 || c.ended > before.ended+before.waiting
+}
 
 // querySemiSyncCounters reads the semi-sync counters. Without GTIDs, they are MySQL's only evidence
 // of transactions that are logged but not committed.
