@@ -223,10 +223,9 @@ func (m *mysql) endReplicationConns(ctx context.Context) error {
 	err := pollEvery(ctx, 20*time.Millisecond, func() (bool, error) {
 		rows, err := m.server.Query(ctx, "", "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'")
 		for _, row := range rows {
-			err = errors.Join(err, m.exec(ctx, "KILL "+row[0]))
-			var resp *protocol.MyError
-			if errors.As(err, &resp) && resp.Code == protocol.ER_NO_SUCH_THREAD {
-				err = nil
+			killErr := m.exec(ctx, "KILL "+row[0])
+			if resp, ok := errors.AsType[*protocol.MyError](killErr); !ok || resp.Code != protocol.ER_NO_SUCH_THREAD {
+				err = errors.Join(err, killErr)
 			}
 		}
 		return len(rows) == 0, err

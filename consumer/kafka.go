@@ -166,8 +166,8 @@ type kafkaSender struct {
 	producer *producer
 }
 
-// producer is a producer whose events are dropped: delivery reports go to the channel that send
-// passes to Produce.
+// producer is a producer whose events are dropped: delivery reports go to the channel of
+// produceAndAwaitAcks.
 type producer struct {
 	*ck.Producer
 

@@ -16,9 +16,9 @@ import (
 )
 
 // Lease is the exclusive right to run a pipeline. Each new lease has a higher epoch, and writes
-// through an older lease then fail with ErrFenced. Until then, a Lease can still commit positions,
-// even after its context is canceled. Its methods may be called concurrently, but only one
-// goroutine may call Commit.
+// through an older lease then fail with ErrFenced; only writes to a state.Bucket carry no epoch.
+// Until then, a Lease can still commit positions, even after its context is canceled. Its methods
+// may be called concurrently, but only one goroutine may call Commit.
 type Lease struct {
 	node           *Node
 	pipeline       string
@@ -346,7 +346,6 @@ func (t *positionHistory) recordPosition(p source.Position, now time.Time) (minu
 // single field state.Commit.Intact, because older releases could not decode an additional field. On
 // MySQL, those releases ignore what follows the space. On Postgres they ignore the whole value,
 // which only makes them overestimate missed changes.
-
 func encodeCheckpointExtras(sourceState, minutesAgo source.Position) source.Position {
 	return sourceState + " " + minutesAgo
 }

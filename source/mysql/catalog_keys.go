@@ -11,7 +11,6 @@ import (
 // primaryIndex is the name of the primary key. If a table has none, the server substitutes the
 // first unique index on whole, NOT NULL, non-virtual columns, and reports that index as the primary
 // key in the binlog.
-
 const primaryIndex = "PRIMARY"
 
 // indexFacts is a unique index of a table.

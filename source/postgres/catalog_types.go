@@ -11,14 +11,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
-// firstCustomTypeOID is above the OIDs of all built-in types.
-const firstCustomTypeOID = 10000
-
 // columnTypes returns the column types by name, as the WAL decoder reports them.
 func (t *table) columnTypes(ctx context.Context, conn *pgx.Conn) (map[string]source.Type, error) {
 	var made []uint32
 	for i := range t.Columns {
-		if oid := t.Columns[i].TypeOID; oid >= firstCustomTypeOID {
+		if oid := t.Columns[i].TypeOID; oid >= firstUserTypeOID {
 			made = append(made, oid)
 		}
 	}

@@ -77,7 +77,7 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 	if !cfg.Embedded {
 		return kafka.Check(ctx, cfg.Kafka, topics)
 	}
-	f := okFinding("K01", "the node uses the embedded broker, so it resends all rows to the stores each time it starts")
+	f := okFinding("K01", "the node uses the embedded broker, which only the stores of this node can read")
 	if len(cfg.Stores) == 0 && cfg.StoresProblem == nil {
 		f.Severity, f.What = kafkasync.SeverityWarning, "the node uses the embedded broker, but the config file defines no stores"
 		f.Why, f.Fix = "the messages go unused, because no consumer outside the node can read the topics",

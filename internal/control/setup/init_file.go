@@ -65,7 +65,7 @@ http:
   token: {{yaml .Token}}   # keep it secret; required by admin commands such as 'kafkasync recover'
 
 {{if not .Brokers -}}
-kafka: embedded   # single node only; each start resends all rows. For a Kafka cluster: {brokers: [HOST:PORT]}
+kafka: embedded   # single node only. For a Kafka cluster: {brokers: [HOST:PORT]}
 {{- else -}}
 kafka:
   brokers: [{{range $n, $b := .Brokers}}{{if $n}}, {{end}}{{yaml $b}}{{end}}]

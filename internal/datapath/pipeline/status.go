@@ -195,7 +195,7 @@ func (s *Status) SampleMetrics(now time.Time) MetricsSample {
 func (s *Status) ResetAfterLosingLeadership() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state, s.err, s.stall = Starting, nil, nil
+	s.state, s.err, s.loss, s.stall = Starting, nil, "", nil
 	s.lag, s.open = lagTracker{}, Transaction{}
 }
 

@@ -61,7 +61,7 @@ func (s Settings) properties(brokers []string, group string) map[string]string {
 		"enable.auto.commit":            "false",
 		"enable.auto.offset.store":      "false",
 		"auto.offset.reset":             "error", // the member chooses where to resume
-		"enable.partition.eof":          "true",  // see rdkafka.Records.End
+		"enable.partition.eof":          "true",  // see rdkafka.Records.PartitionEndOffset
 	})
 	maps.Copy(m, s.Fixed)
 	// librdkafka refuses a max.poll.interval.ms that is shorter than the session.

@@ -207,7 +207,7 @@ type sharedClient[C any] struct {
 	client C
 	opened time.Time
 
-	// Guarded by shared.mu.
+	// Guarded by sharedClientHolder.mu.
 	users  int
 	expiry *time.Timer // set while the current client has no users
 }

@@ -33,7 +33,7 @@ type neededPass struct {
 }
 
 // lastAwaitedReconciliationID returns the highest ID of a reconciliation of the live index that a
-// 'store wait' call has asked for, or 0. Reconciliations up to that ID run without throttling. The
+// 'store wait' call has asked for, or 0. Reconciliations up to that ID get a larger budget. The
 // caller holds Leader.mu.
 func (w *sharedWaitState) lastAwaitedReconciliationID(liveIndex *record.Generation) int {
 	if last := len(w.neededPasses) - 1; last >= 0 && liveIndex != nil && w.neededPasses[last].generation == liveIndex.Name {
@@ -128,7 +128,7 @@ func (w *catchUpWaiter) requestedReconciliationID() int {
 	return 0
 }
 
-// requestReconciliation makes sure that an unthrottled comparison of all documents with the query
+// requestReconciliation makes sure that an expedited comparison of all documents with the query
 // runs, and returns its ID. The comparison sees all changes that the pipeline has published. It
 // reuses a comparison that is already requested or running, unless needsNewRun is set.
 func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun bool) (id int, err error) {
