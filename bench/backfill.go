@@ -36,7 +36,7 @@ func (b *bench) compareBackfills(ctx context.Context, round int, r *benchReport)
 		r.addSample(workload, reader, s)
 		return nil
 	}
-	err := measure(idsAlone, name, b.measureRowIDScanBaseline)
+	err := measure(idScanLabel, name, b.measureRowIDScanBaseline)
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (b *bench) compareBackfills(ctx context.Context, round int, r *benchReport)
 	for _, beside := range []struct {
 		rate   int
 		rounds *[]latency
-	}{{defaultBackfillRate, &r.beside}, {0, &r.unlimited}} {
+	}{{defaultBackfillRate, &r.duringBackfill}, {0, &r.duringUnlimitedBackfill}} {
 		l, err := b.measureLatency(ctx, b.startKafkasync, updateOneProductSQL, func(ctx context.Context, node process) error { return b.repeatBackfills(ctx, node, beside.rate) })
 		if err != nil {
 			return fmt.Errorf("the latency beside backfills: %w", err)
@@ -120,7 +120,7 @@ func (b *bench) runBackfill(ctx context.Context, node process, rate int) (done a
 	var started api.Result
 	// Retry until the node knows the table.
 	err = pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
-		code, err := b.program.callHTTPAPI(ctx, http.MethodPost, "/api/backfills", api.StartBackfill{Pipeline: databaseName, Table: b.db.displayNameAndSampleHeaders().table, Rate: rate}, &started)
+		code, err := b.program.callHTTPAPI(ctx, http.MethodPost, "/api/backfills", api.StartBackfill{Pipeline: databaseName, Table: b.db.reportLabels().table, Rate: rate}, &started)
 		return code == http.StatusOK, errors.Join(node.checkAlive(), err)
 	})
 	if err != nil || len(started.Backfills) != 1 {

@@ -123,8 +123,8 @@ func TestReport_ComparesCompetitorsUsingSamplesOfSameRound(t *testing.T) {
 	r := newBenchReport(nil)
 	r.programs = []string{ours, "peer"}
 	for _, n := range []time.Duration{1, 10, 3} {
-		r.addSample(commitToLast, ours, sample{rows: 1000, took: n * time.Second, cpu: n * time.Millisecond, peak: 50e6})
-		r.addSample(commitToLast, "peer", sample{rows: 1000, took: 4 * n * time.Second, cpu: 5 * n * time.Millisecond, peak: 100e6})
+		r.addSample(bulkUpdateLabel, ours, sample{rows: 1000, took: n * time.Second, cpu: n * time.Millisecond, peak: 50e6})
+		r.addSample(bulkUpdateLabel, "peer", sample{rows: 1000, took: 4 * n * time.Second, cpu: 5 * n * time.Millisecond, peak: 100e6})
 		r.latencies["peer"] = append(r.latencies["peer"], latency{p50: 6 * n * time.Millisecond, p99: 14 * n * time.Millisecond})
 		r.latencies[ours] = append(r.latencies[ours], latency{p50: n * time.Millisecond, p99: 2 * n * time.Millisecond})
 	}
@@ -138,10 +138,10 @@ func TestReport_ComparesCompetitorsUsingSamplesOfSameRound(t *testing.T) {
 
 func TestStoresReport_ComputesRatiosFromSamplesOfSameRound(t *testing.T) {
 	got := storesReport(10, []scenario{{name: "ours"}, {name: "limit"}}, [][]metricValues{
-		{{fillRate: 100, storeMemory: 7}, {fillRate: 900, storeMemory: 9}, {fillRate: 200, storeMemory: 8}},
-		{{fillRate: 200}, {fillRate: 1000}, {fillRate: 800}},
+		{{initialLoadRate: 100, storeMemory: 7}, {initialLoadRate: 900, storeMemory: 9}, {initialLoadRate: 200, storeMemory: 8}},
+		{{initialLoadRate: 200}, {initialLoadRate: 1000}, {initialLoadRate: 800}},
 	})
-	for _, want := range []string{"| " + fillRate + " | 200 | 800 (0.50) |\n", "| " + storeMemory + " | 8 | |\n"} {
+	for _, want := range []string{"| " + initialLoadRate + " | 200 | 800 (0.50) |\n", "| " + storeMemory + " | 8 | |\n"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("got\n%s\nwant %q in it", got, want)
 		}

@@ -13,7 +13,7 @@ import (
 type database interface {
 	session
 
-	displayNameAndSampleHeaders() databaseLabels
+	reportLabels() databaseLabels
 	// versionAndRowSize returns the version, with the settings that differ from the defaults, and
 	// the average size of a row in bytes.
 	versionAndRowSize(ctx context.Context) (version string, width float64, err error)
@@ -22,11 +22,11 @@ type database interface {
 	createProductsTable(ctx context.Context, rows int) error
 	connect(ctx context.Context) (session, error)
 
-	vacuumOrRotateLog(ctx context.Context) error
+	runMaintenance(ctx context.Context) error
 	// commitDummyUpdate updates one row and commits. On Postgres, this commit also flushes earlier
 	// asynchronous commits to disk, so that replication clients can read them.
 	commitDummyUpdate(ctx context.Context) error
-	logEnd(ctx context.Context) (logPosition, error)
+	logEndPosition(ctx context.Context) (logPosition, error)
 	parsePosition(position string) (logPosition, error) // "" is the beginning of the log
 
 	// replicationSenderThreadID returns the ID of the server process or thread that streams the log

@@ -27,7 +27,7 @@ type latency struct {
 	messages      int
 	p50, p99, max time.Duration
 	cpu           float64 // the program's share of one core
-	peak          int64
+	peakBytes     int64
 }
 
 func (l latency) String() string {
@@ -95,20 +95,20 @@ func (b *bench) measureLatency(
 	}
 	l = t.latencySummary()
 	l.rate, l.cpu = float64(n)/took.Seconds(), (after-before).Seconds()/took.Seconds()
-	l.peak, err = peakMemory(run.PID())
+	l.peakBytes, err = peakMemory(run.PID())
 	return l, err
 }
 
-// measureChildToParentLatency measures fan-out (the touches setting): the time from an insert into
+// measureFanOutLatency measures fan-out (the touches setting): the time from an insert into
 // a child table until the message for its parent row, a product.
-func (b *bench) measureChildToParentLatency(ctx context.Context, table string) (l latency, err error) {
+func (b *bench) measureFanOutLatency(ctx context.Context, table string) (l latency, err error) {
 	if err := b.db.exec(ctx, "CREATE TABLE "+table+" (id BIGINT PRIMARY KEY, product_id BIGINT NOT NULL)"); err != nil {
 		return l, fmt.Errorf("creating a table: %w", err)
 	}
 	if err := b.createTopic(ctx, table); err != nil {
 		return l, err
 	}
-	notes := strings.TrimSuffix(b.db.displayNameAndSampleHeaders().table, "products") + table
+	notes := strings.TrimSuffix(b.db.reportLabels().table, "products") + table
 	p, err := b.writeNodeConfig(ctx, table, table, notes)
 	if err != nil {
 		return l, err

@@ -37,7 +37,7 @@ func (b *bench) describeEnvironment(ctx context.Context) ([][2]string, error) {
 		{"load average before", loadAverage()},
 	}
 	version, width, err := b.db.versionAndRowSize(ctx)
-	about = append(about, [2]string{b.db.displayNameAndSampleHeaders().server, version})
+	about = append(about, [2]string{b.db.reportLabels().server, version})
 	if len(b.o.selectedBenchmarks()) > 0 {
 		about = append(about, [2]string{"rows", fmt.Sprintf("%d of %.0f bytes in 11 columns", b.o.rows, width)})
 	}

@@ -43,21 +43,21 @@ func benchmarkNames() []string {
 func (o options) selectedBenchmarks() []benchmarkPart {
 	var parts []benchmarkPart
 	for _, p := range pipelineBenchmarks() {
-		if o.passesOnlyFlagFilter(p.name) && (p.name != partLatency || o.latency > 0) {
+		if o.matchesOnlyFlag(p.name) && (p.name != partLatency || o.latency > 0) {
 			parts = append(parts, p)
 		}
 	}
 	return parts
 }
 
-func (o options) passesOnlyFlagFilter(name string) bool {
+func (o options) matchesOnlyFlag(name string) bool {
 	return o.only == "" || slices.Contains(strings.Split(o.only, ","), name)
 }
 
 // shouldRunBenchmark reports whether the named benchmark runs with these command-line flags.
 func (o options) shouldRunBenchmark(name string) bool {
 	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts}, name) {
-		return o.passesOnlyFlagFilter(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
+		return o.matchesOnlyFlag(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.selectedBenchmarks(), func(p benchmarkPart) bool { return p.name == name })
 }
@@ -86,7 +86,7 @@ func (b *bench) measureAllAndReport(ctx context.Context) (string, error) {
 	}
 	var table string
 	if b.o.shouldRunBenchmark(partTable) {
-		if table, err = b.benchmarkAgainstMaterializedView(ctx); err != nil {
+		if table, err = b.compareWithMaterializedView(ctx); err != nil {
 			return "", err
 		}
 	}
@@ -137,20 +137,20 @@ func (b *bench) runWarmUpRound(ctx context.Context) error {
 	return nil
 }
 
-// commitToLast is the report label of the benchmark "commit", which times a bulk UPDATE.
-const commitToLast = "one UPDATE, from its COMMIT to the last message"
+// bulkUpdateLabel is the report label of the benchmark "commit", which times a bulk UPDATE.
+const bulkUpdateLabel = "one UPDATE, from its COMMIT to the last message"
 
 // compareBulkUpdateLatency measures, for each CDC program, the time from the COMMIT of a bulk
 // UPDATE until its last message is in Kafka. The program is already streaming when the UPDATE
 // starts.
 func (b *bench) compareBulkUpdateLatency(ctx context.Context, round int, r *benchReport) error {
-	return b.forEachPublisherInRotatingOrder(round, func(p publisher) error {
+	return b.forEachPublisher(round, func(p publisher) error {
 		s, err := b.measureBulkUpdate(ctx, p)
 		if err != nil {
 			return err
 		}
-		b.progressf("round %d: %s: %s: %s", round, commitToLast, p.name, s)
-		r.addSample(commitToLast, p.name, s)
+		b.progressf("round %d: %s: %s: %s", round, bulkUpdateLabel, p.name, s)
+		r.addSample(bulkUpdateLabel, p.name, s)
 		return nil
 	})
 }
@@ -170,13 +170,13 @@ func (b *bench) measureBulkUpdate(ctx context.Context, p publisher) (s sample, e
 }
 
 func (b *bench) measureLatencyRound(ctx context.Context, round int, r *benchReport) error {
-	l, err := b.measureChildToParentLatency(ctx, fmt.Sprint("notes", round))
+	l, err := b.measureFanOutLatency(ctx, fmt.Sprint("notes", round))
 	if err != nil {
 		return fmt.Errorf("touched rows: %w", err)
 	}
 	b.progressf("round %d: latency: of touched rows: %s", round, l)
-	r.touched = append(r.touched, l)
-	return b.forEachPublisherInRotatingOrder(round, func(p publisher) error {
+	r.fanOutLatencies = append(r.fanOutLatencies, l)
+	return b.forEachPublisher(round, func(p publisher) error {
 		l, err := b.measureLatency(ctx, p.start, updateOneProductSQL, nil)
 		if err != nil {
 			return err

@@ -50,7 +50,7 @@ func (p *postgres) close(ctx context.Context) error {
 	return errors.Join(p.postgresSession.close(ctx), p.server.Close())
 }
 
-func (p *postgres) displayNameAndSampleHeaders() databaseLabels {
+func (p *postgres) reportLabels() databaseLabels {
 	return databaseLabels{server: "Postgres", table: "public.products", pos: "0/16B3748"}
 }
 
@@ -129,7 +129,7 @@ func (s postgresSession) close(ctx context.Context) error {
 	return s.conn.Close(ctx)
 }
 
-func (p *postgres) vacuumOrRotateLog(ctx context.Context) error {
+func (p *postgres) runMaintenance(ctx context.Context) error {
 	if err := p.exec(ctx, "VACUUM ANALYZE products"); err != nil {
 		return fmt.Errorf("cleaning the table: %w", err)
 	}
@@ -143,7 +143,7 @@ func (p *postgres) checkpoint(ctx context.Context) error {
 	return nil
 }
 
-func (p *postgres) logEnd(ctx context.Context) (logPosition, error) {
+func (p *postgres) logEndPosition(ctx context.Context) (logPosition, error) {
 	var text string
 	if err := p.conn.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&text); err != nil {
 		return 0, fmt.Errorf("asking where the log ends: %w", err)

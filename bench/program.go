@@ -20,9 +20,9 @@ import (
 // token is the measured node's API token (http.token), which is required to start a backfill.
 const token = "bench"
 
-// noDelay is a redelivery delay so long that no message is sent a second time during the run. The
-// messages still carry the usual delay header.
-const noDelay = 6 * time.Hour
+// longRedeliveryDelay is a redelivery delay so long that no message is sent a second time during
+// the run. The messages still carry the usual delay header.
+const longRedeliveryDelay = 6 * time.Hour
 
 const configText = `
 name: %s
@@ -68,12 +68,12 @@ func (b *bench) writeNodeConfig(ctx context.Context, pipeline, topic, childTable
 	if p.address, err = devstack.FreeAddress(ctx); err != nil {
 		return nil, err
 	}
-	table := b.db.displayNameAndSampleHeaders().table
+	table := b.db.reportLabels().table
 	var format, registry string // omitted for JSON: an older -binary may not know these keys
 	if b.registry != nil {
 		format, registry = ", format: "+b.o.format, fmt.Sprintf("registry: {url: %q}", b.registry.URL())
 	}
-	text := registry + fmt.Sprintf(configText, pipeline, filepath.Join(b.dir, pipeline+".data"), p.address, token, b.kafka.Brokers(), pipeline, b.db.sourceConfig(), table, topic, noDelay, format)
+	text := registry + fmt.Sprintf(configText, pipeline, filepath.Join(b.dir, pipeline+".data"), p.address, token, b.kafka.Brokers(), pipeline, b.db.sourceConfig(), table, topic, longRedeliveryDelay, format)
 	if childTable != "" {
 		text += fmt.Sprintf("      - {match: %q, publish: false, touches: [{%s: {id: product_id}}]}\n", childTable, table)
 	}

@@ -31,9 +31,9 @@ func (b *bench) publishers() []publisher {
 	return all
 }
 
-// forEachPublisherInRotatingOrder calls measure with each publisher, and rotates their order from
+// forEachPublisher calls measure with each publisher, and rotates their order from
 // round to round.
-func (b *bench) forEachPublisherInRotatingOrder(round int, measure func(publisher) error) error {
+func (b *bench) forEachPublisher(round int, measure func(publisher) error) error {
 	all := b.publishers()
 	for i := range all {
 		p := all[(i+round)%len(all)]
@@ -53,7 +53,7 @@ func (b *bench) startKafkasync(ctx context.Context) (*publisherRun, error) {
 	if err != nil {
 		return nil, err
 	}
-	target, err := b.db.logEnd(ctx)
+	target, err := b.db.logEndPosition(ctx)
 	if err == nil {
 		err = b.awaitRestartPositionPast(ctx, run, target)
 	}

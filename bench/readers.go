@@ -13,7 +13,7 @@ const (
 	recvlogical  = "pg_recvlogical to /dev/null"
 	ours         = "kafkasync to Kafka"
 	bareProducer = "librdkafka alone"
-	idsAlone     = "the ids alone, to nowhere"
+	idScanLabel  = "the ids alone, to nowhere"
 	backfill     = "kafkasync's backfill"
 )
 
@@ -47,7 +47,7 @@ func (b *bench) runWorkload(ctx context.Context, w workload) (logPosition, error
 		return 0, fmt.Errorf("writing: %w", err)
 	}
 	b.progressf("%s written in %.1f s", w.name, time.Since(began).Seconds())
-	end, err := b.db.logEnd(ctx)
+	end, err := b.db.logEndPosition(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -99,10 +99,10 @@ func (b *bench) measureReader(ctx context.Context, reader string, w workload, en
 
 // skipReadersToLogEnd moves the start positions of all readers to the end of the WAL or binlog.
 func (b *bench) skipReadersToLogEnd(ctx context.Context) error {
-	if err := b.db.vacuumOrRotateLog(ctx); err != nil {
+	if err := b.db.runMaintenance(ctx); err != nil {
 		return err
 	}
-	target, err := b.db.logEnd(ctx)
+	target, err := b.db.logEndPosition(ctx)
 	if err != nil {
 		return err
 	}

@@ -40,14 +40,14 @@ type sampleSeries struct {
 }
 
 type benchReport struct {
-	about     [][2]string
-	programs  []string // the publishers, kafkasync first
-	lines     []*sampleSeries
-	latencies map[string][]latency // by program and round; empty if not measured
-	busy      map[string][]latency // the same, while other processes keep all cores busy
-	touched   []latency            // of parent rows that fan-out republishes
-	beside    []latency            // of changed rows, during backfills at the default rate
-	unlimited []latency            // the same, during backfills without a limit
+	about                   [][2]string
+	programs                []string // the publishers, kafkasync first
+	lines                   []*sampleSeries
+	latencies               map[string][]latency // by program and round; empty if not measured
+	busy                    map[string][]latency // the same, while other processes keep all cores busy
+	fanOutLatencies         []latency            // of parent rows that fan-out republishes
+	duringBackfill          []latency            // of changed rows, during backfills at the default rate
+	duringUnlimitedBackfill []latency            // the same, during backfills without a limit
 }
 
 func newBenchReport(about [][2]string) *benchReport {
@@ -123,9 +123,9 @@ func (r *benchReport) markdown() string {
 	r.writeCompetitorsTable(&text)
 	writeLatencyTable(&text, r.latencies[ours], "")
 	writeLatencyTable(&text, r.busy[ours], ", while other processes kept all cores busy")
-	writeLatencyTable(&text, r.touched, " about a row that the written one touches")
-	writeLatencyTable(&text, r.beside, fmt.Sprintf(", while backfills of the table went on at %d rows a second, as they do by default", defaultBackfillRate))
-	writeLatencyTable(&text, r.unlimited, ", while they went on at full speed")
+	writeLatencyTable(&text, r.fanOutLatencies, " about a row that the written one touches")
+	writeLatencyTable(&text, r.duringBackfill, fmt.Sprintf(", while backfills of the table went on at %d rows a second, as they do by default", defaultBackfillRate))
+	writeLatencyTable(&text, r.duringUnlimitedBackfill, ", while they went on at full speed")
 	return text.String()
 }
 
@@ -143,7 +143,7 @@ func (r *benchReport) writeReadersTable(text *strings.Builder) {
 // baselineOf returns the baseline that l is compared with: pg_recvlogical or a plain read of all
 // ids, on the same workload. It returns nil if there is none.
 func (r *benchReport) baselineOf(l *sampleSeries) *sampleSeries {
-	return cmp.Or(r.seriesFor(l.workload, recvlogical), r.seriesFor(l.workload, idsAlone))
+	return cmp.Or(r.seriesFor(l.workload, recvlogical), r.seriesFor(l.workload, idScanLabel))
 }
 
 func (r *benchReport) writeRow(text *strings.Builder, l *sampleSeries) {
@@ -196,22 +196,22 @@ func writeLatencyTable(text *strings.Builder, rounds []latency, captionSuffix st
 	column("%.1f", func(l latency) float64 { return milliseconds(l.p99) })
 	column("%.1f", func(l latency) float64 { return milliseconds(l.max) })
 	column("%.0f %%", func(l latency) float64 { return l.cpu * 100 })
-	column("%.0f", func(l latency) float64 { return megabytes(l.peak) })
+	column("%.0f", func(l latency) float64 { return megabytes(l.peakBytes) })
 	fmt.Fprintf(text, "\n\n%d messages a round; the CPU is that of one core.\n", rounds[0].messages)
 }
 
 // metricColumn is one metric, and its column, in the table that compares kafkasync with competing
 // programs.
 type metricColumn struct {
-	title, format string
-	of            func(r *benchReport, program string) []float64 // one value for each round
-	higher        bool                                           // a higher value is better
+	title, format  string
+	of             func(r *benchReport, program string) []float64 // one value for each round
+	higherIsBetter bool                                           // a higher value is better
 }
 
 func reportMetricColumns() []metricColumn {
 	commit := func(f func(sample) float64) func(*benchReport, string) []float64 {
 		return func(r *benchReport, program string) []float64 {
-			if l := r.seriesFor(commitToLast, program); l != nil {
+			if l := r.seriesFor(bulkUpdateLabel, program); l != nil {
 				return mapValues(l.samples, f)
 			}
 			return nil
@@ -271,7 +271,7 @@ func (m metricColumn) formatCell(r *benchReport, program string) string {
 	var ratios []float64
 	for i, own := range m.of(r, ours) {
 		ratio := values[i] / own
-		if m.higher {
+		if m.higherIsBetter {
 			ratio = own / values[i]
 		}
 		ratios = append(ratios, ratio)

@@ -57,14 +57,14 @@ const stockQuery = `SELECT p.id, p.name, ` +
 
 // The row labels of the report table.
 const (
-	fillRate     = "first fill, documents/s"
-	variantP50   = "from COMMIT of a variant to its product's document, p50 ms"
-	variantP99   = "the same, p99 ms"
-	pricesTime   = "half of all prices changed, from COMMIT to the last document, s"
-	updateTime   = "that UPDATE itself, s"
-	categoryTime = "a renamed category of 1% of the products, s"
-	storeMemory  = "peak memory MB"
-	otherMemory  = "beside it, that of the node or of Redis, MB"
+	initialLoadRate = "first fill, documents/s"
+	variantP50      = "from COMMIT of a variant to its product's document, p50 ms"
+	variantP99      = "the same, p99 ms"
+	pricesTime      = "half of all prices changed, from COMMIT to the last document, s"
+	updateTime      = "that UPDATE itself, s"
+	categoryTime    = "a renamed category of 1% of the products, s"
+	storeMemory     = "peak memory MB"
+	otherMemory     = "beside it, that of the node or of Redis, MB"
 )
 
 // metricValues holds the values that one scenario measured in one round, by the report's row label.
@@ -91,7 +91,7 @@ type shop struct {
 func (b *bench) storeScenarios() []scenario {
 	changes := []measureStep{(*shop).measureVariantUpdates, (*shop).measurePriceUpdate, (*shop).measureCategoryRename, (*shop).measurePeakMemory}
 	operations := []measureStep{(*shop).measureIdleCPU, (*shop).measureStoreWaitCommand, (*shop).measureSmallCategoryRename}
-	plain := b.kafkasyncIndexerStartFunc(storeSetup{delay: noDelay})
+	plain := b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay})
 	// Reindex between the two bulk updates, so that each starts from a fresh index. Otherwise the
 	// second would be slowed by segment merges that purge the documents replaced by the first.
 	edits := scenario{"edits", b.measureIndexer(plain, (*shop).measureBulkUpdateBaseline, (*shop).measureLatencyDuringReindex, (*shop).measureLatencyDuringBulkUpdate)}
@@ -107,9 +107,9 @@ func (b *bench) storeScenarios() []scenario {
 	sides := []scenario{
 		{"kafkasync", b.measureIndexer(plain, slices.Concat([]measureStep{(*shop).measureStoreVerifyCommand}, changes, operations)...)},
 		edits,
-		{"`kafka: embedded`", b.measureIndexer(b.kafkasyncIndexerStartFunc(storeSetup{delay: noDelay, embedded: true}), changes...)},
-		{"`delay: " + shortDelay.String() + "`", b.measureIndexer(b.kafkasyncIndexerStartFunc(storeSetup{delay: shortDelay}), (*shop).measureUnusedColumnUpdate, (*shop).measureRedeliveryCost)},
-		{"two joins", b.measureIndexer(b.kafkasyncIndexerStartFunc(storeSetup{delay: noDelay, stock: true}), (*shop).measureNestedJoinTableUpdate)},
+		{"`kafka: embedded`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay, embedded: true}), changes...)},
+		{"`delay: " + shortDelay.String() + "`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: shortDelay}), (*shop).measureUnusedColumnUpdate, (*shop).measureRedeliveryCost)},
+		{"two joins", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay, stock: true}), (*shop).measureNestedJoinTableUpdate)},
 		{"`_bulk` alone", b.measureBulkAPIBaseline},
 		{"the database alone", b.measureDatabaseBaseline},
 	}
@@ -162,7 +162,7 @@ func (b *bench) compareIndexers(ctx context.Context, engine *devstack.OpenSearch
 			if err != nil {
 				return "", fmt.Errorf("round %d of the %s: %s: %w", round, partStores, sides[i].name, err)
 			}
-			b.progressf("round %d: %s: %s: %.0f documents/s in the first fill", round, partStores, sides[i].name, f[fillRate])
+			b.progressf("round %d: %s: %s: %.0f documents/s in the first fill", round, partStores, sides[i].name, f[initialLoadRate])
 			if round > 0 {
 				rounds[i] = append(rounds[i], f)
 			}
@@ -180,7 +180,7 @@ func (s *shop) withDatabase(ctx context.Context, measure func(context.Context, *
 		return nil, fmt.Errorf("connecting to Postgres: %w", err)
 	}
 	defer func() {
-		if err = errors.Join(err, s.close(ctx), s.server.DropDatabase(ctx, s.name)); s.engine != "" {
+		if err = errors.Join(err, s.close(ctx), s.server.DropDatabase(ctx, s.name)); s.engineURL != "" {
 			err = errors.Join(err, s.remove(ctx))
 		}
 	}()
@@ -192,9 +192,9 @@ func (s *shop) withDatabase(ctx context.Context, measure func(context.Context, *
 	return measure(ctx, s)
 }
 
-// timeUpdateOfHalfThePrices raises the prices of half of the products above all other prices, and
+// timeBulkPriceUpdate raises the prices of half of the products above all other prices, and
 // returns the UPDATE's duration in seconds.
-func (s *shop) timeUpdateOfHalfThePrices(ctx context.Context) (float64, error) {
+func (s *shop) timeBulkPriceUpdate(ctx context.Context) (float64, error) {
 	began := time.Now()
 	err := s.exec(ctx, fmt.Sprintf("UPDATE products SET price = price + 1000 WHERE id <= %d", s.products/2))
 	return time.Since(began).Seconds(), err
@@ -205,9 +205,9 @@ type indexer struct {
 	began time.Time // when its first process was started
 	// main is the PID of the process that writes the documents, or 0 if unknown. other is the PID
 	// of the kafkasync node or, for PGSync, of its Redis server.
-	main, other int
-	alive       func() error
-	end         func() error
+	main, helperPID int
+	alive           func() error
+	end             func() error
 
 	// These fields are set only if the indexer is kafkasync.
 	node    *program
@@ -229,7 +229,7 @@ func (b *bench) measureIndexer(start func(context.Context, *shop) (*indexer, err
 		if err := s.awaitMatchCount(ctx, p, "*", s.products); err != nil {
 			return nil, fmt.Errorf("filling: %w", err)
 		}
-		f := metricValues{fillRate: float64(s.products) / time.Since(p.began).Seconds()}
+		f := metricValues{initialLoadRate: float64(s.products) / time.Since(p.began).Seconds()}
 		for _, measure := range steps {
 			if err := b.awaitIdle(ctx); err != nil {
 				return nil, err
@@ -243,7 +243,7 @@ func (b *bench) measureIndexer(start func(context.Context, *shop) (*indexer, err
 }
 
 func (s *shop) measurePeakMemory(_ context.Context, p *indexer, f metricValues) error {
-	for line, pid := range map[string]int{storeMemory: p.main, otherMemory: p.other} {
+	for line, pid := range map[string]int{storeMemory: p.main, otherMemory: p.helperPID} {
 		if pid == 0 {
 			continue
 		}
@@ -285,7 +285,7 @@ func (s *shop) measurePriceUpdate(ctx context.Context, p *indexer, f metricValue
 	if c.writesBefore, err = s.countWrites(ctx); err != nil {
 		return err
 	}
-	if f[updateTime], err = s.timeUpdateOfHalfThePrices(ctx); err != nil {
+	if f[updateTime], err = s.timeBulkPriceUpdate(ctx); err != nil {
 		return fmt.Errorf("changing prices: %w", err)
 	}
 	c.committed = time.Now()
@@ -342,7 +342,7 @@ type storeReportRow struct{ name, format string }
 
 func storeReportRows() []storeReportRow {
 	return []storeReportRow{
-		{fillRate, " %.0f"},
+		{initialLoadRate, " %.0f"},
 		{variantP50, " %.0f"},
 		{variantP99, " %.0f"},
 		{pricesTime, " %.1f"},
@@ -365,9 +365,9 @@ func storeReportRows() []storeReportRow {
 		{unreadWrites, " %.0f"},
 		{stockTime, " %.1f"},
 		{stockWrites, " %.2f"},
-		{passTime, " %.0f"},
-		{passWork, " %.1f"},
-		{passShare, " %.2f"},
+		{reconcileTime, " %.0f"},
+		{reconcileWork, " %.1f"},
+		{reconcileShare, " %.2f"},
 		{serverShare, " %.2f"},
 		{storeCPU, " %.0f"},
 		{engineCPU, " %.0f"},

@@ -19,18 +19,18 @@ const partBackground = "background"
 
 // The row labels of the report on the background comparison of all documents with the database.
 const (
-	passTime    = "a background pass, s"
-	passWork    = "its work by its own account, s"
-	passShare   = "that work, % of the time"
-	serverShare = "statement time in Postgres and search time in OpenSearch, % of the time"
+	reconcileTime  = "a background pass, s"
+	reconcileWork  = "its work by its own account, s"
+	reconcileShare = "that work, % of the time"
+	serverShare    = "statement time in Postgres and search time in OpenSearch, % of the time"
 )
 
 // throttledReconcileScenarios returns a scenario for each value of the flag -shares, the
 // percentages of time that background reconciliation may take.
 func (b *bench) throttledReconcileScenarios() (scenarios []scenario) {
 	for share := range strings.SplitSeq(b.o.shares, ",") {
-		setup := storeSetup{delay: noDelay, backgroundShare: share}
-		scenarios = append(scenarios, scenario{"`background_share: " + share + "`", b.measureIndexer(b.kafkasyncIndexerStartFunc(setup), (*shop).measureBackgroundReconcile)})
+		setup := storeSetup{delay: longRedeliveryDelay, backgroundShare: share}
+		scenarios = append(scenarios, scenario{"`background_share: " + share + "`", b.measureIndexer(b.kafkasyncStarter(setup), (*shop).measureBackgroundReconcile)})
 	}
 	return scenarios
 }
@@ -58,7 +58,7 @@ func (s *shop) measureBackgroundReconcile(ctx context.Context, p *indexer, f met
 		return fmt.Errorf("got the pass %+v, want %d equal documents", pass, s.products)
 	}
 	after, err := s.serverBusyTime(ctx)
-	f[passTime], f[passWork], f[passShare] = pass.DurationSeconds, pass.WorkSeconds, 100*pass.WorkSeconds/pass.DurationSeconds
+	f[reconcileTime], f[reconcileWork], f[reconcileShare] = pass.DurationSeconds, pass.WorkSeconds, 100*pass.WorkSeconds/pass.DurationSeconds
 	f[serverShare] = 100 * (after - before).Seconds() / pass.DurationSeconds
 	return err
 }

@@ -51,7 +51,7 @@ func (b *bench) embeddingScenarios() []scenario {
 // without them if dimensions is 0.
 func (b *bench) measureLoadWithVectors(dimensions int) func(context.Context, *shop) (metricValues, error) {
 	return func(ctx context.Context, s *shop) (metricValues, error) {
-		provider, setup := &devembed.Provider{Dimensions: dimensions}, storeSetup{delay: noDelay}
+		provider, setup := &devembed.Provider{Dimensions: dimensions}, storeSetup{delay: longRedeliveryDelay}
 		server := httptest.NewServer(provider)
 		defer server.Close()
 		if dimensions > 0 {
@@ -67,7 +67,7 @@ func (b *bench) measureLoadWithVectors(dimensions int) func(context.Context, *sh
 			f[storeCPU], f[engineCPU] = s.microsecondsPerProduct(own), s.microsecondsPerProduct(engine-before)
 			return errors.Join(ownErr, err)
 		}
-		f, err := b.measureIndexer(b.kafkasyncIndexerStartFunc(setup), cpu, (*shop).measurePeakMemory)(ctx, s)
+		f, err := b.measureIndexer(b.kafkasyncStarter(setup), cpu, (*shop).measurePeakMemory)(ctx, s)
 		if texts, _ := provider.ReadAndResetRequestCounts(); err == nil && dimensions > 0 && texts != s.products {
 			err = fmt.Errorf("got %d texts embedded, want %d", texts, s.products)
 		}
@@ -110,5 +110,5 @@ func (b *bench) measureDirectVectorIndexing(ctx context.Context, s *shop) (metri
 	if err = errors.Join(append(errs, err)...); err == nil && got != s.products {
 		err = fmt.Errorf("got %d documents, want %d", got, s.products)
 	}
-	return metricValues{fillRate: float64(s.products) / time.Since(began).Seconds()}, err
+	return metricValues{initialLoadRate: float64(s.products) / time.Since(began).Seconds()}, err
 }

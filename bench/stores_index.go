@@ -13,14 +13,14 @@ import (
 )
 
 // index identifies an OpenSearch index or alias. engine is the server's URL.
-type index struct{ engine, name string }
+type index struct{ engineURL, name string }
 
 // errNotFound means that an index or a document does not exist.
 var errNotFound = errors.New("404 Not Found")
 
 // sendRequest sends a request to a path below the index.
 func (x index) sendRequest(ctx context.Context, method, path string, body []byte) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, method, x.engine+"/"+x.name+path, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, method, x.engineURL+"/"+x.name+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("asking OpenSearch: %w", err)
 	}

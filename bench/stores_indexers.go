@@ -48,8 +48,8 @@ type storeSetup struct {
 	embed           string // embedConfig, or ""
 }
 
-// kafkasyncIndexerStartFunc returns a function that starts a node and its store process.
-func (b *bench) kafkasyncIndexerStartFunc(setup storeSetup) func(context.Context, *shop) (*indexer, error) {
+// kafkasyncStarter returns a function that starts a node and its store process.
+func (b *bench) kafkasyncStarter(setup storeSetup) func(context.Context, *shop) (*indexer, error) {
 	return func(ctx context.Context, s *shop) (*indexer, error) {
 		address, err := devstack.FreeAddress(ctx)
 		if err != nil {
@@ -63,7 +63,7 @@ func (b *bench) kafkasyncIndexerStartFunc(setup storeSetup) func(context.Context
 		if setup.stock {
 			query, migration = stockQuery, migration+fmt.Sprintf(stockTable, s.products)
 		}
-		target := fmt.Sprintf("opensearch: {url: %q, index: %s}", s.engine, s.name)
+		target := fmt.Sprintf("opensearch: {url: %q, index: %s}", s.engineURL, s.name)
 		if setup.table != "" {
 			target = fmt.Sprintf("postgres: {url: %q, table: %s}", s.server.URL(s.name), setup.table)
 		}
@@ -81,14 +81,14 @@ func (b *bench) kafkasyncIndexerStartFunc(setup storeSetup) func(context.Context
 			return nil, err
 		}
 		if setup.embedded {
-			p.other, p.alive, p.end = node.PID(), process{node}.checkAlive, process{node}.stop
+			p.helperPID, p.alive, p.end = node.PID(), process{node}.checkAlive, process{node}.stop
 			return p, nil
 		}
 		stores, err := devstack.StartProcess("kafkasync stores", command(ctx, "stores"), file+".stores.log")
 		if err != nil {
 			return nil, errors.Join(err, node.SignalAndWait(syscall.SIGKILL))
 		}
-		p.main, p.other = stores.PID(), node.PID()
+		p.main, p.helperPID = stores.PID(), node.PID()
 		p.alive = func() error { return errors.Join(process{stores}.checkAlive(), process{node}.checkAlive()) }
 		p.end = func() error {
 			return errors.Join(stores.SignalAndWait(syscall.SIGKILL), node.SignalAndWait(syscall.SIGKILL))
@@ -126,7 +126,7 @@ func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *indexer, err error
 	}()
 	// With the default timeout of 10 s, the initial load fails on a busy machine.
 	env := []string{"PG_USER=postgres", "OPENSEARCH=true", "ELASTICSEARCH=false", "ELASTICSEARCH_TIMEOUT=180"}
-	for name, addr := range map[string]string{"PG": s.server.Addr(), "ELASTICSEARCH": strings.TrimPrefix(s.engine, "http://"), "REDIS": redis.Addr()} {
+	for name, addr := range map[string]string{"PG": s.server.Addr(), "ELASTICSEARCH": strings.TrimPrefix(s.engineURL, "http://"), "REDIS": redis.Addr()} {
 		host, port, _ := net.SplitHostPort(addr)
 		env = append(env, name+"_HOST="+host, name+"_PORT="+port)
 	}
@@ -152,7 +152,7 @@ func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *indexer, err error
 		return nil, err
 	}
 	return &indexer{
-		began: began, main: daemon.PID(), other: redis.PID(), alive: process{daemon}.checkAlive,
+		began: began, main: daemon.PID(), helperPID: redis.PID(), alive: process{daemon}.checkAlive,
 		end: func() error { return errors.Join(daemon.SignalAndWait(syscall.SIGKILL), redis.Close()) },
 	}, nil
 }
@@ -167,11 +167,11 @@ func (b *bench) measureBulkAPIBaseline(ctx context.Context, s *shop) (metricValu
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.timeUpdateOfHalfThePrices(ctx); err != nil {
+	if _, err := s.timeBulkPriceUpdate(ctx); err != nil {
 		return nil, fmt.Errorf("changing prices: %w", err)
 	}
 	changed, err := b.timeDirectBulkIndexing(ctx, s, "price >= 1000", "price:>=1000", s.products/2)
-	return metricValues{fillRate: float64(s.products) / loaded, pricesTime: changed}, err
+	return metricValues{initialLoadRate: float64(s.products) / loaded, pricesTime: changed}, err
 }
 
 // timeDirectBulkIndexing indexes the documents that satisfy an SQL condition, and returns the
@@ -224,7 +224,7 @@ func (b *bench) measureDatabaseBaseline(ctx context.Context, s *shop) (f metricV
 			return nil, fmt.Errorf("reading documents: got %d, want %d", tag.RowsAffected(), len(ids))
 		}
 	}
-	f = metricValues{fillRate: float64(s.products) / time.Since(began).Seconds()}
-	f[updateTime], err = s.timeUpdateOfHalfThePrices(ctx)
+	f = metricValues{initialLoadRate: float64(s.products) / time.Since(began).Seconds()}
+	f[updateTime], err = s.timeBulkPriceUpdate(ctx)
 	return f, err
 }

@@ -124,7 +124,7 @@ func (b *bench) compareManyStores(ctx context.Context, engine *devstack.OpenSear
 			var rounds []metricValues
 			for round := 1; round <= b.o.rounds; round++ {
 				f := &manyStores{bench: b, manyStoresSize: size, embedded: broker == "embedded", backfillRate: p.backfillRate}
-				f.engine, f.name = engine.URL(), fmt.Sprintf("%s%dr%d", p.name, len(columns), round)
+				f.engineURL, f.name = engine.URL(), fmt.Sprintf("%s%dr%d", p.name, len(columns), round)
 				got, err := f.withLoadedStores(ctx, p.measure)
 				if err != nil {
 					return "", fmt.Errorf("round %d of the %s: %s: %w", round, p.name, column, err)
@@ -233,7 +233,7 @@ func (f *manyStores) measureRestarts(ctx context.Context, got metricValues) erro
 }
 
 func (f *manyStores) measureRestartAfterSignal(ctx context.Context, name string, signal syscall.Signal, got metricValues) error {
-	all := index{f.engine, f.name + "-*"}
+	all := index{f.engineURL, f.name + "-*"}
 	before, err := all.countWrites(ctx)
 	if err != nil {
 		return err

@@ -21,17 +21,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-const fleetUsers = `
+const manyStoresUsersSQL = `
 	CREATE TABLE users (id int PRIMARY KEY, name text);
 	INSERT INTO users SELECT n, 'User ' || n FROM generate_series(1, 1000) n;
 	ALTER TABLE users REPLICA IDENTITY FULL`
 
-const fleetTable = `
+const manyStoresTableSQL = `
 	CREATE TABLE t%[1]d (id int PRIMARY KEY, title text, user_id int);
 	INSERT INTO t%[1]d SELECT n, 'Title ' || n, 1 + n %% 1000 FROM generate_series(1, %[2]d) n;
 	CREATE INDEX ON t%[1]d (user_id)`
 
-const fleetConfig = `
+const manyStoresNodeConfig = `
 name: %[1]s
 data_dir: %[2]s
 http: {listen: %[3]q, token: %[4]s}
@@ -43,7 +43,7 @@ pipelines:
 stores:
 `
 
-const fleetStore = `  - name: s%[1]d
+const manyStoresStoreConfig = `  - name: s%[1]d
     table: public.t%[1]d
     query: SELECT t.id, t.title, u.name AS author FROM t%[1]d t LEFT JOIN users u ON u.id = t.user_id
     opensearch: {url: %[2]q, index: %[3]s, settings: %[4]q}
@@ -94,9 +94,9 @@ func (f *manyStores) withLoadedStores(ctx context.Context, measure func(*manySto
 }
 
 func (f *manyStores) createTables(ctx context.Context) error {
-	statements := []string{fleetUsers}
+	statements := []string{manyStoresUsersSQL}
 	for i := range f.stores {
-		statements = append(statements, fmt.Sprintf(fleetTable, i, f.rows))
+		statements = append(statements, fmt.Sprintf(manyStoresTableSQL, i, f.rows))
 	}
 	for _, sql := range append(statements, "VACUUM ANALYZE", "CHECKPOINT") {
 		if err := f.exec(ctx, sql); err != nil {
@@ -109,7 +109,7 @@ func (f *manyStores) createTables(ctx context.Context) error {
 // searchIndexOfStore returns the index alias of store i. The trailing "x" keeps one store's alias
 // (s1) from being a prefix of another store's index names (s10).
 func (f *manyStores) searchIndexOfStore(i int) index {
-	return index{f.engine, fmt.Sprintf("%s-s%dx", f.name, i)}
+	return index{f.engineURL, fmt.Sprintf("%s-s%dx", f.name, i)}
 }
 
 func (f *manyStores) writeNodeConfig(ctx context.Context) error {
@@ -125,9 +125,9 @@ func (f *manyStores) writeNodeConfig(ctx context.Context) error {
 	if f.backfillRate != "" {
 		rate = "    backfill_rate: " + f.backfillRate
 	}
-	text := fmt.Appendf(nil, fleetConfig, f.name, f.file+".data", address, token, brokers, f.server.URL(f.name), rate)
+	text := fmt.Appendf(nil, manyStoresNodeConfig, f.name, f.file+".data", address, token, brokers, f.server.URL(f.name), rate)
 	for i := range f.stores {
-		text = fmt.Appendf(text, fleetStore, i, f.engine, f.searchIndexOfStore(i).name, f.file+".json")
+		text = fmt.Appendf(text, manyStoresStoreConfig, i, f.engineURL, f.searchIndexOfStore(i).name, f.file+".json")
 	}
 	settings := []byte(`{"settings": {"number_of_replicas": 0}}`)
 	if err := errors.Join(os.WriteFile(f.file, text, 0o600), os.WriteFile(f.file+".json", settings, 0o600)); err != nil {
@@ -148,9 +148,9 @@ func (f *manyStores) startNode(ctx context.Context) error {
 
 // awaitLoaded waits until every store has its alias, and checks the number of documents.
 func (f *manyStores) awaitLoaded(ctx context.Context) error {
-	all := index{f.engine, f.name + "-*x"}
+	all := index{f.engineURL, f.name + "-*x"}
 	err := pollUntilDone(ctx, f.indexer, 100*time.Millisecond, func() (bool, error) {
-		aliases, err := index{f.engine, "_cat"}.sendRequest(ctx, http.MethodGet, "/aliases/"+all.name+"?h=alias", nil)
+		aliases, err := index{f.engineURL, "_cat"}.sendRequest(ctx, http.MethodGet, "/aliases/"+all.name+"?h=alias", nil)
 		return len(bytes.Fields(aliases)) == f.stores, err
 	})
 	if err != nil {
@@ -166,7 +166,7 @@ func (f *manyStores) awaitTextInAllStores(ctx context.Context, id int, text stri
 		pending = append(pending, fmt.Sprintf(`{"_index": %q, "_id": "%d"}`, f.searchIndexOfStore(i).name, id))
 	}
 	return pollUntilDone(ctx, f.indexer, 10*time.Millisecond, func() (bool, error) {
-		body, err := index{f.engine, "_mget"}.sendRequest(ctx, http.MethodPost, "", []byte(`{"docs": [`+strings.Join(pending, ",")+`]}`))
+		body, err := index{f.engineURL, "_mget"}.sendRequest(ctx, http.MethodPost, "", []byte(`{"docs": [`+strings.Join(pending, ",")+`]}`))
 		var found struct{ Docs []json.RawMessage }
 		if err = errors.Join(err, json.Unmarshal(body, &found)); err != nil || len(found.Docs) != len(pending) {
 			return false, errors.Join(err, fmt.Errorf("got %d documents, want %d", len(found.Docs), len(pending)))

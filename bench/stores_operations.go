@@ -48,7 +48,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 func (s *shop) measureIdleCPU(ctx context.Context, p *indexer, f metricValues) error {
 	const span = 30 * time.Second // the kernel counts CPU time in steps of 10 ms
 	used := func() (time.Duration, error) {
-		node, nodeErr := cpuTime(p.other)
+		node, nodeErr := cpuTime(p.helperPID)
 		store, storeErr := cpuTime(p.main)
 		return node + store, errors.Join(nodeErr, storeErr)
 	}
@@ -219,9 +219,9 @@ type engineWork struct {
 	cpu    time.Duration
 }
 
-// pauseThenReadSearchEngineUsage pauses, waits for the store to catch up, and returns the search
+// engineWorkAfterPause pauses, waits for the store to catch up, and returns the search
 // engine's cumulative work.
-func (s *shop) pauseThenReadSearchEngineUsage(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
+func (s *shop) engineWorkAfterPause(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
 	if err := errors.Join(sleep(ctx, pause), p.sendStoreCommand(ctx, "wait")); err != nil {
 		return engineWork{}, err
 	}
@@ -235,7 +235,7 @@ func (s *shop) pauseThenReadSearchEngineUsage(ctx context.Context, p *indexer, p
 // after a delay, and the engine's work is measured for both.
 func (s *shop) measureRedeliveryCost(ctx context.Context, p *indexer, f metricValues) error {
 	// The pause lets OpenSearch merge the segments of the initial load.
-	before, err := s.pauseThenReadSearchEngineUsage(ctx, p, shortDelay/2)
+	before, err := s.engineWorkAfterPause(ctx, p, shortDelay/2)
 	if err != nil {
 		return err
 	}
@@ -246,22 +246,22 @@ func (s *shop) measureRedeliveryCost(ctx context.Context, p *indexer, f metricVa
 	committed := time.Now()
 	// Wait for the segment merges and garbage collection that follow the writes. Otherwise their
 	// cost would be attributed to the second delivery of the messages instead of the first.
-	first, err := s.pauseThenReadSearchEngineUsage(ctx, p, shortDelay-time.Second)
+	first, err := s.engineWorkAfterPause(ctx, p, shortDelay-time.Second)
 	if err != nil {
 		return err
 	}
-	both, err := s.pauseThenReadSearchEngineUsage(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
+	both, err := s.engineWorkAfterPause(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
 	f[writesPerChange] = float64(both.writes-before.writes) / float64(changed)
 	f[delayCost] = float64(both.cpu-first.cpu) / float64(first.cpu-before.cpu)
 	return err
 }
 
 func (s *shop) measureUnusedColumnUpdate(ctx context.Context, p *indexer, f metricValues) error {
-	before, err := s.pauseThenReadSearchEngineUsage(ctx, p, 0)
+	before, err := s.engineWorkAfterPause(ctx, p, 0)
 	if err = errors.Join(err, s.exec(ctx, "UPDATE categories SET visits = visits + 1")); err != nil {
 		return fmt.Errorf("changing an unread column: %w", err)
 	}
-	after, err := s.pauseThenReadSearchEngineUsage(ctx, p, 0)
+	after, err := s.engineWorkAfterPause(ctx, p, 0)
 	f[unreadWrites] = float64(after.writes - before.writes)
 	return err
 }

@@ -37,10 +37,10 @@ const (
 	singleUpdates = 200
 )
 
-// benchmarkAgainstMaterializedView benchmarks a table that kafkasync keeps up to date against a
+// compareWithMaterializedView benchmarks a table that kafkasync keeps up to date against a
 // materialized view of the same query, and returns the report. In every round, each of the two gets
 // a new database.
-func (b *bench) benchmarkAgainstMaterializedView(ctx context.Context) (string, error) {
+func (b *bench) compareWithMaterializedView(ctx context.Context) (string, error) {
 	var rounds []metricValues
 	for round := range b.o.rounds + 1 { // round 0 only warms up Kafka
 		f := metricValues{}
@@ -118,7 +118,7 @@ func (b *bench) measureMaterializedView(ctx context.Context, s *shop, f metricVa
 		return err
 	}
 	f[insertLoad], f[refreshTime] = float64(s.products)/inserted.Seconds(), milliseconds(refreshed)
-	f[plainUpdate], err = s.timeUpdateOfHalfThePrices(ctx)
+	f[plainUpdate], err = s.timeBulkPriceUpdate(ctx)
 	return err
 }
 
@@ -127,7 +127,7 @@ func (b *bench) measureTableStore(ctx context.Context, s *shop, f metricValues) 
 	if err := s.exec(ctx, fmt.Sprintf(copyTable, "stored")); err != nil {
 		return fmt.Errorf("creating the target: %w", err)
 	}
-	p, err := b.kafkasyncIndexerStartFunc(storeSetup{delay: noDelay, table: "public.stored"})(ctx, s)
+	p, err := b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay, table: "public.stored"})(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (b *bench) measureTableStore(ctx context.Context, s *shop, f metricValues) 
 		return err
 	}
 	f[tableP50], f[tableP99] = milliseconds(percentile(took, 50)), milliseconds(percentile(took, 99))
-	if f[storeUpdate], err = s.timeUpdateOfHalfThePrices(ctx); err != nil {
+	if f[storeUpdate], err = s.timeBulkPriceUpdate(ctx); err != nil {
 		return fmt.Errorf("changing prices: %w", err)
 	}
 	committed := time.Now()

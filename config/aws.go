@@ -9,7 +9,7 @@ const awsRegionKey = "aws_iam_region"
 
 // readAWSRegion reads the key that enables AWS IAM authentication. ok is false if the key is
 // missing or invalid.
-func (o *yamlMapping) readAWSRegion() (t text, ok bool) {
+func (o *yamlMapping) readAWSRegion() (t scalarValue, ok bool) {
 	if t, ok = o.readString(awsRegionKey); ok && !awsiam.IsRegion(t.value) {
 		o.reportInvalidValue(awsRegionKey, t, "write the region of the service, such as eu-west-1")
 		return t, false
@@ -19,9 +19,9 @@ func (o *yamlMapping) readAWSRegion() (t text, ok bool) {
 
 // readRDSRegion returns the region for RDS IAM tokens, or "". password is the value of the
 // source's password key.
-func (o *yamlMapping) readRDSRegion(db database, password string) string {
+func (o *yamlMapping) readRDSRegion(db databaseURL, password string) string {
 	t, ok := o.readAWSRegion()
-	if ok && (db.password || password != "") {
+	if ok && (db.hasPassword || password != "") {
 		o.r.reportProblem(t.at, o.path+" has both a password and "+awsRegionKey, "remove the password: IAM authentication uses a "+
 			"generated token instead")
 	}

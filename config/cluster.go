@@ -43,11 +43,11 @@ const (
 )
 
 var (
-	names   = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,39}$`)
-	nodeIDs = regexp.MustCompile(`^[A-Za-z0-9_-]{1,40}$`) // an id is also a directory name
+	validNamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,39}$`)
+	nodeIDs          = regexp.MustCompile(`^[A-Za-z0-9_-]{1,40}$`) // an id is also a directory name
 )
 
-func validName(s string) bool { return names.MatchString(s) }
+func validName(s string) bool { return validNamePattern.MatchString(s) }
 
 func validNodeID(s string) bool { return nodeIDs.MatchString(s) }
 
@@ -56,7 +56,7 @@ func (r *reader) readCluster(o *yamlMapping, c *Config) {
 	if !ok {
 		return
 	}
-	cluster := r.readObject(f, "nodes", "tls", "election_timeout")
+	cluster := r.readMapping(f, "nodes", "tls", "election_timeout")
 	r.readClusterTLS(cluster, &c.Cluster.TLS)
 	if d, ok := cluster.readDuration("election_timeout", minElectionTimeout, maxElectionTimeout,
 		"write a duration from 50ms to 1m in whole milliseconds, such as 500ms"); ok {
@@ -82,7 +82,7 @@ func (r *reader) readClusterTLS(cluster *yamlMapping, to *ClusterTLS) {
 	if !ok {
 		return
 	}
-	tls := r.readObject(f, "cert", "key", "ca")
+	tls := r.readMapping(f, "cert", "key", "ca")
 	tls.requireKey("cert", "set the path of the node's certificate")
 	tls.requireKey("key", "set the path of the certificate's private key")
 	tls.requireKey("ca", "set the path of the CA certificate that signed the certificates of all nodes")
@@ -92,7 +92,7 @@ func (r *reader) readClusterTLS(cluster *yamlMapping, to *ClusterTLS) {
 // readNode reads one entry of cluster.nodes. To detect duplicates, seen maps the ids and addresses
 // of earlier nodes to their config paths.
 func (r *reader) readNode(f field, multiNode bool, seen map[string]string) Node {
-	n := r.readObject(f, "id", "raft", "http", "raft_listen", "http_listen")
+	n := r.readMapping(f, "id", "raft", "http", "raft_listen", "http_listen")
 	n.requireKey("id", "name the node, such as id: a")
 	if multiNode {
 		n.requireKey("raft", "write the host:port at which the other nodes reach this node, such as raft: 10.0.0.1:7400")
@@ -130,7 +130,7 @@ func (r *reader) readNode(f field, multiNode bool, seen map[string]string) Node 
 }
 
 // checkUnique reports an id or address that an earlier entry already has.
-func (r *reader) checkUnique(t text, what, path string, seen map[string]string) {
+func (r *reader) checkUnique(t scalarValue, what, path string, seen map[string]string) {
 	if other, taken := seen[what+t.value]; taken {
 		r.reportProblem(t.at, fmt.Sprintf("%s has the same %s (%s) as %s", path, what, t.quoted, other),
 			"use each node id and each address only once")
@@ -155,7 +155,7 @@ func (o *yamlMapping) readHostPort(key string) (string, bool) {
 	if !ok {
 		return "", false
 	}
-	if _, ok := splitAddress(t.value); !ok {
+	if _, ok := hostOfAddress(t.value); !ok {
 		fix := "write host:port, such as 127.0.0.1:7480"
 		if _, err := strconv.ParseUint(t.value, 10, 16); err == nil && t.plain && strings.HasSuffix(key, "listen") {
 			fix = fmt.Sprintf("add a host: 127.0.0.1:%s for local connections only, 0.0.0.0:%[1]s for all interfaces", t.value)
@@ -166,8 +166,8 @@ func (o *yamlMapping) readHostPort(key string) (string, bool) {
 	return t.value, true
 }
 
-// splitAddress returns the host of host:port.
-func splitAddress(s string) (host string, ok bool) {
+// hostOfAddress returns the host of host:port.
+func hostOfAddress(s string) (host string, ok bool) {
 	host, port, err := net.SplitHostPort(s)
 	if err != nil || strings.ContainsAny(host, "/@ \t\r\n") {
 		return "", false
@@ -181,7 +181,7 @@ func (r *reader) readHTTP(o *yamlMapping, c *Config) {
 	if !ok {
 		return
 	}
-	h := r.readObject(f, "listen", "token", "read_token", "tls")
+	h := r.readMapping(f, "listen", "token", "read_token", "tls")
 	if address, ok := h.readHostPort("listen"); ok {
 		c.HTTP.Listen = address
 	}
@@ -190,7 +190,7 @@ func (r *reader) readHTTP(o *yamlMapping, c *Config) {
 	if !ok {
 		return
 	}
-	tls := r.readObject(f, "cert", "key")
+	tls := r.readMapping(f, "cert", "key")
 	tls.requireKey("cert", "set the path of the server's certificate")
 	tls.requireKey("key", "set the path of the certificate's private key")
 	tls.readStrings(map[string]*string{"cert": &c.HTTP.TLS.Cert, "key": &c.HTTP.TLS.Key})

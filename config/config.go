@@ -121,7 +121,7 @@ func load(path string, isNeeded func(key string) bool) (*Config, error) {
 	case err != nil:
 		return nil, fmt.Errorf("reading the configuration: %w", err)
 	}
-	r := &reader{file: path, env: os.LookupEnv, used: isNeeded}
+	r := &reader{file: path, env: os.LookupEnv, isKeyNeeded: isNeeded}
 	return r.read(data)
 }
 
@@ -199,7 +199,7 @@ func (c *Config) nodeNames() string {
 }
 
 func (r *reader) readConfig(root field) *Config {
-	o := r.readObject(root, "name", "data_dir", "cluster", "http", "kafka", "registry", "pipelines", "stores")
+	o := r.readMapping(root, "name", "data_dir", "cluster", "http", "kafka", "registry", "pipelines", "stores")
 	c := &Config{
 		Name:    "kafkasync",
 		DataDir: "./data",

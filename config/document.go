@@ -28,9 +28,9 @@ func (r *reader) parseDocument(source string) (field, bool) {
 		r.reportProblem(tokenAtEndOfText(source[:at]), "the config file contains a control character or other non-text character here", "save the file as UTF-8 text")
 		return field{}, false
 	}
-	r.view = newRedactedFile(source)
+	r.redacted = newRedactedFile(source)
 	if !utf8.ValidString(source) {
-		r.view.unredactPlainKeyValueLines()
+		r.redacted.unredactPlainKeyValueLines()
 		valid, _, _ := strings.Cut(strings.ToValidUTF8(source, "\x00"), "\x00")
 		r.reportProblem(tokenAtEndOfText(valid), "the config file contains invalid UTF-8 here", "save the file as UTF-8 text")
 		return field{}, false
@@ -43,12 +43,12 @@ func (r *reader) parseDocument(source string) (field, bool) {
 	}
 	file, err := parseYAML(tokens)
 	if err != nil {
-		r.view.unredactPlainKeyValueLines()
+		r.redacted.unredactPlainKeyValueLines()
 		r.reportSyntaxError(err)
 		return field{}, false
 	}
 	// The lexer runs again, because the parser may have changed the tokens.
-	(&redactor{view: r.view}).unredactHarmlessTokens(tokenize(source))
+	(&redactor{view: r.redacted}).unredactHarmlessTokens(tokenize(source))
 	return r.singleDocumentRoot(file)
 }
 
@@ -89,19 +89,19 @@ func (r *reader) reportSyntaxError(err error) {
 	if known, ok := errors.AsType[yaml.Error](err); ok {
 		at = known.GetToken()
 		switch message := known.GetMessage(); {
-		case at != nil && r.view.unredactKeysIfJavaPropertiesFile(r.view.line(at.Position.Line)):
+		case at != nil && r.redacted.unredactIfPropertiesFile(r.redacted.line(at.Position.Line)):
 			what = "this line has the syntax of a .properties file, not of YAML"
 			fix = "write \"key: value\""
-		case at != nil && strings.Contains(r.view.line(at.Position.Line)+r.view.line(at.Position.Line-1), "\u00a0"):
-			if !strings.Contains(r.view.line(at.Position.Line), "\u00a0") {
+		case at != nil && strings.Contains(r.redacted.line(at.Position.Line)+r.redacted.line(at.Position.Line-1), "\u00a0"):
+			if !strings.Contains(r.redacted.line(at.Position.Line), "\u00a0") {
 				at = &token.Token{Position: &token.Position{Line: at.Position.Line - 1, Column: 1}}
 			}
 			what = "invalid YAML: the line contains a non-breaking space (U+00A0), which is common in text copied from a web page"
 			fix = "retype the spaces in this line"
-		case at != nil && strings.HasPrefix(r.view.line(at.Position.Line), "```"):
+		case at != nil && strings.HasPrefix(r.redacted.line(at.Position.Line), "```"):
 			what = "invalid YAML: ``` is a Markdown code fence"
 			fix = "remove the lines that begin with ```"
-		case at != nil && strings.Contains(r.view.line(at.Position.Line), "{{"):
+		case at != nil && strings.Contains(r.redacted.line(at.Position.Line), "{{"):
 			what = "invalid YAML: the line contains an unrendered {{ }} template placeholder"
 			fix = "render the template first, or write ${NAME} for an environment variable"
 		case message == "undefined alias name", message == "undefined anchor value", strings.HasPrefix(message, "invalid header option"):
@@ -113,13 +113,13 @@ func (r *reader) reportSyntaxError(err error) {
 		case strings.HasSuffix(message, "is a reserved character"), strings.Contains(message, "cannot start any token"):
 			what = "invalid YAML: unquoted text cannot start with this character"
 			fix = "put the text in quotes"
-		case strings.HasPrefix(message, "value is not allowed in this context") && r.view.isPrecededByQuoteChar(at):
+		case strings.HasPrefix(message, "value is not allowed in this context") && r.redacted.isPrecededByQuoteChar(at):
 			what = "invalid YAML: text continues after a closing quote"
 			fix = "enclose the whole value in the other kind of quotes, as in '\"a.b\".c'"
 		case strings.HasPrefix(message, "found unknown escape character"):
 			what = "invalid YAML: in double quotes, \\ starts an escape sequence"
 			fix = "use single quotes, or write \\\\"
-		case strings.HasPrefix(message, "mapping value is not allowed") && at != nil && strings.Count(r.view.line(at.Position.Line)+" ", ": ") < 2:
+		case strings.HasPrefix(message, "mapping value is not allowed") && at != nil && strings.Count(r.redacted.line(at.Position.Line)+" ", ": ") < 2:
 			what = "invalid YAML: a key cannot have both a text value and nested keys"
 			fix = "indent the next line like this line, or remove the value from this line"
 		case strings.HasPrefix(message, "mapping value is not allowed"):
@@ -221,8 +221,8 @@ var (
 	// mappings: [${BROKER}:9092], topic: {schema}.{table}
 	braces = regexp.MustCompile(`\$\{[^{}"'\n]*\}|\{(?:pipeline|schema|table)\}`)
 	// stars matches table name patterns, which YAML would take for aliases: match: *.products
-	stars = regexp.MustCompile(`\*[^\s,\[\]{}"'*?.]*[*?.][^\s,\[\]{}"']*`)
-	marks = regexp.MustCompile(`&[^\s,\[\]{}]+`)
+	stars             = regexp.MustCompile(`\*[^\s,\[\]{}"'*?.]*[*?.][^\s,\[\]{}"']*`)
+	anchorDefinitions = regexp.MustCompile(`&[^\s,\[\]{}]+`)
 	// percent matches a % except at the beginning of a line, where it starts a YAML directive.
 	percent = regexp.MustCompile(`[^\n\r]%`)
 
@@ -239,7 +239,7 @@ func isReservedNoncharacter(c rune) bool { return c >= '\ufdd0' && c <= '\ufdef'
 // tokenize splits the file into YAML tokens, tolerating some missing quotes.
 func tokenize(source string) token.Tokens {
 	anchors := map[string]bool{}
-	for _, mark := range marks.FindAllString(source, -1) {
+	for _, mark := range anchorDefinitions.FindAllString(source, -1) {
 		anchors[mark[1:]] = true
 	}
 	source = braces.ReplaceAllStringFunc(source, escape.Replace)

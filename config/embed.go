@@ -34,7 +34,7 @@ func (r *reader) readEmbeddingConfigs(s *yamlMapping, one *Store) {
 	}
 	entries, _ := r.readList(f, "write embed: as a list, in which each entry has from, to, url and model")
 	for _, entry := range entries {
-		o := r.readObject(entry, embeddingConfigKeys()...)
+		o := r.readMapping(entry, embeddingConfigKeys()...)
 		e := o.readEmbeddingConfig()
 		if e.To != "" && slices.ContainsFunc(one.Embed, func(other embedding.Config) bool { return other.To == e.To }) {
 			r.reportProblem(o.at, fmt.Sprintf("two entries of %s write to the same field", f.path), "give each entry its own field in to")

@@ -34,7 +34,7 @@ func (r *reader) readKafka(o *yamlMapping, c *kafka.Config) {
 	if !ok {
 		return
 	}
-	k := r.readObject(f, "brokers", "config", "topics", awsRegionKey)
+	k := r.readMapping(f, "brokers", "config", "topics", awsRegionKey)
 	if f, ok := k.requireKey("brokers", "name at least one broker, such as brokers: [127.0.0.1:9092]"); ok {
 		c.Brokers = r.readBrokers(f)
 	}
@@ -67,7 +67,7 @@ func (r *reader) readBrokers(f field) []string {
 		}
 		for broker := range strings.SplitSeq(list, ",") {
 			broker = strings.Trim(strings.TrimSpace(broker), `"'`)
-			host, ok := splitAddress(broker)
+			host, ok := hostOfAddress(broker)
 			if !ok || host == "" || strings.HasSuffix(broker, ":0") {
 				r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", entry.path, t.addressForErrorMessage()),
 					"write host:port, such as 127.0.0.1:9092; TLS and SASL are set under kafka.config")
@@ -80,7 +80,7 @@ func (r *reader) readBrokers(f field) []string {
 }
 
 func (r *reader) readTopicDefaults(f field, c *kafka.Topics) {
-	t := r.readObject(f, "create", "partitions", "replication", "config")
+	t := r.readMapping(f, "create", "partitions", "replication", "config")
 	if create, ok := t.readBool("create"); ok {
 		c.Create = create
 	}

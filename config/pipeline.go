@@ -33,14 +33,14 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 	routes := &allPipelineRules{delays: map[string]bool{}}
 	_, hasStores := o.get("stores")
 	for _, entry := range entries {
-		p := r.readObject(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share", "recover", "tables")
+		p := r.readMapping(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share", "recover", "tables")
 		name := r.readPipelineName(p, names)
 		var c Pipeline
 		c.Name = name.value
 		r.readSource(p, name, cfg.Name, &c, &taken)
 		c.Encoding.BigintAsString = p.readTwoValueEnumAsBool("bigint", "number", "string")
 		c.Encoding.BinaryAsBase64 = p.readTwoValueEnumAsBool("binary", "hex", "base64")
-		c.Backfill, c.BackgroundShare = p.readBackfill(), p.readBackgroundCheckTimeFraction()
+		c.Backfill, c.BackgroundShare = p.readBackfill(), p.readBackgroundShare()
 		c.ByHand = p.readTwoValueEnumAsBool("recover", "auto", "manual")
 		c.Encoding.MySQL = c.MySQL.Flavour != ""
 		const fix = "list the tables to capture, such as - match: public.*"
@@ -67,7 +67,7 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 	return pipelines
 }
 
-func (r *reader) readPipelineName(p *yamlMapping, names map[string]bool) text {
+func (r *reader) readPipelineName(p *yamlMapping, names map[string]bool) scalarValue {
 	p.requireKey("name", "name the pipeline, such as name: shop")
 	name, ok := p.readString("name")
 	if !ok {
@@ -90,12 +90,12 @@ type usedReplicationIDs struct {
 	// slots maps a server and replication slot to the pipeline that uses it. If two pipelines read
 	// one slot, each misses the changes that the other gets.
 	slots   map[string]string
-	readers []mysqlReader
+	readers []mysqlServerIDRange
 }
 
 // readSource reads a pipeline's database connection settings into c. clusterName is the top-level
 // name in the config file, from which the default MySQL server id is derived.
-func (r *reader) readSource(p *yamlMapping, name text, clusterName string, c *Pipeline, taken *usedReplicationIDs) {
+func (r *reader) readSource(p *yamlMapping, name scalarValue, clusterName string, c *Pipeline, taken *usedReplicationIDs) {
 	const fix = "write source: {postgres: {url: postgres://USER@HOST/DATABASE}}; for MySQL or MariaDB, use the key mysql or mariadb, " +
 		"and url: mysql://USER@HOST/"
 	f, ok := p.requireKey("source", fix)
@@ -103,7 +103,7 @@ func (r *reader) readSource(p *yamlMapping, name text, clusterName string, c *Pi
 		return
 	}
 	kinds := []string{"postgres", "mysql", "mariadb"}
-	s := r.readObject(f, kinds...)
+	s := r.readMapping(f, kinds...)
 	var chosen []field
 	for _, kind := range kinds {
 		if f, ok := s.get(kind); ok {
@@ -111,7 +111,7 @@ func (r *reader) readSource(p *yamlMapping, name text, clusterName string, c *Pi
 		}
 	}
 	switch {
-	case s.bad:
+	case s.notAMapping:
 	case len(chosen) == 0:
 		r.reportProblem(s.at, s.path+" names no database", fix)
 	case len(chosen) > 1:
@@ -125,7 +125,7 @@ func (r *reader) readSource(p *yamlMapping, name text, clusterName string, c *Pi
 }
 
 func (r *reader) reserveReplicationSlot(f field, c *Pipeline, taken *usedReplicationIDs) {
-	db, fault := parseURL(c.Postgres.URL)
+	db, fault := parsePostgresURL(c.Postgres.URL)
 	if fault != "" {
 		return
 	}

@@ -58,7 +58,7 @@ func (r *reader) reportProblem(at *token.Token, what, fix string) {
 	if at != nil && at.Position != nil {
 		line, column = max(at.Position.Line, 1), max(at.Position.Column, 1)
 	}
-	p := Problem{r.file, line, column, r.view.excerptAt(line, column), what, fix}
+	p := Problem{r.file, line, column, r.redacted.excerptAt(line, column), what, fix}
 	if !slices.Contains(r.problems, p) { // an alias is read once for each use
 		r.problems = append(r.problems, p)
 	}

@@ -23,14 +23,14 @@ type reader struct {
 
 	file string
 	env  func(string) (string, bool)
-	// used reports whether the running command needs a key, such as pipelines.name. If it is nil,
-	// all keys are needed.
-	used     func(key string) bool
-	view     *redactedFile
-	anchors  map[string]ast.Node
-	problems Problems
-	resolved int  // how many values were read, with aliases expanded
-	omitted  bool // an unused value was omitted because it could not be expanded
+	// isKeyNeeded reports whether the running command needs a key, such as pipelines.name. If it is
+	// nil, all keys are needed.
+	isKeyNeeded func(key string) bool
+	redacted    *redactedFile
+	anchors     map[string]ast.Node
+	problems    Problems
+	resolved    int  // how many values were read, with aliases expanded
+	omitted     bool // an unused value was omitted because it could not be expanded
 }
 
 // field is a value in the YAML tree, with its dotted path and its key.
@@ -51,22 +51,22 @@ func (f field) errorPositionToken() *token.Token {
 
 // yamlMapping is a YAML mapping whose allowed keys are all known in advance.
 type yamlMapping struct {
-	r      *reader
-	path   string
-	at     *token.Token
-	fields map[string]field
-	bad    bool // already reported as not a mapping; suppresses missing-key errors
+	r           *reader
+	path        string
+	at          *token.Token
+	fields      map[string]field
+	notAMapping bool // already reported as not a mapping; suppresses missing-key errors
 }
 
-// readObject reads a mapping and reports keys that are not in known. An empty value is an
+// readMapping reads a mapping and reports keys that are not in known. An empty value is an
 // empty mapping.
-func (r *reader) readObject(f field, known ...string) *yamlMapping {
+func (r *reader) readMapping(f field, known ...string) *yamlMapping {
 	o := &yamlMapping{r: r, path: f.path, at: f.errorPositionToken(), fields: map[string]field{}}
 	if f.key != nil {
 		o.at = f.key
 	}
 	pairs, ok := r.readMappingEntries(f, known...)
-	o.bad = !ok
+	o.notAMapping = !ok
 	for _, pair := range pairs {
 		name := pair.key.Value
 		if !slices.Contains(known, name) {
@@ -94,7 +94,7 @@ func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
 		if len(known) > 0 {
 			fix += "; the valid keys here are " + strings.Join(known, ", ")
 		}
-		if text, ok := node.(*ast.StringNode); ok && r.view.unredactKeysIfJavaPropertiesFile(text.Value) {
+		if text, ok := node.(*ast.StringNode); ok && r.redacted.unredactIfPropertiesFile(text.Value) {
 			fix = "this is the syntax of a .properties file: write each line as \"key: value\""
 		} else if ok && missingSpace.MatchString(text.Value) {
 			fix = "put a space after the colon: \"key: value\""
@@ -184,7 +184,7 @@ func (o *yamlMapping) get(key string) (field, bool) {
 // requireKey returns the field of a key, or reports that it is missing.
 func (o *yamlMapping) requireKey(key, fix string) (field, bool) {
 	f, ok := o.fields[key]
-	if !ok && !o.bad {
+	if !ok && !o.notAMapping {
 		o.r.reportProblem(o.at, fmt.Sprintf("%s is missing the required key %q", describeKeyPath(o.path), key), fix)
 	}
 	return f, ok

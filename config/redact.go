@@ -289,10 +289,10 @@ var (
 	propertyOfAuth = regexp.MustCompile(`^(bootstrap|security|sasl|ssl)(\.[a-z]+)+`)
 )
 
-// unredactKeysIfJavaPropertiesFile reports whether the file's text looks like a Java .properties
+// unredactIfPropertiesFile reports whether the file's text looks like a Java .properties
 // file. If so, it allows error messages to quote the names of Kafka's connection and authentication
 // settings, such as sasl.mechanism. The values stay hidden.
-func (v *redactedFile) unredactKeysIfJavaPropertiesFile(text string) bool {
+func (v *redactedFile) unredactIfPropertiesFile(text string) bool {
 	if !properties.MatchString(text) {
 		return false
 	}

@@ -18,7 +18,7 @@ func (r *reader) readRegistry(o *yamlMapping, c *schema.Config) {
 	if r.hasRegistry = ok; !ok {
 		return
 	}
-	e := r.readObject(f, "url", "username", "password", "token", "ca")
+	e := r.readMapping(f, "url", "username", "password", "token", "ca")
 	r.requireURLScheme(e, "https://registry:8081", "http://", "https://")
 	e.readStrings(map[string]*string{"url": &c.URL, "username": &c.Username, "password": &c.Password, "token": &c.Token, "ca": &c.CA})
 	c.URL = strings.TrimRight(c.URL, "/")

@@ -17,10 +17,10 @@ const maxDelays = 8
 
 // parsedRule is a rule of a pipeline, with the data for checking it against the other rules.
 type parsedRule struct {
-	pipeline text
+	pipeline scalarValue
 	rule     route.Rule
-	match    text
-	topic    text // zero if the rule has none
+	match    scalarValue
+	topic    scalarValue // zero if the rule has none
 	path     string
 	at       *token.Token // of the rule
 	badMatch bool         // match is missing or has a problem
@@ -35,7 +35,7 @@ type allPipelineRules struct {
 
 // readTableRules reads the rules of a pipeline. systemSchemas are matched only by their exact name,
 // never by a wildcard.
-func (r *reader) readTableRules(f field, remedy string, pipelineName text, systemSchemas []string, routes *allPipelineRules) []route.Rule {
+func (r *reader) readTableRules(f field, remedy string, pipelineName scalarValue, systemSchemas []string, routes *allPipelineRules) []route.Rule {
 	entries, ok := r.readList(f, remedy)
 	if !ok {
 		return nil
@@ -49,13 +49,13 @@ func (r *reader) readTableRules(f field, remedy string, pipelineName text, syste
 		routes.all = append(routes.all, one)
 		rules = append(rules, one.rule)
 	}
-	r.validateTablesToRepublish(rules, routes.all[first:])
+	r.validateFanOutRules(rules, routes.all[first:])
 	return rules
 }
 
-func (r *reader) readRule(f field, pipeline text, routes *allPipelineRules) parsedRule {
+func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRules) parsedRule {
 	unlessSkipped := []string{"topic", "payload", "key", "delay", "truncate", "tombstones", "refresh", "ignore", "touches", "publish", "format", "subject", "schema_id", "avro_unions", "key_format"}
-	o := r.readObject(f, append([]string{"match", "skip"}, unlessSkipped...)...)
+	o := r.readMapping(f, append([]string{"match", "skip"}, unlessSkipped...)...)
 	one := parsedRule{pipeline: pipeline, path: f.path, at: o.at}
 	one.rule.Topic = "{table}"
 	one.badMatch = !r.readMatchPattern(o, &one)
@@ -68,7 +68,7 @@ func (r *reader) readRule(f field, pipeline text, routes *allPipelineRules) pars
 		}
 		return one
 	}
-	r.readTablesToRepublish(o, &one)
+	r.readFanOutRules(o, &one)
 	if f, ok := o.get("key"); ok {
 		one.rule.Key = r.readColumnNames(f, "list columns that are NOT NULL and unique together, such as [id], or omit key to use the primary key")
 	}
@@ -163,7 +163,7 @@ func (r *reader) readPayloadColumns(f field) []route.Column {
 	entries, _ := r.readList(f, fix)
 	var columns []route.Column
 	seen := map[string]bool{}
-	add := func(at field, name, column text) {
+	add := func(at field, name, column scalarValue) {
 		if seen[name.value] {
 			r.reportProblem(at.errorPositionToken(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove the duplicate, or give the "+
 				"column another name in the payload, as {new_name: column}")
@@ -186,7 +186,7 @@ func (r *reader) readPayloadColumns(f field) []route.Column {
 		for _, pair := range pairs {
 			if t, ok := r.readScalar(pair, false); ok {
 				name := pair.key.Value
-				add(field{path: entry.path, key: pair.key}, text{value: name, quoted: fmt.Sprintf("%q", name)}, t)
+				add(field{path: entry.path, key: pair.key}, scalarValue{value: name, quoted: fmt.Sprintf("%q", name)}, t)
 			}
 		}
 	}
@@ -212,47 +212,47 @@ func (r *reader) readColumnNames(f field, fix string) []string {
 	return key
 }
 
-const touchFix = "name the related table, and map its key columns to columns of the changed table, such as public.products: {id: product_id}, " +
+const fanOutFix = "name the related table, and map its key columns to columns of the changed table, such as public.products: {id: product_id}, " +
 	`or give a condition, such as public.products: {where: "category_id = $id"}`
 
-// readTablesToRepublish reads a rule's fan-out (the touches setting): the other tables whose rows
-// are republished when a row changes. validateTablesToRepublish checks them later.
-func (r *reader) readTablesToRepublish(o *yamlMapping, one *parsedRule) {
+// readFanOutRules reads a rule's fan-out (the touches setting): the other tables whose rows
+// are republished when a row changes. validateFanOutRules checks them later.
+func (r *reader) readFanOutRules(o *yamlMapping, one *parsedRule) {
 	f, ok := o.get("touches")
 	if !ok {
 		return
 	}
-	entries, _ := r.readList(f, touchFix)
+	entries, _ := r.readList(f, fanOutFix)
 	if len(entries) > route.MaxFanOutRules {
 		r.reportProblem(f.errorPositionToken(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxFanOutRules))
 	}
 	for _, entry := range entries {
 		if node, _ := r.resolveAliases(entry.node); node != nil {
 			if _, ok := node.(ast.MapNode); !ok {
-				r.reportProblem(entry.errorPositionToken(), entry.path+" is not a mapping from a related table to its key columns", touchFix)
+				r.reportProblem(entry.errorPositionToken(), entry.path+" is not a mapping from a related table to its key columns", fanOutFix)
 				continue
 			}
 		}
 		pairs, _ := r.readMappingEntries(entry)
 		for _, pair := range pairs {
-			one.rule.Touches = append(one.rule.Touches, r.readTableToRepublish(pair))
+			one.rule.Touches = append(one.rule.Touches, r.readFanOutRule(pair))
 			one.touches = append(one.touches, pair)
 		}
 	}
 }
 
-// readTableToRepublish reads one entry of the touches setting, such as `public.products: {id:
+// readFanOutRule reads one entry of the touches setting, such as `public.products: {id:
 // product_id}`. The entry names a table, and selects the rows to republish by key columns or by a
 // condition.
-func (r *reader) readTableToRepublish(f field) route.Touch {
-	t := route.Touch{Table: route.UnquoteTableName(f.key.Value)}
+func (r *reader) readFanOutRule(f field) route.FanOutRule {
+	t := route.FanOutRule{Table: route.UnquoteTableName(f.key.Value)}
 	columns, ok := r.readMappingEntries(f)
 	if at := slices.IndexFunc(columns, func(c field) bool { return c.key.Value == "changed" }); at >= 0 {
 		t.Changed = r.readColumnNames(columns[at], "list the columns to watch, such as [name], or omit the changed key to watch all columns")
 		columns = slices.Delete(columns, at, at+1)
 	}
 	if ok && len(columns) == 0 {
-		r.reportProblem(f.errorPositionToken(), f.path+" does not say which related rows to publish", touchFix)
+		r.reportProblem(f.errorPositionToken(), f.path+" does not say which related rows to publish", fanOutFix)
 	}
 	for _, column := range columns {
 		text, ok := r.readScalar(column, false)
@@ -292,10 +292,10 @@ func (r *reader) readPublishDisabled(o *yamlMapping, one *parsedRule) bool {
 	return true
 }
 
-// validateTablesToRepublish validates the tables that rules list under touches, whose rows are
+// validateFanOutRules validates the tables that rules list under touches, whose rows are
 // republished when another table changes. For example, another rule of the pipeline must publish
 // each such table, and must not send tombstones.
-func (r *reader) validateTablesToRepublish(rules []route.Rule, all []parsedRule) {
+func (r *reader) validateFanOutRules(rules []route.Rule, all []parsedRule) {
 	for _, one := range all {
 		for i, t := range one.rule.Touches {
 			if what, fix := route.ValidateFanOutRule(rules, t); what != "" {

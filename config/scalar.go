@@ -17,8 +17,8 @@ import (
 // typographic matches text between typographic quotes, as word processors write them.
 var typographic = regexp.MustCompile(`(?s)^[“”„‘’‚].*[“”‘’]$`)
 
-// text is a scalar value in the config file, with its position.
-type text struct {
+// scalarValue is a scalar value in the config file, with its position.
+type scalarValue struct {
 	value string // with its references expanded
 	// quoted is the value as written, in quotes, for error messages. It is not expanded, because a
 	// ${NAME} reference may expand to a secret.
@@ -28,7 +28,7 @@ type text struct {
 }
 
 // addressForErrorMessage returns t.quoted for an address, or a mask if it may contain a password.
-func (t text) addressForErrorMessage() string {
+func (t scalarValue) addressForErrorMessage() string {
 	if mayHoldCredentials(t.quoted) {
 		return `"***"`
 	}
@@ -36,10 +36,10 @@ func (t text) addressForErrorMessage() string {
 }
 
 // readString reads a key's value as text. It returns false if the key is missing or invalid.
-func (o *yamlMapping) readString(key string) (text, bool) {
+func (o *yamlMapping) readString(key string) (scalarValue, bool) {
 	f, ok := o.get(key)
 	if !ok {
-		return text{}, false
+		return scalarValue{}, false
 	}
 	return o.r.readScalar(f, redactionClassOf(key) == classSecret || redactionClassOf(key) == classURL)
 }
@@ -55,12 +55,12 @@ func (o *yamlMapping) readStrings(into map[string]*string) {
 
 // readScalar reads a non-empty scalar. Numbers and booleans are returned as written. If secret is
 // set, no error message contains any part of the value.
-func (r *reader) readScalar(f field, secret bool) (text, bool) {
+func (r *reader) readScalar(f field, secret bool) (scalarValue, bool) {
 	node, aliased := r.resolveAliases(f.node)
 	var raw string
 	switch n := node.(type) {
 	case nil:
-		return text{}, false
+		return scalarValue{}, false
 	case *ast.StringNode:
 		raw = n.Value
 	case *ast.LiteralNode:
@@ -69,26 +69,26 @@ func (r *reader) readScalar(f field, secret bool) (text, bool) {
 		raw = node.GetToken().Value
 	case *ast.NullNode:
 		r.reportProblem(f.errorPositionToken(), f.path+" has no value", "write a value, or remove the key; put a value that starts with # in quotes")
-		return text{}, false
+		return scalarValue{}, false
 	case ast.MapNode:
 		r.reportProblem(f.errorPositionToken(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
 			"put a value that contains a colon or starts with { in quotes")
-		return text{}, false
+		return scalarValue{}, false
 	default:
 		r.reportProblem(f.errorPositionToken(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
 			"put a value that starts with [ in quotes")
-		return text{}, false
+		return scalarValue{}, false
 	}
 	// The first release accepted any value for data_dir and publication, so an existing directory
 	// or publication may have such a name.
 	anyName := f.path == "data_dir" || strings.HasSuffix(f.path, ".publication")
 	if !secret && typographic.MatchString(raw) && !anyName {
 		r.reportProblem(f.errorPositionToken(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
-		return text{}, false
+		return scalarValue{}, false
 	}
 	value, ok := r.expandReferences(f, raw, secret)
 	if !ok {
-		return text{}, false
+		return scalarValue{}, false
 	}
 	if value == "" {
 		fix := "write a string, or remove the key"
@@ -96,9 +96,9 @@ func (r *reader) readScalar(f field, secret bool) (text, bool) {
 			fix = "put a value in the referenced variable or file, or remove the key"
 		}
 		r.reportProblem(f.errorPositionToken(), f.path+" is empty", fix)
-		return text{}, false
+		return scalarValue{}, false
 	}
-	t := text{value: value, quoted: strconv.Quote(raw), plain: value == raw && !aliased, at: f.errorPositionToken()}
+	t := scalarValue{value: value, quoted: strconv.Quote(raw), plain: value == raw && !aliased, at: f.errorPositionToken()}
 	if aliased { // the anchor may be at a key whose value is a secret
 		t.quoted = `"*..."`
 		if alias, ok := f.node.(*ast.AliasNode); ok && anchorName.MatchString(alias.Value.GetToken().Value) {
@@ -169,7 +169,7 @@ func (o *yamlMapping) readDuration(key string, shortest, longest time.Duration, 
 	return d, true
 }
 
-func (o *yamlMapping) reportInvalidValue(key string, t text, fix string) {
+func (o *yamlMapping) reportInvalidValue(key string, t scalarValue, fix string) {
 	o.r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", joinKeyPath(o.path, key), t.quoted), fix)
 }
 
@@ -199,12 +199,12 @@ const maxSecretBytes = 64 << 10
 
 var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-// index matches a list index in the path of a field.
-var index = regexp.MustCompile(`\[[0-9]+\]`)
+// listIndex matches a list index in the path of a field.
+var listIndex = regexp.MustCompile(`\[[0-9]+\]`)
 
 // isNeededByCLICommand reports whether the running command needs a config value: see LoadPart.
 func (r *reader) isNeededByCLICommand(f field) bool {
-	return r.used == nil || r.used(index.ReplaceAllString(f.path, ""))
+	return r.isKeyNeeded == nil || r.isKeyNeeded(listIndex.ReplaceAllString(f.path, ""))
 }
 
 // expandReferences replaces ${NAME} with an environment variable and ${file:PATH} with a file's

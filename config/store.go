@@ -86,7 +86,7 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 	names := map[string]bool{}
 	var destinations []string // by index in c.Stores
 	for _, entry := range entries {
-		s := r.readObject(entry, append([]string{"name", "pipeline", "table", "query", "embed", "reconcile_share"}, targets.Names()...)...)
+		s := r.readMapping(entry, append([]string{"name", "pipeline", "table", "query", "embed", "reconcile_share"}, targets.Names()...)...)
 		var one Store
 		s.requireKey("name", "name the store, such as name: search")
 		if t, ok := s.readString("name"); ok {
@@ -111,7 +111,7 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 		if t, ok := s.readString("query"); ok {
 			one.Query, one.QueryAt = t.value, r.filePositionOf(t)
 		}
-		one.PassShare = s.readReconcileTimeFraction()
+		one.PassShare = s.readReconcileShare()
 		r.readStoreTarget(s, &one, c.Embedded)
 		r.readEmbeddingConfigs(s, &one)
 		destinations = append(destinations, one.Target.Destination())
@@ -123,8 +123,8 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 	}
 }
 
-// readReconcileTimeFraction reads reconcile_share.
-func (o *yamlMapping) readReconcileTimeFraction() float64 {
+// readReconcileShare reads reconcile_share.
+func (o *yamlMapping) readReconcileShare() float64 {
 	t, ok := o.readString("reconcile_share")
 	share := parsePercentage(t.value)
 	if ok && share == 0 {
@@ -133,8 +133,8 @@ func (o *yamlMapping) readReconcileTimeFraction() float64 {
 	return share
 }
 
-// readBackgroundCheckTimeFraction reads a pipeline's background_share.
-func (o *yamlMapping) readBackgroundCheckTimeFraction() float64 {
+// readBackgroundShare reads a pipeline's background_share.
+func (o *yamlMapping) readBackgroundShare() float64 {
 	t, ok := o.readString("background_share")
 	if !ok {
 		return 0.01
@@ -175,7 +175,7 @@ func (r *reader) readPipelineNameOfStore(s *yamlMapping, c *Config) string {
 
 // filePositionOf returns where a scalar begins in the file. A block scalar (| or >) begins on the
 // next line.
-func (r *reader) filePositionOf(t text) Place {
+func (r *reader) filePositionOf(t scalarValue) Place {
 	at := Place{File: r.file, Line: 1, Column: 1}
 	if t.at == nil || t.at.Position == nil {
 		return at
@@ -184,7 +184,7 @@ func (r *reader) filePositionOf(t text) Place {
 	switch t.at.Type {
 	case token.LiteralType, token.FoldedType:
 		at.Line, at.Block = at.Line+1, t.at.Type == token.LiteralType
-		for _, line := range r.view.lines[min(at.Line-1, len(r.view.lines)):] {
+		for _, line := range r.redacted.lines[min(at.Line-1, len(r.redacted.lines)):] {
 			if indent := slices.IndexFunc(line, func(c rune) bool { return c != ' ' && c != '\r' }); indent >= 0 {
 				at.Column = indent + 1
 				break
@@ -219,12 +219,12 @@ func (r *reader) readStoreTarget(s *yamlMapping, one *Store, embedded bool) {
 				"replace kafka: embedded with kafka: {brokers: [HOST:PORT]}")
 		}
 		one.Target.Kind = kind.Name
-		o := r.readObject(f, kind.ConfigKeyNames()...)
+		o := r.readMapping(f, kind.ConfigKeyNames()...)
 		for _, key := range kind.Keys {
 			r.readStoreTargetSetting(o, key, &one.Target)
 		}
 	}
-	if one.Target.Kind == "" && !s.bad {
+	if one.Target.Kind == "" && !s.notAMapping {
 		r.reportProblem(s.at, s.path+" has no target (destination system)", "add one of these keys, and set url under it: "+strings.Join(targets.Names(), ", "))
 	}
 }

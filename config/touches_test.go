@@ -21,10 +21,10 @@ pipelines:
         touches: [{shop.products: {where: category_id = $id, changed: [name]}}]
 `)
 	p := c.Pipelines[0]
-	expect(t, "touches", p.Rules[1].Touches, []route.Touch{{
+	expect(t, "touches", p.Rules[1].Touches, []route.FanOutRule{{
 		Table: "shop.products", Columns: []route.Column{{Name: "id", Source: "product_id"}, {Name: "tenant", Source: "tenant"}},
 	}})
-	expect(t, "condition", p.Rules[2].Touches, []route.Touch{{Table: "shop.products", Where: "category_id = $id", Changed: []string{"name"}}})
+	expect(t, "condition", p.Rules[2].Touches, []route.FanOutRule{{Table: "shop.products", Where: "category_id = $id", Changed: []string{"name"}}})
 	expect(t, "publish", []bool{p.Rules[0].Unpublished, p.Rules[1].Unpublished, p.Rules[2].Unpublished}, []bool{false, false, true})
 	expect(t, "SQL", p.Encoding.MySQL, true)
 }

@@ -17,21 +17,21 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
-// database holds the parts of a database URL that validation needs.
-type database struct {
+// databaseURL holds the parts of a database URL that validation needs.
+type databaseURL struct {
 	user, name, hosts string
-	password          bool
+	hasPassword       bool
 	secret            string // the password
 	query             url.Values
 }
 
-// urlForm is the advice in every error about an invalid Postgres URL. The URL itself is never
-// shown, since it may hold a password.
-const urlForm = "write postgres://USER@HOST:PORT/DATABASE, with commas between multiple hosts, and put the password in the separate password key"
+// postgresURLHint is the advice in every error about an invalid Postgres URL. The URL itself is
+// never shown, since it may hold a password.
+const postgresURLHint = "write postgres://USER@HOST:PORT/DATABASE, with commas between multiple hosts, and put the password in the separate password key"
 
-// parseURL parses the URL of a Postgres server as libpq does. The second result is its problem, or
-// "".
-func parseURL(s string) (database, string) {
+// parsePostgresURL parses the URL of a Postgres server as libpq does. The second result is its
+// problem, or "".
+func parsePostgresURL(s string) (databaseURL, string) {
 	db, fault := splitURL(s, "postgres://", "postgresql://")
 	if fault != "" {
 		return db, fault
@@ -40,13 +40,13 @@ func parseURL(s string) (database, string) {
 	db.name = cmp.Or(db.query.Get("dbname"), db.name)
 	db.hosts = cmp.Or(db.query.Get("host"), db.hosts)
 	db.secret = cmp.Or(db.query.Get("password"), db.secret)
-	db.password = db.secret != ""
+	db.hasPassword = db.secret != ""
 	return db, db.postgresURLProblem()
 }
 
 // splitURL splits a URL into its parts, because net/url refuses several hosts with ports. fault
 // describes a syntax error without quoting the URL, or is "".
-func splitURL(s string, schemes ...string) (db database, fault string) {
+func splitURL(s string, schemes ...string) (db databaseURL, fault string) {
 	rest, ok := "", false
 	for _, scheme := range schemes {
 		if rest, ok = strings.CutPrefix(s, scheme); ok {
@@ -74,7 +74,7 @@ func splitURL(s string, schemes ...string) (db database, fault string) {
 		if db.secret, err = url.PathUnescape(password); err != nil {
 			return db, "has an invalid % escape in the password"
 		}
-		db.password, authority = password != "", hosts
+		db.hasPassword, authority = password != "", hosts
 	}
 	db.hosts = authority
 	if db.name, err = url.PathUnescape(path); err != nil {
@@ -84,7 +84,7 @@ func splitURL(s string, schemes ...string) (db database, fault string) {
 }
 
 // postgresURLProblem returns what is wrong with the URL of a Postgres server, or "".
-func (db database) postgresURLProblem() string {
+func (db databaseURL) postgresURLProblem() string {
 	switch {
 	case strings.ContainsAny(db.hosts+db.name, "@ \t\r\n"):
 		return "has an extra @ or a space: if the password contains @, /, ? or a space, move it to the password key"
@@ -118,7 +118,7 @@ func validHosts(hosts, port string) bool {
 		if !strings.Contains(host, ":") {
 			host += ":" + port
 		}
-		if name, ok := splitAddress(host); !ok || name == "" || strings.HasSuffix(host, ":0") {
+		if name, ok := hostOfAddress(host); !ok || name == "" || strings.HasSuffix(host, ":0") {
 			return false
 		}
 	}
@@ -137,7 +137,7 @@ func urlHoldsNoSecret(s string) bool {
 	db, fault := parseMySQLURL(s)
 	if fault != "" {
 		known = []string{"sslmode", "target_session_attrs", "connect_timeout", "application_name", "host", "port", "user", "dbname"}
-		db, fault = parseURL(s)
+		db, fault = parsePostgresURL(s)
 	}
 	if fault != "" && fault != "names no database" {
 		return false
@@ -147,25 +147,25 @@ func urlHoldsNoSecret(s string) bool {
 			return false
 		}
 	}
-	return !db.password && strings.Count(s, "@") == 1
+	return !db.hasPassword && strings.Count(s, "@") == 1
 }
 
-func (r *reader) readPostgres(f field, pipeline text) postgres.Config {
-	p := r.readObject(f, "url", "read_url", "password", "slot", "publication", awsRegionKey)
+func (r *reader) readPostgres(f field, pipeline scalarValue) postgres.Config {
+	p := r.readMapping(f, "url", "read_url", "password", "slot", "publication", awsRegionKey)
 	c := postgres.Config{Slot: "kafkasync_" + pipeline.value, Publication: "kafkasync_" + pipeline.value}
-	p.requireKey("url", urlForm)
+	p.requireKey("url", postgresURLHint)
 	t, given := p.readString("url")
-	var db database
+	var db databaseURL
 	if given {
 		var fault string
 		c.URL = t.value
-		if db, fault = parseURL(t.value); fault != "" {
-			r.reportProblem(t.at, "the URL "+fault, urlForm)
+		if db, fault = parsePostgresURL(t.value); fault != "" {
+			r.reportProblem(t.at, "the URL "+fault, postgresURLHint)
 		}
 	}
 	c.Password = p.readPassword(db)
 	c.AWSRegion = p.readRDSRegion(db, c.Password)
-	c.ReadURL, c.ReadPassword = p.readReplicaURL(db, c.Password, c.AWSRegion, urlForm, parseURL)
+	c.ReadURL, c.ReadPassword = p.readReplicaURL(db, c.Password, c.AWSRegion, postgresURLHint, parsePostgresURL)
 	if t, ok := p.readString("slot"); ok {
 		c.Slot = t.value
 		if !validSlotName(t.value) {
@@ -182,15 +182,15 @@ func (r *reader) readPostgres(f field, pipeline text) postgres.Config {
 }
 
 // readPassword reads the password key of a source, and reports a second password in the URL.
-func (o *yamlMapping) readPassword(db database) string {
+func (o *yamlMapping) readPassword(db databaseURL) string {
 	t, ok := o.readString("password")
-	if ok && db.password {
+	if ok && db.hasPassword {
 		o.r.reportProblem(t.at, "the password is set both here and in the URL", "remove the password from the URL")
 	}
 	return t.value
 }
 
-const mysqlForm = "write mysql://USER@HOST:PORT/?tls=verify-full, with commas between multiple hosts, and put the password " +
+const mysqlURLHint = "write mysql://USER@HOST:PORT/?tls=verify-full, with commas between multiple hosts, and put the password " +
 	"in the separate password key"
 
 // allowedMySQLURLParams returns the parameters that a URL may have.
@@ -198,7 +198,7 @@ func allowedMySQLURLParams() []string { return []string{"tls", "ssl-ca", "ssl-ce
 
 // parseMySQLURL parses the URL of a MySQL or MariaDB server. The second result is its problem, or
 // "". The URL may hold a password, so the problem quotes at most the name of a parameter.
-func parseMySQLURL(s string) (database, string) {
+func parseMySQLURL(s string) (databaseURL, string) {
 	db, fault := splitURL(s, "mysql://", "mariadb://")
 	if fault != "" {
 		return db, fault
@@ -265,9 +265,9 @@ func firstUnknownURLParamName(mysqlURL string) string {
 	return ""
 }
 
-// mysqlReader describes how one pipeline connects to MySQL as a replica. Each kafkasync node has
-// its own replication server id; the ids are consecutive, starting at first.
-type mysqlReader struct {
+// mysqlServerIDRange describes how one pipeline connects to MySQL as a replica. Each kafkasync node
+// has its own replication server id; the ids are consecutive, starting at first.
+type mysqlServerIDRange struct {
 	hosts []string
 	first uint32
 }
@@ -275,20 +275,20 @@ type mysqlReader struct {
 // readMySQL reads the "mysql" or "mariadb" section of a pipeline's source. The section's name is
 // stored as c.MySQL.Flavour.
 func (r *reader) readMySQL(f field, cluster string, c *Pipeline, taken *usedReplicationIDs) {
-	m := r.readObject(f, "url", "read_url", "password", "server_id", awsRegionKey)
+	m := r.readMapping(f, "url", "read_url", "password", "server_id", awsRegionKey)
 	c.MySQL = mysql.Config{Flavour: f.key.Value, ServerID: derivedServerID(cluster, c.Name)}
-	m.requireKey("url", mysqlForm)
-	var db database
+	m.requireKey("url", mysqlURLHint)
+	var db databaseURL
 	if t, ok := m.readString("url"); ok {
 		c.MySQL.URL = t.value
 		var fault string
 		if db, fault = parseMySQLURL(t.value); fault != "" {
-			r.reportProblem(t.at, "the URL "+fault, mysqlForm)
+			r.reportProblem(t.at, "the URL "+fault, mysqlURLHint)
 		}
 	}
 	c.MySQL.Password = m.readPassword(db)
 	c.MySQL.AWSRegion = m.readRDSRegion(db, c.MySQL.Password)
-	c.MySQL.ReadURL, c.MySQL.ReadPassword = m.readReplicaURL(db, c.MySQL.Password, c.MySQL.AWSRegion, mysqlForm, parseMySQLURL)
+	c.MySQL.ReadURL, c.MySQL.ReadPassword = m.readReplicaURL(db, c.MySQL.Password, c.MySQL.AWSRegion, mysqlURLHint, parseMySQLURL)
 	m.readServerID(&c.MySQL.ServerID, taken.nodes)
 	r.reserveMySQLServerID(f, db, c.MySQL.ServerID, taken)
 }
@@ -313,8 +313,8 @@ func (o *yamlMapping) readServerID(id *uint32, nodes int) {
 // reserveMySQLServerID records in taken the replica server ids that a pipeline uses, and reports a
 // conflict if an earlier pipeline uses one of them on the same MySQL server. When two replicas
 // connect with the same id, the server disconnects the first.
-func (r *reader) reserveMySQLServerID(f field, db database, first uint32, taken *usedReplicationIDs) {
-	one := mysqlReader{first: first}
+func (r *reader) reserveMySQLServerID(f field, db databaseURL, first uint32, taken *usedReplicationIDs) {
+	one := mysqlServerIDRange{first: first}
 	for host := range strings.SplitSeq(strings.ToLower(db.hosts), ",") {
 		if host != "" {
 			one.hosts = append(one.hosts, strings.TrimSuffix(host, ":3306"))

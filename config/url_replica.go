@@ -10,7 +10,7 @@ import (
 // readReplicaURL reads the URL of a source's read replica, and returns it with its password. The
 // replica inherits the password and the parameters of the primary, so it never gets weaker TLS by
 // omission. password is the value of the source's password key.
-func (o *yamlMapping) readReplicaURL(primary database, password, region, formatHint string, parse func(string) (database, string)) (readURL, readPassword string) {
+func (o *yamlMapping) readReplicaURL(primary databaseURL, password, region, formatHint string, parse func(string) (databaseURL, string)) (readURL, readPassword string) {
 	t, ok := o.readString("read_url")
 	if !ok {
 		return "", ""
@@ -19,7 +19,7 @@ func (o *yamlMapping) readReplicaURL(primary database, password, region, formatH
 	switch {
 	case fault != "":
 		o.r.reportProblem(t.at, "the URL "+fault, formatHint)
-	case replica.password && region != "":
+	case replica.hasPassword && region != "":
 		o.r.reportProblem(t.at, "read_url has a password, but "+awsRegionKey+" is set", "remove the password: IAM authentication uses a generated token instead")
 	}
 	inherited := url.Values{}

@@ -50,19 +50,21 @@ func TestAuthentication_FailureIsNotReportedAsOutage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found := untilRefused(func() error { return c.cfg.explainKafkaError((&kafka{c.cfg}).diagnoseTimeout(t.Context(), unanswered)) })
+	found := untilRefused(func() error {
+		return c.cfg.explainKafkaError((&kafkaBroker{c.cfg}).diagnoseTimeout(t.Context(), unanswered))
+	})
 	if !strings.Contains(found.Error(), "rejects the credentials") || !strings.Contains(found.Error(), "correct the sasl.* properties") || !isTransient(found) {
 		t.Errorf("got %v, want that the login is refused, and that Run goes on trying", found)
 	}
 	found = untilRefused(func() error {
-		_, err := (&kafka{c.cfg}).OpenSender(shortDeadlineContext{t.Context()}, "dead-letters") // what Run does first with Config.DeadLetters
+		_, err := (&kafkaBroker{c.cfg}).OpenSender(shortDeadlineContext{t.Context()}, "dead-letters") // what Run does first with Config.DeadLetters
 		return c.cfg.explainKafkaError(err)
 	})
 	if !strings.Contains(found.Error(), "rejects the credentials") || !isTransient(found) {
 		t.Errorf("got %v for the dead-letter topic, want that the login is refused, and that Run goes on trying", found)
 	}
 	cluster.Close()
-	found = c.cfg.explainKafkaError((&kafka{c.cfg}).diagnoseTimeout(t.Context(), unanswered))
+	found = c.cfg.explainKafkaError((&kafkaBroker{c.cfg}).diagnoseTimeout(t.Context(), unanswered))
 	if !strings.Contains(found.Error(), "is unreachable") || !isTransient(found) {
 		t.Errorf("got %v once Kafka is away, want that it is unreachable", found)
 	}

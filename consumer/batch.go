@@ -12,8 +12,8 @@ import (
 // batch holds the messages from one read of a partition that have not been handled successfully
 // yet.
 type batch struct {
-	todo             []kafkasync.Message // deduplicated by row, in order
-	broken           []undecodable
+	pending          []kafkasync.Message // deduplicated by row, in order
+	undecodable      []undecodable
 	failuresByOffset map[int64]messageFailure // per-message errors that the handler returned
 	next             int64                    // offset after the last record and any transaction markers that follow it
 }
@@ -43,20 +43,20 @@ func (b *batch) add(d *decoder, r *group.Record) {
 	case d.skipForeign && errors.Is(err, group.ErrForeign):
 	case err != nil:
 		err = fmt.Errorf("reading the record at offset %d of partition %d of topic %s: %w", r.Offset, d.partition, d.topic, err)
-		b.broken = append(b.broken, undecodable{m, d.copyHeaders(r), err})
+		b.undecodable = append(b.undecodable, undecodable{m, d.copyHeaders(r), err})
 	default:
-		b.todo = append(b.todo, m)
+		b.pending = append(b.pending, m)
 	}
 }
 
 // firstUnfinishedOffset returns the offset before which all messages are done.
 func (b *batch) firstUnfinishedOffset() int64 {
 	done := b.next
-	if len(b.todo) > 0 {
-		done = b.todo[0].Offset
+	if len(b.pending) > 0 {
+		done = b.pending[0].Offset
 	}
-	if len(b.broken) > 0 {
-		done = min(done, b.broken[0].message.Offset)
+	if len(b.undecodable) > 0 {
+		done = min(done, b.undecodable[0].message.Offset)
 	}
 	return done
 }

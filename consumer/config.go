@@ -111,14 +111,15 @@ type Gap struct {
 	Cause     string // what happened
 }
 
-// sizeOfMessage is a message's memory overhead in bytes, excluding its key, value and headers.
-const sizeOfMessage = 320
+// messageOverheadBytes is a message's memory overhead in bytes, excluding its key, value and
+// headers.
+const messageOverheadBytes = 320
 
 // Bounds on a batch's byte limit. Smaller batches are not worth a handler call, and larger ones are
 // no faster.
 const (
-	minBatch = 16 << 10
-	maxBatch = 1 << 20
+	minBatchBytes = 16 << 10
+	maxBatchBytes = 1 << 20
 )
 
 const (

@@ -85,7 +85,7 @@ func New(cfg Config) (*Consumer, error) {
 	if len(cfg.Brokers) == 0 {
 		return nil, errors.New(`consumer: Brokers is empty: set it to broker addresses such as "kafka1:9092"`)
 	}
-	return newWithBroker(cfg, &kafka{cfg}), nil
+	return newWithBroker(cfg, &kafkaBroker{cfg}), nil
 }
 
 // NewOn is New with a broker other than Kafka, for package consumertest and the tests of this
@@ -141,7 +141,7 @@ func (c *Consumer) consumeAndRejoinOnError(ctx context.Context, h Handler) error
 		began := time.Now()
 		err := c.joinGroupAndConsume(ctx, h)
 		switch {
-		case errors.Is(err, group.ErrOutgrown):
+		case errors.Is(err, group.ErrTooManyPartitions):
 			n = 0
 			continue
 		case ctx.Err() != nil || !isTransient(err) && !c.isCertRenewalError(err):
@@ -187,7 +187,7 @@ func (c *Consumer) joinGroupAndConsume(ctx context.Context, h Handler) error {
 		}
 	}
 	m := newGroupMember(c, joined, h)
-	m.files, m.worker.letters = files, letters
+	m.files, m.worker.deadLetterSender = files, letters
 	defer m.leaveGroup(ctx)
 	return m.run(ctx)
 }

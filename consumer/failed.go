@@ -82,7 +82,7 @@ func (b *batch) keepOnlyFailedMessages(err error) error {
 		return err
 	}
 	var failed []kafkasync.Message
-	for _, m := range b.todo {
+	for _, m := range b.pending {
 		if f := failures[m.Offset]; f != nil && f.message.Topic == m.Topic && f.message.Partition == m.Partition {
 			failed = append(failed, m)
 		}
@@ -96,7 +96,7 @@ func (b *batch) keepOnlyFailedMessages(err error) error {
 	for _, m := range failed {
 		b.failuresByOffset[m.Offset] = messageFailure{b.failuresByOffset[m.Offset].times + 1, failures[m.Offset].err}
 	}
-	b.todo = failed
+	b.pending = failed
 	return err
 }
 
@@ -112,8 +112,8 @@ const (
 	deadError     = deadPrefix + "error"     // the error of the last attempt
 )
 
-// maxError is the maximum length of the error text in a dead letter's header, in bytes.
-const maxError = 2000
+// maxErrorTextBytes is the maximum length of the error text in a dead letter's header, in bytes.
+const maxErrorTextBytes = 2000
 
 // sendDeadLetters sends undecodable records, and messages that have failed more than Config.Retries
 // times, to the dead-letter topic. Once Kafka acknowledges them, they are removed from the batch.
@@ -122,12 +122,12 @@ const maxError = 2000
 // batch is now empty, and otherwise err, together with any error from sending.
 func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error {
 	var letters []broker.Record
-	for i := range b.broken {
-		one := &b.broken[i]
+	for i := range b.undecodable {
+		one := &b.undecodable[i]
 		letters = append(letters, w.buildDeadLetter(&one.message, one.headers, 0, one.err))
 	}
-	for i := range b.todo {
-		m := &b.todo[i]
+	for i := range b.pending {
+		m := &b.pending[i]
 		if mark := b.failuresByOffset[m.Offset]; mark.times > w.cfg.Retries {
 			headers, _ := m.AppendHeaders(nil, nil)
 			letters = append(letters, w.buildDeadLetter(m, headers, mark.times, mark.err))
@@ -136,15 +136,15 @@ func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error
 	if len(letters) == 0 {
 		return err
 	}
-	if sending := w.letters.Send(ctx, letters); sending != nil {
+	if sending := w.deadLetterSender.Send(ctx, letters); sending != nil {
 		return fmt.Errorf("sending %d messages to the dead-letter topic %s: %w; the messages had failed with: %w", len(letters), w.cfg.DeadLetters, sending, err)
 	}
 	w.cfg.Logger.ErrorContext(ctx, "failed messages were sent to the dead-letter topic", "consumer", w.cfg.Name, "dead_letters", w.cfg.DeadLetters,
 		"count", len(letters), "err", err)
 	w.status.addDeadLetters(len(letters))
-	b.broken = nil
-	b.todo = slices.DeleteFunc(b.todo, func(m kafkasync.Message) bool { return b.failuresByOffset[m.Offset].times > w.cfg.Retries })
-	if len(b.todo) == 0 {
+	b.undecodable = nil
+	b.pending = slices.DeleteFunc(b.pending, func(m kafkasync.Message) bool { return b.failuresByOffset[m.Offset].times > w.cfg.Retries })
+	if len(b.pending) == 0 {
 		return nil
 	}
 	return err
@@ -154,8 +154,8 @@ func (w *worker) buildDeadLetter(m *kafkasync.Message, headers []kafkasync.Heade
 	// Drop any old dead-* headers: a tool may have copied the message from a dead-letter topic.
 	l := broker.Record{Key: m.Key, Value: m.Value, Headers: slices.DeleteFunc(headers, func(h kafkasync.Header) bool { return strings.HasPrefix(h.Key, deadPrefix) })}
 	text := strings.ToValidUTF8(cause.Error(), "?")
-	if len(text) > maxError {
-		text = strings.ToValidUTF8(text[:maxError], "")
+	if len(text) > maxErrorTextBytes {
+		text = strings.ToValidUTF8(text[:maxErrorTextBytes], "")
 	}
 	for _, h := range [][2]string{
 		{deadConsumer, w.cfg.Name},

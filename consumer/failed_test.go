@@ -27,12 +27,12 @@ func TestFailedMessages_ReturnsNilUnlessAllErrorsArePerMessage(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			b := batch{todo: append([]kafkasync.Message{}, msgs...), next: 6}
+			b := batch{pending: append([]kafkasync.Message{}, msgs...), next: 6}
 			if err := b.keepOnlyFailedMessages(tt.err); !errors.Is(err, tt.err) {
 				t.Errorf("got %v, want what was wrong", err)
 			}
 			var left []int64
-			for _, m := range b.todo {
+			for _, m := range b.pending {
 				left = append(left, m.Offset)
 			}
 			if fmt.Sprint(left) != fmt.Sprint(tt.left) {

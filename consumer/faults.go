@@ -17,7 +17,7 @@ func isDuplicateGroupInstanceID(err error) bool { return rdkafka.IsCode(err, ck.
 
 // isAuthOrTLSError reports whether authentication or the TLS handshake failed.
 func isAuthOrTLSError(err error) bool {
-	return rdkafka.IsLoginRefused(err) || rdkafka.IsCode(err, ck.ErrSsl)
+	return rdkafka.IsAuthFailure(err) || rdkafka.IsCode(err, ck.ErrSsl)
 }
 
 // grantACLCommand returns the command that grants ACLs to this consumer's principal.
@@ -64,7 +64,7 @@ func (c Config) explainKafkaError(err error) error {
 		fault.What = "at least one of the consumer's topics (" + strings.Join(c.Topics, ", ") + ") does not exist"
 		fault.Fix = "if a topic name is wrong, correct Config.Topics; otherwise wait until kafkasync creates the topic"
 	default:
-		client := rdkafka.Client{Brokers: c.Brokers, Properties: c.Kafka, BrokersKey: "Config.Brokers", PropertiesPlace: "in Config.Kafka"}
+		client := rdkafka.ClientSettings{Brokers: c.Brokers, Properties: c.Kafka, BrokersKey: "Config.Brokers", PropertiesPlace: "in Config.Kafka"}
 		if fault = client.ExplainConnectionError(err); fault == nil {
 			return err
 		}

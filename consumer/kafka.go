@@ -21,24 +21,24 @@ const (
 	// fetchExpansion is the ratio of a fetch's memory use to its wire size: records are compressed,
 	// and librdkafka allocates a struct for each.
 	fetchExpansion = 8
-	// sizeOfFetched is the memory use of a small prefetched record, in bytes. librdkafka counts
-	// only value bytes, about ten per kafkasync message, so a byte limit alone would let it
+	// prefetchedRecordBytes is the memory use of a small prefetched record, in bytes. librdkafka
+	// counts only value bytes, about ten per kafkasync message, so a byte limit alone would let it
 	// prefetch the whole topic.
-	sizeOfFetched = 500
-	minFetched    = 50
+	prefetchedRecordBytes = 500
+	minPrefetchedRecords  = 50
 )
 
-// kafka implements broker.Broker with librdkafka.
-type kafka struct{ cfg Config }
+// kafkaBroker implements broker.Broker with librdkafka.
+type kafkaBroker struct{ cfg Config }
 
 // Join implements broker.Broker. It counts the partitions first, because they share Config.Memory.
-func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string, err error) {
+func (k *kafkaBroker) Join(ctx context.Context) (joined group.Client, missing []string, err error) {
 	admin, err := k.cfg.openAdmin()
 	if err != nil {
 		return nil, nil, err
 	}
 	partitions := (&rdkafka.Offsets{Admin: admin}).ListPartitions
-	if reader, ok := admin.(rdkafka.EndsReader); ok {
+	if reader, ok := admin.(rdkafka.EndOffsetsReader); ok {
 		partitions = reader.EndOffsets // shared with the other consumers that are starting
 	}
 	found, err := partitions(ctx, k.cfg.Topics)
@@ -69,7 +69,7 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 
 // diagnoseTimeout finds out why an admin request timed out. An admin client sees an authentication
 // failure only as a timeout, whereas a consumer gets an error event.
-func (k *kafka) diagnoseTimeout(ctx context.Context, err error) error {
+func (k *kafkaBroker) diagnoseTimeout(ctx context.Context, err error) error {
 	if !rdkafka.IsUnreachable(err) {
 		return err
 	}
@@ -123,7 +123,7 @@ func (c Config) consumerSettings(partitions int) group.Settings {
 	// Half of a partition's share of Config.Memory is for prefetched records, and a quarter for the
 	// fetch in progress.
 	share := c.Memory / partitions
-	fetch := min(max(share/4/fetchExpansion, group.LeastFetch), group.MaxFetch)
+	fetch := min(max(share/4/fetchExpansion, group.MinFetchBytes), group.MaxFetchBytes)
 	s := group.Settings{
 		Defaults: map[string]string{
 			"client.id":          "kafkasync-consumer",
@@ -137,10 +137,10 @@ func (c Config) consumerSettings(partitions int) group.Settings {
 		User:  c.Kafka,
 		Token: c.Token,
 		Fixed: map[string]string{
-			"queued.min.messages": strconv.Itoa(max(share/2/sizeOfFetched, minFetched)),
+			"queued.min.messages": strconv.Itoa(max(share/2/prefetchedRecordBytes, minPrefetchedRecords)),
 			// This byte limit bounds prefetching when values are large. When they are small,
 			// queued.min.messages bounds it.
-			"queued.max.messages.kbytes": strconv.Itoa(max(share/2, group.LeastFetch) / 1024),
+			"queued.max.messages.kbytes": strconv.Itoa(max(share/2, group.MinFetchBytes) / 1024),
 			"fetch.message.max.bytes":    strconv.Itoa(fetch),
 			// librdkafka requires at least message.max.bytes, whose default is just below 1 MiB.
 			"fetch.max.bytes": strconv.Itoa(min(max(c.Memory/4/fetchExpansion, 1<<20), 8<<20)),
@@ -177,7 +177,7 @@ type producer struct {
 }
 
 // OpenSender implements broker.Broker.
-func (k *kafka) OpenSender(ctx context.Context, topic string) (broker.Sender, error) {
+func (k *kafkaBroker) OpenSender(ctx context.Context, topic string) (broker.Sender, error) {
 	if err := k.cfg.checkTopicExists(ctx, topic); err != nil {
 		return nil, k.cfg.explainProducerError(topic, k.diagnoseTimeout(ctx, err))
 	}

@@ -44,8 +44,8 @@ func Lag(ctx context.Context, cfg Config) ([]PartitionLag, error) {
 }
 
 const (
-	// pollTimeout limits fetchGroupOffsets, including its retries.
-	pollTimeout = 10 * time.Second
+	// groupOffsetsTimeout limits fetchGroupOffsets, including its retries.
+	groupOffsetsTimeout = 10 * time.Second
 	// leaderTimeout is how long fetchGroupOffsets waits for leader elections, which take a moment
 	// when a broker is stopped.
 	leaderTimeout = 500 * time.Millisecond
@@ -63,10 +63,10 @@ func (c Config) fetchGroupOffsets(ctx context.Context) (*offsetClient, []rdkafka
 		return nil, nil, err
 	}
 	o.KeepLeaderless = true
-	asking, cancel := context.WithTimeout(ctx, pollTimeout)
+	asking, cancel := context.WithTimeout(ctx, groupOffsetsTimeout)
 	defer cancel()
 	found, err := o.fetchOffsets(asking, c.Topics)
-	for began := time.Now(); err == nil && leaderlessError(found) != nil && time.Since(began) < leaderTimeout && wait.For(ctx, barrierEvery); {
+	for began := time.Now(); err == nil && leaderlessError(found) != nil && time.Since(began) < leaderTimeout && wait.For(ctx, barrierPollInterval); {
 		if again, err := o.fetchOffsets(asking, c.Topics); err == nil {
 			found = again
 		}
@@ -178,8 +178,9 @@ func (o *offsetClient) offsetsForReset(ctx context.Context, found []rdkafka.Part
 	return positions, nil
 }
 
-// barrierEvery is how often Barrier polls the committed offsets. A consumer commits every 200 ms.
-const barrierEvery = 100 * time.Millisecond
+// barrierPollInterval is how often Barrier polls the committed offsets. A consumer commits every
+// 200 ms.
+const barrierPollInterval = 100 * time.Millisecond
 
 // Barrier waits until the consumer cfg.Name has handled every message that is in cfg.Topics now, or
 // until ctx ends. Any process may call it: it does not join the group. It uses the fields Brokers,
@@ -200,7 +201,7 @@ func Barrier(ctx context.Context, cfg Config) error {
 	o.KeepLeaderless = true // so that the error can name leaderless partitions
 	goal, err := o.fetchOffsets(ctx, cfg.Topics)
 	for err == nil && leaderlessError(goal) != nil { // their end offsets are unknown
-		if !wait.For(ctx, barrierEvery) {
+		if !wait.For(ctx, barrierPollInterval) {
 			return fmt.Errorf("waiting for consumer %s: %w", cfg.Name, errors.Join(context.Cause(ctx), leaderlessError(goal)))
 		}
 		goal, err = o.fetchOffsets(ctx, cfg.Topics)
@@ -216,7 +217,7 @@ func Barrier(ctx context.Context, cfg Config) error {
 		if len(behind) == 0 {
 			return nil
 		}
-		if !wait.For(ctx, barrierEvery) {
+		if !wait.For(ctx, barrierPollInterval) {
 			return fmt.Errorf("consumer %s has not caught up to %s: %w", cfg.Name, describePartitions(behind), errors.Join(context.Cause(ctx), err))
 		}
 		if err = o.FetchCommittedOffsets(ctx, goal); err != nil && !rdkafka.IsTransient(err) && ctx.Err() == nil {
@@ -283,7 +284,7 @@ func (o *offsetClient) commit(ctx context.Context, positions []rdkafka.Position)
 // diagnoseTimeout returns the brokers' authentication or TLS error, or err if they report none.
 func (o *offsetClient) diagnoseTimeout(ctx context.Context, err error) error {
 	if o.client == nil {
-		return (&kafka{o.cfg}).diagnoseTimeout(ctx, err)
+		return (&kafkaBroker{o.cfg}).diagnoseTimeout(ctx, err)
 	}
 	return pollBrieflyForAuthError(ctx, o.client, err)
 }
@@ -294,7 +295,7 @@ const authTimeout = 2 * time.Second
 // pollBrieflyForAuthError returns the authentication or TLS error that client reports, or fallback.
 func pollBrieflyForAuthError(ctx context.Context, client *group.Kafka, fallback error) error {
 	for until := time.Now().Add(authTimeout); ctx.Err() == nil && time.Now().Before(until); {
-		event, _ := client.Poll(barrierEvery)
+		event, _ := client.Poll(barrierPollInterval)
 		if kafkaErr, ok := event.(error); ok && isAuthOrTLSError(kafkaErr) {
 			return &rejoinError{kafkaErr} // retriable: the brokers' settings may be about to change
 		}
@@ -310,7 +311,7 @@ func (o *offsetClient) fetchOffsets(ctx context.Context, topics []string) ([]rdk
 		if err == nil || !rdkafka.IsTransient(err) {
 			return found, err
 		}
-		if !wait.For(ctx, barrierEvery) {
+		if !wait.For(ctx, barrierPollInterval) {
 			return nil, errors.Join(context.Cause(ctx), err)
 		}
 	}

@@ -51,7 +51,7 @@ type groupMember struct {
 	polls        chan offsetPoll                   // the results of pollOffsetsPeriodically
 	lastRead     map[rdkafka.PartitionKey]lastRead // see Consumer
 	missing      map[string]bool                   // see Consumer
-	// When handleError last warned of each kind of Fault.
+	// When reportKafkaError last warned of each kind of Fault.
 	warned map[string]time.Time
 }
 
@@ -63,11 +63,11 @@ func newGroupMember(c *Consumer, joined group.Client, h Handler) *groupMember {
 	if m.buffers = new(sync.Pool); c.cfg.pool != nil {
 		m.buffers = &c.cfg.pool.Buffers
 	}
-	m.Assignment = group.NewAssignment(joined, group.Work[*partition]{
+	m.Assignment = group.NewAssignment(joined, group.AssignmentConfig[*partition]{
 		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stopWorker, Drop: m.dropPartition, Divide: m.divideMemoryAmongPartitions,
 		Explain: m.explainMembershipError, Show: c.status.setError, Grace: c.cfg.Drain, Every: commitEvery, Surveys: 3,
 	}, c.lastKnown, c.log)
-	m.worker = &worker{cfg: m.cfg, handler: h, status: c.status, ended: m.ended, over: m.over, wake: m.interruptPoll}
+	m.worker = &worker{cfg: m.cfg, handler: h, status: c.status, exits: m.workerExits, runReturned: m.runReturned, wake: m.interruptPoll}
 	return m
 }
 
@@ -116,7 +116,7 @@ func (m *groupMember) run(ctx context.Context) error {
 // runEventLoopIteration does the work that is due, then waits for the next event of the group and
 // handles it.
 func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
-	if err := m.handleWorkerExitsAndOffsetPolls(ctx); err != nil {
+	if err := m.drainWorkerAndPollResults(ctx); err != nil {
 		return err
 	}
 	limit, err := m.startWorkers(ctx)
@@ -130,20 +130,20 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	if err != nil || kafkaErr == nil {
 		return err
 	}
-	return m.handleError(ctx, kafkaErr)
+	return m.reportKafkaError(ctx, kafkaErr)
 }
 
-// handleWorkerExitsAndOffsetPolls processes the workers that have exited, and the result of the
+// drainWorkerAndPollResults processes the workers that have exited, and the result of the
 // last offset poll.
-func (m *groupMember) handleWorkerExitsAndOffsetPolls(ctx context.Context) error {
+func (m *groupMember) drainWorkerAndPollResults(ctx context.Context) error {
 	for {
 		select {
-		case p := <-m.ended:
+		case p := <-m.workerExits:
 			if err := m.handleWorkerExit(ctx, p); err != nil {
 				return err
 			}
 		case s := <-m.polls:
-			if err := m.handlePolledBrokerOffsets(s); err != nil {
+			if err := m.applyOffsetPoll(s); err != nil {
 				return err
 			}
 		default:
@@ -164,7 +164,7 @@ func (m *groupMember) handleWorkerExit(ctx context.Context, p *partition) error 
 	if p.gap == nil {
 		return nil
 	}
-	return m.finishLostMessagesCallback(ctx, p)
+	return m.finishOnGap(ctx, p)
 }
 
 // startWorkers starts a worker for each idle partition that has records, and restarts the
@@ -179,7 +179,7 @@ func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration,
 		}
 		if p.gap != nil {
 			limit = min(limit, commitEvery)
-			m.startLostMessagesCallback(ctx, p)
+			m.startOnGap(ctx, p)
 			continue
 		}
 		b := p.nextBatch()
@@ -241,8 +241,8 @@ func (m *groupMember) explainMembershipError(err error) error {
 // warnEvery is the minimum interval between warnings about the same Kafka error.
 const warnEvery = 5 * time.Minute
 
-// handleError handles an error event from Kafka.
-func (m *groupMember) handleError(ctx context.Context, kafkaErr error) error {
+// reportKafkaError handles an error event from Kafka.
+func (m *groupMember) reportKafkaError(ctx context.Context, kafkaErr error) error {
 	if isDuplicateGroupInstanceID(kafkaErr) {
 		return m.explainMembershipError(kafkaErr)
 	}
@@ -261,7 +261,7 @@ func (m *groupMember) handleError(ctx context.Context, kafkaErr error) error {
 
 // openPartition starts reading a partition.
 func (m *groupMember) openPartition(p *partition, feed group.PartitionReader) {
-	p.feed = feed // it has no worker yet
+	p.reader = feed // it has no worker yet
 	m.status.trackAssignedPartition(p, m.lingering[p.PartitionKey] != nil)
 }
 
@@ -290,12 +290,12 @@ func (m *groupMember) dropPartition(p *partition) {
 }
 
 // divideMemoryAmongPartitions splits Config.Memory among the partitions. An eighth is for the bytes
-// of batches, an eighth for per-message overhead (sizeOfMessage), and the rest for prefetched
-// records.
+// of batches, an eighth for per-message overhead (messageOverheadBytes), and the rest for
+// prefetched records.
 func (m *groupMember) divideMemoryAmongPartitions() {
-	share := max(m.cfg.Memory/8/max(1, len(m.Partitions)), minBatch)
+	share := max(m.cfg.Memory/8/max(1, len(m.Partitions)), minBatchBytes)
 	for _, p := range m.Partitions {
-		p.setBatchLimits(min(m.cfg.BatchSize, max(1, share/sizeOfMessage)), min(share, maxBatch))
+		p.setBatchLimits(min(m.cfg.BatchSize, max(1, share/messageOverheadBytes)), min(share, maxBatchBytes))
 	}
 }
 
@@ -337,7 +337,7 @@ func (m *groupMember) awaitHandlers(ctx context.Context, partitions []*partition
 		}
 		for more := true; more; {
 			select {
-			case p := <-m.ended:
+			case p := <-m.workerExits:
 				_ = m.handleWorkerExit(ctx, p) // a gap that OnGap rejected is detected again later
 			default:
 				more = false
@@ -361,27 +361,27 @@ func isTransient(err error) bool {
 // when the consumer rejoins the group, because a handler may still be running then. A reassigned
 // partition must wait for its previous handler.
 type runningHandlers struct {
-	ended chan *partition // partitions whose workers have exited
+	workerExits chan *partition // partitions whose workers have exited
 	// This channel is closed when Run returns, so that a worker that exits later does not block.
-	over      chan struct{}
-	lingering map[rdkafka.PartitionKey]*partition // revoked, but their handlers still run
+	runReturned chan struct{}
+	lingering   map[rdkafka.PartitionKey]*partition // revoked, but their handlers still run
 }
 
 func newRunningHandlers() *runningHandlers {
-	return &runningHandlers{ended: make(chan *partition, 16), over: make(chan struct{}), lingering: map[rdkafka.PartitionKey]*partition{}}
+	return &runningHandlers{workerExits: make(chan *partition, 16), runReturned: make(chan struct{}), lingering: map[rdkafka.PartitionKey]*partition{}}
 }
 
 // closeAndCheckAllReturned returns ErrDrain if a handler still runs.
 func (h *runningHandlers) closeAndCheckAllReturned() error {
 	for more := true; more; {
 		select {
-		case p := <-h.ended:
+		case p := <-h.workerExits:
 			delete(h.lingering, p.PartitionKey)
 		default:
 			more = false
 		}
 	}
-	close(h.over)
+	close(h.runReturned)
 	if len(h.lingering) == 0 {
 		return nil
 	}

@@ -110,24 +110,24 @@ func (c Config) storedOffsetOutOfRangeError(g *Gap) error {
 	}
 }
 
-// handleBatchWithAppManagedOffset calls the handler of an application that saves offsets in its own
+// handleBatchWithCheckpoint calls the handler of an application that saves offsets in its own
 // database (Config.LoadOffset). A batch is one transaction, so it succeeds or fails as a whole.
 //
 // The handler is called even if all records of the batch were skipped, so that it saves the new
 // offset. Otherwise retention would later delete records beyond the saved offset, which would look
 // like lost messages.
-func (w *worker) handleBatchWithAppManagedOffset(ctx context.Context, p *partition, b *batch) error {
+func (w *worker) handleBatchWithCheckpoint(ctx context.Context, p *partition, b *batch) error {
 	next, broken := b.next, error(nil)
 	// An undecodable record blocks the partition, so the stored offset must not pass it.
-	if len(b.broken) > 0 {
-		next, broken = b.broken[0].message.Offset, b.broken[0].err
-		b.todo = slices.DeleteFunc(b.todo, func(m kafkasync.Message) bool { return m.Offset > next })
-		if len(b.todo) == 0 {
+	if len(b.undecodable) > 0 {
+		next, broken = b.undecodable[0].message.Offset, b.undecodable[0].err
+		b.pending = slices.DeleteFunc(b.pending, func(m kafkasync.Message) bool { return m.Offset > next })
+		if len(b.pending) == 0 {
 			return broken
 		}
 	}
 	c := Checkpoint{Topic: p.Topic, Partition: p.Number, Previous: p.stored, Next: StoredOffset{TopicID: p.meta.id, Offset: next}}
-	if err := w.callHandler(context.WithValue(ctx, checkpointKey{}, c), p, b.todo); err != nil {
+	if err := w.callHandler(context.WithValue(ctx, checkpointKey{}, c), p, b.pending); err != nil {
 		if stored, failed := w.cfg.loadOffset(ctx, p.PartitionKey); failed == nil && stored != p.stored {
 			w.cfg.Logger.InfoContext(ctx, "Config.LoadOffset returned a different offset than expected: resuming at the returned offset",
 				"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number,
@@ -136,7 +136,7 @@ func (w *worker) handleBatchWithAppManagedOffset(ctx context.Context, p *partiti
 		}
 		return err
 	}
-	clear(b.todo) // partition.buffer keeps the array, and would keep the messages alive
-	p.stored, b.todo = c.Next, nil
+	clear(b.pending) // partition.buffer keeps the array, and would keep the messages alive
+	p.stored, b.pending = c.Next, nil
 	return broken
 }

@@ -27,14 +27,14 @@ import (
 type partition struct {
 	rdkafka.PartitionKey
 
-	meta  offsetCommitMetadata // committed with the offsets
-	began time.Time            // when it was assigned
+	meta       offsetCommitMetadata // committed with the offsets
+	assignedAt time.Time            // when it was assigned
 
 	skipDeduplication bool         // batches are not deduplicated
 	stored            StoredOffset // as last loaded or stored; only the worker uses it
 
-	done   atomic.Int64              // all messages before this offset are done
-	called atomic.Pointer[time.Time] // start of the running handler call; nil if none
+	done             atomic.Int64              // all messages before this offset are done
+	handlerStartedAt atomic.Pointer[time.Time] // start of the running handler call; nil if none
 
 	end int64 // end offset as of the last offset poll; 0 if unknown
 
@@ -51,7 +51,7 @@ type partition struct {
 	fetchErrAt time.Time // when the last fetch error occurred
 
 	mu         sync.Mutex
-	feed       group.PartitionReader // nil once it is closed
+	reader     group.PartitionReader // nil once it is closed
 	maxRecords int                   // of a batch
 	maxBytes   int                   // of a batch
 	readErr    error                 // why no more records can be taken
@@ -68,7 +68,7 @@ type partition struct {
 func (p *partition) nextBatch() *batch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.feed == nil || p.readErr != nil {
+	if p.reader == nil || p.readErr != nil {
 		return nil
 	}
 	select {
@@ -76,17 +76,17 @@ func (p *partition) nextBatch() *batch {
 		return nil
 	default:
 	}
-	b := batch{todo: p.buffer[:0]}
+	b := batch{pending: p.buffer[:0]}
 	records, ok := p.buffers.Get().(*rdkafka.Records)
 	if !ok {
 		records = &rdkafka.Records{}
 	}
-	err := p.feed.TakeFetchedRecords(records, p.maxRecords, p.maxBytes, func(r *group.Record) {
+	err := p.reader.TakeFetchedRecords(records, p.maxRecords, p.maxBytes, func(r *group.Record) {
 		b.add(&p.decode, r)
 		p.newest = r.Written
 	})
 	end, reached := records.PartitionEndOffset()
-	if records.Size() <= maxBatch { // a buffer that grew for one large record is freed
+	if records.Size() <= maxBatchBytes { // a buffer that grew for one large record is freed
 		p.buffers.Put(records)
 	}
 	switch {
@@ -108,9 +108,9 @@ func (p *partition) nextBatch() *batch {
 	if reached {
 		b.next = max(b.next, end)
 	}
-	p.buffer = b.todo
+	p.buffer = b.pending
 	if !p.skipDeduplication {
-		b.todo = deduplicateByRow(&p.rows, b.todo)
+		b.pending = deduplicateByRow(&p.rows, b.pending)
 	}
 	return &b
 }
@@ -165,9 +165,9 @@ func (p *partition) close() {
 	p.stopWorker()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.feed != nil {
-		p.feed.Close()
-		p.feed = nil
+	if p.reader != nil {
+		p.reader.Close()
+		p.reader = nil
 	}
 }
 
@@ -192,13 +192,13 @@ func (p *partition) lastReadPosition() lastRead {
 
 // worker hands batches to the handler. The goroutines of all partitions share it.
 type worker struct {
-	cfg     *Config
-	handler Handler
-	status  *status
-	ended   chan<- *partition
-	over    <-chan struct{} // closed when nothing receives from ended any more
-	wake    func()
-	letters broker.Sender // nil: there is no dead-letter topic
+	cfg              *Config
+	handler          Handler
+	status           *status
+	exits            chan<- *partition
+	runReturned      <-chan struct{} // closed when nothing receives from ended any more
+	wake             func()
+	deadLetterSender broker.Sender // nil: there is no dead-letter topic
 }
 
 // processBatches handles b and the following batches, until there are none or the worker is
@@ -215,9 +215,9 @@ func (w *worker) processBatches(ctx context.Context, p *partition, b *batch) {
 // notifyExit tells the member that a partition's worker has exited.
 func (w *worker) notifyExit(p *partition) {
 	select {
-	case w.ended <- p:
+	case w.exits <- p:
 		w.wake()
-	case <-w.over:
+	case <-w.runReturned:
 	}
 }
 
@@ -229,7 +229,7 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 			p.stopReading(err) // startWorkers restarts it
 			return false
 		}
-		if err != nil && w.letters != nil {
+		if err != nil && w.deadLetterSender != nil {
 			err = w.sendDeadLetters(ctx, b, err)
 		}
 		p.done.Store(b.firstUnfinishedOffset())
@@ -260,19 +260,19 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 // undecodable record.
 func (w *worker) attemptBatch(ctx context.Context, p *partition, b *batch) error {
 	if w.cfg.LoadOffset != nil {
-		return w.handleBatchWithAppManagedOffset(ctx, p, b)
+		return w.handleBatchWithCheckpoint(ctx, p, b)
 	}
 	var err error
-	if len(b.todo) > 0 {
-		if err = w.callHandler(ctx, p, b.todo); err == nil {
-			clear(b.todo) // partition.buffer keeps the array, and would keep the messages alive
-			b.todo = nil
+	if len(b.pending) > 0 {
+		if err = w.callHandler(ctx, p, b.pending); err == nil {
+			clear(b.pending) // partition.buffer keeps the array, and would keep the messages alive
+			b.pending = nil
 		} else {
 			err = b.keepOnlyFailedMessages(err)
 		}
 	}
-	for i := range b.broken {
-		err = errors.Join(err, b.broken[i].err)
+	for i := range b.undecodable {
+		err = errors.Join(err, b.undecodable[i].err)
 	}
 	return err
 }
@@ -282,8 +282,8 @@ const stuckAfter = time.Minute
 
 // callHandler calls the handler, and warns if the call takes longer than stuckAfter.
 func (w *worker) callHandler(ctx context.Context, p *partition, messages []kafkasync.Message) error {
-	p.called.Store(new(time.Now()))
-	defer p.called.Store(nil)
+	p.handlerStartedAt.Store(new(time.Now()))
+	defer p.handlerStartedAt.Store(nil)
 	offset := p.done.Load()
 	if len(messages) > 0 {
 		offset = messages[0].Offset

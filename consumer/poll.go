@@ -53,9 +53,9 @@ func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 	}
 }
 
-// handlePolledBrokerOffsets compares the assigned partitions with the result of an offset poll. It
+// applyOffsetPoll compares the assigned partitions with the result of an offset poll. It
 // returns an error if a partition is stalled.
-func (m *groupMember) handlePolledBrokerOffsets(s offsetPoll) error {
+func (m *groupMember) applyOffsetPoll(s offsetPoll) error {
 	if s.lost != nil {
 		return &rejoinError{s.lost}
 	}
@@ -72,7 +72,7 @@ func (m *groupMember) handlePolledBrokerOffsets(s offsetPoll) error {
 			m.RememberCommittedOffset(f)
 			continue
 		}
-		if s.began.Before(p.began) { // f may predate p's start offset
+		if s.began.Before(p.assignedAt) { // f may predate p's start offset
 			continue
 		}
 		// librdkafka misses the recreation of a topic if the new topic grows past the offset before

@@ -50,8 +50,8 @@ func BarrierAt(ctx context.Context, cfg Config, p Publisher, pos string) error {
 
 // The bounds of Await's polling interval. A pipeline commits its position five times a second.
 const (
-	publishedMin = 50 * time.Millisecond
-	publishedMax = 400 * time.Millisecond
+	minAwaitPollInterval = 50 * time.Millisecond
+	maxAwaitPollInterval = 400 * time.Millisecond
 )
 
 // Await waits until all changes up to the WAL or binlog position pos are in Kafka, or until ctx
@@ -60,7 +60,7 @@ func (p Publisher) Await(ctx context.Context, pos string) error {
 	if len(p.Nodes) == 0 || slices.Contains(p.Nodes, "") {
 		return fmt.Errorf(`consumer: Publisher.Nodes is %q, but must list HTTP addresses such as "10.0.0.1:7480"`, p.Nodes)
 	}
-	for pause := publishedMin; ; pause = min(2*pause, publishedMax) {
+	for pause := minAwaitPollInterval; ; pause = min(2*pause, maxAwaitPollInterval) {
 		why, err := p.whyNotPublished(ctx, pos)
 		if err != nil || why == nil {
 			return err
@@ -121,8 +121,8 @@ func (s *nodeStatus) whyNotPublished(pipeline, pos string) (why, err error) {
 // The time and size limits of a status response. A node takes a second to respond while another
 // node is unresponsive.
 const (
-	nodeTimeout = 3 * time.Second
-	maxStatus   = 16 << 20
+	nodeTimeout    = 3 * time.Second
+	maxStatusBytes = 16 << 20
 )
 
 // fetchStatus returns the status of a node. The error is a Fault if the address is invalid or the
@@ -149,7 +149,7 @@ func (p Publisher) fetchStatus(ctx context.Context, node string) (s nodeStatus, 
 		return s, err
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxStatus))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxStatusBytes))
 	if err != nil {
 		return s, err
 	}

@@ -84,7 +84,7 @@ func (o *offsetClient) readPartitionDeadLetters(ctx context.Context, position rd
 	defer p.Close()
 	var records rdkafka.Records
 	for {
-		if err := p.ReadFetchedRecords(&records, 100, maxBatch); err != nil {
+		if err := p.ReadFetchedRecords(&records, 100, maxBatchBytes); err != nil {
 			return others, fmt.Errorf("reading partition %d of topic %s: %w", position.Partition, position.Topic, err)
 		}
 		for i := range records.Len() {
@@ -174,7 +174,7 @@ func (c Config) resendDeadLettersTo(ctx context.Context, topic string, letters [
 	if err := errors.Join(c.validate(), c.requireBrokers()); err != nil {
 		return err
 	}
-	sender, err := (&kafka{c}).OpenSender(ctx, topic)
+	sender, err := (&kafkaBroker{c}).OpenSender(ctx, topic)
 	if err != nil {
 		return c.explainKafkaError(err)
 	}

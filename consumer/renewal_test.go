@@ -33,14 +33,14 @@ func TestCertRenewal_ReplacesClientThatUsesOldCertificate(t *testing.T) {
 		files: rdkafka.HashCredentialFiles(map[string]string{"ssl.certificate.location": cert}),
 	}
 	refused := ck.NewError(ck.ErrTransport, "Receive failed: SSL routines::tlsv13 alert certificate expired", false)
-	if err := m.handleError(t.Context(), refused); err != nil {
+	if err := m.reportKafkaError(t.Context(), refused); err != nil {
 		t.Errorf("with the present certificate: got %v, want it to stay", err)
 	}
 	if err := m.status.snapshot().Err; err == nil || !strings.Contains(err.Error(), "if Kafka rejects the client certificate, correct the ssl.* properties in Config.Kafka") {
 		t.Errorf("the status: got %v, want that the certificate may be refused", err)
 	}
 	writeFile(t, cert, "new")
-	if err := m.handleError(t.Context(), refused); !errors.As(err, new(*rejoinError)) || !isTransient(err) {
+	if err := m.reportKafkaError(t.Context(), refused); !errors.As(err, new(*rejoinError)) || !isTransient(err) {
 		t.Errorf("after the renewal: got %v, want the consumer to rejoin", err)
 	}
 }
@@ -55,7 +55,7 @@ func TestCertRenewal_DeadLetterProducerUsesNewCertificate(t *testing.T) {
 	keytab := filepath.Join(t.TempDir(), "keytab") // stands for any file: without TLS, librdkafka does not read it
 	writeFile(t, keytab, "old")
 	cfg := Config{Brokers: cluster.ListenAddrs(), Topics: []string{"products"}, Name: "indexer", Kafka: map[string]string{"sasl.kerberos.keytab": keytab}}
-	opened, err := (&kafka{cfg}).OpenSender(t.Context(), "dead")
+	opened, err := (&kafkaBroker{cfg}).OpenSender(t.Context(), "dead")
 	if err != nil {
 		t.Fatal(err)
 	}

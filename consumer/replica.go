@@ -15,8 +15,8 @@ import (
 // The bounds of AwaitReplica's polling interval. It starts short, because most replicas lag by
 // milliseconds.
 const (
-	askMin = 5 * time.Millisecond
-	askMax = 200 * time.Millisecond
+	minReplicaPollInterval = 5 * time.Millisecond
+	maxReplicaPollInterval = 200 * time.Millisecond
 )
 
 // AwaitReplica waits until the changes of all messages in batch are visible on a database server,
@@ -43,7 +43,7 @@ func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx c
 		if err != nil {
 			return err
 		}
-		for pause := askMin; ; pause = min(2*pause, askMax) {
+		for pause := minReplicaPollInterval; ; pause = min(2*pause, maxReplicaPollInterval) {
 			seen, err := ask(ctx, query)
 			if err != nil {
 				return fmt.Errorf("checking whether the database has reached position %s: %w", pos, err)

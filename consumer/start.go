@@ -13,9 +13,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// skew is the tolerated clock difference between the group's processes and the brokers. A process
-// that joins a new group with Latest may receive messages from up to this long before the start.
-const skew = time.Second
+// maxClockSkew is the tolerated clock difference between the group's processes and the brokers. A
+// process that joins a new group with Latest may receive messages from up to this long before the
+// start.
+const maxClockSkew = time.Second
 
 // offsetCommitMetadata is the metadata committed with each offset. The topic ID reveals whether the
 // topic was recreated. The other fields determine where to start in a partition that has no
@@ -68,7 +69,7 @@ func choosePartitionStartPoint(p *group.Partition, metadataByTopic map[string]of
 	origin, found := metadataByTopic[p.Topic]
 	b := startPoint{offset: p.Committed, meta: offsetCommitMetadata{id: p.ID, count: origin.count, from: origin.from}}
 	if p.Committed >= 0 {
-		b.gap = detectLostMessages(p)
+		b.gap = detectGap(p)
 		if b.gap != nil {
 			b.offset = p.Begin
 		}
@@ -92,15 +93,15 @@ func choosePartitionStartPoint(p *group.Partition, metadataByTopic map[string]of
 	if int64(p.Number) < origin.count && origin.from > 0 {
 		b.since = time.UnixMilli(origin.from)
 		if start.latest {
-			b.since = b.since.Add(-skew)
+			b.since = b.since.Add(-maxClockSkew)
 		}
 	}
 	return b
 }
 
-// detectLostMessages returns the range of messages that were lost between the committed offset and
+// detectGap returns the range of messages that were lost between the committed offset and
 // the available messages, or nil.
-func detectLostMessages(p *group.Partition) *Gap {
+func detectGap(p *group.Partition) *Gap {
 	g := &Gap{Topic: p.Topic, Partition: p.Number, From: p.Committed, To: p.Committed}
 	n, _ := parseCommitMeta(p.Note)
 	switch {
@@ -128,7 +129,7 @@ func (c Config) messagesExpiredError(g *Gap, found []group.Partition) error {
 	var lost int64
 	var topics []string
 	for i := range found {
-		if one := detectLostMessages(&found[i]); found[i].Committed >= 0 && !found[i].Leaderless && one != nil {
+		if one := detectGap(&found[i]); found[i].Committed >= 0 && !found[i].Leaderless && one != nil {
 			lost += one.To - one.From
 			topics = append(topics, "--topic "+one.Topic)
 		}
@@ -164,7 +165,7 @@ func (l *lastRead) rewindTimeAfterLogTruncation(f *group.Partition) time.Time {
 	if !l.outOfRange || l.newest.IsZero() || f.Committed > l.offset {
 		return time.Time{}
 	}
-	return l.newest.Add(-skew)
+	return l.newest.Add(-maxClockSkew)
 }
 
 // chooseStartOffsets decides where each partition is read from. See group.Work.
@@ -190,14 +191,14 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 		if f.Committed < 0 && m.cfg.Start.latest && m.missing[f.Topic] {
 			b.offset, b.since, b.meta.from = f.Begin, time.Time{}, 0
 		}
-		if err := m.handleLostMessages(ctx, f, all, &b); err != nil {
+		if err := m.applyGapPolicy(ctx, f, all, &b); err != nil {
 			return nil, nil, err
 		}
 		if err := m.resolveStartTime(ctx, f, &b); err != nil {
 			return nil, nil, err
 		}
 		p := &partition{
-			PartitionKey: f.Key(), meta: b.meta, began: time.Now(), stop: make(chan struct{}), gap: b.gap, onGapCalledAt: last.onGapCalledAt,
+			PartitionKey: f.Key(), meta: b.meta, assignedAt: time.Now(), stop: make(chan struct{}), gap: b.gap, onGapCalledAt: last.onGapCalledAt,
 			decode: decoder{topic: f.Topic, partition: f.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign}, rows: group.NewMessageIndexByRow(), buffers: m.buffers,
 			stored: stored, skipDeduplication: m.cfg.LoadOffset != nil,
 		}
@@ -207,13 +208,13 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 	return positions, partitions, nil
 }
 
-// handleLostMessages decides whether to continue after unread messages were lost. It leaves b.gap
+// applyGapPolicy decides whether to continue after unread messages were lost. It leaves b.gap
 // set if Config.OnGap must be called.
-func (m *groupMember) handleLostMessages(ctx context.Context, f *group.Partition, all []group.Partition, b *startPoint) error {
+func (m *groupMember) applyGapPolicy(ctx context.Context, f *group.Partition, all []group.Partition, b *startPoint) error {
 	switch {
 	case b.gap == nil:
 	case m.cfg.OnGap != nil:
-		answered, err := m.isMessageLossAlreadyHandled(ctx, f, b.gap)
+		answered, err := m.isGapAlreadyHandled(ctx, f, b.gap)
 		if err != nil {
 			return fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
 		}
@@ -252,10 +253,10 @@ func (m *groupMember) resolveStartTime(ctx context.Context, f *group.Partition, 
 	return nil
 }
 
-// startLostMessagesCallback calls Config.OnGap in a goroutine, unless another such call is still
+// startOnGap calls Config.OnGap in a goroutine, unless another such call is still
 // running. Only the partition that lost messages is paused during the call. OnGap can therefore do
 // slow work, such as reloading the application's data.
-func (m *groupMember) startLostMessagesCallback(ctx context.Context, p *partition) {
+func (m *groupMember) startOnGap(ctx context.Context, p *partition) {
 	all := slices.AppendSeq(slices.Collect(maps.Values(m.Partitions)), maps.Values(m.lingering))
 	if slices.ContainsFunc(all, func(p *partition) bool { return p.busy && p.gap != nil }) {
 		return
@@ -271,9 +272,9 @@ func (m *groupMember) startLostMessagesCallback(ctx context.Context, p *partitio
 	})
 }
 
-// finishLostMessagesCallback resumes a partition if Config.OnGap accepted the loss of its unread
+// finishOnGap resumes a partition if Config.OnGap accepted the loss of its unread
 // messages, and returns OnGap's error otherwise.
-func (m *groupMember) finishLostMessagesCallback(ctx context.Context, p *partition) error {
+func (m *groupMember) finishOnGap(ctx context.Context, p *partition) error {
 	if p.gapErr != nil {
 		return &onGapError{p.gapErr}
 	}
@@ -285,16 +286,16 @@ func (m *groupMember) finishLostMessagesCallback(ctx context.Context, p *partiti
 	return nil
 }
 
-// isMessageLossAlreadyHandled reports whether the last OnGap call already covers the gap g.
+// isGapAlreadyHandled reports whether the last OnGap call already covers the gap g.
 // Retention keeps deleting messages while OnGap reloads the application's data. If all deleted
 // messages predate the call, the reload has seen their changes. Without this check, OnGap could be
 // called forever.
-func (m *groupMember) isMessageLossAlreadyHandled(ctx context.Context, f *group.Partition, g *Gap) (bool, error) {
+func (m *groupMember) isGapAlreadyHandled(ctx context.Context, f *group.Partition, g *Gap) (bool, error) {
 	asked := m.lastRead[f.Key()].onGapCalledAt
 	if asked.IsZero() || g.From == g.To { // From == To means that retention was not the cause.
 		return false, nil
 	}
-	newer, err := m.group.OffsetAtTime(ctx, f.Topic, f.Number, asked.Add(-skew))
+	newer, err := m.group.OffsetAtTime(ctx, f.Topic, f.Number, asked.Add(-maxClockSkew))
 	// If the oldest remaining message predates the last OnGap call, so do all deleted messages, and
 	// that call has covered them. Otherwise OnGap must be called again.
 	if err != nil || newer <= f.Begin {

@@ -55,7 +55,7 @@ func (s *status) snapshot() Status {
 	for p, one := range s.partitions {
 		one := *one
 		one.Done = p.done.Load()
-		if called := p.called.Load(); called != nil && time.Since(*called) >= stuckAfter {
+		if called := p.handlerStartedAt.Load(); called != nil && time.Since(*called) >= stuckAfter {
 			one.Stuck = true
 		}
 		all.Partitions = append(all.Partitions, one)

@@ -9,14 +9,14 @@ const (
 	// batchBytes is the maximum size of a batch. After a crash during publishing, the whole batch
 	// is sent again.
 	batchBytes = 4 << 20
-	// heldOverhead is the wire size of a message's header names and numeric header values.
-	heldOverhead = 120
+	// headerOverheadBytes is the wire size of a message's header names and numeric header values.
+	headerOverheadBytes = 120
 )
 
 // batch holds the due messages of all partitions. Each partition's messages stay in order.
 type batch struct {
 	messages   []kafkasync.Message
-	due        []due // due time of each message
+	due        []dueTimestamp // due time of each message
 	partitions []*partition
 	size       int
 	full       bool // the next message goes into another batch
@@ -65,7 +65,7 @@ func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 // for the same row, the older of the two is dropped, and the rest keep their order. A message
 // addressed to a single consumer (Message.For) is not deduplicated. Other consumers skip such a
 // message, so it must not replace one that they need.
-func (b *batch) add(msg *waitingMessage, at due) bool {
+func (b *batch) add(msg *waitingMessage, at dueTimestamp) bool {
 	size := sizeOf(&msg.Message)
 	b.full = b.full || b.hasProbe && b.probe || len(b.messages) > 0 && b.size+size > batchBytes
 	if b.full {
@@ -75,7 +75,7 @@ func (b *batch) add(msg *waitingMessage, at due) bool {
 		b.rows.IgnoreMessagesSoFar()
 	}
 	b.size += size
-	b.hasProbe = b.hasProbe || msg.appended
+	b.hasProbe = b.hasProbe || msg.isLogAppendTime
 	if msg.For == "" {
 		if other, ok := b.rows.Find(b.messages, &msg.Message); ok {
 			b.collapsed[msg.Topic]++
@@ -91,7 +91,7 @@ func (b *batch) add(msg *waitingMessage, at due) bool {
 }
 
 func sizeOf(m *kafkasync.Message) int {
-	size := heldOverhead + len(m.Key) + len(m.Value) + len(m.Pipeline) + len(m.Table) + len(m.Pos)
+	size := headerOverheadBytes + len(m.Key) + len(m.Value) + len(m.Pipeline) + len(m.Table) + len(m.Pos)
 	for i := range m.Extra {
 		size += len(m.Extra[i].Key) + len(m.Extra[i].Value)
 	}

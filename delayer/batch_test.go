@@ -22,7 +22,7 @@ func partitionOf(texts ...string) *partition {
 			p.chunks = append(p.chunks, &messageChunk{})
 			continue
 		}
-		h := waitingMessage{Message: kafkasync.Message{Topic: "products", Offset: int64(i), Op: kafkasync.Updated, Pipeline: "shop", Table: "products"}, appended: true}
+		h := waitingMessage{Message: kafkasync.Message{Topic: "products", Offset: int64(i), Op: kafkasync.Updated, Pipeline: "shop", Table: "products"}, isLogAppendTime: true}
 		for at, word := range strings.Fields(text) {
 			switch {
 			case at == 0:
@@ -42,13 +42,13 @@ func partitionOf(texts ...string) *partition {
 			case word == "one":
 				h.For = "indexer"
 			case word == "created":
-				h.appended = false
+				h.isLogAppendTime = false
 			default:
 				h.Value = []byte(word)
 			}
 		}
 		last := p.chunks[len(p.chunks)-1]
-		last.held = append(last.held, h)
+		last.messages = append(last.messages, h)
 	}
 	return p
 }
@@ -132,11 +132,11 @@ func TestBatch_DoesNotDeduplicateAcrossPartitions(t *testing.T) {
 
 func TestPartition_CommitOffsetAdvancesOnlyAfterResendIsAcknowledged(t *testing.T) {
 	p := partitionOf("a 1", "b 2", "/", "c 3", "d 4")
-	p.taken = 100
+	p.nextReadOffset = 100
 	for _, c := range p.chunks {
 		c.readAt = farFutureTimestamp // so that only the timestamps decide
-		for i := range c.held {
-			c.held[i].written = c.held[i].Seq
+		for i := range c.messages {
+			c.messages[i].written = c.messages[i].Seq
 		}
 	}
 	steps := []struct {
@@ -170,8 +170,8 @@ func TestBatch_SizeIsBounded(t *testing.T) {
 		batches []int
 	}{
 		{"small ones", 1000, []int{10}},
-		{"a tenth", batchBytes/10 - heldOverhead - len("shopproductskey"), []int{10}},
-		{"a little more", batchBytes/10 - heldOverhead, []int{9, 1}},
+		{"a tenth", batchBytes/10 - headerOverheadBytes - len("shopproductskey"), []int{10}},
+		{"a little more", batchBytes/10 - headerOverheadBytes, []int{9, 1}},
 		{"more than a half", batchBytes/2 + 1, []int{1, 1, 1, 1, 1, 1, 1, 1, 1, 1}},
 		{"more than all", batchBytes + 1, []int{1, 1, 1, 1, 1, 1, 1, 1, 1, 1}},
 	}
@@ -185,7 +185,7 @@ func TestBatch_SizeIsBounded(t *testing.T) {
 				} else {
 					h.Value = bulk
 				}
-				p.chunks[0].held = append(p.chunks[0].held, h)
+				p.chunks[0].messages = append(p.chunks[0].messages, h)
 			}
 			var got []int
 			for range tt.batches {

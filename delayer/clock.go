@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// window is how long samples of the broker clock are collected before older samples are dropped. It
-// is long enough to include a low-latency acknowledgement, and short enough to follow a clock
-// adjustment.
-const window = 30 * time.Second
+// clockSampleWindow is how long samples of the broker clock are collected before older samples are
+// dropped. It is long enough to include a low-latency acknowledgement, and short enough to follow a
+// clock adjustment.
+const clockSampleWindow = 30 * time.Second
 
 // Clock estimates the brokers' time by correcting the node's time with the timestamps in produce
 // acknowledgements. All delayers of a node share one Clock. It is safe for concurrent use.
@@ -41,9 +41,9 @@ func (c *Clock) ObserveBrokerTime(brokerTimestamp time.Time) {
 	switch {
 	case !c.known:
 		c.known, c.began, c.newest, c.previous = true, since, ahead, ahead
-	case since-c.began > 2*window: // all earlier observations are too old
+	case since-c.began > 2*clockSampleWindow: // all earlier observations are too old
 		c.began, c.previous, c.newest = since, ahead, ahead
-	case since-c.began > window:
+	case since-c.began > clockSampleWindow:
 		c.began, c.previous, c.newest = since, c.newest, ahead
 	default:
 		c.newest = max(c.newest, ahead)

@@ -75,7 +75,7 @@ func TestClock_EstimatesBrokerTimeFromFastestAck(t *testing.T) {
 	if got := c.behind(); got != 20*time.Millisecond {
 		t.Errorf("in the next window: got %s behind, want 20ms", got)
 	}
-	c.true = c.true.Add(window)
+	c.true = c.true.Add(clockSampleWindow)
 	c.acknowledge(time.Second)
 	if got := c.behind(); got != time.Second {
 		t.Errorf("a window later: got %s behind, want 1s", got)
@@ -90,7 +90,7 @@ func TestClock_FollowsBrokerClockJumpWithinAboutAMinute(t *testing.T) {
 		after time.Duration // how long the Clock may take to follow
 	}{
 		{"ahead", time.Hour, time.Second, 0},
-		{"back", -time.Hour, time.Second, 2*window + 2*time.Second},
+		{"back", -time.Hour, time.Second, 2*clockSampleWindow + 2*time.Second},
 		{"back, and hardly anything is written", -time.Hour, 50 * time.Second, 100 * time.Second},
 		{"back, and nothing was written for long", -time.Hour, time.Hour, 0},
 	}

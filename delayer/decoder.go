@@ -41,10 +41,10 @@ func (d *decoder) decodeIntoChunk(c *messageChunk, topic string, partition int32
 	case truncated:
 		return errors.New("a truncate message cannot be resent as a delay message")
 	}
-	c.held = append(c.held, waitingMessage{written: written, appended: r.Appended, afterTruncate: c.afterTruncate})
-	h := &c.held[len(c.held)-1]
+	c.messages = append(c.messages, waitingMessage{written: written, isLogAppendTime: r.Appended, afterTruncate: c.afterTruncate})
+	h := &c.messages[len(c.messages)-1]
 	if err := d.decodeHeaders(c, &h.Message, r); err != nil {
-		c.held = c.held[:len(c.held)-1]
+		c.messages = c.messages[:len(c.messages)-1]
 		return err
 	}
 	h.Topic, h.Partition, h.Offset, h.Key, h.Value = topic, partition, r.Offset, r.Key, r.Value

@@ -57,10 +57,10 @@ func TestDecoder_KeepsOriginalHeaders(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			headers, _ := m.AppendHeaders(nil, nil)
 			c, err := decode(textOf(headers))
-			if err != nil || len(c.held) != 1 {
-				t.Fatalf("got %d messages, error %v, want 1", len(c.held), err)
+			if err != nil || len(c.messages) != 1 {
+				t.Fatalf("got %d messages, error %v, want 1", len(c.messages), err)
 			}
-			got := c.held[0].Message
+			got := c.messages[0].Message
 			delayMessage, _ := got.AppendHeaders(nil, nil)
 			if want := strings.Replace(textOf(headers), "delay:", "delayed:", 1); textOf(delayMessage) != want {
 				t.Errorf("got the headers %s, want %s", textOf(delayMessage), want)
@@ -105,13 +105,13 @@ func TestDecoder_SkipsRecordsWithDifferentDelay(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			// The neighboring messages must be unchanged.
 			c, err := decode(ours+"extra:1 delay:300000", tt.headers, ours+"extra:2 delay:300000")
-			if got := len(c.held) == 3; got != tt.held {
+			if got := len(c.messages) == 3; got != tt.held {
 				t.Errorf("got it held %t, want %t", got, tt.held)
 			}
 			if (err != nil) != (tt.strange != "") || err != nil && !strings.Contains(err.Error(), tt.strange) {
 				t.Errorf("got the error %v, want one about %q", err, tt.strange)
 			}
-			first, last := c.held[0], c.held[len(c.held)-1]
+			first, last := c.messages[0], c.messages[len(c.messages)-1]
 			if first.Offset != 0 || last.Offset != 2 || textOf(first.Extra) != "extra:1" || textOf(last.Extra) != "extra:2" || c.next != 3 {
 				t.Errorf("got offsets %d and %d, headers %s and %s, want those of the neighbours", first.Offset, last.Offset, textOf(first.Extra), textOf(last.Extra))
 			}
@@ -144,7 +144,7 @@ func TestDecoder_FlagsMessageThatFollowsTableTruncate(t *testing.T) {
 				_ = d.decodeIntoChunk(c, "products", 0, &group.Record{Offset: int64(i), Headers: headersOf(text)}) // other tests check the error
 			}
 			var got []bool
-			for _, h := range c.held {
+			for _, h := range c.messages {
 				got = append(got, h.afterTruncate)
 			}
 			if !slices.Equal(got, tt.want) || c.afterTruncate != tt.behind {
@@ -183,7 +183,7 @@ func TestResendTime_CountsFromReadTimeIfRecordTimestampIsMissingOrInFuture(t *te
 			if err := newDecoder(decodeDelay).decodeIntoChunk(c, "products", 0, &group.Record{Written: tt.written, Appended: tt.appended, Headers: headersOf(ours + "delay:300000")}); err != nil {
 				t.Fatal(err)
 			}
-			got, is := c.held[0].dueTime(seen, delay, tt.now)
+			got, is := c.messages[0].dueTime(seen, delay, tt.now)
 			if got.at != tt.at || is != tt.is || c.newest != tt.newest {
 				t.Errorf("got due at %d, %t, the newest %d, want %d, %t, %d", got.at, is, c.newest, tt.at, tt.is, tt.newest)
 			}
@@ -209,13 +209,13 @@ func FuzzDecode(f *testing.F) {
 		}
 		err := d.decodeIntoChunk(c, "products", 0, &r)
 		carries := slices.ContainsFunc(headers, func(h group.Header) bool { return string(h.Name) == "delay" && string(h.Value) == "300000" })
-		if len(c.held) > 0 && (!carries || err != nil) || len(c.held) > 1 || c.next != 8 {
-			t.Fatalf("got %d messages, error %v, from %q, want none that does not carry our delay", len(c.held), err, text)
+		if len(c.messages) > 0 && (!carries || err != nil) || len(c.messages) > 1 || c.next != 8 {
+			t.Fatalf("got %d messages, error %v, from %q, want none that does not carry our delay", len(c.messages), err, text)
 		}
-		if len(c.held) == 0 {
+		if len(c.messages) == 0 {
 			return
 		}
-		h := &c.held[0]
+		h := &c.messages[0]
 		if at, is := h.dueTime(1000, 300_000, clockReading{}); is || at.at < 0 {
 			t.Fatalf("got it due at %d, %t, at the beginning of time, want later", at.at, is)
 		}
@@ -224,8 +224,8 @@ func FuzzDecode(f *testing.F) {
 		for i, one := range delayMessage {
 			again[i] = group.Header{Name: []byte(one.Key), Value: one.Value}
 		}
-		if err := d.decodeIntoChunk(c, "products", 0, &group.Record{Headers: again}); err != nil || len(c.held) != 1 || h.Op == kafkasync.Truncated {
-			t.Fatalf("got %d messages, error %v, from the delay message %s, want that it is passed over", len(c.held), err, textOf(delayMessage))
+		if err := d.decodeIntoChunk(c, "products", 0, &group.Record{Headers: again}); err != nil || len(c.messages) != 1 || h.Op == kafkasync.Truncated {
+			t.Fatalf("got %d messages, error %v, from the delay message %s, want that it is passed over", len(c.messages), err, textOf(delayMessage))
 		}
 	})
 }

@@ -36,8 +36,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// flightGrace is how long an ending run waits for Kafka to acknowledge the in-flight batch.
-const flightGrace = 5 * time.Second
+// inFlightGracePeriod is how long an ending run waits for Kafka to acknowledge the in-flight batch.
+const inFlightGracePeriod = 5 * time.Second
 
 // Config configures a delayer. All fields but Properties and Token must be set.
 type Config struct {
@@ -59,7 +59,7 @@ type Config struct {
 	Clock  *Clock
 	Logger *slog.Logger
 
-	open func(partitions int) (membership, error) // joinConsumerGroup, except in tests
+	open func(partitions int) (groupClient, error) // joinConsumerGroup, except in tests
 }
 
 // Delayer resends the messages that have one particular delay.
@@ -105,7 +105,7 @@ func (d *Delayer) Status() *Status { return d.status }
 // commits the offsets of completed messages. Only one Run may be active at a time.
 func (d *Delayer) Run(ctx context.Context) error {
 	for {
-		if err := d.run(ctx); !errors.Is(err, group.ErrOutgrown) {
+		if err := d.run(ctx); !errors.Is(err, group.ErrTooManyPartitions) {
 			return err
 		}
 	}
@@ -133,7 +133,7 @@ func (d *Delayer) run(ctx context.Context) error {
 		cfg: d.cfg, delay: d.cfg.Delay.Milliseconds(), clock: d.cfg.Clock, log: d.log, status: d.status,
 		group: joined, files: files, decoder: newDecoder(d.cfg.Delay), outOfRange: d.outOfRange, batch: newBatch(),
 	}
-	m.Assignment = group.NewAssignment(joined, group.Work[*partition]{
+	m.Assignment = group.NewAssignment(joined, group.AssignmentConfig[*partition]{
 		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stopResendingMessages, Drop: m.dropPartition, Divide: m.resizeMessageBuffers,
 		Explain: d.cfg.explainKafkaError, Show: d.status.SetError, Grace: revokeGrace, Every: commitEvery, Surveys: stallPolls,
 	}, d.lastKnown, d.log)
@@ -146,13 +146,13 @@ func (d *Delayer) run(ctx context.Context) error {
 // ends, and waits for all three.
 func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *groupMember) error {
 	ctx, end := context.WithCancel(ctx)
-	flight, endFlight := wait.WithGracePeriod(ctx, flightGrace)
+	flight, endFlight := wait.WithGracePeriod(ctx, inFlightGracePeriod)
 	defer endFlight()
 	batches, acked := make(chan *batch, 1), make(chan *batch, 1)
 	found := make(chan offsetPoll, 1)
-	m.batches, m.acked, m.found = batches, acked, found
+	m.batches, m.acked, m.offsetPolls = batches, acked, found
 	publish := &publisher{sink: out, wake: m.group.InterruptPoll}
-	polls := &offsetPoller{cfg: d.cfg, offsets: m.group, files: m.files, status: d.status, found: found, wake: m.group.InterruptPoll}
+	polls := &offsetPoller{cfg: d.cfg, offsets: m.group, files: m.files, status: d.status, results: found, wake: m.group.InterruptPoll}
 
 	var wg sync.WaitGroup
 	var failed error // the publisher's error
@@ -204,11 +204,11 @@ type (
 	// Membership is an interface for subscribing to topics and receiving consumer group events.
 	//
 	// Deprecated: it is not needed to use a Delayer.
-	Membership = group.Events
+	Membership = group.Subscriber
 	// Holder assigns and unassigns partitions, and commits their offsets.
 	//
 	// Deprecated: it is not needed to use a Delayer.
-	Holder = group.Holder
+	Holder = group.PartitionAssigner
 	// Feed is a reader of the records of one partition.
 	//
 	// Deprecated: it is not needed to use a Delayer.

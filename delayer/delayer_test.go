@@ -122,7 +122,7 @@ func TestStatus_NextDueUsesBrokerClock(t *testing.T) {
 func TestClockSkew_CreateTimeMessageIsNotUsedToMeasureBrokerClock(t *testing.T) {
 	const off, delay = 10 * time.Minute, 5 * time.Minute
 	simulate(t, func(t *testing.T, w *simulation) {
-		w.Create("created", 1, true)
+		w.CreateTopic("created", 1, true)
 		w.use("created", delay)
 		w.topic("products", 1, delay)
 		w.send("created", 1, 10, delay)
@@ -219,7 +219,7 @@ func TestClockSkew_FollowsBrokerClockSetBack(t *testing.T) {
 func TestRun_InvalidRecordsDoNotBlock(t *testing.T) {
 	const delay = 5 * time.Minute
 	simulate(t, func(t *testing.T, w *simulation) {
-		w.Create("products", 1, true)
+		w.CreateTopic("products", 1, true)
 		w.use("products", delay)
 		r := w.node(nil).run(delay)
 		w.sleep(time.Second)
@@ -302,8 +302,8 @@ func TestRun_BoundsHeldMemory(t *testing.T) {
 		w.sleep(2 * delay)
 		r.stop()
 		w.audit().promised(t)
-		if maxHeld := n.seats[0].PeakBufferedBytes(); maxHeld > heldBytes || maxHeld < heldBytes/2 {
-			t.Errorf("got %d bytes held at once, want up to %d", maxHeld, heldBytes)
+		if maxHeld := n.seats[0].PeakBufferedBytes(); maxHeld > totalBufferBytes || maxHeld < totalBufferBytes/2 {
+			t.Errorf("got %d bytes held at once, want up to %d", maxHeld, totalBufferBytes)
 		}
 	})
 }

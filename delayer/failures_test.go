@@ -236,7 +236,7 @@ func TestShutdown_FinishesBatchAndCommits(t *testing.T) {
 				w.sleep(delay)
 				timer := time.AfterFunc(tt.resumed, w.resume)
 				defer timer.Stop()
-				if took := r.stop(); took < min(tt.resumed, flightGrace) || took > flightGrace+time.Second {
+				if took := r.stop(); took < min(tt.resumed, inFlightGracePeriod) || took > inFlightGracePeriod+time.Second {
 					t.Errorf("got %s until the run had ended, want no more than its grace", took)
 				}
 				w.sleep(tt.resumed)
@@ -268,12 +268,12 @@ func TestDeletedRecords_AreCountedAndSkipped(t *testing.T) {
 		{"records are deleted while nobody is there", true, func(w *simulation) { w.DeleteRecordsBefore("products", 0, 20) }, 20, "records were deleted", false},
 		{"records are deleted that are held", false, func(w *simulation) { w.DeleteRecordsBefore("products", 0, 20) }, 0, "", true},
 		{"a topic is created again while nobody is there", true, func(w *simulation) {
-			w.Drop("products")
-			w.Create("products", 1, false)
+			w.DeleteTopic("products")
+			w.CreateTopic("products", 1, false)
 		}, 0, "was deleted and created again", false},
 		{"a topic is created again", false, func(w *simulation) {
-			w.Drop("products")
-			w.Create("products", 1, false)
+			w.DeleteTopic("products")
+			w.CreateTopic("products", 1, false)
 		}, 50, "was deleted and created again", false},
 		{"the log is cut back while nobody is there", true, func(w *simulation) { w.TruncateLog("products", 0, 10) }, 0, "", false},
 		{"offsets expire", true, func(w *simulation) {
@@ -320,7 +320,7 @@ func TestLogTruncation_ResumesByTimestamp(t *testing.T) {
 	const delay = 5 * time.Second
 	for _, createTime := range []bool{false, true} {
 		simulate(t, func(t *testing.T, w *simulation) {
-			w.Create("products", 1, createTime)
+			w.CreateTopic("products", 1, createTime)
 			w.use("products", delay)
 			r := w.node(nil).run(delay)
 			for row := range 100 {
@@ -446,7 +446,7 @@ func TestRun_FollowsChangesToListOfDelayedTopics(t *testing.T) {
 		r := n.run(delay)
 		w.send("products", 1, 10, delay)
 		w.sleep(time.Second)
-		w.Create("orders", 2, false)
+		w.CreateTopic("orders", 2, false)
 		w.send("orders", 1, 10, delay) // before the pair is known: these get no delay messages
 		w.use("orders", delay)
 		w.send("orders", 11, 20, delay)

@@ -22,7 +22,7 @@ func (c Config) explainKafkaError(err error) error {
 		fault.What = "Kafka does not allow kafkasync to read at least one of the topics that have a delay of " + c.Delay.String()
 		fault.Fix = rdkafka.GrantACLCommand(c.Brokers, c.Properties, "--topic TOPIC --operation Describe --operation Read")
 	default:
-		client := rdkafka.Client{Brokers: c.Brokers, Properties: c.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
+		client := rdkafka.ClientSettings{Brokers: c.Brokers, Properties: c.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
 		if fault = client.ExplainConnectionError(err); fault == nil {
 			return err
 		}

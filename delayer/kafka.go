@@ -13,15 +13,15 @@ const (
 	// 8 s: brokers on busy machines have been seen to stall for that long, which made all members
 	// lose their partitions.
 	sessionTimeout = 15 * time.Second
-	// fetchedRecords is how many records librdkafka prefetches across all partitions. The last
-	// fetch of each partition may exceed the limit. This is enough to keep a node busy, and takes
-	// about 25 MB.
-	fetchedRecords = 16_000
-	fetchedBytes   = 8 << 20
+	// maxPrefetchedRecords is how many records librdkafka prefetches across all partitions. The
+	// last fetch of each partition may exceed the limit. This is enough to keep a node busy, and
+	// takes about 25 MB.
+	maxPrefetchedRecords = 16_000
+	maxPrefetchedBytes   = 8 << 20
 )
 
 // joinConsumerGroup joins the consumer group, with buffers sized for about this many partitions.
-func (c Config) joinConsumerGroup(partitions int) (membership, error) {
+func (c Config) joinConsumerGroup(partitions int) (groupClient, error) {
 	admin, err := rdkafka.NewAdmin("kafkasync-delayer", c.Brokers, c.Properties, c.Token)
 	if err != nil {
 		return nil, c.badSettingsFault(err)
@@ -41,7 +41,7 @@ func (c Config) badSettingsFault(err error) error {
 
 // consumerSettings returns the librdkafka properties for a consumer of this many partitions.
 func (c Config) consumerSettings(partitions int) group.Settings {
-	share := max(fetchedBytes/partitions, group.LeastFetch)
+	share := max(maxPrefetchedBytes/partitions, group.MinFetchBytes)
 	return group.Settings{
 		Defaults: map[string]string{"client.id": "kafkasync-delayer"},
 		User:     c.Properties,
@@ -55,9 +55,9 @@ func (c Config) consumerSettings(partitions int) group.Settings {
 			"isolation.level":                    "read_uncommitted",
 			"fetch.queue.backoff.ms":             "20",
 			// Prefetched records stay in memory until their delay has passed.
-			"queued.min.messages":        strconv.Itoa(max(fetchedRecords/partitions, 50)),
+			"queued.min.messages":        strconv.Itoa(max(maxPrefetchedRecords/partitions, 50)),
 			"queued.max.messages.kbytes": strconv.Itoa(share / 1024),
-			"fetch.message.max.bytes":    strconv.Itoa(min(share, group.MaxFetch)),
+			"fetch.message.max.bytes":    strconv.Itoa(min(share, group.MaxFetchBytes)),
 			"fetch.max.bytes":            strconv.Itoa(4 << 20),
 			// This short fetch wait applies while there is a backlog; otherwise package group sets
 			// a longer one.

@@ -23,14 +23,14 @@ const (
 	// revokeGrace is how long a revocation waits for the in-flight batch to be acknowledged.
 	revokeGrace = 5 * time.Second
 
-	heldBytes    = 16 << 20 // total size of the message buffers of all partitions
-	minShare     = 4 << 10
-	maxShare     = 256 << 10
-	sizeOfRecord = 160 // an estimate, used to limit the records per chunk
+	totalBufferBytes = 16 << 20 // total size of the message buffers of all partitions
+	minBytesPerChunk = 4 << 10
+	maxBytesPerChunk = 256 << 10
+	sizeOfRecord     = 160 // an estimate, used to limit the records per chunk
 )
 
-// membership is the client of a consumer group.
-type membership = group.Client
+// groupClient is the client of a consumer group.
+type groupClient = group.Client
 
 // groupMember is one session in the consumer group. A single goroutine owns it and polls, reads
 // records, batches the due messages and commits. The publisher runs in another goroutine.
@@ -40,7 +40,7 @@ type groupMember struct {
 	clock   *Clock
 	log     *slog.Logger
 	status  *Status
-	group   membership
+	group   groupClient
 	files   rdkafka.CredentialFiles // certificate files as of the clients' creation
 	decoder *decoder
 
@@ -48,11 +48,11 @@ type groupMember struct {
 
 	pairs map[string]*kafkasync.Pair // by topic
 	// order holds the assigned partitions, in the order in which sendDueMessages visits them.
-	order      []*partition
-	outOfRange map[rdkafka.PartitionKey]bool // see Delayer
-	found      <-chan offsetPoll             // the results of the poller
+	order       []*partition
+	outOfRange  map[rdkafka.PartitionKey]bool // see Delayer
+	offsetPolls <-chan offsetPoll             // the results of the poller
 
-	tookAt time.Time // when a record was last taken, or a partition opened
+	lastReadAt time.Time // when a record was last taken, or a partition opened
 
 	maxChunkBytes, maxRecords int             // maximum size of a chunk, in bytes and in records
 	free                      []*messageChunk // released chunks, which newChunk reuses
@@ -65,8 +65,8 @@ type groupMember struct {
 	// topic. The timestamp in that acknowledgement reveals the brokers' time.
 	brokerClockProbed bool
 
-	unread      int // consecutive offset polls that found a partition without a reader
-	unconfirmed int // consecutive offset polls with work pending but no recent successful commit
+	pollsWithoutReader int // consecutive offset polls that found a partition without a reader
+	pollsWithoutCommit int // consecutive offset polls with work pending but no recent successful commit
 }
 
 // run subscribes to the topics and calls runEventLoopIteration until ctx ends or an error occurs.
@@ -86,8 +86,8 @@ func (m *groupMember) run(ctx context.Context) error {
 				return errPublishing
 			}
 			m.handleBatchAck(b)
-		case found := <-m.found:
-			if err := m.handleOffsetPoll(ctx, found); err != nil {
+		case found := <-m.offsetPolls:
+			if err := m.applyOffsetPoll(ctx, found); err != nil {
 				return err
 			}
 		default:
@@ -113,7 +113,7 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 		return err
 	}
 	if took > 0 {
-		if m.tookAt = time.Now(); !m.inFlight {
+		if m.lastReadAt = time.Now(); !m.inFlight {
 			wait = 0
 		}
 	}
@@ -126,7 +126,7 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	if err != nil || kafkaErr == nil {
 		return err
 	}
-	return m.handleError(ctx, kafkaErr)
+	return m.reportKafkaError(ctx, kafkaErr)
 }
 
 // readRecords moves fetched records into each partition's buffers, as far as there is room. It
@@ -167,7 +167,7 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 		return pollEvery
 	}
 	pause := pollEvery
-	if time.Since(m.tookAt) > idleAfter {
+	if time.Since(m.lastReadAt) > idleAfter {
 		pause = wait.ClockAlignedPause(idlePollEvery)
 	}
 	b := m.batch
@@ -198,10 +198,10 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 	return pollEvery
 }
 
-// handleOffsetPoll processes the result of an offset poll. It restarts the partitions of a
+// applyOffsetPoll processes the result of an offset poll. It restarts the partitions of a
 // recreated topic, because librdkafka may not have noticed and would read the new topic at an
 // offset of the old one.
-func (m *groupMember) handleOffsetPoll(ctx context.Context, s offsetPoll) error {
+func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 	if s.stopErr != nil {
 		return s.stopErr
 	}
@@ -262,7 +262,7 @@ func (m *groupMember) newChunk() *messageChunk {
 // recycleChunk keeps a message buffer for reuse. It drops the buffer if enough are spare, or if a
 // large record has grown the buffer beyond the size limit.
 func (m *groupMember) recycleChunk(c *messageChunk) {
-	if c.records.Size() <= m.maxChunkBytes && len(m.free) < chunksHeld*len(m.order) {
+	if c.records.Size() <= m.maxChunkBytes && len(m.free) < maxChunksPerPartition*len(m.order) {
 		m.free = append(m.free, c)
 	}
 }

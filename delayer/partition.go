@@ -15,31 +15,32 @@ type partition struct {
 	position rdkafka.Position // everything before this offset is done
 	id       string           // topic ID
 	end      int64            // end offset, as of the last offset poll
-	feed     group.PartitionReader
+	reader   group.PartitionReader
 
-	chunks       []*messageChunk
-	batched      int  // messages already batched, counted from the start of chunks[0]
-	inFlight     bool // has messages in the batch being published
-	outOfRange   bool // the next offset to read no longer exists
-	stopped      bool // being revoked or restarted, so nothing more is batched
-	topicMissing bool // its topic did not exist at the last offset poll
-	leaderless   bool // had no leader at the last offset poll, so it is not writable
-	undelivered  int  // consecutive offset polls that found it leaderless with messages in flight
+	chunks          []*messageChunk
+	batched         int  // messages already batched, counted from the start of chunks[0]
+	inFlight        bool // has messages in the batch being published
+	outOfRange      bool // the next offset to read no longer exists
+	stopped         bool // being revoked or restarted, so nothing more is batched
+	topicMissing    bool // its topic did not exist at the last offset poll
+	leaderless      bool // had no leader at the last offset poll, so it is not writable
+	leaderlessPolls int  // consecutive offset polls that found it leaderless with messages in flight
 
 	fetchErr   error     // why fetching fails; nil once it succeeds
 	fetchErrAt time.Time // when fetchErr was last reported
 
-	taken  int64 // offset after the last record taken
-	newest int64 // timestamp of the last record taken
-	// safe is the timestamp to resume from if the broker loses the end of its log, for example in
-	// an unclean leader election. All records with an older timestamp have been processed.
-	safe          int64
-	afterTruncate bool // a table TRUNCATE was read after the last message to resend
+	nextReadOffset int64 // offset after the last record taken
+	newest         int64 // timestamp of the last record taken
+	// resumeTimestamp is the timestamp to resume from if the broker loses the end of its log, for
+	// example in an unclean leader election. All records with an older timestamp have been
+	// processed.
+	resumeTimestamp int64
+	afterTruncate   bool // a table TRUNCATE was read after the last message to resend
 }
 
 const (
-	chunksHeld  = 2
-	takesInARow = 8
+	maxChunksPerPartition = 2
+	maxConsecutiveReads   = 8
 )
 
 // bufferFetchedRecords moves the fetched records into the partition's free buffers (chunks), and
@@ -50,12 +51,12 @@ func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 	// Stop after a fixed number of reads, so that other partitions get their turn. The buffers
 	// alone do not bound the loop, because records that need no resending are skipped and never
 	// fill them.
-	for turns := 0; len(p.chunks) < chunksHeld && turns < takesInARow && !p.outOfRange && !p.stopped; turns++ {
+	for turns := 0; len(p.chunks) < maxChunksPerPartition && turns < maxConsecutiveReads && !p.outOfRange && !p.stopped; turns++ {
 		c := m.newChunk()
 		c.reset(p.afterTruncate)
 		n := 0
 		var unreadable error
-		err = p.feed.TakeFetchedRecords(&c.records, m.maxRecords, m.maxChunkBytes, func(r *group.Record) {
+		err = p.reader.TakeFetchedRecords(&c.records, m.maxRecords, m.maxChunkBytes, func(r *group.Record) {
 			n++
 			if problem := m.decoder.decodeIntoChunk(c, p.position.Topic, p.position.Partition, r); problem != nil {
 				unreadable = fmt.Errorf("offset %d: %w", r.Offset, problem)
@@ -70,15 +71,15 @@ func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 		}
 		if n > 0 {
 			sum += n
-			p.taken, p.afterTruncate = c.next, c.afterTruncate
+			p.nextReadOffset, p.afterTruncate = c.next, c.afterTruncate
 			if c.newest > 0 {
 				p.newest = c.newest
 			}
 		}
 		if end, reached := c.records.PartitionEndOffset(); reached {
-			p.taken = max(p.taken, end)
+			p.nextReadOffset = max(p.nextReadOffset, end)
 		}
-		if len(c.held) > 0 {
+		if len(c.messages) > 0 {
 			p.chunks = append(p.chunks, c)
 		} else {
 			m.recycleChunk(c)
@@ -96,10 +97,10 @@ func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 func (p *partition) firstUnbatchedMessage() (*waitingMessage, *messageChunk) {
 	at := p.batched
 	for _, c := range p.chunks {
-		if at < len(c.held) {
-			return &c.held[at], c
+		if at < len(c.messages) {
+			return &c.messages[at], c
 		}
-		at -= len(c.held)
+		at -= len(c.messages)
 	}
 	return nil, nil
 }
@@ -110,9 +111,9 @@ func (p *partition) advanceCommitOffset() {
 	if p.inFlight {
 		return
 	}
-	p.position.Offset, p.safe = p.taken, p.newest
+	p.position.Offset, p.resumeTimestamp = p.nextReadOffset, p.newest
 	if h, _ := p.firstUnbatchedMessage(); h != nil {
-		p.position.Offset, p.safe = h.Offset, min(h.written, p.newest)
+		p.position.Offset, p.resumeTimestamp = h.Offset, min(h.written, p.newest)
 	}
 }
 
@@ -132,8 +133,8 @@ func (p *partition) stopResendingMessages() (hasMessagesInFlight bool) {
 // the chunks that are free now.
 func (p *partition) releaseAckedBuffers() (free []*messageChunk) {
 	p.inFlight = false
-	for len(p.chunks) > 0 && p.batched >= len(p.chunks[0].held) {
-		p.batched -= len(p.chunks[0].held)
+	for len(p.chunks) > 0 && p.batched >= len(p.chunks[0].messages) {
+		p.batched -= len(p.chunks[0].messages)
 		free = append(free, p.chunks[0])
 		p.chunks = p.chunks[1:]
 	}
@@ -153,7 +154,7 @@ func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) 
 	if ok {
 		return due.at, 0
 	}
-	return due.at, max(1, min(h.written+delay-now.nowForTimestampType(h.appended), c.readAt+delay-now.node))
+	return due.at, max(1, min(h.written+delay-now.nowForTimestampType(h.isLogAppendTime), c.readAt+delay-now.node))
 }
 
 // offsetToCommit returns the offset to commit, with its metadata. topicHasDelay is false if the
@@ -162,9 +163,9 @@ func (p *partition) offsetToCommit(delay int64, now clockReading, topicHasDelay 
 	// commitMeta.at is the record timestamp from which reading resumes if the broker loses the end
 	// of its log. Cap it at the current time, because resuming from a time in the future would skip
 	// records.
-	n := commitMeta{id: p.id, end: max(p.end, p.taken), at: min(p.safe, now.node, now.broker), truncated: p.outOfRange}
+	n := commitMeta{id: p.id, end: max(p.end, p.nextReadOffset), resumeTimestamp: min(p.resumeTimestamp, now.node, now.broker), truncated: p.outOfRange}
 	n.next, _ = p.nextDueTime(delay, now)
-	n.released = !topicHasDelay && n.next == 0
+	n.delayRemoved = !topicHasDelay && n.next == 0
 	position := p.position
 	position.Metadata = n.String()
 	return position
@@ -174,11 +175,11 @@ func (p *partition) offsetToCommit(delay int64, now clockReading, topicHasDelay 
 // order, and the offset at which the read ended. The messages are not copies: they point into the
 // memory of messageChunk.records.
 type messageChunk struct {
-	records rdkafka.Records
-	held    []waitingMessage
-	readAt  int64 // the node's time after the read, in Unix milliseconds
-	next    int64 // offset after the last record
-	newest  int64 // timestamp of the last record that has one; 0 if none has
+	records  rdkafka.Records
+	messages []waitingMessage
+	readAt   int64 // the node's time after the read, in Unix milliseconds
+	next     int64 // offset after the last record
+	newest   int64 // timestamp of the last record that has one; 0 if none has
 
 	headers       []kafkasync.Header // backing array for the messages' Extra
 	afterTruncate bool               // the next message follows a truncate
@@ -186,26 +187,26 @@ type messageChunk struct {
 
 // reset empties the chunk. afterTruncate says whether the next message follows a table truncate.
 func (c *messageChunk) reset(afterTruncate bool) {
-	clear(c.held) // let the messages' strings, such as Pos, be freed
+	clear(c.messages) // let the messages' strings, such as Pos, be freed
 	clear(c.headers)
-	c.held, c.headers = c.held[:0], c.headers[:0]
+	c.messages, c.headers = c.messages[:0], c.headers[:0]
 	c.newest, c.afterTruncate = 0, afterTruncate
 }
 
-// due is a message's due time in Unix milliseconds, on the clock that nowForTimestampType
+// dueTimestamp is a message's due time in Unix milliseconds, on the clock that nowForTimestampType
 // selects.
-type due struct {
-	at       int64
-	appended bool
+type dueTimestamp struct {
+	at              int64
+	isLogAppendTime bool
 }
 
 // waitingMessage is a message that waits until its delay has passed.
 type waitingMessage struct {
 	kafkasync.Message
 
-	written       int64 // record timestamp in Unix milliseconds, at most farFutureTimestamp
-	appended      bool  // the broker has set the timestamp (LogAppendTime)
-	afterTruncate bool  // follows a truncate; never merged with earlier messages
+	written         int64 // record timestamp in Unix milliseconds, at most farFutureTimestamp
+	isLogAppendTime bool  // the broker has set the timestamp (LogAppendTime)
+	afterTruncate   bool  // follows a truncate; never merged with earlier messages
 }
 
 // farFutureTimestamp stands in for a missing record timestamp. Such a message becomes due when the
@@ -217,15 +218,15 @@ const farFutureTimestamp = 1 << 60
 // timestamp plus the delay. A skewed clock may have put the timestamp in the future, though. The
 // record was certainly written before this node read it, so the message is also due once the delay
 // has passed since readAt.
-func (h *waitingMessage) dueTime(readAt, delay int64, now clockReading) (due, bool) {
-	clock := now.nowForTimestampType(h.appended)
+func (h *waitingMessage) dueTime(readAt, delay int64, now clockReading) (dueTimestamp, bool) {
+	clock := now.nowForTimestampType(h.isLogAppendTime)
 	at := h.written + delay
 	if clock >= at {
-		return due{at, h.appended}, true
+		return dueTimestamp{at, h.isLogAppendTime}, true
 	}
 	isDue := now.node >= readAt+delay
-	if !h.appended { // A broker timestamp is used as is, even while the broker clock is unknown.
+	if !h.isLogAppendTime { // A broker timestamp is used as is, even while the broker clock is unknown.
 		at = min(at, readAt+delay+clock-now.node)
 	}
-	return due{at, h.appended}, isDue
+	return dueTimestamp{at, h.isLogAppendTime}, isDue
 }

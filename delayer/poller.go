@@ -16,15 +16,15 @@ const pollInterval = 2 * time.Second
 // the backlog, including that of partitions owned by other nodes.
 type offsetPoller struct {
 	cfg     Config
-	offsets membership
+	offsets groupClient
 	files   rdkafka.CredentialFiles // certificate files as of the clients' creation
 	status  *Status
-	found   chan<- offsetPoll
+	results chan<- offsetPoll
 	wake    func()
 	ends    map[rdkafka.PartitionKey]int64 // end offsets, as of the last offset poll
 
-	progress map[rdkafka.PartitionKey]progress
-	contact  group.LostBrokerDetector
+	progress    map[rdkafka.PartitionKey]progress
+	lostBrokers group.LostBrokerDetector
 }
 
 // backlog describes the messages of a topic that have yet to be resent. See the exported type
@@ -62,7 +62,7 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 		}
 		return
 	}
-	s.contact = group.LostBrokerDetector{}
+	s.lostBrokers = group.LostBrokerDetector{}
 	backlogs := make(map[string]backlog, len(topics))
 	for _, topic := range topics {
 		backlogs[topic] = backlog{settled: true}
@@ -96,7 +96,7 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 	s.ends = ends
 	s.status.setPollResult(backlogs, s.cfg.leaderlessFault(partitions))
 	select {
-	case s.found <- offsetPoll{partitions: partitions, unclaimed: unclaimed}:
+	case s.results <- offsetPoll{partitions: partitions, unclaimed: unclaimed}:
 		s.wake()
 	default: // the member has not received the last result; it gets the next one
 	}
@@ -118,14 +118,14 @@ func (s *offsetPoller) stopMemberIfClientUnusable(ctx context.Context, err error
 		s.stopMember(renewed)
 		return
 	}
-	if lost := s.contact.Check(ctx, s.offsets, err); lost != nil {
+	if lost := s.lostBrokers.Check(ctx, s.offsets, err); lost != nil {
 		s.stopMember(lost)
 	}
 }
 
 func (s *offsetPoller) stopMember(why error) {
 	select {
-	case s.found <- offsetPoll{stopErr: why}:
+	case s.results <- offsetPoll{stopErr: why}:
 		s.wake()
 	default: // the member has not received the last result; the next poll fails too
 	}

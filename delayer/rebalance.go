@@ -29,9 +29,9 @@ func (m *groupMember) subscribe() (changed <-chan struct{}, err error) {
 	return changed, nil
 }
 
-// handleError shows a Kafka error in the status. It returns an error only if the credential files
-// have changed, which requires a new client.
-func (m *groupMember) handleError(ctx context.Context, kafkaErr error) error {
+// reportKafkaError shows a Kafka error in the status. It returns an error only if the credential
+// files have changed, which requires a new client.
+func (m *groupMember) reportKafkaError(ctx context.Context, kafkaErr error) error {
 	if rdkafka.IsTopicMissing(kafkaErr) { // needs no operator action
 		m.log.DebugContext(ctx, "a table rule with a delay names a topic that does not exist", "err", kafkaErr)
 		return nil
@@ -43,7 +43,7 @@ func (m *groupMember) handleError(ctx context.Context, kafkaErr error) error {
 
 // openPartition starts reading a partition.
 func (m *groupMember) openPartition(p *partition, feed group.PartitionReader) {
-	p.feed, m.tookAt = feed, time.Now()
+	p.reader, m.lastReadAt = feed, time.Now()
 	m.order = append(m.order, p)
 	delete(m.outOfRange, p.position.Key())
 }
@@ -69,14 +69,14 @@ func (m *groupMember) offsetsToCommit(partitions []*partition) []rdkafka.Positio
 
 // dropPartition forgets a partition and closes its reader.
 func (m *groupMember) dropPartition(p *partition) {
-	p.feed.Close()
+	p.reader.Close()
 	m.order = slices.DeleteFunc(m.order, func(o *partition) bool { return o == p })
 }
 
 // resizeMessageBuffers sets the size of the message buffers (chunks), so that those of all
-// partitions together stay within heldBytes.
+// partitions together stay within totalBufferBytes.
 func (m *groupMember) resizeMessageBuffers() {
-	m.maxChunkBytes = min(max(heldBytes/chunksHeld/max(1, len(m.order)), minShare), maxShare)
+	m.maxChunkBytes = min(max(totalBufferBytes/maxChunksPerPartition/max(1, len(m.order)), minBytesPerChunk), maxBytesPerChunk)
 	m.maxRecords = max(1, m.maxChunkBytes/sizeOfRecord)
 	m.free = slices.DeleteFunc(m.free, func(c *messageChunk) bool { return c.records.Size() > m.maxChunkBytes })
 }

@@ -48,7 +48,7 @@ func simulate(t *testing.T, tell func(t *testing.T, w *simulation)) {
 
 // topic creates a topic whose messages have these delays.
 func (w *simulation) topic(name string, partitions int, delays ...time.Duration) {
-	w.Create(name, partitions, false)
+	w.CreateTopic(name, partitions, false)
 	w.use(name, delays...)
 }
 
@@ -137,7 +137,7 @@ func (n *node) make(delay time.Duration) *Delayer {
 		Name: "kafkasync", Delay: delay, Pairs: n.w.known, Clock: n.clock,
 		Logger:   slog.New(slog.NewTextHandler(n.w.logs, nil)),
 		OpenSink: func(context.Context) (sink.Sink, error) { return n.sink() },
-		open:     func(partitions int) (membership, error) { return n.open(delay, partitions) },
+		open:     func(partitions int) (groupClient, error) { return n.open(delay, partitions) },
 	})
 	if err != nil {
 		n.w.t.Fatal(err)
@@ -152,7 +152,7 @@ func (n *node) sink() (sink.Sink, error) {
 	return &memSink{m: n.w.memory, process: &n.process, clock: n.clock}, nil
 }
 
-func (n *node) open(delay time.Duration, partitions int) (membership, error) {
+func (n *node) open(delay time.Duration, partitions int) (groupClient, error) {
 	if err := n.pass("Open"); err != nil {
 		return nil, err
 	}

@@ -32,15 +32,15 @@ type offsetPoll struct {
 // the group fixes. Call it before updating the partitions' end offsets from the poll.
 func (m *groupMember) checkForStalledPartitions(found offsetPoll) error {
 	for _, p := range m.order {
-		reads := len(p.chunks) < chunksHeld && !p.outOfRange && !p.stopped && !p.leaderless && p.fetchErr == nil
-		if err := m.CheckPartitionNotStalled(rdkafka.Position{Topic: p.position.Topic, Partition: p.position.Partition, Offset: p.taken}, p.end, reads); err != nil {
+		reads := len(p.chunks) < maxChunksPerPartition && !p.outOfRange && !p.stopped && !p.leaderless && p.fetchErr == nil
+		if err := m.CheckPartitionNotStalled(rdkafka.Position{Topic: p.position.Topic, Partition: p.position.Partition, Offset: p.nextReadOffset}, p.end, reads); err != nil {
 			return err
 		}
 		// The producer retries a leaderless partition forever, which blocks the whole batch. Only a
 		// restart with a new producer lets the other partitions continue.
 		if !p.leaderless || !p.inFlight {
-			p.undelivered = 0
-		} else if p.undelivered++; p.undelivered >= stallPolls {
+			p.leaderlessPolls = 0
+		} else if p.leaderlessPolls++; p.leaderlessPolls >= stallPolls {
 			return fmt.Errorf("partition %d of topic %s has no leader, and has blocked the delay messages of all partitions for %s. "+
 				"The other partitions now continue; this partition resumes once it has a leader",
 				p.position.Partition, p.position.Topic, stallPolls*pollInterval)
@@ -54,8 +54,8 @@ func (m *groupMember) checkForStalledPartitions(found offsetPoll) error {
 		}
 	}
 	if unread < 0 {
-		m.unread = 0
-	} else if m.unread++; m.unread >= unreadPolls {
+		m.pollsWithoutReader = 0
+	} else if m.pollsWithoutReader++; m.pollsWithoutReader >= unreadPolls {
 		at := found.unclaimed[unread]
 		return fmt.Errorf("partition %d of topic %s is stalled at offset %d: no member of the consumer group is reading the partition. "+
 			"This node rejoins the group so that the partition is reassigned",
@@ -63,8 +63,8 @@ func (m *groupMember) checkForStalledPartitions(found offsetPoll) error {
 	}
 
 	if m.isMembershipConfirmed() || !m.Committing && !m.hasDueMessage(m.clock.readNodeAndBrokerTime()) {
-		m.unconfirmed = 0
-	} else if m.unconfirmed++; m.unconfirmed >= stallPolls {
+		m.pollsWithoutCommit = 0
+	} else if m.pollsWithoutCommit++; m.pollsWithoutCommit >= stallPolls {
 		return fmt.Errorf("delay messages are late: this node has been unable to commit offsets for %s, although Kafka is reachable. "+
 			"The node rejoins the consumer group",
 			min(time.Since(m.Confirmed), stallPolls*pollInterval).Round(time.Second))

@@ -95,22 +95,22 @@ func TestGroupMember_StopsOnTLSErrorOnlyIfClientCertificateFileHasChanged(t *tes
 	files := rdkafka.HashCredentialFiles(map[string]string{"ssl.certificate.location": cert})
 	quiet, found := slog.New(slog.DiscardHandler), make(chan offsetPoll, 1)
 	m := &groupMember{log: quiet, status: newStatus(quiet), files: files}
-	s := &offsetPoller{files: files, found: found, wake: func() {}}
+	s := &offsetPoller{files: files, results: found, wake: func() {}}
 	refused := ck.NewError(ck.ErrSsl, "certificate expired", false)
-	if err := m.handleError(t.Context(), refused); err != nil {
+	if err := m.reportKafkaError(t.Context(), refused); err != nil {
 		t.Errorf("with the present certificate: got %v, want it to stay", err)
 	}
 	if s.stopMemberIfClientUnusable(t.Context(), refused); len(found) != 0 {
 		t.Error("with the present certificate: a failed survey ends the member")
 	}
 	write("new")
-	if err := m.handleError(t.Context(), refused); !errors.Is(err, refused) {
+	if err := m.reportKafkaError(t.Context(), refused); !errors.Is(err, refused) {
 		t.Errorf("after the renewal: got %v, want the refusal", err)
 	}
 	s.stopMemberIfClientUnusable(t.Context(), refused)
 	select {
 	case got := <-found:
-		if err := m.handleOffsetPoll(t.Context(), got); !errors.Is(err, refused) {
+		if err := m.applyOffsetPoll(t.Context(), got); !errors.Is(err, refused) {
 			t.Errorf("after a failed survey: got %v, want the refusal", err)
 		}
 	default:
@@ -123,7 +123,7 @@ func TestStatus_BrokersDownErrorDoesNotReplaceAuthenticationError(t *testing.T) 
 	quiet := slog.New(slog.DiscardHandler)
 	m := &groupMember{log: quiet, status: newStatus(quiet)}
 	for _, code := range []ck.ErrorCode{ck.ErrAuthentication, ck.ErrAllBrokersDown} {
-		if err := m.handleError(t.Context(), ck.NewError(code, "", false)); err != nil {
+		if err := m.reportKafkaError(t.Context(), ck.NewError(code, "", false)); err != nil {
 			t.Fatal(err)
 		}
 	}

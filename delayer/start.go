@@ -17,10 +17,10 @@ import (
 // commitMeta is the metadata committed with each offset. The partition's next owner uses it to
 // check that the offset is still valid, and every node uses it to report the backlog.
 type commitMeta struct {
-	id   string // topic ID, which changes when the topic is recreated
-	end  int64  // last known end offset
-	at   int64  // timestamp to resume from after a log truncation, in Unix milliseconds
-	next int64  // when the next message is due, in Unix milliseconds; 0 if none is known
+	id              string // topic ID, which changes when the topic is recreated
+	end             int64  // last known end offset
+	resumeTimestamp int64  // timestamp to resume from after a log truncation, in Unix milliseconds
+	next            int64  // when the next message is due, in Unix milliseconds; 0 if none is known
 
 	// truncated is true if the broker lost the end of its log while this member was reading it. The
 	// next owner of the partition could not detect that itself, because by then the log may have
@@ -30,32 +30,32 @@ type commitMeta struct {
 	// tolerate that: they use the end offset only to count lost messages, and then count none.
 	truncated bool
 
-	// released is true if, when the offset was committed, this redelivery delay had been removed
-	// from the topic's config and no message was left to resend. If the delay is configured again
-	// later, the records written in the meantime can be skipped.
+	// delayRemoved is true if, when the offset was committed, this redelivery delay had been
+	// removed from the topic's config and no message was left to resend. If the delay is configured
+	// again later, the records written in the meantime can be skipped.
 	//
 	// In the commit metadata, this flag is stored as an optional fourth number. Older releases
 	// cannot parse metadata with four numbers, so they ignore it and resume at the committed
 	// offset.
-	released bool
+	delayRemoved bool
 }
 
 func (n commitMeta) String() string {
 	if n.truncated {
 		n.end = ^n.end
 	}
-	if n.released {
-		return group.FormatMetadata(n.id, n.end, n.at, n.next, 1)
+	if n.delayRemoved {
+		return group.FormatMetadata(n.id, n.end, n.resumeTimestamp, n.next, 1)
 	}
-	return group.FormatMetadata(n.id, n.end, n.at, n.next)
+	return group.FormatMetadata(n.id, n.end, n.resumeTimestamp, n.next)
 }
 
 // parseCommitMeta parses the result of String. It returns false for any other text.
 func parseCommitMeta(text string) (n commitMeta, ok bool) {
-	if n.id, ok = group.ParseMetadata(text, &n.end, &n.at, &n.next); !ok {
+	if n.id, ok = group.ParseMetadata(text, &n.end, &n.resumeTimestamp, &n.next); !ok {
 		var released int64
-		n.id, ok = group.ParseMetadata(text, &n.end, &n.at, &n.next, &released)
-		n.released = released != 0
+		n.id, ok = group.ParseMetadata(text, &n.end, &n.resumeTimestamp, &n.next, &released)
+		n.delayRemoved = released != 0
 	}
 	if n.end < 0 {
 		n.truncated, n.end = true, ^n.end
@@ -69,16 +69,16 @@ type startPoint struct {
 	offset int64
 	since  time.Time // if set, start at the first record at or after this time
 	lost   int64     // upper bound of the messages deleted before they were resent
-	cause  cause
+	cause  resetCause
 }
 
-// cause is the reason why a partition does not resume at the committed offset.
-type cause int
+// resetCause is the reason why a partition does not resume at the committed offset.
+type resetCause int
 
 const (
-	resumed   cause = iota
-	deleted         // records were deleted before their messages were due
-	recreated       // the topic was deleted and created again
+	resumed   resetCause = iota
+	deleted              // records were deleted before their messages were due
+	recreated            // the topic was deleted and created again
 	// The log ends before the committed offset: unclean election or broker restore.
 	logTruncated
 	expired // the group has committed nothing, or its offsets have expired
@@ -103,7 +103,7 @@ func chooseStartOffset(p group.Partition, pair *kafkasync.Pair, outOfRange bool)
 		return startOffsetIfNoneCommitted(p, pair)
 	}
 	n, hasMeta := parseCommitMeta(p.Note)
-	if n.released {
+	if n.delayRemoved {
 		// Redelivery was disabled for this topic, and may have been enabled again. Skip to the
 		// offset at which it was last enabled, but never move backwards. A node with an outdated
 		// config may briefly own the partition, and that node knows only the much older offset at
@@ -116,7 +116,7 @@ func chooseStartOffset(p group.Partition, pair *kafkasync.Pair, outOfRange bool)
 	case p.Committed < p.Begin:
 		return startPoint{offset: p.Begin, lost: p.Begin - p.Committed, cause: deleted}
 	case (outOfRange || p.Committed > p.End) && hasMeta:
-		return startPoint{offset: p.Begin, since: time.UnixMilli(n.at), cause: logTruncated}
+		return startPoint{offset: p.Begin, since: time.UnixMilli(n.resumeTimestamp), cause: logTruncated}
 	case p.Committed > p.End:
 		return startPoint{offset: p.Begin, cause: logTruncated}
 	default:
@@ -195,9 +195,9 @@ func (m *groupMember) initPartition(ctx context.Context, f *group.Partition, rep
 		s.setOffsetFromTime(at)
 	}
 	report.add(f, s)
-	p := &partition{id: f.ID, end: f.End, taken: s.offset}
+	p := &partition{id: f.ID, end: f.End, nextReadOffset: s.offset}
 	if hasMeta && s.cause == resumed {
-		p.newest = n.at
+		p.newest = n.resumeTimestamp
 	}
 	p.position = rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: s.offset}
 	p.advanceCommitOffset()
@@ -212,7 +212,7 @@ type offsetResetReport struct {
 
 type reportKey struct {
 	topic string
-	cause cause
+	cause resetCause
 }
 
 type reportTotals struct {

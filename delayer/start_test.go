@@ -14,14 +14,14 @@ func TestCommitMeta_RoundTrips(t *testing.T) {
 		commitMeta commitMeta
 		text       string
 	}{
-		{commitMeta{id: "cY8Uxk", end: 7, at: 1_700_000_000_000, next: 1_700_000_300_000}, "1 cY8Uxk 7 1700000000000 1700000300000"},
+		{commitMeta{id: "cY8Uxk", end: 7, resumeTimestamp: 1_700_000_000_000, next: 1_700_000_300_000}, "1 cY8Uxk 7 1700000000000 1700000300000"},
 		{commitMeta{end: 7}, "1 - 7 0 0"},
 		{commitMeta{id: "cY8Uxk", end: 7, truncated: true}, "1 cY8Uxk -8 0 0"},
 		{commitMeta{id: "cY8Uxk", truncated: true}, "1 cY8Uxk -1 0 0"},
 		{commitMeta{id: "-Y8Uxk", end: 7}, "1 -Y8Uxk 7 0 0"},
-		{commitMeta{id: "cY8Uxk", end: 7, released: true}, "1 cY8Uxk 7 0 0 1"},
+		{commitMeta{id: "cY8Uxk", end: 7, delayRemoved: true}, "1 cY8Uxk 7 0 0 1"},
 		{commitMeta{}, "1 - 0 0 0"},
-		{commitMeta{id: "x", end: math.MaxInt64, at: math.MinInt64, next: math.MaxInt64}, "1 x 9223372036854775807 -9223372036854775808 9223372036854775807"},
+		{commitMeta{id: "x", end: math.MaxInt64, resumeTimestamp: math.MinInt64, next: math.MaxInt64}, "1 x 9223372036854775807 -9223372036854775808 9223372036854775807"},
 	}
 	for _, tt := range tests {
 		if got := tt.commitMeta.String(); got != tt.text {
@@ -53,9 +53,9 @@ func FuzzParseCommitMeta(f *testing.F) {
 
 func TestChooseStartOffset_FallsBackIfCommittedOffsetIsMissingOrInvalid(t *testing.T) {
 	at := time.UnixMilli(1_700_000_000_000)
-	noted := commitMeta{id: "a", end: 90, at: at.UnixMilli()}.String()
-	anonymous := commitMeta{end: 90, at: at.UnixMilli()}.String() // by brokers without topic ids
-	released := commitMeta{id: "a", end: 50, released: true}.String()
+	noted := commitMeta{id: "a", end: 90, resumeTimestamp: at.UnixMilli()}.String()
+	anonymous := commitMeta{end: 90, resumeTimestamp: at.UnixMilli()}.String() // by brokers without topic ids
+	released := commitMeta{id: "a", end: 50, delayRemoved: true}.String()
 	pair := &kafkasync.Pair{ID: "a", Ends: []int64{20, 30}}
 	again := &kafkasync.Pair{ID: "a", Ends: []int64{80}}
 	old := &kafkasync.Pair{Ends: []int64{20}}
@@ -109,7 +109,7 @@ func TestStartPoint_UsesTimestampLookupAfterLogTruncationOrOffsetExpiry(t *testi
 		start  startPoint
 		at     int64
 		offset int64
-		cause  cause
+		cause  resetCause
 	}{
 		{"a truncated log resumes at the timestamp", startPoint{offset: 10, cause: logTruncated}, 30, 30, logTruncated},
 		{"but not before its beginning", startPoint{offset: 10, cause: logTruncated}, 5, 10, logTruncated},

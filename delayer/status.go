@@ -111,7 +111,7 @@ func (s *Status) countAcked(b *batch, now clockReading) {
 			c = s.countsFor(b.messages[i].Topic)
 		}
 		c.Resent++
-		c.Late.Observe(float64(max(0, now.nowForTimestampType(b.due[i].appended)-b.due[i].at))/1000, 1)
+		c.Late.Observe(float64(max(0, now.nowForTimestampType(b.due[i].isLogAppendTime)-b.due[i].at))/1000, 1)
 	}
 	for topic, n := range b.collapsed {
 		s.countsFor(topic).Collapsed += n
@@ -148,8 +148,8 @@ func (s *Status) setPollResult(found map[string]backlog, leaderless error) {
 	})
 }
 
-// unreadableEvery is the minimum interval between logs of a partition's undecodable records.
-const unreadableEvery = time.Minute
+// undecodableLogInterval is the minimum interval between logs of a partition's undecodable records.
+const undecodableLogInterval = time.Minute
 
 // logUndecodableRecord logs a record that should be resent, according to its "delay" header, but
 // cannot be decoded. It logs at most once a minute for each partition.
@@ -157,7 +157,7 @@ func (s *Status) logUndecodableRecord(topic string, partition int32, err error) 
 	s.mu.Lock()
 	key := rdkafka.KeyOf(topic, partition)
 	last, logged := s.unreadable[key]
-	shouldLog := !logged || time.Since(last) > unreadableEvery
+	shouldLog := !logged || time.Since(last) > undecodableLogInterval
 	if shouldLog {
 		s.unreadable[key] = time.Now()
 	}

@@ -83,7 +83,7 @@ func (a *chaosCluster) connect(t testing.TB, id, kafka string) {
 	this := func(*net.TCPConn) string { return id }
 	server := devtest.FreeAddress(t)
 	a.network.proxy(t, tcpProxy{address: server, server: a.db.addr(), to: toDatabase, from: this})
-	a.network.proxy(t, tcpProxy{address: kafka, server: a.kafka.Behind(kafka), to: toKafka, from: this})
+	a.network.proxy(t, tcpProxy{address: kafka, server: a.kafka.BrokerAddrForProxy(kafka), to: toKafka, from: this})
 	a.sites[id].env = append(a.sites[id].env, "DATABASE="+server, "KAFKA="+kafka)
 
 	listens, reached := a.raft[id], devtest.FreeAddress(t)

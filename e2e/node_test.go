@@ -152,7 +152,7 @@ func (s *site) get(ctx context.Context, path string) (code int, body []byte, err
 func (s *site) status(ctx context.Context) (api.Status, error) {
 	status, err := s.fullStatus(ctx)
 	status.Gaps = slices.DeleteFunc(status.Gaps, func(g api.Gap) bool {
-		return g.Cause == source.Existing || strings.HasPrefix(g.Cause, "ALTER TABLE rewrote the table's rows")
+		return g.Cause == source.CauseInitialSnapshot || strings.HasPrefix(g.Cause, "ALTER TABLE rewrote the table's rows")
 	})
 	return status, err
 }

@@ -103,8 +103,8 @@ func (c Config) validate() error {
 	if c.ElectionTimeout < 0 || c.ElectionTimeout > 0 && c.ElectionTimeout < 10*time.Millisecond {
 		report("the election timeout is %s, but must be at least 10ms", c.ElectionTimeout)
 	}
-	if strings.Contains(c.ID+c.Address, incarnationMark) {
-		report("node %q at %q: neither the id nor the address may contain %s", c.ID, c.Address, incarnationMark)
+	if strings.Contains(c.ID+c.Address, dataDirIDSeparator) {
+		report("node %q at %q: neither the id nor the address may contain %s", c.ID, c.Address, dataDirIDSeparator)
 	}
 	if len(c.Peers) > 0 && c.Address == "" {
 		report("the Raft address is required, so that the other nodes can reach this node")

@@ -39,16 +39,16 @@ func (n *Node) RegisterRedeliveryRules(ctx context.Context, delayRules []Redeliv
 		return cmp.Or(strings.Compare(a.Topics, b.Topics), cmp.Compare(a.Delay, b.Delay))
 	})
 	c := state.SetRedeliveryRules{Member: n.cfg.ID, DelayRules: slices.Compact(delayRules)}
-	_, err := n.runOnLeader(ctx, askName, state.Encode(c), func(*raft.Raft) ([]byte, error) { return nil, n.saveRedeliveryRules(ctx, c) })
+	_, err := n.runOnLeader(ctx, askSetRedeliveryRules, state.Encode(c), func(*raft.Raft) ([]byte, error) { return nil, n.saveRedeliveryRules(ctx, c) })
 	if err != nil {
 		return fmt.Errorf("registering the delay settings of node %q with the cluster: %w", n.cfg.ID, err)
 	}
 	return nil
 }
 
-// proposeForwardedRedeliveryRules proposes a command forwarded by another node. It accepts only the
+// saveForwardedRedeliveryRules proposes a command forwarded by another node. It accepts only the
 // command that sets a member's redelivery rules.
-func (n *Node) proposeForwardedRedeliveryRules(ctx context.Context, data []byte) error {
+func (n *Node) saveForwardedRedeliveryRules(ctx context.Context, data []byte) error {
 	c, err := state.Decode(data)
 	if err != nil {
 		return err

@@ -25,12 +25,12 @@ var errWriteTimeout = errors.New("a disk write timed out")
 type disk struct {
 	*raftboltdb.BoltStore
 
-	dir      string
-	before   func() error  // called before each write: see Config.Disk
-	timeout  time.Duration // see Config.DiskTimeout
-	pending  atomic.Int32  // writes in progress, including those that timed out
-	failed   chan struct{}
-	released chan struct{} // closed once the node is disconnected; unblocks SetUint64
+	dir         string
+	beforeWrite func() error  // called before each write: see Config.Disk
+	timeout     time.Duration // see Config.DiskTimeout
+	pending     atomic.Int32  // writes in progress, including those that timed out
+	failed      chan struct{}
+	released    chan struct{} // closed once the node is disconnected; unblocks SetUint64
 
 	mu      sync.Mutex
 	err     error // the first write error; set before failed is closed
@@ -41,7 +41,7 @@ type disk struct {
 }
 
 func newDisk(file *raftboltdb.BoltStore, c Config) *disk {
-	return &disk{BoltStore: file, dir: c.Dir, before: c.Disk, timeout: c.DiskTimeout, failed: make(chan struct{}), released: make(chan struct{})}
+	return &disk{BoltStore: file, dir: c.Dir, beforeWrite: c.Disk, timeout: c.DiskTimeout, failed: make(chan struct{}), released: make(chan struct{})}
 }
 
 // Close closes the file once the current write has finished. If a timed-out write is still pending,
@@ -91,7 +91,7 @@ func (d *disk) write(fn func() error) error {
 		return err
 	}
 	err := d.writeWithTimeout(func() error {
-		if err := d.before(); err != nil {
+		if err := d.beforeWrite(); err != nil {
 			return err
 		}
 		return fn()

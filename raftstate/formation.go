@@ -27,7 +27,7 @@ func (f *clusterFormation) mayBootstrap(found pollResult) bool {
 		return false
 	}
 	for _, r := range found.replies {
-		if !r.hasNoCluster() || r.id != r.asked.ID || !slices.Equal(r.listed, f.self.listed) {
+		if !r.hasNoCluster() || r.id != r.asked.ID || !slices.Equal(r.configuredPeers, f.self.configuredPeers) {
 			return false
 		}
 	}
@@ -47,7 +47,7 @@ func (f *clusterFormation) checkPeerConflicts(found pollResult, now time.Time, t
 				What:  fmt.Sprintf("the node at %s is node %q, but the config file says that it is node %q", r.asked.Address, r.id, r.asked.ID),
 				Fix:   "correct cluster.nodes, and start every node with the same config file",
 			}
-		case r.hasNoCluster() && !slices.Equal(r.listed, f.self.listed):
+		case r.hasNoCluster() && !slices.Equal(r.configuredPeers, f.self.configuredPeers):
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,
 				What:  fmt.Sprintf("the config files of node %q and this node list different nodes, so no cluster can be formed", r.id),
@@ -61,7 +61,7 @@ func (f *clusterFormation) checkPeerConflicts(found pollResult, now time.Time, t
 				Risk:  "the WAL or binlog positions stored in the cluster that you discard will be lost",
 				Fix:   "choose which of the two clusters to keep, then stop the other cluster's nodes and rename their data directories",
 			}
-		case known == nil || r.last > known.last:
+		case known == nil || r.lastIndex > known.lastIndex:
 			known = &found.replies[i]
 		}
 	}
@@ -104,7 +104,7 @@ func (f *clusterFormation) describeWaitReason(found pollResult, err error) strin
 	case f.first || len(missing) > 0:
 		return "waiting to form the cluster: cannot reach node " + strings.Join(missing, ", node ")
 	default:
-		return fmt.Sprintf("waiting for node %s, the first in the config file, to form the cluster", f.self.listed[0].ID)
+		return fmt.Sprintf("waiting for node %s, the first in the config file, to form the cluster", f.self.configuredPeers[0].ID)
 	}
 }
 

@@ -13,11 +13,11 @@ import (
 var file = []Peer{{ID: "a", Address: "a:1"}, {ID: "b", Address: "b:1"}, {ID: "c", Address: "c:1"}}
 
 func empty(id string) reply {
-	return reply{nodeInfo{id: id, incarnation: "new", empty: true, listed: file}, Peer{ID: id, Address: id + ":1"}}
+	return reply{nodeInfo{id: id, incarnation: "new", empty: true, configuredPeers: file}, Peer{ID: id, Address: id + ":1"}}
 }
 
 func member(id, cluster string, last uint64, voters ...raft.ServerID) reply {
-	r := reply{nodeInfo{id: id, incarnation: "old", cluster: cluster, last: last, listed: file}, Peer{ID: id, Address: id + ":1"}}
+	r := reply{nodeInfo{id: id, incarnation: "old", cluster: cluster, lastIndex: last, configuredPeers: file}, Peer{ID: id, Address: id + ":1"}}
 	for _, v := range voters {
 		r.members = append(r.members, raft.Server{ID: v, Address: raft.ServerAddress(v)})
 	}
@@ -27,7 +27,7 @@ func member(id, cluster string, last uint64, voters ...raft.ServerID) reply {
 func TestBootstrap_OnlyByFirstNodeAndOnlyIfAllDataDirsAreEmpty(t *testing.T) {
 	missing := []Peer{file[2]}
 	another := empty("c")
-	another.listed = file[:2]
+	another.configuredPeers = file[:2]
 	stray := empty("c")
 	stray.cluster = "C"
 	misplaced := empty("c")
@@ -45,7 +45,7 @@ func TestBootstrap_OnlyByFirstNodeAndOnlyIfAllDataDirsAreEmpty(t *testing.T) {
 		"one has another file":          {true, pollResult{replies: []reply{empty("b"), another}}, false},
 		"one is somebody else":          {true, pollResult{replies: []reply{empty("b"), misplaced}}, false},
 	} {
-		f := clusterFormation{first: tt.first, self: nodeInfo{id: "a", incarnation: "new", empty: true, listed: file}}
+		f := clusterFormation{first: tt.first, self: nodeInfo{id: "a", incarnation: "new", empty: true, configuredPeers: file}}
 		if got := f.mayBootstrap(tt.found); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
@@ -56,7 +56,7 @@ func TestBootstrap_FailsIfPeersDisagreeOnIDsOrCluster(t *testing.T) {
 	misplaced := empty("c")
 	misplaced.id = "x"
 	another := empty("c")
-	another.listed = file[:2]
+	another.configuredPeers = file[:2]
 	leading := member("c", "C", 9, "c#old")
 	leading.leads = true
 	for name, tt := range map[string]struct {
@@ -75,7 +75,7 @@ func TestBootstrap_FailsIfPeersDisagreeOnIDsOrCluster(t *testing.T) {
 		"what knows more is what counts":    {[]reply{member("b", "C", 1, "a#old"), member("c", "C", 9, "a#old", "b#old", "c#old")}, ""},
 		"an incarnation that came and went": {[]reply{empty("b"), member("c", "C", 9, "a#older", "b#new", "c#old")}, ""},
 	} {
-		f := clusterFormation{first: true, self: nodeInfo{id: "a", incarnation: "new", empty: true, listed: file}}
+		f := clusterFormation{first: true, self: nodeInfo{id: "a", incarnation: "new", empty: true, configuredPeers: file}}
 		now := time.Now()
 		err := f.checkPeerConflicts(pollResult{replies: tt.found}, now, time.Second)
 		if err == nil {

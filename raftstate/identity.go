@@ -21,10 +21,10 @@ import (
 // "a".
 
 const (
-	incarnationMark = "#"
-	// awaited stands in for the incarnation (data directory ID) of a node that was added but has
-	// not joined yet.
-	awaited = "awaited"
+	dataDirIDSeparator = "#"
+	// pendingDataDirID stands in for the incarnation (data directory ID) of a node that was added
+	// but has not joined yet.
+	pendingDataDirID = "awaited"
 )
 
 func serverID(id, dataDirID string) raft.ServerID {
@@ -39,25 +39,25 @@ func appendDataDirID(idOrAddress, dataDirID string) string {
 	if dataDirID == "" {
 		return idOrAddress
 	}
-	return idOrAddress + incarnationMark + dataDirID
+	return idOrAddress + dataDirIDSeparator + dataDirID
 }
 
 // nodeIDOf returns the node ID part of a member ID.
 func nodeIDOf(id raft.ServerID) string {
-	node, _, _ := strings.Cut(string(id), incarnationMark)
+	node, _, _ := strings.Cut(string(id), dataDirIDSeparator)
 	return node
 }
 
 // splitAddress splits the address of a member into host:port and incarnation (the ID of its data
 // directory).
 func splitAddress(address raft.ServerAddress) (hostPort, incarnation string) {
-	hostPort, incarnation, _ = strings.Cut(string(address), incarnationMark)
+	hostPort, incarnation, _ = strings.Cut(string(address), dataDirIDSeparator)
 	return hostPort, incarnation
 }
 
 func isAwaitingJoin(s raft.Server) bool {
 	_, incarnation := splitAddress(s.Address)
-	return incarnation == awaited
+	return incarnation == pendingDataDirID
 }
 
 func newDataDirID() string {

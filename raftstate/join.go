@@ -15,15 +15,15 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// enrollInterval is the interval at which a node without a cluster polls the other nodes.
-const enrollInterval = 100 * time.Millisecond
+// joinPollInterval is the interval at which a node without a cluster polls the other nodes.
+const joinPollInterval = 100 * time.Millisecond
 
-// listenTimeouts is how many election timeouts a node waits before it creates a cluster, if its
-// data directory is empty and its config file lists no other node. The node may have lost its data
-// and still belong to a cluster, in which case a member connects during the wait. That takes
+// bootstrapWaitTimeouts is how many election timeouts a node waits before it creates a cluster, if
+// its data directory is empty and its config file lists no other node. The node may have lost its
+// data and still belong to a cluster, in which case a member connects during the wait. That takes
 // longest if this node was the leader: up to three timeouts, until the others request its vote.
 // Otherwise the leader dials it several times per timeout.
-const listenTimeouts = 4
+const bootstrapWaitTimeouts = 4
 
 // discovery finds the node's cluster when the data directory is empty, and whenever no leader has
 // been known for a long time.
@@ -33,7 +33,7 @@ type discovery struct {
 	storage          *storage
 	addressOverrides *addressOverrides
 	address          string // this node's advertised address
-	process          string // see Node.process
+	processID        string // see Node.process
 
 	// seen holds each node's latest reply since the leader was lost. The replies are kept because a
 	// node with an empty data directory exits once it finds that a majority has lost its data, and
@@ -49,7 +49,7 @@ type discovery struct {
 // newDiscovery must be called after the node's storage and mux have been opened.
 func newDiscovery(n *Node, s *storage) *discovery {
 	return &discovery{
-		cfg: n.cfg, caller: n.caller, storage: s, addressOverrides: &n.addressOverrides, address: n.address(), process: n.process, seen: map[Peer]nodeInfo{},
+		cfg: n.cfg, caller: n.caller, storage: s, addressOverrides: &n.addressOverrides, address: n.address(), processID: n.processID, seen: map[Peer]nodeInfo{},
 		admitted: n.admitted, staleCallers: n.staleCallers, fatal: n.fatal, setWaiting: n.setNotParticipatingReason,
 	}
 }
@@ -79,7 +79,7 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 			return raft.Configuration{}, err
 		}
 	}
-	f := clusterFormation{first: s.cfg.Peers[0].ID == s.cfg.ID, address: s.address, self: nodeInfo{id: s.cfg.ID, incarnation: s.storage.incarnation, empty: true, listed: s.cfg.Peers}}
+	f := clusterFormation{first: s.cfg.Peers[0].ID == s.cfg.ID, address: s.address, self: nodeInfo{id: s.cfg.ID, incarnation: s.storage.incarnation, empty: true, configuredPeers: s.cfg.Peers}}
 	for {
 		found := s.caller.pollNodes(ctx, s.otherNodes(nil))
 		if f.mayBootstrap(found) {
@@ -91,7 +91,7 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 			}
 			return raft.Configuration{Servers: servers}, nil
 		}
-		err := f.checkPeerConflicts(found, time.Now(), lostAfter*s.cfg.ElectionTimeout)
+		err := f.checkPeerConflicts(found, time.Now(), leaderlessTimeouts*s.cfg.ElectionTimeout)
 		if err != nil {
 			return raft.Configuration{}, err
 		}
@@ -112,7 +112,7 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 			return raft.Configuration{}, nil
 		case err := <-s.fatal:
 			return raft.Configuration{}, err
-		case <-time.After(enrollInterval):
+		case <-time.After(joinPollInterval):
 		}
 	}
 }
@@ -128,8 +128,8 @@ func (s *discovery) detectExistingCluster(ctx context.Context) error {
 	case err := <-s.fatal:
 		return err
 	case member := <-s.staleCallers:
-		return contactedByUnknownClusterError(member)
-	case <-time.After(listenTimeouts * s.cfg.ElectionTimeout):
+		return unknownClusterDialedFault(member)
+	case <-time.After(bootstrapWaitTimeouts * s.cfg.ElectionTimeout):
 		return nil
 	}
 }
@@ -176,7 +176,7 @@ func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error 
 			}
 			continue
 		}
-		if time.Since(silent) < lostAfter*every {
+		if time.Since(silent) < leaderlessTimeouts*every {
 			continue
 		}
 		if err := s.findLeaderAndRejoin(ctx, r); err != nil {
@@ -234,10 +234,10 @@ func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []ra
 	}
 	for address := range addresses {
 		asking, cancel := context.WithTimeout(ctx, peerDialTimeout)
-		data, err := s.caller.call(asking, address, askProcess, nil)
+		data, err := s.caller.call(asking, address, askProcessID, nil)
 		cancel()
 		answer := &codec.Reader{Rest: data}
-		if member, process := answer.Text(), answer.Text(); err == nil && answer.CheckFullyDecoded() == nil && member == string(self) && process != s.process {
+		if member, process := answer.Text(), answer.Text(); err == nil && answer.CheckFullyDecoded() == nil && member == string(self) && process != s.processID {
 			return clonedDataDirFault(s.cfg.ID, address)
 		}
 	}

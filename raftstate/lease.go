@@ -27,31 +27,31 @@ type Lease struct {
 	setupStarted   bool
 	skippedChanges bool
 
-	mu             sync.Mutex
-	capturedTables []source.Coverage
-	position       source.Position
-	sourceState    source.Position // stored with the next commit
-	history        positionHistory
-	n, known       uint64 // numbers of the last commit started and the last confirmed
-	sequenceLimit  int64
+	mu                                  sync.Mutex
+	capturedTables                      []source.Coverage
+	position                            source.Position
+	sourceState                         source.Position // stored with the next commit
+	history                             positionHistory
+	lastStartedCommit, lastStoredCommit uint64 // numbers of the last commit started and the last confirmed
+	sequenceLimit                       int64
 }
 
 func newLease(n *Node, pipeline string, r state.PipelineState) *Lease {
 	intact, earlier := decodeCheckpointExtras(r.Intact)
 	return &Lease{
-		node:           n,
-		pipeline:       pipeline,
-		epoch:          r.Epoch,
-		firstSequence:  r.Ceiling,
-		setupStarted:   r.Declared,
-		skippedChanges: r.HasSkippedChanges(),
-		capturedTables: r.Covered,
-		position:       r.Position,
-		sourceState:    intact,
-		history:        positionHistory{earlier: cmp.Or(earlier, r.Position), next: r.Position, since: time.Now()},
-		n:              r.N,
-		known:          r.N,
-		sequenceLimit:  r.Ceiling,
+		node:              n,
+		pipeline:          pipeline,
+		epoch:             r.Epoch,
+		firstSequence:     r.Ceiling,
+		setupStarted:      r.Declared,
+		skippedChanges:    r.HasSkippedChanges(),
+		capturedTables:    r.Covered,
+		position:          r.Position,
+		sourceState:       intact,
+		history:           positionHistory{earlier: cmp.Or(earlier, r.Position), next: r.Position, since: time.Now()},
+		lastStartedCommit: r.N,
+		lastStoredCommit:  r.N,
+		sequenceLimit:     r.Ceiling,
 	}
 }
 
@@ -103,12 +103,12 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 		return errors.New("an empty WAL or binlog position cannot be committed")
 	}
 	l.mu.Lock()
-	if p == l.position && l.n == l.known {
+	if p == l.position && l.lastStartedCommit == l.lastStoredCommit {
 		l.mu.Unlock()
 		return nil
 	}
-	l.n++
-	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.n, Position: p, Intact: encodeCheckpointExtras(l.sourceState, l.history.recordPosition(p, time.Now()))}
+	l.lastStartedCommit++
+	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.lastStartedCommit, Position: p, Intact: encodeCheckpointExtras(l.sourceState, l.history.recordPosition(p, time.Now()))}
 	l.mu.Unlock()
 
 	start := time.Now()
@@ -119,7 +119,7 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.position, l.known = p, c.N
+	l.position, l.lastStoredCommit = p, c.N
 	return nil
 }
 

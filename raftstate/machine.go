@@ -132,7 +132,7 @@ func (m *stateMachine) clusterID() string {
 func (m *stateMachine) epoch(pipeline string) uint64 {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.state.Record(pipeline).Epoch
+	return m.state.PipelineState(pipeline).Epoch
 }
 
 func (m *stateMachine) failure() error {

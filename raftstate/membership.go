@@ -64,15 +64,15 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 		}
 	}
 	return m.proposer.changeConfiguration(ctx, func(r *raft.Raft) raft.Future {
-		return r.AddNonvoter(serverID(p.ID, awaited), serverAddress(p.Address, awaited), 0, 0)
+		return r.AddNonvoter(serverID(p.ID, pendingDataDirID), serverAddress(p.Address, pendingDataDirID), 0, 0)
 	})
 }
 
 func checkPeer(p Peer) error {
-	if p.ID == "" || strings.Contains(p.ID, incarnationMark) {
-		return fmt.Errorf("node id %q must not be empty and must not contain %s", p.ID, incarnationMark)
+	if p.ID == "" || strings.Contains(p.ID, dataDirIDSeparator) {
+		return fmt.Errorf("node id %q must not be empty and must not contain %s", p.ID, dataDirIDSeparator)
 	}
-	if _, _, err := net.SplitHostPort(p.Address); err != nil || strings.Contains(p.Address, incarnationMark) {
+	if _, _, err := net.SplitHostPort(p.Address); err != nil || strings.Contains(p.Address, dataDirIDSeparator) {
 		return fmt.Errorf("address %q of node %q must have the form host:port", p.Address, p.ID)
 	}
 	return nil
@@ -222,15 +222,15 @@ func (m *membership) maintainWhileLeader(ctx context.Context, r *raft.Raft, self
 		if m.cfg.Address == "" {
 			pause = maintainAloneInterval
 		}
-		if err := m.applyPendingChanges(ctx, r, self); err != nil {
+		if err := m.promoteAndPruneMembers(ctx, r, self); err != nil {
 			m.cfg.Logger.Debug("managing cluster membership failed", "err", err)
 		}
 	}
 }
 
-// applyPendingChanges runs one round of maintainWhileLeader: it removes stale members, corrects
+// promoteAndPruneMembers runs one round of maintainWhileLeader: it removes stale members, corrects
 // this node's address and promotes nonvoters. The next round retries any failed change.
-func (m *membership) applyPendingChanges(ctx context.Context, r *raft.Raft, self raft.Server) error {
+func (m *membership) promoteAndPruneMembers(ctx context.Context, r *raft.Raft, self raft.Server) error {
 	// Poll before locking, so that an unresponsive node does not block other changes.
 	ready := m.caughtUpNonvoters(ctx, r)
 	ctx, cancel := context.WithTimeout(ctx, 4*m.cfg.ElectionTimeout)
@@ -239,7 +239,7 @@ func (m *membership) applyPendingChanges(ctx context.Context, r *raft.Raft, self
 	defer m.mu.Unlock()
 	members := r.GetConfiguration().Configuration().Servers
 	for _, member := range members {
-		last, _ := findNewestRaftServerByNodeID(members, nodeIDOf(member.ID))
+		last, _ := newestMemberOfNode(members, nodeIDOf(member.ID))
 		address := member.Address
 		switch {
 		case last.ID != member.ID && !isAwaitingJoin(last):
@@ -270,7 +270,7 @@ func (m *membership) caughtUpNonvoters(ctx context.Context, r *raft.Raft) map[ra
 	}
 	ready := map[raft.ServerID]bool{}
 	for _, w := range m.caller.pollNodes(ctx, learners).replies {
-		ready[w.memberID()] = w.last >= committed
+		ready[w.memberID()] = w.lastIndex >= committed
 	}
 	return ready
 }

@@ -24,12 +24,12 @@ const (
 // mux multiplexes Raft RPCs (see mux_stream.go) and peer requests (see peer.go) over one listener.
 // It tracks the incoming connections and Raft's outgoing ones.
 type mux struct {
-	listener net.Listener
-	self     raft.ServerAddress
-	dial     func(address string, timeout time.Duration) (net.Conn, error)
-	greet    func(raftHandshake) error // rejects a Raft connection not meant for this node
-	answer   func(net.Conn)            // handles a request
-	cfg      Config
+	listener       net.Listener
+	self           raft.ServerAddress
+	dial           func(address string, timeout time.Duration) (net.Conn, error)
+	checkHandshake func(raftHandshake) error // rejects a Raft connection not meant for this node
+	serveRequest   func(net.Conn)            // handles a request
+	cfg            Config
 
 	accepted chan net.Conn
 	done     chan struct{} // closed when the mux is closed
@@ -72,8 +72,8 @@ func (n *Node) openMux(ctx context.Context, s *storage) (*mux, error) {
 		}
 		return dialNode(ctx, cfg, address)
 	}
-	w.greet = n.checkRaftHandshake
-	w.answer = func(c net.Conn) { n.servePeerConn(ctx, c) }
+	w.checkHandshake = n.checkRaftHandshake
+	w.serveRequest = func(c net.Conn) { n.servePeerConn(ctx, c) }
 	return w, nil
 }
 
@@ -143,11 +143,11 @@ func (w *mux) handleConn(raw net.Conn) error {
 		return err
 	}
 	if connType == forPeer {
-		w.answer(conn)
+		w.serveRequest(conn)
 		w.closeConn(raw)
 		return nil
 	}
-	data, err := readFrame(conn, maxHello)
+	data, err := readFrame(conn, maxHandshakeFrame)
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (w *mux) handleConn(raw net.Conn) error {
 	if err != nil {
 		return fmt.Errorf("reading the handshake: %w", err)
 	}
-	if err := w.greet(h); err != nil {
+	if err := w.checkHandshake(h); err != nil {
 		return err
 	}
 	if err := conn.SetDeadline(time.Time{}); err != nil {

@@ -16,10 +16,10 @@ import (
 
 // stream implements raft.StreamLayer on top of the mux.
 type stream struct {
-	mux         *mux
-	relocations *addressOverrides
-	from        func() (cluster string, member raft.ServerID)
-	closed      chan struct{}
+	mux              *mux
+	addressOverrides *addressOverrides
+	from             func() (cluster string, member raft.ServerID)
+	closed           chan struct{}
 }
 
 // Accept returns the next connection of a Raft peer. The handshake has already verified that the
@@ -38,12 +38,12 @@ func (s *stream) Accept() (net.Conn, error) {
 // each failed Dial the Raft library backs off exponentially, up to ten seconds. That would delay
 // replication to a node that has just come back, as in a rolling restart.
 func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	if _, incarnation := splitAddress(to); incarnation == awaited {
+	if _, incarnation := splitAddress(to); incarnation == pendingDataDirID {
 		return nil, errors.New("the node was added to the cluster but has not joined yet")
 	}
 	deadline := time.Now().Add(timeout)
 	for {
-		address, incarnation := splitAddress(s.relocations.currentAddress(to))
+		address, incarnation := splitAddress(s.addressOverrides.currentAddress(to))
 		conn, err := s.mux.dial(address, time.Until(deadline))
 		if err == nil {
 			return s.sendRaftHandshake(conn, incarnation, deadline)
@@ -103,8 +103,8 @@ const (
 )
 
 const (
-	maxHello = 1 << 10
-	maxFrame = 16 << 20 // far above the size of a full status
+	maxHandshakeFrame = 1 << 10
+	maxFrame          = 16 << 20 // far above the size of a full status
 )
 
 // raftHandshake is the first frame of a Raft connection. It names the data directory ID
@@ -176,7 +176,7 @@ func (n *Node) newTransport(s *storage, w *mux) raft.Transport {
 		return t
 	}
 	from := func() (string, raft.ServerID) { return s.clusterID(), serverID(n.cfg.ID, s.incarnation) }
-	return newNetworkTransport(&stream{mux: w, relocations: &n.addressOverrides, from: from, closed: make(chan struct{})}, newLogAdapter(n.cfg.Logger))
+	return newNetworkTransport(&stream{mux: w, addressOverrides: &n.addressOverrides, from: from, closed: make(chan struct{})}, newLogAdapter(n.cfg.Logger))
 }
 
 // newNetworkTransport returns a transport with pipelining disabled. With the default of two RPCs in

@@ -18,9 +18,9 @@ type Node struct {
 	caller           *peerClient
 	membership       *membership
 	addressOverrides addressOverrides
-	// process is a random ID that distinguishes this process from one that runs on a copy of the
+	// processID is a random ID that distinguishes this process from one that runs on a copy of the
 	// same data directory.
-	process string
+	processID string
 
 	mu      sync.Mutex
 	phase   phase
@@ -68,11 +68,11 @@ func New(cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("configuring node %q: %w", cfg.ID, err)
 	}
 	n := &Node{
-		cfg:     cfg.withDefaults(),
-		machine: newStateMachine(),
-		process: rand.Text(),
-		changed: make(chan struct{}),
-		held:    map[string]struct{}{},
+		cfg:       cfg.withDefaults(),
+		machine:   newStateMachine(),
+		processID: rand.Text(),
+		changed:   make(chan struct{}),
+		held:      map[string]struct{}{},
 
 		admitted:      make(chan struct{}),
 		staleCallers:  make(chan string, 1),

@@ -12,16 +12,16 @@ import (
 // nodeInfo is a node's description of itself and of the cluster, which it gives to any node that
 // asks.
 type nodeInfo struct {
-	id          string
-	incarnation string
-	cluster     string // "" while the node belongs to none
-	empty       bool   // the node has no log entries or snapshots
-	leads       bool
-	leader      string // member ID of the leader; "" if the node knows none
-	last        uint64 // index of its last entry
-	applied     uint64
-	listed      []Peer        // nodes that its configuration file lists
-	members     []raft.Server // the Raft configuration as far as the node has received it
+	id              string
+	incarnation     string
+	cluster         string // "" while the node belongs to none
+	empty           bool   // the node has no log entries or snapshots
+	leads           bool
+	leader          string // member ID of the leader; "" if the node knows none
+	lastIndex       uint64 // index of its last entry
+	applied         uint64
+	configuredPeers []Peer        // nodes that its configuration file lists
+	members         []raft.Server // the Raft configuration as far as the node has received it
 }
 
 // memberID returns the node's ID in the Raft configuration: the node ID plus the ID of its data
@@ -31,9 +31,9 @@ func (info nodeInfo) memberID() raft.ServerID { return serverID(info.id, info.in
 func (info nodeInfo) encode() []byte {
 	b := codec.PutString(codec.PutString(codec.PutString(nil, info.id), info.incarnation), info.cluster)
 	b = codec.PutString(codec.PutBool(codec.PutBool(b, info.empty), info.leads), info.leader)
-	b = codec.PutUint(codec.PutUint(b, info.last), info.applied)
-	b = codec.PutUint(b, uint64(len(info.listed)))
-	for _, p := range info.listed {
+	b = codec.PutUint(codec.PutUint(b, info.lastIndex), info.applied)
+	b = codec.PutUint(b, uint64(len(info.configuredPeers)))
+	for _, p := range info.configuredPeers {
 		b = codec.PutString(codec.PutString(b, p.ID), p.Address)
 	}
 	b = codec.PutUint(b, uint64(len(info.members)))
@@ -47,10 +47,10 @@ func decodeNodeInfo(data []byte) (nodeInfo, error) {
 	r := &codec.Reader{Rest: data}
 	info := nodeInfo{
 		id: r.Text(), incarnation: r.Text(), cluster: r.Text(), empty: r.Bool(), leads: r.Bool(),
-		leader: r.Text(), last: r.Uint(), applied: r.Uint(),
+		leader: r.Text(), lastIndex: r.Uint(), applied: r.Uint(),
 	}
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		info.listed = append(info.listed, Peer{ID: r.Text(), Address: r.Text()})
+		info.configuredPeers = append(info.configuredPeers, Peer{ID: r.Text(), Address: r.Text()})
 	}
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		m := raft.Server{ID: raft.ServerID(r.Text()), Address: raft.ServerAddress(r.Text()), Suffrage: raft.Nonvoter}
@@ -70,7 +70,7 @@ func (n *Node) ownNodeInfo() (nodeInfo, error) {
 	if s == nil {
 		return nodeInfo{}, ErrStopped
 	}
-	info := nodeInfo{id: n.cfg.ID, incarnation: s.incarnation, cluster: s.clusterID(), listed: n.cfg.Peers}
+	info := nodeInfo{id: n.cfg.ID, incarnation: s.incarnation, cluster: s.clusterID(), configuredPeers: n.cfg.Peers}
 	if r == nil {
 		empty, err := s.isEmpty()
 		info.empty = empty
@@ -78,8 +78,8 @@ func (n *Node) ownNodeInfo() (nodeInfo, error) {
 	}
 	_, leader := r.LeaderWithID()
 	info.leads, info.leader = r.State() == raft.Leader, string(leader)
-	info.last, info.applied = r.LastIndex(), r.AppliedIndex()
-	info.empty = info.last == 0
+	info.lastIndex, info.applied = r.LastIndex(), r.AppliedIndex()
+	info.empty = info.lastIndex == 0
 	info.members = r.GetConfiguration().Configuration().Servers
 	return info, nil
 }

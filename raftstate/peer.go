@@ -23,15 +23,15 @@ import (
 type requestKind byte
 
 const (
-	askNodeInfo requestKind = 1 + iota // any node: its nodeInfo, see node_info.go
-	askJoin                            // the leader: admit the caller, or store its new address
-	askName                            // the leader: register the caller's redelivery rules
-	askAdd                             // the leader: AddMember
-	askRemove                          // the leader: RemoveMember
-	askTransfer                        // the leader: TransferLeadership
-	askLeader                          // the leader: Config.Answer
-	askMember                          // any node: Config.Answer
-	askProcess                         // any node: its member ID, and Node.process
+	askNodeInfo           requestKind = 1 + iota // any node: its nodeInfo, see node_info.go
+	askJoin                                      // the leader: admit the caller, or store its new address
+	askSetRedeliveryRules                        // the leader: register the caller's redelivery rules
+	askAdd                                       // the leader: AddMember
+	askRemove                                    // the leader: RemoveMember
+	askTransfer                                  // the leader: TransferLeadership
+	askLeader                                    // the leader: Config.Answer
+	askMember                                    // any node: Config.Answer
+	askProcessID                                 // any node: its member ID, and Node.process
 )
 
 // status is the first byte of a response.
@@ -163,8 +163,8 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 	if q.kind == askMember {
 		return n.callRequestHandler(ctx, q.body)
 	}
-	if q.kind == askProcess {
-		return codec.PutString(codec.PutString(nil, string(n.memberID())), n.process), nil
+	if q.kind == askProcessID {
+		return codec.PutString(codec.PutString(nil, string(n.memberID())), n.processID), nil
 	}
 	r, err := n.raftIfLeader()
 	if err != nil {
@@ -180,8 +180,8 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 			return nil, err
 		}
 		return codec.PutString(nil, n.localClusterID()), n.membership.admitNode(ctx, r, id, incarnation, address)
-	case askName:
-		return nil, n.proposeForwardedRedeliveryRules(ctx, q.body)
+	case askSetRedeliveryRules:
+		return nil, n.saveForwardedRedeliveryRules(ctx, q.body)
 	case askAdd:
 		p := Peer{ID: body.Text(), Address: body.Text()}
 		if err := body.CheckFullyDecoded(); err != nil {

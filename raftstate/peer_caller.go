@@ -165,7 +165,7 @@ func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, 
 	if err != nil {
 		return nil, fmt.Errorf("querying node %q: %w", id, err)
 	}
-	m, ok := findNewestRaftServerByNodeID(n.addressOverrides.membersWithCurrentAddresses(r), id)
+	m, ok := newestMemberOfNode(n.addressOverrides.membersWithCurrentAddresses(r), id)
 	if !ok {
 		return nil, fmt.Errorf("querying node %q: %w", id, ErrNotMember)
 	}
@@ -195,9 +195,9 @@ func (n *Node) runOnLeader(ctx context.Context, kind requestKind, body []byte, l
 	return n.caller.call(ctx, address, kind, body)
 }
 
-// findNewestRaftServerByNodeID returns the most recently added Raft member of a node. A node that
+// newestMemberOfNode returns the most recently added Raft member of a node. A node that
 // has replaced its data directory can briefly have several.
-func findNewestRaftServerByNodeID(members []raft.Server, node string) (raft.Server, bool) {
+func newestMemberOfNode(members []raft.Server, node string) (raft.Server, bool) {
 	for _, v := range slices.Backward(members) {
 		if nodeIDOf(v.ID) == node {
 			return v, true

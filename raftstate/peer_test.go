@@ -17,9 +17,9 @@ import (
 // Nodes of two releases talk to each other during an upgrade, so these bytes never change.
 func TestPeerProtocol_EncodingIsStable(t *testing.T) {
 	w := nodeInfo{
-		id: "a", incarnation: "1f", cluster: "C", leads: true, leader: "a#1f", last: 9, applied: 8,
-		listed:  []Peer{{ID: "a", Address: "h:1"}},
-		members: []raft.Server{{ID: "a#1f", Address: "h:1#1f"}, {ID: "b#2f", Address: "i:1#2f", Suffrage: raft.Nonvoter}},
+		id: "a", incarnation: "1f", cluster: "C", leads: true, leader: "a#1f", lastIndex: 9, applied: 8,
+		configuredPeers: []Peer{{ID: "a", Address: "h:1"}},
+		members:         []raft.Server{{ID: "a#1f", Address: "h:1#1f"}, {ID: "b#2f", Address: "i:1#2f", Suffrage: raft.Nonvoter}},
 	}
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: "w", Risk: "r", Fix: "f", Err: errors.New("e")}
 	for _, tt := range []struct {
@@ -42,7 +42,7 @@ func TestPeerProtocol_EncodingIsStable(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", tt.name, got, tt.want)
 		}
 	}
-	for q, want := range map[requestKind]byte{askNodeInfo: 1, askJoin: 2, askName: 3, askAdd: 4, askRemove: 5, askTransfer: 6, askLeader: 7, askMember: 8} {
+	for q, want := range map[requestKind]byte{askNodeInfo: 1, askJoin: 2, askSetRedeliveryRules: 3, askAdd: 4, askRemove: 5, askTransfer: 6, askLeader: 7, askMember: 8} {
 		if byte(q) != want {
 			t.Errorf("got question %d, want %d", q, want)
 		}
@@ -82,7 +82,7 @@ func TestPeerProtocol_RejectsUnknownConnectionTypeOrVersion(t *testing.T) {
 }
 
 func FuzzWhatNodesSend(f *testing.F) {
-	f.Add(nodeInfo{id: "a", listed: []Peer{{ID: "a", Address: "h:1"}}, members: []raft.Server{{ID: "a", Address: "h:1"}}}.encode())
+	f.Add(nodeInfo{id: "a", configuredPeers: []Peer{{ID: "a", Address: "h:1"}}, members: []raft.Server{{ID: "a", Address: "h:1"}}}.encode())
 	f.Add(request{kind: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.encode())
 	f.Add(raftHandshake{cluster: "C", incarnation: "1f", from: "b#2f"}.encode())
 	f.Add(encodeAnswer(nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "w"}))

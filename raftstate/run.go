@@ -121,7 +121,7 @@ func (n *Node) openRaft(s *storage, rc *raft.Config, transport raft.Transport, f
 	}
 	s.log.markRaftStarted()
 	var r *raft.Raft
-	err := s.convertPanicToCorruptionError(func() (err error) {
+	err := s.catchCorruptionPanic(func() (err error) {
 		r, err = raft.NewRaft(rc, n.machine, s.log, s.log, s.snaps, transport)
 		if err != nil {
 			// A snapshot from a newer release does not mean that the directory is damaged.

@@ -73,7 +73,7 @@ func (n *Node) Status() Status {
 // from different data directories, the newest counts.
 func membersOf(servers []raft.Server, leader raft.ServerID) (members []Member) {
 	for _, server := range servers {
-		if last, _ := findNewestRaftServerByNodeID(servers, nodeIDOf(server.ID)); last.ID != server.ID {
+		if last, _ := newestMemberOfNode(servers, nodeIDOf(server.ID)); last.ID != server.ID {
 			continue
 		}
 		address, _ := splitAddress(server.Address)
@@ -147,10 +147,10 @@ func roleName(s raft.RaftState) string {
 	}
 }
 
-// lostAfter is how many election timeouts a node waits without a leader before it queries the other
-// nodes. It then finds out whether it is still a member, and whether enough voters still have their
-// data to elect a leader.
-const lostAfter = 6
+// leaderlessTimeouts is how many election timeouts a node waits without a leader before it queries
+// the other nodes. It then finds out whether it is still a member, and whether enough voters still
+// have their data to elect a leader.
+const leaderlessTimeouts = 6
 
 // checkMajorityLost returns a Fault if so many voters have restarted with an empty data directory
 // that the rest are not a majority. The rest must not continue, because they may lack acknowledged
@@ -209,9 +209,9 @@ func foreignClusterFault(node Peer, memberID string) error {
 	}
 }
 
-// contactedByUnknownClusterError returns the Fault for a node that has no data and no peers in its
+// unknownClusterDialedFault returns the Fault for a node that has no data and no peers in its
 // config file, but was dialed by a member of an existing cluster.
-func contactedByUnknownClusterError(caller string) error {
+func unknownClusterDialedFault(caller string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("node %q treats this node as a member of its cluster, but this node's data directory is empty and its config file "+

@@ -11,7 +11,7 @@ import (
 
 func TestCheckMajorityLost_FailsOnlyIfMostVotersLostTheirData(t *testing.T) {
 	voters := []raft.Server{{ID: "a#old"}, {ID: "b#old"}, {ID: "c#old"}}
-	c := nodeInfo{id: "c", incarnation: "old", last: 9}
+	c := nodeInfo{id: "c", incarnation: "old", lastIndex: 9}
 	lostA, lostB := nodeInfo{id: "a", incarnation: "new", empty: true}, nodeInfo{id: "b", incarnation: "new", empty: true}
 	for name, tt := range map[string]struct {
 		members []raft.Server
@@ -21,7 +21,7 @@ func TestCheckMajorityLost_FailsOnlyIfMostVotersLostTheirData(t *testing.T) {
 		"one is lost":                              {voters, []nodeInfo{lostB, c}, ""},
 		"one is lost, and has two addresses":       {voters, []nodeInfo{lostB, lostB, c}, ""},
 		"two are lost":                             {voters, []nodeInfo{lostA, lostB, lostB, c}, "2 of the 3 voting nodes are lost (a, b)"},
-		"a second process has an empty folder":     {voters, []nodeInfo{lostA, lostB, {id: "b", incarnation: "old", last: 9}, c}, ""},
+		"a second process has an empty folder":     {voters, []nodeInfo{lostA, lostB, {id: "b", incarnation: "old", lastIndex: 9}, c}, ""},
 		"one was let in and has received no entry": {nil, []nodeInfo{lostA, c}, ""},
 	} {
 		err := checkMajorityLost(tt.members, tt.nodes)

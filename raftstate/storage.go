@@ -57,7 +57,7 @@ func openStorage(c Config) (_ *storage, err error) {
 			err = errors.Join(err, s.close())
 		}
 	}()
-	err = s.convertPanicToCorruptionError(func() error {
+	err = s.catchCorruptionPanic(func() error {
 		if err := s.open(c); err != nil {
 			return err
 		}
@@ -156,10 +156,10 @@ func (s *storage) bootstrap(rc *raft.Config, transport raft.Transport, first raf
 	return nil
 }
 
-// convertPanicToCorruptionError calls readFiles and converts a panic to an error. bbolt and the
+// catchCorruptionPanic calls readFiles and converts a panic to an error. bbolt and the
 // Raft library panic on a damaged file, and reading a truncated file through its memory map causes
 // a fault.
-func (s *storage) convertPanicToCorruptionError(readFiles func() error) (err error) {
+func (s *storage) catchCorruptionPanic(readFiles func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {

@@ -207,7 +207,7 @@ func TestStorage_CloseDuringWriteUnlocksDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	start, ended := make(chan struct{}), make(chan struct{})
-	s.log.before = func() error {
+	s.log.beforeWrite = func() error {
 		close(start)
 		<-ended
 		return nil

@@ -74,7 +74,7 @@ func (n *Node) endLeasesAndTransferLeadership(ctx context.Context, h handover) e
 	if h.to == n.cfg.ID {
 		return nil
 	}
-	switch m, ok := findNewestRaftServerByNodeID(r.GetConfiguration().Configuration().Servers, h.to); {
+	switch m, ok := newestMemberOfNode(r.GetConfiguration().Configuration().Servers, h.to); {
 	case h.to == "":
 	case !ok:
 		return fmt.Errorf("node %q cannot become the leader: %w", h.to, ErrNotMember)
@@ -113,7 +113,7 @@ func (n *Node) transferToBestVoter(ctx context.Context, r *raft.Raft, to string)
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.ElectionTimeout)
 	defer cancel()
 	found := n.caller.pollNodes(ctx, voters)
-	slices.SortStableFunc(found.replies, func(a, b reply) int { return int(b.last) - int(a.last) })
+	slices.SortStableFunc(found.replies, func(a, b reply) int { return int(b.lastIndex) - int(a.lastIndex) })
 	err := errors.New("no other voting node is reachable")
 	for _, reply := range found.replies {
 		m := servers[reply.asked.ID]

@@ -70,9 +70,9 @@ const (
 )
 
 const (
-	gatherBehind  = 64 << 10 // minimum lag, in bytes, at which a stream waits for more changes
-	gatherChanges = 4096
-	gatherFor     = 5 * time.Millisecond
+	lingerMinLagBytes = 64 << 10 // minimum lag, in bytes, at which a stream waits for more changes
+	lingerMaxChanges  = 4096
+	lingerDuration    = 5 * time.Millisecond
 )
 
 // BatchLinger decides how long a lagging stream waits for more changes before it returns a batch.
@@ -85,10 +85,10 @@ func (g *BatchLinger) IsBatchReady(b *Batch, now time.Time) bool {
 	switch {
 	case len(b.Changes) == 0:
 		return b.Pos != ""
-	case b.Behind < gatherBehind || len(b.Changes) >= gatherChanges || b.Size() >= MaxBatchBytes:
+	case b.Behind < lingerMinLagBytes || len(b.Changes) >= lingerMaxChanges || b.Size() >= MaxBatchBytes:
 		return true
 	case !g.IsWaiting():
-		g.until = now.Add(gatherFor)
+		g.until = now.Add(lingerDuration)
 		return false
 	}
 	return !now.Before(g.until)

@@ -7,7 +7,7 @@ import (
 
 func TestBatchLinger_WaitsForMoreChangesOnlyWhenLagging(t *testing.T) {
 	now := time.Date(2026, 11, 21, 0, 0, 0, 0, time.UTC)
-	some, many := make([]Change, 3), make([]Change, gatherChanges)
+	some, many := make([]Change, 3), make([]Change, lingerMaxChanges)
 	for _, c := range []struct {
 		name  string
 		batch Batch
@@ -16,11 +16,11 @@ func TestBatchLinger_WaitsForMoreChangesOnlyWhenLagging(t *testing.T) {
 	}{
 		{"nothing", Batch{}, 0, false},
 		{"a position", Batch{Pos: "7:1:0/1"}, 0, true},
-		{"a change, and no more is known", Batch{Changes: some, Behind: gatherBehind - 1}, 0, true},
-		{"a change, and much is known to follow", Batch{Changes: some, Pos: "7:1:0/1", Behind: gatherBehind}, 0, false},
-		{"the same a little later", Batch{Changes: some, Behind: gatherBehind}, gatherFor - 1, false},
-		{"the same, late enough", Batch{Changes: some, Behind: gatherBehind}, gatherFor, true},
-		{"many", Batch{Changes: many, Behind: gatherBehind}, 0, true},
+		{"a change, and no more is known", Batch{Changes: some, Behind: lingerMinLagBytes - 1}, 0, true},
+		{"a change, and much is known to follow", Batch{Changes: some, Pos: "7:1:0/1", Behind: lingerMinLagBytes}, 0, false},
+		{"the same a little later", Batch{Changes: some, Behind: lingerMinLagBytes}, lingerDuration - 1, false},
+		{"the same, late enough", Batch{Changes: some, Behind: lingerMinLagBytes}, lingerDuration, true},
+		{"many", Batch{Changes: many, Behind: lingerMinLagBytes}, 0, true},
 	} {
 		var g BatchLinger
 		got := g.IsBatchReady(&c.batch, now)

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// Bookmarker is a Source that can tell when a pipeline has read everything that is committed now.
-type Bookmarker interface {
+// CatchUpChecker is a Source that can tell when a pipeline has read everything that is committed
+// now.
+type CatchUpChecker interface {
 	// NewCaughtUpCheck reads the current end of the WAL or binlog on the server that checkpoint was
 	// read from. The returned function reports whether a position is past every transaction that
 	// was committed before this call. NewCaughtUpCheck may be called while a stream is open.

@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// Notation says how a field of a document becomes JSON.
-type Notation uint8
+// JSONFormat says how a field of a document becomes JSON.
+type JSONFormat uint8
 
 // The ways to write a field's value as JSON.
 const (
-	Plain   Notation = iota // as docs/messages.md describes for the value's kind
-	Decimal                 // digits, which become a number; NaN and the infinities become null
-	JSON                    // valid JSON already
+	Plain   JSONFormat = iota // as docs/messages.md describes for the value's kind
+	Decimal                   // digits, which become a number; NaN and the infinities become null
+	JSON                      // valid JSON already
 )
 
 // Field is a named value of a document.
 type Field struct {
 	Name  string
 	Value Value
-	As    Notation
+	As    JSONFormat
 }
 
 // ResultColumn is a column of a query's result.
@@ -28,7 +28,7 @@ type ResultColumn struct {
 	// Type is the column's type or, for an array, the type of its elements. A decimal that can have
 	// a fractional part is TypeDecimal. A decimal without one is TypeUnknown, because it is an
 	// integer with any number of digits. JSON is TypeUnknown too.
-	Type Base
+	Type BaseType
 	Key  bool // part of the document's key
 
 	// The remaining fields are set only if the query asks for its values in Postgres's lossless

@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// Memory gives a source access to its state in Raft (other than its position) and to the pipeline's
-// lease. A write returns once a quorum has stored it, and fails if the lease has since been granted
-// to another run of the pipeline.
-type Memory interface {
+// PipelineState gives a source access to its state in Raft (other than its position) and to the
+// pipeline's lease. A write returns once a quorum has stored it, and fails if the lease has since
+// been granted to another run of the pipeline.
+type PipelineState interface {
 	SetupRecord
-	Register
+	CaptureState
 	Lease
 }
 
@@ -30,8 +30,8 @@ type SetupRecord interface {
 	MarkServerSetupStarted(ctx context.Context) error
 }
 
-// Register stores which tables are captured, and which of their changes were missed (gaps).
-type Register interface {
+// CaptureState stores which tables are captured, and which of their changes were missed (gaps).
+type CaptureState interface {
 	// CapturedTables returns the list of captured tables, each with the position at which its
 	// capture began. The list includes tables whose capture is interrupted. The caller may modify
 	// the slice.
@@ -77,9 +77,9 @@ type Coverage struct {
 	Until Position
 }
 
-// droppedID is the prefix of a dropped table's ID. It is followed by the Unix time of the drop, a
-// space, and the table's previous ID.
-const droppedID = "dropped@"
+// droppedIDPrefix is the prefix of a dropped table's ID. It is followed by the Unix time of the
+// drop, a space, and the table's previous ID.
+const droppedIDPrefix = "dropped@"
 
 // WithTableDropped marks a table as dropped, for the list of captured tables. until is a position
 // at which the table no longer existed.
@@ -89,14 +89,14 @@ const droppedID = "dropped@"
 // old rows. Earlier releases read the entry as an interrupted capture, with the same effect.
 func (c Coverage) WithTableDropped(droppedAt time.Time, until Position) Coverage {
 	if _, dropped := c.DroppedAt(); !dropped {
-		c.ID, c.Until = fmt.Sprintf("%s%d %s", droppedID, droppedAt.Unix(), c.ID), until
+		c.ID, c.Until = fmt.Sprintf("%s%d %s", droppedIDPrefix, droppedAt.Unix(), c.ID), until
 	}
 	return c
 }
 
 // DroppedAt returns when the table was dropped; ok is false if it was not.
 func (c Coverage) DroppedAt() (at time.Time, ok bool) {
-	rest, ok := strings.CutPrefix(c.ID, droppedID)
+	rest, ok := strings.CutPrefix(c.ID, droppedIDPrefix)
 	if !ok {
 		return time.Time{}, false
 	}
@@ -128,16 +128,16 @@ func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 	})
 }
 
-// Existing is the Gap.Cause that requests the initial snapshot of a table. No change was missed in
-// this case: the rows to send are those that the table had when its pipeline first started. Never
-// reword the text, because it is stored in Raft and compared like an enum value.
-const Existing = "the rows that were there at the first start"
+// CauseInitialSnapshot is the Gap.Cause that requests the initial snapshot of a table. No change
+// was missed in this case: the rows to send are those that the table had when its pipeline first
+// started. Never reword the text, because it is stored in Raft and compared like an enum value.
+const CauseInitialSnapshot = "the rows that were there at the first start"
 
-// Recreated is the prefix of Gap.Cause for a table that was dropped and created again. The
+// CauseRecreated is the prefix of Gap.Cause for a table that was dropped and created again. The
 // application may still be inserting rows into the new table, so the backfill waits before it tells
 // consumers to remove stale rows. Never reword the text, because it is stored in Raft and compared
 // like an enum value.
-const Recreated = "the table was dropped and created again"
+const CauseRecreated = "the table was dropped and created again"
 
 // Gap records that changes of a table may not have been published, so all of its rows must be
 // resent.

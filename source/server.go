@@ -21,12 +21,12 @@ type Server interface {
 	// application's writes, such as a Postgres table that has lost its primary key. from is the
 	// pipeline's position. While a stream is open, the source does this itself.
 	UnpublishTablesWithFailingDML(ctx context.Context, from Position) error
-	slots
+	slotManager
 }
 
-// slots holds the operations on replication slots and publications. They do nothing on a server
-// without slots.
-type slots interface {
+// slotManager holds the operations on replication slots and publications. They do nothing on a
+// server without slots.
+type slotManager interface {
 	// RetainedBytes returns the size of the WAL that the server retained for the pipeline at the
 	// last check.
 	RetainedBytes() int64

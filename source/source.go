@@ -96,7 +96,7 @@ type Source interface {
 	// It calls Memory.MarkServerSetupStarted before it creates anything. An object that already
 	// exists is adopted if an earlier run made that call. Otherwise the object belongs to another
 	// program, and the error is a Fault of class Stop.
-	PrepareFirstStart(ctx context.Context, memory Memory) (Position, error)
+	PrepareFirstStart(ctx context.Context, memory PipelineState) (Position, error)
 	// Open starts reading the WAL or binlog at the given position. The position must come from
 	// PrepareFirstStart or a Batch, and the caller must have stored it durably. Canceling ctx does
 	// not close an open stream. While the stream is open, it records new tables, dropped tables and
@@ -106,7 +106,7 @@ type Source interface {
 	// crashed between storing and confirming it. The server may then discard older WAL. The caller
 	// must not confirm the start position, because only the source knows whether that is safe. It
 	// is unsafe, for example, if a failover has moved the server to another timeline.
-	Open(ctx context.Context, from Position, memory Memory) (Stream, error)
+	Open(ctx context.Context, from Position, memory PipelineState) (Stream, error)
 }
 
 // Repairable is a source that can resume after a loss of WAL or binlog, and supports admin commands
@@ -120,7 +120,7 @@ type Repairable interface {
 	// `earlier` is the position that the pipeline had a few minutes before `from`. A server whose
 	// history lacks it is rejected, so that a stale standby or a restored copy is not mistaken for
 	// the original server.
-	RecoverFromLogLoss(ctx context.Context, from, earlier Position, memory Memory) (Position, error)
+	RecoverFromLogLoss(ctx context.Context, from, earlier Position, memory PipelineState) (Position, error)
 	// ValidateSeek checks an operator's request to move the pipeline from its current position,
 	// `from`, to the position `to`. It moves nothing. It returns an error if reading cannot start
 	// at `to`, for example because the server has already discarded that WAL or binlog.

@@ -3,20 +3,20 @@ package source
 // Type is a column's type, in enough detail to build a schema for a schema registry. The zero Type
 // stands for a column that did not exist yet when the row was written.
 type Type struct {
-	Base             Base
+	Base             BaseType
 	Precision, Scale int // of TypeDecimal
 }
 
-// Base is a Type without its precision and scale.
-type Base uint8
+// BaseType is a Type without its precision and scale.
+type BaseType uint8
 
 // The base types. Values of TypeText and the types after it have the Kind Text, formatted as in
 // docs/messages.md.
 const (
-	TypeUnknown  Base = iota
-	TypeInt           // Kind Int
-	TypeBigInt        // Kind BigInt, below 2^63
-	TypeUnsigned      // Kind BigInt, up to 2^64-1
+	TypeUnknown  BaseType = iota
+	TypeInt               // Kind Int
+	TypeBigInt            // Kind BigInt, below 2^63
+	TypeUnsigned          // Kind BigInt, up to 2^64-1
 	TypeFloat
 	TypeBool
 	TypeBinary

@@ -45,7 +45,7 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
   kafkasync backfill start shop --table 'public.*' --rate 5000
   kafkasync backfill start shop --table public.orders --where "created_at > now() - interval '1 day'"
   kafkasync backfill start shop --table public.products --for indexer-2`,
-		Args: needArgs("PIPELINE"),
+		Args: requireArgs("PIPELINE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if request.Table == "" {
 				return usageErrorf("--table is required: use --table schema.table, or --table 'schema.*' for several tables")
@@ -114,7 +114,7 @@ func newBackfillListCmd() *cobra.Command {
 
 func newBackfillActionCmd(action, short, long string) *cobra.Command {
 	return asAdminAPICommand(&cobra.Command{
-		Use: action + " ID", Short: short, Long: long, Example: "  kafkasync backfill " + action + " 7", Args: needArgs("ID"),
+		Use: action + " ID", Short: short, Long: long, Example: "  kafkasync backfill " + action + " 7", Args: requireArgs("ID"),
 		PreRunE: func(_ *cobra.Command, args []string) error {
 			if _, err := strconv.ParseUint(args[0], 10, 64); err != nil {
 				return usageErrorf("%q is not a backfill ID: 'kafkasync backfill list' shows the IDs", args[0])
@@ -205,8 +205,8 @@ func backfillTableRows(all []api.Backfill, now time.Time) [][]string {
 	return rows
 }
 
-// maxBackfills is the maximum number of backfills that 'kafkasync status' lists.
-const maxBackfills = 20
+// maxListedBackfills is the maximum number of backfills that 'kafkasync status' lists.
+const maxListedBackfills = 20
 
 // activeBackfills returns the backfills for the status: those that are running, paused, or have an
 // error. A refresh (a recurring backfill) is always running, so it is listed only with an error.
@@ -219,7 +219,7 @@ func activeBackfills(all []api.Backfill) []api.Backfill {
 			shown = append(shown, b)
 		}
 	}
-	return shown[:min(len(shown), maxBackfills)]
+	return shown[:min(len(shown), maxListedBackfills)]
 }
 
 // watchBackfills shows the progress of the backfills with the given ids until they have ended. If
@@ -228,9 +228,9 @@ func activeBackfills(all []api.Backfill) []api.Backfill {
 func watchBackfills(ctx context.Context, node *client.Client, out io.Writer, asJSON bool, ids []uint64) error {
 	f := backfillWatcher{out: out, asJSON: asJSON, ids: ids, printed: map[uint64]string{}}
 	if ids != nil { // the caller has just started these backfills
-		f.seen = backfillOutcome{old: map[uint64]bool{}, missed: map[uint64]int{}}
+		f.seen = backfillOutcome{alreadyEnded: map[uint64]bool{}, missedPolls: map[uint64]int{}}
 		for _, id := range ids {
-			f.seen.missed[id] = 0
+			f.seen.missedPolls[id] = 0
 		}
 	}
 	tick := time.NewTicker(watchInterval)
@@ -278,7 +278,7 @@ func (f *backfillWatcher) showStatus(s *api.Status) (ended bool, err error) {
 	if f.ids != nil {
 		all, rest = slices.DeleteFunc(all, func(b api.Backfill) bool { return !slices.Contains(f.ids, b.ID) }), ""
 	}
-	ended = f.seen.recordStatesAndCheckAllEnded(all) && rest == ""
+	ended = f.seen.recordPoll(all) && rest == ""
 	return ended, f.printProgress(all, rest)
 }
 
@@ -322,49 +322,49 @@ func (f *backfillWatcher) printProgress(all []api.Backfill, footer string) error
 
 // backfillOutcome tracks how the watched backfills end.
 type backfillOutcome struct {
-	// old holds the IDs of the backfills that had already ended at the first poll. Their failures
-	// are ignored. The map is nil before the first poll.
-	old map[uint64]bool
-	// missed counts, by backfill ID, the consecutive polls that did not list the backfill.
-	missed map[uint64]int
+	// alreadyEnded holds the IDs of the backfills that had already ended at the first poll. Their
+	// failures are ignored. The map is nil before the first poll.
+	alreadyEnded map[uint64]bool
+	// missedPolls counts, by backfill ID, the consecutive polls that did not list the backfill.
+	missedPolls map[uint64]int
 	// err is set once a backfill fails while being watched. It is remembered, because later polls
 	// may no longer list that backfill.
 	err error
 }
 
-// recordStatesAndCheckAllEnded records the backfills that one poll returned, and reports whether
+// recordPoll records the backfills that one poll returned, and reports whether
 // all have ended. Recurring backfills (refreshes) do not count, because they never end.
-func (o *backfillOutcome) recordStatesAndCheckAllEnded(all []api.Backfill) (ended bool) {
-	first := o.old == nil
+func (o *backfillOutcome) recordPoll(all []api.Backfill) (ended bool) {
+	first := o.alreadyEnded == nil
 	if first {
-		o.old = map[uint64]bool{}
+		o.alreadyEnded = map[uint64]bool{}
 	}
-	for id := range o.missed {
-		o.missed[id]++
+	for id := range o.missedPolls {
+		o.missedPolls[id]++
 	}
 	ended = true
 	for i := range all {
 		b := &all[i]
 		runs := b.State == "running" || b.State == "paused"
-		if _, waited := o.missed[b.ID]; waited && runs {
-			o.missed[b.ID] = 0
+		if _, waited := o.missedPolls[b.ID]; waited && runs {
+			o.missedPolls[b.ID] = 0
 		} else {
-			delete(o.missed, b.ID)
+			delete(o.missedPolls, b.ID)
 		}
 		switch {
 		case b.Why == "refresh":
 		case runs:
 			ended = false
 		case first:
-			o.old[b.ID] = true
-		case b.State == "failed" && !o.old[b.ID] && b.Why != "touch": // a failed fan-out backfill falls back to resending the whole table
+			o.alreadyEnded[b.ID] = true
+		case b.State == "failed" && !o.alreadyEnded[b.ID] && b.Why != "touch": // a failed fan-out backfill falls back to resending the whole table
 			o.err = errReported
 		}
 	}
 	// A running backfill that disappears from the list counts as ended only after two polls in a
 	// row without it. One poll is not enough: a newly elected leader may omit the backfill until it
 	// has applied its whole Raft log.
-	for _, polls := range o.missed {
+	for _, polls := range o.missedPolls {
 		ended = ended && polls > 1
 	}
 	return ended

@@ -113,8 +113,8 @@ func newMessagePrinter(w io.Writer, asJSON bool) func(kafkasync.Message) error {
 	}
 }
 
-// millis is RFC 3339 with the precision of a message's commit time.
-const millis = "2006-01-02T15:04:05.000Z07:00"
+// timeLayoutMillis is RFC 3339 with the precision of a message's commit time.
+const timeLayoutMillis = "2006-01-02T15:04:05.000Z07:00"
 
 // writeMessage prints a message as one line of text. It accepts any content, because the topic may
 // hold records of other programs.
@@ -122,7 +122,7 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 	var line strings.Builder
 	when := "-"
 	if !m.Committed.IsZero() {
-		when = m.Committed.UTC().Format(millis)
+		when = m.Committed.UTC().Format(timeLayoutMillis)
 	}
 	table, key, value := "-", "-", "tombstone"
 	if m.Table != "" {

@@ -126,7 +126,7 @@ kafkasync sends delay messages with its own consumer groups, such as
 kafkasync-delayer-300000. It is normal for those groups to lag by the length of the delay.`,
 		Example: `  kafkasync consumer lag indexer
   kafkasync consumer lag indexer --topic products --json`,
-		Args:              needArgs("NAME"),
+		Args:              requireArgs("NAME"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), groupTimeout)
@@ -160,7 +160,7 @@ topic, or to the first message published at or after a given time. Stop all proc
 the consumer first. Without --yes, the command only prints the consumer's lag.`,
 		Example: `  kafkasync consumer reset indexer --to earliest --yes
   kafkasync consumer reset indexer --to 2026-11-30T08:00:00Z --topic products --yes`,
-		Args:              needArgs("NAME"),
+		Args:              requireArgs("NAME"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			start, err := parseResetPosition(to)
@@ -194,7 +194,7 @@ the consumer first. Without --yes, the command only prints the consumer's lag.`,
 	}
 	g.addFlags(cmd)
 	cmd.Flags().StringVar(&to, "to", "", "`POSITION` to resume from: earliest, latest, or a time such as 2026-11-30T08:00:00Z")
-	cmd.Flags().BoolVar(&yes, "yes", false, yesText)
+	cmd.Flags().BoolVar(&yes, "yes", false, yesFlagUsage)
 	return cmd
 }
 
@@ -214,10 +214,10 @@ func parseResetPosition(to string) (consumer.Start, error) {
 
 func isLeaderless(p consumer.PartitionLag) bool { return p.End < 0 }
 
-// partitionLine is the --json form of a partition's lag. Done is -1 if the consumer has committed
-// nothing. If the partition has no leader, Begin and End are -1. Behind is then 0, so that it does
-// not distort the total lag of the other partitions.
-type partitionLine struct {
+// partitionLagJSON is the --json form of a partition's lag. Done is -1 if the consumer has
+// committed nothing. If the partition has no leader, Begin and End are -1. Behind is then 0, so
+// that it does not distort the total lag of the other partitions.
+type partitionLagJSON struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Begin     int64  `json:"begin"`
@@ -228,9 +228,9 @@ type partitionLine struct {
 
 func (g *consumerGroupFlags) printLag(cmd *cobra.Command, all []consumer.PartitionLag) error {
 	if g.asJSON {
-		lines := make([]partitionLine, 0, len(all))
+		lines := make([]partitionLagJSON, 0, len(all))
 		for _, p := range all {
-			lines = append(lines, partitionLine{p.Topic, p.Partition, p.Begin, p.Done, p.End, p.Behind()})
+			lines = append(lines, partitionLagJSON{p.Topic, p.Partition, p.Begin, p.Done, p.End, p.Behind()})
 		}
 		return writeJSON(cmd.OutOrStdout(), lines)
 	}
@@ -275,7 +275,7 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 (Go library), it also removes the rows that no longer exist.`,
 		Example: `  kafkasync consumer rebuild indexer-2 --watch
   kafkasync consumer rebuild indexer-2 --topic products --rate 5000`,
-		Args:              needArgs("NAME"),
+		Args:              requireArgs("NAME"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			node, err := newNodeClient(cmd, g.file, address, "http.token")

@@ -72,7 +72,7 @@ value and the error. Other records in the topic are skipped; their count is prin
 standard error.`,
 		Example: `  kafkasync dlq list products-dead
   kafkasync dlq list products-dead --consumer indexer --since 2026-11-30T08:00:00Z --json`,
-		Args:              needArgs("TOPIC"),
+		Args:              requireArgs("TOPIC"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := l.consumerConfig(cmd, "")
@@ -102,7 +102,7 @@ the dead-letter topic until its retention expires: use --since to resend only th
 added since the last redrive. Without --yes, the command only lists the messages.`,
 		Example: `  kafkasync dlq redrive products-dead --consumer indexer
   kafkasync dlq redrive products-dead --topic products --limit 100 --yes`,
-		Args:              needArgs("TOPIC"),
+		Args:              requireArgs("TOPIC"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := l.consumerConfig(cmd, "")
@@ -143,7 +143,7 @@ added since the last redrive. Without --yes, the command only lists the messages
 		},
 	}
 	l.addFlags(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, yesText)
+	cmd.Flags().BoolVar(&yes, "yes", false, yesFlagUsage)
 	return cmd
 }
 
@@ -159,7 +159,7 @@ func (l *dlqFlags) writeDeadLetter(w io.Writer, d *consumer.DeadLetter) error {
 	if d.Value != nil {
 		value = quoteIfUnprintable(d.Value)
 	}
-	_, err := fmt.Fprintf(w, "%s  %s  %s %d@%d  %s  %s  %s  %s\n", d.At.UTC().Format(millis), quoteIfUnprintable([]byte(d.Consumer)),
+	_, err := fmt.Fprintf(w, "%s  %s  %s %d@%d  %s  %s  %s  %s\n", d.At.UTC().Format(timeLayoutMillis), quoteIfUnprintable([]byte(d.Consumer)),
 		quoteIfUnprintable([]byte(d.Topic)), d.SourcePartition, d.SourceOffset, key, value, formatAttempts(d.Attempts), quoteIfUnprintable([]byte(strings.Join(strings.Fields(d.Error), " "))))
 	return err
 }

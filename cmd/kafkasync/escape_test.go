@@ -17,7 +17,7 @@ func TestOutput_EscapesControlCharactersInRowValues(t *testing.T) {
 		Cluster:   api.Cluster{Leader: "a"},
 		Backfills: []api.Backfill{{ID: 1, Table: "a.b", State: "running", Where: row, LastError: api.LastErrorOf(&kafkasync.Fault{What: row})}},
 		Stores: []api.Store{{
-			Name: "search", Refused: []record.Refusal{{ID: row, Why: row}, {ID: row, Why: row}},
+			Name: "search", Refused: []record.Rejection{{ID: row, Why: row}, {ID: row, Why: row}},
 			Verification: &record.Verification{ID: 1, Began: fixedNow(), Ended: fixedNow(), Counts: record.Counts{Missing: 1, Examples: []string{row}}},
 		}},
 	}

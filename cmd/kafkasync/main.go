@@ -93,7 +93,7 @@ All settings are in one config file, which 'kafkasync init' writes.`,
 	}
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.AddCommand(newRunCmd(), newRunStoresCmd(), newStoreCmd(), newCheckCmd(), newStatusCmd(), newConsumeCmd(), newRecoverCmd(), newPositionCmd(), newBackfillCmd(), newMissedChangesCmd(), newTableCmd(), newPipelineCmd(), newConsumerCmd(), newDLQCmd(), newMemberCmd(),
+	root.AddCommand(newRunCmd(), newRunStoresCmd(), newStoreCmd(), newCheckCmd(), newStatusCmd(), newConsumeCmd(), newRecoverCmd(), newPositionCmd(), newBackfillCmd(), newGapCmd(), newTableCmd(), newPipelineCmd(), newConsumerCmd(), newDLQCmd(), newMemberCmd(),
 		newAcknowledgeLostMessagesCmd(), newReloadCmd(), newDemoCmd(), newVersionCmd(), newInitCmd(), newManPagesCmd())
 	addVersionFlag(root)
 	root.SetHelpCommand(newHelpCmd())
@@ -140,7 +140,7 @@ func newManPagesCmd() *cobra.Command {
 		Long: `Writes a man page for each command to the directory. The pages are generated from the
 --help texts.`,
 		Example: `  kafkasync manual /usr/local/share/man/man1`,
-		Args:    needArgs("DIRECTORY"),
+		Args:    requireArgs("DIRECTORY"),
 		Hidden:  true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return writeManPages(cmd.Root(), args[0])
@@ -161,8 +161,8 @@ func writeManPages(root *cobra.Command, dir string) error {
 	return nil
 }
 
-// build describes this program and how it was built.
-type build struct {
+// buildInfo describes this program and how it was built.
+type buildInfo struct {
 	// Version is the Go module's version; "devel" if it was not built from a release.
 	Version    string `json:"version"`
 	Revision   string `json:"revision,omitempty"` // the commit; absent if it is not known
@@ -205,9 +205,9 @@ func addVersionFlag(root *cobra.Command) {
 // version.
 var release string //nolint:gochecknoglobals // the linker can set nothing else
 
-func readBuildInfo() build {
+func readBuildInfo() buildInfo {
 	_, librdkafka := ck.LibraryVersion()
-	b := build{Version: cmp.Or(release, "devel"), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH, Librdkafka: librdkafka}
+	b := buildInfo{Version: cmp.Or(release, "devel"), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH, Librdkafka: librdkafka}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return b
@@ -224,7 +224,7 @@ func readBuildInfo() build {
 	return b
 }
 
-func writeBuildInfo(w io.Writer, b build) error {
+func writeBuildInfo(w io.Writer, b buildInfo) error {
 	revision := cmp.Or(b.Revision, "unknown")
 	if b.Modified {
 		revision += ", with uncommitted changes"

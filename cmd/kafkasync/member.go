@@ -77,7 +77,7 @@ raft set to this address. A node that has lost its data directory uses cluster.n
 find its peers.`,
 		Example: `  kafkasync member add d 10.0.0.4:7400
   kafkasync member add d 10.0.0.4:7400 --yes`,
-		Args: needArgs("NODE", "RAFT-ADDRESS"),
+		Args: requireArgs("NODE", "RAFT-ADDRESS"),
 	}, nil, func(args []string, dry bool) (path string, request any) {
 		return "/api/members", api.ChangeMembers{Add: args[0], Raft: args[1], DryRun: dry}
 	})
@@ -94,7 +94,7 @@ node, even with an empty data directory.
 The command is rejected if the remaining reachable nodes would not be a majority.`,
 		Example: `  kafkasync member remove c
   kafkasync member remove c --yes`,
-		Args: needArgs("NODE"),
+		Args: requireArgs("NODE"),
 	}, (*nodeClientFlags).completeNodeIDs, func(args []string, dry bool) (path string, request any) {
 		return "/api/members", api.ChangeMembers{Remove: args[0], DryRun: dry}
 	})

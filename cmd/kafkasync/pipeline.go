@@ -37,7 +37,7 @@ Delay messages for changes published before the pause are still sent.`
 // The command sends request to the pipeline's HTTP endpoint for that action.
 func newPipelineActionCmd(action, short, long string, request any) *cobra.Command {
 	return asAdminAPICommand(&cobra.Command{
-		Use: action + " PIPELINE", Short: short, Long: long, Example: "  kafkasync pipeline " + action + " shop", Args: needArgs("PIPELINE"),
+		Use: action + " PIPELINE", Short: short, Long: long, Example: "  kafkasync pipeline " + action + " shop", Args: requireArgs("PIPELINE"),
 	}, (*nodeClientFlags).completePipelineNames, func(args []string) (string, any) { return pipelineAPIPath(args[0], action), request })
 }
 
@@ -58,7 +58,7 @@ You can also drop a pipeline that is no longer in the config file, for example a
 rename. kafkasync then looks for its slot on the other pipelines' database servers.`,
 		Example: `  kafkasync pipeline drop shop
   kafkasync pipeline drop shop --yes`,
-		Args: needArgs("PIPELINE"),
+		Args: requireArgs("PIPELINE"),
 	}, (*nodeClientFlags).completePipelineNames, func(args []string, dry bool) (path string, request any) {
 		return pipelineAPIPath(args[0], "drop"), api.Drop{DryRun: dry}
 	})
@@ -81,17 +81,17 @@ The table stays in the publication, which may have other subscribers. The comman
 the SQL that removes the table from the publication.`,
 		Example: `  kafkasync table forget shop public.products
   kafkasync table forget shop public.products --yes`,
-		Args: needArgs("PIPELINE", "TABLE"),
+		Args: requireArgs("PIPELINE", "TABLE"),
 	}, (*nodeClientFlags).completePipelineNames, func(args []string, dry bool) (path string, request any) {
 		return "/api/tables/forget", api.ForgetTable{Pipeline: args[0], Table: args[1], DryRun: dry}
 	})
 }
 
-func newMissedChangesCmd() *cobra.Command {
-	return parentCommand("gap", "Close a table's gaps (missed changes) manually", "", "  kafkasync gap close shop public.products", newDismissMissedChangesCmd())
+func newGapCmd() *cobra.Command {
+	return parentCommand("gap", "Close a table's gaps (missed changes) manually", "", "  kafkasync gap close shop public.products", newGapCloseCmd())
 }
 
-func newDismissMissedChangesCmd() *cobra.Command {
+func newGapCloseCmd() *cobra.Command {
 	return asDestructiveAdminCommand(&cobra.Command{
 		Use:   "close PIPELINE TABLE",
 		Short: "Mark a table's gaps (missed changes) as closed",
@@ -100,7 +100,7 @@ backfill normally closes a gap automatically, by republishing the table's rows. 
 command if you have repaired the gap without a backfill. The command publishes nothing.`,
 		Example: `  kafkasync gap close shop public.products
   kafkasync gap close shop public.products --yes`,
-		Args: needArgs("PIPELINE", "TABLE"),
+		Args: requireArgs("PIPELINE", "TABLE"),
 	}, (*nodeClientFlags).completePipelineNames, func(args []string, dry bool) (path string, request any) {
 		return "/api/gaps/close", api.CloseGap{Pipeline: args[0], Table: args[1], DryRun: dry}
 	})
@@ -121,7 +121,7 @@ func newPositionShowCmd() *cobra.Command {
 		Short: "Print a pipeline's position and the node that runs the pipeline",
 		Example: `  kafkasync position show shop
   kafkasync position show shop --json | jq -r .position`,
-		Args: needArgs("PIPELINE"),
+		Args: requireArgs("PIPELINE"),
 		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, args []string, node *client.Client) error {
 			answer, err := node.Status(cmd.Context())
 			if err != nil {
@@ -131,7 +131,7 @@ func newPositionShowCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			at := position{Pipeline: p.Name, Position: p.Position, Holder: p.Holder, Epoch: p.Epoch}
+			at := positionJSON{Pipeline: p.Name, Position: p.Position, Holder: p.Holder, Epoch: p.Epoch}
 			if r.asJSON {
 				return writeJSON(cmd.OutOrStdout(), at)
 			}
@@ -156,21 +156,21 @@ Write POSITION as 'kafkasync position show' prints it. On Postgres, the format i
 SYSTEM_ID:TIMELINE:LSN.`,
 		Example: `  kafkasync position set shop 7380012345678901234:1:0/16B3748
   kafkasync position set shop 7380012345678901234:1:0/16B3748 --yes`,
-		Args: needArgs("PIPELINE", "POSITION"),
+		Args: requireArgs("PIPELINE", "POSITION"),
 	}, (*nodeClientFlags).completePipelineNames, func(args []string, dry bool) (path string, request any) {
 		return pipelineAPIPath(args[0], "position"), api.SetPosition{Position: args[1], DryRun: dry}
 	})
 }
 
-// position is the --json output of 'kafkasync position show'.
-type position struct {
+// positionJSON is the --json output of 'kafkasync position show'.
+type positionJSON struct {
 	Pipeline string `json:"pipeline"`
 	Position string `json:"position"` // "" before the first start
 	Holder   string `json:"holder"`   // the node with the lease; "" if none
 	Epoch    uint64 `json:"epoch"`
 }
 
-func writePosition(w io.Writer, p position) error {
+func writePosition(w io.Writer, p positionJSON) error {
 	var text strings.Builder
 	appendTable(&text, [][]string{
 		{"pipeline", p.Pipeline},
@@ -232,7 +232,7 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
 		Example: `  kafkasync recover shop --new-slot
   kafkasync recover shop --adopt-slot
   kafkasync recover shop --skip-to 7380012345678901234:1:0/16B3748 --accept-gap`,
-		Args: needArgs("PIPELINE"),
+		Args: requireArgs("PIPELINE"),
 		PreRunE: func(*cobra.Command, []string) error {
 			if countSelectedRecoveryModes(request) != 1 {
 				return usageErrorf("recover needs exactly one of the flags --new-slot, --adopt-slot or --skip-to")

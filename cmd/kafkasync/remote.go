@@ -90,7 +90,7 @@ func asAdminAPICommand(cmd *cobra.Command, completeArgs completion, buildRequest
 // request is a dry run.
 func asDestructiveAdminCommand(cmd *cobra.Command, complete completion, build func(args []string, dry bool) (path string, request any)) *cobra.Command {
 	var yes bool
-	cmd.Flags().BoolVar(&yes, "yes", false, yesText)
+	cmd.Flags().BoolVar(&yes, "yes", false, yesFlagUsage)
 	return asAdminAPICommand(cmd, complete, func(args []string) (string, any) { return build(args, !yes) })
 }
 
@@ -125,7 +125,7 @@ func pipelineAPIPath(name, action string) string {
 func writeResult(w io.Writer, r api.Result) error {
 	var text strings.Builder
 	text.WriteString(wrapText(r.Text, 80) + "\n")
-	appendSection(&text, missedChangesTableRows(r.Gaps))
+	appendSection(&text, gapTableRows(r.Gaps))
 	if len(r.Left) > 0 {
 		text.WriteString("\nRun these statements as a user with the required privileges (on the source database, " +
 			"unless a comment says otherwise):\n")
@@ -161,8 +161,8 @@ func wrapText(text string, width int) string {
 	return out.String()
 }
 
-// needArgs requires one argument for each name.
-func needArgs(names ...string) cobra.PositionalArgs {
+// requireArgs requires one argument for each name.
+func requireArgs(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != len(names) || slices.Contains(args, "") {
 			return usageErrorf("%s needs %s, but was given %s", cmd.Name(), strings.Join(names, " and "), cmp.Or(strings.Join(args, " "), "no arguments"))
@@ -190,4 +190,4 @@ func parentCommand(use, short, long, example string, members ...*cobra.Command) 
 	return cmd
 }
 
-const yesText = "apply the change; without this flag, the command is a dry run"
+const yesFlagUsage = "apply the change; without this flag, the command is a dry run"

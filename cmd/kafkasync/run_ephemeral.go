@@ -18,8 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/embedded"
 )
 
-// ephemeralDirs is the name pattern of the temporary data dirs of 'run --ephemeral'.
-const ephemeralDirs = "kafkasync-ephemeral-*"
+// ephemeralDirPattern is the name pattern of the temporary data dirs of 'run --ephemeral'.
+const ephemeralDirPattern = "kafkasync-ephemeral-*"
 
 // newEphemeralDir creates a temporary data directory, and deletes any that killed nodes left
 // behind.
@@ -30,13 +30,13 @@ func newEphemeralDir(cfg *config.Config) (string, error) {
 			Fix:  "use a config file with 'kafka: embedded'",
 		}
 	}
-	left, _ := filepath.Glob(filepath.Join(os.TempDir(), ephemeralDirs))
+	left, _ := filepath.Glob(filepath.Join(os.TempDir(), ephemeralDirPattern))
 	for _, dir := range left {
 		if embedded.WasKilled(dir) {
 			_ = os.RemoveAll(dir) // the next start tries again
 		}
 	}
-	dir, err := os.MkdirTemp("", ephemeralDirs)
+	dir, err := os.MkdirTemp("", ephemeralDirPattern)
 	if err != nil {
 		return "", fmt.Errorf("creating a temporary data dir: %w", err)
 	}

@@ -138,7 +138,7 @@ type statusPrinter struct {
 	asJSON, follow bool
 }
 
-func (s statusPrinter) show(a client.Answer) error {
+func (s statusPrinter) show(a client.StatusResponse) error {
 	var text bytes.Buffer
 	var err error
 	switch {

@@ -110,8 +110,8 @@ func firstStart() api.Status {
 		Cluster:   api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7480", Reachable: true}}},
 		Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Holder: "a", Position: "7301/1/0/16B3748", Tables: []string{"public.orders", "public.products"}}},
 		Gaps: []api.Gap{
-			{Pipeline: "shop", Table: "public.orders", Cause: source.Existing, Closing: true},
-			{Pipeline: "shop", Table: "public.products", Cause: source.Existing, Closing: true},
+			{Pipeline: "shop", Table: "public.orders", Cause: source.CauseInitialSnapshot, Closing: true},
+			{Pipeline: "shop", Table: "public.products", Cause: source.CauseInitialSnapshot, Closing: true},
 		},
 		Backfills:      []api.Backfill{{ID: 1, Pipeline: "shop", Table: "public.products", Why: "gap", FirstFill: true, State: "running", Rows: 5, Total: 20}},
 		ConsumersKnown: true,

@@ -32,7 +32,7 @@ func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	}
 	appendRedeliveryStatusTable(&text, s.Delays, now)
 	appendSection(&text, backfillTableRows(activeBackfills(s.Backfills), now))
-	appendSection(&text, missedChangesTableRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.IsInitialSnapshot() || g.ShouldListAsProblem() })))
+	appendSection(&text, gapTableRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.IsInitialSnapshot() || g.ShouldListAsProblem() })))
 	appendSection(&text, repairBackfillTableRows(s.Repairs))
 	appendCluster(&text, s.Cluster)
 	_, err := io.WriteString(w, text.String())
@@ -155,7 +155,7 @@ func pipelineTableRows(s *api.Status) [][]string {
 
 // appendPipeline prints the details of a pipeline that do not fit into its row.
 func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now time.Time) {
-	fmt.Fprintf(text, "\n%s\n  tables: %s\n", p.Name, cmp.Or(human.AbridgedList(p.Tables, maxTables), "none yet"))
+	fmt.Fprintf(text, "\n%s\n  tables: %s\n", p.Name, cmp.Or(human.AbridgedList(p.Tables, maxListedTables), "none yet"))
 	if p.MessagesPerSecond != nil {
 		fmt.Fprintf(text, "  published: %s\n", human.PerSecond(*p.MessagesPerSecond))
 	}
@@ -169,11 +169,11 @@ func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now t
 	if len(p.Uncovered) < 2 { // a single table is already named in the list of problems
 		return
 	}
-	for _, u := range p.Uncovered[:min(maxTables, len(p.Uncovered))] {
+	for _, u := range p.Uncovered[:min(maxListedTables, len(p.Uncovered))] {
 		why := health.UncapturedTableProblem(u)
 		fmt.Fprintf(text, "  %s\n", human.Indent("  ", withLabel("not captured", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
 	}
-	if more := len(p.Uncovered) - maxTables; more > 0 {
+	if more := len(p.Uncovered) - maxListedTables; more > 0 {
 		fmt.Fprintf(text, "  and %d more tables that are not captured\n", more)
 	}
 }
@@ -185,8 +185,8 @@ func appendError(text *strings.Builder, t api.LastError) {
 	fmt.Fprintf(text, "  %s\n", strings.Join(lines, "\n  "))
 }
 
-// maxTables is the maximum number of table names in each list of a pipeline's status.
-const maxTables = 100
+// maxListedTables is the maximum number of table names in each list of a pipeline's status.
+const maxListedTables = 100
 
 // appendRedeliveryStatusTable appends the status table of delayed redeliveries. It has a row for
 // each topic and delay, with the shortest delay first.
@@ -238,15 +238,15 @@ func consumerTableRows(s *api.Status) [][]string {
 // are listed individually: a recovery records one gap per table, and there may be thousands.
 const maxSimilarGaps = 20
 
-func missedChangesTableRows(gaps []api.Gap) [][]string {
+func gapTableRows(gaps []api.Gap) [][]string {
 	rows := [][]string{{"GAP IN", "TABLE", "FROM", "TO", "CAUSE"}}
 	similar := map[[4]string]int{}
 	for _, g := range gaps {
-		similar[missedChangesGroupingKey(g)]++
+		similar[gapGroupKey(g)]++
 	}
 	listed := map[[4]string]int{}
 	for _, g := range gaps {
-		kind := missedChangesGroupingKey(g)
+		kind := gapGroupKey(g)
 		listed[kind]++
 		if rest := similar[kind] - maxSimilarGaps; rest > 0 && listed[kind] > maxSimilarGaps {
 			if listed[kind] == maxSimilarGaps+1 {
@@ -270,13 +270,13 @@ func missedChangesTableRows(gaps []api.Gap) [][]string {
 // day.
 func repairBackfillTableRows(repairs []api.Repair) [][]string {
 	rows := [][]string{{"REPAIRED IN", "TABLES", "ROWS", "STATE", "ENDED", "CAUSE"}}
-	for _, s := range health.SummarizeResentTablesByCause(repairs) {
+	for _, s := range health.SummarizeRepairs(repairs) {
 		rows = append(rows, []string{s.Pipeline, human.ListUpTo(s.Tables, 3), human.WithCommas(s.Rows), s.State, s.Ended.UTC().Format("2006-01-02 15:04 UTC"), wrapText(s.Cause, 72)})
 	}
 	return rows
 }
 
-// missedChangesGroupingKey returns a key that is equal for gaps that were recorded together.
-func missedChangesGroupingKey(g api.Gap) [4]string {
+// gapGroupKey returns a key that is equal for gaps that were recorded together.
+func gapGroupKey(g api.Gap) [4]string {
 	return [4]string{g.Pipeline, g.From, g.To, g.Cause}
 }

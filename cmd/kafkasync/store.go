@@ -21,7 +21,7 @@ import (
 
 func newStoreCmd() *cobra.Command {
 	subcommand := func(do, short, long string) *cobra.Command {
-		return &cobra.Command{Use: do + " STORE", Short: short, Long: long, Example: "  kafkasync store " + do + " search", Args: needArgs("STORE")}
+		return &cobra.Command{Use: do + " STORE", Short: short, Long: long, Example: "  kafkasync store " + do + " search", Args: requireArgs("STORE")}
 	}
 	plain := func(cmd *cobra.Command) *cobra.Command {
 		cmd.PostRun = warnOfUnappliedConfigEdits
@@ -155,7 +155,7 @@ The comparison takes no locks, and uses one database connection at a time.
 The comparison continues if this command is interrupted; 'kafkasync store list' shows
 the result. kafkasync also verifies and repairs each store once a week, at a low rate.`,
 		Example: "  kafkasync store verify search\n  kafkasync store verify search --repair",
-		Args:    needArgs("STORE"),
+		Args:    requireArgs("STORE"),
 		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, args []string, node *client.Client) error {
 			result, err := node.Execute(cmd.Context(), storeAPIPath(args[0], "verify"), request)
 			if err != nil {

@@ -25,7 +25,7 @@ Without --strict, the command does not wait for a reconciliation pass that takes
 than a few seconds, and succeeds despite rejected documents. It then prints what is not
 included.`,
 		Example: "  kafkasync store wait search --strict\n  kafkasync store wait search --timeout 5m",
-		Args:    needArgs("STORE"),
+		Args:    requireArgs("STORE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if timeout <= 0 {
 				return usageErrorf("--timeout cannot be %s: use a positive duration, such as 30s", timeout)

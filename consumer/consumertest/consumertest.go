@@ -48,7 +48,7 @@ func Run(t *testing.T, cfg consumer.Config, h consumer.Handler, script func(k *K
 
 func (k *Kafka) start(h consumer.Handler) {
 	k.t.Helper()
-	k.startConsumerOnBroker(k.log, h)
+	k.startConsumerOnBroker(k.broker, h)
 }
 
 func (k *Kafka) startConsumerOnBroker(b broker.Broker, h consumer.Handler) {

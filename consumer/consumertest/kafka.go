@@ -18,10 +18,10 @@ import (
 // Kafka is an in-memory broker with one consumer. Each topic in the consumer's Config.Topics has
 // Partitions partitions.
 type Kafka struct {
-	t   *testing.T
-	cfg consumer.Config
-	log *inMemoryBroker
-	seq int64
+	t      *testing.T
+	cfg    consumer.Config
+	broker *inMemoryBroker
+	seq    int64
 
 	order    sync.Mutex // see raceSafeHandler
 	handler  consumer.Handler
@@ -42,7 +42,7 @@ func newKafka(t *testing.T, cfg consumer.Config) *Kafka {
 		// instant, and their log lines would flood its output.
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Kafka{t: t, cfg: cfg, log: newInMemoryBroker(cfg.Topics, cfg.Name)}
+	return &Kafka{t: t, cfg: cfg, broker: newInMemoryBroker(cfg.Topics, cfg.Name)}
 }
 
 // Publish writes messages and returns them as written, after giving the consumer time to handle
@@ -66,19 +66,19 @@ func (k *Kafka) Publish(messages ...kafkasync.Message) []kafkasync.Message {
 			m.Partition = PartitionOf(m.Key)
 		}
 		headers, _ := m.AppendHeaders(nil, nil)
-		written, ok := k.log.Append(m.Topic, int(m.Partition), grouptest.Record{Key: m.Key, Value: m.Value, Headers: headers})
+		written, ok := k.broker.Append(m.Topic, int(m.Partition), grouptest.Record{Key: m.Key, Value: m.Value, Headers: headers})
 		if !ok {
 			k.t.Fatalf("there is no partition %d of topic %s: "+
 				"only the topics in Config.Topics exist, each with %d partitions", m.Partition, m.Topic, Partitions)
 		}
 		m.Offset = written.Offset
 	}
-	k.Pass(arrival)
+	k.Pass(deliveryDelay)
 	return messages
 }
 
-// arrival is how long the consumer may take to pass a new message to the handler.
-const arrival = 10 * time.Millisecond
+// deliveryDelay is how long the consumer may take to pass a new message to the handler.
+const deliveryDelay = 10 * time.Millisecond
 
 // PartitionOf returns the partition to which Publish writes a key. A real Kafka may choose another.
 func PartitionOf(key []byte) int32 {
@@ -90,55 +90,55 @@ func PartitionOf(key []byte) int32 {
 // PublishRecord writes any record, such as a record that is not a kafkasync message.
 func (k *Kafka) PublishRecord(topic string, partition int32, key, value []byte, headers ...kafkasync.Header) {
 	k.t.Helper()
-	if _, ok := k.log.Append(topic, int(partition), grouptest.Record{Key: key, Value: value, Headers: headers}); !ok {
+	if _, ok := k.broker.Append(topic, int(partition), grouptest.Record{Key: key, Value: value, Headers: headers}); !ok {
 		k.t.Fatalf("there is no partition %d of topic %s", partition, topic)
 	}
-	k.Pass(arrival)
+	k.Pass(deliveryDelay)
 }
 
 // Revoke revokes a partition gracefully: the consumer waits for the partition's handler and commits
 // its offsets. Revoke does not wait for the commit; call Pass to advance time.
 func (k *Kafka) Revoke(topic string, partition int32) {
-	k.log.group().AssignToOtherProcess(rdkafka.KeyOf(topic, partition), false)
+	k.broker.group().AssignToOtherProcess(rdkafka.KeyOf(topic, partition), false)
 	synctest.Wait()
 }
 
 // Lose takes a partition away as a session timeout does: another member already owns the partition,
 // and the consumer cannot commit.
 func (k *Kafka) Lose(topic string, partition int32) {
-	k.log.group().AssignToOtherProcess(rdkafka.KeyOf(topic, partition), true)
+	k.broker.group().AssignToOtherProcess(rdkafka.KeyOf(topic, partition), true)
 	synctest.Wait()
 }
 
 // Assign gives a partition back to the consumer, which resumes at the committed offset.
 func (k *Kafka) Assign(topic string, partition int32) {
-	k.log.group().ReclaimFromOtherProcess(rdkafka.KeyOf(topic, partition))
+	k.broker.group().ReclaimFromOtherProcess(rdkafka.KeyOf(topic, partition))
 	synctest.Wait()
 }
 
 // Commit commits an offset as another process that owns the partition would.
 func (k *Kafka) Commit(topic string, partition int32, offset int64) {
-	k.log.group().SetCommitted(rdkafka.Position{Topic: topic, Partition: partition, Offset: offset})
+	k.broker.group().SetCommitted(rdkafka.Position{Topic: topic, Partition: partition, Offset: offset})
 }
 
 // Committed returns the committed offset of a partition, or -1 if there is none.
 func (k *Kafka) Committed(topic string, partition int32) int64 {
-	return k.log.group().Committed(topic, partition)
+	return k.broker.group().Committed(topic, partition)
 }
 
 // FailCommits makes all commits fail with err, as while a broker restarts, until it is called with
 // nil.
-func (k *Kafka) FailCommits(err error) { k.log.failCommits(err) }
+func (k *Kafka) FailCommits(err error) { k.broker.failCommits(err) }
 
 // DeleteBefore deletes the records before an offset, as a topic's retention does.
 func (k *Kafka) DeleteBefore(topic string, partition int32, offset int64) {
-	k.log.DeleteRecordsBefore(topic, partition, offset)
+	k.broker.DeleteRecordsBefore(topic, partition, offset)
 	synctest.Wait()
 }
 
 // FailDeadLetters makes the dead-letter topic reject messages with err, until it is called with
 // nil.
-func (k *Kafka) FailDeadLetters(err error) { k.log.failDeadLetters(err) }
+func (k *Kafka) FailDeadLetters(err error) { k.broker.failDeadLetters(err) }
 
 // DeadLetter is a record of the dead-letter topic.
 type DeadLetter struct {
@@ -149,7 +149,7 @@ type DeadLetter struct {
 // DeadLetters returns the records of the dead-letter topic, in order.
 func (k *Kafka) DeadLetters() []DeadLetter {
 	var all []DeadLetter
-	for _, l := range k.log.sentDeadLetters() {
+	for _, l := range k.broker.sentDeadLetters() {
 		one := DeadLetter{Key: l.Key, Value: l.Value, Headers: map[string]string{}}
 		for _, h := range l.Headers {
 			one.Headers[h.Key] = string(h.Value)

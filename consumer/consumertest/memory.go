@@ -28,7 +28,7 @@ type inMemoryBroker struct {
 func newInMemoryBroker(topics []string, groupName string) *inMemoryBroker {
 	m := &inMemoryBroker{Kafka: grouptest.New(), topics: topics, name: groupName}
 	for _, topic := range topics {
-		m.Create(topic, Partitions, false)
+		m.CreateTopic(topic, Partitions, false)
 	}
 	return m
 }

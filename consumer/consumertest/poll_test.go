@@ -21,13 +21,13 @@ import (
 
 // recreate replaces a topic, as if it had been deleted and created again.
 func (k *Kafka) recreate(topic string) {
-	k.log.Drop(topic)
-	k.log.Create(topic, Partitions, false)
+	k.broker.DeleteTopic(topic)
+	k.broker.CreateTopic(topic, Partitions, false)
 }
 
 // say makes Kafka report an error to the consumer.
 func (k *Kafka) say(err error) {
-	k.log.group().Broadcast(err)
+	k.broker.group().Broadcast(err)
 	k.Pass(time.Second)
 }
 
@@ -57,7 +57,7 @@ func TestConsumer_ResumesAtOldestMessageIfTopicIsRecreatedOrTruncated(t *testing
 		}, 10},
 		"an end that is cut off": {func(k *Kafka) {
 			k.Stop()
-			k.log.TruncateLog("products", 1, 1)
+			k.broker.TruncateLog("products", 1, 1)
 			k.stopped = false
 			k.start(k.handler)
 		}, 6},
@@ -120,8 +120,8 @@ func TestRecreatedTopic_IsDetectedOnPartitionThatMemberDidNotOwnBefore(t *testin
 			gaps++
 			return nil
 		}})
-		k.log.group().SetCommitted(rdkafka.Position{Topic: "products", Partition: 1, Offset: 3, Metadata: group.FormatMetadata("id-1", Partitions, 0)}) // by the other process
-		k.startConsumerOnBroker(&shared{k.log}, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
+		k.broker.group().SetCommitted(rdkafka.Position{Topic: "products", Partition: 1, Offset: 3, Metadata: group.FormatMetadata("id-1", Partitions, 0)}) // by the other process
+		k.startConsumerOnBroker(&shared{k.broker}, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 			handled += len(batch)
 			return nil
 		}))
@@ -189,7 +189,7 @@ func (m *stuckMember) Assign(places []rdkafka.Position) ([]group.PartitionReader
 func TestStalledPartition_MakesConsumerRejoinGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
-		b := &stuck{inMemoryBroker: k.log}
+		b := &stuck{inMemoryBroker: k.broker}
 		k.startConsumerOnBroker(b, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
 		k.Pass(2 * time.Minute)
 		if b.members != 1 {
@@ -210,7 +210,7 @@ func TestRejoin_WaitsForPreviousHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls, running := 0, 0
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
-		k.startConsumerOnBroker(&stuck{inMemoryBroker: k.log}, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
+		k.startConsumerOnBroker(&stuck{inMemoryBroker: k.broker}, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 			if batch[0].Partition == 1 {
 				return nil
 			}
@@ -260,7 +260,7 @@ func TestLogTruncation_RereadsReusedOffsets(t *testing.T) {
 		// No partition is restarted while a revocation waits for a handler.
 		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated})
 		k.Revoke("products", 0)
-		k.log.TruncateLog("products", 1, 3)
+		k.broker.TruncateLog("products", 1, 3)
 		k.Pass(time.Second)
 		k.Publish(changes(4)...)
 		k.Pass(time.Minute)
@@ -315,7 +315,7 @@ func (m *moved) Join(ctx context.Context) (group.Client, []string, error) {
 func TestConsumer_RejoinsGroupAfterLosingContactWithBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
-		k.startConsumerOnBroker(&moved{inMemoryBroker: k.log}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
+		k.startConsumerOnBroker(&moved{inMemoryBroker: k.broker}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
 		k.Publish(changes(3)...)
 		k.Pass(time.Minute)
 		k.WantCommitted("products", 1, 3)

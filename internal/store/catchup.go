@@ -74,7 +74,7 @@ func (gen *generation) awaitMessagesHandled(ctx context.Context) error {
 			own = c.Status().Partitions
 		}
 		var behind bool
-		behind, foreign = compareProgressWithEndOffsets(endOffsets, own)
+		behind, foreign = compareWithEndOffsets(endOffsets, own)
 		return !behind || foreign, nil
 	})
 	if err == nil && foreign {
@@ -83,12 +83,12 @@ func (gen *generation) awaitMessagesHandled(ctx context.Context) error {
 	return err
 }
 
-// compareProgressWithEndOffsets compares the partitions assigned to this process with the topic's
+// compareWithEndOffsets compares the partitions assigned to this process with the topic's
 // end offsets. behind is set if an assigned partition has not reached its end. needsBarrier is set
 // if this process cannot tell alone whether all messages are handled, because another process has a
 // non-empty partition, or an end offset is unknown. The caller must then wait for the group's
 // committed offsets, with consumer.Barrier.
-func compareProgressWithEndOffsets(endOffsets []rdkafka.PartitionOffsets, assigned []consumer.PartitionStatus) (behind, needsBarrier bool) {
+func compareWithEndOffsets(endOffsets []rdkafka.PartitionOffsets, assigned []consumer.PartitionStatus) (behind, needsBarrier bool) {
 	for _, partition := range endOffsets {
 		switch at := slices.IndexFunc(assigned, func(p consumer.PartitionStatus) bool { return p.Partition == partition.Number }); {
 		case partition.Leaderless:

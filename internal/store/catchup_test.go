@@ -19,7 +19,7 @@ func TestPartitionProgress_DetectsLagAndPartitionsOfOtherProcesses(t *testing.T)
 		"not handled":                 {goal: rdkafka.PartitionOffsets{End: 5}, own: []consumer.PartitionStatus{{Done: 4}}, behind: true},
 		"assigned to another process": {goal: rdkafka.PartitionOffsets{End: 5}, own: []consumer.PartitionStatus{{Partition: 1, Done: 9}}, foreign: true},
 	} {
-		if behind, foreign := compareProgressWithEndOffsets([]rdkafka.PartitionOffsets{tt.goal}, tt.own); behind != tt.behind || foreign != tt.foreign {
+		if behind, foreign := compareWithEndOffsets([]rdkafka.PartitionOffsets{tt.goal}, tt.own); behind != tt.behind || foreign != tt.foreign {
 			t.Errorf("%s: got behind %t and foreign %t, want %t and %t", name, behind, foreign, tt.behind, tt.foreign)
 		}
 	}

@@ -36,7 +36,7 @@ type generation struct {
 	nextCount     atomic.Pointer[time.Time]         // see checkForDataLoss
 	checked       atomic.Int64                      // documents checked by the running verification
 	docsPerLoad   atomic.Int64                      // estimate of how many fit into maxBytes
-	loadWork      atomic.Int64                      // see record.Generation.LoadWork
+	loadDuration  atomic.Int64                      // see record.Generation.LoadWork
 	mapping       atomic.Pointer[mappingCheck]      // the latest result; nil before the first
 	// pendingVectors is the last count of the documents whose embeddings are not computed yet.
 	pendingVectors atomic.Int64
@@ -52,15 +52,15 @@ type generation struct {
 	// it.
 	verifier   *verifier
 	analyzedAt time.Time // only refreshDependencies uses it
-	// pass is the running comparison of the target with the query, or nil. It has no lock, because
-	// only the goroutine that calls reconcileTargetWithQuery uses it.
-	pass *reconciliation
+	// reconciliation is the running comparison of the target with the query, or nil. It has no
+	// lock, because only the goroutine that calls reconcileTargetWithQuery uses it.
+	reconciliation *reconciliation
 
 	replicaFailure atomic.Pointer[replicaFailure] // nil while the read replica works
 
 	ownerConflict error // the ownership conflict that blocks createIndexIfTargetIsOurs; only that step uses it
-	monitored     bool  // only the step delayHealthChecksIfStoreIdle uses it
-	claimed       bool  // only the step labelIndexAsOursIfUnlabeled uses it
+	monitored     bool  // only the step delayChecksWhileIdle uses it
+	ownerRecorded bool  // only the step claimIndexIfUnowned uses it
 }
 
 func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *generation {
@@ -91,10 +91,10 @@ type task struct {
 // one goroutine run in sequence, so a function that can block for long gets a goroutine of its own.
 func (gen *generation) backgroundTasks() []task {
 	tasks := []task{
-		{"load", afterReport, false, []step{gen.createPlannedIndex, gen.retryRejectedDocuments, gen.purgeStaleDocsAndSwitchIndex}},
+		{"load", afterReport, false, []step{gen.createPlannedIndex, gen.retryRejectedDocuments, gen.purgeStaleDocsAndGoLive}},
 		{"consume", afterReport, true, []step{gen.consume}},
-		{"read ahead", afterReport, true, []step{gen.readNewestChangesWhileLagging}},
-		{"monitor", checkInterval, true, []step{gen.delayHealthChecksIfStoreIdle, gen.checkForDataLoss, gen.reconcileAfterExternalChange, gen.labelIndexAsOursIfUnlabeled, gen.checkAliasPointsToLiveIndex, gen.checkIndexMappingFitsQuery}},
+		{"read ahead", afterReport, true, []step{gen.tailSmallTxnsWhileLagging}},
+		{"monitor", checkInterval, true, []step{gen.delayChecksWhileIdle, gen.checkForDataLoss, gen.reconcileAfterExternalChange, gen.claimIndexIfUnowned, gen.checkAliasPointsToLiveIndex, gen.checkMappingFitsQuery}},
 		{"analyze", afterReport, false, []step{gen.refreshDependencies, gen.replaceBrokenQuery}},
 		{"reconcile", afterReport, false, []step{gen.reconcileTargetWithQuery}},
 		{"verify", afterReport, false, []step{gen.verifyTargetAgainstQuery}},
@@ -130,13 +130,13 @@ func (gen *generation) cachedRaftState() *record.Generation {
 	return cmp.Or(gen.store.answer.Load().Record.Generation(gen.name), &record.Generation{})
 }
 
-// reindexOnDataLoss requests a reindex if err says that the target has lost data (ErrLost). Any
+// reindexOnDataLoss requests a reindex if err says that the target has lost data (ErrDataLost). Any
 // other error is returned unchanged.
 func (gen *generation) reindexOnDataLoss(ctx context.Context, err error) error {
-	if !errors.Is(err, ErrLost) {
+	if !errors.Is(err, ErrDataLost) {
 		return err
 	}
-	return gen.requestReindex(ctx, ErrLost.Error())
+	return gen.requestReindex(ctx, ErrDataLost.Error())
 }
 
 // requestReindex asks the leader to replace this index generation with a new one.
@@ -172,9 +172,9 @@ func (gen *generation) indexingProgress() (record.Progress, error) {
 	return p, err
 }
 
-// reloadAndWriteDocuments loads documents from the database and writes them to the target, for a
+// rewriteDocuments loads documents from the database and writes them to the target, for a
 // retry or a repair. No Kafka message supplies a version in these cases, so it reserves one.
-func (gen *generation) reloadAndWriteDocuments(ctx context.Context, ids []string) error {
+func (gen *generation) rewriteDocuments(ctx context.Context, ids []string) error {
 	version, err := gen.reserveDocumentVersion(ctx)
 	if err != nil {
 		return err

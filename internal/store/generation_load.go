@@ -29,12 +29,12 @@ func (gen *generation) createPlannedIndex(ctx context.Context, answer *record.An
 	return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Created: true})
 }
 
-// purgeStaleDocsAndSwitchIndex finishes a backfill: it removes the documents whose rows no longer
+// purgeStaleDocsAndGoLive finishes a backfill: it removes the documents whose rows no longer
 // exist and, if the index is new, switches applications to it.
 //
 // Each document that the backfill has not rewritten is looked up in the database. To avoid needless
 // lookups, the function first waits until all of the backfill's messages are consumed.
-func (gen *generation) purgeStaleDocsAndSwitchIndex(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+func (gen *generation) purgeStaleDocsAndGoLive(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	isNew := known == answer.Record.Next
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
@@ -67,7 +67,7 @@ func (gen *generation) purgeStaleDocsAndSwitchIndex(ctx context.Context, answer 
 		return err
 	}
 	if next := answer.Record.Next; next != nil && next.Name == gen.name && next.Stage == record.Sent && next.Sweep == next.Swept && next.Outdated == "" && answer.InCharge {
-		return gen.makeThisIndexLive(ctx, answer)
+		return gen.makeLive(ctx, answer)
 	}
 	return nil
 }
@@ -85,7 +85,7 @@ func (gen *generation) purgeStaleDocuments(ctx context.Context, version int64) e
 // target that cannot be read back.
 //
 // A rejected document keeps its old version, so it is deleted too. A broken query could thus empty
-// the target, so the purge waits while more than record.MaxRefused documents are rejected.
+// the target, so the purge waits while more than record.MaxListedRejections documents are rejected.
 func (gen *generation) purgeStaleDocsByVersion(ctx context.Context, version int64) error {
 	answer, err := gen.store.sendStatusToLeader(ctx, record.Report{}) // fetches the rejections of all processes
 	if err != nil {
@@ -101,16 +101,16 @@ func (gen *generation) purgeStaleDocsByVersion(ctx context.Context, version int6
 			Class: kafkasync.Wait,
 			What: fmt.Sprintf("the purge of stale documents is postponed: more than %d documents were rejected, "+
 				"and the purge would delete their last good versions",
-				record.MaxRefused),
+				record.MaxListedRejections),
 			Fix: "fix the cause of the rejections in the query or the target; or, to delete the rejected documents too: kafkasync store rebuild " + gen.store.cfg.Name,
 		}
 	}
 	return gen.target.Writer.DeleteBelowVersion(ctx, gen.name, version)
 }
 
-// makeThisIndexLive switches applications from the previous index, if any, to this fully loaded
+// makeLive switches applications from the previous index, if any, to this fully loaded
 // one.
-func (gen *generation) makeThisIndexLive(ctx context.Context, answer *record.Answer) error {
+func (gen *generation) makeLive(ctx context.Context, answer *record.Answer) error {
 	next, former := answer.Record.Next, answer.Record.Served
 	if err := gen.checkForDataLoss(ctx, answer, next); err != nil {
 		return err
@@ -129,7 +129,7 @@ func (gen *generation) makeThisIndexLive(ctx context.Context, answer *record.Ans
 			return err
 		}
 	}
-	if err := gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Served: true, LoadWork: time.Duration(gen.loadWork.Load())}); err != nil {
+	if err := gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Served: true, LoadWork: time.Duration(gen.loadDuration.Load())}); err != nil {
 		return err
 	}
 	gen.store.cfg.Logger.InfoContext(ctx, "the store is fully loaded", "table", gen.def.Table, "fill", gen.name)
@@ -139,20 +139,20 @@ func (gen *generation) makeThisIndexLive(ctx context.Context, answer *record.Ans
 // checkNewIndexMayReplaceOld prevents a mistake in a changed query or mapping from replacing a
 // working index with a mostly empty one.
 func (gen *generation) checkNewIndexMayReplaceOld(ctx context.Context, next, former *record.Generation) error {
-	if former == nil || next.Adopt || gen.store.runsWithEphemeralFlag() {
+	if former == nil || next.Adopt || gen.store.isEphemeral() {
 		return nil
 	}
 	had, err := gen.target.Reader.Count(ctx, former.Name)
 	name, has := gen.store.cfg.Name, gen.documentCount.Load()
 	switch {
-	case err != nil && !errors.Is(err, ErrLost):
+	case err != nil && !errors.Is(err, ErrDataLost):
 		return err
 	case record.WouldDeleteOverHalf(had, has, 0):
 		return record.NewMassDeleteBlockedError(name, fmt.Sprintf("the new index has only %d documents instead of %d", has, had))
 	case next.MoreRefused && !former.MoreRefused && had > 0:
 		return record.NeedsApprovalError{Fault: &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("searches still use the current index, because more than %d documents were rejected during the reindex", record.MaxRefused),
+			What:  fmt.Sprintf("searches still use the current index, because more than %d documents were rejected during the reindex", record.MaxListedRejections),
 			Fix:   "correct the query or the settings in the config file; or, to switch to the new index anyway: kafkasync store adopt " + name,
 		}}
 	}
@@ -168,7 +168,7 @@ func (gen *generation) retryRejectedDocuments(ctx context.Context, answer *recor
 	for _, r := range known.Refused {
 		ids = append(ids, r.ID)
 	}
-	if err := gen.reloadAndWriteDocuments(ctx, ids); err != nil {
+	if err := gen.rewriteDocuments(ctx, ids); err != nil {
 		return err
 	}
 	return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Retried: true})

@@ -15,24 +15,24 @@ const (
 	// counted.
 	checkInterval = 5 * time.Second
 	// An idle store checks its target for data loss less often, because each check sends three
-	// requests. The interval grows by checkCost for each store in the process, up to
+	// requests. The interval grows by checkIntervalPerStore for each store in the process, up to
 	// maxCheckInterval. With 100 stores, for example, it is 20 s.
-	checkCost, maxCheckInterval = 200 * time.Millisecond, 30 * time.Second
-	// markInterval is how often the store increments the counter that it keeps both in the target
-	// and in Raft (see Marker). A restore from a backup sets the target's counter back, and so is
-	// detected, unless the backup was taken after the last increment.
-	markInterval = time.Minute
-	// countPause limits how often the rows of a SQL target table are counted: the interval between
-	// two counts is at least countPause times the duration of the first.
-	countPause = 50
+	checkIntervalPerStore, maxCheckInterval = 200 * time.Millisecond, 30 * time.Second
+	// lossCounterInterval is how often the store increments the counter that it keeps both in the
+	// target and in Raft (see Marker). A restore from a backup sets the target's counter back, and
+	// so is detected, unless the backup was taken after the last increment.
+	lossCounterInterval = time.Minute
+	// countIntervalFactor limits how often the rows of a SQL target table are counted: the interval
+	// between two counts is at least countIntervalFactor times the duration of the first.
+	countIntervalFactor = 50
 )
 
-// delayHealthChecksIfStoreIdle sleeps before an idle store checks its target for data loss, so that
+// delayChecksWhileIdle sleeps before an idle store checks its target for data loss, so that
 // a process with many stores sends fewer requests. The sleep ends early once the store has work or
 // an error.
-func (gen *generation) delayHealthChecksIfStoreIdle(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
+func (gen *generation) delayChecksWhileIdle(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
 	s := gen.store
-	rest := min(time.Duration(len(s.loaded.Load().siblings))*checkCost, maxCheckInterval) - checkInterval
+	rest := min(time.Duration(len(s.loaded.Load().siblings))*checkIntervalPerStore, maxCheckInterval) - checkInterval
 	if !gen.monitored || rest <= 0 {
 		gen.monitored = true
 		return nil
@@ -52,7 +52,7 @@ func (gen *generation) delayHealthChecksIfStoreIdle(ctx context.Context, _ *reco
 	return nil
 }
 
-// checkForDataLoss returns ErrLost if the target was emptied or restored from a backup: the
+// checkForDataLoss returns ErrDataLost if the target was emptied or restored from a backup: the
 // target's counter (see Marker) is then missing, or lower than the copy in Raft. In the process in
 // charge of the store, it also increments the counter and counts the documents.
 func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answer, known *record.Generation) error {
@@ -61,7 +61,7 @@ func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answ
 	}
 	if gen.target.Marker != nil && known.Outdated == "" {
 		next := known.Mark
-		if answer.InCharge && answer.Now.Sub(known.Marked) >= markInterval {
+		if answer.InCharge && answer.Now.Sub(known.Marked) >= lossCounterInterval {
 			next++
 		}
 		if err := gen.target.Marker.CheckAndRaiseDataLossCounter(ctx, gen.name, known.Mark, next); err != nil {
@@ -83,9 +83,9 @@ func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answ
 		return nil
 	}
 	n, err := gen.target.Reader.Count(ctx, gen.name)
-	if err == nil || errors.Is(err, ErrLost) {
+	if err == nil || errors.Is(err, ErrDataLost) {
 		gen.documentCount.Store(n)
-		gen.nextCount.Store(new(began.Add(countPause * time.Since(began))))
+		gen.nextCount.Store(new(began.Add(countIntervalFactor * time.Since(began))))
 	}
 	return err
 }
@@ -121,9 +121,9 @@ type mappingCheck struct {
 	warnings []kafkasync.Fault
 }
 
-// checkIndexMappingFitsQuery compares the field types of the live index with the columns of its
+// checkMappingFitsQuery compares the field types of the live index with the columns of its
 // query.
-func (gen *generation) checkIndexMappingFitsQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+func (gen *generation) checkMappingFitsQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	last := gen.mapping.Load()
 	if gen.target.Mapper == nil || known != answer.Record.Served || gen.def.Hash != gen.store.cfg.Definition.Hash ||
 		gen.store.whyQueryMustNotRun(gen.def.Query) != nil || last != nil && time.Since(last.at) < checkQueryInterval {

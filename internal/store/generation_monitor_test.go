@@ -14,10 +14,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// fakeSearchEngine adds a Switch, a Mapper and a ListEnder to a passFixture.
+// fakeSearchEngine adds a Switch, a Mapper and a ListCursorCloser to a passFixture.
 type fakeSearchEngine struct {
 	*passFixture
-	Switch
+	IndexSwitcher
 
 	watched []string
 	ended   []string
@@ -62,9 +62,9 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 		e := newFakeSearchEngine(t, 0)
 		for _, found := range [][]kafkasync.Finding{{{What: "price is a long"}}, nil} {
 			e.found = found
-			err := e.run(t.Context(), e.generation.checkIndexMappingFitsQuery)
+			err := e.run(t.Context(), e.generation.checkMappingFitsQuery)
 			var r record.Report
-			if e.generation.store.fillStatusReport(&r); err != nil || len(r.Warnings) != len(found) {
+			if e.generation.store.populateStatusReport(&r); err != nil || len(r.Warnings) != len(found) {
 				t.Errorf("got the warnings %v and %v, want %v", r.Warnings, err, found)
 			}
 			wait.For(t.Context(), checkQueryInterval+time.Second)
@@ -97,14 +97,14 @@ func TestDataLossCheck_IsDelayedWhileStoreIsIdleIfProcessHasManyStores(t *testin
 				served := &record.Generation{Stage: record.Sent, Trace: &source.Trace{}, Followed: "none"}
 				s.answer.Store(&record.Answer{Record: record.Record{Served: served}})
 				var status record.Report
-				s.fillStatusReport(&status)
+				s.populateStatusReport(&status)
 				s.reported.Store(&status)
 				if test.writes > 0 {
 					time.AfterFunc(test.writes, func() { s.written.Add(1); s.wakeTasks.Broadcast() })
 				}
 				gen, began := &generation{store: s}, time.Now()
 				for _, want := range []time.Duration{0, test.want} { // the first check is never postponed
-					if err := gen.delayHealthChecksIfStoreIdle(t.Context(), nil, nil); err != nil || time.Since(began) != want {
+					if err := gen.delayChecksWhileIdle(t.Context(), nil, nil); err != nil || time.Since(began) != want {
 						t.Errorf("got %v after %s, want a rest of %s", err, time.Since(began), want)
 					}
 				}

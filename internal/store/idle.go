@@ -14,11 +14,11 @@ const (
 	// initial load or reindex. It is shorter than the usual record.ReportEvery, because the leader
 	// moves the load to its next stage only when it receives a status report.
 	loadReportInterval = 200 * time.Millisecond
-	// loadReportCost is each store's contribution to the time between status reports during an
-	// initial load or reindex. In a process with 50 stores, for example, each store reports every
-	// 500 ms, so the process sends about 100 reports per second. The result is kept between
-	// loadReportInterval and record.ReportEvery.
-	loadReportCost = 10 * time.Millisecond
+	// loadReportIntervalPerStore is each store's contribution to the time between status reports
+	// during an initial load or reindex. In a process with 50 stores, for example, each store
+	// reports every 500 ms, so the process sends about 100 reports per second. The result is kept
+	// between loadReportInterval and record.ReportEvery.
+	loadReportIntervalPerStore = 10 * time.Millisecond
 )
 
 // loadedConfig describes the process's latest config file.
@@ -27,20 +27,20 @@ type loadedConfig struct {
 	siblings []string  // see Config.Siblings
 }
 
-// NoteConfigReload tells the store that the process has reloaded its config file, and that the
+// RecordConfigReload tells the store that the process has reloaded its config file, and that the
 // store's own entry is unchanged. storeNames lists all stores in the new file, and replaces
 // Config.Siblings.
-func (s *Store) NoteConfigReload(storeNames []string) {
+func (s *Store) RecordConfigReload(storeNames []string) {
 	s.loaded.Store(&loadedConfig{time.Now(), storeNames})
 }
 
-// awaitNextStatusReportDue blocks until the store must send its status to the leader again: when
+// awaitNextReport blocks until the store must send its status to the leader again: when
 // the interval has passed, or the store's state on the leader has changed. It returns the time at
 // which the leader last counted this process as alive.
-func (s *Store) awaitNextStatusReportDue(ctx context.Context, last *record.Answer) (lastHeartbeat time.Time) {
+func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (lastHeartbeat time.Time) {
 	pause, lastHeartbeat := record.ReportEvery, time.Now()
 	if r := &last.Record; r.Served == nil || r.Next != nil || r.Served.Stage == record.Created {
-		perStore := time.Duration(len(s.loaded.Load().siblings)) * loadReportCost
+		perStore := time.Duration(len(s.loaded.Load().siblings)) * loadReportIntervalPerStore
 		pause = min(max(loadReportInterval, perStore), record.ReportEvery)
 	}
 	due := lastHeartbeat.Add(record.IdleReportEvery - record.ReportEvery/2) // pauses end on whole seconds
@@ -79,6 +79,6 @@ func (s *Store) isIdle(last *record.Answer) bool {
 		return false
 	}
 	var now record.Report
-	s.fillStatusReport(&now)
+	s.populateStatusReport(&now)
 	return now.Ready && now.LastError == nil && reflect.DeepEqual(&now, s.reported.Load())
 }

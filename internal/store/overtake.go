@@ -12,17 +12,17 @@ import (
 )
 
 const (
-	// backlogBatch is the batch size from which a partition counts as having a backlog. The
+	// backlogBatchSize is the batch size from which a partition counts as having a backlog. The
 	// consumer delivers such large batches only when it lags.
-	backlogBatch = 500
+	backlogBatchSize = 500
 	// While a partition has a backlog, new small transactions are written first, so that a user's
 	// edit does not wait behind a bulk update. Only the first smallTxnMessages messages of each
 	// transaction in a partition get this priority. Each partition queues at most
 	// maxQueuedSmallTxnMessages such messages.
 	smallTxnMessages, maxQueuedSmallTxnMessages = 10, 100
-	// readAheadFor is how long the store keeps tailing the topic for small transactions after the
+	// tailDuration is how long the store keeps tailing the topic for small transactions after the
 	// last large batch, which is the last sign that the consumer lags.
-	readAheadFor = 10 * time.Second
+	tailDuration = 10 * time.Second
 	// smallTxnVisibleTimeout is how long a prioritized change waits for its transaction to become
 	// visible to queries in the source database. After that, the change loses its priority, and the
 	// consumer group applies it in offset order.
@@ -101,24 +101,24 @@ func (e *smallTxnQueues) takeQueuedMessages(partition int32, minOffset int64, be
 	return taken, l.arrived
 }
 
-// noteConsumerLag records that a partition is lagging now. It returns true if no partition has
-// lagged recently, in which case the caller must start readNewestChangesWhileLagging.
-func (e *smallTxnQueues) noteConsumerLag() (isNewBacklog bool) {
+// markLagging records that a partition is lagging now. It returns true if no partition has
+// lagged recently, in which case the caller must start tailSmallTxnsWhileLagging.
+func (e *smallTxnQueues) markLagging() (isNewBacklog bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	isNewBacklog, e.behindAt = time.Since(e.behindAt) >= readAheadFor, time.Now()
+	isNewBacklog, e.behindAt = time.Since(e.behindAt) >= tailDuration, time.Now()
 	return isNewBacklog
 }
 
 func (e *smallTxnQueues) consumerLaggedRecently() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return time.Since(e.behindAt) < readAheadFor
+	return time.Since(e.behindAt) < tailDuration
 }
 
-// readNewestChangesWhileLagging reads the newest messages while the consumer lags, so that small
+// tailSmallTxnsWhileLagging reads the newest messages while the consumer lags, so that small
 // transactions can be written ahead of the backlog.
-func (gen *generation) readNewestChangesWhileLagging(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
+func (gen *generation) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
 	if !gen.smallTxns.consumerLaggedRecently() {
 		return nil
 	}
@@ -142,7 +142,7 @@ func (gen *generation) readNewestChangesWhileLagging(ctx context.Context, _ *rec
 		gen.store.cfg.Logger.WarnContext(ctx, "the store temporarily cannot prioritize small transactions over its backlog; "+
 			"those transactions will wait behind the backlog",
 			"err", err)
-		wait.For(ctx, readAheadFor)
+		wait.For(ctx, tailDuration)
 	}
 	return nil
 }
@@ -174,8 +174,8 @@ func (gen *generation) startPrioritizingSmallTxns(ctx context.Context, batch []k
 	running, cancel := context.WithCancel(ctx)
 	writer.Go(func() {
 		for running.Err() == nil {
-			if isBacklog(batch) && gen.smallTxns.noteConsumerLag() {
-				gen.store.wakeTasks.Broadcast() // starts readNewestChangesWhileLagging
+			if isBacklog(batch) && gen.smallTxns.markLagging() {
+				gen.store.wakeTasks.Broadcast() // starts tailSmallTxnsWhileLagging
 			}
 			release, err := acquireEitherSemaphore(running, gen.store.smallTxnWriter, nil)
 			if err != nil {
@@ -199,7 +199,7 @@ func (gen *generation) startPrioritizingSmallTxns(ctx context.Context, batch []k
 	}
 }
 
-func isBacklog(batch []kafkasync.Message) bool { return len(batch) >= backlogBatch }
+func isBacklog(batch []kafkasync.Message) bool { return len(batch) >= backlogBatchSize }
 
 // writeSmallTxnsAheadOfBacklog loads and writes the documents of small transactions from the end of
 // the topic, before the lagging consumer reaches their messages. The caller holds a slot of the

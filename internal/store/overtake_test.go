@@ -38,17 +38,17 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 			return m
 		}
 		var backlog []kafkasync.Message
-		for i := range backlogBatch {
+		for i := range backlogBatchSize {
 			backlog = append(backlog, at(i, 'u', "bulk"))
 		}
 		var tasks sync.WaitGroup
 		tasks.Go(func() { r.handle(backlog...) })
 		synctest.Wait()
-		tasks.Go(func() { _ = r.run(t.Context(), r.generation.readNewestChangesWhileLagging) }) // never fails
+		tasks.Go(func() { _ = r.run(t.Context(), r.generation.tailSmallTxnsWhileLagging) }) // never fails
 
 		foreign := at(903, 'u', "d")
 		foreign.For = "another group"
-		for i := backlogBatch; i < 900; i++ {
+		for i := backlogBatchSize; i < 900; i++ {
 			topicEnd <- at(i, 'u', "bulk")
 		}
 		for _, m := range []kafkasync.Message{at(900, 't', "a"), at(901, 'r', "b"), asDelayMessage(at(902, 'u', "c")), foreign, at(904, 'u', "edit")} {
@@ -59,8 +59,8 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 			t.Errorf("got %+v and %d writes, want the edit and the first messages of the bulk while the backlog waits", edit, r.writes)
 		}
 		<-s.writers
-		wait.For(t.Context(), readAheadFor+2*time.Second)
-		if tasks.Wait(); reading || r.writes != smallTxnMessages+1+backlogBatch {
+		wait.For(t.Context(), tailDuration+2*time.Second)
+		if tasks.Wait(); reading || r.writes != smallTxnMessages+1+backlogBatchSize {
 			t.Errorf("got %d writes, want the backlog written, and the reader ended", r.writes)
 		}
 	})
@@ -88,8 +88,8 @@ func TestConsumerLag_SmallTransactionIsIndexedWhileBulkBatchWaitsForWriter(t *te
 		batch []kafkasync.Message
 		edit  kafkasync.Message
 	}{
-		"the batch has the same document": {bulkMessages(backlogBatch), singleRowMessage(7, 5000)},
-		"the edit is part of the batch":   {append(bulkMessages(backlogBatch), singleRowMessage(900, backlogBatch)), singleRowMessage(900, backlogBatch)},
+		"the batch has the same document": {bulkMessages(backlogBatchSize), singleRowMessage(7, 5000)},
+		"the edit is part of the batch":   {append(bulkMessages(backlogBatchSize), singleRowMessage(900, backlogBatchSize)), singleRowMessage(900, backlogBatchSize)},
 		"the batch is the backlog's last": {bulkMessages(smallTxnMessages + 1), singleRowMessage(900, 5000)},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -99,7 +99,7 @@ func TestConsumerLag_SmallTransactionIsIndexedWhileBulkBatchWaitsForWriter(t *te
 				for range maxWriters { // other partitions are writing their backlogs
 					writers <- struct{}{}
 				}
-				r.generation.smallTxns.noteConsumerLag()
+				r.generation.smallTxns.markLagging()
 				r.setRows(0, 1000, "new")
 				var worker sync.WaitGroup
 				worker.Go(func() { r.handle(tt.batch...) })
@@ -130,7 +130,7 @@ func TestPriorityQueue_ChangeAndBacklogNeverReadSameRowFromDatabaseConcurrently(
 				r.loading, r.afterLoad = 10*time.Second, func() { loaded = append(loaded, time.Now()) }
 				time.AfterFunc(time.Second, func() { <-writers })
 				time.AfterFunc(editAfter, func() { r.generation.smallTxns.add(new(singleRowMessage(7, 5000))) })
-				r.handle(bulkMessages(backlogBatch)...)
+				r.handle(bulkMessages(backlogBatchSize)...)
 				r.handle(singleRowMessage(7, 5000))
 				for i := range len(loaded) - 1 {
 					if apart := loaded[i+1].Sub(loaded[i]); apart < r.loading {

@@ -12,15 +12,15 @@ import (
 // A target has one owner, so that a staging installation with a copy of production's config file
 // cannot replace production's documents.
 
-// foreignError says that the index, table or key prefix that a store should write to belongs to
-// another store or another kafkasync installation.
-type foreignError struct{ *kafkasync.Fault }
+// ownershipConflictError says that the index, table or key prefix that a store should write to
+// belongs to another store or another kafkasync installation.
+type ownershipConflictError struct{ *kafkasync.Fault }
 
-func (e foreignError) Unwrap() error { return e.Fault }
+func (e ownershipConflictError) Unwrap() error { return e.Fault }
 
-// runsWithEphemeralFlag reports whether the store runs under 'run --ephemeral', which keeps no
+// isEphemeral reports whether the store runs under 'run --ephemeral', which keeps no
 // state between runs. The safety limit on mass deletes does not apply to such a run.
-func (s *Store) runsWithEphemeralFlag() bool { return s.answer.Load().Ephemeral }
+func (s *Store) isEphemeral() bool { return s.answer.Load().Ephemeral }
 
 // ownerIdentity returns the label with which this store marks its indexes as its own. The label is
 // zero if the leader runs an earlier release, which sends no installation ID.
@@ -34,7 +34,7 @@ func (s *Store) ownerIdentity(answer *record.Answer) Owner {
 // indexesOfOtherStores returns the generations (indexes or key spaces) in the target that are not
 // this store's. A generation without an owner counts as this store's if the store's Raft state
 // lists it.
-func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer) ([]Claim, error) {
+func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer) ([]IndexOwnership, error) {
 	own, known := s.ownerIdentity(answer), &answer.Record
 	if s.cfg.Target.Owners == nil || own == (Owner{}) {
 		return nil, nil
@@ -43,8 +43,8 @@ func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer)
 	// Keep only the indexes that conflict with this store. Once the target has a live index, other
 	// stores' non-live indexes are no conflict. Otherwise an index left by the previous owner would
 	// block every reindex after a takeover with 'store adopt'.
-	established := known.Served != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Served })
-	return slices.DeleteFunc(claims, func(c Claim) bool {
+	established := known.Served != nil || slices.ContainsFunc(claims, func(c IndexOwnership) bool { return c.Served })
+	return slices.DeleteFunc(claims, func(c IndexOwnership) bool {
 		if c.Generation == "" { // rows without metadata; ours if the store has a live index
 			return known.Served != nil
 		}
@@ -55,14 +55,14 @@ func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer)
 	}), err
 }
 
-// checkMayReplaceOthersIndexes returns an error unless the store may replace every index in
+// checkMayTakeOverIndexes returns an error unless the store may replace every index in
 // foreign.
-func (s *Store) checkMayReplaceOthersIndexes(answer *record.Answer, foreign []Claim) error {
+func (s *Store) checkMayTakeOverIndexes(answer *record.Answer, foreign []IndexOwnership) error {
 	for _, c := range foreign {
 		sibling := c.Owner.Installation == answer.Installation
 		renamed := sibling && !slices.Contains(s.loaded.Load().siblings, c.Owner.Store)
 		if !c.Owner.Ephemeral && !renamed && !answer.TakeOver {
-			return foreignError{c.OwnershipConflictFault(s.cfg.Definition.Place, s.ownerIdentity(answer))}
+			return ownershipConflictError{c.OwnershipConflictFault(s.cfg.Definition.Place, s.ownerIdentity(answer))}
 		}
 	}
 	return nil
@@ -70,7 +70,7 @@ func (s *Store) checkMayReplaceOthersIndexes(answer *record.Answer, foreign []Cl
 
 // OwnershipConflictFault returns the error for a store whose target already belongs to c.Owner.
 // place names the target, and the parameter to identifies the blocked store.
-func (c Claim) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
+func (c IndexOwnership) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
 	whose := fmt.Sprintf("store %s of another kafkasync installation", c.Owner.Store)
 	switch c.Owner.Installation {
 	case "":
@@ -110,16 +110,16 @@ func (gen *generation) createIndexIfTargetIsOurs(ctx context.Context, answer *re
 	if err != nil {
 		return err
 	}
-	if gen.ownerConflict = gen.store.checkMayReplaceOthersIndexes(answer, foreign); gen.ownerConflict != nil {
+	if gen.ownerConflict = gen.store.checkMayTakeOverIndexes(answer, foreign); gen.ownerConflict != nil {
 		return gen.ownerConflict
 	}
 	if gen.def.InPlace && len(foreign) > 0 && foreign[0].Generation > gen.name {
 		// The store is taking over a target that is overwritten in place. Such a target refuses a
 		// generation older than the one it holds, and ours is older (the names are start times).
-		// ErrLost makes the leader start a new generation.
-		return ErrLost
+		// ErrDataLost makes the leader start a new generation.
+		return ErrDataLost
 	}
-	gen.removeIndexesOfEphemeralRuns(ctx, slices.DeleteFunc(foreign, func(c Claim) bool { return c.Served }))
+	gen.removeEphemeralIndexes(ctx, slices.DeleteFunc(foreign, func(c IndexOwnership) bool { return c.Served }))
 	return gen.target.Marker.Create(ctx, gen.name, gen.store.ownerIdentity(answer))
 }
 
@@ -130,20 +130,20 @@ func (gen *generation) moveAliasIfTargetIsOurs(ctx context.Context, answer *reco
 	if err != nil {
 		return err
 	}
-	foreign = slices.DeleteFunc(foreign, func(c Claim) bool { return !c.Served })
-	if err := gen.store.checkMayReplaceOthersIndexes(answer, foreign); err != nil {
+	foreign = slices.DeleteFunc(foreign, func(c IndexOwnership) bool { return !c.Served })
+	if err := gen.store.checkMayTakeOverIndexes(answer, foreign); err != nil {
 		return err
 	}
 	if err := gen.target.Switch.MakeLive(ctx, gen.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
 		return err
 	}
-	gen.removeIndexesOfEphemeralRuns(ctx, foreign)
+	gen.removeEphemeralIndexes(ctx, foreign)
 	return nil
 }
 
-// removeIndexesOfEphemeralRuns deletes those of the given indexes that a 'run --ephemeral' has left
+// removeEphemeralIndexes deletes those of the given indexes that a 'run --ephemeral' has left
 // behind. Such a run keeps no Raft state, so nothing else would ever delete them.
-func (gen *generation) removeIndexesOfEphemeralRuns(ctx context.Context, indexes []Claim) {
+func (gen *generation) removeEphemeralIndexes(ctx context.Context, indexes []IndexOwnership) {
 	for _, c := range indexes {
 		if !c.Owner.Ephemeral || gen.target.Switch == nil {
 			continue
@@ -154,20 +154,20 @@ func (gen *generation) removeIndexesOfEphemeralRuns(ctx context.Context, indexes
 	}
 }
 
-// labelIndexAsOursIfUnlabeled records this store as the owner of an index that has none, such as
+// claimIndexIfUnowned records this store as the owner of an index that has none, such as
 // one from an earlier release. It runs again whenever this process is put in charge of the store,
 // because a process of an earlier release may have erased the owner meanwhile.
-func (gen *generation) labelIndexAsOursIfUnlabeled(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+func (gen *generation) claimIndexIfUnowned(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	owner := gen.store.ownerIdentity(answer)
 	if !answer.InCharge || gen.target.Owners == nil || owner == (Owner{}) || known.Stage == record.Planned {
-		gen.claimed = false
+		gen.ownerRecorded = false
 		return nil
 	}
-	if gen.claimed {
+	if gen.ownerRecorded {
 		return nil
 	}
 	err := gen.target.Owners.SetOwnerIfUnset(ctx, gen.name, owner)
-	gen.claimed = err == nil
+	gen.ownerRecorded = err == nil
 	return err
 }
 
@@ -176,7 +176,7 @@ func (gen *generation) labelIndexAsOursIfUnlabeled(ctx context.Context, answer *
 func (s *Store) removeOwnIndex(ctx context.Context, answer *record.Answer, generation string) error {
 	if owners := s.cfg.Target.Owners; owners != nil {
 		claims, err := owners.ListIndexOwners(ctx)
-		if err != nil || slices.ContainsFunc(claims, func(c Claim) bool {
+		if err != nil || slices.ContainsFunc(claims, func(c IndexOwnership) bool {
 			return c.Generation == generation && c.Owner.IsKnownToDifferFrom(s.ownerIdentity(answer))
 		}) {
 			return err

@@ -11,15 +11,15 @@ import (
 
 // claimedTarget has fixed claims, and records which generations are created, served and removed.
 type claimedTarget struct {
-	Marker
-	Switch
-	Owners
+	DataLossDetector
+	IndexSwitcher
+	OwnerRegistry
 
-	claims []Claim
+	claims []IndexOwnership
 	did    []string
 }
 
-func (c *claimedTarget) ListIndexOwners(context.Context) ([]Claim, error) {
+func (c *claimedTarget) ListIndexOwners(context.Context) ([]IndexOwnership, error) {
 	return slices.Clone(c.claims), nil
 }
 
@@ -35,7 +35,7 @@ func (c *claimedTarget) Remove(_ context.Context, generation string) error {
 
 // plannedGeneration returns generation 5 of the store search, whose config file also has the store
 // archive.
-func plannedGeneration(claims ...Claim) (*generation, *claimedTarget, *record.Answer) {
+func plannedGeneration(claims ...IndexOwnership) (*generation, *claimedTarget, *record.Answer) {
 	c := &claimedTarget{claims: claims}
 	s := New(Config{Name: "search", Siblings: []string{"search", "archive"}, Target: Target{Marker: c, Switch: c, Owners: c}})
 	answer := &record.Answer{Installation: "ours", Record: record.Record{Next: &record.Generation{Name: "5"}, Retired: []string{"4"}}}
@@ -46,37 +46,37 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 	other, ephemeral := Owner{Installation: "theirs", Store: "search"}, Owner{Installation: "theirs", Ephemeral: true}
 	created := []string{"create 5"}
 	for name, c := range map[string]struct {
-		claim  Claim
+		claim  IndexOwnership
 		answer func(*record.Answer)
 		want   []string // nil: the store waits
 	}{
-		"dropped and added again":   {claim: Claim{"1", Owner{Installation: "ours", Store: "search"}, true}, want: created},
-		"renamed":                   {claim: Claim{"1", Owner{Installation: "ours", Store: "old"}, true}, want: created},
-		"another store of the file": {claim: Claim{"1", Owner{Installation: "ours", Store: "archive"}, true}},
-		"unmarked, in the record":   {claim: Claim{"4", Owner{}, true}, want: created},
-		"unmarked, unknown":         {claim: Claim{"1", Owner{}, true}},
-		"another installation":      {claim: Claim{"1", other, true}},
-		"its initial load":          {claim: Claim{"1", other, false}},
-		"adopted":                   {Claim{"1", other, true}, func(a *record.Answer) { a.TakeOver = true }, created},
-		"rebuilt, not adopted":      {Claim{"1", other, true}, func(a *record.Answer) { a.Record.Next.Adopt = true }, nil},
-		"left behind by a takeover": {Claim{"1", other, false}, func(a *record.Answer) { a.Record.Served = &record.Generation{} }, created},
-		"under an old leader":       {Claim{"1", other, true}, func(a *record.Answer) { a.Installation = "" }, created},
-		"an ephemeral run":          {claim: Claim{"1", ephemeral, true}, want: created},
-		"a killed ephemeral run":    {claim: Claim{"1", ephemeral, false}, want: []string{"remove 1", "create 5"}},
+		"dropped and added again":   {claim: IndexOwnership{"1", Owner{Installation: "ours", Store: "search"}, true}, want: created},
+		"renamed":                   {claim: IndexOwnership{"1", Owner{Installation: "ours", Store: "old"}, true}, want: created},
+		"another store of the file": {claim: IndexOwnership{"1", Owner{Installation: "ours", Store: "archive"}, true}},
+		"unmarked, in the record":   {claim: IndexOwnership{"4", Owner{}, true}, want: created},
+		"unmarked, unknown":         {claim: IndexOwnership{"1", Owner{}, true}},
+		"another installation":      {claim: IndexOwnership{"1", other, true}},
+		"its initial load":          {claim: IndexOwnership{"1", other, false}},
+		"adopted":                   {IndexOwnership{"1", other, true}, func(a *record.Answer) { a.TakeOver = true }, created},
+		"rebuilt, not adopted":      {IndexOwnership{"1", other, true}, func(a *record.Answer) { a.Record.Next.Adopt = true }, nil},
+		"left behind by a takeover": {IndexOwnership{"1", other, false}, func(a *record.Answer) { a.Record.Served = &record.Generation{} }, created},
+		"under an old leader":       {IndexOwnership{"1", other, true}, func(a *record.Answer) { a.Installation = "" }, created},
+		"an ephemeral run":          {claim: IndexOwnership{"1", ephemeral, true}, want: created},
+		"a killed ephemeral run":    {claim: IndexOwnership{"1", ephemeral, false}, want: []string{"remove 1", "create 5"}},
 	} {
 		gen, target, answer := plannedGeneration(c.claim)
 		if c.answer != nil {
 			c.answer(answer)
 		}
 		err := gen.createIndexIfTargetIsOurs(t.Context(), answer)
-		if _, waits := errors.AsType[foreignError](err); waits != (c.want == nil) || !slices.Equal(target.did, c.want) {
+		if _, waits := errors.AsType[ownershipConflictError](err); waits != (c.want == nil) || !slices.Equal(target.did, c.want) {
 			t.Errorf("%s: got %v and %q, want %q", name, err, target.did, c.want)
 		}
 	}
 }
 
 func TestCreateIndex_StillRefusesAnotherClustersTargetAfterItIsEmptied(t *testing.T) {
-	gen, target, answer := plannedGeneration(Claim{"1", Owner{Installation: "theirs"}, true})
+	gen, target, answer := plannedGeneration(IndexOwnership{"1", Owner{Installation: "theirs"}, true})
 	first := gen.createIndexIfTargetIsOurs(t.Context(), answer)
 	target.claims = nil
 	if err := gen.createIndexIfTargetIsOurs(t.Context(), answer); first == nil || err == nil {
@@ -85,16 +85,16 @@ func TestCreateIndex_StillRefusesAnotherClustersTargetAfterItIsEmptied(t *testin
 }
 
 func TestCreateIndex_FailsToTakeOverTargetIfOtherOwnerHasNewerIndex(t *testing.T) {
-	gen, _, answer := plannedGeneration(Claim{"6", Owner{Installation: "theirs"}, true})
+	gen, _, answer := plannedGeneration(IndexOwnership{"6", Owner{Installation: "theirs"}, true})
 	gen.def.InPlace, answer.TakeOver = true, true
-	if err := gen.createIndexIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrLost) {
+	if err := gen.createIndexIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrDataLost) {
 		t.Errorf("got %v, want ErrLost", err)
 	}
 }
 
 func TestReindex_KeepsIndexThatAnotherOwnerCreatedMeanwhile(t *testing.T) {
-	gen, target, answer := plannedGeneration(Claim{"4", Owner{Installation: "theirs"}, true})
-	if _, waits := errors.AsType[foreignError](gen.moveAliasIfTargetIsOurs(t.Context(), answer)); !waits {
+	gen, target, answer := plannedGeneration(IndexOwnership{"4", Owner{Installation: "theirs"}, true})
+	if _, waits := errors.AsType[ownershipConflictError](gen.moveAliasIfTargetIsOurs(t.Context(), answer)); !waits {
 		t.Error("got the alias moved, want the store to wait")
 	}
 	err := errors.Join(gen.store.removeOwnIndex(t.Context(), answer, "4"), gen.store.removeOwnIndex(t.Context(), answer, "3"))

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// flushInterval is how long a reconciliation collects mismatched documents before it repairs
+	// repairInterval is how long a reconciliation collects mismatched documents before it repairs
 	// them.
-	flushInterval = 5 * time.Second
+	repairInterval = 5 * time.Second
 	// saveInterval is how often a reconciliation saves its cursor in Raft, so that it can resume
 	// after a restart.
 	saveInterval = time.Minute
@@ -39,18 +39,18 @@ const (
 type reconciliation struct {
 	scan
 
-	stored      record.Pass // the record when this process started or resumed the pass
+	stored      record.ReconciliationRun // the record when this process started or resumed the pass
 	progress    record.PassProgress
 	guard       record.DeleteGuard // includes deletes that are not reported yet
 	targetCount int64              // documents in the target; recounted before each repair
 	drift       *record.Drift      // includes this pass's findings; nil if there are none
 
 	suspects map[string]comparison // the documents that seemed to differ
-	// held is the set of documents whose deletion the mass delete limit has blocked, so that
-	// progress.Held counts each only once. It has at most maxSuspects entries.
-	held           map[string]bool
-	flushed, saved time.Time
-	unthrottled    *pacer
+	// blockedDeletes is the set of documents whose deletion the mass delete limit has blocked, so
+	// that progress.Held counts each only once. It has at most maxSuspects entries.
+	blockedDeletes      map[string]bool
+	repairedAt, savedAt time.Time
+	unthrottled         *pacer
 }
 
 // reconcileTargetWithQuery starts the reconciliation pass that is due, or resumes the current one.
@@ -64,15 +64,15 @@ func (gen *generation) reconcileTargetWithQuery(ctx context.Context, answer *rec
 	hurried := passes.Requested != nil && answer.Hurry >= passes.NextRunID()
 	// Start no reconciliation right after the embedded broker has started, so that the changes made
 	// during the downtime are applied at full speed.
-	if answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.PassGap && !passes.Repair && answer.Hurry < passes.NextRunID() {
+	if answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.MinReconciliationPause && !passes.Repair && answer.Hurry < passes.NextRunID() {
 		return nil
 	}
 	if passes.Current == nil && !hurried && !passes.IsRunDue(answer.Now) && !gen.mayStartBackgroundReconcile(ctx, answer) {
 		return nil
 	}
 	err := gen.startOrResumeReconciliation(ctx, passes)
-	if errors.Is(err, errReplaced) {
-		gen.pass = nil
+	if errors.Is(err, errScanSuperseded) {
+		gen.reconciliation = nil
 	} else if err != nil {
 		return fmt.Errorf("reconciling: %w", err)
 	}
@@ -88,7 +88,7 @@ func (gen *generation) mayStartBackgroundReconcile(ctx context.Context, answer *
 	if pace == nil || !answer.Background || !answer.Record.IsBackgroundReconciliationDue(answer.Now) {
 		return false
 	}
-	return answer.Record.Served.RepairedStaleDocsRecently(answer.Now) || pace.budget.requiredPause(pace, 0) == 0 && pace.budget.awaitTurnToStartScan(ctx)
+	return answer.Record.Served.RepairedStaleDocsRecently(answer.Now) || pace.budget.requiredPause(pace, 0) == 0 && pace.budget.staggerScanStart(ctx)
 }
 
 func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *record.ReconciliationState) error {
@@ -103,12 +103,12 @@ func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *
 			return err
 		}
 		if passes = &gen.cachedRaftState().Passes; passes.Current == nil { // the leader runs an earlier release
-			return errReplaced
+			return errScanSuperseded
 		}
-		gen.pass = nil
+		gen.reconciliation = nil
 	}
 	current := passes.Current
-	if gen.pass == nil || gen.pass.isAbortedOrReassigned() {
+	if gen.reconciliation == nil || gen.reconciliation.isAbortedOrReassigned() {
 		// Abort an interrupted reconciliation instead of resuming it if it is a background one and
 		// those are now disabled, or if its table scan is complete. The remaining phase, listing
 		// the target's IDs, starts over after each restart. With frequent deployments, a large
@@ -117,13 +117,13 @@ func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *
 			end := &record.ReconciliationEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
 			return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Pass: end, RequestPass: current.Why})
 		}
-		gen.pass = newReconciliation(gen, passes, count)
+		gen.reconciliation = newReconciliation(gen, passes, count)
 	}
-	gen.pass.recordTargetRequestTime(time.Now().Add(-counting))
-	if err := gen.pass.runUnlessAbortedByLeader(ctx); err != nil {
+	gen.reconciliation.recordTargetRequestTime(time.Now().Add(-counting))
+	if err := gen.reconciliation.runUntilDoneOrAborted(ctx); err != nil {
 		return err
 	}
-	gen.pass = nil
+	gen.reconciliation = nil
 	return nil
 }
 
@@ -140,7 +140,7 @@ func newReconciliation(gen *generation, passes *record.ReconciliationState, coun
 	current, now := passes.Current, time.Now()
 	p := &reconciliation{
 		scan: scan{generation: gen, cursor: current.Cursor}, stored: *current, progress: current.PassProgress, guard: passes.Guard,
-		suspects: map[string]comparison{}, held: map[string]bool{}, flushed: now, saved: now, unthrottled: newScanPacer(1),
+		suspects: map[string]comparison{}, blockedDeletes: map[string]bool{}, repairedAt: now, savedAt: now, unthrottled: newScanPacer(1),
 	}
 	p.pacer, p.guard.Peak = p.currentPacer, max(p.guard.Peak, count)
 	p.work.Store(int64(current.Work))
@@ -168,10 +168,10 @@ func (p *reconciliation) isAbortedOrReassigned() bool {
 	return !p.generation.store.answer.Load().InCharge || current == nil || current.ID != p.stored.ID || !current.Began.Equal(p.stored.Began)
 }
 
-// runUnlessAbortedByLeader runs the reconciliation, and returns errReplaced as soon as the leader
-// aborts it or assigns it to another process. That also interrupts a throttling pause, which can
-// last minutes.
-func (p *reconciliation) runUnlessAbortedByLeader(ctx context.Context) error {
+// runUntilDoneOrAborted runs the reconciliation, and returns errScanSuperseded as soon as the
+// leader aborts it or assigns it to another process. That also interrupts a throttling pause, which
+// can last minutes.
+func (p *reconciliation) runUntilDoneOrAborted(ctx context.Context) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	running, cancel := context.WithCancelCause(ctx)
@@ -184,11 +184,11 @@ func (p *reconciliation) runUnlessAbortedByLeader(ctx context.Context) error {
 				return
 			}
 		}
-		cancel(errReplaced)
+		cancel(errScanSuperseded)
 	})
 	err := p.compareAndRepairAllDocuments(running)
-	if err != nil && errors.Is(context.Cause(running), errReplaced) {
-		return errReplaced
+	if err != nil && errors.Is(context.Cause(running), errScanSuperseded) {
+		return errScanSuperseded
 	}
 	return err
 }
@@ -212,7 +212,7 @@ func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error
 			return err
 		}
 	}
-	if err := p.walkTable(ctx, func(pairs map[string]comparison) error { return p.collectMismatches(ctx, pairs) }); err != nil {
+	if err := p.scanTable(ctx, func(pairs map[string]comparison) error { return p.collectMismatches(ctx, pairs) }); err != nil {
 		return err
 	}
 	if err := p.recheckAndRepairMismatches(ctx); err != nil {
@@ -226,7 +226,7 @@ func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error
 			return err
 		}
 	}
-	if err := p.listDocsMissedByTableScan(ctx, func(pairs map[string]comparison) error { return p.collectMismatches(ctx, pairs) }); err != nil {
+	if err := p.findOrphanedDocuments(ctx, func(pairs map[string]comparison) error { return p.collectMismatches(ctx, pairs) }); err != nil {
 		return err
 	}
 	if err := p.recheckAndRepairMismatches(ctx); err != nil {
@@ -242,13 +242,13 @@ func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error
 // that can fail come first, so that a retried page is not counted twice.
 func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string]comparison) error {
 	if p.isAbortedOrReassigned() {
-		return errReplaced
+		return errScanSuperseded
 	}
-	if len(p.suspects) >= maxSuspects || time.Since(p.flushed) >= flushInterval {
+	if len(p.suspects) >= maxSuspects || time.Since(p.repairedAt) >= repairInterval {
 		if err := p.recheckAndRepairMismatches(ctx); err != nil {
 			return err
 		}
-		if time.Since(p.saved) >= saveInterval { // everything before the cursor is repaired
+		if time.Since(p.savedAt) >= saveInterval { // everything before the cursor is repaired
 			if err := p.saveProgress(ctx, false); err != nil {
 				return err
 			}
@@ -256,13 +256,13 @@ func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string
 	}
 	listed := rejectionReasons(p.generation.cachedRaftState()) // retryRejectedDocuments handles these
 	for id, one := range pairs {
-		if one.want.exists && !p.walked {
+		if one.want.exists && !p.tableScanned {
 			p.progress.Checked++
 		}
 		// Background reconciliation leaves other programs' documents to the weekly verification,
 		// unless the store is meant to be the target's only writer (it has a Watcher).
 		leave := one.changedByOtherProgram() && p.stored.IsRoutineDriftCheck() && p.generation.target.Watcher == nil
-		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.held[id] && !leave {
+		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.blockedDeletes[id] && !leave {
 			p.suspects[id] = one
 		}
 	}
@@ -271,11 +271,11 @@ func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string
 
 func (p *reconciliation) saveProgress(ctx context.Context, ended bool) error {
 	progress := p.progress
-	progress.Cursor, progress.Walked, progress.Work = p.cursor, p.walked, time.Duration(p.work.Load())
+	progress.Cursor, progress.Walked, progress.Work = p.cursor, p.tableScanned, time.Duration(p.work.Load())
 	event := &record.ReconciliationEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}
 	err := p.generation.store.commitEventViaLeader(ctx, record.Event{Generation: p.generation.name, Pass: event, Drift: p.drift})
 	if err == nil {
-		p.saved = time.Now()
+		p.savedAt = time.Now()
 	}
 	return err
 }

@@ -23,14 +23,14 @@ type drift struct {
 	fields    []string
 }
 
-// findUnexplainedStaleDocs rechecks the mismatched documents in p.suspects, and returns those that
+// findDriftedDocuments rechecks the mismatched documents in p.suspects, and returns those that
 // no pending Kafka message will update. It removes from p.suspects those that need no repair.
 //
 // The result triggers a warning, so doubtful cases are omitted. They are repaired anyway, and a
 // false alarm costs more than a missed one.
-func (p *reconciliation) findUnexplainedStaleDocs(ctx context.Context) (found drift, err error) {
+func (p *reconciliation) findDriftedDocuments(ctx context.Context) (found drift, err error) {
 	// Compare again: most mismatches were changes in flight, which have been applied by now.
-	if found.documents, err = p.recompareQueryWithTarget(ctx, p.suspects); err != nil {
+	if found.documents, err = p.compareAgain(ctx, p.suspects); err != nil {
 		return found, err
 	}
 	for id, one := range found.documents {
@@ -137,7 +137,7 @@ func differingFields(a, b []byte) (names []string) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(after)) {
 		if value, both := before[name]; both && !bytes.Equal(value, after[name]) {
-			names = append(names, truncateText(name, maxReason))
+			names = append(names, truncateText(name, maxReasonBytes))
 		}
 	}
 	return names
@@ -157,7 +157,7 @@ func (p *reconciliation) recordDrift(ctx context.Context, found drift) error {
 	if len(found.documents) == 0 || p.staleDocumentsAreExpected() {
 		return nil
 	}
-	now, err := p.recompareQueryWithTarget(ctx, found.documents)
+	now, err := p.compareAgain(ctx, found.documents)
 	if err != nil {
 		return err
 	}
@@ -176,16 +176,17 @@ func (p *reconciliation) recordDrift(ctx context.Context, found drift) error {
 	total.Examples, total.Fields, p.drift = distinctExamples(total.Examples, examples), distinctExamples(total.Fields, found.fields), total
 	p.generation.store.cfg.Logger.WarnContext(ctx, "a background pass has found stale documents that no change explains (drift)",
 		"documents", n, "unrepaired", unrepaired, "ids", distinctExamples(examples), "fields", distinctExamples(found.fields))
-	p.saved = time.Time{}
+	p.savedAt = time.Time{}
 	return nil
 }
 
-// distinctExamples returns up to maxExamples distinct strings, sorted and cut to maxReason bytes.
+// distinctExamples returns up to maxExamples distinct strings, sorted and cut to maxReasonBytes
+// bytes.
 func distinctExamples(lists ...[]string) []string {
 	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 	all = all[:min(len(all), maxExamples)]
 	for i := range all {
-		all[i] = truncateText(all[i], maxReason)
+		all[i] = truncateText(all[i], maxReasonBytes)
 	}
 	return all
 }

@@ -24,7 +24,7 @@ func withBackgroundPasses(t *testing.T, rows int, test func(*testing.T, *passFix
 }
 
 // awaitNextPass runs the reconcile task once a second until a pass has ended.
-func (r *passFixture) awaitNextPass() record.Pass {
+func (r *passFixture) awaitNextPass() record.ReconciliationRun {
 	r.t.Helper()
 	passes := &r.record.Served.Passes
 	for id, began := passes.NextRunID(), time.Now(); passes.NextRunID() == id; wait.For(r.t.Context(), time.Second) {
@@ -75,8 +75,8 @@ func TestBackgroundReconcile_RunsLessOftenUntilItFindsStaleDocuments(t *testing.
 			t.Errorf("got pauses from %s to %s, want from 1 to 10 minutes", first, last)
 		}
 		r.setRows(0, 1, "new")
-		if first, last := gapsFor(59 * time.Minute); first != record.PassGap || last != record.PassGap {
-			t.Errorf("got pauses from %s to %s after drift, want %s", first, last, record.PassGap)
+		if first, last := gapsFor(59 * time.Minute); first != record.MinReconciliationPause || last != record.MinReconciliationPause {
+			t.Errorf("got pauses from %s to %s after drift, want %s", first, last, record.MinReconciliationPause)
 		}
 		if _, last := gapsFor(5 * time.Minute); last != 10*time.Minute || r.record.Served.DriftedRecently(time.Now()) {
 			t.Errorf("got a pause of %s after a clean hour, want ten minutes and no alarm", last)
@@ -201,7 +201,7 @@ func TestBackgroundReconcile_DeletesNothingWhilePipelineLags(t *testing.T) {
 func TestBackgroundReconcile_RetryClearsErrorOfEarlierAttempt(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		s := r.generation.store
-		r.record.Served.Passes.Current, s.queryErr = &record.Pass{ID: 1}, errNotAnalyzed
+		r.record.Served.Passes.Current, s.queryErr = &record.ReconciliationRun{ID: 1}, errNotAnalyzed
 		if err := r.run(t.Context(), r.generation.reconcileTargetWithQuery); err != nil {
 			t.Errorf("got %v right after a restart, want that the pass waits for the analysis", err)
 		}

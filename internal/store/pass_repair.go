@@ -13,7 +13,7 @@ import (
 func (p *reconciliation) recheckAndRepairMismatches(ctx context.Context) (err error) {
 	var found drift
 	if p.stored.IsRoutineDriftCheck() && len(p.suspects) > 0 {
-		if found, err = p.findUnexplainedStaleDocs(ctx); err != nil {
+		if found, err = p.findDriftedDocuments(ctx); err != nil {
 			return err
 		}
 	}
@@ -27,9 +27,9 @@ func (p *reconciliation) recheckAndRepairMismatches(ctx context.Context) (err er
 		return err
 	}
 	if p.progress.Deleted > deleted { // save now, so that the delete count survives a restart
-		p.saved = time.Time{}
+		p.savedAt = time.Time{}
 	}
-	p.flushed = time.Now()
+	p.repairedAt = time.Now()
 	return nil
 }
 
@@ -102,7 +102,7 @@ func (p *reconciliation) repair(ctx context.Context, docs []Document) error {
 				changed = append(changed, d)
 			}
 		}
-		return p.writeWithholdingMassDeletes(ctx, differing, rejected, stored)
+		return p.writeWithinDeleteLimit(ctx, differing, rejected, stored)
 	})
 	if err != nil {
 		return err
@@ -129,13 +129,13 @@ func (p *reconciliation) repairDocsChangedSinceScan(ctx context.Context, changed
 			}
 			return !p.stored.Rewrite
 		})
-		return p.writeWithholdingMassDeletes(ctx, loaded, rejected, stored)
+		return p.writeWithinDeleteLimit(ctx, loaded, rejected, stored)
 	})
 }
 
-// writeWithholdingMassDeletes writes repaired documents to the target. If their deletes would
+// writeWithinDeleteLimit writes repaired documents to the target. If their deletes would
 // exceed the mass delete limit, it skips the deletes and counts them in progress.Held.
-func (p *reconciliation) writeWithholdingMassDeletes(ctx context.Context, docs []Document, rejected map[string]error, stored map[string]documentState) error {
+func (p *reconciliation) writeWithinDeleteLimit(ctx context.Context, docs []Document, rejected map[string]error, stored map[string]documentState) error {
 	isDelete := func(d Document) bool { return d.Body == nil && rejected[d.ID] == nil }
 	var deletes, inserts int64
 	for _, d := range docs {
@@ -147,8 +147,8 @@ func (p *reconciliation) writeWithholdingMassDeletes(ctx context.Context, docs [
 	}
 	if deletes > 0 && !p.isWithinMassDeleteLimit(deletes, inserts) {
 		for _, d := range docs {
-			if isDelete(d) && len(p.held) < maxSuspects {
-				p.held[d.ID] = true
+			if isDelete(d) && len(p.blockedDeletes) < maxSuspects {
+				p.blockedDeletes[d.ID] = true
 			}
 		}
 		docs, p.progress.Held, deletes = slices.DeleteFunc(docs, isDelete), p.progress.Held+deletes, 0
@@ -170,10 +170,10 @@ func (p *reconciliation) writeWithholdingMassDeletes(ctx context.Context, docs [
 // checked against that total instead of this batch. If the table was emptied by mistake, even the
 // first batch is therefore refused.
 func (p *reconciliation) isWithinMassDeleteLimit(deletes, inserts int64) bool {
-	if p.generation.store.runsWithEphemeralFlag() {
+	if p.generation.store.isEphemeral() {
 		return true
 	}
-	if p.walked {
+	if p.tableScanned {
 		return p.guard.AllowsDeleting(max(deletes, p.targetCount-p.progress.Checked), p.progress.Checked)
 	}
 	return p.guard.AllowsDeleting(deletes, p.targetCount+inserts-deletes)

@@ -22,16 +22,16 @@ func withPassFixture(t *testing.T, rows int, test func(*testing.T, *passFixture)
 
 // reconcile waits for the gap between passes, runs the pass that is due, and returns the last
 // complete one.
-func (r *passFixture) reconcile() record.Pass {
+func (r *passFixture) reconcile() record.ReconciliationRun {
 	r.t.Helper()
-	wait.For(r.t.Context(), record.PassGap)
+	wait.For(r.t.Context(), record.MinReconciliationPause)
 	if err := r.run(r.t.Context(), r.generation.reconcileTargetWithQuery); err != nil {
 		r.t.Fatal(err)
 	}
 	if last := r.record.Served.Passes.Last; last != nil {
 		return *last
 	}
-	return record.Pass{}
+	return record.ReconciliationRun{}
 }
 
 func (r *passFixture) verify(repair bool) record.Counts {
@@ -189,11 +189,11 @@ func TestReconcile_IsThrottledAndResumesAfterRestart(t *testing.T) {
 
 func TestReconcile_ResumesAtCursor(t *testing.T) {
 	withPassFixture(t, 10, func(t *testing.T, r *passFixture) {
-		r.record.Served.Passes.Current = &record.Pass{ID: 1, Request: record.Request{Why: "a gap"}, PassProgress: record.PassProgress{Cursor: key(6), Checked: 7}}
+		r.record.Served.Passes.Current = &record.ReconciliationRun{ID: 1, Request: record.Request{Why: "a gap"}, PassProgress: record.PassProgress{Cursor: key(6), Checked: 7}}
 		if got := r.reconcile(); got.Checked != 10 {
 			t.Errorf("got %+v, want the three rows after the cursor added", got)
 		}
-		r.record.Served.Passes.Current = &record.Pass{ID: 2, Request: record.Request{Why: "a gap"}, PassProgress: record.PassProgress{Walked: true}}
+		r.record.Served.Passes.Current = &record.ReconciliationRun{ID: 2, Request: record.Request{Why: "a gap"}, PassProgress: record.PassProgress{Walked: true}}
 		r.setRows(0, 1, "")
 		r.reconcile()
 		if got := r.reconcile(); got.ID != 2 || got.Deleted != 1 || r.countDifferences() != 0 {

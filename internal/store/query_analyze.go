@@ -76,12 +76,12 @@ func (s *Store) whyQueryMustNotRun(query string) error {
 }
 
 const (
-	// deriveInterval is how often the store asks the database again which tables its query reads.
+	// analysisInterval is how often the store asks the database again which tables its query reads.
 	// It bounds how late a replaced view is noticed.
-	deriveInterval = 30 * time.Second
-	// deriveRetryInterval replaces deriveInterval while the Raft state does not list the query's
-	// tables. During a rolling upgrade, a leader of an earlier release drops that list.
-	deriveRetryInterval = 5 * time.Second
+	analysisInterval = 30 * time.Second
+	// analysisRetryInterval replaces analysisInterval while the Raft state does not list the
+	// query's tables. During a rolling upgrade, a leader of an earlier release drops that list.
+	analysisRetryInterval = 5 * time.Second
 )
 
 // refreshDependencies determines which tables the query reads and reports them to the leader,
@@ -90,11 +90,11 @@ const (
 func (gen *generation) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	s, age := gen.store, time.Since(gen.analyzedAt)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
-	if s.cfg.Trace == nil || !awaited && (age < deriveRetryInterval || age < deriveInterval && known.Trace != nil) {
+	if s.cfg.Trace == nil || !awaited && (age < analysisRetryInterval || age < analysisInterval && known.Trace != nil) {
 		return nil
 	}
 	gen.analyzedAt = time.Now()
-	s.analysisDue.Store(gen.analyzedAt.Add(deriveInterval).UnixNano())
+	s.analysisDue.Store(gen.analyzedAt.Add(analysisInterval).UnixNano())
 	trace, err := &source.Trace{}, error(nil)
 	if !gen.def.Queue { // a queue target runs no query
 		trace, err = s.cfg.Trace(ctx, source.Query{Table: gen.def.Table, SQL: gen.def.Query})
@@ -102,7 +102,7 @@ func (gen *generation) refreshDependencies(ctx context.Context, answer *record.A
 	switch {
 	case err == nil:
 	case ctx.Err() == nil && (known.Trace == nil || len(known.Trace.Tables) == 0):
-		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{truncateText(fmt.Sprintf("%v: %v", ErrUnknownTables, err), maxReason)}})
+		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{truncateText(fmt.Sprintf("%v: %v", ErrUnknownTables, err), maxReasonBytes)}})
 	case awaited:
 		return fmt.Errorf("analyzing the store's query: %w", err)
 	default:

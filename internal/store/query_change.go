@@ -11,12 +11,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// queryTrial records whether a changed query returns enough documents to be allowed to overwrite
-// the existing ones.
-type queryTrial struct {
-	against string // the hash of the definition that produced the existing documents
-	at      time.Time
-	hold    error // nil if the new query has passed
+// queryChangeCheck records whether a changed query returns enough documents to be allowed to
+// overwrite the existing ones.
+type queryChangeCheck struct {
+	previousHash string // the hash of the definition that produced the existing documents
+	at           time.Time
+	blockedErr   error // nil if the new query has passed
 }
 
 // indexOverwrittenByNewQuery returns the existing index if a change of the store's query or table
@@ -25,7 +25,7 @@ type queryTrial struct {
 // the change with 'store adopt'.
 func (s *Store) indexOverwrittenByNewQuery(known *record.Record) *record.Generation {
 	own, newest := &s.cfg.Definition, known.NewestIndex()
-	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.runsWithEphemeralFlag() {
+	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.isEphemeral() {
 		return nil
 	}
 	if d := &newest.Definition; d.Place != own.Place || d.Query == own.Query && d.Table == own.Table {
@@ -42,15 +42,15 @@ func (s *Store) mayReindexWithChangedQuery() (allowed, wouldDeleteMost bool) {
 	if s.cfg.Definition.InPlace && answer.Now.IsZero() { // the record is not known yet
 		return false, false
 	}
-	if s.refuseUnsafeEmbeddingModelChange(&answer.Record) != nil {
+	if s.checkEmbeddingModelChange(&answer.Record) != nil {
 		return false, false
 	}
 	former := s.indexOverwrittenByNewQuery(&answer.Record)
 	if former == nil {
 		return true, false
 	}
-	compared := s.queryTrial.against == former.Definition.Hash
-	return compared && s.queryTrial.hold == nil, compared && s.queryTrial.hold != nil
+	compared := s.queryChangeCheck.previousHash == former.Definition.Hash
+	return compared && s.queryChangeCheck.blockedErr == nil, compared && s.queryChangeCheck.blockedErr != nil
 }
 
 // blockDestructiveQueryChange prevents a wrong WHERE clause in a changed query from emptying a
@@ -59,7 +59,7 @@ func (s *Store) mayReindexWithChangedQuery() (allowed, wouldDeleteMost bool) {
 // and the previous query keeps the target up to date.
 func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 	known := &s.answer.Load().Record
-	if err := s.refuseUnsafeEmbeddingModelChange(known); err != nil {
+	if err := s.checkEmbeddingModelChange(known); err != nil {
 		return err
 	}
 	former := s.indexOverwrittenByNewQuery(known)
@@ -69,19 +69,19 @@ func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 		return nil
 	}
 	s.mu.Lock()
-	last := s.queryTrial
+	last := s.queryChangeCheck
 	s.mu.Unlock()
-	if last.against != former.Definition.Hash || last.hold != nil && time.Since(last.at) >= checkQueryInterval {
+	if last.previousHash != former.Definition.Hash || last.blockedErr != nil && time.Since(last.at) >= checkQueryInterval {
 		hold, err := s.checkNewQueryKeepsMostDocs(ctx, former, known.Rows)
 		if err != nil {
 			return fmt.Errorf("counting the documents of the new query: %w", err)
 		}
-		last = queryTrial{against: former.Definition.Hash, at: time.Now(), hold: hold}
+		last = queryChangeCheck{previousHash: former.Definition.Hash, at: time.Now(), blockedErr: hold}
 		s.mu.Lock()
-		s.queryTrial = last
+		s.queryChangeCheck = last
 		s.mu.Unlock()
 	}
-	return last.hold
+	return last.blockedErr
 }
 
 // checkNewQueryKeepsMostDocs counts the results of the changed query. tooFew is non-nil if the
@@ -90,7 +90,7 @@ func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.Generation, tableRows int64) (tooFew, err error) {
 	had, reader := tableRows, s.cfg.Target.Reader
 	if reader != nil {
-		if had, err = reader.Count(ctx, former.Name); err != nil && !errors.Is(err, ErrLost) {
+		if had, err = reader.Count(ctx, former.Name); err != nil && !errors.Is(err, ErrDataLost) {
 			return nil, err
 		}
 	}

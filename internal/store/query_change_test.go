@@ -18,7 +18,7 @@ func (r *passFixture) nextReport() (report record.Report) {
 	if _, err := r.generation.store.sendStatusToLeader(r.t.Context(), record.Report{}); err != nil {
 		r.t.Fatal(err)
 	}
-	r.generation.store.fillStatusReport(&report)
+	r.generation.store.populateStatusReport(&report)
 	return report
 }
 
@@ -49,7 +49,7 @@ func TestGuardQueryChange_BlocksQueryThatWouldEmptyTarget(t *testing.T) {
 					s.cfg.Target.Reader = nil
 				}
 				var first record.Report
-				if s.fillStatusReport(&first); first.Ready || r.nextReport().Ready {
+				if s.populateStatusReport(&first); first.Ready || r.nextReport().Ready {
 					t.Fatal("got a process that is ready before the trial")
 				}
 				err := s.blockDestructiveQueryChange(t.Context())

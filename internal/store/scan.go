@@ -17,13 +17,13 @@ import (
 // lists the IDs in the target, to find documents without a row. The table and the target therefore
 // need no common sort order. After an error, a scan resumes at its cursor.
 type scan struct {
-	generation *generation
-	pacer      func() *pacer // a function, because a pass speeds up when it finds drift
-	work       atomic.Int64  // see record.PassProgress.Work
-	cursor     string
-	walked     bool
-	seen       idChecksums  // of the documents that both the query and the target have
-	listed     *idChecksums // of the documents in the target, once they are listed
+	generation   *generation
+	pacer        func() *pacer // a function, because a pass speeds up when it finds drift
+	work         atomic.Int64  // see record.PassProgress.Work
+	cursor       string
+	tableScanned bool
+	matchedSums  idChecksums  // of the documents that both the query and the target have
+	targetSums   *idChecksums // of the documents in the target, once they are listed
 
 	replica replicaScan
 }
@@ -42,14 +42,14 @@ func (s *scan) runRecheckQuery(ctx context.Context, query func() (rows int, err 
 	if !s.pacer().background {
 		return s.runThrottledQuery(ctx, query)
 	}
-	took, err := s.pacer().runAndTimeQueryNow(query)
+	took, err := s.pacer().runWithoutPause(query)
 	s.work.Add(int64(took))
 	return err
 }
 
 // recordTargetRequestTime adds the duration of a request to the target to the scan's work time.
 func (s *scan) recordTargetRequestTime(began time.Time) {
-	took := min(time.Since(began), maxFailedStep)
+	took := min(time.Since(began), maxCountedFailureTime)
 	if s.work.Add(int64(took)); s.pacer().background {
 		s.pacer().budget.recordQueryTime(s.pacer(), took)
 	}
@@ -82,14 +82,14 @@ type tablePage struct {
 	err         error
 }
 
-// pagesAhead is how many pages walkTable prefetches from the database, so that a slow response of
+// pagesAhead is how many pages scanTable prefetches from the database, so that a slow response of
 // the target does not leave the database connection idle.
 const pagesAhead = 32
 
-// walkTable calls each for every page of the table. It prefetches pages while it reads the current
+// scanTable calls each for every page of the table. It prefetches pages while it reads the current
 // page's hashes from the target.
-func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) error) error {
-	if s.walked {
+func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) error) error {
+	if s.tableScanned {
 		return nil
 	}
 	began := time.Now()
@@ -107,12 +107,12 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 	// idChecksums). A fast scan computes the target's checksums now, in parallel. A throttled scan
 	// does so at its end, because rows inserted during its long run would make the checksums
 	// differ, which costs extra queries.
-	if s.pacer().atFullSpeed() && s.listed == nil {
-		// An error can be ignored: s.listed stays nil, so listDocsMissedByTableScan computes the
+	if s.pacer().atFullSpeed() && s.targetSums == nil {
+		// An error can be ignored: s.listed stays nil, so findOrphanedDocuments computes the
 		// checksums later.
-		helpers.Go(func() { s.listed, _ = s.checksumTargetIDs(ctx) })
+		helpers.Go(func() { s.targetSums, _ = s.checksumTargetIDs(ctx) })
 	}
-	for !s.walked {
+	for !s.tableScanned {
 		var page tablePage
 		select {
 		case page = <-pages:
@@ -132,10 +132,10 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 		}
 		for id, p := range page.comparisons {
 			if p.want.exists && p.got.exists {
-				s.seen.add(id)
+				s.matchedSums.add(id)
 			}
 		}
-		s.cursor, s.walked = page.next, page.next == ""
+		s.cursor, s.tableScanned = page.next, page.next == ""
 	}
 	helpers.Wait()
 	return nil
@@ -198,20 +198,20 @@ func (s *scan) checksumTargetIDs(ctx context.Context) (*idChecksums, error) {
 	return &sums, nil
 }
 
-// listDocsMissedByTableScan looks for documents whose rows no longer exist, which a scan of the
+// findOrphanedDocuments looks for documents whose rows no longer exist, which a scan of the
 // table cannot find. It uses checksums to narrow down the candidates (see idChecksums). It passes
 // each candidate's hashes, from the query and from the target, to the callback.
-func (s *scan) listDocsMissedByTableScan(ctx context.Context, each func(map[string]comparison) error) (err error) {
-	if s.listed == nil {
-		s.listed, err = s.checksumTargetIDs(ctx)
+func (s *scan) findOrphanedDocuments(ctx context.Context, each func(map[string]comparison) error) (err error) {
+	if s.targetSums == nil {
+		s.targetSums, err = s.checksumTargetIDs(ctx)
 	}
-	if err != nil || *s.listed == s.seen {
+	if err != nil || *s.targetSums == s.matchedSums {
 		return err
 	}
 	return s.listTargetIDs(ctx, func(ids []string) error {
 		ids = slices.DeleteFunc(ids, func(id string) bool {
 			bucket, _ := checksumBucketOf(id)
-			return s.listed[bucket] == s.seen[bucket]
+			return s.targetSums[bucket] == s.matchedSums[bucket]
 		})
 		if len(ids) == 0 {
 			return nil
@@ -245,7 +245,7 @@ func (gen *generation) listIDsBelowVersion(ctx context.Context, below int64, eac
 			return err
 		}
 		if err := each(ids); err != nil || next == "" {
-			if reader, ok := gen.target.Reader.(ListEnder); ok && next != "" {
+			if reader, ok := gen.target.Reader.(ListCursorCloser); ok && next != "" {
 				reader.CloseListCursor(ctx, next)
 			}
 			return err
@@ -268,7 +268,7 @@ func (s *scan) recheckMismatches(ctx context.Context, suspects map[string]compar
 		if err := catchUp(ctx); err != nil {
 			return err
 		}
-		now, err := s.recompareQueryWithTarget(ctx, suspects)
+		now, err := s.compareAgain(ctx, suspects)
 		if err != nil {
 			return err
 		}
@@ -277,9 +277,9 @@ func (s *scan) recheckMismatches(ctx context.Context, suspects map[string]compar
 	return nil
 }
 
-// recompareQueryWithTarget reloads documents that seemed to differ, from both the query and the
+// compareAgain reloads documents that seemed to differ, from both the query and the
 // target.
-func (s *scan) recompareQueryWithTarget(ctx context.Context, suspects map[string]comparison) (map[string]comparison, error) {
+func (s *scan) compareAgain(ctx context.Context, suspects map[string]comparison) (map[string]comparison, error) {
 	now := make(map[string]comparison, len(suspects))
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(suspects)), maxKeys) {
 		err := s.runRecheckQuery(ctx, func() (int, error) {

@@ -42,11 +42,11 @@ const (
 	// maxPause caps the pause between two pages, so that the search engine's scroll does not
 	// expire.
 	maxPause = 5 * time.Minute
-	// maxStep and maxFailedStep cap the duration that is counted for one successful and one failed
-	// query. A longer query was stalled, not working: the process was frozen, or a server was down.
-	// The pause after a query is a multiple of its duration, so without the caps an outage of
-	// minutes would suspend reconciliation for hours.
-	maxStep, maxFailedStep = 10 * time.Second, time.Second
+	// maxCountedQueryTime and maxCountedFailureTime cap the duration that is counted for one
+	// successful and one failed query. A longer query was stalled, not working: the process was
+	// frozen, or a server was down. The pause after a query is a multiple of its duration, so
+	// without the caps an outage of minutes would suspend reconciliation for hours.
+	maxCountedQueryTime, maxCountedFailureTime = 10 * time.Second, time.Second
 )
 
 // timeBudget limits a group of table scans to a fraction of the elapsed time. With a share of 0.1,
@@ -109,9 +109,9 @@ func (b *timeBudget) requiredPause(p *pacer, allowedDebt time.Duration) time.Dur
 	return time.Duration(float64(total) / b.share)
 }
 
-// awaitTurnToStartScan sleeps as needed to keep the starts of two table scans startInterval apart.
+// staggerScanStart sleeps as needed to keep the starts of two table scans startInterval apart.
 // It returns false if ctx ends first.
-func (b *timeBudget) awaitTurnToStartScan(ctx context.Context) bool {
+func (b *timeBudget) staggerScanStart(ctx context.Context) bool {
 	b.mu.Lock()
 	pause := max(0, time.Until(b.nextStart))
 	b.nextStart = time.Now().Add(pause + startInterval)
@@ -158,18 +158,18 @@ func (p *pacer) runPaced(ctx context.Context, step func() (rows int, err error))
 	if err := p.awaitTurn(ctx); err != nil {
 		return 0, err
 	}
-	return p.runAndTimeQueryNow(step)
+	return p.runWithoutPause(step)
 }
 
-// runAndTimeQueryNow runs a query without pausing first, and returns its duration. The query still
+// runWithoutPause runs a query without pausing first, and returns its duration. The query still
 // counts against the throttle, so it lengthens the scan's next pause.
-func (p *pacer) runAndTimeQueryNow(step func() (rows int, err error)) (time.Duration, error) {
+func (p *pacer) runWithoutPause(step func() (rows int, err error)) (time.Duration, error) {
 	p.budget.recordQueryTime(p, 0) // idle time before the query must not shorten the pause after it
 	began := time.Now()
 	rows, err := step()
-	took := min(time.Since(began), maxStep)
+	took := min(time.Since(began), maxCountedQueryTime)
 	if err != nil {
-		took = min(took, maxFailedStep)
+		took = min(took, maxCountedFailureTime)
 	}
 	cost := took
 	if p.rate > 0 {

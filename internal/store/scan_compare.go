@@ -52,7 +52,7 @@ func (gen *generation) readTargetHashes(ctx context.Context, pairs map[string]co
 			want[id] = p.want.hash
 		}
 	}
-	equal, err := gen.findTargetDocsWithEqualHash(ctx, want)
+	equal, err := gen.findUnchangedDocuments(ctx, want)
 	if err != nil {
 		return err
 	}
@@ -74,12 +74,12 @@ func (gen *generation) readTargetHashes(ctx context.Context, pairs map[string]co
 	return err
 }
 
-// findTargetDocsWithEqualHash returns the documents that had their expected hash (want, by ID) at
+// findUnchangedDocuments returns the documents that had their expected hash (want, by ID) at
 // the target's last refresh. It is cheap but may miss some, so the caller must look up the others.
 //
 // The target returns hashes without IDs. A hash identifies its document, because the body contains
 // the key. If two documents have the same hash nevertheless, both are omitted.
-func (gen *generation) findTargetDocsWithEqualHash(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
+func (gen *generation) findUnchangedDocuments(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
 	equal := make(map[string]Stored, len(want))
 	lister, ok := gen.target.Reader.(HashLister)
 	if !ok {

@@ -12,9 +12,10 @@ import (
 )
 
 const (
-	// replicaRenewal is how often a scan rechecks that the read replica has caught up with the
-	// primary. A scan that has fallen back to the primary retries the replica at the same interval.
-	replicaRenewal = 30 * time.Second
+	// replicaRecheckInterval is how often a scan rechecks that the read replica has caught up with
+	// the primary. A scan that has fallen back to the primary retries the replica at the same
+	// interval.
+	replicaRecheckInterval = 30 * time.Second
 	// maxReplicaLag is how long a scan that is not urgent waits for the read replica to catch up
 	// with the primary. An urgent scan waits only for maxUrgentReplicaLag, and then reads the
 	// primary.
@@ -72,7 +73,7 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *gener
 				return err
 			}
 		}
-		r.reader, r.renewAt = nil, time.Now().Add(replicaRenewal)
+		r.reader, r.renewAt = nil, time.Now().Add(replicaRecheckInterval)
 		if s.generation.replicaFailure.Swap(&replicaFailure{err, time.Now()}) == nil {
 			s.generation.store.cfg.Logger.WarnContext(ctx, "the read replica cannot be used", "err", err)
 		}
@@ -84,8 +85,8 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *gener
 }
 
 // awaitReplicaCatchUp reads the primary's current log position, and waits until the replica has
-// replayed it. It does so at a scan's first query, and then every replicaRenewal. The replica
-// therefore has every change that was committed before the scan began.
+// replayed it. It does so at a scan's first query, and then every replicaRecheckInterval. The
+// replica therefore has every change that was committed before the scan began.
 func (s *scan) awaitReplicaCatchUp(ctx context.Context, replicated source.Replicated, waits bool) error {
 	r, gen := &s.replica, s.generation
 	if r.reader != nil && time.Now().Before(r.renewAt) {
@@ -99,7 +100,7 @@ func (s *scan) awaitReplicaCatchUp(ctx context.Context, replicated source.Replic
 	if err != nil {
 		return err
 	}
-	r.reader, r.renewAt = newGeneration(gen.store, &record.Generation{Name: gen.name, Definition: gen.def}, gen.cancel), time.Now().Add(replicaRenewal)
+	r.reader, r.renewAt = newGeneration(gen.store, &record.Generation{Name: gen.name, Definition: gen.def}, gen.cancel), time.Now().Add(replicaRecheckInterval)
 	r.reader.documents = documents
 	r.reader.docsPerLoad.Store(gen.docsPerLoad.Load())
 	return nil
@@ -128,7 +129,7 @@ func (p *reconciliation) shouldWaitForReplica() bool {
 // the table scan has not seen will be deleted, but the replica may merely have lacked the latest
 // inserts.
 func (p *reconciliation) recountDocumentsOnPrimary(ctx context.Context) error {
-	if !p.walked || !p.replica.used {
+	if !p.tableScanned || !p.replica.used {
 		return nil
 	}
 	var deletes, count int64

@@ -57,14 +57,14 @@ func (f flakyReplica) Load(ctx context.Context, keys []string, each func(int, []
 	return f.Documents.Load(ctx, keys, each)
 }
 
-func (r *replicaFixture) runRequestedPass() record.Pass {
+func (r *replicaFixture) runRequestedPass() record.ReconciliationRun {
 	r.record.Served.RequestReconciliation("a test", source.Commit{})
 	return r.reconcile()
 }
 
 func (r *replicaFixture) warnings() (all string) {
 	var report record.Report
-	r.generation.store.fillStatusReport(&report)
+	r.generation.store.populateStatusReport(&report)
 	for _, w := range report.Warnings {
 		all += w.What
 	}

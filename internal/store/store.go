@@ -38,7 +38,7 @@ type Config struct {
 	Encoding route.Encoding
 	Target   Target
 	// PassShare is the fraction of one database connection's time, up to 1, that may be spent on
-	// comparing the target with the query (reconciliation). 0 means record.DefaultShare.
+	// comparing the target with the query (reconciliation). 0 means record.DefaultReconcileShare.
 	PassShare float64
 	Budgets   *Budgets // shared by the stores of a pipeline
 	// CheckQuery checks the definition's query. While a finding has error severity, the query loads
@@ -83,15 +83,15 @@ type Store struct {
 	analysisDue atomic.Int64                  // the next refreshDependencies, in Unix nanoseconds
 	wakeTasks   wait.Signal                   // wakes the tasks that run afterReport
 
-	mu            sync.Mutex
-	generations   map[string]*generation   // the running generations, by name
-	stopped       map[string]chan struct{} // by generation; closed and removed when its tasks end
-	lastErrors    map[string]error         // by task, if its last run failed
-	warnings      []kafkasync.Fault        // about the query
-	queueWarnings []kafkasync.Fault        // from Queue.Trim
-	queryErr      error                    // why the configured query must not run; nil if it may
-	queryTrial    queryTrial               // set if the configured query would overwrite documents
-	targetOK      bool                     // the target has passed Writer.TryWrite
+	mu               sync.Mutex
+	generations      map[string]*generation   // the running generations, by name
+	stopped          map[string]chan struct{} // by generation; closed and removed when its tasks end
+	lastErrors       map[string]error         // by task, if its last run failed
+	warnings         []kafkasync.Fault        // about the query
+	queueWarnings    []kafkasync.Fault        // from Queue.Trim
+	queryErr         error                    // why the configured query must not run; nil if it may
+	queryChangeCheck queryChangeCheck         // set if the configured query would overwrite documents
+	targetOK         bool                     // the target has passed Writer.TryWrite
 }
 
 const (
@@ -112,12 +112,12 @@ const (
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
 	s := &Store{cfg: cfg, writers: make(chan struct{}, maxWriters), generations: map[string]*generation{}, lastErrors: map[string]error{}, queryErr: errNotAnalyzed}
-	s.pacer = newScanPacer(cmp.Or(cfg.PassShare, record.DefaultShare))
+	s.pacer = newScanPacer(cmp.Or(cfg.PassShare, record.DefaultReconcileShare))
 	if cfg.Budgets != nil && cfg.Budgets.background != nil {
 		s.backgroundPacer = &pacer{budget: cfg.Budgets.background, burst: backgroundBurst, background: true}
 	}
 	s.smallTxnWriter, s.stopped = make(chan struct{}, 1), map[string]chan struct{}{}
-	s.NoteConfigReload(cfg.Siblings)
+	s.RecordConfigReload(cfg.Siblings)
 	s.answer.Store(&record.Answer{})
 	return s
 }
@@ -142,7 +142,7 @@ func (s *Store) Run(ctx context.Context) error {
 		}
 		s.startAndStopIndexWorkers(ctx, &tasks) // also after an error: commitEventViaLeader may have updated the answer
 		if s.wakeTasks.Broadcast(); err == nil {
-			reported = s.awaitNextStatusReportDue(ctx, answer)
+			reported = s.awaitNextReport(ctx, answer)
 		}
 		return err
 	})
@@ -212,7 +212,7 @@ func (s *Store) sendStatusToLeader(ctx context.Context, r record.Report) (*recor
 	defer s.reporting.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	s.fillStatusReport(&r)
+	s.populateStatusReport(&r)
 	answer, err := s.cfg.Report(ctx, &r)
 	if err != nil {
 		return nil, fmt.Errorf("reporting the store's status to the nodes: %w", err)
@@ -223,7 +223,7 @@ func (s *Store) sendStatusToLeader(ctx context.Context, r record.Report) (*recor
 	return &answer, nil
 }
 
-func (s *Store) fillStatusReport(r *record.Report) {
+func (s *Store) populateStatusReport(r *record.Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
@@ -246,7 +246,7 @@ func (s *Store) fillStatusReport(r *record.Report) {
 		var queryError *source.QueryError
 		switch {
 		case err == nil:
-		case errors.Is(err, ErrLost) || errors.Is(err, errNotAnalyzed):
+		case errors.Is(err, ErrDataLost) || errors.Is(err, errNotAnalyzed):
 			// The leader and checkQuery report these errors in more detail.
 		case errors.As(err, &queryError) && s.generations[name].def.Query != s.cfg.Definition.Query:
 			// The config file already has a new query, so the user has nothing to fix.
@@ -266,7 +266,7 @@ func (s *Store) fillStatusReport(r *record.Report) {
 	}
 	if lastError != nil {
 		_, r.Held = errors.AsType[record.NeedsApprovalError](lastError)
-		_, r.Foreign = errors.AsType[foreignError](lastError)
+		_, r.Foreign = errors.AsType[ownershipConflictError](lastError)
 		doing, fault := kafkasync.FaultOf(lastError)
 		r.LastError = &kafkasync.Fault{What: truncateText(doing+fault.Summary(), maxErrorBytes), Risk: fault.Risk, Fix: fault.Fix}
 	}

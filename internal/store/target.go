@@ -20,18 +20,18 @@ import (
 type Target struct {
 	Writer Writer
 	// Marker is nil if the target cannot hold metadata. Data loss then goes undetected.
-	Marker Marker
+	Marker DataLossDetector
 	// Owners is nil if the target cannot hold metadata. Any store may then write to the target.
-	Owners Owners
+	Owners OwnerRegistry
 	// Reader is nil if documents cannot be read back. The store then cannot be verified.
 	Reader Reader
 	// Switch is nil if the target has nothing like an index alias. A reindex then overwrites the
 	// documents in place.
-	Switch Switch
+	Switch IndexSwitcher
 	// Queue is nil if the target holds documents rather than messages.
 	Queue Queue
 	// Mapper checks the field types of an index. It is nil if the target's fields are untyped.
-	Mapper Mapper
+	Mapper MappingChecker
 	// Embedder adds vector embeddings to documents, and is nil if the store is configured without
 	// any. If Embedder is set, Reader must implement VectorReader.
 	Embedder Embedder
@@ -54,17 +54,17 @@ type Writer interface {
 	TryWrite(ctx context.Context, doc Document) error
 }
 
-// Marker detects that a target has lost data. It stores a counter, the mark, beside the documents
-// of each index. The store increments the counter periodically, and records each value in Raft. If
-// the target's counter is missing or lower than Raft's, the target was emptied or restored from a
-// backup.
-type Marker interface {
+// DataLossDetector detects that a target has lost data. It stores a counter, the mark, beside the
+// documents of each index. The store increments the counter periodically, and records each value in
+// Raft. If the target's counter is missing or lower than Raft's, the target was emptied or restored
+// from a backup.
+type DataLossDetector interface {
 	// Create creates the index or key space with the given name, along with the counter that
 	// detects data loss, which starts at 0. It does nothing if the index exists, and returns
-	// ErrLost if the existing index has another owner.
+	// ErrDataLost if the existing index has another owner.
 	Create(ctx context.Context, generation string, owner Owner) error
-	// CheckAndRaiseDataLossCounter returns ErrLost if the index's counter is missing or lower than
-	// least. Otherwise it raises the counter to next.
+	// CheckAndRaiseDataLossCounter returns ErrDataLost if the index's counter is missing or lower
+	// than least. Otherwise it raises the counter to next.
 	CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error
 }
 
@@ -81,20 +81,20 @@ func (o Owner) IsKnownToDifferFrom(other Owner) bool {
 	return o != other && o != Owner{} && other != Owner{}
 }
 
-// Claim describes an existing index or key space on the destination server, and which store of
-// which kafkasync installation it belongs to.
-type Claim struct {
+// IndexOwnership describes an existing index or key space on the destination server, and which
+// store of which kafkasync installation it belongs to.
+type IndexOwnership struct {
 	Generation string // "" for the rows of another program, which the initial load would delete
 	Owner      Owner
 	Served     bool // applications see the generation
 }
 
-// Owners records in the target which store each index belongs to, so that two stores or two
+// OwnerRegistry records in the target which store each index belongs to, so that two stores or two
 // kafkasync clusters do not overwrite each other's documents.
-type Owners interface {
+type OwnerRegistry interface {
 	// ListIndexOwners lists the indexes that any kafkasync cluster has created in the target, with
 	// their owners. It omits the indexes and keys of other programs.
-	ListIndexOwners(ctx context.Context) ([]Claim, error)
+	ListIndexOwners(ctx context.Context) ([]IndexOwnership, error)
 	// SetOwnerIfUnset labels an index as belonging to the given store, unless the index already has
 	// such a label.
 	SetOwnerIfUnset(ctx context.Context, generation string, owner Owner) error
@@ -150,16 +150,16 @@ type Refresher interface {
 	Refresh(ctx context.Context, generation string) error
 }
 
-// ListEnder is a Reader whose List method keeps a cursor open on the server, such as an OpenSearch
-// scroll.
-type ListEnder interface {
+// ListCursorCloser is a Reader whose List method keeps a cursor open on the server, such as an
+// OpenSearch scroll.
+type ListCursorCloser interface {
 	// CloseListCursor releases an unfinished listing. next is the cursor that List returned last. A
 	// failed List has already released its listing.
 	CloseListCursor(ctx context.Context, next string)
 }
 
-// Mapper is implemented by a target whose fields are typed.
-type Mapper interface {
+// MappingChecker is implemented by a target whose fields are typed.
+type MappingChecker interface {
 	// CheckMapping returns a warning for each field of the live index whose type cannot hold the
 	// values of its column.
 	CheckMapping(ctx context.Context) ([]kafkasync.Finding, error)
@@ -173,8 +173,8 @@ type Watcher interface {
 	Watch(ctx context.Context, generation string, requestPass func(why string) error) error
 }
 
-// Switch selects the index generation that applications see, as an index alias does.
-type Switch interface {
+// IndexSwitcher selects the index generation that applications see, as an index alias does.
+type IndexSwitcher interface {
 	// MakeLive atomically makes the named index the only one that applications see. It replaces
 	// another program's index or alias only if adopt is set.
 	MakeLive(ctx context.Context, generation string, adopt bool) error
@@ -186,9 +186,9 @@ type Switch interface {
 	Remove(ctx context.Context, generation string) error
 }
 
-// ErrLost means that a target has lost data that was written to it. The store then starts a
+// ErrDataLost means that a target has lost data that was written to it. The store then starts a
 // reindex.
-var ErrLost = errors.New("the store's documents were deleted or restored from a backup")
+var ErrDataLost = errors.New("the store's documents were deleted or restored from a backup")
 
 // Document is a document to write or delete.
 type Document struct {

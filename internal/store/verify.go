@@ -27,19 +27,19 @@ const (
 // still differs after the store has caught up, and its row has not changed meanwhile.
 type verifier struct {
 	*generation
-	result   record.Verification
-	scan     scan
-	had      int64 // documents in the target after the table scan
-	withheld bool  // the delete guard has blocked a delete
-	suspects map[string]comparison
-	// wrong is the set of documents found to have no row. Reader.List may return an ID twice, and
+	result      record.Verification
+	scan        scan
+	targetCount int64 // documents in the target after the table scan
+	withheld    bool  // the delete guard has blocked a delete
+	suspects    map[string]comparison
+	// orphans is the set of documents found to have no row. Reader.List may return an ID twice, and
 	// such a document must be counted only once.
-	wrong map[string]bool
+	orphans map[string]bool
 }
 
-// errReplaced ends a running comparison of the target with the query, because a newer one was
+// errScanSuperseded ends a running comparison of the target with the query, because a newer one was
 // requested, or the leader has assigned the work to another process.
-var errReplaced = errors.New("a newer verification or reconciliation pass has replaced this scan")
+var errScanSuperseded = errors.New("a newer verification or reconciliation pass has replaced this scan")
 
 // verifyTargetAgainstQuery compares the live index with the query and reports the result to the
 // leader, if 'store verify' or the weekly schedule has requested that.
@@ -51,7 +51,7 @@ func (gen *generation) verifyTargetAgainstQuery(ctx context.Context, answer *rec
 	// verifier, which continues where it stopped. Otherwise a large table might never be verified
 	// completely.
 	if wanted := answer.Record.Verification; gen.verifier == nil || gen.verifier.result.ID != wanted.ID {
-		gen.verifier = &verifier{generation: gen, result: *wanted, suspects: map[string]comparison{}, wrong: map[string]bool{}}
+		gen.verifier = &verifier{generation: gen, result: *wanted, suspects: map[string]comparison{}, orphans: map[string]bool{}}
 		pace := newRatePacer(requestedRate)
 		if wanted.Automatic {
 			pace.rate = automaticRate
@@ -62,7 +62,7 @@ func (gen *generation) verifyTargetAgainstQuery(ctx context.Context, answer *rec
 	}
 	v := gen.verifier
 	switch err := v.run(ctx); {
-	case errors.Is(err, errReplaced):
+	case errors.Is(err, errScanSuperseded):
 		return nil
 	case err != nil:
 		return fmt.Errorf("verifying the store's documents: %w", err)
@@ -79,16 +79,16 @@ func (gen *generation) verifyTargetAgainstQuery(ctx context.Context, answer *rec
 // run finds the missing and different documents by scanning the table, and the extra documents by
 // listing the target.
 func (v *verifier) run(ctx context.Context) (err error) {
-	if err := v.scan.walkTable(ctx, func(pairs map[string]comparison) error { return v.collectMismatches(ctx, pairs, true) }); err != nil {
+	if err := v.scan.scanTable(ctx, func(pairs map[string]comparison) error { return v.collectMismatches(ctx, pairs, true) }); err != nil {
 		return err
 	}
 	if err := v.confirmMismatches(ctx); err != nil {
 		return err
 	}
-	if v.had, err = v.target.Reader.Count(ctx, v.name); err != nil {
+	if v.targetCount, err = v.target.Reader.Count(ctx, v.name); err != nil {
 		return err
 	}
-	if err := v.scan.listDocsMissedByTableScan(ctx, func(pairs map[string]comparison) error { return v.collectMismatches(ctx, pairs, false) }); err != nil {
+	if err := v.scan.findOrphanedDocuments(ctx, func(pairs map[string]comparison) error { return v.collectMismatches(ctx, pairs, false) }); err != nil {
 		return err
 	}
 	return v.confirmMismatches(ctx)
@@ -112,7 +112,7 @@ func (v *verifier) shouldWaitForReplica() bool {
 // the table or the target.
 func (v *verifier) collectMismatches(ctx context.Context, pairs map[string]comparison, fromTable bool) error {
 	if v.isAbortedOrReassigned() {
-		return errReplaced
+		return errScanSuperseded
 	}
 	if len(v.suspects) >= maxSuspects {
 		if err := v.confirmMismatches(ctx); err != nil {
@@ -123,7 +123,7 @@ func (v *verifier) collectMismatches(ctx context.Context, pairs map[string]compa
 		if fromTable && p.want.exists {
 			v.result.Checked++
 		}
-		if p.want != p.got && p.want.exists == fromTable && !v.wrong[id] {
+		if p.want != p.got && p.want.exists == fromTable && !v.orphans[id] {
 			v.suspects[id] = p
 		}
 	}
@@ -146,19 +146,19 @@ func (v *verifier) confirmMismatches(ctx context.Context) error {
 			r.Different++
 		default:
 			r.Extra++
-			if len(v.wrong) < maxSuspects {
-				v.wrong[id] = true
+			if len(v.orphans) < maxSuspects {
+				v.orphans[id] = true
 			}
 		}
 		if len(r.Examples) < maxExamples {
-			r.Examples = append(r.Examples, truncateText(id, maxReason))
+			r.Examples = append(r.Examples, truncateText(id, maxReasonBytes))
 		}
 	}
 	// The mass delete limit needs the total number of documents without a row. Estimate it as the
 	// target's count minus the query's count. That misses rows deleted after the table scan, so use
 	// at least r.Extra, the number confirmed so far.
-	extra, guard := max(r.Extra, v.had-r.Checked), v.cachedRaftState().Passes.DeleteGuardForNewScan(time.Now(), v.had)
-	if v.withheld = r.Automatic && r.Extra > 0 && !guard.AllowsDeleting(extra, v.had-extra); v.withheld {
+	extra, guard := max(r.Extra, v.targetCount-r.Checked), v.cachedRaftState().Passes.DeleteGuardForNewScan(time.Now(), v.targetCount)
+	if v.withheld = r.Automatic && r.Extra > 0 && !guard.AllowsDeleting(extra, v.targetCount-extra); v.withheld {
 		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
 	}
 	clear(v.suspects)
@@ -170,7 +170,7 @@ func (v *verifier) confirmMismatches(ctx context.Context) error {
 
 // repair rewrites documents, and counts those that are correct afterwards.
 func (v *verifier) repair(ctx context.Context, ids []string) error {
-	if err := v.reloadAndWriteDocuments(ctx, ids); err != nil {
+	if err := v.rewriteDocuments(ctx, ids); err != nil {
 		return err
 	}
 	now, err := v.loadQueryAndTargetHashes(ctx, ids)

@@ -11,7 +11,7 @@ import (
 func (r *passFixture) verifyWeekly() record.Counts {
 	r.t.Helper()
 	wait.For(r.t.Context(), 8*24*time.Hour)
-	r.record.StartIndexVerificationIfDue(time.Now())
+	r.record.StartVerificationIfDue(time.Now())
 	if err := r.run(r.t.Context(), r.generation.verifyTargetAgainstQuery); err != nil {
 		r.t.Fatal(err)
 	}

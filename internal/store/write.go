@@ -22,12 +22,12 @@ const (
 	// document may exceed maxBytes.
 	maxKeys  = 1000
 	maxBytes = 4 << 20
-	// maxAge is the longest allowed time between loading and writing a document. A target keeps the
-	// version of a deleted document only for a while, so a process that was frozen for longer could
-	// resurrect the document.
-	maxAge = time.Minute
-	// maxReason limits the length of a stored rejection reason, in bytes.
-	maxReason = 300
+	// maxLoadToWriteDelay is the longest allowed time between loading and writing a document. A
+	// target keeps the version of a deleted document only for a while, so a process that was frozen
+	// for longer could resurrect the document.
+	maxLoadToWriteDelay = time.Minute
+	// maxReasonBytes limits the length of a stored rejection reason, in bytes.
+	maxReasonBytes = 300
 )
 
 // Handle implements consumer.Handler. The row's current state, not the message's operation, decides
@@ -44,11 +44,11 @@ func (gen *generation) Handle(ctx context.Context, batch []kafkasync.Message) er
 
 // batchWork is the work that a batch of messages requires.
 type batchWork struct {
-	docs     []Document      // deduplicated, and not loaded yet
-	commits  []source.Commit // the transactions that must be visible before loading
-	truncate int64           // the version of the last truncate; 0 if there is none
-	sweep    int64           // the highest purge request (Message.Sweep); 0 if none
-	pass     string          // why a reconciliation is needed; "" if none is
+	docs            []Document      // deduplicated, and not loaded yet
+	commits         []source.Commit // the transactions that must be visible before loading
+	truncate        int64           // the version of the last truncate; 0 if there is none
+	sweep           int64           // the highest purge request (Message.Sweep); 0 if none
+	reconcileReason string          // why a reconciliation is needed; "" if none is
 }
 
 func (gen *generation) planWritesForMessages(batch []kafkasync.Message) batchWork {
@@ -62,7 +62,7 @@ func (gen *generation) planWritesForMessages(batch []kafkasync.Message) batchWor
 		version := consumer.Version(m)
 		if m.Op == kafkasync.Truncated {
 			if w.truncate = max(w.truncate, version); gen.cachedRaftState().QueryReadsChildTables() {
-				w.pass = m.Table + " was truncated, and its inheriting tables may still have rows"
+				w.reconcileReason = m.Table + " was truncated, and its inheriting tables may still have rows"
 			}
 			continue
 		}
@@ -70,7 +70,7 @@ func (gen *generation) planWritesForMessages(batch []kafkasync.Message) batchWor
 		// backfill for all consumers omits child tables (INHERITS), and a write-only target purges
 		// without checking the database, so it would lose their documents. Reconcile instead.
 		if m.Sweep > 0 && m.For == "" && gen.target.Reader == nil && gen.cachedRaftState().QueryReadsChildTables() {
-			w.pass = m.Table + " was backfilled without its inheriting tables"
+			w.reconcileReason = m.Table + " was backfilled without its inheriting tables"
 		} else {
 			w.sweep = max(w.sweep, m.Sweep)
 		}
@@ -115,8 +115,8 @@ func (gen *generation) applyBatch(ctx context.Context, batch []kafkasync.Message
 			return fmt.Errorf("deleting the documents of the truncated table %s: %w", gen.def.Table, err)
 		}
 	}
-	if w.sweep > gen.cachedRaftState().Sweep || w.pass != "" {
-		return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Sweep: w.sweep, RequestPass: w.pass})
+	if w.sweep > gen.cachedRaftState().Sweep || w.reconcileReason != "" {
+		return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Sweep: w.sweep, RequestPass: w.reconcileReason})
 	}
 	return nil
 }
@@ -232,9 +232,9 @@ func (gen *generation) loadDocumentsWithSlotHeld(ctx context.Context, docs []Doc
 		rejected, size, err := gen.loadDocumentBodies(ctx, part)
 		// Use the wall clock: the monotonic clock stops while the machine is suspended.
 		age := time.Now().Round(0).Sub(began)
-		gen.loadWork.Add(int64(min(age, maxStep)))
+		gen.loadDuration.Add(int64(min(age, maxCountedQueryTime)))
 		switch {
-		case errors.Is(err, errBatchTooLarge), err == nil && age > maxAge && len(part) > 1:
+		case errors.Is(err, errBatchTooLarge), err == nil && age > maxLoadToWriteDelay && len(part) > 1:
 			// The chunk was too large for memory, or took so long to load that its documents may be
 			// stale. Retry with half as many documents.
 			maxDocs = int64(len(part) / 2)
@@ -242,7 +242,7 @@ func (gen *generation) loadDocumentsWithSlotHeld(ctx context.Context, docs []Doc
 			continue
 		case err != nil:
 			return err
-		case age > maxAge:
+		case age > maxLoadToWriteDelay:
 			return fmt.Errorf("a document was read from the database %s ago and may be stale, so it will be reloaded before it is written",
 				age.Round(time.Second))
 		case len(part) == int(maxDocs) && size < maxBytes/4:
@@ -326,7 +326,7 @@ func (gen *generation) reportRejections(ctx context.Context, docs []Document, re
 		return nil
 	}
 	before := rejectionReasons(known)
-	e, room := record.Event{Generation: gen.name}, record.MaxRefused-len(known.Refused)
+	e, room := record.Event{Generation: gen.name}, record.MaxListedRejections-len(known.Refused)
 	for i := range docs {
 		id := docs[i].ID
 		was, listed := before[id]
@@ -336,10 +336,10 @@ func (gen *generation) reportRejections(ctx context.Context, docs []Document, re
 			}
 			continue
 		}
-		switch why := truncateText(rejected[id].Error(), maxReason); {
+		switch why := truncateText(rejected[id].Error(), maxReasonBytes); {
 		case listed && why == was:
 		case listed, len(e.Refused) < room:
-			e.Refused = append(e.Refused, record.Refusal{ID: id, Why: why})
+			e.Refused = append(e.Refused, record.Rejection{ID: id, Why: why})
 		default:
 			e.MoreRefused = !known.MoreRefused
 		}

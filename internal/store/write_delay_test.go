@@ -28,7 +28,7 @@ func TestRedelivery_SkipsWriteIfDocumentIsUpToDate(t *testing.T) {
 	batch := []kafkasync.Message{message(key(0), 'u', 10), message(key(1), 'u', 11), message(key(2), 'u', 12)}
 	r.handle(batch...)
 	r.setRows(1, 2, "visible only later")
-	r.record.Served.Refused = []record.Refusal{{ID: key(2), Why: "a timeout"}}
+	r.record.Served.Refused = []record.Rejection{{ID: key(2), Why: "a timeout"}}
 	r.generation.store.answer.Store(&record.Answer{Record: r.record})
 	r.handle(asDelayMessage(batch[0]), asDelayMessage(batch[1]), asDelayMessage(batch[2]))
 	if refused := r.record.Served.Refused; r.writes != 4 || r.countDifferences() != 0 || len(refused) > 0 {

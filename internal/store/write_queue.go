@@ -18,8 +18,8 @@ import (
 // forwarded.
 type Queue interface {
 	// Trim deletes the queue entries that all of the application's readers have read, and returns
-	// warnings about those readers. Every process calls Trim every second. It may return ErrLost if
-	// the queue's data was deleted.
+	// warnings about those readers. Every process calls Trim every second. It may return
+	// ErrDataLost if the queue's data was deleted.
 	Trim(ctx context.Context, generation string) ([]kafkasync.Fault, error)
 }
 

@@ -234,7 +234,7 @@ func TestLoad_SplitsLargeBatches(t *testing.T) {
 func TestHandleMessages_FailsWithoutWritingIfDatabaseReadTookTooLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newWriteFixture(map[string]string{"1": "one"})
-		s.loading = maxAge + time.Second
+		s.loading = maxLoadToWriteDelay + time.Second
 		if err := s.generation.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
 			t.Error("got no error, want that the batch comes again")
 		}
@@ -267,7 +267,7 @@ func TestLoad_SlowRowsDoNotBlockOtherRows(t *testing.T) {
 func TestPurgeStale_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 	s := newWriteFixture(map[string]string{})
 	var batch []kafkasync.Message
-	for n := range record.MaxRefused + 1 {
+	for n := range record.MaxListedRejections + 1 {
 		id := strconv.Itoa(n)
 		s.rows[id], s.docs[id] = "twice", Document{ID: id, Version: 2, Body: []byte("{}")}
 		batch = append(batch, message(id, 'r', 10))
@@ -302,7 +302,7 @@ func TestRun_PausesWritesWhileLeaderIsUnreachableIfTargetHasNoFencing(t *testing
 		generationsAfter := func(d time.Duration) int {
 			wait.For(t.Context(), d)
 			var r record.Report
-			store.fillStatusReport(&r)
+			store.populateStatusReport(&r)
 			return len(r.Generations)
 		}
 		got := []int{generationsAfter(time.Minute)}
@@ -317,7 +317,7 @@ func TestRun_PausesWritesWhileLeaderIsUnreachableIfTargetHasNoFencing(t *testing
 
 func TestHandleMessages_RequestsReindexAfterDataLoss(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one"})
-	s.failing = fmt.Errorf("writing: %w", ErrLost)
+	s.failing = fmt.Errorf("writing: %w", ErrDataLost)
 	if err := s.generation.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
 		t.Errorf("got %v and %+v, want an error and an outdated fill", err, s.record.Next)
 	}
@@ -349,7 +349,7 @@ func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 
 func TestReconcile_ReadsRowsOnlyOnceTriggeringTransactionIsVisibleToQueries(t *testing.T) {
 	s := newWriteFixture(nil)
-	s.record.Next.Passes.Current = &record.Pass{Request: record.Request{Pos: "0/1", Xid: 7}}
+	s.record.Next.Passes.Current = &record.ReconciliationRun{Request: record.Request{Pos: "0/1", Xid: 7}}
 	s.handle(t, message("1", 'r', 1))
 	if want := []source.Commit{{Pos: "0/1", Xid: 7}}; !slices.Equal(s.awaited, want) {
 		t.Errorf("got %v, want %v", s.awaited, want)
@@ -362,8 +362,8 @@ func TestStaleDocumentPurge_IsPostponedDuringReconcileUnlessRecoveringLostMessag
 		s.generation.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
 		s.record.ApplyStoreEvent(&record.Event{Generation: s.record.Next.Name, Served: true}, time.Now())
 		gen := s.record.Served
-		gen.Stage, gen.Sweep, gen.Resending, gen.Passes.Current = record.Sent, 5, resending, &record.Pass{ID: 1}
-		if err := s.generation.purgeStaleDocsAndSwitchIndex(t.Context(), &record.Answer{Record: s.record}, gen); err != nil || gen.Swept != want {
+		gen.Stage, gen.Sweep, gen.Resending, gen.Passes.Current = record.Sent, 5, resending, &record.ReconciliationRun{ID: 1}
+		if err := s.generation.purgeStaleDocsAndGoLive(t.Context(), &record.Answer{Record: s.record}, gen); err != nil || gen.Swept != want {
 			t.Errorf("resending %t: got %v and the sweep %d done, want %d", resending, err, gen.Swept, want)
 		}
 	}

@@ -141,7 +141,7 @@ func (gen *generation) vectorTasks() []task {
 	}
 	return []task{
 		{"embed", checkInterval, true, []step{gen.checkEmbeddingProviders}},
-		{"count vectors", checkInterval, false, []step{gen.updateUnembeddedDocCount}},
+		{"count vectors", checkInterval, false, []step{gen.updatePendingVectorCount}},
 		{"finish vectors", afterReport, false, []step{gen.embedPendingDocuments}},
 	}
 }
@@ -170,7 +170,7 @@ func (gen *generation) listDocsAwaitingEmbedding(ctx context.Context, limit int)
 	return ids, nil
 }
 
-func (gen *generation) updateUnembeddedDocCount(ctx context.Context, _ *record.Answer, known *record.Generation) error {
+func (gen *generation) updatePendingVectorCount(ctx context.Context, _ *record.Answer, known *record.Generation) error {
 	if known.Stage == record.Planned {
 		return nil
 	}
@@ -202,7 +202,7 @@ func (gen *generation) hasDocsAwaitingEmbedding(ctx context.Context) (bool, erro
 	if err := gen.makeWritesSearchable(ctx); err != nil {
 		return false, err
 	}
-	ids, err := gen.listDocsAwaitingEmbedding(ctx, record.MaxRefused+1)
+	ids, err := gen.listDocsAwaitingEmbedding(ctx, record.MaxListedRejections+1)
 	rejected := rejectionReasons(known)
 	return slices.ContainsFunc(ids, func(id string) bool { return rejected[id] == "" }), err
 }
@@ -245,11 +245,11 @@ func (gen *generation) embedPendingDocuments(ctx context.Context, _ *record.Answ
 	return nil
 }
 
-// refuseUnsafeEmbeddingModelChange returns an error if the configured embedding model would
+// checkEmbeddingModelChange returns an error if the configured embedding model would
 // overwrite another model's vectors while applications search them.
-func (s *Store) refuseUnsafeEmbeddingModelChange(known *record.Record) error {
+func (s *Store) checkEmbeddingModelChange(known *record.Record) error {
 	field := known.VectorFieldWithChangedModel(&s.cfg.Definition)
-	if field == "" || s.runsWithEphemeralFlag() {
+	if field == "" || s.isEphemeral() {
 		return nil
 	}
 	return &kafkasync.Fault{

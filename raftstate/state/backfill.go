@@ -47,7 +47,7 @@ func (SaveBackfill) commandKind() kind { return kindBackfill }
 
 func (c SaveBackfill) appendEncodedFields(b []byte) []byte {
 	b = codec.PutUint(codec.PutUint(codec.PutString(b, c.Pipeline), c.ID), c.Revision)
-	return encodeMissedChangeRanges(codec.PutString(b, c.Data), c.Closed)
+	return putGaps(codec.PutString(b, c.Data), c.Closed)
 }
 
 func (s *State) applySaveBackfill(c SaveBackfill) (PipelineState, error) {

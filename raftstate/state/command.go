@@ -157,7 +157,7 @@ func (c MarkDatabaseSetupStarted) appendEncodedFields(b []byte) []byte {
 }
 
 func (c SetCapturedTables) appendEncodedFields(b []byte) []byte {
-	return encodeMissedChangeRanges(putCapturedTables(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Covered), c.Gaps)
+	return putGaps(putCapturedTables(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Covered), c.Gaps)
 }
 
 func (c SkipChanges) appendEncodedFields(b []byte) []byte {
@@ -210,7 +210,7 @@ func Decode(data []byte) (Command, error) {
 	case kindMarkSetupStarted:
 		c = MarkDatabaseSetupStarted{Pipeline: r.Text(), Epoch: r.Uint()}
 	case kindSetCapturedTables:
-		c = SetCapturedTables{Pipeline: r.Text(), Epoch: r.Uint(), Covered: r.readCapturedTables(), Gaps: r.readMissedChangeRanges()}
+		c = SetCapturedTables{Pipeline: r.Text(), Epoch: r.Uint(), Covered: r.readCapturedTables(), Gaps: r.readGaps()}
 	case kindSkipChanges:
 		c = SkipChanges{Pipeline: r.Text(), Epoch: r.Uint(), Position: source.Position(r.Text()), Cause: r.Text()}
 	case kindDropPipeline:
@@ -222,7 +222,7 @@ func Decode(data []byte) (Command, error) {
 	case kindUnregisterTopic:
 		c = UnregisterTopicForRedelivery{Topic: r.Text(), Delay: time.Duration(r.Int()), Revision: r.Uint()}
 	case kindBackfill:
-		c = SaveBackfill{Pipeline: r.Text(), ID: r.Uint(), Revision: r.Uint(), Data: r.Text(), Closed: r.readMissedChangeRanges()}
+		c = SaveBackfill{Pipeline: r.Text(), ID: r.Uint(), Revision: r.Uint(), Data: r.Text(), Closed: r.readGaps()}
 	default:
 		return nil, fmt.Errorf("unknown Raft command (type %d, version %d)", k, version)
 	}

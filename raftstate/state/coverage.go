@@ -12,11 +12,11 @@ import (
 // merged into one.
 const maxGaps = 16
 
-// addMissedChangeRanges returns a copy of a list of gaps (ranges of missed changes) with new gaps
+// addGaps returns a copy of a list of gaps (ranges of missed changes) with new gaps
 // appended. It ignores duplicates, because a pipeline that stops before learning that its gap was
 // stored submits the gap again. A gap without a start position covers all earlier gaps of its
 // table, and replaces them.
-func addMissedChangeRanges(gaps []source.Gap, added ...source.Gap) []source.Gap {
+func addGaps(gaps []source.Gap, added ...source.Gap) []source.Gap {
 	all := slices.Clone(gaps) // readers share the slice, so copy it
 	// Index the gaps by table: one loss of WAL or binlog can add gaps (missed changes) for 10,000
 	// tables at once.
@@ -109,7 +109,7 @@ func (r *PipelineState) recordGapsForSkippedChanges() {
 				skipped = append(skipped, source.Gap{Table: c.Table, From: r.skipped.from, To: r.Position, Cause: r.skipped.cause})
 			}
 		}
-		r.gaps = addMissedChangeRanges(r.gaps, skipped...)
+		r.gaps = addGaps(r.gaps, skipped...)
 	}
 	r.skipped = nil
 }
@@ -168,7 +168,7 @@ func (r *commandReader) readCapturedTables() []source.Coverage {
 	return covered
 }
 
-func encodeMissedChangeRanges(b []byte, gaps []source.Gap) []byte {
+func putGaps(b []byte, gaps []source.Gap) []byte {
 	b = codec.PutUint(b, uint64(len(gaps)))
 	for _, g := range gaps {
 		b = codec.PutString(codec.PutString(b, g.Table), string(g.From))
@@ -177,7 +177,7 @@ func encodeMissedChangeRanges(b []byte, gaps []source.Gap) []byte {
 	return b
 }
 
-func (r *commandReader) readMissedChangeRanges() []source.Gap {
+func (r *commandReader) readGaps() []source.Gap {
 	var gaps []source.Gap
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		gaps = append(gaps, source.Gap{

@@ -41,7 +41,7 @@ func TestAddMissedChangeRanges_AppendsAndDropsRedundantRanges(t *testing.T) {
 	}
 	for _, tt := range tests {
 		before := slices.Clone(tt.have)
-		if got := addMissedChangeRanges(tt.have, tt.add); !reflect.DeepEqual(got, tt.want) {
+		if got := addGaps(tt.have, tt.add); !reflect.DeepEqual(got, tt.want) {
 			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)
 		}
 		if !reflect.DeepEqual(tt.have, before) {
@@ -53,7 +53,7 @@ func TestAddMissedChangeRanges_AppendsAndDropsRedundantRanges(t *testing.T) {
 func TestAddMissedChangeRanges_MergesOldestRangesAboveLimit(t *testing.T) {
 	gaps := []source.Gap{gap("u", "1", "2")}
 	for i := range maxGaps + 3 {
-		gaps = addMissedChangeRanges(gaps, gap("t", fmt.Sprint(2*i), fmt.Sprint(2*i+1)))
+		gaps = addGaps(gaps, gap("t", fmt.Sprint(2*i), fmt.Sprint(2*i+1)))
 	}
 	byTable := slices.DeleteFunc(slices.Clone(gaps), func(g source.Gap) bool { return g.Table != "t" })
 	if len(byTable) != maxGaps || len(gaps) != maxGaps+1 {
@@ -67,7 +67,7 @@ func TestAddMissedChangeRanges_MergesOldestRangesAboveLimit(t *testing.T) {
 	}
 }
 
-// insertGap adds one gap as earlier releases did, before addMissedChangeRanges accepted several.
+// insertGap adds one gap as earlier releases did, before addGaps accepted several.
 // Old and new nodes run side by side, so the results must match.
 func insertGap(gaps []source.Gap, g source.Gap) []source.Gap {
 	if slices.Contains(gaps, g) {
@@ -101,7 +101,7 @@ func TestAddMissedChangeRanges_MatchesAlgorithmOfEarlierReleases(t *testing.T) {
 				at := r.IntN(30) // 0 is the table's beginning
 				more[i] = gap(string(rune('a'+r.IntN(3))), strings.TrimPrefix(strconv.Itoa(at), "0"), strconv.Itoa(at+1))
 			}
-			is = addMissedChangeRanges(is, more...)
+			is = addGaps(is, more...)
 			for _, g := range more {
 				was = insertGap(was, g)
 			}

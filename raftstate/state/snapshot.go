@@ -32,7 +32,7 @@ func EncodeSnapshot(s State) []byte {
 		b = codec.PutString(b, string(r.Position))
 		b = codec.PutInt(b, r.Ceiling)
 		b = codec.PutBool(b, r.Declared)
-		b = encodeMissedChangeRanges(putCapturedTables(b, r.Covered), r.gaps)
+		b = putGaps(putCapturedTables(b, r.Covered), r.gaps)
 		b = codec.PutString(encodeSkippedWALRange(b, r.skipped), string(r.Intact))
 		if version > 3 {
 			b = putBackfills(b, r.Backfills)
@@ -74,7 +74,7 @@ func DecodeSnapshot(data []byte) (State, error) {
 			Declared: r.Bool(),
 		}
 		if version > 1 {
-			rec.Covered, rec.gaps, rec.skipped = r.readCapturedTables(), r.readMissedChangeRanges(), r.readSkippedWALRange()
+			rec.Covered, rec.gaps, rec.skipped = r.readCapturedTables(), r.readGaps(), r.readSkippedWALRange()
 			rec.Intact = source.Position(r.Text())
 		}
 		if version > 3 {

@@ -138,8 +138,8 @@ func (s *State) RedeliveryRevision() uint64 { return s.revision }
 // HasAppliedBackfillCommand reports whether a command about backfills was ever applied.
 func (s *State) HasAppliedBackfillCommand() bool { return s.lastBackfill > 0 }
 
-// Record returns the state of a pipeline.
-func (s *State) Record(pipeline string) PipelineState { return s.pipelines[pipeline] }
+// PipelineState returns the state of a pipeline.
+func (s *State) PipelineState(pipeline string) PipelineState { return s.pipelines[pipeline] }
 
 func (s *State) grantLease(c GrantLease) (PipelineState, error) {
 	r := s.pipelines[c.Pipeline]
@@ -194,7 +194,7 @@ func (s *State) setCapturedTables(c SetCapturedTables) (PipelineState, error) {
 		return r, err
 	}
 	r.replaceCapturedTables(c.Covered)
-	r.gaps = addMissedChangeRanges(r.gaps, c.Gaps...)
+	r.gaps = addGaps(r.gaps, c.Gaps...)
 	s.pipelines[c.Pipeline] = r
 	return r, nil
 }

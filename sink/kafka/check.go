@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	checkReach = 10 * time.Second
+	checkTimeout = 10 * time.Second
 	// refusedConnectTimeout is how long librdkafka needs at most to report that every broker
 	// address refuses connections.
 	refusedConnectTimeout = time.Second
@@ -62,7 +62,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 // checkBrokersRespond returns the number of brokers if all of them respond. If any does not, it
 // returns 0, so that the caller skips the topic checks, which would time out one by one.
 func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Finding) {
-	reach := checkReach
+	reach := checkTimeout
 	if allBrokersRefuseConnections(ctx, s.cfg.Brokers) {
 		reach = refusedConnectTimeout
 	}
@@ -102,7 +102,7 @@ func allBrokersRefuseConnections(ctx context.Context, brokers []string) bool {
 }
 
 func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync.Finding {
-	ctx, cancel := context.WithTimeout(ctx, checkReach)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	described, err := s.describeTopic(ctx, t.Name)
 	switch {
@@ -177,7 +177,7 @@ func (s *Sink) checkMissingTopic(ctx context.Context, t Topic, missing error) []
 			ID: "K04", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the topic %s would be compacted (%s in kafka.topics.config), but a table rule sends truncate messages to the topic",
 				t.Name, cleanupPolicy),
-			Why: noTruncates, Fix: "set truncate: skip in the table rule, or remove " + cleanupPolicy + " from kafka.topics.config",
+			Why: whyTruncateWouldStop, Fix: "set truncate: skip in the table rule, or remove " + cleanupPolicy + " from kafka.topics.config",
 		})
 	}
 	return findings

@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// defaultBatch is the default of librdkafka's batch.size, in bytes.
-const defaultBatch = 1000000
+// defaultBatchBytes is the default of librdkafka's batch.size, in bytes.
+const defaultBatchBytes = 1000000
 
 func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings map[string]string, brokers int) []kafkasync.Finding {
 	replicas := brokers
@@ -64,8 +64,8 @@ func (s *Sink) checkUncleanElection(t Topic, settings map[string]string) []kafka
 	}}
 }
 
-// noTruncates explains the effect of a TRUNCATE on a compacted topic.
-const noTruncates = "the pipeline would stop at the first TRUNCATE, because a truncate message has no key and a compacted topic rejects " +
+// whyTruncateWouldStop explains the effect of a TRUNCATE on a compacted topic.
+const whyTruncateWouldStop = "the pipeline would stop at the first TRUNCATE, because a truncate message has no key and a compacted topic rejects " +
 	"messages without a key"
 
 // checkCompaction checks whether the topic's cleanup.policy fits its delayed redeliveries,
@@ -78,7 +78,7 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 		all = append(all, kafkasync.Finding{
 			ID: "K04", Severity: kafkasync.SeverityWarning, // many tables are never truncated
 			What: fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends truncate messages to it", t.Name, policy),
-			Why:  noTruncates,
+			Why:  whyTruncateWouldStop,
 			Fix:  s.adviceForTruncateOnCompactedTopic(t.Name),
 		})
 	}
@@ -144,7 +144,7 @@ func (s *Sink) checkPartitions(t Topic, partitions int) []kafkasync.Finding {
 }
 
 func (s *Sink) checkMaxMessageSize(t Topic, settings map[string]string) []kafkasync.Finding {
-	batch := int64(defaultBatch)
+	batch := int64(defaultBatchBytes)
 	if set, err := strconv.ParseInt(s.cfg.Properties["batch.size"], 10, 64); err == nil {
 		batch = set
 	}

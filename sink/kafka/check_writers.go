@@ -14,15 +14,15 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// lastRecords is how many records of a topic CheckForOtherPipelinesOnTopics reads.
-const lastRecords = 100
+// recordsToSample is how many records of a topic CheckForOtherPipelinesOnTopics reads.
+const recordsToSample = 100
 
 // CheckForOtherPipelinesOnTopics reads the topics' latest messages, and returns a warning (finding
 // K09) for each pipeline among their writers that is not in this config file. It checks only topics
 // whose Pipelines field is set. It skips topics that it cannot read within 10 s, because publishing
 // does not require the Read ACL.
 func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding {
-	ctx, cancel := context.WithTimeout(ctx, checkReach)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	topics = slices.DeleteFunc(slices.Clone(topics), func(t Topic) bool { return t.Pipelines == nil })
 	writers := pipelinesOfLastRecords(ctx, cfg, largestPartitions(ctx, cfg, topicNames(topics)))
@@ -93,7 +93,7 @@ func pipelinesOfLastRecords(ctx context.Context, cfg Config, partitions []rdkafk
 		"bootstrap.servers": cfg.brokers(), "group.id": "kafkasync", // it joins no group
 		"partition.assignment.strategy": "cooperative-sticky", "enable.auto.commit": "false", "auto.offset.reset": "error",
 		"enable.partition.eof": "true", "isolation.level": "read_uncommitted", "fetch.wait.max.ms": "20",
-		"fetch.max.bytes": "1048576", "message.max.bytes": "1000000", "queued.min.messages": strconv.Itoa(lastRecords),
+		"fetch.max.bytes": "1048576", "message.max.bytes": "1000000", "queued.min.messages": strconv.Itoa(recordsToSample),
 	})
 	reader, err := rdkafka.NewConsumer(properties)
 	if err != nil {
@@ -103,7 +103,7 @@ func pipelinesOfLastRecords(ctx context.Context, cfg Config, partitions []rdkafk
 	reader.UseTokens(cfg.Token)
 	positions := make([]rdkafka.Position, len(partitions))
 	for i, p := range partitions {
-		positions[i] = rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: max(p.Begin, p.End-lastRecords)}
+		positions[i] = rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: max(p.Begin, p.End-recordsToSample)}
 	}
 	feeds, err := reader.Assign(positions)
 	if err != nil {
@@ -113,7 +113,7 @@ func pipelinesOfLastRecords(ctx context.Context, cfg Config, partitions []rdkafk
 	var records rdkafka.Records
 	for i, feed := range feeds {
 		found := map[string]bool{}
-		for left := partitions[i].End - positions[i].Offset; left > 0 && ctx.Err() == nil && feed.ReadFetchedRecords(&records, lastRecords, 64<<10) == nil; {
+		for left := partitions[i].End - positions[i].Offset; left > 0 && ctx.Err() == nil && feed.ReadFetchedRecords(&records, recordsToSample, 64<<10) == nil; {
 			for r := range records.Len() {
 				for name, value := range records.Headers(r) {
 					if string(name) == "pipeline" {

@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// outage is how long the delayer (which resends messages after a delay) may be down without losing
-// a message. It is added to the retention of new topics.
-const outage = 7 * 24 * time.Hour
+// maxDelayerOutage is how long the delayer (which resends messages after a delay) may be down
+// without losing a message. It is added to the retention of new topics.
+const maxDelayerOutage = 7 * 24 * time.Hour
 
 // Settings of topics.
 const (
@@ -34,7 +34,7 @@ func (c Config) defaultTopicSettings() map[string]string {
 	// Set no retention for a compacted topic: it holds the latest state of each row, which must not
 	// expire.
 	if c.Topics.Delay > 0 && !strings.Contains(c.Topics.Config[cleanupPolicy], "compact") {
-		defaults[retentionTime] = strconv.FormatInt((c.Topics.Delay + outage).Milliseconds(), 10)
+		defaults[retentionTime] = strconv.FormatInt((c.Topics.Delay + maxDelayerOutage).Milliseconds(), 10)
 		defaults[retentionBytes] = "-1"
 	}
 	for name := range c.Topics.Config {

@@ -206,7 +206,7 @@ func (s *Sink) explainTopicError(name string, err error) error {
 // noResponseFault explains why Kafka has not responded for the given time.
 func (s *Sink) noResponseFault(silent time.Duration) error {
 	err := s.window.getLastError()
-	client := rdkafka.Client{Brokers: s.cfg.Brokers, Properties: s.cfg.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
+	client := rdkafka.ClientSettings{Brokers: s.cfg.Brokers, Properties: s.cfg.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
 	if fault := client.ExplainConnectionError(err); fault != nil {
 		return fault
 	}

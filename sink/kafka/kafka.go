@@ -53,17 +53,17 @@ type Options struct {
 
 // Sink publishes to Kafka. It is not safe for concurrent use.
 type Sink struct {
-	cfg      Config
-	log      *slog.Logger
-	notify   func(error)
-	appended func(time.Time)
-	bound    int64
+	cfg              Config
+	log              *slog.Logger
+	notify           func(error)
+	appended         func(time.Time)
+	maxInFlightBytes int64
 
 	producer       *rdkafka.Producer
 	admin          *rdkafka.Admin          // a separate client that describes and creates topics
 	files          rdkafka.CredentialFiles // certificate files as of the clients' creation
 	window         *inFlightWindow
-	watched        chan struct{}           // closed when the watcher has ended
+	watcherDone    chan struct{}           // closed when the watcher has ended
 	extraProducers chan *parallelProducers // holds the additional producers, except while they connect
 	broken         error                   // the first failure; nothing is published after it
 
@@ -104,13 +104,13 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 		return nil, err
 	}
 	s := &Sink{
-		cfg: cfg, log: opts.Logger, notify: opts.Notify, appended: opts.Appended, bound: opts.InFlight,
-		producer: producer, admin: admin, files: files, window: newInFlightWindow(), watched: make(chan struct{}),
+		cfg: cfg, log: opts.Logger, notify: opts.Notify, appended: opts.Appended, maxInFlightBytes: opts.InFlight,
+		producer: producer, admin: admin, files: files, window: newInFlightWindow(), watcherDone: make(chan struct{}),
 		topics: make(map[string]*rdkafka.Topic), extraProducers: make(chan *parallelProducers, 1),
 	}
 	s.extraProducers <- &parallelProducers{topics: map[string]extraProducerTopic{}}
 	go func() {
-		defer close(s.watched)
+		defer close(s.watcherDone)
 		pollProducerEvents(producer, s.window, s.log, opts.Appended)
 	}()
 	return s, nil
@@ -127,7 +127,7 @@ func (s *Sink) Close() error {
 	rdkafka.CloseWithTimeout(s.admin.Close)
 	s.window.closed.Store(true)
 	s.producer.Interrupt() // ends the watcher's Poll, so that it sees closed
-	<-s.watched
+	<-s.watcherDone
 	var closing sync.WaitGroup
 	closing.Go(s.producer.Close)
 	rdkafka.CloseWithTimeout(func() { (<-s.extraProducers).close() })

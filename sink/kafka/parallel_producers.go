@@ -106,7 +106,7 @@ func (s *Sink) parallelProducersIfConnected(partitions []partitionMessages) *par
 			s.log.Debug("additional Kafka producers could not connect", "err", err)
 			select {
 			case <-time.After(extraProducerRetryDelay):
-			case <-s.watched: // the sink is closing
+			case <-s.watcherDone: // the sink is closing
 			}
 		}
 		s.extraProducers <- l
@@ -118,7 +118,7 @@ func (s *Sink) parallelProducersIfConnected(partitions []partitionMessages) *par
 // Each producer then fetches the partition counts of the given topics.
 func (s *Sink) connectParallelProducers(l *parallelProducers, topics []string) error {
 	for len(l.producers) < extraProducerCount {
-		properties := s.cfg.producerProperties(s.bound)
+		properties := s.cfg.producerProperties(s.maxInFlightBytes)
 		properties["linger.ms"] = "1" // Flush blocks, so Publish can flush only the main producer
 		p, err := rdkafka.NewProducer(properties)
 		if err != nil {
@@ -140,7 +140,7 @@ func (s *Sink) connectParallelProducers(l *parallelProducers, topics []string) e
 			}
 			opened[name] = extraProducerTopic{append(opened[name].handles, handle), opened[name].partitions}
 		}
-		counts, err := p.FetchPartitionCounts(metadataTry)
+		counts, err := p.FetchPartitionCounts(metadataTimeout)
 		if err != nil {
 			return err
 		}

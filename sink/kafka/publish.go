@@ -16,9 +16,10 @@ import (
 // between further calls.
 const stallAfter = time.Second
 
-// flushFor limits each Flush, which cannot be canceled. It is thus also how long Publish may take
-// to notice that its context has ended or that the bytes in flight have dropped below the limit.
-const flushFor = 10 * time.Millisecond
+// flushTimeout limits each Flush, which cannot be canceled. It is thus also how long Publish may
+// take to notice that its context has ended or that the bytes in flight have dropped below the
+// limit.
+const flushTimeout = 10 * time.Millisecond
 
 // Publish returns nil once all in-sync replicas have every message. When ctx ends, it returns ctx's
 // error within 10 ms; messages in flight may still arrive. While Kafka is unreachable, it waits:
@@ -102,13 +103,13 @@ func (s *Sink) sendToAllPartitions(ctx context.Context, topic *rdkafka.Topic, m 
 // send adds one record to the batch, once the limit on in-flight bytes has room for it.
 func (s *Sink) send(ctx context.Context, topic *rdkafka.Topic, partition int32, m *kafkasync.Message) error {
 	charge := inFlightBytes(m)
-	if held := s.window.held.Load() + s.batch.cost; held > 0 && held+charge > s.bound {
+	if held := s.window.held.Load() + s.batch.memoryBytes; held > 0 && held+charge > s.maxInFlightBytes {
 		if err := s.produceBatch(ctx); err != nil {
 			return err
 		}
 		// Wait until half of the in-flight limit is free, to avoid waking at every delivery report
 		// to send one record. A record larger than the limit waits until nothing is in flight.
-		if err := s.awaitInFlightBelow(ctx, max(0, min(s.bound/2, s.bound-charge))); err != nil {
+		if err := s.awaitInFlightBelow(ctx, max(0, min(s.maxInFlightBytes/2, s.maxInFlightBytes-charge))); err != nil {
 			return err
 		}
 	}
@@ -130,17 +131,17 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		alone := s.window.held.Load() == 0
 		// Count the bytes as in flight before Produce, because the goroutine that polls delivery
 		// reports may subtract them before Produce returns.
-		s.window.held.Add(b.cost)
+		s.window.held.Add(b.memoryBytes)
 		n, err := b.producer.Produce(&b.records, taken)
 		taken += n
-		b.cost = b.records.MemoryBytesFromIndex(taken)
-		held := s.window.held.Add(-b.cost)
+		b.memoryBytes = b.records.MemoryBytesFromIndex(taken)
+		held := s.window.held.Add(-b.memoryBytes)
 		if err == nil {
 			return nil
 		}
-		if errors.Is(err, rdkafka.ErrAlone) {
+		if errors.Is(err, rdkafka.ErrFirstRecordPending) {
 			if held == 0 { // no acknowledgement is pending that the record could wait for
-				b.producer.NoteNoRecordsInFlight()
+				b.producer.UnblockAllPartitions()
 			}
 			if err := s.awaitInFlightBelow(ctx, max(0, held-1)); err != nil {
 				return err
@@ -183,10 +184,10 @@ func (s *Sink) awaitInFlightBelow(ctx context.Context, maxBytes int64) error {
 		// Flush returns true at once if the main producer has nothing in flight. Bytes may still be
 		// outstanding, because the polling goroutine has not subtracted them yet, or because one of
 		// the parallel producers is waiting for Kafka. So wait for a signal rather than spin.
-		if s.producer.Flush(flushFor) {
+		if s.producer.Flush(flushTimeout) {
 			select {
 			case <-w.wake:
-			case <-time.After(flushFor):
+			case <-time.After(flushTimeout):
 			case <-ctx.Done():
 			}
 		}

@@ -32,7 +32,7 @@ func CheckBrokersReachable(ctx context.Context, cfg Config) error {
 	}
 	// Close may block on a silent broker, so run it in the background. It always returns nil.
 	defer func() { go func() { _ = s.Close() }() }()
-	limit := metadataTry
+	limit := metadataTimeout
 	if until, ok := ctx.Deadline(); ok {
 		limit = max(time.Millisecond, time.Until(until))
 	}
@@ -100,16 +100,16 @@ func (s *Sink) probeCredentials(ctx context.Context) {
 	if !unanswered || s.window.acked.Load() == 0 || s.cfg.Properties["sasl.username"] == "" && s.cfg.Token == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, metadataTry)
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	var fault *kafkasync.Fault
-	if errors.As(CheckBrokersReachable(ctx, s.cfg), &fault) && rdkafka.IsLoginRefused(fault) {
+	if errors.As(CheckBrokersReachable(ctx, s.cfg), &fault) && rdkafka.IsAuthFailure(fault) {
 		s.window.setLastError(fault.Err)
 	}
 }
 
-// clusterIDTry is the timeout of each call in awaitBroker.
-const clusterIDTry = 500 * time.Millisecond
+// clusterIDTimeout is the timeout of each call in awaitBroker.
+const clusterIDTimeout = 500 * time.Millisecond
 
 // awaitBroker returns nil once any broker has responded to the admin client, now or earlier. On
 // connecting, the client requests the broker list without topics; listing all topics of a large
@@ -121,7 +121,7 @@ func (s *Sink) awaitBroker(ctx context.Context, limit time.Duration) error {
 	// metadata. If the response arrives in between, the call sleeps for its whole timeout, so use
 	// several short calls.
 	for {
-		try, end := context.WithTimeout(ctx, clusterIDTry)
+		try, end := context.WithTimeout(ctx, clusterIDTimeout)
 		_, err := s.admin.ClusterID(try)
 		end()
 		switch {

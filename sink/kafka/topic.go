@@ -15,12 +15,14 @@ import (
 )
 
 const (
-	// adminTry is the timeout of an admin request's first attempt. It is short so that an
-	// unreachable broker is reported quickly, and doubles with each retry, up to adminTryMax.
-	adminTry    = time.Second
-	adminTryMax = 16 * time.Second
-	// metadataTry is the timeout of a metadata request, which is short as it cannot be canceled.
-	metadataTry = 2 * time.Second
+	// initialAdminTimeout is the timeout of an admin request's first attempt. It is short so that
+	// an unreachable broker is reported quickly, and doubles with each retry, up to
+	// maxAdminTimeout.
+	initialAdminTimeout = time.Second
+	maxAdminTimeout     = 16 * time.Second
+	// metadataTimeout is the timeout of a metadata request, which is short as it cannot be
+	// canceled.
+	metadataTimeout = 2 * time.Second
 	// propagationTime is how long a new topic may remain unknown to some brokers.
 	propagationTime = 30 * time.Second
 )
@@ -31,7 +33,7 @@ func (s *Sink) EnsureTopicsExist(ctx context.Context, topics []string) error {
 		return fmt.Errorf("preparing topics after the Kafka producer has failed: %w", s.broken)
 	}
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
-	err := s.retry(ctx, func(ctx context.Context) error { return s.awaitBroker(ctx, metadataTry) })
+	err := s.retry(ctx, func(ctx context.Context) error { return s.awaitBroker(ctx, metadataTimeout) })
 	if err == nil {
 		s.openExistingTopics(ctx, topics)
 	}
@@ -79,7 +81,7 @@ func (s *Sink) openExistingTopics(ctx context.Context, names []string) {
 	if len(names) < 2 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, adminTry)
+	ctx, cancel := context.WithTimeout(ctx, initialAdminTimeout)
 	defer cancel()
 	described, err := s.admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames(names), adminTimeoutOption(ctx))
 	if err != nil {
@@ -97,7 +99,7 @@ func (s *Sink) openExistingTopics(ctx context.Context, names []string) {
 	if len(existing) == 0 {
 		return
 	}
-	counts, _ := s.producer.FetchPartitionCounts(metadataTry)
+	counts, _ := s.producer.FetchPartitionCounts(metadataTimeout)
 	for _, topic := range existing {
 		if counts[topic.Name()] > 0 {
 			s.addTopic(topic)
@@ -162,7 +164,7 @@ func (s *Sink) describeTopic(ctx context.Context, name string) (ck.TopicDescript
 // adminTimeoutOption applies ctx's deadline to a librdkafka request. Otherwise the request would
 // run for a minute, overlapping its retries.
 func adminTimeoutOption(ctx context.Context) ck.AdminOptionRequestTimeout {
-	limit := adminTryMax
+	limit := maxAdminTimeout
 	if until, ok := ctx.Deadline(); ok {
 		limit = max(time.Millisecond, time.Until(until))
 	}
@@ -176,7 +178,7 @@ func (s *Sink) awaitPartitionCount(ctx context.Context, topic *rdkafka.Topic) (i
 	var count int32
 	started := time.Now()
 	err := s.retry(ctx, func(context.Context) error {
-		found, err := s.producer.FetchPartitionCount(topic, metadataTry)
+		found, err := s.producer.FetchPartitionCount(topic, metadataTimeout)
 		switch {
 		case isUnknownTopic(err) && time.Since(started) < propagationTime:
 			return transientError{err} // a new topic takes time to reach every broker
@@ -203,12 +205,12 @@ func (e transientError) Unwrap() error { return e.err }
 // retry calls try until it succeeds, returns an error that is not transient, or ctx
 // ends. Like Publish, it waits while Kafka is unreachable, and calls Notify.
 func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error {
-	limit, pause := adminTry, 20*time.Millisecond
+	limit, pause := initialAdminTimeout, 20*time.Millisecond
 	for {
 		bounded, cancel := context.WithTimeout(ctx, limit)
 		err := try(bounded)
 		cancel()
-		limit = min(2*limit, adminTryMax)
+		limit = min(2*limit, maxAdminTimeout)
 		switch {
 		case ctx.Err() != nil:
 			return fmt.Errorf("fetching topic metadata from Kafka: %w", context.Cause(ctx))

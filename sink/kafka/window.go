@@ -84,10 +84,10 @@ const (
 
 // batch holds the records of the next call to librdkafka.
 type batch struct {
-	producer *rdkafka.Producer // the owner of the records' topic handles
-	records  rdkafka.Batch
-	messages []*kafkasync.Message // the message of each record
-	cost     int64                // memory bytes of the records not yet handed to librdkafka
+	producer    *rdkafka.Producer // the owner of the records' topic handles
+	records     rdkafka.Batch
+	messages    []*kafkasync.Message // the message of each record
+	memoryBytes int64                // memory bytes of the records not yet handed to librdkafka
 
 	headers []kafkasync.Header // reused
 	values  []byte             // reused
@@ -102,7 +102,7 @@ func (b *batch) add(topic *rdkafka.Topic, partition int32, m *kafkasync.Message,
 		b.records.Add(topic, partition, memoryBytes, m.Key, m.Value, b.headers)
 	}
 	b.messages = append(b.messages, m)
-	b.cost += memoryBytes
+	b.memoryBytes += memoryBytes
 }
 
 // sameHeadersExceptSeq reports whether two messages' headers differ only in the last one, Seq, as
@@ -120,5 +120,5 @@ func (b *batch) full() bool {
 func (b *batch) reset() {
 	b.records.Reset()
 	clear(b.messages) // the messages belong to the caller of Publish
-	b.messages, b.cost = b.messages[:0], 0
+	b.messages, b.memoryBytes = b.messages[:0], 0
 }

@@ -12,11 +12,11 @@ import (
 const (
 	// AwaitVisible first polls after minPollInterval, and doubles the pause up to maxPollInterval.
 	minPollInterval, maxPollInterval = time.Millisecond, 200 * time.Millisecond
-	// lostAfter is how long AwaitVisible waits for a transaction that is unknown to the server,
-	// before it assumes that a failover lost the transaction. The wait is needed because the Loader
-	// may still be connected to the old primary. The Loader switches servers at the pipeline's next
-	// checkpoint, which takes a fraction of this time.
-	lostAfter = 15 * time.Second
+	// unknownCommitTimeout is how long AwaitVisible waits for a transaction that is unknown to the
+	// server, before it assumes that a failover lost the transaction. The wait is needed because
+	// the Loader may still be connected to the old primary. The Loader switches servers at the
+	// pipeline's next checkpoint, which takes a fraction of this time.
+	unknownCommitTimeout = 15 * time.Second
 )
 
 // VisibilityCheck asks a server whether some commits are visible. It may be called repeatedly, and
@@ -61,7 +61,7 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 }
 
 // shouldGiveUpOnCommits reports whether commits that are unknown to the server should count as lost
-// in a failover. They do after a wait of lostAfter.
+// in a failover. They do after a wait of unknownCommitTimeout.
 //
 // One failover should cost only one such wait. So when a wait times out, its start time is saved.
 // Later calls give up at once if all their missing commits are older than that time.
@@ -71,7 +71,7 @@ func (l *Loader[C]) shouldGiveUpOnCommits(missing []source.Commit, waitStart tim
 	if !slices.ContainsFunc(missing, func(c source.Commit) bool { return !c.At.Before(l.lostBefore) }) {
 		return true
 	}
-	if time.Since(waitStart) < lostAfter {
+	if time.Since(waitStart) < unknownCommitTimeout {
 		return false
 	}
 	l.lostBefore = waitStart

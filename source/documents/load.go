@@ -20,9 +20,9 @@ const (
 	// changes to the table's key, and replaces the plan: a plan that was made for an empty table
 	// scans all rows.
 	statementLifetime = 10 * time.Second
-	// maxSlow is how many keys in a row may time out, each in its own statement, before the whole
-	// load fails. This limits the server time that a slow query wastes.
-	maxSlow = 5
+	// maxSlowKeysInARow is how many keys in a row may time out, each in its own statement, before
+	// the whole load fails. This limits the server time that a slow query wastes.
+	maxSlowKeysInARow = 5
 )
 
 // Key holds the values of the columns of a key.
@@ -91,9 +91,9 @@ type documents[C Conn] struct {
 
 	query    source.Query
 	maxBatch atomic.Int64 // keys per statement; less than maxKeys after a timeout
-	// admit fails unless a connection's read replica has caught up with the primary. It is nil on
-	// the primary.
-	admit func(context.Context, C) error
+	// checkCaughtUp fails unless a connection's read replica has caught up with the primary. It is
+	// nil on the primary.
+	checkCaughtUp func(context.Context, C) error
 }
 
 // NewDocumentReader implements source.Loader. It does not connect.
@@ -162,7 +162,7 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 type load[C Conn] struct {
 	*documents[C]
 
-	spelling    source.KeyCodec
+	codec       source.KeyCodec
 	keys        []string
 	each        func(int, []source.Field, error) error
 	callbackErr error // the first error that each returned
@@ -182,7 +182,7 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 			return err
 		})
 	}
-	l := &load[C]{documents: d, spelling: spelling, keys: keys, each: each}
+	l := &load[C]{documents: d, codec: spelling, keys: keys, each: each}
 	for from := 0; from < len(keys) && err == nil; {
 		maxBatch, began := d.maxBatch.Load(), time.Now()
 		to := min(from+int(maxBatch), len(keys))
@@ -225,7 +225,7 @@ func (l *load[C]) loadKeysBisectingOnError(ctx context.Context, start, end int) 
 		}
 		return l.loadKeysBisectingOnError(ctx, start+half, end)
 	case failed.Slow:
-		if l.slow++; l.slow >= maxSlow {
+		if l.slow++; l.slow >= maxSlowKeysInARow {
 			return &kafkasync.Fault{
 				Class: kafkasync.Wait, What: fmt.Sprintf("the query took more than %s per row for %d rows of %s", Timeout, l.slow, l.query.Table),
 				Fix: "run kafkasync check, which lists the query's full table scans and the missing indexes",
@@ -244,7 +244,7 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 	k.values.Reset()
 	kinds, keys, indexes := statement.KeyKinds(), make([]Key, 0, to-from), make([]int, 0, to-from)
 	for i := from; i < to; i++ {
-		key, err := l.spelling.ParseKey(&k.values, l.keys[i], kinds)
+		key, err := l.codec.ParseKey(&k.values, l.keys[i], kinds)
 		if err != nil {
 			// No row has this key: another program wrote the document, or the table's key has
 			// changed.

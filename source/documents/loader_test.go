@@ -130,7 +130,7 @@ func TestLoad_GivesUpAfterSeveralDocumentQueriesTimeOutInSuccession(t *testing.T
 	synctest.Test(t, func(t *testing.T) {
 		each, timeouts := time.Minute, 0
 		_, refused, err := count(t.Context(), (&fakeDatabase{run: slowStatement(&each, &timeouts)}).loader(t).NewDocumentReader(source.Query{}), 1000)
-		if kafkasync.ClassOf(err) != kafkasync.Wait || timeouts > 20 || refused >= maxSlow {
+		if kafkasync.ClassOf(err) != kafkasync.Wait || timeouts > 20 || refused >= maxSlowKeysInARow {
 			t.Errorf("got %v after %d timeouts and %d refused documents, want a Fault after a few", err, timeouts, refused)
 		}
 	})
@@ -176,7 +176,7 @@ func TestAwaitVisible_AfterOneTimeoutGivesUpAtOnceOnOlderMissingCommits(t *testi
 		}{{-2 * time.Second, true}, {-time.Second, false}, {10 * time.Second, true}} {
 			began := time.Now()
 			err := l.AwaitVisible(t.Context(), []source.Commit{{Xid: 7, At: failover.Add(c.committed)}})
-			if took := time.Since(began); err != nil || (took >= lostAfter) != c.waits {
+			if took := time.Since(began); err != nil || (took >= unknownCommitTimeout) != c.waits {
 				t.Errorf("a commit %s after the failover: got %v after %s, want that it is awaited: %v", c.committed, err, took, c.waits)
 			}
 		}
@@ -185,7 +185,7 @@ func TestAwaitVisible_AfterOneTimeoutGivesUpAtOnceOnOlderMissingCommits(t *testi
 
 func TestAwaitVisible_NeverGivesUpOnCommitThatIsLoggedButNotYetVisible(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*lostAfter)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*unknownCommitTimeout)
 		defer cancel()
 		l := (&fakeDatabase{answer: func([]source.Commit) Visibility { return Visibility{Running: true} }}).loader(t)
 		if err := l.AwaitVisible(ctx, []source.Commit{{Xid: 7}}); !errors.Is(err, context.DeadlineExceeded) {

@@ -93,7 +93,7 @@ func (d replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duratio
 		})
 		switch {
 		case err == nil:
-			onReplica := &documents[C]{Loader: d.replica, query: d.query, admit: admit}
+			onReplica := &documents[C]{Loader: d.replica, query: d.query, checkCaughtUp: admit}
 			onReplica.maxBatch.Store(maxKeys)
 			return onReplica, nil
 		case refusal != nil && limited.Err() != nil:
@@ -149,11 +149,11 @@ func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primary
 // another replica, and an open connection survives when its replica is promoted and stops following
 // the primary.
 func (d *documents[C]) withReplicaCaughtUpCheck(do func(context.Context, *pooledConn[C]) error) func(context.Context, *pooledConn[C]) error {
-	if d.admit == nil {
+	if d.checkCaughtUp == nil {
 		return do
 	}
 	return func(ctx context.Context, k *pooledConn[C]) error {
-		if err := d.admit(ctx, k.conn); err != nil {
+		if err := d.checkCaughtUp(ctx, k.conn); err != nil {
 			return err
 		}
 		return do(ctx, k)

@@ -22,7 +22,7 @@ type OverriddenSetting struct {
 	// Formats lists the column types that the server prints differently under this setting, such as
 	// dates under DateStyle. A difference in printing alone does not count as a changed result,
 	// because documents have their own format for these types.
-	Formats []source.Base
+	Formats []source.BaseType
 	Fix     string
 }
 
@@ -120,7 +120,7 @@ func (d *documents[C]) loadDocumentsAsText(ctx context.Context, k *pooledConn[C]
 		return nil, nil, err
 	}
 	docs := make(documentTexts, len(keys))
-	l := &load[C]{documents: d, spelling: spelling, keys: keys, each: func(n int, fields []source.Field, _ error) error {
+	l := &load[C]{documents: d, codec: spelling, keys: keys, each: func(n int, fields []source.Field, _ error) error {
 		docs[n] = nil
 		for _, f := range fields {
 			text := "null"
@@ -138,7 +138,7 @@ func (d *documents[C]) loadDocumentsAsText(ctx context.Context, k *pooledConn[C]
 // was changed for a test. A mere change of output format is no difference. Timestamps are still
 // compared, as instants, because a time zone can also change the value: date_trunc('day', ...)
 // returns a different instant in each zone.
-func (o *OverriddenSetting) equalIgnoringOutputFormat(t source.Base, before, after string) bool {
+func (o *OverriddenSetting) equalIgnoringOutputFormat(t source.BaseType, before, after string) bool {
 	if before == after || !slices.Contains(o.Formats, t) {
 		return before == after
 	}

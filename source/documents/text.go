@@ -45,8 +45,8 @@ const (
 	MySQL
 )
 
-// bracket is an opening parenthesis that is not closed yet.
-type bracket struct {
+// openParen is an opening parenthesis that is not closed yet.
+type openParen struct {
 	inside int  // the offset after it
 	list   bool // it follows IN
 	marked bool // it holds the comment /*ids*/
@@ -57,7 +57,7 @@ type bracket struct {
 func ParseQueryTemplate(q source.Query, syntax Syntax) (QueryTemplate, error) {
 	sql := syntax.eraseMySQLSelectModifiers(q.SQL)
 	var t QueryTemplate
-	var open []bracket
+	var open []openParen
 	// last is the latest token other than a comment, and end is the offset at which the query ends.
 	// cut is the offset at which the latest /*ids*/ list ends: the SQL from there on is not in
 	// t.pieces yet.
@@ -71,7 +71,7 @@ func ParseQueryTemplate(q source.Query, syntax Syntax) (QueryTemplate, error) {
 			}
 			open[n-1].marked = true
 		case token == "(":
-			open = append(open, bracket{inside: at + 1, list: strings.EqualFold(last, "IN")})
+			open = append(open, openParen{inside: at + 1, list: strings.EqualFold(last, "IN")})
 		case token == ")" && n > 0:
 			if b := open[n-1]; b.marked && b.inside >= cut {
 				t.pieces, cut = append(t.pieces, sql[cut:b.inside]), at

@@ -26,24 +26,24 @@ type binlogServer struct {
 // because a connection keeps the global privileges that its user had when it was opened.
 type catalogClient struct {
 	binlogServer
-	open *session // nil if not connected
+	current *session // nil if not connected
 }
 
 func (q *catalogClient) session(ctx context.Context) (*session, error) {
-	if q.open == nil {
+	if q.current == nil {
 		c, err := q.connect(ctx)
 		if err != nil {
 			return nil, err
 		}
-		q.open = c
+		q.current = c
 	}
-	return q.open, nil
+	return q.current, nil
 }
 
 func (q *catalogClient) close() {
-	if q.open != nil {
-		q.open.close()
-		q.open = nil
+	if q.current != nil {
+		q.current.close()
+		q.current = nil
 	}
 }
 
@@ -136,7 +136,7 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 		c.RowEnd = row[5] == "1"
 		info.Columns, facts.columns = append(info.Columns, c), append(facts.columns, columnFacts{name: c.Name, rowEnd: c.RowEnd})
 	}
-	if err := facts.readIndexes(ctx, c, operation, "FALSE"); err != nil {
+	if err := facts.loadUniqueIndexes(ctx, c, operation, "FALSE"); err != nil {
 		return nil, err
 	}
 	var key []string
@@ -305,8 +305,8 @@ func quoteText(text string) string {
 	return "'" + text + "'"
 }
 
-// quoteSQL quotes a string for SQL that is shown to an operator.
-func quoteSQL(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
+// quoteForDisplay quotes a string for SQL that is shown to an operator.
+func quoteForDisplay(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
 
 // quoteName quotes an identifier.
 func quoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }

@@ -16,7 +16,7 @@ const primaryIndex = "PRIMARY"
 // indexFacts is a unique index of a table.
 type indexFacts struct {
 	name    string
-	parts   order
+	parts   sortKey
 	usable  bool // visible to the optimizer, and on whole NOT NULL columns
 	virtual bool // includes a VIRTUAL generated column
 }
@@ -39,12 +39,12 @@ func (f *tableFacts) keyColumns() (columns []string, substitute bool) {
 	return columns, f.indexes[0].name != primaryIndex
 }
 
-// readIndexes reads a table's unique indexes into f.indexes. The primary key, or the unique index
-// that substitutes for it, comes first. f.columns must already be loaded.
+// loadUniqueIndexes reads a table's unique indexes into f.indexes. The primary key, or the unique
+// index that substitutes for it, comes first. f.columns must already be loaded.
 //
 // invisibleSQL is an SQL condition that matches the indexes that are invisible to the optimizer. A
 // primary key cannot be invisible, so callers that need only the primary key pass FALSE.
-func (f *tableFacts) readIndexes(ctx context.Context, c *session, operation, invisibleSQL string) error {
+func (f *tableFacts) loadUniqueIndexes(ctx context.Context, c *session, operation, invisibleSQL string) error {
 	where := catalogWhereClause(f.schema, f.name)
 	// MariaDB indexes a hash of values that are too long for a B-tree.
 	hashed := "INDEX_TYPE = 'HASH' AND 'MEMORY' <> (SELECT ENGINE FROM information_schema.TABLES" + where + ")"

@@ -84,7 +84,7 @@ func (c *checker) run(ctx context.Context) {
 	}
 	defer closeGracefully(c.conn)
 	c.checkNetwork(ctx)
-	c.checkBinlog(c.server)
+	c.checkBinlogSettings(c.server)
 	c.checkGTIDSettings(c.server)
 	// The error is ignored: checkBinlogAccess reports why the binlog cannot be read.
 	c.server.oldestBinlogAge, _ = c.source.oldestBinlogAge(ctx, c.conn, c.server.host)

@@ -22,22 +22,22 @@ type checkedTable struct {
 	prefixed     []string     // primary key columns of which only a prefix is indexed
 	keys         []uniqueKey  // excluding the primary key
 	cascades     []foreignKey // foreign keys through which a parent changes rows of this table
-	// hidden means that the user has only column-level privileges, and sees neither the other
-	// columns nor the foreign keys.
-	hidden bool
+	// columnGrantsOnly means that the user has only column-level privileges, and sees neither the
+	// other columns nor the foreign keys.
+	columnGrantsOnly bool
 }
 
 type checkedColumn struct {
 	name, dataType, columnType string
 	charset, collation         string // "" if the type has none
-	null                       bool
+	nullable                   bool
 	virtual                    bool // a VIRTUAL generated column
 }
 
 type uniqueKey struct {
-	name    string
-	columns []string
-	whole   bool
+	name             string
+	columns          []string
+	coversFullValues bool
 }
 
 // foreignKey is a foreign key with an action that changes rows, such as ON DELETE CASCADE.
@@ -123,9 +123,9 @@ func (c *checker) chooseUniqueIndexAsKey(ctx context.Context, t *checkedTable) e
 	for _, k := range t.keys {
 		unpublishable := slices.ContainsFunc(k.columns, func(name string) bool {
 			column := t.column(name)
-			return column == nil || column.null || column.virtual
+			return column == nil || column.nullable || column.virtual
 		})
-		if k.whole && !unpublishable {
+		if k.coversFullValues && !unpublishable {
 			columns[k.name] = k.columns
 		}
 	}
@@ -147,7 +147,7 @@ func (c *checker) readForeignKeys(ctx context.Context) error {
 	for i := range c.captured {
 		t := &c.captured[i]
 		rows, err := queryStrings(ctx, c.conn, "reading the foreign keys of "+t.fullName(), "SHOW CREATE TABLE "+t.quotedName())
-		if t.hidden = isDenied(err); t.hidden {
+		if t.columnGrantsOnly = isDenied(err); t.columnGrantsOnly {
 			continue
 		}
 		if err != nil {
@@ -167,7 +167,7 @@ func (t *checkedTable) isBaseTable() bool {
 
 func (t *checkedTable) addColumn(row []string) {
 	t.columns = append(t.columns, checkedColumn{
-		name: row[0], dataType: strings.ToLower(row[1]), columnType: row[2], charset: row[3], collation: row[4], null: row[5] == "YES", virtual: strings.Contains(row[6], "VIRTUAL GENERATED"),
+		name: row[0], dataType: strings.ToLower(row[1]), columnType: row[2], charset: row[3], collation: row[4], nullable: row[5] == "YES", virtual: strings.Contains(row[6], "VIRTUAL GENERATED"),
 	})
 }
 
@@ -181,13 +181,13 @@ func (t *checkedTable) addIndexColumn(row []string) {
 		return
 	}
 	if len(t.keys) == 0 || t.keys[len(t.keys)-1].name != name {
-		t.keys = append(t.keys, uniqueKey{name: name, whole: true})
+		t.keys = append(t.keys, uniqueKey{name: name, coversFullValues: true})
 	}
 	k := &t.keys[len(t.keys)-1]
 	k.columns = append(k.columns, column)
 	// An index on a prefix, an expression or MariaDB's hash of a long value does not hold whole
-	// column values. See readIndexes.
-	k.whole = k.whole && part == "" && column != "" && (row[3] != "HASH" || t.engine == "MEMORY")
+	// column values. See loadUniqueIndexes.
+	k.coversFullValues = k.coversFullValues && part == "" && column != "" && (row[3] != "HASH" || t.engine == "MEMORY")
 }
 
 // addForeignKey adds a foreign key if it has an action that changes rows.

@@ -21,7 +21,7 @@ func (c *checker) connect(ctx context.Context) bool {
 			c.conn, c.server = conn, server
 		default:
 			server.standby = true
-			c.checkBinlog(server)
+			c.checkBinlogSettings(server)
 			c.checkGTIDSettings(server)
 			c.checkRetention(server)
 			c.checkReplicaSettings(server)

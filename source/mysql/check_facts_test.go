@@ -79,7 +79,7 @@ func findingFor(id, version string, purgedAt time.Duration, variables map[string
 	if strings.Contains(version, "MariaDB") {
 		c.cfg.Flavour = MariaDB
 	}
-	c.checkBinlog(f)
+	c.checkBinlogSettings(f)
 	c.checkGTIDSettings(f)
 	c.checkRetention(f)
 	c.checkSemiSync(f)

@@ -52,7 +52,7 @@ func showReplicaStatements(mariaDB bool, f serverFacts) (status, readers string)
 }
 
 func (c *checker) replicaStatusPrivilege() string {
-	return c.pickMySQLOrMariaDB("REPLICATION CLIENT", "REPLICA MONITOR")
+	return c.byFlavour("REPLICATION CLIENT", "REPLICA MONITOR")
 }
 
 // disabledReplicaLoggingVariable returns the name of the variable that keeps replicated changes out
@@ -69,7 +69,7 @@ func (f serverFacts) disabledReplicaLoggingVariable() string {
 func (c *checker) checkReplicaSettings(f serverFacts) {
 	if name := f.disabledReplicaLoggingVariable(); name != "" {
 		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published",
-			c.withPipelineName(f.setAndRestartAdvice(name+"=ON")+", or read from the primary"+thenBackfill),
+			c.withPipelineName(f.setAndRestartAdvice(name+"=ON")+", or read from the primary"+backfillHint),
 			"%s is a replica, and does not log replicated changes: %s is OFF", f.displayName(), name)
 	}
 	c.Okf("M11", "the server is a replica, and logs replicated changes")
@@ -91,7 +91,7 @@ func (c *checker) checkGaleraNode(f serverFacts) {
 		return
 	}
 	if !f.isEnabled("log_slave_updates") {
-		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.withPipelineName(editOptionFileAdvice("log_slave_updates=ON")+thenBackfill),
+		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.withPipelineName(editOptionFileAdvice("log_slave_updates=ON")+backfillHint),
 			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.displayName())
 	}
 	if !f.isEnabled("wsrep_gtid_mode") {

@@ -9,9 +9,9 @@ import (
 	"github.com/go-mysql-org/go-mysql/client"
 )
 
-// checkBinlog checks that the binlog is enabled, is in row format, includes column metadata and is
-// synced to disk.
-func (c *checker) checkBinlog(f serverFacts) {
+// checkBinlogSettings checks that the binlog is enabled, is in row format, includes column metadata
+// and is synced to disk.
+func (c *checker) checkBinlogSettings(f serverFacts) {
 	of := f.displayName()
 	if !f.variableIs("log_bin", "ON", "1") {
 		c.Errorf("M03", "there is no binlog to read", f.enableBinlogAdvice(), "%s writes no binary log", of)
@@ -26,11 +26,11 @@ func (c *checker) checkBinlog(f serverFacts) {
 	}
 	c.Okf("M04", "the binlog is in row format")
 	if image := f.variables["binlog_row_metadata"]; !f.variableIs("binlog_row_metadata", "FULL") {
-		c.WarnWithSQLFixf(c.pickMySQLOrMariaDB("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
+		c.WarnWithSQLFixf(c.byFlavour("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
 			"Changes that are still unread when an ALTER TABLE runs are recorded as a gap (missed changes)",
 			f.setVariablesAdvice("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
 	}
-	c.Okf(c.pickMySQLOrMariaDB("M06", "R02"), "the binlog includes column names")
+	c.Okf(c.byFlavour("M06", "R02"), "the binlog includes column names")
 	if f.variableIs("server_id", "0") {
 		c.Errorf("M09", "a server with server_id 0 refuses to send its binlog",
 			f.setVariablesAdvice("instead of 1, you can use any positive number that no other server uses", "server_id = 1").Text, "server_id of %s is 0", of)
@@ -55,9 +55,9 @@ func (f serverFacts) displayName() string {
 	return "the server at " + f.host
 }
 
-// pickMySQLOrMariaDB returns the argument for the flavour being checked. Some checks have a
+// byFlavour returns the argument for the flavour being checked. Some checks have a
 // different id for each flavour.
-func (c *checker) pickMySQLOrMariaDB(ofMySQL, ofMariaDB string) string {
+func (c *checker) byFlavour(ofMySQL, ofMariaDB string) string {
 	if c.mariaDB() {
 		return ofMariaDB
 	}

@@ -83,7 +83,7 @@ func (c *checker) checkTables() {
 			c.Hintf("M24", "TRUNCATE PARTITION, DROP PARTITION and EXCHANGE PARTITION write no row events to the binlog, "+
 				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.fullName())
 		}
-		if t.hidden && !c.server.variableIs("binlog_row_metadata", "FULL") {
+		if t.columnGrantsOnly && !c.server.variableIs("binlog_row_metadata", "FULL") {
 			c.WarnWithSQLFixf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
 				"The table is skipped unless the user has privileges on all of its columns",
 				faults.SQLFix(grantSelectSQL(t.schema, t.name, c.server.user), ""),
@@ -129,7 +129,7 @@ func (c *checker) reportRuleError(t *checkedTable, err error) {
 		keyless = withKey == nil
 	}
 	switch {
-	case t.hidden:
+	case t.columnGrantsOnly:
 		fault := hiddenColumnsFault(t.schema, t.name, c.server.user)
 		what, fix = fault.What, fault.Fix
 	case keyless:
@@ -191,7 +191,7 @@ func stripCompressedComment(columnType string) string {
 // checkKeyColumn checks that a key column is NOT NULL, and that values that are equal in the
 // database produce equal message keys.
 func (c *checker) checkKeyColumn(t *checkedTable, column *checkedColumn) {
-	if column.null {
+	if column.nullable {
 		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
 			t.quotedName(), quoteName(column.name), column.columnType), "the key column %q of %s may be NULL", column.name, t.fullName())
 	}
@@ -207,7 +207,7 @@ func (c *checker) checkKeyColumn(t *checkedTable, column *checkedColumn) {
 	case column.dataType == "float":
 		c.Warnf("M22", "a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.quotedName(), quoteName(column.name)), "the key column %q of %s is a %s", column.name, t.fullName(), column.dataType)
-	case column.storesText() && isCaseInsensitive(column.collation):
+	case column.keepsClientSpelling() && isCaseInsensitive(column.collation):
 		c.Warnf("M22", "'A' and 'a' are the same key in the database, but different keys in Kafka and in a consumer's store. "+
 			"An update that changes only the case leaves a stale row under the old key",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.quotedName(), quoteName(column.name), column.columnType, column.charset)+binary,
@@ -220,22 +220,25 @@ func (c *checker) isTransactionalEngine(engine string) bool {
 	return slices.ContainsFunc(c.transactionalEngines, func(name string) bool { return strings.EqualFold(name, engine) })
 }
 
-// storesText reports whether the column keeps the client's spelling of a value. ENUM and SET
-// columns do not: they use the spelling in the column definition.
-func (f *checkedColumn) storesText() bool { return f.dataType != "enum" && f.dataType != "set" }
+// keepsClientSpelling reports whether the column keeps the client's spelling of a value. ENUM and
+// SET columns do not: they use the spelling in the column definition.
+func (f *checkedColumn) keepsClientSpelling() bool {
+	return f.dataType != "enum" && f.dataType != "set"
+}
 
 // isCaseInsensitive reports whether a collation ignores case.
 func isCaseInsensitive(collation string) bool {
 	return collation != "" && collation != "binary" && !strings.HasSuffix(collation, "_bin") && !strings.Contains(collation, "_cs")
 }
 
-// loggedMajor and loggedMinor are the first MySQL version that logs cascaded foreign key changes.
-const loggedMajor, loggedMinor = 9, 6
+// cascadesLoggedMajor and cascadesLoggedMinor are the first MySQL version that logs cascaded
+// foreign key changes.
+const cascadesLoggedMajor, cascadesLoggedMinor = 9, 6
 
 // checkCascades reports the tables whose rows a foreign key changes without a binlog event.
 func (c *checker) checkCascades() {
-	id := c.pickMySQLOrMariaDB("M23", "R09")
-	logged := !c.mariaDB() && c.server.versionAtLeast(loggedMajor, loggedMinor) && !c.server.isEnabled("innodb_native_foreign_keys")
+	id := c.byFlavour("M23", "R09")
+	logged := !c.mariaDB() && c.server.versionAtLeast(cascadesLoggedMajor, cascadesLoggedMinor) && !c.server.isEnabled("innodb_native_foreign_keys")
 	if logged {
 		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
 		return
@@ -256,7 +259,7 @@ func (c *checker) checkCascades() {
 				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.fullName())
 			continue
 		}
-		if t.hidden {
+		if t.columnGrantsOnly {
 			c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
 				grantSelectSQL(t.schema, t.name, c.server.user),
 				"user %s lacks the privileges to list the foreign keys of %s", c.server.user, t.fullName())

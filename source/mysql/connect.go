@@ -122,7 +122,7 @@ func (s *Source) connectTo(ctx context.Context, host string) (*session, error) {
 		c.close()
 		return nil, err
 	}
-	c.server.secure = secure
+	c.server.tlsConfig = secure
 	return c, nil
 }
 

@@ -24,34 +24,34 @@ const (
 	causeRenamed   = "the table was renamed, and its existing rows were not published under the new name"
 	causeDiscarded = "a statement dropped, truncated or exchanged a partition or tablespace of the table, " +
 		"and the binlog does not contain the affected rows"
-	causeRekeyed   = "the table's primary key moved to another column, so its rows have new ids"
-	causeSuspected = "the binlog contains a statement instead of row events, and the statement may have changed the table: " +
+	causeRekeyed         = "the table's primary key moved to another column, so its rows have new ids"
+	causeStatementLogged = "the binlog contains a statement instead of row events, and the statement may have changed the table: " +
 		"a session has binlog_format=STATEMENT or MIXED"
-	causeTemporary = "the binlog does not show whether a TRUNCATE emptied this table or a temporary table of the same name"
-	causeMisread   = "the binlog lacks the table's column names (binlog_row_metadata), so rows were decoded with a newer table definition"
-	causeRollback  = "changes of the table were published before the binlog showed that they were rolled back"
-	causeBranch    = "the changes of a committed XA transaction were missed, because it was prepared before kafkasync began to read the binlog"
-	causeUnlogged  = "the server has changes that are not in its binlog, for example from a restored dump with GTIDs"
-	causeBehind    = "a failover lost transactions that were already published, and this table has no delay messages to correct them (delay: 0)"
-	causeLost      = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
+	causeTemporary    = "the binlog does not show whether a TRUNCATE emptied this table or a temporary table of the same name"
+	causeMisread      = "the binlog lacks the table's column names (binlog_row_metadata), so rows were decoded with a newer table definition"
+	causeRollback     = "changes of the table were published before the binlog showed that they were rolled back"
+	causeMissedXA     = "the changes of a committed XA transaction were missed, because it was prepared before kafkasync began to read the binlog"
+	causeUnlogged     = "the server has changes that are not in its binlog, for example from a restored dump with GTIDs"
+	causeFailoverLoss = "a failover lost transactions that were already published, and this table has no delay messages to correct them (delay: 0)"
+	causeLost         = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
 )
 
 // capturedTableTracker maintains the list of captured tables that is stored in Raft. Each entry has
 // the binlog position at which capture began: that of the table's CREATE TABLE if the stream read
 // that statement, and otherwise the stream's start position.
 type capturedTableTracker struct {
-	memory   source.Memory // the pipeline's state in Raft
+	memory   source.PipelineState // the pipeline's state in Raft
 	selector source.Selector
 	catalog  binlogServer
 	log      *slog.Logger
-	omitted  *skippedTables
+	skipped  *skippedTables
 	// checkPublishable returns an unpublishableError if the table, as it is defined now, cannot be
 	// published, for example because it has no key.
 	checkPublishable func(ctx context.Context, table string) error
-	// readTo returns how far the stream has read the binlog. Unlike a checkpoint, the result
+	// readPosition returns how far the stream has read the binlog. Unlike a checkpoint, the result
 	// contains the GTIDs of XA transactions that are prepared but not committed yet.
-	readTo func() position
-	from   source.Position // the stream's start position
+	readPosition func() position
+	from         source.Position // the stream's start position
 	// notStoredYet holds the tables that match the config and exist on the server, but are not yet
 	// in the stored list of captured tables. The value is true if any row of the table was
 	// published.
@@ -66,13 +66,13 @@ type capturedTableTracker struct {
 	// The next list may have been read before their removal, and still include them.
 	removed []removedTables
 	// listed are the captured tables that the server showed when it was last asked.
-	listed        []string
-	skips         bool                  // see Options
-	readable      map[string]bool       // tables that a backfill can read
-	pendingGaps   map[string]source.Gap // gaps not yet stored, by table; see queueGap
-	lastFlush     time.Time             // when pendingGaps was last stored
-	warned        warnings              // see Source
-	originalNames map[string]string     // see Source
+	listed         []string
+	skipUnreadable bool                  // see Options
+	readable       map[string]bool       // tables that a backfill can read
+	pendingGaps    map[string]source.Gap // gaps not yet stored, by table; see queueGap
+	lastFlush      time.Time             // when pendingGaps was last stored
+	warned         warningLimiter        // see Source
+	originalNames  map[string]string     // see Source
 	// storedByName indexes the stored list of captured tables by name. Saving the list resets it to
 	// nil.
 	storedByName map[string]source.Coverage
@@ -80,10 +80,10 @@ type capturedTableTracker struct {
 
 // newCapturedTableTracker returns the tracker of captured tables for a stream. l lists the tables
 // that exist on the server. The tracker notes which of them are not stored as captured yet.
-func (s *Source) newCapturedTableTracker(memory source.Memory, catalog binlogServer, from source.Position, l *tableListing) *capturedTableTracker {
+func (s *Source) newCapturedTableTracker(memory source.PipelineState, catalog binlogServer, from source.Position, l *tableListing) *capturedTableTracker {
 	c := &capturedTableTracker{
-		memory: memory, selector: s.selector, catalog: catalog, log: s.log, omitted: &s.omitted, from: from, notStoredYet: map[string]bool{}, binlogEndAtListing: l.end,
-		listed: slices.Clone(l.tables), skips: s.skips, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}, warned: s.warned, originalNames: s.originalNames,
+		memory: memory, selector: s.selector, catalog: catalog, log: s.log, skipped: &s.skipped, from: from, notStoredYet: map[string]bool{}, binlogEndAtListing: l.end,
+		listed: slices.Clone(l.tables), skipUnreadable: s.skipUnreadable, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}, warned: s.warned, originalNames: s.originalNames,
 	}
 	for _, table := range l.tables {
 		if !c.isStoredAsCaptured(table) {
@@ -119,9 +119,9 @@ func isDropped(capturedTable source.Coverage) bool {
 	return dropped
 }
 
-// isTableWaitingToBeStored reports whether a table exists on the server, but is not in the stored
+// isPendingCapture reports whether a table exists on the server, but is not in the stored
 // list of captured tables yet.
-func (c *capturedTableTracker) isTableWaitingToBeStored(table string) bool {
+func (c *capturedTableTracker) isPendingCapture(table string) bool {
 	_, ok := c.notStoredYet[table]
 	return ok
 }
@@ -131,9 +131,9 @@ func withoutTables(covered []source.Coverage, tables ...string) []source.Coverag
 	return slices.DeleteFunc(covered, func(known source.Coverage) bool { return slices.Contains(tables, known.Table) })
 }
 
-// saveTablesAndMissedChanges replaces the stored list of captured tables, and adds gaps (missed
+// saveTablesAndGaps replaces the stored list of captured tables, and adds gaps (missed
 // changes).
-func (c *capturedTableTracker) saveTablesAndMissedChanges(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+func (c *capturedTableTracker) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	c.storedByName = nil
 	return c.memory.SaveCapturedTables(ctx, covered, gaps)
 }
@@ -143,7 +143,7 @@ func (c *capturedTableTracker) saveTablesAndMissedChanges(ctx context.Context, c
 func (c *capturedTableTracker) startOrResumeCapturingTable(ctx context.Context, table string, at position) error {
 	known, _ := c.storedEntryForTable(table)
 	switch {
-	case c.isTableWaitingToBeStored(table):
+	case c.isPendingCapture(table):
 		c.notStoredYet[table] = true
 		return nil
 	case c.isStoredAsCaptured(table):
@@ -159,7 +159,7 @@ func (c *capturedTableTracker) startOrResumeCapturingTable(ctx context.Context, 
 // is that the database user cannot see the table.
 func (c *capturedTableTracker) captureTableSeenInBinlog(ctx context.Context, table string) error {
 	cause := causeUnseen
-	if c.isTableWaitingToBeStored(table) {
+	if c.isPendingCapture(table) {
 		delete(c.notStoredYet, table)
 		cause = causeLate
 	}
@@ -171,11 +171,11 @@ func (c *capturedTableTracker) captureTableSeenInBinlog(ctx context.Context, tab
 // become publishable, for example by gaining a key, and stores c.notStoredYet as captured. at is
 // the end of the last complete transaction.
 func (c *capturedTableTracker) syncTablesOnceCaughtUp(ctx context.Context, at position) error {
-	if c.caughtUp || !c.readTo().hasReached(c.binlogEndAtListing) {
+	if c.caughtUp || !c.readPosition().hasReached(c.binlogEndAtListing) {
 		return nil
 	}
 	c.caughtUp = true
-	if err := c.resumeNowPublishableTables(ctx, at, matchEveryTable); err != nil || len(c.notStoredYet) == 0 {
+	if err := c.resumeFixedTables(ctx, at, matchEveryTable); err != nil || len(c.notStoredYet) == 0 {
 		return err
 	}
 	tables := slices.Sorted(maps.Keys(c.notStoredYet))
@@ -183,9 +183,9 @@ func (c *capturedTableTracker) syncTablesOnceCaughtUp(ctx context.Context, at po
 	return c.storeNewTablesAsCaptured(ctx, tables, c.from, causeLate)
 }
 
-// isUnpublishableTableVisibleAgain reports whether a table that is skipped as unpublishable has
+// didSkippedTableReappear reports whether a table that is skipped as unpublishable has
 // reappeared in the server's table list. The user may have been granted access to the table.
-func (c *capturedTableTracker) isUnpublishableTableVisibleAgain(l *tableListing) bool {
+func (c *capturedTableTracker) didSkippedTableReappear(l *tableListing) bool {
 	before := c.listed
 	c.listed = l.tables
 	return slices.ContainsFunc(c.memory.CapturedTables(), func(known source.Coverage) bool {
@@ -208,7 +208,7 @@ func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l 
 	}
 	changed := false
 	for _, table := range l.tables {
-		if c.isStoredAsCaptured(table) || c.isTableWaitingToBeStored(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
+		if c.isStoredAsCaptured(table) || c.isPendingCapture(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
 			continue
 		}
 		c.notStoredYet[table], changed = false, true
@@ -240,12 +240,12 @@ func (c *capturedTableTracker) storeTablesAsCaptured(ctx context.Context, tables
 	for _, table := range tables {
 		known, _ := c.storedEntryForTable(table)
 		returns := isDropped(known)
-		if c.isOnlineSchemaChangeTempTable(table) || slices.Contains(emptyTables, table) && !returns {
+		if c.isSchemaChangeShadowTable(table) || slices.Contains(emptyTables, table) && !returns {
 			continue
 		}
 		gap := source.Gap{Table: table, To: since, Cause: cause}
 		if returns && cause != causeRenamed {
-			gap.Cause = source.Recreated
+			gap.Cause = source.CauseRecreated
 		}
 		gaps = append(gaps, gap)
 	}
@@ -272,9 +272,9 @@ func (c *capturedTableTracker) requestBackfillForNewPrimaryKey(ctx context.Conte
 	return nil
 }
 
-// missedChangesForTables returns a gap (a record of missed changes) for each table that is not
+// gapsForTables returns a gap (a record of missed changes) for each table that is not
 // dropped.
-func missedChangesForTables(tables []source.Coverage, at source.Position, cause string) []source.Gap {
+func gapsForTables(tables []source.Coverage, at source.Position, cause string) []source.Gap {
 	gaps := make([]source.Gap, 0, len(tables))
 	for _, known := range tables {
 		if !isDropped(known) {
@@ -290,7 +290,7 @@ func (c *capturedTableTracker) saveTablesAndLogGaps(ctx context.Context, covered
 	if len(covered) == 0 {
 		return nil
 	}
-	if err := c.saveTablesAndMissedChanges(ctx, covered, gaps); err != nil {
+	if err := c.saveTablesAndGaps(ctx, covered, gaps); err != nil {
 		return err
 	}
 	for _, g := range gaps {

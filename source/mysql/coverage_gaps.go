@@ -16,7 +16,7 @@ const gapFlushInterval = time.Second
 
 // queueGap queues a gap (a record of missed changes) for each table, because the current event
 // changed rows that were not published. The checkpoint stays before the event until
-// storeQueuedMissedChanges has stored the gaps.
+// flushQueuedGaps has stored the gaps.
 func (c *capturedTableTracker) queueGap(ctx context.Context, at position, cause string, tables ...string) {
 	noticed := at.encode()
 	for _, table := range tables {
@@ -34,12 +34,12 @@ func (c *capturedTableTracker) logGap(ctx context.Context, g source.Gap) {
 	}
 }
 
-// warnings maps each logged warning to the time when it was logged.
-type warnings map[string]time.Time
+// warningLimiter maps each logged warning to the time when it was logged.
+type warningLimiter map[string]time.Time
 
 // allowOncePerHour limits each warning to one per hour. It reports whether the caller should log
 // the warning now, and in that case records the time.
-func (w warnings) allowOncePerHour(text string) bool {
+func (w warningLimiter) allowOncePerHour(text string) bool {
 	if last, ok := w[text]; ok && time.Since(last) < time.Hour {
 		return false
 	}
@@ -59,10 +59,10 @@ func (c *capturedTableTracker) flushDeadline() time.Time {
 	return c.lastFlush.Add(gapFlushInterval)
 }
 
-// storeQueuedMissedChanges writes the queued gaps (missed changes) to Raft, at most once per
+// flushQueuedGaps writes the queued gaps (missed changes) to Raft, at most once per
 // gapFlushInterval unless the stream has ended. A new table with a gap is also stored as captured.
 // The result is true if the queue is now empty; only then may the checkpoint advance.
-func (c *capturedTableTracker) storeQueuedMissedChanges(ctx context.Context, streamEnded bool) (bool, error) {
+func (c *capturedTableTracker) flushQueuedGaps(ctx context.Context, streamEnded bool) (bool, error) {
 	if len(c.pendingGaps) == 0 {
 		return true, nil
 	}
@@ -78,7 +78,7 @@ func (c *capturedTableTracker) storeQueuedMissedChanges(ctx context.Context, str
 			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, g.To))
 		}
 	}
-	if err := c.saveTablesAndMissedChanges(ctx, covered, gaps); err != nil {
+	if err := c.saveTablesAndGaps(ctx, covered, gaps); err != nil {
 		return false, err
 	}
 	clear(c.pendingGaps)
@@ -91,7 +91,7 @@ func (c *capturedTableTracker) storeQueuedMissedChanges(ctx context.Context, str
 // tables, it returns decodeErr as a fault instead.
 func (c *capturedTableTracker) skipUnreadableEvent(ctx context.Context, at position, decodeErr error, tables ...string) error {
 	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.selector, table) })
-	if !c.skips && (len(published) > 0 || len(tables) == 0) {
+	if !c.skipUnreadable && (len(published) > 0 || len(tables) == 0) {
 		return decodeErr
 	}
 	var unseen []string

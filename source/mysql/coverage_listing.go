@@ -16,8 +16,8 @@ type tableListing struct {
 	end    position
 }
 
-// takeTableListing lists the captured tables, and only then asks where the binlog ends.
-func (s *Source) takeTableListing(ctx context.Context, c *session) (*tableListing, error) {
+// listTablesAndBinlogEnd lists the captured tables, and only then asks where the binlog ends.
+func (s *Source) listTablesAndBinlogEnd(ctx context.Context, c *session) (*tableListing, error) {
 	tables, err := s.listCapturedTables(ctx, c)
 	if err != nil {
 		return nil, err

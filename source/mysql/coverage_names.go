@@ -21,7 +21,7 @@ func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string,
 		return nil
 	}
 	delete(c.notStoredYet, table)
-	return c.storeTablesAsCaptured(ctx, []string{table}, []string{table}, at.encode(), source.Recreated)
+	return c.storeTablesAsCaptured(ctx, []string{table}, []string{table}, at.encode(), source.CauseRecreated)
 }
 
 // tableNamesBeforeRenames returns the name under which each table was first captured, or "" if the
@@ -77,7 +77,7 @@ func (c *capturedTableTracker) takeTopicFromRenamedTable(ctx context.Context, ta
 		if !c.isStoredAsCaptured(now) {
 			continue // dropped or renamed again
 		}
-		topics.Release(now)
+		topics.ReleaseTopic(now)
 		taken := topics.ClaimTopic(table) != nil // by a third table
 		if err := topics.ClaimTopic(now); err != nil && !taken {
 			return c.stopPublishingTable(ctx, now, at, err)
@@ -107,7 +107,7 @@ func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone rem
 	if len(c.removed) <= maxCached {
 		c.removed = append(c.removed, gone)
 	}
-	c.omitted.deleteIf(gone.has)
+	c.skipped.deleteIf(gone.has)
 	maps.DeleteFunc(c.pendingGaps, func(table string, _ source.Gap) bool { return gone.has(table) })
 	covered := c.memory.CapturedTables()
 	for table, published := range c.notStoredYet {
@@ -126,20 +126,20 @@ func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone rem
 		changed = true
 		c.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
 		if topics, ok := c.selector.(topicClaimer); ok {
-			topics.Release(covered[i].Table)
+			topics.ReleaseTopic(covered[i].Table)
 		}
 		covered[i] = covered[i].WithTableDropped(time.Now(), at.encode())
 	}
 	if !changed {
 		return nil
 	}
-	return c.saveTablesAndMissedChanges(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
+	return c.saveTablesAndGaps(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
 }
 
-// isOnlineSchemaChangeTempTable reports whether a table is the shadow copy or backup that an online
+// isSchemaChangeShadowTable reports whether a table is the shadow copy or backup that an online
 // schema change tool makes of a captured table. gh-ost, pt-online-schema-change and LHM reuse these
 // names, and no consumer stores the rows.
-func (c *capturedTableTracker) isOnlineSchemaChangeTempTable(table string) bool {
+func (c *capturedTableTracker) isSchemaChangeShadowTable(table string) bool {
 	schema, name := source.SplitName(table)
 	of := strings.TrimPrefix(name, "lhmn_")
 	if aside, ok := strings.CutPrefix(name, "lhma_"); ok { // followed by a timestamp

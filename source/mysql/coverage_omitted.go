@@ -31,7 +31,7 @@ func (m *unpublishableError) Unwrap() error { return m.err }
 // interface of a source.Selector, which represents the table rules of the config file.
 type topicClaimer interface {
 	ClaimTopic(table string) error
-	Release(table string)
+	ReleaseTopic(table string)
 }
 
 // reserveTopicForTable reserves a table's topic. It fails if another table owns the topic.
@@ -89,9 +89,9 @@ func (s *Source) CaptureProblems() map[string]error {
 			why[table] = *unlogged
 		}
 	}
-	s.omitted.mu.Lock()
-	defer s.omitted.mu.Unlock()
-	for table, fault := range s.omitted.why {
+	s.skipped.mu.Lock()
+	defer s.skipped.mu.Unlock()
+	for table, fault := range s.skipped.why {
 		why[table] = fault
 	}
 	return why
@@ -109,7 +109,7 @@ func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at posit
 		out[known.Table] = known.Until != ""
 	}
 	// An operator may have removed a table with `kafkasync table forget`.
-	c.omitted.deleteIf(func(table string) bool { return !out[table] })
+	c.skipped.deleteIf(func(table string) bool { return !out[table] })
 	if err := c.reserveTopicsForAllTables(ctx, at); err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (c *capturedTableTracker) willSkipTable(table string) bool {
 // stopPublishingTable stops publishing a table at a position, so that it does not block the other
 // tables. Its changes are missed until resumePublishingTable, which records them as a gap.
 func (c *capturedTableTracker) stopPublishingTable(ctx context.Context, table string, at position, why error) error {
-	c.omitted.setReasonAndLogIfNew(ctx, c.log, table, why)
+	c.skipped.setReasonAndLogIfNew(ctx, c.log, table, why)
 	if !c.isStoredAsCaptured(table) {
 		if err := c.captureTableSeenInBinlog(ctx, table); err != nil {
 			return err
@@ -140,7 +140,7 @@ func (c *capturedTableTracker) stopPublishingTable(ctx context.Context, table st
 		return nil
 	}
 	covered[i].Until = at.encode()
-	return c.saveTablesAndMissedChanges(ctx, covered, nil)
+	return c.saveTablesAndGaps(ctx, covered, nil)
 }
 
 // resumePublishingTable resumes publishing a table that was skipped as unpublishable, and records
@@ -154,7 +154,7 @@ func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table 
 	if isReplayingBinlogBefore(covered[i].Until, at) {
 		return nil
 	}
-	c.omitted.deleteIf(func(name string) bool { return name == table })
+	c.skipped.deleteIf(func(name string) bool { return name == table })
 	var gaps []source.Gap
 	if now := at.encode(); covered[i].Until != now {
 		gaps = append(gaps, source.Gap{Table: table, To: now, Cause: causeOmitted})
@@ -178,10 +178,10 @@ func (c *capturedTableTracker) isTableSkipped(table string) bool {
 	return known.Until != "" && !isDropped(known)
 }
 
-// resumeNowPublishableTables resumes publishing the tables that were skipped as unpublishable, if
+// resumeFixedTables resumes publishing the tables that were skipped as unpublishable, if
 // the cause is gone. For example, a migration may have added a primary key. It examines only the
 // tables for which changed returns true.
-func (c *capturedTableTracker) resumeNowPublishableTables(ctx context.Context, at position, changed func(table string) bool) error {
+func (c *capturedTableTracker) resumeFixedTables(ctx context.Context, at position, changed func(table string) bool) error {
 	for _, known := range c.memory.CapturedTables() {
 		if !c.isTableSkipped(known.Table) || !c.selector.Captures(known.Table) || !changed(known.Table) {
 			continue
@@ -190,7 +190,7 @@ func (c *capturedTableTracker) resumeNowPublishableTables(ctx context.Context, a
 		var unpublishable *unpublishableError
 		switch {
 		case errors.As(err, &unpublishable):
-			c.omitted.setReasonAndLogIfNew(ctx, c.log, known.Table, err)
+			c.skipped.setReasonAndLogIfNew(ctx, c.log, known.Table, err)
 		case err != nil:
 			return err
 		default:
@@ -242,7 +242,7 @@ func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Conte
 				What: "the table no longer matches any rule in the config file",
 				Fix:  "restore the table's rule; or, if you removed the rule on purpose, run kafkasync table forget",
 			}
-			if c.omitted.setReason(known.Table, why) {
+			if c.skipped.setReason(known.Table, why) {
 				c.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)
 			}
 			if known.Until == "" {
@@ -254,5 +254,5 @@ func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Conte
 	if slices.Equal(before, after) {
 		return nil
 	}
-	return c.saveTablesAndMissedChanges(ctx, after, nil)
+	return c.saveTablesAndGaps(ctx, after, nil)
 }

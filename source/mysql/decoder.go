@@ -27,22 +27,22 @@ type decoder struct {
 	coverage       *capturedTableTracker
 	log            *slog.Logger
 
-	at       position       // the end of the last complete transaction
-	moved    bool           // at has changed since takeNewPosition
-	advanced bool           // the current event has moved the position
-	ended    transactionEnd // file and offset of the last complete transaction's end
-	file     string         // the current binlog file; "" if unknown
-	offset   uint64         // offset in file, if known
-	wrapped  bool           // the file exceeds 4 GiB, so event offsets have overflowed
-	tx       transaction
-	prepared preparedXA      // XA transactions awaiting commit or rollback
-	payload  *events.Payload // the current compressed transaction, or nil
+	at               position       // the end of the last complete transaction
+	moved            bool           // at has changed since takeNewPosition
+	advanced         bool           // the current event has moved the position
+	ended            transactionEnd // file and offset of the last complete transaction's end
+	file             string         // the current binlog file; "" if unknown
+	offset           uint64         // offset in file, if known
+	offsetOverflowed bool           // the file exceeds 4 GiB, so event offsets have overflowed
+	tx               transaction
+	prepared         preparedXA      // XA transactions awaiting commit or rollback
+	payload          *events.Payload // the current compressed transaction, or nil
 	// returnedChangeCount counts the changes in all earlier batches. The current batch's changes
 	// are numbered from there.
 	returnedChangeCount int
-	skip                int                     // rows of the current event that earlier batches already contain
+	rowsAlreadyBatched  int                     // rows of the current event that earlier batches already contain
 	domains             []uint32                // MariaDB's GTID domains, as listed at the start of the file
-	deleted             []gtid.MariaID          // the last GTID of each domain that the server has deleted
+	deletedDomainGTIDs  []gtid.MariaID          // the last GTID of each domain that the server has deleted
 	guesses             map[string]catalogGuess // by table
 	// sideEffects caches why a change to a table may change other tables; "" if it cannot.
 	sideEffects map[uncapturedTable]string
@@ -66,12 +66,12 @@ func (dec *decoder) processEvent(ctx context.Context, b *source.Batch, e *events
 func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *events.Event) error {
 	switch kind := e.Header.EventType; kind {
 	case replication.TABLE_MAP_EVENT:
-		return dec.runOrBufferInTransaction(e, func() error { return dec.tables.handleTableMap(ctx, e) })
+		return dec.runOrBufferForXA(e, func() error { return dec.tables.handleTableMap(ctx, e) })
 	case replication.WRITE_ROWS_EVENTv1, replication.UPDATE_ROWS_EVENTv1, replication.DELETE_ROWS_EVENTv1,
 		replication.WRITE_ROWS_EVENTv2, replication.UPDATE_ROWS_EVENTv2, replication.DELETE_ROWS_EVENTv2,
 		replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, replication.MARIADB_UPDATE_ROWS_COMPRESSED_EVENT_V1,
 		replication.MARIADB_DELETE_ROWS_COMPRESSED_EVENT_V1, replication.PARTIAL_UPDATE_ROWS_EVENT:
-		return dec.runOrBufferInTransaction(e, func() error { return dec.handleRowsEvent(ctx, b, e) })
+		return dec.runOrBufferForXA(e, func() error { return dec.handleRowsEvent(ctx, b, e) })
 	case replication.GTID_EVENT, replication.ANONYMOUS_GTID_EVENT, replication.GTID_TAGGED_LOG_EVENT:
 		return dec.beginMySQLTransaction(e)
 	case replication.MARIADB_GTID_EVENT:
@@ -160,7 +160,7 @@ func (dec *decoder) advanceFileOffset(e *events.Event) {
 			dec.offset += uint64(e.Header.EventSize)
 		}
 	case uint64(e.Header.LogPos)+1<<31 < dec.offset:
-		dec.wrapped = true // LogPos has 32 bits
+		dec.offsetOverflowed = true // LogPos has 32 bits
 	default:
 		dec.offset = max(dec.offset, uint64(e.Header.LogPos))
 	}
@@ -169,7 +169,7 @@ func (dec *decoder) advanceFileOffset(e *events.Event) {
 // inCompressedTransaction reports whether an event is part of a compressed transaction, and so has
 // no offset of its own.
 func (dec *decoder) inCompressedTransaction(e *events.Event) bool {
-	return dec.tx.payload && e.Header.LogPos == 0
+	return dec.tx.compressed && e.Header.LogPos == 0
 }
 
 func (dec *decoder) handleRotate(e *events.Event) error {
@@ -177,7 +177,7 @@ func (dec *decoder) handleRotate(e *events.Event) error {
 	if err := e.Decode(&r); err != nil {
 		return err
 	}
-	dec.file, dec.offset, dec.wrapped = string(r.NextLogName), r.Position, false
+	dec.file, dec.offset, dec.offsetOverflowed = string(r.NextLogName), r.Position, false
 	if isInnoDBBinlog(dec.file) {
 		dec.file = "" // event sizes do not add up to offsets in these files
 	}
@@ -219,16 +219,16 @@ func (dec *decoder) handleGTIDList(e *events.Event) error {
 		dec.domains = append(dec.domains, id.DomainID)
 	}
 	for _, domain := range before {
-		if id, ok := dec.at.maria.Newest(domain); ok && !slices.Contains(dec.domains, domain) && !slices.Contains(dec.deleted, id) {
-			dec.deleted, dec.moved, dec.advanced = append(dec.deleted, id), true, true
+		if id, ok := dec.at.maria.Newest(domain); ok && !slices.Contains(dec.domains, domain) && !slices.Contains(dec.deletedDomainGTIDs, id) {
+			dec.deletedDomainGTIDs, dec.moved, dec.advanced = append(dec.deletedDomainGTIDs, id), true, true
 		}
 	}
 	return nil
 }
 
-// runOrBufferInTransaction runs do for an event that is valid only inside a transaction. An event
+// runOrBufferForXA runs do for an event that is valid only inside a transaction. An event
 // of an XA transaction is instead buffered until the commit.
-func (dec *decoder) runOrBufferInTransaction(e *events.Event, do func() error) error {
+func (dec *decoder) runOrBufferForXA(e *events.Event, do func() error) error {
 	if !dec.tx.open {
 		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
@@ -256,18 +256,18 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 		}
 		if d.table != nil {
 			err = dec.addRows(ctx, b, e, d)
-		} else if d.omitErr != nil && !dec.coverage.omitted.has(d.name) {
+		} else if d.skipErr != nil && !dec.coverage.skipped.has(d.name) {
 			// These rows were written under a table definition that cannot be published, for
 			// example one without a key. Stop publishing the table, even though its current
 			// definition in the catalog can be published.
-			err = dec.stopPublishingTable(ctx, d.name, d.omitErr)
+			err = dec.stopPublishingTable(ctx, d.name, d.skipErr)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	if ends {
-		dec.tables.forgetTableIDsOfStatement()
+		dec.tables.clearTableIDs()
 	}
 	return nil
 }
@@ -278,21 +278,21 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Event, d *tableDefinition) error {
 	seen := 0
 	var callbackErr error // set by the callback, so not a decoding error
-	err := d.layout.Rows(e.Header.EventType, e.Body(), func(old, row []source.Value) error {
-		if seen++; seen <= dec.skip {
+	err := d.layout.DecodeRows(e.Header.EventType, e.Body(), func(old, row []source.Value) error {
+		if seen++; seen <= dec.rowsAlreadyBatched {
 			return nil
 		}
 		if len(b.Changes) >= source.MaxBatchChanges || b.Size() >= source.MaxBatchBytes {
 			callbackErr = errBatchFull
 			return callbackErr
 		}
-		dec.skip = seen
+		dec.rowsAlreadyBatched = seen
 		callbackErr = dec.addChange(b, d, old, row)
 		return callbackErr
 	})
 	switch {
 	case err == nil:
-		dec.skip = 0
+		dec.rowsAlreadyBatched = 0
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change to this row",
@@ -300,13 +300,13 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 				"temporarily remove the column from payload: in the table's rule, or run " + fixNewSlot,
 		}
 	case callbackErr == nil && d.fromCatalog:
-		dec.skip = 0
+		dec.rowsAlreadyBatched = 0
 		dec.tables.skipRowsOfStaleDefinition(d, err)
-		return dec.stopPublishingTable(ctx, d.name, d.omitErr)
+		return dec.stopPublishingTable(ctx, d.name, d.skipErr)
 	}
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
 		if err = dec.coverage.skipUnreadableEvent(ctx, dec.at, err, d.name); err == nil {
-			dec.skip = 0
+			dec.rowsAlreadyBatched = 0
 		}
 	}
 	return err
@@ -374,8 +374,8 @@ func (dec *decoder) takeNewPosition() (transactionEnd, bool) {
 	dec.moved, dec.ended.at = false, dec.at
 	// Remove deleted MariaDB GTID domains from the returned position only. dec.at keeps them,
 	// because it is compared with earlier binlog positions.
-	if len(dec.deleted) > 0 {
-		dec.ended.at.maria = dec.at.maria.WithoutIDs(dec.deleted)
+	if len(dec.deletedDomainGTIDs) > 0 {
+		dec.ended.at.maria = dec.at.maria.WithoutIDs(dec.deletedDomainGTIDs)
 	}
 	return dec.ended, true
 }

@@ -51,13 +51,13 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 		return dec.endTransaction(e)
 	case ddl.RollbackTo:
 		if dec.tx.xid != "" { // buffered along with the transaction's rows
-			return dec.bufferEvent(e)
+			return dec.bufferXAEvent(e)
 		}
 		dec.handleRollbackTo(ctx, b, s.Savepoint)
 		return nil
 	case ddl.Savepoint:
 		if dec.tx.xid != "" {
-			return dec.bufferEvent(e)
+			return dec.bufferXAEvent(e)
 		}
 		dec.setSavepoint(b, s.Savepoint)
 		return nil
@@ -85,7 +85,7 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 
 // addAlteredTables adds the captured tables that a statement affects to the batch.
 func (dec *decoder) addAlteredTables(b *source.Batch, s *ddl.Statement) {
-	for _, table := range dec.lowercaseAllIfServerDoes(s.AffectedTables()) {
+	for _, table := range dec.normalizeNames(s.AffectedTables()) {
 		noted := slices.ContainsFunc(b.Altered, func(a source.Alteration) bool { return a.Table == table })
 		if !noted && dec.selector.Captures(table) {
 			b.Altered = append(b.Altered, source.Alteration{Table: table, Commit: source.Commit{Pos: dec.tx.positionText(), At: dec.tx.committed}})
@@ -115,8 +115,8 @@ func (dec *decoder) handleLoadData(ctx context.Context, b *source.Batch, e *even
 	return nil
 }
 
-// lowercaseIfServerDoes lowercases a name if the server does (lower_case_table_names).
-func (dec *decoder) lowercaseIfServerDoes(table string) string {
+// normalizeName lowercases a name if the server does (lower_case_table_names).
+func (dec *decoder) normalizeName(table string) string {
 	if dec.lowerCaseNames {
 		return strings.ToLower(table)
 	}
@@ -132,11 +132,11 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 		clear(dec.sideEffects) // the statement may have created or exposed a trigger or a view
 		return nil
 	case ddl.Truncate:
-		switch table := dec.lowercaseIfServerDoes(s.Tables[0]); {
+		switch table := dec.normalizeName(s.Tables[0]); {
 		case !dec.selector.Captures(table):
 			return nil
 		case temporary:
-			return dec.handleTruncateOfPossibleTempTable(ctx, b, table)
+			return dec.handleAmbiguousTruncate(ctx, b, table)
 		default:
 			return dec.addTruncate(ctx, b, table)
 		}
@@ -147,7 +147,7 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 	clear(dec.sideEffects)
 	dec.checkForMisdecodedRows(ctx, s)
 	for _, table := range s.Discard {
-		if table = dec.lowercaseIfServerDoes(table); dec.selector.Captures(table) {
+		if table = dec.normalizeName(table); dec.selector.Captures(table) {
 			dec.coverage.queueGap(ctx, dec.at, causeDiscarded, table)
 		}
 	}
@@ -160,15 +160,15 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 	if err := dec.trackCreateRenameOrDrop(ctx, s); err != nil || !dec.coverage.caughtUp {
 		return err
 	}
-	return dec.coverage.resumeNowPublishableTables(ctx, dec.at, changed)
+	return dec.coverage.resumeFixedTables(ctx, dec.at, changed)
 }
 
 // tablesAffectedBy returns a predicate for the tables to re-examine after DDL, each of which may
 // cost a query. It matches the tables that the statement names, and those that may gain or lose a
 // Kafka topic as a result. If the statement's effect is unknown, it matches all tables.
 func (dec *decoder) tablesAffectedBy(s ddl.Statement) func(table string) bool {
-	gone := dec.lowercaseAllIfServerDoes(slices.Concat(s.Old, s.Dropped))
-	named := slices.Concat(gone, dec.lowercaseAllIfServerDoes(slices.Concat(s.Tables, s.Discard, []string{s.Altered, s.Reindexed})))
+	gone := dec.normalizeNames(slices.Concat(s.Old, s.Dropped))
+	named := slices.Concat(gone, dec.normalizeNames(slices.Concat(s.Tables, s.Discard, []string{s.Altered, s.Reindexed})))
 	named = slices.DeleteFunc(named, func(table string) bool { return table == "" })
 	if s.Schema != "" || len(named) == 0 {
 		return matchEveryTable
@@ -185,14 +185,14 @@ func matchEveryTable(string) bool { return true }
 // rows, by replacing the primary key or dropping one of its columns. A switch from the primary key
 // to a unique index is detected later, when the table's next rows are decoded.
 func (dec *decoder) trackPrimaryKeyChange(ctx context.Context, s ddl.Statement) error {
-	if table := dec.lowercaseIfServerDoes(s.Rekeyed); table != "" && dec.selector.Captures(table) {
+	if table := dec.normalizeName(s.Rekeyed); table != "" && dec.selector.Captures(table) {
 		former := dec.lastKnownPrimaryKey(table)
 		if former == nil {
 			former = sentinelForUnknownPrimaryKey()
 		}
 		return dec.requestBackfillIfKeyChanged(ctx, table, former, s.Named)
 	}
-	table := dec.lowercaseIfServerDoes(s.Reduced)
+	table := dec.normalizeName(s.Reduced)
 	if table == "" || !dec.selector.Captures(table) {
 		return nil
 	}
@@ -219,7 +219,7 @@ func (dec *decoder) requestBackfillIfKeyChanged(ctx context.Context, table strin
 	if formerKey == nil {
 		return nil
 	}
-	if changed, err := dec.tables.didPrimaryKeyChangeMessageIDs(ctx, table, formerKey, reusedNames); err != nil || !changed {
+	if changed, err := dec.tables.newPrimaryKeyChangesIDs(ctx, table, formerKey, reusedNames); err != nil || !changed {
 		return err
 	}
 	return dec.coverage.requestBackfillForNewPrimaryKey(ctx, table, dec.at)
@@ -244,8 +244,8 @@ func (dec *decoder) stopPublishingTable(ctx context.Context, table string, why e
 // trackCreateRenameOrDrop updates the stored list of captured tables after a statement has created,
 // renamed or dropped tables.
 func (dec *decoder) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement) error {
-	tables, old := dec.lowercaseAllIfServerDoes(s.Tables), dec.lowercaseAllIfServerDoes(s.Old)
-	gone := removedTables{tables: dec.lowercaseAllIfServerDoes(s.Dropped), schema: dec.lowercaseIfServerDoes(s.Schema)}
+	tables, old := dec.normalizeNames(s.Tables), dec.normalizeNames(s.Old)
+	gone := removedTables{tables: dec.normalizeNames(s.Dropped), schema: dec.normalizeName(s.Schema)}
 	for i, table := range old {
 		if slices.Contains(tables, table) {
 			continue
@@ -294,11 +294,11 @@ func isOnlineSchemaChangeCopyOf(name, table string) bool {
 	return in == schema && (name == "_"+short+"_gho" || strings.HasPrefix(name, "_") && strings.TrimLeft(name, "_") == short+"_new" || name == "lhmn_"+short)
 }
 
-// handleTruncateOfPossibleTempTable handles a TRUNCATE that may refer to a temporary table with the
+// handleAmbiguousTruncate handles a TRUNCATE that may refer to a temporary table with the
 // name of a captured table. If the captured table is empty now, publishing a truncate is correct
 // either way. Otherwise the table needs a backfill.
-func (dec *decoder) handleTruncateOfPossibleTempTable(ctx context.Context, b *source.Batch, table string) error {
-	if !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.isTableWaitingToBeStored(table) {
+func (dec *decoder) handleAmbiguousTruncate(ctx context.Context, b *source.Batch, table string) error {
+	if !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.isPendingCapture(table) {
 		return nil
 	}
 	empty, err := dec.coverage.catalog.findEmptyTables(ctx, []string{table})

@@ -31,7 +31,7 @@ type uncapturedTable struct {
 func (dec *decoder) handleStatementDML(ctx context.Context, b *source.Batch, e *events.Event, edit *ddl.Edit, vars statusVars, sql string) error {
 	temporary := mayUseTemporaryTable(e)
 	for _, table := range edit.Tables {
-		if table = dec.lowercaseIfServerDoes(table); !dec.selector.Captures(table) || temporary && !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.isTableWaitingToBeStored(table) {
+		if table = dec.normalizeName(table); !dec.selector.Captures(table) || temporary && !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.isPendingCapture(table) {
 			continue
 		}
 		if !edit.Empties || temporary || dec.tx.xid != "" {
@@ -49,7 +49,7 @@ func (dec *decoder) handleStatementDML(ctx context.Context, b *source.Batch, e *
 	if edit.Empties && dec.isServerGeneratedDelete(sql) {
 		return nil
 	}
-	within := dec.coverage.tablesInDatabases(dec.lowercaseAllIfServerDoes(vars.databases))
+	within := dec.coverage.tablesInDatabases(dec.normalizeNames(vars.databases))
 	if len(within) == 0 {
 		return nil
 	}
@@ -63,7 +63,7 @@ func (dec *decoder) handleStatementDML(ctx context.Context, b *source.Batch, e *
 			"and reconnect all clients, since sessions keep the old value",
 			"why", why, "statement", ddl.RedactLiterals(sql, vars.dialect), "tables", len(within))
 	}
-	dec.coverage.queueGap(ctx, dec.at, causeSuspected, within...)
+	dec.coverage.queueGap(ctx, dec.at, causeStatementLogged, within...)
 	return nil
 }
 
@@ -90,7 +90,7 @@ func statementBasedBinlogFault(table, redactedSQL string) *kafkasync.Fault {
 		Class: kafkasync.Stop, Err: errors.New(redactedSQL),
 		What: fmt.Sprintf("a change of %s was written to the binlog as a statement instead of as rows", table),
 		Risk: "the rows of " + table + " that this statement changed",
-		Fix: "SET GLOBAL binlog_format = 'ROW' (" + orHosted + "), and reconnect all clients, since sessions keep the old value; " +
+		Fix: "SET GLOBAL binlog_format = 'ROW' (" + hostedServerHint + "), and reconnect all clients, since sessions keep the old value; " +
 			"then run " + fixNewSlot,
 	}
 }
@@ -105,7 +105,7 @@ func (dec *decoder) whyMayChangeOtherTables(ctx context.Context, edit *ddl.Edit,
 		return "the statement calls the function " + edit.Calls, nil
 	}
 	for _, table := range edit.Tables {
-		one := uncapturedTable{dec.lowercaseIfServerDoes(table), usesTempTables}
+		one := uncapturedTable{dec.normalizeName(table), usesTempTables}
 		why, known := dec.sideEffects[one]
 		if !known {
 			if why, err = dec.tables.catalog.whyMayChangeOtherTables(ctx, one.table, usesTempTables); err != nil {
@@ -123,10 +123,10 @@ func (dec *decoder) whyMayChangeOtherTables(ctx context.Context, edit *ddl.Edit,
 	return "", nil
 }
 
-func (dec *decoder) lowercaseAllIfServerDoes(names []string) []string {
+func (dec *decoder) normalizeNames(names []string) []string {
 	names = slices.Clone(names)
 	for i := range names {
-		names[i] = dec.lowercaseIfServerDoes(names[i])
+		names[i] = dec.normalizeName(names[i])
 	}
 	return names
 }
@@ -148,15 +148,16 @@ type statusVars struct {
 
 // Codes of the query event's status variables that parseStatusVars interprets.
 const (
-	modeVariable      = 1
-	charsetVariable   = 4
-	databasesVariable = 12
-	ddlXIDVariable    = 17  // XID of the DDL transaction
-	mariaXIDVariable  = 129 // MariaDB's equivalent of ddlXIDVariable
-	phaseVariable     = 130
+	sqlModeVariable    = 1
+	charsetVariable    = 4
+	databasesVariable  = 12
+	ddlXIDVariable     = 17  // XID of the DDL transaction
+	mariaXIDVariable   = 129 // MariaDB's equivalent of ddlXIDVariable
+	alterPhaseVariable = 130
 )
 
-// The phases of a MariaDB two-phase ALTER TABLE, as flags in the status variable phaseVariable.
+// The phases of a MariaDB two-phase ALTER TABLE, as flags in the status variable
+// alterPhaseVariable.
 const phaseStart, phaseCommit, phaseRollback = 2, 4, 8
 
 // parseStatusVars parses the status variables of a query event. It stops at the first unknown
@@ -170,7 +171,7 @@ func parseStatusVars(variables []byte, mariaDB bool) statusVars {
 			return vars
 		}
 		switch value := rest[:size]; code {
-		case modeVariable:
+		case sqlModeVariable:
 			const ansiQuotes, noBackslashEscapes = 1 << 2, 1 << 20
 			mode := binary.LittleEndian.Uint64(value)
 			vars.dialect.ANSI, vars.dialect.Plain = mode&ansiQuotes != 0, mode&noBackslashEscapes != 0
@@ -180,7 +181,7 @@ func parseStatusVars(variables []byte, mariaDB bool) statusVars {
 			vars.databases = parseDatabaseNames(value)
 		case ddlXIDVariable, mariaXIDVariable:
 			vars.changedCatalog = true
-		case phaseVariable:
+		case alterPhaseVariable:
 			vars.noEffect = value[0]&(phaseStart|phaseRollback) != 0
 		}
 		variables = rest[size:]
@@ -202,7 +203,7 @@ func statusVariableSize(code byte, rest []byte) int {
 	switch code {
 	case 0, 3, 10:
 		return 4
-	case modeVariable, 9, ddlXIDVariable, mariaXIDVariable:
+	case sqlModeVariable, 9, ddlXIDVariable, mariaXIDVariable:
 		return 8
 	case charsetVariable:
 		return 6
@@ -212,7 +213,7 @@ func statusVariableSize(code byte, rest []byte) int {
 		return 3
 	case 16, 19, 20:
 		return 1
-	case phaseVariable: // the end of an ALTER TABLE also carries the sequence number of its start
+	case alterPhaseVariable: // the end of an ALTER TABLE also carries the sequence number of its start
 		if len(rest) > 0 && rest[0]&(phaseCommit|phaseRollback) != 0 {
 			return 1 + 8
 		}

@@ -37,7 +37,7 @@ func newEvent(t *testing.T, kind replication.EventType, flags uint16, body []byt
 
 func newDecoder(kind kind) *decoder {
 	log := slog.New(slog.DiscardHandler)
-	c := &capturedTableTracker{memory: sourcetest.NewState(), log: log, warned: warnings{}, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}}
+	c := &capturedTableTracker{memory: sourcetest.NewState(), log: log, warned: warningLimiter{}, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}}
 	return &decoder{tables: newTableCache(false, nil, nil, nil), coverage: c, log: log, at: position{kind: kind}}
 }
 
@@ -89,9 +89,9 @@ func TestDecoder_SkipsUnknownEventAndRecordsMissedChanges(t *testing.T) {
 		if err := dec.coverage.memory.SaveCapturedTables(t.Context(), []source.Coverage{newCapturedTableEntry("shop.t", ""), newCapturedTableEntry("shop.u", "")}, nil); err != nil {
 			t.Fatal(err)
 		}
-		dec.coverage.skips, dec.coverage.readable = true, map[string]bool{"shop.t": true, "shop.u": true}
+		dec.coverage.skipUnreadable, dec.coverage.readable = true, map[string]bool{"shop.t": true, "shop.u": true}
 		if tt.open != nil {
-			dec.tables.open = tt.open
+			dec.tables.byTableID = tt.open
 		}
 		id := gtid.ID{Source: gtid.UUID{1}, Number: 7}
 		dec.tx = transaction{open: true, untilCommit: tt.open != nil, id: id}
@@ -139,7 +139,7 @@ func TestXA_WarnsOnceIfTransactionStaysPreparedTooLong(t *testing.T) {
 			if err := dec.prepared.begin(xid); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(longPrepared / 2) //nolint:forbidigo // the bubble's time
+			time.Sleep(preparedXAWarnAfter / 2) //nolint:forbidigo // the bubble's time
 			dec.warnOfLongPreparedXA(t.Context())
 		}
 		dec.warnOfLongPreparedXA(t.Context())
@@ -185,7 +185,7 @@ func TestStream_AddsPurgedGTIDsToPositionOnlyAfterReadingToEndOfBinlog(t *testin
 		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), transactionEnd{file: "binlog.000002", offset: 157}, step.applies})
 		dec.file = step.file
 		s.addUnloggedGTIDsToPosition(t.Context())
-		if _, err := dec.coverage.storeQueuedMissedChanges(t.Context(), true); err != nil {
+		if _, err := dec.coverage.flushQueuedGaps(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
 		if got := dec.at.encode(); got != step.want || len(memory.Gaps()) != step.gaps {
@@ -367,7 +367,7 @@ func TestParseStatusVars_ReadsVariables(t *testing.T) {
 
 // The variables of a statement, and its text, may be damaged.
 func FuzzOrigin(f *testing.F) {
-	f.Add([]byte("INSERT INTO t VALUES ('é')"), []byte{modeVariable, 4, 0, 16, 0, 0, 0, 0, 0, charsetVariable, 28, 0, 28, 0, 8, 0, databasesVariable, 1, 'a', 0})
+	f.Add([]byte("INSERT INTO t VALUES ('é')"), []byte{sqlModeVariable, 4, 0, 16, 0, 0, 0, 0, 0, charsetVariable, 28, 0, 28, 0, 8, 0, databasesVariable, 1, 'a', 0})
 	f.Fuzz(func(t *testing.T, sql, variables []byte) {
 		from := parseStatusVars(variables, len(sql)%2 == 0)
 		text := from.statementToUTF8(sql)

@@ -21,35 +21,35 @@ import (
 
 // transaction is the state of the transaction being read, from its GTID event to its last event.
 type transaction struct {
-	open        bool
-	untilCommit bool // ends with a commit, rather than with its first query
-	id          gtid.ID
-	maria       gtid.MariaID
-	committed   time.Time
-	payload     bool   // the transaction is compressed
-	xid         string // set for the prepare phase of an XA transaction
-	onePhase    string // XID of an XA COMMIT ... ONE PHASE
-	file        string // file and offset identify a transaction without a GTID
-	offset      uint64
-	cachedName  string         // cached result of positionText
-	returned    map[string]int // for each table, the number of its last change in earlier batches
-	savepoints  map[string]int // the number of the last change before each savepoint
+	open                bool
+	untilCommit         bool // ends with a commit, rather than with its first query
+	id                  gtid.ID
+	maria               gtid.MariaID
+	committed           time.Time
+	compressed          bool   // the transaction is compressed
+	xid                 string // set for the prepare phase of an XA transaction
+	onePhase            string // XID of an XA COMMIT ... ONE PHASE
+	file                string // file and offset identify a transaction without a GTID
+	offset              uint64
+	cachedPositionText  string         // cached result of positionText
+	lastPublishedChange map[string]int // for each table, the number of its last change in earlier batches
+	savepoints          map[string]int // the number of the last change before each savepoint
 }
 
 // positionText returns the transaction's position as shown in the "pos" header.
 func (t *transaction) positionText() string {
-	if t.cachedName != "" {
-		return t.cachedName
+	if t.cachedPositionText != "" {
+		return t.cachedPositionText
 	}
 	switch {
 	case t.id.Number != 0:
-		t.cachedName = t.id.String()
+		t.cachedPositionText = t.id.String()
 	case t.maria != gtid.MariaID{}:
-		t.cachedName = t.maria.String()
+		t.cachedPositionText = t.maria.String()
 	default:
-		t.cachedName = t.file + ":" + strconv.FormatUint(t.offset, 10)
+		t.cachedPositionText = t.file + ":" + strconv.FormatUint(t.offset, 10)
 	}
-	return t.cachedName
+	return t.cachedPositionText
 }
 
 // beginMySQLTransaction handles the GTID event that starts every MySQL transaction.
@@ -148,7 +148,7 @@ func (dec *decoder) readCompressedTransaction(ctx context.Context, b *source.Bat
 		if dec.payload, err = events.OpenPayload(e); err != nil {
 			return err
 		}
-		dec.tx.payload = true
+		dec.tx.compressed = true
 		dec.advanceFileOffset(e) // the inner events end where e ends
 	}
 	for {
@@ -185,7 +185,7 @@ func (dec *decoder) discardOpenTransaction(ctx context.Context, b *source.Batch)
 	}
 	dec.handleRollback(ctx, b)
 	dec.tx = transaction{}
-	dec.tables.forgetTableIDsOfStatement()
+	dec.tables.clearTableIDs()
 }
 
 // requireNoOpenTransaction fails if a transaction begins before the previous one has ended, because
@@ -221,15 +221,15 @@ func (dec *decoder) advancePosition(e *events.Event) error {
 		dec.at.maria.Add(dec.tx.maria)
 	case kindFile:
 		dec.advanceFileOffset(e)
-		if dec.wrapped || dec.offset > 1<<32-1 { // there is no position until the next file
+		if dec.offsetOverflowed || dec.offset > 1<<32-1 { // there is no position until the next file
 			dec.tx = transaction{}
-			dec.tables.forgetTableIDsOfStatement()
+			dec.tables.clearTableIDs()
 			return nil
 		}
 		dec.at.file.file, dec.at.file.offset = dec.file, uint32(dec.offset)
 	}
 	dec.tx = transaction{}
-	dec.tables.forgetTableIDsOfStatement()
+	dec.tables.clearTableIDs()
 	dec.moved, dec.advanced = true, true
 	return nil
 }
@@ -251,10 +251,10 @@ func (dec *decoder) trackUncommittedRows(b *source.Batch) {
 	var last *source.Table
 	for i := len(b.Changes) - 1; i >= 0 && dec.tx.containsChange(&b.Changes[i]); i-- {
 		if table := b.Changes[i].Table; table != last {
-			if last = table; dec.tx.returned == nil {
-				dec.tx.returned = map[string]int{}
+			if last = table; dec.tx.lastPublishedChange == nil {
+				dec.tx.lastPublishedChange = map[string]int{}
 			}
-			dec.tx.returned[table.Name] = max(dec.tx.returned[table.Name], dec.returnedChangeCount+i+1)
+			dec.tx.lastPublishedChange[table.Name] = max(dec.tx.lastPublishedChange[table.Name], dec.returnedChangeCount+i+1)
 		}
 	}
 }
@@ -316,26 +316,27 @@ func (dec *decoder) handleRollbackTo(ctx context.Context, b *source.Batch, savep
 // lastKeptChange. A backfill republishes the whole table, so later rollbacks can ignore the table's
 // published changes.
 func (dec *decoder) requestBackfillsAfterRollback(ctx context.Context, lastKeptChange int) {
-	for table, newest := range dec.tx.returned {
+	for table, newest := range dec.tx.lastPublishedChange {
 		if newest > lastKeptChange {
 			dec.coverage.queueGap(ctx, dec.at, causeRollback, table)
-			delete(dec.tx.returned, table)
+			delete(dec.tx.lastPublishedChange, table)
 		}
 	}
 }
 
-// maxPause limits how long a read waits for the rest of a transaction. The server sends a
+// maxTransactionWait limits how long a read waits for the rest of a transaction. The server sends a
 // transaction only after logging all of it, so the rest normally arrives immediately.
-const maxPause = 100 * time.Millisecond
+const maxTransactionWait = 100 * time.Millisecond
 
 // awaitRestOfTransaction waits for the next event of an open MariaDB transaction, and reports
 // whether one arrived. Waiting keeps the transaction in one batch, size permitting, so that a
-// rollback can drop its rows before they are published. The wait ends maxPause after began.
+// rollback can drop its rows before they are published. The wait ends maxTransactionWait after
+// began.
 func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bool {
 	if !s.decoder.tx.open || !s.source.mariaDB() {
 		return false
 	}
-	timer := time.NewTimer(time.Until(began.Add(maxPause)))
+	timer := time.NewTimer(time.Until(began.Add(maxTransactionWait)))
 	defer timer.Stop()
 	select {
 	case <-s.dump.queue.Filled:

@@ -16,8 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 )
 
-// maxPrepared limits the memory for prepared XA transactions, in bytes of binlog events.
-const maxPrepared = 16 << 20
+// maxPreparedXABytes limits the memory for prepared XA transactions, in bytes of binlog events.
+const maxPreparedXABytes = 16 << 20
 
 // preparedXA buffers the XA transactions that await commit or rollback. The binlog has their rows
 // at XA PREPARE, but the rows are published at XA COMMIT, which may be much later.
@@ -33,7 +33,7 @@ type xaBranch struct {
 	events     []events.Event
 	uncaptured map[uint64]bool // ids of the tables that no rule captures
 	tables     map[string]bool // the captured tables
-	tooLarge   error           // non-nil if the events exceed maxPrepared
+	tooLarge   error           // non-nil if the events exceed maxPreparedXABytes
 	since      time.Time       // when the transaction was read from the binlog
 	warned     bool
 }
@@ -78,18 +78,18 @@ func (dec *decoder) bufferXAEventIfTableIsCaptured(e *events.Event) error {
 	if branch.uncaptured[id] {
 		return nil
 	}
-	return dec.bufferEvent(e)
+	return dec.bufferXAEvent(e)
 }
 
-// bufferEvent holds an event of the current XA transaction. If the prepared transactions exceed
-// maxPrepared, this transaction's events are discarded, and its tables get a gap (missed changes)
-// when it commits.
-func (dec *decoder) bufferEvent(e *events.Event) error {
+// bufferXAEvent holds an event of the current XA transaction. If the prepared transactions exceed
+// maxPreparedXABytes, this transaction's events are discarded, and its tables get a gap (missed
+// changes) when it commits.
+func (dec *decoder) bufferXAEvent(e *events.Event) error {
 	branch := dec.prepared.byXID[dec.tx.xid]
 	if branch.tooLarge == nil {
 		branch.tooLarge = dec.prepared.buffer(dec.tx.xid, e)
 	}
-	if !dec.coverage.skips {
+	if !dec.coverage.skipUnreadable {
 		return branch.tooLarge
 	}
 	if branch.tooLarge != nil {
@@ -98,11 +98,12 @@ func (dec *decoder) bufferEvent(e *events.Event) error {
 	return nil
 }
 
-// buffer copies an event into the transaction's buffer, or fails if that would exceed maxPrepared.
+// buffer copies an event into the transaction's buffer, or fails if that would exceed
+// maxPreparedXABytes.
 func (p *preparedXA) buffer(xid string, e *events.Event) error {
-	if p.bytes+len(e.Raw) > maxPrepared {
+	if p.bytes+len(e.Raw) > maxPreparedXABytes {
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPrepared>>20),
+			Class: kafkasync.Stop, What: fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPreparedXABytes>>20),
 			Risk: "the changes of these transactions, which kafkasync must hold in memory until they commit",
 			Fix:  "commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run " + fixNewSlot,
 		}
@@ -127,13 +128,13 @@ func (p *preparedXA) free(b *xaBranch) {
 	b.events = nil
 }
 
-// longPrepared is how long an XA transaction may stay prepared before a warning is logged.
-const longPrepared = time.Minute
+// preparedXAWarnAfter is how long an XA transaction may stay prepared before a warning is logged.
+const preparedXAWarnAfter = time.Minute
 
 // warnIfXAHoldsCheckpoint warns once when a prepared XA transaction has held the position back for
-// longPrepared. A restart would reread everything since then.
+// preparedXAWarnAfter. A restart would reread everything since then.
 func (dec *decoder) warnIfXAHoldsCheckpoint(ctx context.Context) {
-	if !dec.preparedXABlocksCheckpoint() || dec.prepared.warned || time.Since(dec.prepared.since) < longPrepared {
+	if !dec.preparedXABlocksCheckpoint() || dec.prepared.warned || time.Since(dec.prepared.since) < preparedXAWarnAfter {
 		return
 	}
 	dec.prepared.warned = true
@@ -142,15 +143,15 @@ func (dec *decoder) warnIfXAHoldsCheckpoint(ctx context.Context) {
 }
 
 // warnOfLongPreparedXA warns once about each MySQL XA transaction that has stayed prepared for
-// longPrepared, because its application may have died. The checkpoint still advances, but a restart
-// rereads the transaction, so the server must keep its binlog file.
+// preparedXAWarnAfter, because its application may have died. The checkpoint still advances, but a
+// restart rereads the transaction, so the server must keep its binlog file.
 func (dec *decoder) warnOfLongPreparedXA(ctx context.Context) {
 	if dec.at.kind != kindMySQL {
 		return
 	}
 	var xids []string
 	for xid, b := range dec.prepared.byXID {
-		if !b.warned && time.Since(b.since) >= longPrepared {
+		if !b.warned && time.Since(b.since) >= preparedXAWarnAfter {
 			b.warned, xids = true, append(xids, xid)
 		}
 	}
@@ -218,7 +219,7 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 	branch, known := dec.prepared.byXID[xid]
 	if !known {
 		if commits {
-			dec.coverage.queueGap(ctx, dec.at, causeBranch+": "+xid, dec.coverage.capturedTables()...)
+			dec.coverage.queueGap(ctx, dec.at, causeMissedXA+": "+xid, dec.coverage.capturedTables()...)
 		}
 		return dec.endTransaction(e)
 	}

@@ -11,7 +11,7 @@ import (
 
 // equivalentPostgresType returns the Postgres type that can hold a MySQL column's values, for
 // source.ResultColumn.SQLType.
-func equivalentPostgresType(f *mysql.Field, as source.Notation) string {
+func equivalentPostgresType(f *mysql.Field, as source.JSONFormat) string {
 	if as == source.JSON {
 		return "jsonb"
 	}

@@ -107,13 +107,13 @@ var decimalNumber = regexp.MustCompile(`^-?\d+(\.\d+)?$`)
 
 // keyIndex finds keys by their exact bytes.
 type keyIndex struct {
-	last   map[string]int // the index of the last key with these bytes
-	before []int          // for each key, the index of the previous equal key, or -1
-	buffer []byte
+	last          map[string]int // the index of the last key with these bytes
+	prevDuplicate []int          // for each key, the index of the previous equal key, or -1
+	buffer        []byte
 }
 
 func newKeyIndex(keys []documents.Key) *keyIndex {
-	x := &keyIndex{last: make(map[string]int, len(keys)), before: make([]int, len(keys))}
+	x := &keyIndex{last: make(map[string]int, len(keys)), prevDuplicate: make([]int, len(keys))}
 	ends := make([]int, len(keys))
 	for n, key := range keys {
 		for _, v := range key {
@@ -123,7 +123,7 @@ func newKeyIndex(keys []documents.Key) *keyIndex {
 	}
 	all, from := string(x.buffer), 0
 	for n, to := range ends {
-		x.before[n] = x.find(x.buffer[from:to])
+		x.prevDuplicate[n] = x.find(x.buffer[from:to])
 		x.last[all[from:to]], from = n, to
 	}
 	return x

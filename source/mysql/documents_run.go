@@ -39,7 +39,7 @@ func (s *documentStatement) resultColumns(ctx context.Context, sql string) ([]my
 		return nil, err
 	}
 	if stmt.ParamNum() > 0 {
-		return nil, documents.InvalidQueryFault(s.of, -1, errors.New("the query has a parameter (?), which is not allowed. Remove the id filter, "+
+		return nil, documents.InvalidQueryFault(s.spec, -1, errors.New("the query has a parameter (?), which is not allowed. Remove the id filter, "+
 			"because kafkasync adds its own. To filter a subquery, write id IN (42 /*ids*/); kafkasync replaces 42 with the ids that it loads"))
 	}
 	columns := make([]mysql.Field, len(stmt.RawColumnFields))
@@ -149,7 +149,7 @@ func (s *documentStatement) readColumns() (*rows.SelectRowDecoder, error) {
 		}
 		const maxDigits = 6 // fractional seconds; an expression may report more
 		f.Decimal = min(f.Decimal, maxDigits)
-		if err := result.Add(&f, dataType); err != nil {
+		if err := result.AddColumn(&f, dataType); err != nil {
 			return nil, fmt.Errorf("column %s: %w", f.Name, err)
 		}
 	}
@@ -178,10 +178,10 @@ func (s *documentStatement) emitRowIfKeyRequested(row []source.Value, asked *key
 		}
 	}
 	fields := s.fields
-	if s.of.Exact {
+	if s.spec.Exact {
 		fields = s.fieldsInPostgresFormat()
 	}
-	for ; n >= 0; n = asked.before[n] {
+	for ; n >= 0; n = asked.prevDuplicate[n] {
 		found(n, fields)
 	}
 	return nil
@@ -229,11 +229,11 @@ func (s *documentStatement) classifyError(err error) error {
 	case errors.As(err, new(*source.QueryError)):
 		return err
 	case hasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT):
-		return documents.TableLockedFault(s.of)
+		return documents.TableLockedFault(s.spec)
 	case errors.As(err, &serverErr) && isQueryError(serverErr):
-		return documents.InvalidQueryFault(s.of, -1, serverMessage{serverErr})
+		return documents.InvalidQueryFault(s.spec, -1, serverMessage{serverErr})
 	}
-	return classifyError(err, "loading documents of "+s.of.Table)
+	return classifyError(err, "loading documents of "+s.spec.Table)
 }
 
 // isQueryError reports whether the statement itself caused an error. Most errors share the generic

@@ -52,7 +52,7 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 	}}
 	if row[4] != "1" {
 		all = append(all, documents.OverriddenSetting{
-			Name: "time_zone", Value: row[2], Default: row[3], Trials: []string{"+13:00", "-12:00"}, Formats: []source.Base{source.TypeTimestamp},
+			Name: "time_zone", Value: row[2], Default: row[3], Trials: []string{"+13:00", "-12:00"}, Formats: []source.BaseType{source.TypeTimestamp},
 			Fix: "name the time zone in the query, as in DATE(CONVERT_TZ(created_at, @@session.time_zone, 'Europe/Berlin'))",
 		})
 	}
@@ -73,7 +73,7 @@ func (s *documentStatement) Columns() []source.ResultColumn {
 		if f.As != source.JSON {
 			columns[i].Type = resultType(&s.columns[i])
 		}
-		if s.of.Exact {
+		if s.spec.Exact {
 			columns[i].SQLType, columns[i].KeyOrder = equivalentPostgresType(&s.columns[i], f.As), slices.Index(s.keyIndexes, i)+1
 		}
 	}
@@ -81,12 +81,12 @@ func (s *documentStatement) Columns() []source.ResultColumn {
 }
 
 // resultType returns source.ResultColumn.Type for a column that is not JSON.
-func resultType(f *mysql.Field) source.Base {
+func resultType(f *mysql.Field) source.BaseType {
 	switch t := wireTypeOf(f); {
 	case f.Type == mysql.MYSQL_TYPE_NULL, t == sentDecimal && f.Decimal == 0:
 		return source.TypeUnknown
 	default:
-		return map[wireType]source.Base{
+		return map[wireType]source.BaseType{
 			sentText: source.TypeText, sentBinary: source.TypeBinary, sentInteger: source.TypeBigInt, sentDecimal: source.TypeDecimal,
 			sentFloat: source.TypeFloat, sentDouble: source.TypeFloat, sentDate: source.TypeDate, sentTime: source.TypeTime,
 			sentDatetime: source.TypeLocalTimestamp, sentTimestamp: source.TypeTimestamp,

@@ -19,7 +19,7 @@ import (
 // would not notice a new column.
 type documentStatement struct {
 	c      *documentConn
-	of     source.Query
+	spec   source.Query
 	schema string // default schema of the query's tables
 	text   documents.QueryTemplate
 	query  string     // as the user wrote it
@@ -46,7 +46,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	for i, column := range facts.columns {
 		names[i] = column.name
 	}
-	s := &documentStatement{c: c, of: q, schema: facts.schema}
+	s := &documentStatement{c: c, spec: q, schema: facts.schema}
 	primary, _ := facts.keyColumns()
 	if s.key, err = c.source.selector.WantedColumns(q.Table, names, primary); err != nil {
 		return nil, invalidTableRuleFault(q.Table, err)
@@ -64,7 +64,7 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	if err != nil {
 		return err
 	}
-	q := s.of
+	q := s.spec
 	if q.SQL == "" {
 		if q.SQL, err = s.selectWholeRowSQL(ctx, table); err != nil {
 			return err
@@ -77,11 +77,11 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	// Prepare the bare query first, so that an error's text and offset refer to the user's SQL.
 	alone, err := s.resultColumns(ctx, s.query)
 	if serverErr := (*mysql.MyError)(nil); errors.As(err, &serverErr) && isQueryError(serverErr) {
-		return documents.InvalidQueryFault(s.of, errorOffset(serverErr, s.query), serverMessage{serverErr})
+		return documents.InvalidQueryFault(s.spec, errorOffset(serverErr, s.query), serverMessage{serverErr})
 	} else if err != nil {
 		return err
 	}
-	if s.keyIndexes, err = documents.KeyColumnIndexes(s.of, fieldNames(alone), s.key); err != nil {
+	if s.keyIndexes, err = documents.KeyColumnIndexes(s.spec, fieldNames(alone), s.key); err != nil {
 		return err
 	}
 	if s.columns, err = s.resultColumns(ctx, "SELECT * FROM ("+s.query+") q"); err != nil {
@@ -89,7 +89,7 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	}
 	for i := range own {
 		if s.types = append(s.types, wireTypeOf(&own[i])); s.types[i] != wireTypeOf(&s.columns[s.keyIndexes[i]]) {
-			return documents.KeyTypeChangedFault(s.of, s.key[i])
+			return documents.KeyTypeChangedFault(s.spec, s.key[i])
 		}
 		if !isSameTableColumn(&own[i], &alone[s.keyIndexes[i]]) {
 			s.scope.KeysSQL = keysSQL

@@ -54,14 +54,14 @@ func (s *Source) startDump(ctx context.Context, from server, at position) (*dump
 		d.binlogConn.close()
 		return nil, s.classifyBinlogDumpError(d, from, err)
 	}
-	go d.run()
+	go d.receiveEvents()
 	return d, nil
 }
 
 // requestDump connects, registers as a replica and requests the binlog. It fails if the host name
 // now resolves to a different server than the one that was examined.
 func (s *Source) requestDump(ctx context.Context, d *dump, from server, at position) (err error) {
-	if d.conn, err = s.dial(ctx, from.host, from.secure, d.binlogConn.withReadTimeout); err != nil {
+	if d.conn, err = s.dial(ctx, from.host, from.tlsConfig, d.binlogConn.withReadTimeout); err != nil {
 		return s.connectFault(err, from.host)
 	}
 	is, err := s.identifyServer(ctx, d.conn, from.host)
@@ -159,8 +159,8 @@ func dumpCommand(serverID uint32, at position) ([]byte, error) {
 	return append(le.AppendUint32(append(b, 0, 0), serverID), file...), nil
 }
 
-// run reads the connection until it ends.
-func (d *dump) run() {
+// receiveEvents reads the connection until it ends.
+func (d *dump) receiveEvents() {
 	defer close(d.ended)
 	d.queue.ReceiveBinlogEvents(d.conn, d.dir, func(kind replication.EventType) {
 		if !isDumpPreambleEvent(kind) {
@@ -282,8 +282,8 @@ func (l *binlogConn) timeoutFault() error {
 	}
 }
 
-// noteServerIsAlive is called when the server responds to the monitor.
-func (l *binlogConn) noteServerIsAlive() { l.lastResponse.Store(time.Now().UnixNano()) }
+// recordServerResponse is called when the server responds to the monitor.
+func (l *binlogConn) recordServerResponse() { l.lastResponse.Store(time.Now().UnixNano()) }
 
 func (l *binlogConn) respondedRecently() bool {
 	return time.Since(time.Unix(0, l.lastResponse.Load())) < responseTimeout

@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// MaxPrepared exports maxPrepared to the tests in package mysql_test.
-const MaxPrepared = maxPrepared
+// MaxPrepared exports maxPreparedXABytes to the tests in package mysql_test.
+const MaxPrepared = maxPreparedXABytes
 
 // SetWriteTimeout is for a test that cannot wait for netWriteTimeout.
 func (s *Source) SetWriteTimeout(d time.Duration) { s.writeTimeout = d }

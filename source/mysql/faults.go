@@ -22,17 +22,17 @@ import (
 // Suggested remedies (Fault.Fix) that several faults share.
 const (
 	fixNewSlot  = faults.NewSlot
-	fixNoBinlog = "start the server with log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL; " + orHosted
+	fixNoBinlog = "start the server with log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL; " + hostedServerHint
 	// fixGTIDs tells the operator of a running pipeline how to enable GTIDs. `kafkasync check` uses
 	// serverFacts.enableGTIDsAdvice instead, which knows the hosting provider.
 	fixGTIDs = "SET PERSIST enforce_gtid_consistency = ON; SET PERSIST gtid_mode = OFF_PERMISSIVE; " +
-		"SET PERSIST gtid_mode = ON_PERMISSIVE; SET PERSIST gtid_mode = ON /* " + orHosted + " */;"
+		"SET PERSIST gtid_mode = ON_PERMISSIVE; SET PERSIST gtid_mode = ON /* " + hostedServerHint + " */;"
 )
 
 // setVariableAdvice returns the advice to set a server variable. The advice is generic, because a
 // running pipeline does not know the hosting provider.
 func setVariableAdvice(setting string) string {
-	return "SET PERSIST " + setting + " (on MariaDB, use SET GLOBAL and also edit the server's option file; " + orHosted + ")"
+	return "SET PERSIST " + setting + " (on MariaDB, use SET GLOBAL and also edit the server's option file; " + hostedServerHint + ")"
 }
 
 // grantSelectSQL returns the statement that lets a user read a table.
@@ -187,7 +187,7 @@ func (s *Source) authFault(err error) *kafkasync.Fault {
 	case mysql.ER_ACCESS_DENIED_ERROR, erAccessDeniedNoPassword:
 		if s.address.iam != nil {
 			return faults.NewWaitClassFault("the server rejects the IAM token of user "+s.address.user,
-				"ALTER USER "+quoteSQL(s.address.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
+				"ALTER USER "+quoteForDisplay(s.address.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
 					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
 		}
 		return faults.NewWaitClassFault(fmt.Sprintf("the server rejects user %s or the password", s.address.user),
@@ -195,7 +195,7 @@ func (s *Source) authFault(err error) *kafkasync.Fault {
 				"if the user does not exist, create it as described in docs/mysql.md", s.cfg.Flavour))
 	case erLocked, erLockedMariaDB, erBlocked:
 		return faults.NewWaitClassFault(fmt.Sprintf("the account of user %s is locked", s.address.user),
-			"ALTER USER "+quoteSQL(s.address.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
+			"ALTER USER "+quoteForDisplay(s.address.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
 	case mysql.ER_HOST_NOT_PRIVILEGED:
 		return faults.NewWaitClassFault("the server has no user account that is allowed to connect from this host",
 			"CREATE USER '"+s.address.user+"'@'%' IDENTIFIED BY '...';")
@@ -213,7 +213,7 @@ var unknownMethod = regexp.MustCompile(`auth plugin (?:name )?'([^']*)'`)
 // switchAuthPluginAdvice returns the statement that switches the user to a supported authentication
 // plugin.
 func (s *Source) switchAuthPluginAdvice() string {
-	user := quoteSQL(s.address.user) + "@'%'"
+	user := quoteForDisplay(s.address.user) + "@'%'"
 	if s.mariaDB() {
 		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); " +
 			"-- or VIA ed25519, if that plugin is installed; replace '%' with the host of the user's account"

@@ -53,9 +53,9 @@ type monitor struct {
 
 // purgedGTIDs is MySQL's gtid_purged, and the end of the binlog as read afterwards.
 type purgedGTIDs struct {
-	set     gtid.Set
-	asOf    transactionEnd
-	applies bool // the server applies replicated changes without logging them
+	set             gtid.Set
+	asOf            transactionEnd
+	appliesUnlogged bool // the server applies replicated changes without logging them
 }
 
 type binlogFile struct {
@@ -213,8 +213,8 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 		// After a binlog reset, the dump would stay on the old file, which receives no more events.
 		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.server.host, file, at, read.file, read.offset)})
 	}
-	m.purged.Store(&purgedGTIDs{gone, transactionEnd{file: file, offset: at}, r.applies})
-	files, err := m.binlogFilesUpTo(ctx, c, file, at)
+	m.purged.Store(&purgedGTIDs{gone, transactionEnd{file: file, offset: at}, r.appliesUnlogged})
+	files, err := m.unreadBinlogFiles(ctx, c, file, at)
 	if err != nil {
 		return err
 	}
@@ -227,8 +227,8 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 	return nil
 }
 
-// binlogFilesUpTo returns at least the binlog files from the stream's position to the given end.
-func (m *monitor) binlogFilesUpTo(ctx context.Context, c *session, file string, at uint64) ([]binlogFile, error) {
+// unreadBinlogFiles returns at least the binlog files from the stream's position to the given end.
+func (m *monitor) unreadBinlogFiles(ctx context.Context, c *session, file string, at uint64) ([]binlogFile, error) {
 	if isInnoDBBinlog(file) {
 		last, err := c.currentPosition(ctx, true)
 		if err != nil {
@@ -294,7 +294,7 @@ func (m *monitor) sendTableListToStream(ctx context.Context) error {
 		return err
 	}
 	defer c.close()
-	l, err := m.server.source.takeTableListing(ctx, c)
+	l, err := m.server.source.listTablesAndBinlogEnd(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -315,11 +315,11 @@ func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error)
 	m.semiSync.setWaitsForReplica(r.semiSync)
 	switch {
 	case r.binlogReceivesNoChanges():
-		return r, m.endStreamWithFault(unloggedChangesFault(c.server.host, r.unlogged))
+		return r, m.endStreamWithFault(unloggedChangesFault(c.server.host, r.disabledLogVariable))
 	case r.readOnly && len(m.server.source.address.hosts) > 1:
 		return r, m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the server at %s no longer accepts writes", c.server.host)})
 	}
-	m.server.source.warnIfReplicatedChangesNotLogged(ctx, c.server.host, r)
+	m.server.source.warnIfReplicationUnlogged(ctx, c.server.host, r)
 	return r, nil
 }
 

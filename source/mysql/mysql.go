@@ -53,19 +53,19 @@ type Source struct {
 	// application is the name that SHOW REPLICAS shows for this reader.
 	application string
 	// writeTimeout is the dump's net_write_timeout.
-	writeTimeout  time.Duration
-	tempDir       string
-	skips         bool // see Options
-	selector      source.Selector
-	log           *slog.Logger
-	tables        atomic.Pointer[[]string]
-	streamServer  atomic.Pointer[server] // the server of the latest stream; nil before the first
-	catchUp       catchUpTimer
-	omitted       skippedTables
-	unloggedErr   atomic.Pointer[error] // why all tables are missing changes, or nil
-	warned        warnings              // rate-limits the warnings about gaps
-	originalNames map[string]string     // original names of renamed tables, by current name
-	lostAt        source.Position       // the last position for which recordMissedChangesIfBinlogLost recorded a gap
+	writeTimeout   time.Duration
+	tempDir        string
+	skipUnreadable bool // see Options
+	selector       source.Selector
+	log            *slog.Logger
+	tables         atomic.Pointer[[]string]
+	streamServer   atomic.Pointer[server] // the server of the latest stream; nil before the first
+	catchUp        catchUpTimer
+	skipped        skippedTables
+	unloggedErr    atomic.Pointer[error] // why all tables are missing changes, or nil
+	warned         warningLimiter        // rate-limits the warnings about gaps
+	originalNames  map[string]string     // original names of renamed tables, by current name
+	lostAt         source.Position       // the last position for which recordGapsIfBinlogLost recorded a gap
 
 	isReadReplica bool // the server only loads documents, so it may be read-only and have no binlog
 }
@@ -80,8 +80,8 @@ func New(cfg Config, o Options) (*Source, error) {
 		return nil, errors.New("mysql source: a selector and a logger must be set")
 	}
 	return &Source{
-		cfg: cfg, address: to, tls: newReloadingTLSSettings(to.tls, cfg, o.Logger), pipeline: o.Pipeline, application: o.Application, warned: warnings{}, originalNames: map[string]string{},
-		writeTimeout: netWriteTimeout, catchUp: catchUpTimer{limit: catchUpTimeout}, tempDir: o.TempDir, skips: o.Skips, selector: o.Selector, log: o.Logger,
+		cfg: cfg, address: to, tls: newReloadingTLSSettings(to.tls, cfg, o.Logger), pipeline: o.Pipeline, application: o.Application, warned: warningLimiter{}, originalNames: map[string]string{},
+		writeTimeout: netWriteTimeout, catchUp: catchUpTimer{limit: catchUpTimeout}, tempDir: o.TempDir, skipUnreadable: o.Skips, selector: o.Selector, log: o.Logger,
 	}, nil
 }
 

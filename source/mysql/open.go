@@ -11,7 +11,7 @@ import (
 
 // Open starts reading the binlog after a position. It fails if the server never reached the
 // position, or has purged the binlog that follows it.
-func (s *Source) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
+func (s *Source) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
 	at, err := s.parseCheckpoint(from)
 	if err != nil {
 		return nil, err
@@ -33,13 +33,13 @@ func (s *Source) parseCheckpoint(from source.Position) (position, error) {
 	return at, nil
 }
 
-func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*stream, error) {
+func (s *Source) open(ctx context.Context, at position, memory source.PipelineState) (*stream, error) {
 	at.readFromServer = savedFilePosition(memory).server
 	c, err := s.connectToServerWithPosition(ctx, at)
 	checkpoint := at
 	if err = s.catchUp.makeRetryableWhileCatchingUp(err); err != nil {
 		if c, at, err = s.skipLostTransactions(ctx, err, at, memory); err != nil {
-			return nil, s.recordMissedChangesIfBinlogLost(ctx, err, memory, at)
+			return nil, s.recordGapsIfBinlogLost(ctx, err, memory, at)
 		}
 	}
 	defer c.close()
@@ -48,12 +48,12 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 		return nil, err
 	}
 	if r.binlogReceivesNoChanges() {
-		return nil, unloggedChangesFault(c.server.host, r.unlogged)
+		return nil, unloggedChangesFault(c.server.host, r.disabledLogVariable)
 	}
 	if err := s.detectBinlogTruncation(ctx, c, memory, at); err != nil {
 		return nil, err
 	}
-	listed, err := s.takeTableListing(ctx, c)
+	listed, err := s.listTablesAndBinlogEnd(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -86,12 +86,12 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 
 // PrepareFirstStart records the tables that are captured from now on, and returns the end of the
 // binlog. It creates nothing on the server.
-func (s *Source) PrepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
+func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (source.Position, error) {
 	at, err := s.prepareFirstStart(ctx, memory)
 	return at, s.withPipelineName(err)
 }
 
-func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
+func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineState) (source.Position, error) {
 	c, err := s.connect(ctx)
 	if err != nil {
 		return "", err
@@ -102,7 +102,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 		return "", err
 	}
 	if r.binlogReceivesNoChanges() {
-		return "", unloggedChangesFault(c.server.host, r.unlogged)
+		return "", unloggedChangesFault(c.server.host, r.disabledLogVariable)
 	}
 	// Read the position before listing the tables, so that all rows of a table created in between
 	// come after the position.
@@ -144,7 +144,7 @@ func (s *Source) skipUnpublishableTables(ctx context.Context, c *session, covere
 			continue
 		}
 		if _, err := t.currentDefinition(info, covered[i].Table); t.shouldSkipTable(covered[i].Table, err) {
-			s.omitted.setReasonAndLogIfNew(ctx, s.log, covered[i].Table, err)
+			s.skipped.setReasonAndLogIfNew(ctx, s.log, covered[i].Table, err)
 			covered[i].Until = at
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// orHosted is appended to advice that needs administrator privileges or the server's option file,
-// neither of which is available on a hosted server.
-const orHosted = "for a hosted server, see docs/hosted.md"
+// hostedServerHint is appended to advice that needs administrator privileges or the server's option
+// file, neither of which is available on a hosted server.
+const hostedServerHint = "for a hosted server, see docs/hosted.md"
 
 // hostingProvider is a managed database service.
 type hostingProvider int
@@ -64,7 +64,7 @@ func (f serverFacts) setVariablesAdvice(remark string, settings ...string) fault
 	if strings.Contains(f.version, "MariaDB") { // MariaDB has no SET PERSIST
 		verb, remark = "SET GLOBAL ", "also set this in the server's option file, so that it survives a restart; "+remark
 	}
-	return faults.SQLFix(verb+strings.Join(settings, "; "+verb)+";", " -- "+remark+orHosted)
+	return faults.SQLFix(verb+strings.Join(settings, "; "+verb)+";", " -- "+remark+hostedServerHint)
 }
 
 // setAndRestartAdvice returns the advice for setting variables that cannot be changed while the
@@ -78,7 +78,7 @@ func (f serverFacts) setAndRestartAdvice(settings string) string {
 
 // editOptionFileAdvice is setAndRestartAdvice for a server whose provider is unknown.
 func editOptionFileAdvice(settings string) string {
-	return fmt.Sprintf("add %s to the server's option file, under [mysqld], and restart the server (%s)", settings, orHosted)
+	return fmt.Sprintf("add %s to the server's option file, under [mysqld], and restart the server (%s)", settings, hostedServerHint)
 }
 
 // enableBinlogAdvice returns the advice for enabling the binlog. No provider lets customers set

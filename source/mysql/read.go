@@ -21,13 +21,13 @@ import (
 // reader reads table rows for backfills. It has its own connection, which it reopens after an
 // error. It returns the same values as the binlog decoder.
 type reader struct {
-	source    *Source
-	session   *session // nil until the next call connects
-	plans     map[string]*readPlan
-	packet    packetBuffer
-	buffer    rows.Buffer
-	local     bool          // the session is not in UTC; see setSchemaAndTimeZone
-	utcOffset time.Duration // the session's offset from UTC
+	source           *Source
+	session          *session // nil until the next call connects
+	plans            map[string]*readPlan
+	packet           packetBuffer
+	buffer           rows.Buffer
+	inServerTimeZone bool          // the session is not in UTC; see setSchemaAndTimeZone
+	utcOffset        time.Duration // the session's offset from UTC
 }
 
 // Read implements source.Readable.
@@ -59,7 +59,7 @@ func (r *reader) connect(ctx context.Context) error {
 			return err
 		}
 	}
-	r.session, r.local, r.utcOffset = c, false, 0
+	r.session, r.inServerTimeZone, r.utcOffset = c, false, 0
 	return nil
 }
 
@@ -126,7 +126,7 @@ func (r *reader) BuildRowWithZeroKey(ctx context.Context, table string, b *sourc
 // initRowDecoder sets up the decoder for a table's rows (p.result). It learns the column types
 // by preparing the SELECT, and reads no rows.
 func (r *reader) initRowDecoder(ctx context.Context, p *readPlan) error {
-	stmt, err := r.prepare(ctx, p, p.pageSQL("SELECT "+strings.Join(p.list, ", "), 0, ""))
+	stmt, err := r.prepare(ctx, p, p.pageSQL("SELECT "+strings.Join(p.selectList, ", "), 0, ""))
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (r *reader) runWithTableReadPlan(ctx context.Context, table string, b *sour
 // readPage reads one page. If page.After was produced before the table's key or columns changed,
 // the page starts at the first row.
 func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b *source.Batch) (source.Progress, error) {
-	progress := source.Progress{Last: page.After, Shape: p.shape, Total: p.total}
+	progress := source.Progress{Last: page.After, Shape: p.schemaHash, Total: p.total}
 	if !ddl.HasNoStrayCloseParen(page.Where) {
 		return progress, invalidConditionFault(page.Where, errors.New("the condition has an unmatched closing parenthesis"))
 	}
@@ -186,7 +186,7 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 	// If page.Where cannot use an index, select it as an extra boolean column, so that each query
 	// reads at most page.Limit rows. In the WHERE clause, a condition that matches few rows would
 	// make the server scan for minutes to fill one page.
-	list := strings.Join(p.list, ", ")
+	list := strings.Join(p.selectList, ", ")
 	if page.Indexed {
 		if after != "" {
 			after = "(" + after + ") AND "
@@ -264,7 +264,7 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 	}
 	denied := hasErrorCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
 	if page.Where != "" && (denied || serverErrorFault(serverErr) == nil) {
-		if _, err := r.prepare(ctx, p, p.pageSQL("SELECT "+strings.Join(p.list, ", "), 0, "")); err == nil {
+		if _, err := r.prepare(ctx, p, p.pageSQL("SELECT "+strings.Join(p.selectList, ", "), 0, "")); err == nil {
 			if denied {
 				return r.subqueryDeniedFault(page, serverErr)
 			}

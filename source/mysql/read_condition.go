@@ -25,10 +25,10 @@ func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page sou
 		}
 	}
 	local := page.Local && page.Where != ""
-	if !local && !r.local {
+	if !local && !r.inServerTimeZone {
 		return nil
 	}
-	r.local, r.utcOffset = local, 0
+	r.inServerTimeZone, r.utcOffset = local, 0
 	if !local {
 		return r.setTimeZone(ctx, "'+00:00'")
 	}

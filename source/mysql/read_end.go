@@ -26,7 +26,7 @@ func (r *reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (whe
 			backwards[i].descends = !backwards[i].descends
 		}
 		var found source.Progress
-		sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s LIMIT 1", strings.Join(p.list, ", "), p.indexed, backwards.orderBySQL())
+		sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s LIMIT 1", strings.Join(p.selectList, ", "), p.nameWithForceIndex, backwards.orderBySQL())
 		if err := r.fetchRows(ctx, p, sql, b, &found); err != nil || found.Read == 0 {
 			return err
 		}
@@ -35,7 +35,7 @@ func (r *reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (whe
 			return err
 		}
 		behind, err := p.afterCursorSQL(last, 0)
-		where, shape = "NOT ("+behind+")", p.shape
+		where, shape = "NOT ("+behind+")", p.schemaHash
 		return err
 	})
 	if err != nil {

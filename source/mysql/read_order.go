@@ -16,13 +16,13 @@ import (
 
 // keyPart is a column of the index by which the rows of a table are read in order.
 type keyPart struct {
-	column    string
-	descends  bool
-	at        int // index among the selected columns
-	quote     func(text string) (sql string, err error)
-	numbered  bool     // an ENUM or SET, which sorts by its numeric value
-	elements  []string // of an ENUM
-	timestamp bool     // a TIMESTAMP, which the server parses in the session's time zone
+	column      string
+	descends    bool
+	at          int // index among the selected columns
+	quote       func(text string) (sql string, err error)
+	isEnumOrSet bool     // an ENUM or SET, which sorts by its numeric value
+	elements    []string // of an ENUM
+	timestamp   bool     // a TIMESTAMP, which the server parses in the session's time zone
 }
 
 // chooseLiteralFormat sets k.quote, which formats a key value as an SQL literal, for the column
@@ -50,11 +50,11 @@ func validateNumericLiteral(text string) (string, error) {
 	return text, nil
 }
 
-// order is the key by which the rows of a table are read in order.
-type order []keyPart
+// sortKey is the key by which the rows of a table are read in order.
+type sortKey []keyPart
 
 // orderBySQL returns the columns for ORDER BY.
-func (o order) orderBySQL() string {
+func (o sortKey) orderBySQL() string {
 	parts := make([]string, len(o))
 	for i, k := range o {
 		parts[i] = quoteName(k.column)
@@ -67,7 +67,7 @@ func (o order) orderBySQL() string {
 
 // afterKeySQL returns the SQL condition for the rows that sort after lastKey. The condition
 // compares the columns one by one, because the server cannot seek in an index with (a, b) > (1, 2).
-func (o order) afterKeySQL(lastKey []string) (string, error) {
+func (o sortKey) afterKeySQL(lastKey []string) (string, error) {
 	if len(lastKey) != len(o) {
 		return "", errors.New("the table's key now has a different number of columns")
 	}
@@ -101,7 +101,7 @@ func (o order) afterKeySQL(lastKey []string) (string, error) {
 // because the label "" also matches the invalid value 0.
 func (k *keyPart) comparisonSQL(sign, value string) string {
 	column := quoteName(k.column)
-	if !k.numbered {
+	if !k.isEnumOrSet {
 		return column + " " + sign + " " + value
 	}
 	condition := fmt.Sprintf("CAST(%s AS UNSIGNED) %s %s", column, sign, value)
@@ -133,7 +133,7 @@ func (k *keyPart) comparisonSQL(sign, value string) string {
 // encodeCursor returns the value for Progress.Last: a hash of the key and column definitions
 // (p.shape), and the key of the last row read.
 func (p *readPlan) encodeCursor(b *rows.Buffer) (string, error) {
-	text := []byte(p.shape)
+	text := []byte(p.schemaHash)
 	for i := range p.order {
 		value, err := p.result.KeyValueOfLastRow(b, i)
 		if err != nil {
@@ -148,7 +148,7 @@ func (p *readPlan) encodeCursor(b *rows.Buffer) (string, error) {
 // if the table's key or columns have changed since. ahead is the session's offset from UTC.
 func (p *readPlan) afterCursorSQL(last string, ahead time.Duration) (string, error) {
 	parts := strings.Split(last, ",")
-	if parts[0] != p.shape {
+	if parts[0] != p.schemaHash {
 		return "", nil
 	}
 	for i := range parts[1:] {

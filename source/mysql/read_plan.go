@@ -28,19 +28,19 @@ const planLifetime = time.Second
 
 // readPlan is how a backfill reads a table: which columns, by which index and in which order.
 type readPlan struct {
-	created time.Time
-	table   *source.Table
-	shape   string
-	total   int64
-	name    string // the quoted table name
-	indexed string // name with FORCE INDEX
+	created            time.Time
+	table              *source.Table
+	schemaHash         string
+	total              int64
+	name               string // the quoted table name
+	nameWithForceIndex string // name with FORCE INDEX
 	// nameForFilteredRead is the table name with IGNORE INDEX FOR ORDER BY. It is used if the WHERE
 	// condition matches few rows. Without the hint, the server might scan the whole table in key
 	// order.
 	nameForFilteredRead string
-	list                []string // the published columns, then those selected only for ordering
+	selectList          []string // the published columns, then those selected only for ordering
 	types               []string // DATA_TYPE of each selected column
-	order               order
+	order               sortKey
 
 	fields [][]byte               // the result's raw column definitions
 	result *rows.SelectRowDecoder // decodes the result's rows
@@ -82,9 +82,9 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 	if err != nil {
 		return nil, err
 	}
-	if old != nil && old.shape == p.shape {
+	if old != nil && old.schemaHash == p.schemaHash {
 		// Keep the old plan, because callers identify the table by the pointer old.table.
-		old.created, old.total, old.indexed, old.nameForFilteredRead = p.created, p.total, p.indexed, p.nameForFilteredRead
+		old.created, old.total, old.nameWithForceIndex, old.nameForFilteredRead = p.created, p.total, p.nameWithForceIndex, p.nameForFilteredRead
 		return old, nil
 	}
 	r.plans[table] = p
@@ -105,17 +105,17 @@ func (s *Source) buildReadPlan(table string, facts *tableFacts) (*readPlan, erro
 	}
 	index := facts.chooseScanIndex(s.selector.Key(table, primary))
 	if index == nil {
-		return nil, noUsableIndexFault(table, p.name, names, facts.columnsIfTheyFitInAnIndex(s.selector.Key(table, primary)))
+		return nil, noUsableIndexFault(table, p.name, names, facts.columnsIfIndexable(s.selector.Key(table, primary)))
 	}
 	p.table = &source.Table{Name: table, Columns: wanted, PrimaryKey: primary}
-	p.indexed, p.order = p.name+" FORCE INDEX ("+quoteName(index.name)+")", slices.Clone(index.parts)
+	p.nameWithForceIndex, p.order = p.name+" FORCE INDEX ("+quoteName(index.name)+")", slices.Clone(index.parts)
 	p.nameForFilteredRead = p.name + " IGNORE INDEX FOR ORDER BY (" + quoteName(index.name) + ")"
 	for _, name := range wanted {
 		c := facts.column(name)
 		if c == nil {
 			return nil, invalidTableRuleFault(table, fmt.Errorf("there is no column %q", name))
 		}
-		p.list, p.types = append(p.list, quoteName(name)), append(p.types, c.dataType)
+		p.selectList, p.types = append(p.selectList, quoteName(name)), append(p.types, c.dataType)
 		p.table.Types = append(p.table.Types, rows.TypeFromCatalog(c.dataType, c.definition))
 	}
 	shape := sha256.New()
@@ -130,7 +130,7 @@ func (s *Source) buildReadPlan(table string, facts *tableFacts) (*readPlan, erro
 		_, _ = fmt.Fprintf(shape, "%q %q\n", name, facts.column(name).definition)
 	}
 	const enough = 9 // bytes
-	p.shape = base64.RawURLEncoding.EncodeToString(shape.Sum(nil)[:enough])
+	p.schemaHash = base64.RawURLEncoding.EncodeToString(shape.Sum(nil)[:enough])
 	return p, nil
 }
 
@@ -138,13 +138,13 @@ func (s *Source) buildReadPlan(table string, facts *tableFacts) (*readPlan, erro
 // SET are selected as numbers, which define their order.
 func (p *readPlan) addKeyColumnToSelect(k *keyPart, c *columnFacts) {
 	expression := quoteName(k.column)
-	k.elements, k.numbered = c.elements, c.dataType == "enum" || c.dataType == "set"
-	if k.numbered {
+	k.elements, k.isEnumOrSet = c.elements, c.dataType == "enum" || c.dataType == "set"
+	if k.isEnumOrSet {
 		expression = "CAST(" + expression + " AS UNSIGNED)"
 	}
-	if k.at = slices.Index(p.list, expression); k.at < 0 {
-		k.at = len(p.list)
-		p.list, p.types = append(p.list, expression), append(p.types, c.dataType)
+	if k.at = slices.Index(p.selectList, expression); k.at < 0 {
+		k.at = len(p.selectList)
+		p.selectList, p.types = append(p.selectList, expression), append(p.types, c.dataType)
 	}
 }
 
@@ -169,9 +169,9 @@ func (f *tableFacts) chooseScanIndex(key []string) *indexFacts {
 	return best
 }
 
-// columnsIfTheyFitInAnIndex returns the columns if an index can hold all of their values in full,
+// columnsIfIndexable returns the columns if an index can hold all of their values in full,
 // else nil.
-func (f *tableFacts) columnsIfTheyFitInAnIndex(columns []string) []string {
+func (f *tableFacts) columnsIfIndexable(columns []string) []string {
 	// In bytes: InnoDB's index key limit, and an upper bound for a non-string column.
 	const maxKeyBytes, other = 3072, 32
 	size := 0
@@ -231,13 +231,13 @@ func (r *reader) queryTableFacts(ctx context.Context, operation string, f *table
 	if r.source.mariaDB() {
 		ignored = "IGNORED = 'YES'"
 	}
-	return len(f.columns) > 0, f.readIndexes(ctx, r.session, operation, ignored)
+	return len(f.columns) > 0, f.loadUniqueIndexes(ctx, r.session, operation, ignored)
 }
 
 // pageSQL returns the statement that reads up to limit rows in key order. after is the condition
 // for the start of the page.
 func (p *readPlan) pageSQL(selects string, limit int, after string) string {
-	return p.pageSQLFrom(p.indexed, selects, limit, after)
+	return p.pageSQLFrom(p.nameWithForceIndex, selects, limit, after)
 }
 
 // pageSQLFrom is like pageSQL, with an explicit table reference.
@@ -255,10 +255,10 @@ func (r *reader) prepare(ctx context.Context, p *readPlan, sql string) (*client.
 	if err != nil {
 		return nil, err
 	}
-	if len(stmt.RawColumnFields) < len(p.list) {
-		return nil, fmt.Errorf("the server sent %d columns, but the query selects %d", len(stmt.RawColumnFields), len(p.list))
+	if len(stmt.RawColumnFields) < len(p.selectList) {
+		return nil, fmt.Errorf("the server sent %d columns, but the query selects %d", len(stmt.RawColumnFields), len(p.selectList))
 	}
-	if sent := stmt.RawColumnFields[:len(p.list)]; !slices.EqualFunc(p.fields, sent, bytes.Equal) {
+	if sent := stmt.RawColumnFields[:len(p.selectList)]; !slices.EqualFunc(p.fields, sent, bytes.Equal) {
 		return stmt, p.buildRowDecoder(sent)
 	}
 	return stmt, nil
@@ -274,10 +274,10 @@ func (p *readPlan) buildRowDecoder(columnDefinitions [][]byte) error {
 	for i, raw := range columnDefinitions {
 		err := fields[i].Parse(raw)
 		if err == nil {
-			err = result.Add(&fields[i], p.types[i])
+			err = result.AddColumn(&fields[i], p.types[i])
 		}
 		if err != nil {
-			return fmt.Errorf("column %s: %w", p.list[i], err)
+			return fmt.Errorf("column %s: %w", p.selectList[i], err)
 		}
 	}
 	for i := range p.order {

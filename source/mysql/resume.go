@@ -93,7 +93,7 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	fault := lostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
 	case from.readFromServer == c.server.uuid && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
-		return &lostError{source.WrapAsLostLog(fault), true} // domains deleted, or binlog reset
+		return &binlogLostError{source.WrapAsLostLog(fault), true} // domains deleted, or binlog reset
 	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
 		return newBinlogLostError(fault) // as in verifyResumeMySQL
 	case foreign && len(lacks) == at.DomainCount():
@@ -103,8 +103,8 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 			"its binlog has no transactions from the servers that generated the GTIDs "+strings.Join(texts, ","))
 	}
 	if missing == 0 {
-		if r, err := c.queryRole(ctx, true); err != nil || r.unlogged != "" {
-			return cmp.Or[error](err, transactionsNotInBinlogFault(c.server.host, r.unlogged))
+		if r, err := c.queryRole(ctx, true); err != nil || r.disabledLogVariable != "" {
+			return cmp.Or[error](err, transactionsNotInBinlogFault(c.server.host, r.disabledLogVariable))
 		}
 	}
 	from.maria = at.Clone()

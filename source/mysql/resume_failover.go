@@ -99,9 +99,9 @@ const catchUpTimeout = 30 * time.Second
 type behindError struct {
 	error
 
-	host    string
-	missing uint64   // number of transactions, estimated from their sequence numbers
-	rest    position // the position without those transactions; zero if unknown
+	host                   string
+	missing                uint64   // number of transactions, estimated from their sequence numbers
+	positionWithoutMissing position // the position without those transactions; zero if unknown
 }
 
 func (e *behindError) Unwrap() error { return e.error }
@@ -156,12 +156,12 @@ func (p *catchUpTimer) makeRetryableWhileCatchingUp(err error) error {
 //
 // The function returns err if the server is not known to be the old primary's successor, or if the
 // decision is left to an operator.
-func (s *Source) skipLostTransactions(ctx context.Context, err error, at position, memory source.Memory) (*session, position, error) {
+func (s *Source) skipLostTransactions(ctx context.Context, err error, at position, memory source.PipelineState) (*session, position, error) {
 	var behind *behindError
-	if !s.skips || !errors.As(err, &behind) || kafkasync.ClassOf(err) != kafkasync.Stop || behind.rest.kind == "" {
+	if !s.skipUnreadable || !errors.As(err, &behind) || kafkasync.ClassOf(err) != kafkasync.Stop || behind.positionWithoutMissing.kind == "" {
 		return nil, at, err
 	}
-	c, connectErr := s.connectToServerWithPosition(ctx, behind.rest)
+	c, connectErr := s.connectToServerWithPosition(ctx, behind.positionWithoutMissing)
 	if connectErr != nil {
 		return nil, at, connectErr
 	}
@@ -169,13 +169,13 @@ func (s *Source) skipLostTransactions(ctx context.Context, err error, at positio
 		c.close()
 		return nil, at, err
 	}
-	s.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them", "server", c.server.host, "lacks", behind.missing, "from", string(behind.rest.encode()))
+	s.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them", "server", c.server.host, "lacks", behind.missing, "from", string(behind.positionWithoutMissing.encode()))
 	once := slices.DeleteFunc(memory.CapturedTables(), func(known source.Coverage) bool {
 		return known.Until != "" || source.HasDelayedRedelivery(s.selector, known.Table)
 	})
-	if err := s.recordMissedChanges(ctx, memory, once, at.encode(), causeBehind); err != nil {
+	if err := s.recordGaps(ctx, memory, once, at.encode(), causeFailoverLoss); err != nil {
 		c.close()
 		return nil, at, err
 	}
-	return c, behind.rest, nil
+	return c, behind.positionWithoutMissing, nil
 }

@@ -17,26 +17,28 @@ import (
 // to be missing, and the transactions with reused GTIDs would never be read. So a gap (missed
 // changes) is recorded while the GTIDs or the binlog files still show the loss.
 
-// lostError is the error for a server whose binlog once had certain transactions and has lost them,
-// for example in a crash. Unlike a lagging replica, such a server will not catch up.
-type lostError struct {
+// binlogLostError is the error for a server whose binlog once had certain transactions and has lost
+// them, for example in a crash. Unlike a lagging replica, such a server will not catch up.
+type binlogLostError struct {
 	error
 
 	domainsGone bool // the binlog has nothing left in the MariaDB GTID domains of those transactions
 }
 
-func (e *lostError) Unwrap() error { return e.error }
+func (e *binlogLostError) Unwrap() error { return e.error }
 
-func newBinlogLostError(fault error) error { return &lostError{source.WrapAsLostLog(fault), false} }
+func newBinlogLostError(fault error) error {
+	return &binlogLostError{source.WrapAsLostLog(fault), false}
+}
 
-// recordMissedChangesIfBinlogLost records a gap (missed changes) for all tables if err is a
-// lostError, and returns err. It does so once per position, because a waiting pipeline is restarted
-// repeatedly.
-func (s *Source) recordMissedChangesIfBinlogLost(ctx context.Context, err error, memory source.Memory, at position) error {
-	if !errors.As(err, new(*lostError)) || s.lostAt == at.encode() {
+// recordGapsIfBinlogLost records a gap (missed changes) for all tables if err is a
+// binlogLostError, and returns err. It does so once per position, because a waiting pipeline is
+// restarted repeatedly.
+func (s *Source) recordGapsIfBinlogLost(ctx context.Context, err error, memory source.PipelineState, at position) error {
+	if !errors.As(err, new(*binlogLostError)) || s.lostAt == at.encode() {
 		return err
 	}
-	if err := s.recordMissedChanges(ctx, memory, memory.CapturedTables(), at.encode(), causeLost); err != nil {
+	if err := s.recordGaps(ctx, memory, memory.CapturedTables(), at.encode(), causeLost); err != nil {
 		return err
 	}
 	s.lostAt = at.encode()
@@ -48,12 +50,12 @@ const unreadFile = "unread.000001"
 
 // saveFilePosition stores the binlog file and offset at which the last transaction read ends. They
 // are saved with the checkpoint, in Memory.SourceSpecificState, which earlier releases ignore.
-func saveFilePosition(memory source.Memory, read filePosition) {
+func saveFilePosition(memory source.PipelineState, read filePosition) {
 	memory.SetSourceSpecificState(position{kind: kindFile, file: read}.encode())
 }
 
 // savedFilePosition returns what saveFilePosition stored, or the zero value if that is unknown.
-func savedFilePosition(memory source.Memory) filePosition {
+func savedFilePosition(memory source.PipelineState) filePosition {
 	// Ignore anything after a space: some versions stored additional fields there.
 	text, _, _ := strings.Cut(string(memory.SourceSpecificState()), " ")
 	at, err := parsePosition(source.Position(text))
@@ -75,7 +77,7 @@ func (s *stream) saveBinlogFileAndOffset(e transactionEnd) {
 //
 // The server may reuse the lost GTIDs, so that new transactions seem to have been read already. A
 // server reuses only its own GTIDs, so the check is skipped if the position contains none of them.
-func (s *Source) detectBinlogTruncation(ctx context.Context, c *session, memory source.Memory, at position) error {
+func (s *Source) detectBinlogTruncation(ctx context.Context, c *session, memory source.PipelineState, at position) error {
 	read := savedFilePosition(memory)
 	since := func(known source.Coverage) bool { return known.Since != at.encode() }
 	if read.file == "" || read.server != c.server.uuid || !slices.ContainsFunc(memory.CapturedTables(), since) {
@@ -95,23 +97,23 @@ func (s *Source) detectBinlogTruncation(ctx context.Context, c *session, memory 
 	for i := range covered {
 		covered[i].Since = at.encode()
 	}
-	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, covered, missedChangesForTables(covered, at.encode(), causeLost))
+	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
 }
 
-// recordMissedChanges records a gap (missed changes) for some tables, without needing an open
+// recordGaps records a gap (missed changes) for some tables, without needing an open
 // stream.
-func (s *Source) recordMissedChanges(ctx context.Context, memory source.Memory, tables []source.Coverage, at source.Position, cause string) error {
-	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, memory.CapturedTables(), missedChangesForTables(tables, at, cause))
+func (s *Source) recordGaps(ctx context.Context, memory source.PipelineState, tables []source.Coverage, at source.Position, cause string) error {
+	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, memory.CapturedTables(), gapsForTables(tables, at, cause))
 }
 
 // RecoverFromLogLoss implements source.Repairable. Nothing has to be prepared: reading resumes at
 // the end of the binlog.
-func (s *Source) RecoverFromLogLoss(ctx context.Context, _, earlier source.Position, memory source.Memory) (source.Position, error) {
+func (s *Source) RecoverFromLogLoss(ctx context.Context, _, earlier source.Position, memory source.PipelineState) (source.Position, error) {
 	at, err := s.recoverFromLogLoss(ctx, earlier, memory)
 	return at, s.withPipelineName(err)
 }
 
-func (s *Source) recoverFromLogLoss(ctx context.Context, earlier source.Position, memory source.Memory) (source.Position, error) {
+func (s *Source) recoverFromLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (source.Position, error) {
 	c, err := s.connectAfterLogLoss(ctx, earlier, memory)
 	if err != nil {
 		return "", err
@@ -132,7 +134,7 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, earlier source.Position
 // connectAfterLogLoss connects to the server on which a pipeline can start over: a writable server
 // that shares the pipeline's history. If two servers qualify, one must have all transactions of the
 // other.
-func (s *Source) connectAfterLogLoss(ctx context.Context, earlier source.Position, memory source.Memory) (found *session, refused error) {
+func (s *Source) connectAfterLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (found *session, refused error) {
 	for _, host := range s.address.hosts {
 		c, err := s.tryHost(ctx, host)
 		if err == nil {
@@ -181,14 +183,14 @@ func (s *Source) orderServersByProgress(ctx context.Context, a, b *session) (new
 // requireSharedHistory returns an error unless the server's binlog once contained pos. It accepts a
 // binlog that was since purged or reset, but not a server restored from a backup older than pos. To
 // tell a reset from a restore, it checks whether the first binlog file has the number 1.
-func (s *Source) requireSharedHistory(ctx context.Context, c *session, pos source.Position, memory source.Memory) error {
+func (s *Source) requireSharedHistory(ctx context.Context, c *session, pos source.Position, memory source.PipelineState) error {
 	at, err := s.parseCheckpoint(pos)
 	if err != nil {
 		return err
 	}
 	at.readFromServer = savedFilePosition(memory).server
 	err = s.verifyResume(ctx, c, at)
-	var lost *lostError
+	var lost *binlogLostError
 	if !errors.As(err, &lost) || lost.domainsGone {
 		if source.IsLostLog(err) {
 			return nil

@@ -22,7 +22,7 @@ const (
 
 // checkRetention checks how long the server keeps its binlog.
 func (c *checker) checkRetention(f serverFacts) {
-	c.hintIfBinlogMayNeverBePurged(f)
+	c.checkPurgeNeedsReplicas(f)
 	if f.rds.detected {
 		c.checkRDSRetention(f)
 		return
@@ -65,8 +65,8 @@ func (c *checker) checkRetention(f serverFacts) {
 	}
 }
 
-// hintIfBinlogMayNeverBePurged adds a hint if the server may never purge its binlog.
-func (c *checker) hintIfBinlogMayNeverBePurged(f serverFacts) {
+// checkPurgeNeedsReplicas adds a hint if the server may never purge its binlog.
+func (c *checker) checkPurgeNeedsReplicas(f serverFacts) {
 	if f.needsConnectedReplicasToPurge() {
 		c.Hintf("M36", "if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
 			f.setVariablesAdvice("", "slave_connections_needed_for_purge = 0").Text,

@@ -18,11 +18,11 @@ type semiSync struct {
 	pending  chan struct{} // signaled when a position is waiting
 	released chan struct{} // signaled when the position may be released
 
-	mu    sync.Mutex
-	waits bool              // the server waits for a replica before it commits
-	done  committedPosition // as of the last poll
-	next  *transactionEnd   // the waiting position, or nil
-	since time.Time
+	mu              sync.Mutex
+	waitsForReplica bool              // the server waits for a replica before it commits
+	done            committedPosition // as of the last poll
+	next            *transactionEnd   // the waiting position, or nil
+	since           time.Time
 }
 
 // transactionEnd is the end of a transaction, both as a position and as a binlog file and offset.
@@ -49,7 +49,7 @@ func (s *committedPosition) includes(e *transactionEnd) bool {
 }
 
 func newSemiSync(waitsForReplica bool) *semiSync {
-	return &semiSync{waits: waitsForReplica, pending: make(chan struct{}, 1), released: make(chan struct{}, 1)}
+	return &semiSync{waitsForReplica: waitsForReplica, pending: make(chan struct{}, 1), released: make(chan struct{}, 1)}
 }
 
 // takeCommittedPosition returns the newest position that is safe to checkpoint. It returns false if
@@ -66,13 +66,13 @@ func (s *semiSync) takeCommittedPosition(readLatest func() (transactionEnd, bool
 		//   - A MariaDB GTID position without a file name. This is either the stream's start
 		//     position, which covers no newly read transaction, or a position in an InnoDB-based
 		//     binlog, which is written as part of the commit.
-		if !moved || !s.waits || e.at.kind == kindFile || e.at.kind == kindMariaDB && e.file == "" {
+		if !moved || !s.waitsForReplica || e.at.kind == kindFile || e.at.kind == kindMariaDB && e.file == "" {
 			return e, moved
 		}
 		e.at.set, e.at.maria = e.at.set.Clone(), e.at.maria.Clone() // the decoder mutates them
 		s.next, s.since = &e, time.Now()
 	}
-	if s.waits && !s.done.includes(s.next) {
+	if s.waitsForReplica && !s.done.includes(s.next) {
 		signalNonBlocking(s.pending)
 		return transactionEnd{}, false
 	}
@@ -85,7 +85,7 @@ func (s *semiSync) takeCommittedPosition(readLatest func() (transactionEnd, bool
 func (s *semiSync) setWaitsForReplica(replica bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.waits = replica; !replica && s.next != nil {
+	if s.waitsForReplica = replica; !replica && s.next != nil {
 		signalNonBlocking(s.released)
 	}
 }

@@ -20,7 +20,7 @@ import (
 // server identifies a server, and holds the properties that matter for reading its binlog.
 type server struct {
 	host           string      // host:port, as in the URL
-	secure         *tls.Config // nil without TLS
+	tlsConfig      *tls.Config // nil without TLS
 	identity       string      // unique among servers
 	uuid           gtid.UUID   // derived from identity on MariaDB, which has no server UUID
 	version        string
@@ -69,7 +69,7 @@ func (s *Source) identifyServer(ctx context.Context, conn *client.Conn, host str
 // the host that the user was created with.
 func quoteUser(user string) string {
 	at := strings.LastIndexByte(user, '@')
-	return quoteSQL(user[:at]) + "@" + quoteSQL(user[at+1:])
+	return quoteForDisplay(user[:at]) + "@" + quoteForDisplay(user[at+1:])
 }
 
 // isReadOnly parses read_only. The value is a boolean or, in MariaDB 12 and later, one of OFF, ON,
@@ -176,10 +176,10 @@ func (c *session) binlogEnd(ctx context.Context, mariaDB bool) (file string, at 
 
 // role is a server's role in replication.
 type role struct {
-	readOnly bool
-	semiSync bool   // commits wait for a replica's acknowledgement
-	unlogged string // the variable that keeps replicated changes out of the binlog, or ""
-	applies  bool   // currently applies unlogged changes, as a replica or Galera node
+	readOnly            bool
+	semiSync            bool   // commits wait for a replica's acknowledgement
+	disabledLogVariable string // the variable that keeps replicated changes out of the binlog, or ""
+	appliesUnlogged     bool   // currently applies unlogged changes, as a replica or Galera node
 }
 
 func (c *session) queryRole(ctx context.Context, mariaDB bool) (r role, err error) {
@@ -193,22 +193,22 @@ func (c *session) queryRole(ctx context.Context, mariaDB bool) (r role, err erro
 		case "read_only":
 			r.readOnly = isReadOnly(row[1])
 		case "log_replica_updates", "log_slave_updates": // newer MySQL versions have both
-			if row[1] == "OFF" && r.unlogged == "" {
-				r.unlogged = row[0]
+			if row[1] == "OFF" && r.disabledLogVariable == "" {
+				r.disabledLogVariable = row[0]
 			}
 		default:
 			r.semiSync = r.semiSync || row[1] == "ON"
 		}
 	}
 	switch {
-	case r.unlogged == "":
+	case r.disabledLogVariable == "":
 	case mariaDB:
-		r.applies, err = c.isRunningMariaDBReplica(ctx)
+		r.appliesUnlogged, err = c.isRunningMariaDBReplica(ctx)
 	default:
-		if r.applies, err = c.isRunningMySQLReplica(ctx); isDenied(err) {
+		if r.appliesUnlogged, err = c.isRunningMySQLReplica(ctx); isDenied(err) {
 			// Without the privilege to read the replica status, assume that the server applies no
 			// unlogged replicated changes.
-			r.unlogged, err = "", nil
+			r.disabledLogVariable, err = "", nil
 		}
 	}
 	return r, err
@@ -249,7 +249,7 @@ func statusShowsReplication(variable, value string) bool {
 
 // binlogReceivesNoChanges reports whether the binlog can receive no changes: the server is
 // read-only, and does not log replicated changes.
-func (r role) binlogReceivesNoChanges() bool { return r.applies && r.readOnly }
+func (r role) binlogReceivesNoChanges() bool { return r.appliesUnlogged && r.readOnly }
 
 // unloggedChangesFault returns the fault for a server that applies replicated changes without
 // logging them.
@@ -257,20 +257,20 @@ func unloggedChangesFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s replicates changes from other servers but does not write them to "+
 			"its binlog: %s is OFF", host, setting),
-		Risk: "the replicated changes", Fix: editOptionFileAdvice(setting+"=ON") + ", or read from the primary" + thenBackfill,
+		Risk: "the replicated changes", Fix: editOptionFileAdvice(setting+"=ON") + ", or read from the primary" + backfillHint,
 	}
 }
 
-// thenBackfill is appended to the advice for a server that does not log replicated changes, because
+// backfillHint is appended to the advice for a server that does not log replicated changes, because
 // the changes that it has already applied stay missing from the binlog.
-const thenBackfill = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
+const backfillHint = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
 
-// warnIfReplicatedChangesNotLogged warns once if replicated changes are missing from the binlog,
+// warnIfReplicationUnlogged warns once if replicated changes are missing from the binlog,
 // and saves the result for the pipeline's status.
-func (s *Source) warnIfReplicatedChangesNotLogged(ctx context.Context, host string, r role) {
+func (s *Source) warnIfReplicationUnlogged(ctx context.Context, host string, r role) {
 	var why error
-	if r.applies {
-		why = s.withPipelineName(unloggedChangesFault(host, r.unlogged))
+	if r.appliesUnlogged {
+		why = s.withPipelineName(unloggedChangesFault(host, r.disabledLogVariable))
 	}
 	if was := s.unloggedErr.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
 		s.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)
@@ -286,14 +286,14 @@ func (c *session) werePurgedGTIDsNeverLogged(ctx context.Context, at position, p
 		return false, nil
 	}
 	r, err := c.queryRole(ctx, false)
-	return r.unlogged != "", err
+	return r.disabledLogVariable != "", err
 }
 
 // addGTIDsMissingFromBinlog returns the position for the binlog dump request: at, plus the
 // transactions that MySQL applied without logging them. The server would refuse a request without
 // their GTIDs. The stream adds them to the checkpoint later.
 func (c *session) addGTIDsMissingFromBinlog(ctx context.Context, r role, at position) (position, error) {
-	if r.unlogged == "" || at.kind != kindMySQL {
+	if r.disabledLogVariable == "" || at.kind != kindMySQL {
 		return at, nil
 	}
 	purged, err := c.queryPurgedGTIDs(ctx, false)

@@ -34,11 +34,11 @@ func (s *Source) newStream(from server, d *dump, at position, c *capturedTableTr
 	at.set, at.maria = at.set.Clone(), at.maria.Clone() // the decoder mutates them
 	dec := &decoder{lowerCaseNames: from.lowerCaseNames, selector: s.selector, coverage: c, log: s.log, at: at, guesses: map[string]catalogGuess{}, sideEffects: map[uncapturedTable]string{}}
 	dec.tables = newTableCache(s.mariaDB(), s.selector, catalog, dec)
-	c.checkPublishable, c.readTo = dec.tables.checkPublishable, dec.positionWithPreparedXA
+	c.checkPublishable, c.readPosition = dec.tables.checkPublishable, dec.positionWithPreparedXA
 	return &stream{
 		source: s, server: from, dump: d, decoder: dec,
 		catalog: catalog, semiSync: acked,
-		monitor: newMonitor(catalog.binlogServer, s.log, acked, d.binlogConn.noteServerIsAlive, func(err error) {
+		monitor: newMonitor(catalog.binlogServer, s.log, acked, d.binlogConn.recordServerResponse, func(err error) {
 			d.queue.End(err)
 			d.binlogConn.close()
 		}),
@@ -117,7 +117,7 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 	if err := s.syncWithServerTableList(ctx); err != nil {
 		return err
 	}
-	if stored, err := s.decoder.coverage.storeQueuedMissedChanges(ctx, ended != nil); err != nil || !stored {
+	if stored, err := s.decoder.coverage.flushQueuedGaps(ctx, ended != nil); err != nil || !stored {
 		return err
 	}
 	if e, ok := s.semiSync.takeCommittedPosition(s.decoder.takeNewPosition); ok {
@@ -148,14 +148,14 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 //
 // The added transactions are recorded as a gap (missed changes), except on a replica that does not
 // log replicated changes. That would cause a new gap every second, so the pipeline's status reports
-// the problem instead (see warnIfReplicatedChangesNotLogged).
+// the problem instead (see warnIfReplicationUnlogged).
 func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 	gone := s.monitor.purged.Load()
 	if gone == nil || s.decoder.tx.open || s.decoder.isCurrentEventBefore(&gone.asOf) {
 		return
 	}
 	s.monitor.purged.CompareAndSwap(gone, nil)
-	if s.decoder.addPurgedGTIDs(gone.set) && !gone.applies {
+	if s.decoder.addPurgedGTIDs(gone.set) && !gone.appliesUnlogged {
 		s.decoder.coverage.queueGap(ctx, s.decoder.at, causeUnlogged, s.decoder.coverage.capturedTables()...)
 	}
 }
@@ -171,10 +171,10 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 	// Reconnect the catalog client: an older connection may not see a listed table that became
 	// visible through a recent GRANT.
 	s.catalog.close()
-	if s.decoder.coverage.isUnpublishableTableVisibleAgain(l) {
+	if s.decoder.coverage.didSkippedTableReappear(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables
 		if s.decoder.coverage.caughtUp {
-			if err := s.decoder.coverage.resumeNowPublishableTables(ctx, s.decoder.at, matchEveryTable); err != nil {
+			if err := s.decoder.coverage.resumeFixedTables(ctx, s.decoder.at, matchEveryTable); err != nil {
 				return err
 			}
 		}

@@ -26,7 +26,7 @@ type tableDefinition struct {
 	// fromCatalog means that the definition comes at least partly from the catalog, and so may be
 	// newer than the rows.
 	fromCatalog bool
-	omitErr     error // why the table is skipped as unpublishable
+	skipErr     error // why the table is skipped as unpublishable
 }
 
 // tableCache caches the definitions of the tables in the binlog. A table map event precedes the
@@ -43,7 +43,7 @@ type tableCache struct {
 	parsed int // number of table maps that the parser holds
 
 	known     map[string]*tableDefinition // by the bytes of the table map
-	open      map[uint64]*tableDefinition // by table id, until the statement ends
+	byTableID map[uint64]*tableDefinition // by table id, until the statement ends
 	published map[string]*source.Table
 }
 
@@ -54,10 +54,10 @@ type tableObserver interface {
 	// keyChanged means that the table's messages are now keyed by different columns.
 	markTablePublishable(ctx context.Context, table string, keyChanged bool) error
 	stopPublishingTable(ctx context.Context, table string, why error) error
-	// noteDefinitionReadFromCatalog is called when a table's definition had to be read from the
+	// recordCatalogDefinition is called when a table's definition had to be read from the
 	// catalog. binlogEnd is where the binlog ended right after that query. keyIsUniqueIndex means
 	// that a unique index substitutes for the primary key.
-	noteDefinitionReadFromCatalog(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd)
+	recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd)
 }
 
 // catalog supplies the table metadata that the binlog lacks. It is queried once per schema change.
@@ -74,7 +74,7 @@ const sizeOffset = 9
 const maxCached = 4096
 
 func newTableCache(mariaDB bool, selector source.Selector, c catalog, r tableObserver) *tableCache {
-	t := &tableCache{mariaDB: mariaDB, selector: selector, catalog: c, observer: r, open: map[uint64]*tableDefinition{}, published: map[string]*source.Table{}}
+	t := &tableCache{mariaDB: mariaDB, selector: selector, catalog: c, observer: r, byTableID: map[uint64]*tableDefinition{}, published: map[string]*source.Table{}}
 	t.invalidate()
 	return t
 }
@@ -136,7 +136,7 @@ func (t *tableCache) handleTableMap(ctx context.Context, e *events.Event) error 
 		}
 		t.known[string(body[fixed:])] = d
 	}
-	t.open[id] = d
+	t.byTableID[id] = d
 	return nil
 }
 
@@ -172,13 +172,13 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	switch {
 	case t.shouldSkipTable(name, err):
 		delete(t.published, name)
-		return &tableDefinition{name: name, omitErr: err}, t.observer.stopPublishingTable(ctx, name, err)
+		return &tableDefinition{name: name, skipErr: err}, t.observer.stopPublishingTable(ctx, name, err)
 	case err != nil || d.table == nil:
 		return d, err
 	}
 	rekeyed := false
 	if former := t.published[name]; former != nil && !slices.Equal(former.PrimaryKey, d.table.PrimaryKey) {
-		if rekeyed, err = t.didUniqueIndexChangeMessageIDs(ctx, name, former.PrimaryKey); err != nil {
+		if rekeyed, err = t.newUniqueKeyChangesIDs(ctx, name, former.PrimaryKey); err != nil {
 			return nil, err
 		}
 	}
@@ -249,7 +249,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, schem
 	d.layout.AddOptionalColumns(info, d.table.Columns[len(ordinals):])
 	d.fromCatalog, d.table.Types = !complete, d.layout.Types(info)
 	if !named {
-		d.table.Lossy = info.EnumColumnsWithGarbledLabels()
+		d.table.Lossy = info.ColumnsWithLossyLabels()
 	}
 	d.layout.IgnoreColumns(source.IgnoredColumns(t.selector, name, d.table.PrimaryKey))
 	return d, nil
@@ -331,7 +331,7 @@ func (t *tableCache) selectColumns(info *rows.TableInfo, name string, currentDef
 
 // definitionByTableID returns the definition for the table id of a rows event.
 func (t *tableCache) definitionByTableID(id uint64) (*tableDefinition, error) {
-	d, ok := t.open[id]
+	d, ok := t.byTableID[id]
 	if !ok {
 		return nil, fmt.Errorf("decoding the binlog: a rows event refers to table id %d, which has no table map event", id)
 	}
@@ -341,12 +341,12 @@ func (t *tableCache) definitionByTableID(id uint64) (*tableDefinition, error) {
 // tablesOfCurrentStatement returns the captured tables in the current statement's TABLE_MAP events.
 // known is false if the statement has no such events.
 func (t *tableCache) tablesOfCurrentStatement() (names []string, known bool) {
-	for _, d := range t.open {
+	for _, d := range t.byTableID {
 		if d.name != "" && !slices.Contains(names, d.name) {
 			names = append(names, d.name)
 		}
 	}
-	return names, len(t.open) > 0
+	return names, len(t.byTableID) > 0
 }
 
-func (t *tableCache) forgetTableIDsOfStatement() { clear(t.open) }
+func (t *tableCache) clearTableIDs() { clear(t.byTableID) }

@@ -25,9 +25,9 @@ type catalogGuess struct {
 	keyIsUniqueIndex bool
 }
 
-// noteDefinitionReadFromCatalog records that a table's rows are decoded with a definition from the
+// recordCatalogDefinition records that a table's rows are decoded with a definition from the
 // catalog. checkForMisdecodedRows later detects whether that definition was newer than the rows.
-func (dec *decoder) noteDefinitionReadFromCatalog(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd) {
+func (dec *decoder) recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd) {
 	dec.guesses[table] = catalogGuess{asOf: binlogEnd, keyIsUniqueIndex: keyIsUniqueIndex}
 }
 
@@ -46,12 +46,12 @@ func (dec *decoder) isCurrentEventBefore(e *transactionEnd) bool {
 // still decoding older rows. Those rows were then decoded with the wrong definition, so the table
 // is marked for a backfill.
 func (dec *decoder) checkForMisdecodedRows(ctx context.Context, s ddl.Statement) {
-	tables := []string{dec.lowercaseIfServerDoes(s.Redefined)}
-	if table := dec.lowercaseIfServerDoes(s.Reindexed); dec.guesses[table].keyIsUniqueIndex {
+	tables := []string{dec.normalizeName(s.Redefined)}
+	if table := dec.normalizeName(s.Reindexed); dec.guesses[table].keyIsUniqueIndex {
 		tables = append(tables, table)
 	}
 	if s.Verb == ddl.Rename { // a copy may have replaced the table
-		tables = append(tables, dec.lowercaseAllIfServerDoes(s.Tables)...)
+		tables = append(tables, dec.normalizeNames(s.Tables)...)
 	}
 	for _, table := range tables {
 		dec.requestBackfillIfMisdecoded(ctx, table)
@@ -87,7 +87,7 @@ func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.Tab
 			m.ColumnCount, has))
 	}
 	if asOf != nil {
-		t.observer.noteDefinitionReadFromCatalog(source.FullName(schema, table), info.Substitute, *asOf)
+		t.observer.recordCatalogDefinition(source.FullName(schema, table), info.Substitute, *asOf)
 	}
 	return info, nil
 }
@@ -121,5 +121,5 @@ func unknownColumnsFault(table, why string) error {
 func (t *tableCache) skipRowsOfStaleDefinition(d *tableDefinition, why error) {
 	name := d.table.Name
 	delete(t.published, name)
-	*d = tableDefinition{name: name, omitErr: unknownColumnsFault(name, why.Error())}
+	*d = tableDefinition{name: name, skipErr: unknownColumnsFault(name, why.Error())}
 }

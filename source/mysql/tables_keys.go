@@ -20,13 +20,13 @@ func containsAny(columns, others []string) bool {
 	})
 }
 
-// didPrimaryKeyChangeMessageIDs reports whether a new primary key changes which of a table's
+// newPrimaryKeyChangesIDs reports whether a new primary key changes which of a table's
 // columns its Kafka messages contain. It returns true if the table is missing from the catalog. It
 // records the new key for the next comparison.
 //
 // reusedNames lists the column names that now refer to a different column, as after dropping a
 // column and adding one of the same name. A key with such a column counts as a new key.
-func (t *tableCache) didPrimaryKeyChangeMessageIDs(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
+func (t *tableCache) newPrimaryKeyChangesIDs(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil || info == nil {
@@ -35,11 +35,11 @@ func (t *tableCache) didPrimaryKeyChangeMessageIDs(ctx context.Context, name str
 	return t.messageIDColumnsChanged(info, name, formerKey, reusedNames), nil
 }
 
-// didUniqueIndexChangeMessageIDs reports whether different columns now identify a table's rows in
+// newUniqueKeyChangesIDs reports whether different columns now identify a table's rows in
 // Kafka messages. It is called when the key's column names change although no statement replaced
 // the primary key. With a primary key, a column was merely renamed, and the result is false.
 // Without one, a different unique index may now serve as the key.
-func (t *tableCache) didUniqueIndexChangeMessageIDs(ctx context.Context, name string, formerKey []string) (bool, error) {
+func (t *tableCache) newUniqueKeyChangesIDs(ctx context.Context, name string, formerKey []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil || info == nil || !info.Substitute {

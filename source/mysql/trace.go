@@ -50,7 +50,7 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 			root, unknown := catalog.Relation(ctx, []string{schema, name})
 			switch {
 			case root != nil && root.View != "":
-				return trace.TableIsViewError(root)
+				return trace.TableIsViewFault(root)
 			case root == nil && unknown == nil, isDenied(err), hasErrorCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
 				return cmp.Or(catalog.missingGrantsFault(ctx, q), err)
 			}
@@ -69,7 +69,7 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 // the steps of both plans. MariaDB may choose a full table scan in only one of the two cases.
 func (c *traceCatalog) explainDocumentQuery(ctx context.Context, s *documentStatement) (all []trace.Access, err error) {
 	const several = 3
-	keys, err := s.c.sampleKeys(ctx, s.of.Table, several)
+	keys, err := s.c.sampleKeys(ctx, s.spec.Table, several)
 	if err != nil || len(keys) == 0 {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]
 	}
 	result, err := execSQL(ctx, c.session.conn, tracing, explain+sql)
 	if err != nil {
-		return nil, classifyAffectedDocsQueryError(err)
+		return nil, classifyLookupError(err)
 	}
 	plan := make([]trace.Access, result.RowNumber())
 	for i := range plan {
@@ -229,15 +229,15 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 			})
 		})
 	}
-	if err = classifyAffectedDocsQueryError(err); err != nil && !errors.Is(err, source.ErrLookupFailed) {
+	if err = classifyLookupError(err); err != nil && !errors.Is(err, source.ErrLookupFailed) {
 		err = classifyError(err, "looking up documents of "+page.Table)
 	}
 	return keys, last, err
 }
 
-// classifyAffectedDocsQueryError returns a *trace.LookupError if the statement caused err, rather
+// classifyLookupError returns a *trace.LookupError if the statement caused err, rather
 // than the connection, a lock or the server's state.
-func classifyAffectedDocsQueryError(err error) error {
+func classifyLookupError(err error) error {
 	var serverErr *mysql.MyError
 	if slow := hasErrorCode(err, erMySQLTimeout, erMariaDBTimeout); errors.As(err, &serverErr) && (slow || isQueryError(serverErr)) {
 		return &trace.LookupError{Slow: slow, Err: serverMessage{serverErr}}

@@ -36,7 +36,7 @@ func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*t
 	if !server.variableIs("binlog_row_image", "FULL", "FULL_NODUP") {
 		c.imageFix = server.setVariablesAdvice("", "binlog_row_image = 'FULL'")
 	}
-	c.unloggedCascades = c.mariaDB || !server.versionAtLeast(loggedMajor, loggedMinor) || server.isEnabled("innodb_native_foreign_keys")
+	c.unloggedCascades = c.mariaDB || !server.versionAtLeast(cascadesLoggedMajor, cascadesLoggedMinor) || server.isEnabled("innodb_native_foreign_keys")
 	rows, err := c.session.queryStrings(ctx, tracing, "SELECT @@session.sql_mode, @@lower_case_table_names")
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation
 	}
 	rows, err = c.session.queryStrings(ctx, tracing, "SHOW CREATE VIEW "+r.SQL)
 	// The server may refuse SHOW CREATE VIEW, for example because of a missing privilege.
-	refused := errors.Is(classifyAffectedDocsQueryError(err), source.ErrLookupFailed)
+	refused := errors.Is(classifyLookupError(err), source.ErrLookupFailed)
 	if err != nil && !refused {
 		return err
 	}

@@ -13,16 +13,16 @@ import (
 func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
 	server, err := parseCheckpoint(checkpoint)
 	if err != nil {
-		return nil, s.fillPipelineNameInRemedy(err)
+		return nil, s.withPipelineName(err)
 	}
 	conn, err := connect(ctx, pinToServer(s.conn, server))
 	if err != nil {
-		return nil, s.fillPipelineNameInRemedy(err)
+		return nil, s.withPipelineName(err)
 	}
 	defer closeConn(ctx, conn)
 	mark, err := emitLogicalMessage(ctx, conn, "")
 	if err != nil {
-		return nil, s.fillPipelineNameInRemedy(err)
+		return nil, s.withPipelineName(err)
 	}
 	return func(p source.Position) bool {
 		at, err := parsePosition(p)

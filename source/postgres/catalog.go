@@ -260,14 +260,14 @@ const relationColumnsSQL = `c.oid, n.nspname, c.relname, c.relkind::text, c.relp
 const hasColumnList = `IN (SELECT listed.prrelid FROM (SELECT NULL::int2vector AS prattrs) fallback,
 	LATERAL (SELECT prrelid FROM pg_publication_rel WHERE prattrs IS NOT NULL) listed)`
 
-// userTables restricts pg_class c and pg_namespace n to the tables that a rule can match. Schemas
-// named pg_* are reserved for the system and for temporary tables.
-const userTables = `
+// userTablesWhereSQL restricts pg_class c and pg_namespace n to the tables that a rule can match.
+// Schemas named pg_* are reserved for the system and for temporary tables.
+const userTablesWhereSQL = `
 	WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition
 	  AND n.nspname <> 'information_schema' AND NOT starts_with(n.nspname, 'pg_')`
 
 const rootsSQL = `SELECT c.oid, ` + relationColumnsSQL + `
-	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTables + `
+	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTablesWhereSQL + `
 	ORDER BY n.nspname, c.relname`
 
 // leavesSQL avoids pg_partition_tree, which would lock every partition and wait behind DDL.

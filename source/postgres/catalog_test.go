@@ -319,7 +319,7 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.markGeneratedKeysIfPublished(found)
+			p.markSentGeneratedColumns(found)
 			for i := range found {
 				// Compare with the result of an UPDATE by the application.
 				refused := run("UPDATE " + found[i].quotedName() + " SET id = id")

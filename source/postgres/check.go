@@ -55,12 +55,12 @@ type checker struct {
 	sel    source.Selector
 	opts   CheckOptions
 
-	server   serverFacts
-	identity walPosition // of the server, with the end of its WAL
-	tables   []table     // all tables in the database
-	captured []table
-	pub      *publication // nil: none
-	slot     *slotState   // nil if missing, or if it belongs to another plugin or database
+	server         serverFacts
+	serverPosition walPosition // of the server, with the end of its WAL
+	tables         []table     // all tables in the database
+	captured       []table
+	pub            *publication // nil: none
+	slot           *slotState   // nil if missing, or if it belongs to another plugin or database
 	// slotConflict is set if a slot with our name belongs to another plugin or database.
 	slotConflict  *kafkasync.Fault
 	heldByStandby bool // the server sends no changes until a standby is back
@@ -116,7 +116,7 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 		c.reportFailure("P07", err)
 		return false
 	}
-	c.pub.markGeneratedKeysIfPublished(c.tables) // before the tables are copied to c.captured
+	c.pub.markSentGeneratedColumns(c.tables) // before the tables are copied to c.captured
 	for _, t := range c.tables {
 		if c.sel.Captures(t.Name) {
 			c.captured = append(c.captured, t)

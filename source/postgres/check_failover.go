@@ -64,10 +64,10 @@ func (c *checker) reportSlotWithoutFailover(primary string, standbys bool) {
 		host, port, c.source.conn.User, c.source.conn.Database, c.slot.Name)
 	what := fmt.Sprintf("slot %s is not synchronized to standby servers: its failover option is off", c.slot.Name)
 	if standbys {
-		c.Warnf("P22", whyUncopied, fix, "%s", what)
+		c.Warnf("P22", riskSlotNotOnStandby, fix, "%s", what)
 		return
 	}
-	c.Hintf("P22", whyUncopied, fix, "%s", what)
+	c.Hintf("P22", riskSlotNotOnStandby, fix, "%s", what)
 }
 
 // physicalSlot is the slot of a standby.
@@ -76,11 +76,11 @@ type physicalSlot struct {
 	Active bool
 }
 
-const physicalSQL = `SELECT slot_name, active FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary ORDER BY 1`
+const physicalSlotsSQL = `SELECT slot_name, active FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary ORDER BY 1`
 
 // physicalSlots returns the slots of standbys, and the names in synchronized_standby_slots.
 func physicalSlots(ctx context.Context, conn *pgx.Conn) ([]physicalSlot, []string, error) {
-	rows, err := conn.Query(ctx, physicalSQL)
+	rows, err := conn.Query(ctx, physicalSlotsSQL)
 	if err != nil {
 		return nil, nil, classifyError(err, "listing the slots of standbys")
 	}
@@ -182,7 +182,7 @@ func (c *checker) checkStandby(s standby) {
 	}
 	if s.Shown && !s.HasDatabase {
 		c.Warnf("P22", why, `SELECT format('ALTER SYSTEM SET primary_conninfo = %L', current_setting('primary_conninfo') || ' dbname=`+c.server.Database+`') `+
-			`\gexec`+"\nSELECT pg_reload_conf(); -- run this in psql on "+s.Address+"; "+orHosted, "primary_conninfo has no dbname on the standby %s", s.Address)
+			`\gexec`+"\nSELECT pg_reload_conf(); -- run this in psql on "+s.Address+"; "+managedServerNote, "primary_conninfo has no dbname on the standby %s", s.Address)
 	}
 }
 
@@ -236,7 +236,7 @@ func (c *checker) checkSlotCopiesOnStandbys(standbys []standby) {
 		case s.Err != nil:
 			c.warnOfUnreachableStandby("P23", s)
 		case s.Slot == nil:
-			c.Warnf("P23", whyUncopied, fixUncopied, "slot %s was not found on the standby %s", c.source.cfg.Slot, s.Address)
+			c.Warnf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "slot %s was not found on the standby %s", c.source.cfg.Slot, s.Address)
 		case !c.warnOfAbandonedSlot("P23", s):
 			c.Okf("P23", "the standby %s has slot %s", s.Address, s.Slot.Name)
 		}
@@ -246,9 +246,9 @@ func (c *checker) checkSlotCopiesOnStandbys(standbys []standby) {
 // User-visible texts for a slot that no standby has a copy of: what a failover would cause, and the
 // remedy before Postgres 17.
 const (
-	whyUncopied = "after a failover, the slot is missing on the new primary, so changes are missed and all tables have to be resent"
-	fixUncopied = "upgrade to Postgres 17 or later; or keep the slot on standbys with the extension pg_failover_slots, " +
-		"or as a permanent slot in Patroni's slots setting; see " + hostedPage
+	riskSlotNotOnStandby = "after a failover, the slot is missing on the new primary, so changes are missed and all tables have to be resent"
+	fixSlotNotOnStandby  = "upgrade to Postgres 17 or later; or keep the slot on standbys with the extension pg_failover_slots, " +
+		"or as a permanent slot in Patroni's slots setting; see " + hostedDocsPath
 )
 
 // hasStandbySQL asks whether the server has a standby, with or without a slot. A standby's
@@ -265,7 +265,7 @@ func (c *checker) hintAtUnlistedStandbys(ctx context.Context, conn *pgx.Conn) {
 	if err := conn.QueryRow(ctx, hasStandbySQL).Scan(&followed); err != nil {
 		c.reportFailure("P23", classifyError(err, "looking for standbys"))
 	} else if followed {
-		c.Hintf("P23", whyUncopied, fixUncopied, "the server has a standby, but Postgres %d does not copy slot %s to it",
+		c.Hintf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "the server has a standby, but Postgres %d does not copy slot %s to it",
 			c.server.Version/10000, c.source.cfg.Slot)
 	}
 }

@@ -151,8 +151,8 @@ func TestCheck_RunningSuggestedSQLClearsProblemsOfJoinAndLookupTables(t *testing
 		CREATE PUBLICATION shop FOR TABLE products, pairs, categories WITH (publish_via_partition_root = true);`)
 	router, err := route.New("shop", []route.Rule{
 		{Match: "public.products"},
-		{Match: "public.pairs", Unpublished: true, Touches: []route.Touch{{Table: "public.products", Columns: []route.Column{{Name: "id", Source: "product_id"}}}}},
-		{Match: "public.categories", Unpublished: true, Touches: []route.Touch{
+		{Match: "public.pairs", Unpublished: true, Touches: []route.FanOutRule{{Table: "public.products", Columns: []route.Column{{Name: "id", Source: "product_id"}}}}},
+		{Match: "public.categories", Unpublished: true, Touches: []route.FanOutRule{
 			{Table: "public.products", Where: "id IN (SELECT product_id FROM pairs WHERE category_id = $id)", Changed: []string{"name"}},
 		}},
 	}, route.Encoding{})

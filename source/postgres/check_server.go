@@ -124,7 +124,7 @@ func (c *checker) checkIsSupportedPrimary() bool {
 	}
 	if hasConcurrentDDLDecodingBug(s.Version) {
 		c.Warnf("P01", "after a schema change that runs while other transactions are open, "+
-			"logical decoding may fail permanently, which stops the pipeline", fixOverflow,
+			"logical decoding may fail permanently, which stops the pipeline", fixDDLDecodingBug,
 			"the server is Postgres %d.%d, which has a known bug in logical decoding", s.Version/10000, s.Version%10000)
 	}
 	c.Okf("P01", "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
@@ -134,7 +134,7 @@ func (c *checker) checkIsSupportedPrimary() bool {
 	if s.ReadOnly {
 		// The pipeline can still start on a read-only server, if the publication already exists.
 		fix := "ALTER SYSTEM RESET default_transaction_read_only; -- first fix the reason why it was set, " +
-			"such as a full disk or a failover\nSELECT pg_reload_conf(); -- " + orHosted
+			"such as a full disk or a failover\nSELECT pg_reload_conf(); -- " + managedServerNote
 		if p := s.detectProvider(); p.name != "" {
 			fix = p.formatAdvice("fix the reason why the server was made read-only, such as a full disk or a failover")
 		}
@@ -173,13 +173,13 @@ func (c *checker) checkReplicationLimits() {
 func (c *checker) checkRetention() {
 	s := c.server
 	p, keep := s.detectProvider(), s.adviseWALRetention(50<<10, "choose the largest size that the disk has room for")
-	if p.drops != "" {
+	if p.dropsSlotWhen != "" {
 		c.Hintf("P20", "if the slot is dropped, changes are missed, and all tables have to be resent",
-			"do not leave the pipeline paused or stopped for long; see "+hostedPage,
-			"%s drops an inactive slot %s", p.name, p.drops)
+			"do not leave the pipeline paused or stopped for long; see "+hostedDocsPath,
+			"%s drops an inactive slot %s", p.name, p.dropsSlotWhen)
 	}
 	switch {
-	case s.SlotKeepMB < 0 && p.drops != "":
+	case s.SlotKeepMB < 0 && p.dropsSlotWhen != "":
 	case s.SlotKeepMB < 0:
 		c.Warnf("P20", "while kafkasync is down, the server retains WAL until the disk is full", keep, "max_slot_wal_keep_size has no limit")
 	case s.SlotKeepMB < minSlotKeepMB:
@@ -223,7 +223,7 @@ func (c *checker) checkReplicationConnection(ctx context.Context) bool {
 	conn, err := c.source.connectReplication(ctx, new(messageReader), c.source.application)
 	if err == nil {
 		defer closeConn(ctx, conn)
-		c.identity, err = identifySystem(ctx, conn)
+		c.serverPosition, err = identifySystem(ctx, conn)
 	}
 	var fault *kafkasync.Fault
 	if hasSQLState(err, "42501") && errors.As(err, &fault) {

@@ -59,7 +59,7 @@ func (c *checker) checkWALHeadroom() {
 		c.Warnf("P16", "the slot's WAL is removed at the server's next checkpoint, and those changes are lost",
 			raise(max(2*c.server.SlotKeepMB, int(4*s.Retained>>20), minSlotKeepMB)),
 			"slot %s is %s behind, which exceeds max_slot_wal_keep_size", s.Name, formatBytes(s.Retained))
-	case low:
+	case lowHeadroom:
 		left := formatBytes(s.SafeWALSize)
 		if d := s.timeToInvalidation(time.Now()); d > 0 {
 			left += fmt.Sprintf(" (in about %s, at the average WAL rate since the slot became inactive)", d)
@@ -88,7 +88,7 @@ const checkpointWait = 2 * time.Second
 // advance the positions meanwhile, so they are read from lowest to highest: the slot's position,
 // the checkpoint, the end of the WAL.
 func (c *checker) checkPipelineCanResume(ctx context.Context, conn *pgx.Conn) {
-	if c.opts.Checkpoint == nil || c.identity.system == "" {
+	if c.opts.Checkpoint == nil || c.serverPosition.system == "" {
 		// If the server could not be identified, the connection check (P04) has reported why.
 		if c.slot != nil {
 			c.Okf("P18", "the slot was not compared with the checkpoint: the checkpoint is available only from a running node")
@@ -112,11 +112,11 @@ func (c *checker) checkPipelineCanResume(ctx context.Context, conn *pgx.Conn) {
 		err = c.source.requireResumable(ctx, c.slot, at)
 		c.Okf("P18", "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.lsn)
 	}
-	c.Okf("P19", "the pipeline can resume on this server (server on timeline %d, checkpoint on timeline %d)", c.identity.timeline, at.timeline)
+	c.Okf("P19", "the pipeline can resume on this server (server on timeline %d, checkpoint on timeline %d)", c.serverPosition.timeline, at.timeline)
 	if err == nil {
 		return
 	}
-	switch descends := c.identity.system == at.system && c.identity.timeline >= at.timeline; {
+	switch descends := c.serverPosition.system == at.system && c.serverPosition.timeline >= at.timeline; {
 	case descends && c.slot == nil:
 		c.reportFailure("P15", err)
 	case descends && c.slot.ConfirmedFlush > at.lsn:

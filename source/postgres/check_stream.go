@@ -61,7 +61,7 @@ func (c *checker) checkDecodingSpill(ctx context.Context, conn *pgx.Conn) {
 	c.Okf("P25", "logical decoding for slot %s spilled %s of %s to the server's disk", c.slot.Name, formatBytes(spilled), formatBytes(total))
 }
 
-const emitSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
+const missingEmitPrivilegeSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
 	WHERE p.proname = 'pg_logical_emit_message' AND p.pronamespace = 'pg_catalog'::regnamespace
 	  AND p.proargtypes[2] = 'text'::regtype AND NOT has_function_privilege(p.oid, 'EXECUTE')`
 
@@ -74,7 +74,7 @@ func (c *checker) checkHeartbeatDelivery(ctx context.Context, conn *pgx.Conn) {
 		return
 	}
 	var emit string
-	err := conn.QueryRow(ctx, emitSQL).Scan(&emit)
+	err := conn.QueryRow(ctx, missingEmitPrivilegeSQL).Scan(&emit)
 	switch {
 	case err == nil:
 		c.ErrorWithSQLFixf("P26", "without the heartbeat, the slot cannot advance while the captured tables are idle, so WAL accumulates",

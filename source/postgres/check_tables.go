@@ -51,7 +51,7 @@ func (c *checker) checkTables() {
 	for i := range c.captured {
 		t := &c.captured[i]
 		for _, found := range append(c.source.tableProblems(p, t), c.source.findPublicationFilterProblems(p, t)...) {
-			c.reportFaultIfAny(found.id, c.withImpactOfTableProblem(t, found.fault))
+			c.reportFaultIfAny(found.id, c.withTableRisk(t, found.fault))
 		}
 		c.checkForeignPartitions(t)
 		c.checkKeyNotNull(t)
@@ -63,7 +63,7 @@ func (c *checker) checkTables() {
 	for i := range c.tables {
 		// The publication may contain tables that no table rule captures.
 		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.hasUsableReplicaIdentity() {
-			c.reportFaultIfAny("P11", c.withImpactOfTableProblem(t, c.source.publicationBreaksDMLFault(c.pub, t)))
+			c.reportFaultIfAny("P11", c.withTableRisk(t, c.source.publicationBreaksDMLFault(c.pub, t)))
 		}
 	}
 	c.hintAtPostgres18Upgrade()
@@ -74,10 +74,10 @@ func (c *checker) checkTables() {
 	c.Okf("P14", "the tables are WAL-logged")
 }
 
-// withImpactOfTableProblem sets f.Risk, the consequence shown to the operator, which depends on
+// withTableRisk sets f.Risk, the consequence shown to the operator, which depends on
 // whether the table is already published. A table's problem does not keep the pipeline from
 // starting, as long as another table can be published.
-func (c *checker) withImpactOfTableProblem(t *table, f *kafkasync.Fault) *kafkasync.Fault {
+func (c *checker) withTableRisk(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 	switch {
 	case c.isInPublication(t) && !t.hasUsableReplicaIdentity():
 		f.Risk = "the application's UPDATE and DELETE statements fail, because the table is in publication " + c.pub.Name
@@ -244,7 +244,7 @@ func (c *checker) checkInheritanceChildren(ctx context.Context, conn *pgx.Conn) 
 	}
 	for i := range c.captured {
 		t := &c.captured[i]
-		filled, err := c.findChildHoldingRowsOfParent(ctx, conn, t, children[t.OID])
+		filled, err := c.nonEmptyChildOfEmptyParent(ctx, conn, t, children[t.OID])
 		if err != nil {
 			c.reportFailure("P14", err)
 			return
@@ -257,9 +257,9 @@ func (c *checker) checkInheritanceChildren(ctx context.Context, conn *pgx.Conn) 
 	}
 }
 
-// findChildHoldingRowsOfParent returns the name of the newest child of t that has rows. It returns
+// nonEmptyChildOfEmptyParent returns the name of the newest child of t that has rows. It returns
 // "" if there is none, if t itself has rows, or if a rule captures any child.
-func (c *checker) findChildHoldingRowsOfParent(ctx context.Context, conn *pgx.Conn, t *table, children []childTable) (string, error) {
+func (c *checker) nonEmptyChildOfEmptyParent(ctx context.Context, conn *pgx.Conn, t *table, children []childTable) (string, error) {
 	for _, h := range children {
 		if c.sel.Captures(source.FullName(h.Schema, h.Rel)) {
 			return "", nil

@@ -143,9 +143,9 @@ func closeConn(ctx context.Context, c interface{ Close(context.Context) error })
 	_ = c.Close(ctx)
 }
 
-// configureToConnectToPrimary makes a URL with several servers connect to the primary, unless the
+// requirePrimaryIfMultiHost makes a URL with several servers connect to the primary, unless the
 // URL sets target_session_attrs. The publication and the heartbeat cannot be written on a standby.
-func configureToConnectToPrimary(conn *pgx.ConnConfig) {
+func requirePrimaryIfMultiHost(conn *pgx.ConnConfig) {
 	for _, f := range conn.Fallbacks { // with sslmode=prefer, a fallback may be the same server
 		if conn.ValidateConnect == nil && (f.Host != conn.Host || f.Port != conn.Port) {
 			conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// refreshEvery is the minimum interval between catalog polls, which detect new tables.
-	refreshEvery = 2 * time.Second
-	retryEvery   = 30 * time.Second // pause before a table that could not be published is tried again
+	// catalogPollInterval is the minimum interval between catalog polls, which detect new tables.
+	catalogPollInterval  = 2 * time.Second
+	publishRetryInterval = 30 * time.Second // pause before a table that could not be published is tried again
 )
 
 // Reasons shown to the user for a gap, a range of a table's changes that is missing from Kafka.
@@ -40,10 +40,11 @@ const (
 type captureTracker struct {
 	source *Source
 	memory *lockedPipelineState
-	// origin is where streaming starts. All positions of this run share its server and timeline.
-	origin walPosition
+	// startPosition is where streaming starts. All positions of this run share its server and
+	// timeline.
+	startPosition walPosition
 
-	last tableInventory // result of the last catalog poll
+	lastInventory tableInventory // result of the last catalog poll
 	// comparedTables and schemaHash are a snapshot of the catalog, taken when the list of captured
 	// tables was last updated. Each poll detects changes by comparing against this snapshot.
 	comparedTables  []inventoryEntry
@@ -62,8 +63,8 @@ type captureTracker struct {
 	rewrites     rewriteState
 }
 
-func (s *Source) newCaptureTracker(memory source.Memory) *captureTracker {
-	shared := &lockedPipelineState{Memory: memory}
+func (s *Source) newCaptureTracker(memory source.PipelineState) *captureTracker {
+	shared := &lockedPipelineState{PipelineState: memory}
 	return &captureTracker{
 		source: s, memory: shared, awaitingCapture: map[string]*tableAwaitingCapture{}, problems: map[string]error{}, uncapturable: map[string]bool{},
 		skipped: &skippedTables{
@@ -76,9 +77,9 @@ func (s *Source) newCaptureTracker(memory source.Memory) *captureTracker {
 // lockedPipelineState wraps the pipeline's state in Raft, which the tracker and the stream update
 // concurrently.
 type lockedPipelineState struct {
-	source.Memory
+	source.PipelineState
 
-	// mu is held while the list of captured tables is saved, so that recordMissedChanges cannot
+	// mu is held while the list of captured tables is saved, so that recordGaps cannot
 	// write back an older list.
 	mu sync.Mutex
 }
@@ -87,23 +88,23 @@ type lockedPipelineState struct {
 func (r *lockedPipelineState) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.Memory.SaveCapturedTables(ctx, covered, gaps)
+	return r.PipelineState.SaveCapturedTables(ctx, covered, gaps)
 }
 
-// recordMissedChanges stores gaps (ranges of missed changes), and keeps the list of captured tables
+// recordGaps stores gaps (ranges of missed changes), and keeps the list of captured tables
 // unchanged.
-func (r *lockedPipelineState) recordMissedChanges(ctx context.Context, gaps []source.Gap) error {
+func (r *lockedPipelineState) recordGaps(ctx context.Context, gaps []source.Gap) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.Memory.SaveCapturedTables(ctx, r.CapturedTables(), gaps)
+	return r.PipelineState.SaveCapturedTables(ctx, r.CapturedTables(), gaps)
 }
 
 // syncPublicationAtStreamStart runs the first comparison of the tables and the publication. It
 // returns the published tables, or an error if the WAL lacks changes that the pipeline is supposed
 // to capture.
 func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn *pgx.Conn, at walPosition) ([]table, error) {
-	ct.origin = at
-	ct.reuseRelfilenodesOfLastStream()
+	ct.startPosition = at
+	ct.restoreRewriteState()
 	ct.loadPrimaryKeys()
 	oldest, err := oldestOpenXID(ctx, conn)
 	if err != nil {
@@ -133,8 +134,8 @@ func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn
 	if len(published) == 0 && (len(ct.problems) > 0 || source.HasConfiguredTableRules(ct.source.selector)) {
 		return nil, ct.noPublishableTablesError()
 	}
-	ct.last, ct.comparedTables, ct.schemaHash = inv, compared, shape
-	ct.saveWhyTablesAreNotCaptured()
+	ct.lastInventory, ct.comparedTables, ct.schemaHash = inv, compared, shape
+	ct.saveCaptureProblems()
 	return published, nil
 }
 
@@ -182,7 +183,7 @@ func (ct *captureTracker) pollCatalog(ctx context.Context, conn *pgx.Conn) error
 		return err
 	}
 	if now := time.Now(); ct.tablesOrPublicationChanged(&inv) || ct.shouldRetryAddingToPublication(&inv, now) {
-		ct.retryAt = now.Add(retryEvery)
+		ct.retryAt = now.Add(publishRetryInterval)
 		if err := ct.applyCatalogChanges(ctx, conn, &inv); err != nil {
 			return err
 		}
@@ -190,10 +191,10 @@ func (ct *captureTracker) pollCatalog(ctx context.Context, conn *pgx.Conn) error
 	if err := ct.detectTableRewrites(ctx, conn, oldest); err != nil {
 		return err
 	}
-	ct.last = inv
+	ct.lastInventory = inv
 	ct.source.catalogPolledAt.Store(&began)
 	err = ct.startCapturingNewTables(ctx, conn)
-	ct.saveWhyTablesAreNotCaptured()
+	ct.saveCaptureProblems()
 	return err
 }
 
@@ -263,7 +264,7 @@ func (ct *captureTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn
 		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
 			return err
 		}
-		ct.skipped.makeDecoderRecheckTables() // rows of a table that is no longer captured may have to be skipped
+		ct.skipped.invalidateSkipDecisions() // rows of a table that is no longer captured may have to be skipped
 		ct.unpublishUnneededTables(ctx, conn, before)
 	}
 	return incomplete
@@ -288,9 +289,9 @@ func (ct *captureTracker) updateCapturedTableFromCatalog(ctx context.Context, c 
 		// needed to decode the table's rows that are still in the WAL.
 		log.InfoContext(ctx, "a captured table was dropped", "table", c.Table)
 		if known, ok := ct.source.selector.(topicAssigner); ok {
-			known.Release(c.Table)
+			known.ReleaseTopic(c.Table)
 		}
-		return c.WithTableDropped(time.Now(), ct.origin.beginningOfSameTimeline()), true, nil
+		return c.WithTableDropped(time.Now(), ct.startPosition.beginningOfSameTimeline()), true, nil
 	case dropped && !ct.source.selector.Captures(e.Name):
 		return c, false, nil
 	case !ct.source.selector.Captures(e.Name):
@@ -312,7 +313,7 @@ func (ct *captureTracker) updateCapturedTableFromCatalog(ctx context.Context, c 
 	case c.Until != "": // the interruption lasts until the table is captured again
 		return c, true, nil
 	case e.Membership != membership || !publishesAllOps:
-		c.Until = ct.origin.beginningOfSameTimeline()
+		c.Until = ct.startPosition.beginningOfSameTimeline()
 		log.WarnContext(ctx, "changes of a table may have been missed because the publication changed; all its rows will be resent",
 			"table", c.Table)
 		return c, true, nil
@@ -331,7 +332,7 @@ func (ct *captureTracker) updateCapturedTableFromCatalog(ctx context.Context, c 
 
 // lsnToPosition returns the position of an LSN on the server and timeline of this run.
 func (ct *captureTracker) lsnToPosition(lsn pglogrepl.LSN) source.Position {
-	at := ct.origin
+	at := ct.startPosition
 	at.lsn = lsn
 	return at.position()
 }

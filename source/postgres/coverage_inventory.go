@@ -45,14 +45,14 @@ const (
 
 	inventorySQL = inventoryColumns + `coalesce(pn.oid, 0)` + inventoryTables + `
 	LEFT JOIN pg_publication_namespace pn ON pn.pnnspid = n.oid AND pn.pnpubid = $1::oid` +
-		userTables + ` ORDER BY c.oid`
+		userTablesWhereSQL + ` ORDER BY c.oid`
 
 	// Postgres 14 has no schemas in publications.
-	inventory14SQL = inventoryColumns + `0::oid` + inventoryTables + userTables + ` ORDER BY c.oid`
+	inventory14SQL = inventoryColumns + `0::oid` + inventoryTables + userTablesWhereSQL + ` ORDER BY c.oid`
 
 	// Oids below 16384 belong to the system. Temporary tables are left out because sessions create
 	// and drop them all the time.
-	shapeSQL = `SELECT coalesce(sum(hashtextextended(concat_ws(' ', c.oid, c.relreplident, c.relpersistence, c.relispartition, c.relnatts,
+	schemaHashSQL = `SELECT coalesce(sum(hashtextextended(concat_ws(' ', c.oid, c.relreplident, c.relpersistence, c.relispartition, c.relnatts,
 		i.indexrelid, i.indisprimary, i.indisreplident, i.indisvalid), 0)), 0)::text
 	FROM pg_class c LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indisunique
 	WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384`
@@ -69,7 +69,7 @@ func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string)
 		return tableInventory{}, err
 	}
 	var shape string // read before the entries, so that DDL between the two queries is not missed
-	if err := conn.QueryRow(ctx, shapeSQL).Scan(&shape); err != nil {
+	if err := conn.QueryRow(ctx, schemaHashSQL).Scan(&shape); err != nil {
 		return tableInventory{}, classifyError(err, "checking for schema changes")
 	}
 	entries, err := queryInventoryEntries(ctx, conn, p)
@@ -93,7 +93,7 @@ func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *publication) 
 	sql, publication := inventory14SQL, uint32(0) // OID 0 matches no publication
 	if p != nil {
 		publication = p.OID
-		if p.Server >= schemasVersion {
+		if p.Server >= publicationSchemasVersion {
 			sql = inventorySQL
 		}
 	}

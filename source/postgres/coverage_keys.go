@@ -132,7 +132,7 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 			return err
 		}
 		if ct.source.keys.keyColumnsChanged(t, old, keys[t.OID]) && ct.source.keyChangeAltersMessages(t, old) {
-			if gaps, err = ct.appendMissedChangesIfTableHasRows(ctx, conn, gaps, *c, causeMoved); err != nil {
+			if gaps, err = ct.appendGapUnlessEmpty(ctx, conn, gaps, *c, causeKeyChanged); err != nil {
 				return err
 			}
 		}
@@ -146,10 +146,10 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 	return nil
 }
 
-// appendMissedChangesIfTableHasRows appends a gap for a table whose rows or keys were changed by
+// appendGapUnlessEmpty appends a gap for a table whose rows or keys were changed by
 // DDL, which writes no row changes to the WAL. An empty table needs no gap, because the WAL did
 // report the deletion of any rows that it had.
-func (ct *captureTracker) appendMissedChangesIfTableHasRows(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+func (ct *captureTracker) appendGapUnlessEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	if c.Until != "" {
 		return gaps, nil // its capture is interrupted, so it is resent anyway when capture resumes
 	}
@@ -157,11 +157,11 @@ func (ct *captureTracker) appendMissedChangesIfTableHasRows(ctx context.Context,
 	if err != nil || empty {
 		return gaps, err
 	}
-	return ct.appendMissedChangesUpToNow(ctx, conn, gaps, c, cause)
+	return ct.appendGapToEndOfWAL(ctx, conn, gaps, c, cause)
 }
 
-// appendMissedChangesUpToNow appends a gap for a table, up to the current end of the WAL.
-func (ct *captureTracker) appendMissedChangesUpToNow(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+// appendGapToEndOfWAL appends a gap for a table, up to the current end of the WAL.
+func (ct *captureTracker) appendGapToEndOfWAL(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	end, err := endOfWAL(ctx, conn) // past the DDL, which the catalog already shows
 	if err != nil {
 		return gaps, err
@@ -171,8 +171,8 @@ func (ct *captureTracker) appendMissedChangesUpToNow(ctx context.Context, conn *
 	return append(gaps, source.Gap{Table: c.Table, To: ct.lsnToPosition(end), Cause: cause}), nil
 }
 
-// causeMoved tells the user why a table must be resent after its primary key changed.
-const causeMoved = "the table's primary key moved to another column, so its rows have new ids"
+// causeKeyChanged tells the user why a table must be resent after its primary key changed.
+const causeKeyChanged = "the table's primary key moved to another column, so its rows have new ids"
 
 // keyColumns identifies the columns of a table's primary key.
 type keyColumns struct {

@@ -22,7 +22,7 @@ const causeRenamed = "the table was renamed, and its existing rows were not publ
 // name, and the gaps (missed changes) of the renamed tables.
 func (ct *captureTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
 	renamed := renamedTables(before, after)
-	gaps, err := ct.missedChangesOfRenamedTables(ctx, conn, before, renamed)
+	gaps, err := ct.gapsForRenamedTables(ctx, conn, before, renamed)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -42,7 +42,7 @@ func (ct *captureTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, be
 		}
 		// The table with this name was renamed. Consumers still hold its rows under the old name,
 		// so treat that name as a dropped table.
-		complete = append(complete, source.Coverage{Table: c.Table}.WithTableDropped(time.Now(), ct.origin.beginningOfSameTimeline()))
+		complete = append(complete, source.Coverage{Table: c.Table}.WithTableDropped(time.Now(), ct.startPosition.beginningOfSameTimeline()))
 		registered[c.Table] = true
 	}
 	return complete, gaps, nil
@@ -106,10 +106,10 @@ func renamedTables(before, after []source.Coverage) map[string]string {
 	return renamed
 }
 
-// missedChangesOfRenamedTables returns a gap for each renamed table, because its rows were not
+// gapsForRenamedTables returns a gap for each renamed table, because its rows were not
 // published under the new name. An empty table needs a gap only if it took the name of another
 // table, whose rows consumers still hold.
-func (ct *captureTracker) missedChangesOfRenamedTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage, renamed map[string]string) ([]source.Gap, error) {
+func (ct *captureTracker) gapsForRenamedTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage, renamed map[string]string) ([]source.Gap, error) {
 	var gaps []source.Gap
 	for _, name := range slices.Sorted(maps.Keys(renamed)) {
 		if !slices.ContainsFunc(before, func(c source.Coverage) bool { return c.Table == name }) {
@@ -142,24 +142,24 @@ const (
 // and truncation of single partitions. Both assign a new relfilenode, and neither appears in
 // logical decoding.
 type rewriteState struct {
-	// files maps table OIDs to their relfilenodes, as of the last catalog poll. It omits a table
-	// that was never rewritten or truncated, whose relfilenode still equals its OID.
-	files  map[uint32]uint32
-	oldest int64     // oldest open transaction just before the last poll
-	at     time.Time // time of the last poll
-	server walPosition
+	// relfilenodes maps table OIDs to their relfilenodes, as of the last catalog poll. It omits a
+	// table that was never rewritten or truncated, whose relfilenode still equals its OID.
+	relfilenodes map[uint32]uint32
+	oldestXID    int64     // oldest open transaction just before the last poll
+	at           time.Time // time of the last poll
+	server       walPosition
 }
 
-// reuseRelfilenodesOfLastStream continues the detection of table rewrites across a restart of the
+// restoreRewriteState continues the detection of table rewrites across a restart of the
 // pipeline, by reusing the relfilenodes that the previous stream saw last. An ALTER TABLE that
 // rewrites a table can itself cause the restart, for example by changing a column's type.
-func (ct *captureTracker) reuseRelfilenodesOfLastStream() {
+func (ct *captureTracker) restoreRewriteState() {
 	// Use the previous stream's relfilenodes only if they are less than a minute old. A TRUNCATE is
 	// inferred from a new relfilenode plus a recent ANALYZE. Over a longer time, VACUUM FULL and a
 	// routine ANALYZE could both have run, and be mistaken for a TRUNCATE.
 	const moment = time.Minute
 	last := ct.source.rewrites.Load()
-	if last != nil && last.server.system == ct.origin.system && last.server.timeline == ct.origin.timeline && time.Since(last.at) < moment {
+	if last != nil && last.server.system == ct.startPosition.system && last.server.timeline == ct.startPosition.timeline && time.Since(last.at) < moment {
 		ct.rewrites = *last
 	}
 }
@@ -205,7 +205,7 @@ func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []
 	for name, root := range altered {
 		switch {
 		case found[root]:
-		case time.Since(began) > coverTimeout/3:
+		case time.Since(began) > catalogPollTimeout/3:
 			// Time is running out, so assume that the table was rewritten without checking the age
 			// of its rows. One query for each of thousands of empty partitions is too slow on a
 			// distant server.
@@ -281,7 +281,7 @@ func (ct *captureTracker) detectTableRewrites(ctx context.Context, conn *pgx.Con
 	}
 	var other []uint32
 	for table, file := range files {
-		if ct.rewrites.files != nil && ct.rewrites.files[table] != file {
+		if ct.rewrites.relfilenodes != nil && ct.rewrites.relfilenodes[table] != file {
 			other = append(other, table)
 		}
 	}
@@ -290,7 +290,7 @@ func (ct *captureTracker) detectTableRewrites(ctx context.Context, conn *pgx.Con
 		for _, c := range ct.memory.CapturedTables() {
 			covered = append(covered, parseOIDFromCapturedTableID(c.ID))
 		}
-		found, err := queryRewrittenTables(ctx, conn, covered, other, ct.rewrites.oldest)
+		found, err := queryRewrittenTables(ctx, conn, covered, other, ct.rewrites.oldestXID)
 		if err != nil {
 			return classifyError(err, "looking for rewritten tables")
 		}
@@ -300,27 +300,27 @@ func (ct *captureTracker) detectTableRewrites(ctx context.Context, conn *pgx.Con
 		if err != nil {
 			return classifyError(err, "looking for truncated partitions")
 		}
-		if err := ct.recordChangesMissedByRewrites(ctx, conn, found, truncated); err != nil {
+		if err := ct.recordGapsForRewrites(ctx, conn, found, truncated); err != nil {
 			return err
 		}
 	}
-	ct.rewrites = rewriteState{files, oldest, now, ct.origin}
+	ct.rewrites = rewriteState{files, oldest, now, ct.startPosition}
 	seen := ct.rewrites
 	ct.source.rewrites.Store(&seen)
 	return nil
 }
 
-func (ct *captureTracker) recordChangesMissedByRewrites(ctx context.Context, conn *pgx.Conn, rewritten, truncated map[uint32]bool) error {
+func (ct *captureTracker) recordGapsForRewrites(ctx context.Context, conn *pgx.Conn, rewritten, truncated map[uint32]bool) error {
 	covered := ct.memory.CapturedTables()
 	var gaps []source.Gap
 	for _, c := range covered {
 		var err error
 		switch table := parseOIDFromCapturedTableID(c.ID); {
 		case rewritten[table]:
-			gaps, err = ct.appendMissedChangesIfTableHasRows(ctx, conn, gaps, c, causeRewritten)
+			gaps, err = ct.appendGapUnlessEmpty(ctx, conn, gaps, c, causeRewritten)
 		case truncated[table] && c.Until == "":
 			// Record a gap even if the table is now empty, because consumers still hold its rows.
-			gaps, err = ct.appendMissedChangesUpToNow(ctx, conn, gaps, c, causeTruncated)
+			gaps, err = ct.appendGapToEndOfWAL(ctx, conn, gaps, c, causeTruncated)
 		}
 		if err != nil {
 			return err

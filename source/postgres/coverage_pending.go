@@ -20,10 +20,10 @@ import (
 type tableAwaitingCapture struct {
 	// barrier is a transaction ID allocated after the table was added to the publication. The table
 	// counts as captured once all transactions with a lower ID have ended.
-	barrier      int64
-	since        time.Time
-	loggedHolder string // the open transaction that was last logged as the reason for waiting
-	empty        bool   // the table was empty after it joined the publication, so no row was missed
+	barrier          int64
+	since            time.Time
+	loggedBlockingTx string // the open transaction that was last logged as the reason for waiting
+	empty            bool   // the table was empty after it joined the publication, so no row was missed
 }
 
 // explainWaitAfter is how long a new table waits for an open transaction before that is logged.
@@ -79,7 +79,7 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 	for _, e := range ready {
 		empty[e.OID] = !ct.skipped.takeRowsSkippedFlag(e.OID) && empty[e.OID]
 	}
-	ct.skipped.makeDecoderRecheckTables()
+	ct.skipped.invalidateSkipDecisions()
 	// The transactions that were open when the tables were added have now ended. So the server
 	// sends every change of these tables that commits after the current end of the WAL.
 	end, err := endOfWAL(ctx, conn)
@@ -89,14 +89,14 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 	if err := ct.addToCapturedTableList(ctx, covered, ready, empty, ct.lsnToPosition(end)); err != nil {
 		return err
 	}
-	return ct.recordRowsSkippedAtCaptureStart(ctx, conn, ready)
+	return ct.recordGapsAtCaptureStart(ctx, conn, ready)
 }
 
-// recordRowsSkippedAtCaptureStart records missed changes if the decoder skipped rows of a table
+// recordGapsAtCaptureStart records missed changes if the decoder skipped rows of a table
 // just while its capture was starting. That happens if the table loses its primary key at that
 // moment.
-func (ct *captureTracker) recordRowsSkippedAtCaptureStart(ctx context.Context, conn *pgx.Conn, newTables []inventoryEntry) error {
-	ct.skipped.makeDecoderRecheckTables()
+func (ct *captureTracker) recordGapsAtCaptureStart(ctx context.Context, conn *pgx.Conn, newTables []inventoryEntry) error {
+	ct.skipped.invalidateSkipDecisions()
 	newTables = slices.DeleteFunc(newTables, func(e inventoryEntry) bool { return !ct.skipped.takeRowsSkippedFlag(e.OID) })
 	if len(newTables) == 0 {
 		return nil
@@ -127,14 +127,14 @@ func (ct *captureTracker) recordRowsSkippedAtCaptureStart(ctx context.Context, c
 // stream must reconnect instead, because the cache is per connection. The reconnect waits until the
 // pipeline has confirmed a position past the end of the older transactions.
 func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) (fresh, later []inventoryEntry, _ error) {
-	if !hasWalsenderCacheBug(ct.last.publication.Server) {
+	if !hasWalsenderCacheBug(ct.lastInventory.publication.Server) {
 		return ready, nil, nil
 	}
 	var names []string
 	for _, e := range ready {
 		if from, waits := ct.source.reconnectAt[e.Membership]; waits {
 			switch {
-			case ct.origin.lsn >= from:
+			case ct.startPosition.lsn >= from:
 				fresh = append(fresh, e)
 			case ct.confirmedLSN() >= from:
 				return nil, ready, errStaleCache
@@ -167,8 +167,8 @@ func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pg
 	if err != nil {
 		return nil, later, err
 	}
-	inv.lsn = ct.last.lsn
-	ct.last = inv
+	inv.lsn = ct.lastInventory.lsn
+	ct.lastInventory = inv
 	for _, e := range inv.entries {
 		if e.Published && slices.Contains(names, e.Name) {
 			fresh = append(fresh, e)
@@ -214,7 +214,7 @@ func capturedTableMembershipIDs(covered []source.Coverage) map[string]bool {
 func (ct *captureTracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryEntry {
 	known := capturedTableMembershipIDs(covered)
 	var pending []inventoryEntry
-	for _, e := range ct.last.entries {
+	for _, e := range ct.lastInventory.entries {
 		if e.Published && !known[e.Membership] && !ct.uncapturable[e.Name] && ct.source.selector.Captures(e.Name) {
 			pending = append(pending, e)
 		}
@@ -240,7 +240,7 @@ func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []
 			// Record missed changes even for an empty table: consumers may still hold deleted rows.
 			cause := causeInterrupted
 			if oid != parseOIDFromCapturedTableID(c.ID) {
-				cause = source.Recreated
+				cause = source.CauseRecreated
 			}
 			gaps[c.Table] = source.Gap{Table: c.Table, To: captureStart, Cause: cause}
 		}
@@ -331,10 +331,10 @@ func (ct *captureTracker) logBlockingTransaction(ctx context.Context, conn *pgx.
 		return
 	}
 	holder, err := describeOldestTransaction(ctx, conn)
-	if err != nil || holder == "" || holder == c.loggedHolder {
+	if err != nil || holder == "" || holder == c.loggedBlockingTx {
 		return // the next poll tries again
 	}
-	c.loggedHolder = holder
+	c.loggedBlockingTx = holder
 	ct.source.log.WarnContext(ctx, "a table is in the publication, but its capture cannot start until an open transaction ends",
 		"table", e.Name, "transaction", holder)
 }
@@ -376,11 +376,11 @@ func (s *Source) CaptureProblems() map[string]error {
 	return nil
 }
 
-// saveWhyTablesAreNotCaptured saves, for CaptureProblems, why tables were not captured at the last
+// saveCaptureProblems saves, for CaptureProblems, why tables were not captured at the last
 // catalog poll.
-func (ct *captureTracker) saveWhyTablesAreNotCaptured() {
+func (ct *captureTracker) saveCaptureProblems() {
 	why := maps.Clone(ct.problems)
-	for _, e := range ct.last.entries {
+	for _, e := range ct.lastInventory.entries {
 		if c := ct.awaitingCapture[e.Membership]; c != nil {
 			why[e.Name] = errors.New("the table is in the publication, and will be captured once " + c.describeWait())
 		}
@@ -390,8 +390,8 @@ func (ct *captureTracker) saveWhyTablesAreNotCaptured() {
 
 // describeWait describes the transactions that have to end before the table's capture starts.
 func (c *tableAwaitingCapture) describeWait() string {
-	if c.loggedHolder == "" {
+	if c.loggedBlockingTx == "" {
 		return "the transactions that were open when the table was added have ended"
 	}
-	return "this transaction has ended: " + c.loggedHolder
+	return "this transaction has ended: " + c.loggedBlockingTx
 }

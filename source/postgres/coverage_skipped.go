@@ -131,7 +131,7 @@ func (o *skippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *p
 	if err != nil {
 		return false, err
 	}
-	p.markGeneratedKeysIfPublished(found)
+	p.markSentGeneratedColumns(found)
 	why := o.source.uncapturableTables(p, append(namesOfTablesOwningTopics(o.memory.CapturedTables(), func(other string) bool { return exist[other] }), others...), found)[name]
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }
@@ -193,8 +193,8 @@ func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string
 // tables to skip. It implements pgoutput.SkipPolicy.
 func (o *skippedTables) DecisionVersion() uint64 { return o.decisionVersion.Load() }
 
-// makeDecoderRecheckTables makes the decoder decide again about the tables that it skips.
-func (o *skippedTables) makeDecoderRecheckTables() { o.decisionVersion.Add(1) }
+// invalidateSkipDecisions makes the decoder decide again about the tables that it skips.
+func (o *skippedTables) invalidateSkipDecisions() { o.decisionVersion.Add(1) }
 
 // takeRowsSkippedFlag reports whether rows of a table were skipped, and clears the record.
 func (o *skippedTables) takeRowsSkippedFlag(oid uint32) bool {
@@ -222,7 +222,7 @@ type undecodableRows struct {
 // returns an error instead (normally why, the decoding error), and the pipeline stops.
 func (o *skippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
 	published := !source.IsCapturedOnlyForStores(o.source.selector, name)
-	if published && !o.source.skips {
+	if published && !o.source.skipUndecodableRows {
 		return why
 	}
 	if published && !o.lost.readable[oid] {
@@ -268,18 +268,18 @@ func (s *Source) probeTableRead(ctx context.Context, table string) error {
 	return err
 }
 
-// nextRaftWriteTime returns the earliest time at which the gaps for undecodable rows may be saved,
+// nextGapSaveTime returns the earliest time at which the gaps for undecodable rows may be saved,
 // or zero if there are none. Saves are rate-limited, because each is a Raft write.
-func (l *undecodableRows) nextRaftWriteTime() time.Time {
+func (l *undecodableRows) nextGapSaveTime() time.Time {
 	if len(l.tables) == 0 {
 		return time.Time{}
 	}
 	return l.savedAt.Add(minGapInterval)
 }
 
-// saveSkippedRowsAsMissed records a gap for each table with rows skipped since the last call. upTo
+// recordGapsForSkippedRows records a gap for each table with rows skipped since the last call. upTo
 // is the end of the last transaction read.
-func (o *skippedTables) saveSkippedRowsAsMissed(ctx context.Context, upTo source.Position) error {
+func (o *skippedTables) recordGapsForSkippedRows(ctx context.Context, upTo source.Position) error {
 	if len(o.lost.tables) == 0 {
 		return nil
 	}
@@ -287,7 +287,7 @@ func (o *skippedTables) saveSkippedRowsAsMissed(ctx context.Context, upTo source
 	for _, table := range slices.Sorted(maps.Keys(o.lost.tables)) {
 		gaps = append(gaps, source.Gap{Table: table, To: upTo, Cause: o.lost.tables[table]})
 	}
-	if err := o.memory.recordMissedChanges(ctx, gaps); err != nil {
+	if err := o.memory.recordGaps(ctx, gaps); err != nil {
 		return err
 	}
 	clear(o.lost.tables)

@@ -206,8 +206,8 @@ func TestCapture_RecordsMissedChangesAfterTableIsRecreated(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.u": nil})
 	db.run(t, "DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-	if gap := gapOf(t, p.memory, "public.t"); gap.Cause != source.Recreated {
-		t.Errorf("got the cause %q, want %q", gap.Cause, source.Recreated)
+	if gap := gapOf(t, p.memory, "public.t"); gap.Cause != source.CauseRecreated {
+		t.Errorf("got the cause %q, want %q", gap.Cause, source.CauseRecreated)
 	}
 	db.run(t, "INSERT INTO t VALUES (2)")
 	p.read(t, 1)
@@ -221,8 +221,8 @@ func TestCapture_RecordsMissedChangesAfterTableIsRecreated(t *testing.T) {
 	db.closeRecorder(t, p)
 	p = openRecorder(t, db.open(t, columns{"public.t": nil, "public.u": nil}), p.pos, p.memory.AfterPipelineRestart())
 	db.run(t, "CREATE TABLE u (id int PRIMARY KEY)")
-	if gap := gapOf(t, p.memory, "public.u"); gap.Cause != source.Recreated || gap.To == "" {
-		t.Errorf("got the gap %+v, want one because of %q", gap, source.Recreated)
+	if gap := gapOf(t, p.memory, "public.u"); gap.Cause != source.CauseRecreated || gap.To == "" {
+		t.Errorf("got the gap %+v, want one because of %q", gap, source.CauseRecreated)
 	}
 }
 

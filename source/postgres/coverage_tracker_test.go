@@ -88,7 +88,7 @@ func (ct *trackerFixture) covers(names ...string) bool {
 	return len(covered) == len(names)
 }
 
-// refreshUntil shows that none of these tables waits for retryEvery.
+// refreshUntil shows that none of these tables waits for publishRetryInterval.
 func TestCoverageTracker_CapturesTableOnceItGetsPrimaryKey(t *testing.T) {
 	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil, "public.bare": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
 	ct.run(t, "CREATE TABLE bare (id int)", "CREATE TABLE other (id int PRIMARY KEY)")
@@ -97,7 +97,7 @@ func TestCoverageTracker_CapturesTableOnceItGetsPrimaryKey(t *testing.T) {
 	ct.refreshUntil(t, func() bool { return ct.covers("public.bare", "public.other", "public.t") })
 
 	ct.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
-	ct.refreshUntil(t, func() bool { return !ct.last.byName("public.t").Published })
+	ct.refreshUntil(t, func() bool { return !ct.lastInventory.byName("public.t").Published })
 	ct.run(t, "ALTER TABLE t ADD PRIMARY KEY (id)")
 	ct.refreshUntil(t, func() bool { return ct.covers("public.bare", "public.other", "public.t") })
 }
@@ -118,8 +118,8 @@ func TestCoverageTracker_UnpublishesTableWithKeylessPartition(t *testing.T) {
 	}
 	ct.refreshOnce(t)
 	ct.run(t, update)
-	if why := fmt.Sprint(ct.captureTracker.source.CaptureProblems()["public.t"]); ct.last.byName("public.t").Published || !strings.Contains(why, "public.b") {
-		t.Errorf("got %+v and the reason %q, want the table out of the publication because of its partition", ct.last.entries, why)
+	if why := fmt.Sprint(ct.captureTracker.source.CaptureProblems()["public.t"]); ct.lastInventory.byName("public.t").Published || !strings.Contains(why, "public.b") {
+		t.Errorf("got %+v and the reason %q, want the table out of the publication because of its partition", ct.lastInventory.entries, why)
 	}
 	ct.run(t, "ALTER TABLE b ADD PRIMARY KEY (id)")
 	ct.refreshUntil(t, func() bool { return ct.covers("public.other", "public.t") })
@@ -213,7 +213,7 @@ func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 				ct.refreshOnce(t)
 			}
 			ct.refreshUntil(t, func() bool { return ct.covers(c.covered...) })
-			if _, err := ct.syncPublicationAtStreamStart(t.Context(), ct.conn, ct.origin); err != nil || !ct.covers(c.covered...) {
+			if _, err := ct.syncPublicationAtStreamStart(t.Context(), ct.conn, ct.startPosition); err != nil || !ct.covers(c.covered...) {
 				t.Errorf("got %v and %+v covered in the next run, want %q", err, ct.notes.CapturedTables(), c.covered)
 			}
 			if skips, err := ct.skipped.ShouldSkipRowsOfTable(t.Context(), moved, "archive.events"); err != nil || !skips {
@@ -239,11 +239,11 @@ func TestCoverageTracker_RenamedEmptyTableHasNoMissedChanges(t *testing.T) {
 // its gap could never end.
 func TestCoverageTracker_ForgetsDroppedTableWhoseNameWasReused(t *testing.T) {
 	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: ct.origin.beginningOfSameTimeline()}}, ct.notes.CapturedTables()...)
+	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: ct.startPosition.beginningOfSameTimeline()}}, ct.notes.CapturedTables()...)
 	if err := ct.notes.SaveCapturedTables(t.Context(), stored, nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ct.syncPublicationAtStreamStart(t.Context(), ct.conn, ct.origin); err != nil {
+	if _, err := ct.syncPublicationAtStreamStart(t.Context(), ct.conn, ct.startPosition); err != nil {
 		t.Fatal(err)
 	}
 	if gaps := ct.notes.Gaps(); !ct.covers("public.t") || len(gaps) != 1 || gaps[0].To == "" {
@@ -273,7 +273,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Wait until all earlier transactions have ended.
-	ct.refreshUntil(t, func() bool { return ct.rewrites.oldest > own })
+	ct.refreshUntil(t, func() bool { return ct.rewrites.oldestXID > own })
 	ct.run(t, "VACUUM FULL moved", "VACUUM FULL half", "TRUNCATE emptied", "ALTER TABLE wider ALTER v TYPE varchar(9)", "ALTER TABLE blank ALTER v TYPE bigint",
 		"ALTER TABLE t ALTER v TYPE int USING v * 2", "ALTER TABLE parts ALTER v TYPE bigint",
 		"ALTER TABLE guarded ALTER v TYPE bigint", "ALTER TABLE hidden ALTER v TYPE bigint",

@@ -18,16 +18,16 @@ import (
 func overridableSettings() []documents.OverriddenSetting {
 	return []documents.OverriddenSetting{
 		{
-			Name: "TimeZone", Trials: []string{"UTC-13", "UTC+12"}, Formats: []source.Base{source.TypeTimestamp},
+			Name: "TimeZone", Trials: []string{"UTC-13", "UTC+12"}, Formats: []source.BaseType{source.TypeTimestamp},
 			Fix: "name the time zone in the query, as in (created_at AT TIME ZONE 'Europe/Berlin')::date",
 		},
 		{
-			Name: "DateStyle", Formats: []source.Base{source.TypeDate, source.TypeLocalTimestamp, source.TypeTimestamp},
+			Name: "DateStyle", Formats: []source.BaseType{source.TypeDate, source.TypeLocalTimestamp, source.TypeTimestamp},
 			Fix: "format dates with to_char, and write literals as '2026-11-21'",
 		},
 		{Name: "IntervalStyle", Fix: "format intervals with to_char or extract"},
-		{Name: "bytea_output", Formats: []source.Base{source.TypeBinary}, Fix: "format bytea with encode"},
-		{Name: "extra_float_digits", Formats: []source.Base{source.TypeFloat}, Fix: "round floats, or format them with to_char"},
+		{Name: "bytea_output", Formats: []source.BaseType{source.TypeBinary}, Fix: "format bytea with encode"},
+		{Name: "extra_float_digits", Formats: []source.BaseType{source.TypeFloat}, Fix: "round floats, or format them with to_char"},
 		{Name: "standard_conforming_strings", Fix: `write strings with backslashes as E'...'`},
 	}
 }
@@ -75,7 +75,7 @@ func (c *documentConn) Set(ctx context.Context, name, value string) error {
 func (s *documentStatement) Columns() []source.ResultColumn { return s.columns }
 
 // dataTypeOfResultColumn returns the source.ResultColumn.Type of a result column.
-func dataTypeOfResultColumn(f pgconn.FieldDescription, t columnType) source.Base {
+func dataTypeOfResultColumn(f pgconn.FieldDescription, t columnType) source.BaseType {
 	const header, scaleBits = 4, 0x7ff // of the type modifier of a numeric
 	switch oid := cmp.Or(t.Element, f.DataTypeOID); {
 	case t.Nested && t.Element == 0, oid == pgtype.JSONOID, oid == pgtype.JSONBOID:

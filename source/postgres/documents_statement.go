@@ -76,7 +76,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 		}
 		return nil, err
 	}
-	if err := s.decideIfChildTablesIncluded(ctx, t); err != nil {
+	if err := s.resolveChildTableScope(ctx, t); err != nil {
 		return nil, s.classifyError(err)
 	}
 	return s, nil
@@ -334,7 +334,7 @@ func (s *documentStatement) classifyError(err error) error {
 		switch code := refused.Code; {
 		case code == lockNotAvailable:
 			return documents.TableLockedFault(s.spec)
-		case strings.HasPrefix(code, syntaxOrAccess), code == unsupported, code == writes, code == noSchema:
+		case strings.HasPrefix(code, syntaxOrAccessErrorClass), code == unsupported, code == writes, code == noSchema:
 			return documents.InvalidQueryFault(s.spec, -1, serverMessage{refused})
 		}
 	}

@@ -20,7 +20,7 @@ const (
 	fixAdoptSlot        = "kafkasync recover " + pipelinePlaceholder + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
 		"the affected tables are then resent, unless backfills are disabled"
 	// fixSkipTransaction is the advice to skip a single transaction; see
-	// stream.faultIfServerCannotSendTx.
+	// stream.classifyUnsendableTxError.
 	fixSkipTransaction = "kafkasync recover " + pipelinePlaceholder + " --skip-to %s --accept-gap # skips this one transaction; " +
 		"the affected tables are then resent, unless backfills are disabled"
 	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to names that are not in use"
@@ -28,13 +28,13 @@ const (
 	fixPooler    = "point source.postgres.url at the Postgres server itself, not at a pooler such as PgBouncer or RDS Proxy"
 	fixStandby   = "list the primary and its standbys in source.postgres.url, and add target_session_attrs=read-write"
 	fixReadOnly  = "if the server is a standby: " + fixStandby + "; if it is the primary, fix the reason why it was made read-only (a full disk, a " +
-		"failover), then: ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + orHosted
+		"failover), then: ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + managedServerNote
 	fixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
 )
 
-// fillPipelineNameInRemedy puts the pipeline's name into the suggested remedy of a Fault. It
+// withPipelineName puts the pipeline's name into the suggested remedy of a Fault. It
 // returns err.
-func (s *Source) fillPipelineNameInRemedy(err error) error {
+func (s *Source) withPipelineName(err error) error {
 	return faults.WithPipelineName(err, s.pipeline)
 }
 

@@ -87,7 +87,7 @@ func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault
 	switch {
 	case strings.Contains(pg.Message, "pg_hba.conf"):
 		fault.What = fmt.Sprintf("pg_hba.conf does not allow role %s to connect to database %s from this machine", cfg.User, cfg.Database)
-		fault.Fix = "add this line at the top of pg_hba.conf and reload Postgres: " + suggestHBALine(pg, cfg) + " # " + orHosted
+		fault.Fix = "add this line at the top of pg_hba.conf and reload Postgres: " + suggestHBALine(pg, cfg) + " # " + managedServerNote
 		if at.name != "" {
 			fault.Fix = at.formatAdvice("allow this machine through the server's firewall, and enable logical replication")
 		}

@@ -37,7 +37,7 @@ func (h *relation) adviseReplicaIdentity(columns []string) faults.Fix {
 		if len(columns) > 0 {
 			with = "a unique index over " + strings.Join(columns, ", ") + " (all NOT NULL), and set REPLICA IDENTITY USING INDEX to that index"
 		}
-		return faults.Fix{Text: "give " + h.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + brokenByFull}
+		return faults.Fix{Text: "give " + h.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning}
 	}
 	if h.primaryKey() != nil {
 		return h.adviseReplicaIdentityFull()
@@ -45,9 +45,9 @@ func (h *relation) adviseReplicaIdentity(columns []string) faults.Fix {
 	return h.adviseReplicaIdentityFull().Append("; adding a primary key instead would generate less WAL")
 }
 
-// brokenByFull is the warning for a table on which REPLICA IDENTITY FULL may break UPDATE and
-// DELETE (see relation.UnsentIfFull).
-const brokenByFull = "it makes the application's UPDATE and DELETE fail if a publication of the table has a column list or " +
+// fullIdentityWarning is the warning for a table on which REPLICA IDENTITY FULL may break UPDATE
+// and DELETE (see relation.UnsentIfFull).
+const fullIdentityWarning = "it makes the application's UPDATE and DELETE fail if a publication of the table has a column list or " +
 	"omits a generated column"
 
 func (h *relation) adviseReplicaIdentityFull() faults.Fix {
@@ -84,7 +84,7 @@ func (h *relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
 func (h *relation) adviseLoggingFullOldRows(option string) faults.Fix {
 	or := "remove " + option + " from the rule"
 	if h.UnsentIfFull {
-		return faults.Fix{Text: or + "; do not use REPLICA IDENTITY FULL: " + brokenByFull}
+		return faults.Fix{Text: or + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning}
 	}
 	return h.adviseReplicaIdentityFull().Append("; or " + or)
 }

@@ -120,7 +120,7 @@ func TestRowThatServerCannotSend_ErrorSuggestsSkippingItsTransaction(t *testing.
 		{170005, pgconn.PgError{Code: "57P01"}, kafkasync.Retry, "shutting down", ""},
 	} {
 		s := &stream{serverVersion: test.version}
-		err := s.faultIfServerCannotSendTx(classifyError(&test.err, "reading the WAL"))
+		err := s.classifyUnsendableTxError(classifyError(&test.err, "reading the WAL"))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class != test.class || !strings.Contains(fault.What, test.what) || !strings.Contains(fault.Fix, test.fix) {
 			t.Errorf("%d, %v: got %v, want %v, %q and %q", test.version, &test.err, err, test.class, test.what, test.fix)

@@ -20,12 +20,12 @@ import (
 // PrepareFirstStart creates the publication, then the slot. The order matters: decoding reads the
 // catalog as of each change, so it would not find a publication created after the slot. Creating
 // the slot waits for all open transactions; check P27 lists them.
-func (s *Source) PrepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
+func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (source.Position, error) {
 	at, err := s.prepareFirstStart(ctx, memory)
-	return at, s.fillPipelineNameInRemedy(err)
+	return at, s.withPipelineName(err)
 }
 
-func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
+func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineState) (source.Position, error) {
 	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return "", err
@@ -50,7 +50,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 		if err := s.requireCompatibleSlot(slot); err != nil {
 			return "", err
 		}
-		return "", s.slotNotCreatedByUsFault(slot)
+		return "", s.foreignSlotFault(slot)
 	}
 	found, err := s.tablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
 	if err != nil {
@@ -73,7 +73,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	if err != nil {
 		return "", err
 	}
-	if err := s.ensurePublication(ctx, conn, tablesToPublishBeforeSlotCreation(found, memory.CapturedTables())); err != nil {
+	if err := s.ensurePublication(ctx, conn, tablesToPublishBeforeSlot(found, memory.CapturedTables())); err != nil {
 		return "", err
 	}
 	// Store the list of captured tables before creating the slot. After a crash, a table that was
@@ -86,11 +86,11 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	return server.position(), err
 }
 
-// tablesToPublishBeforeSlotCreation returns the tables that must be in the publication before a new
+// tablesToPublishBeforeSlot returns the tables that must be in the publication before a new
 // slot is created: those already captured, or all tables if none is. The others are added once
 // streaming has started. Otherwise a missing privilege on a new table would block the creation of
 // the slot.
-func tablesToPublishBeforeSlotCreation(configured []table, alreadyCaptured []source.Coverage) []table {
+func tablesToPublishBeforeSlot(configured []table, alreadyCaptured []source.Coverage) []table {
 	covered := make(map[uint32]bool, len(alreadyCaptured))
 	for _, c := range alreadyCaptured {
 		if c.Until == "" {
@@ -110,7 +110,7 @@ func tablesToPublishBeforeSlotCreation(configured []table, alreadyCaptured []sou
 // table is added to it here. An unlisted table must be added later like a new table, which records
 // its whole history as a gap; `recover` records only the skipped range. A listed table that was
 // dropped, or whose capture was interrupted, keeps that state until it is added again.
-func (s *Source) storeInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.Memory, found []table, server walPosition) error {
+func (s *Source) storeInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []table, server walPosition) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {
 		names[found[i].Name] = true
@@ -208,7 +208,7 @@ func (s *Source) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn
 	if err != nil {
 		return nil, err
 	}
-	p.markGeneratedKeysIfPublished(found)
+	p.markSentGeneratedColumns(found)
 	exists := func(name string) bool { return slices.ContainsFunc(all, func(t table) bool { return t.Name == name }) }
 	uncoverable := s.uncapturableTables(p, namesOfTablesOwningTopics(covered, exists), found)
 	fit := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return uncoverable[t.Name] != nil })
@@ -269,9 +269,9 @@ func relationKind(ctx context.Context, conn *pgx.Conn, name string) (string, err
 	return kind, classifyError(err, "looking for "+name)
 }
 
-// slotNotCreatedByUsFault returns the Fault for a slot that exists although this pipeline has never
+// foreignSlotFault returns the Fault for a slot that exists although this pipeline has never
 // created one.
-func (s *Source) slotNotCreatedByUsFault(slot *slotState) error {
+func (s *Source) foreignSlotFault(slot *slotState) error {
 	reader := ""
 	if slot.ActivePID != 0 {
 		reader = fmt.Sprintf(" (read by process %d, %s)", slot.ActivePID, slot.Application)
@@ -288,7 +288,7 @@ func (s *Source) slotNotCreatedByUsFault(slot *slotState) error {
 // adoptSlot takes over an existing slot and returns its position. If an interrupted
 // PrepareFirstStart left the slot behind, the list of captured tables is already stored. If the
 // operator ran `recover --adopt-slot`, there is no list yet, and adoptSlot stores one.
-func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState, memory source.Memory) (source.Position, error) {
+func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState, memory source.PipelineState) (source.Position, error) {
 	if err := s.requireUsableSlot(slot); err != nil {
 		return "", err
 	}
@@ -316,7 +316,7 @@ func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState,
 //
 // This is needed when taking over an existing slot. A table may have joined the publication after
 // the slot's position, and the server sends none of the changes from before it joined.
-func (s *Source) storeTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.Memory, at walPosition) error {
+func (s *Source) storeTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, at walPosition) error {
 	covered, err := s.buildCapturedTableList(ctx, conn, nil, s.selector.Captures)
 	if err != nil {
 		return err

@@ -139,7 +139,7 @@ func TestUncommittedTransaction_ServerErrorTurnsOffPgoutputStreamingOption(t *te
 	s := newFakeWalsender(t)
 	const end = 0x2000
 	// What the server has written so far may belong to the transaction.
-	s.stream.monitor.head.Store(end)
+	s.stream.monitor.walEnd.Store(end)
 	s.send(keepaliveMessage(0x1800))
 	s.expectBatch(t, 0, "1:1:0/1800")
 	s.send(xlogDataMessage(pgoutputtest.Message('S', uint32(77), byte(1))))

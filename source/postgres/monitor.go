@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	headEvery      = time.Second
-	heartbeatEvery = 10 * time.Second
-	queryTimeout   = 5 * time.Second
-	coverTimeout   = 30 * time.Second // adding a table waits for locks
+	walPollInterval    = time.Second
+	heartbeatEvery     = 10 * time.Second
+	queryTimeout       = 5 * time.Second
+	catalogPollTimeout = 30 * time.Second // adding a table waits for locks
 )
 
 // monitor polls the server on its own connection while a stream is open. It reads the end of the
@@ -38,7 +38,7 @@ type monitor struct {
 	tracker          *captureTracker
 	slot             *slotWatch
 	withoutStreaming bool // pgoutput's streaming option is off
-	head             atomic.Uint64
+	walEnd           atomic.Uint64
 	// caughtUpAt is when the stream was last at the end of the WAL, or else the time of the first
 	// poll. It is nil before the first poll.
 	caughtUpAt atomic.Pointer[time.Time]
@@ -51,7 +51,7 @@ func (m *monitor) waitUntilStopped() { <-m.done }
 
 // lagBytes returns how many bytes of WAL are known to follow lsn.
 func (m *monitor) lagBytes(lsn pglogrepl.LSN) int64 {
-	return max(0, int64(m.head.Load()-uint64(lsn)))
+	return max(0, int64(m.walEnd.Load()-uint64(lsn)))
 }
 
 // timeSinceResponse returns the time since the server last answered the monitor, including the
@@ -85,7 +85,7 @@ func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() 
 			m.log.WarnContext(ctx, "monitoring the database failed; retrying", "err", err)
 			logged = text
 		}
-		wait.For(ctx, headEvery)
+		wait.For(ctx, walPollInterval)
 	}
 }
 
@@ -106,15 +106,15 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 	var refreshAt, slotCheckedAt time.Time
 	var refreshes wait.DutyCycle
 	for {
-		if time.Until(refreshAt) < headEvery/2 { // round to the nearest poll
+		if time.Until(refreshAt) < walPollInterval/2 { // round to the nearest poll
 			if err := m.refreshCapturedTables(ctx, conn); err != nil {
 				return err
 			}
 			// The slower the catalog is to read, the longer the pause before the next poll. Time
 			// spent waiting for a lock to change the publication does not lengthen the pause.
-			refreshAt = time.Now().Add(max(refreshEvery, refreshes.PauseAfterRun(m.tracker.refreshTook)))
+			refreshAt = time.Now().Add(max(catalogPollInterval, refreshes.PauseAfterRun(m.tracker.refreshTook)))
 		}
-		if time.Since(slotCheckedAt) >= slotEvery {
+		if time.Since(slotCheckedAt) >= slotCheckInterval {
 			if err := m.slot.check(ctx, conn); err != nil {
 				return m.abortUnlessRetryable(ctx, err)
 			}
@@ -135,7 +135,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			}
 			since = time.Now()
 		}
-		if !wait.For(ctx, wait.ClockAlignedPause(headEvery)) {
+		if !wait.For(ctx, wait.ClockAlignedPause(walPollInterval)) {
 			return ctx.Err()
 		}
 	}
@@ -144,7 +144,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 // refreshCapturedTables polls the catalog for changes to the tables and the publication. It ends
 // the stream if that fails with an error that is not retryable.
 func (m *monitor) refreshCapturedTables(ctx context.Context, conn *pgx.Conn) error {
-	limited, cancel := context.WithTimeout(ctx, coverTimeout)
+	limited, cancel := context.WithTimeout(ctx, catalogPollTimeout)
 	defer cancel()
 	err := m.tracker.pollCatalog(limited, conn)
 	if errors.Is(err, errStaleCache) {
@@ -172,7 +172,7 @@ func (m *monitor) readEndOfWAL(ctx context.Context, conn *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
-	m.head.Store(uint64(head))
+	m.walEnd.Store(uint64(head))
 	now := time.Now()
 	m.answeredAt.Store(&now)
 	return nil

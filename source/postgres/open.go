@@ -18,14 +18,14 @@ import (
 // Open starts streaming after a position. It first checks that the slot still retains everything
 // after the position, because the server silently starts elsewhere if it cannot start where it is
 // asked to.
-func (s *Source) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
+func (s *Source) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
 	at, err := parseCheckpoint(from)
 	if err != nil {
-		return nil, s.fillPipelineNameInRemedy(err)
+		return nil, s.withPipelineName(err)
 	}
 	st, err := s.open(ctx, at, memory)
 	if err != nil {
-		return nil, s.fillPipelineNameInRemedy(err)
+		return nil, s.withPipelineName(err)
 	}
 	return st, nil
 }
@@ -40,7 +40,7 @@ func parseCheckpoint(from source.Position) (walPosition, error) {
 	return at, nil
 }
 
-func (s *Source) open(ctx context.Context, at walPosition, memory source.Memory) (*stream, error) {
+func (s *Source) open(ctx context.Context, at walPosition, memory source.PipelineState) (*stream, error) {
 	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Memory)
 
 // startReplication determines the start position, brings the publication up to date, and starts
 // replication.
-func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, at walPosition, memory source.Memory) (*stream, error) {
+func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, at walPosition, memory source.PipelineState) (*stream, error) {
 	server, err := identifySystem(ctx, replication)
 	if err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	s.streamStart.Store(&start)
 	st := s.newStream(replication, ct, start)
 	st.decoder.Binary, st.decoder.TextOnly, st.decoder.Unstreamed, st.feedbackEvery = binary, &s.textOnly, &s.streamingOffUntil, interval
-	st.serverVersion = ct.last.publication.Server
+	st.serverVersion = ct.lastInventory.publication.Server
 	st.monitor.withoutStreaming = streaming == nil
 	return st, nil
 }
@@ -118,7 +118,7 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 // recordGapsForTruncatedWAL records a gap for every captured table, when the server's WAL ends
 // before the checkpoint, as after a restore. This cannot wait: new writes soon extend the WAL past
 // the checkpoint, and a restarted pipeline would then resume without noticing the loss.
-func recordGapsForTruncatedWAL(ctx context.Context, memory source.Memory, at walPosition) error {
+func recordGapsForTruncatedWAL(ctx context.Context, memory source.PipelineState, at walPosition) error {
 	const cause = "the server's WAL ends before the position that was already read: " +
 		"the server was restored to an earlier point, or lost the end of its WAL"
 	covered := memory.CapturedTables()
@@ -161,7 +161,7 @@ func (s *Source) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPositi
 		watchdog:      &watchdog{conn: sameServer, server: conn.Conn().RemoteAddr(), node: s.node, done: make(chan struct{})},
 		feedbackEvery: feedbackEvery,
 		isDecoding:    func(ctx context.Context) (bool, error) { return isWalsenderDecoding(ctx, sameServer, backendPID(conn)) },
-		requests:      make(chan request), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
+		requests:      make(chan batchRequest), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
 	st.confirmed.Store(uint64(at.lsn))
 	st.reached.Store(uint64(at.lsn))

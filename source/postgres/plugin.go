@@ -134,10 +134,10 @@ func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]b
 // holds the LSN up to which the option must stay off. Once the slot has passed that LSN,
 // monitor.reenableStreaming makes the pipeline reconnect with the option on.
 
-// streamSoonerSQL lowers logical_decoding_work_mem, unless the user has configured it. The server
-// starts to send an uncommitted transaction once it exceeds this size. The last, unsent part is
-// decoded only after the commit, which adds up to a second of latency with the default of 64 MB.
-const streamSoonerSQL = `SELECT set_config(name, '16MB', false) FROM pg_settings WHERE name = 'logical_decoding_work_mem' AND source = 'default'`
+// lowerDecodingWorkMemSQL lowers logical_decoding_work_mem, unless the user has configured it. The
+// server starts to send an uncommitted transaction once it exceeds this size. The last, unsent part
+// is decoded only after the commit, which adds up to a second of latency with the default of 64 MB.
+const lowerDecodingWorkMemSQL = `SELECT set_config(name, '16MB', false) FROM pg_settings WHERE name = 'logical_decoding_work_mem' AND source = 'default'`
 
 // streamingOptions enables streaming of in-progress transactions on a connection that starts at
 // start, and returns the pgoutput options for it. It returns nil while streaming is disabled.
@@ -145,7 +145,7 @@ func (s *Source) streamingOptions(ctx context.Context, conn *pgconn.PgConn, star
 	if uint64(start) < s.streamingOffUntil.Load() {
 		return nil, nil
 	}
-	if err := conn.Exec(ctx, streamSoonerSQL).Close(); err != nil {
+	if err := conn.Exec(ctx, lowerDecodingWorkMemSQL).Close(); err != nil {
 		return nil, classifyError(err, "setting the size threshold for streaming transactions")
 	}
 	return []string{"streaming 'on'"}, nil
@@ -185,7 +185,7 @@ func (s *stream) retryWithoutStreaming(err error) error {
 	if errors.As(err, &pg) && (strings.HasPrefix(pg.Code, "57") || strings.HasPrefix(pg.Code, "53")) {
 		return err // the server shuts down, or lacks resources
 	}
-	s.source.streamingOffUntil.Store(max(s.monitor.head.Load(), uint64(s.at.lsn)+1))
+	s.source.streamingOffUntil.Store(max(s.monitor.walEnd.Load(), uint64(s.at.lsn)+1))
 	cause := err
 	if pg != nil {
 		cause = pg
@@ -196,11 +196,11 @@ func (s *stream) retryWithoutStreaming(err error) error {
 	}
 }
 
-// faultIfServerCannotSendTx returns a Fault if the error means that the server can never send a
+// classifyUnsendableTxError returns a Fault if the error means that the server can never send a
 // transaction. Other errors are returned unchanged. The Fault suggests resuming one byte after the
 // start of the transaction's commit record. The server then skips this transaction, but still sends
 // every later one.
-func (s *stream) faultIfServerCannotSendTx(err error) error {
+func (s *stream) classifyUnsendableTxError(err error) error {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) || whyServerCannotSendRow(pg) == "" {
 		return err
@@ -210,7 +210,7 @@ func (s *stream) faultIfServerCannotSendTx(err error) error {
 		// Stop instead of retrying: each attempt is expensive for the server, and fails until
 		// Postgres is upgraded to a release without this bug.
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, Fix: fixOverflow, Err: oneLineError{pg},
+			Class: kafkasync.Stop, Fix: fixDDLDecodingBug, Err: oneLineError{pg},
 			Risk: "the server's disk space: no changes are lost, but WAL accumulates until this is fixed",
 			What: doing + "the server cannot decode the WAL, most likely because of a Postgres bug that is triggered by " +
 				"a schema change while other transactions are open",
@@ -226,7 +226,7 @@ func (s *stream) faultIfServerCannotSendTx(err error) error {
 	return &source.LostError{Err: fault, After: after.position()}
 }
 
-const fixOverflow = "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"
+const fixDDLDecodingBug = "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"
 
 // hasConcurrentDDLDecodingBug reports whether a server_version_num can fail with
 // isAllocationOver1GBError although no row is large. In these four releases, schema changes during

@@ -88,14 +88,14 @@ type Source struct {
 	published     atomic.Pointer[[]string]
 	retained      atomic.Int64
 	// atRisk is whether the slot or the server's disk was in danger at the last slot check.
-	atRisk            atomic.Bool
-	slots             []string // see Options
-	tempDir           string
-	skips             bool                         // see Options
-	textOnly          atomic.Bool                  // see plugin.go
-	streamingOffUntil atomic.Uint64                // see plugin.go
-	streamStart       atomic.Pointer[walPosition]  // where the last stream began; nil: none was opened
-	rewrites          atomic.Pointer[rewriteState] // relfilenodes that the last stream saw
+	atRisk              atomic.Bool
+	slots               []string // see Options
+	tempDir             string
+	skipUndecodableRows bool                         // see Options
+	textOnly            atomic.Bool                  // see plugin.go
+	streamingOffUntil   atomic.Uint64                // see plugin.go
+	streamStart         atomic.Pointer[walPosition]  // where the last stream began; nil: none was opened
+	rewrites            atomic.Pointer[rewriteState] // relfilenodes that the last stream saw
 	// slotExistedAtLastDrop is whether the slot existed at the last attempt to drop it.
 	slotExistedAtLastDrop atomic.Bool
 	keys                  primaryKeyHistory
@@ -118,7 +118,7 @@ func New(cfg Config, o Options) (*Source, error) {
 		return nil, err
 	}
 	return &Source{
-		cfg: cfg, pipeline: o.Pipeline, application: o.Application, node: o.Node, selector: o.Selector, log: o.Logger, conn: conn, tempDir: o.TempDir, slots: o.Slots, skips: o.Skips,
+		cfg: cfg, pipeline: o.Pipeline, application: o.Application, node: o.Node, selector: o.Selector, log: o.Logger, conn: conn, tempDir: o.TempDir, slots: o.Slots, skipUndecodableRows: o.Skips,
 		reconnectAt: map[string]pglogrepl.LSN{}, originalNames: map[uint32]string{},
 	}, nil
 }
@@ -147,7 +147,7 @@ func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
 		}
 	}
 	conn.DialFunc = dial
-	configureToConnectToPrimary(conn)
+	requirePrimaryIfMultiHost(conn)
 	conn.ValidateConnect = withSessionSettings(conn.ValidateConnect)
 	splitTimeoutAmongHosts(conn, connectTimeout)
 	removeIgnorableLibpqOptions(conn)

@@ -9,23 +9,23 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// hostedPage is the manual page with the settings for each provider.
-const hostedPage = "docs/hosted.md"
+// hostedDocsPath is the manual page with the settings for each provider.
+const hostedDocsPath = "docs/hosted.md"
 
-// orHosted is appended to a fix that needs a superuser or shell access, when the provider is
-// unknown.
-const orHosted = "on a managed server, see " + hostedPage
+// managedServerNote is appended to a fix that needs a superuser or shell access, when the provider
+// is unknown.
+const managedServerNote = "on a managed server, see " + hostedDocsPath
 
 // provider is the managed service or tool that runs a server. Its users change settings through the
 // provider, because ALTER SYSTEM is rejected or has no effect. The zero value means unknown or
 // none.
 type provider struct {
-	name             string
-	role             string // a role that only its servers have
-	domain           string // suffix of its host names; "": none
-	settingsLocation string // where its users change a setting of the server
-	logical          string // how to enable logical decoding; "": by setting wal_level
-	drops            string // when the provider drops an inactive slot; "": never
+	name                string
+	role                string // a role that only its servers have
+	domain              string // suffix of its host names; "": none
+	settingsLocation    string // where its users change a setting of the server
+	enableLogicalAdvice string // how to enable logical decoding; "": by setting wal_level
+	dropsSlotWhen       string // when the provider drops an inactive slot; "": never
 }
 
 // Hosting providers that need special handling, beyond different wording in the advice.
@@ -42,19 +42,19 @@ func providers() []provider {
 	return []provider{
 		{
 			name: rds, role: "rds_superuser", domain: ".rds.amazonaws.com", settingsLocation: "in the parameter group of the instance",
-			logical: "set rds.logical_replication = 1 in the parameter group of the instance, then reboot it",
+			enableLogicalAdvice: "set rds.logical_replication = 1 in the parameter group of the instance, then reboot it",
 		},
 		{
 			name: "Cloud SQL", role: "cloudsqlsuperuser", settingsLocation: "as a database flag of the instance",
-			logical: "set the database flag cloudsql.logical_decoding = on, which restarts the instance",
+			enableLogicalAdvice: "set the database flag cloudsql.logical_decoding = on, which restarts the instance",
 		},
 		{
 			name: "Azure", role: "azure_pg_admin", domain: ".postgres.database.azure.com", settingsLocation: "under Server parameters in the portal",
-			drops: "when the storage is nearly full",
+			dropsSlotWhen: "when the storage is nearly full",
 		},
 		{
 			name: neon, role: "neon_superuser", domain: ".neon.tech", settingsLocation: "through Neon's support",
-			logical: "enable logical replication in the settings of the project", drops: "after about 40 hours",
+			enableLogicalAdvice: "enable logical replication in the settings of the project", dropsSlotWhen: "after about 40 hours",
 		},
 		{name: "Supabase", role: "supabase_admin", domain: ".supabase.co", settingsLocation: "with supabase postgres-config update"},
 		{name: "CloudNativePG", role: "streaming_replica", settingsLocation: "under spec.postgresql.parameters of the Cluster"},
@@ -92,7 +92,7 @@ func (s *serverFacts) detectProvider() provider {
 	case s.Aurora:
 		return provider{
 			name: aurora, settingsLocation: "in the parameter group of the cluster",
-			logical: "set rds.logical_replication = 1 in the parameter group of the cluster, then reboot the writer",
+			enableLogicalAdvice: "set rds.logical_replication = 1 in the parameter group of the cluster, then reboot the writer",
 		}
 	case byRole >= 0 && !s.Superuser:
 		return all[byRole]
@@ -128,15 +128,15 @@ func (s *serverFacts) adviseSettingChange(to setting) faults.Fix {
 			"to the slots of the other members (on the primary: " +
 			quoteText(to.value) + "), then run patronictl reload"))}
 	case p.name == patroni:
-		return faults.Fix{Text: fmt.Sprintf("patronictl edit-config --pg %s # %s", quoteText(to.name+"="+to.value), join("see "+hostedPage))}
-	case to.name == "wal_level" && p.logical != "":
-		return faults.Fix{Text: p.formatAdvice(p.logical)}
+		return faults.Fix{Text: fmt.Sprintf("patronictl edit-config --pg %s # %s", quoteText(to.name+"="+to.value), join("see "+hostedDocsPath))}
+	case to.name == "wal_level" && p.enableLogicalAdvice != "":
+		return faults.Fix{Text: p.formatAdvice(p.enableLogicalAdvice)}
 	case p.name != "":
 		return faults.Fix{Text: p.formatAdvice(join("set " + assign + " " + p.settingsLocation))}
 	case slices.Contains(s.Commanded, to.name):
-		return faults.Fix{Text: join("set "+assign+" on the command line of Postgres, because the value given there overrides ALTER SYSTEM") + "; " + orHosted}
+		return faults.Fix{Text: join("set "+assign+" on the command line of Postgres, because the value given there overrides ALTER SYSTEM") + "; " + managedServerNote}
 	case s.NoAlterSystem:
-		return faults.Fix{Text: join("set "+assign+" in the server's configuration file, because ALTER SYSTEM is disabled") + "; " + orHosted}
+		return faults.Fix{Text: join("set "+assign+" in the server's configuration file, because ALTER SYSTEM is disabled") + "; " + managedServerNote}
 	}
 	// Use a separate line: psql -c runs two statements in one transaction, and ALTER SYSTEM cannot
 	// run in a transaction.
@@ -144,12 +144,12 @@ func (s *serverFacts) adviseSettingChange(to setting) faults.Fix {
 	if to.restart {
 		reload = ""
 	}
-	return faults.SQLFix("ALTER SYSTEM SET "+assign+";", reload+" -- "+strings.Join(append(remarks, orHosted), "; "))
+	return faults.SQLFix("ALTER SYSTEM SET "+assign+";", reload+" -- "+strings.Join(append(remarks, managedServerNote), "; "))
 }
 
 // formatAdvice formats instructions that are specific to the hosting provider.
 func (p provider) formatAdvice(text string) string {
-	return fmt.Sprintf("%s: %s; see %s", p.name, text, hostedPage)
+	return fmt.Sprintf("%s: %s; see %s", p.name, text, hostedDocsPath)
 }
 
 // grantsReplicationByRole reports whether the replication privilege is granted through role
@@ -161,7 +161,7 @@ func (p provider) grantReplicationFix(role string) faults.Fix {
 	if p.grantsReplicationByRole() {
 		return faults.SQLFix("GRANT rds_replication TO "+quoteName(role)+";", "")
 	}
-	return faults.SQLFix("ALTER ROLE "+quoteName(role)+" REPLICATION;", " -- "+orHosted)
+	return faults.SQLFix("ALTER ROLE "+quoteName(role)+" REPLICATION;", " -- "+managedServerNote)
 }
 
 // createRoleSQL returns the statements that create a role that may replicate.
@@ -169,5 +169,5 @@ func (p provider) createRoleSQL(role string) string {
 	if p.grantsReplicationByRole() {
 		return fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '...'; %s", quoteName(role), p.grantReplicationFix(role).Text)
 	}
-	return fmt.Sprintf("CREATE ROLE %s LOGIN REPLICATION PASSWORD '...'; -- %s", quoteName(role), orHosted)
+	return fmt.Sprintf("CREATE ROLE %s LOGIN REPLICATION PASSWORD '...'; -- %s", quoteName(role), managedServerNote)
 }

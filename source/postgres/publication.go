@@ -65,9 +65,9 @@ func (p *publication) includesTable(t *table) bool {
 	return p.AllTables || slices.Contains(p.Schemas, t.Schema) || p.member(t.OID) != nil
 }
 
-// schemasVersion is the first server version whose publications can have schemas, row filters and
-// column lists.
-const schemasVersion = 150000
+// publicationSchemasVersion is the first server version whose publications can have schemas, row
+// filters and column lists.
+const publicationSchemasVersion = 150000
 
 // serverVersion returns server_version_num, such as 150014 for 15.14.
 func serverVersion(ctx context.Context, conn *pgx.Conn) (int, error) {
@@ -122,7 +122,7 @@ func queryPublication(ctx context.Context, conn *pgx.Conn, name string) (*public
 		return nil, err
 	}
 	sql := membersSQL
-	if version >= schemasVersion {
+	if version >= publicationSchemasVersion {
 		sql = members15SQL
 	}
 	rows, err := conn.Query(ctx, sql, p.OID)
@@ -138,7 +138,7 @@ func queryPublication(ctx context.Context, conn *pgx.Conn, name string) (*public
 	for i, m := range p.Members {
 		p.byTable[m.Table] = i
 	}
-	if err != nil || version < schemasVersion {
+	if err != nil || version < publicationSchemasVersion {
 		return p, err
 	}
 	rows, err = conn.Query(ctx, schemas15SQL, p.OID)

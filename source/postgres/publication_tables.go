@@ -28,8 +28,8 @@ type topicAssigner interface {
 	// TablesWithUnusableTopic returns an error for each table whose topic belongs to a table before
 	// it in the list.
 	TablesWithUnusableTopic(tables []string) map[string]error
-	// Release frees the topic of a dropped table for other tables.
-	Release(table string)
+	// ReleaseTopic frees the topic of a dropped table for other tables.
+	ReleaseTopic(table string)
 }
 
 // uncapturableTables returns, by table name, why tables in found cannot be captured. If several
@@ -222,19 +222,19 @@ func (p *publication) omittedColumns(t *table, columns []string) []string {
 	return hidden
 }
 
-// markGeneratedKeysIfPublished clears the Unsent flag of each table and partition if the
+// markSentGeneratedColumns clears the Unsent flag of each table and partition if the
 // publication does send the generated columns of its replica identity. p may be nil.
-func (p *publication) markGeneratedKeysIfPublished(found []table) {
+func (p *publication) markSentGeneratedColumns(found []table) {
 	for i := range found {
 		t := &found[i]
-		p.markGeneratedKeyIfPublished(t.OID, &t.relation)
+		p.markSentGeneratedColumn(t.OID, &t.relation)
 		for j := range t.Leaves {
-			p.markGeneratedKeyIfPublished(t.OID, &t.Leaves[j])
+			p.markSentGeneratedColumn(t.OID, &t.Leaves[j])
 		}
 	}
 }
 
-func (p *publication) markGeneratedKeyIfPublished(rootTableOID uint32, h *relation) {
+func (p *publication) markSentGeneratedColumn(rootTableOID uint32, h *relation) {
 	if p == nil {
 		return
 	}
@@ -273,7 +273,7 @@ func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv
 	}
 	clear(ct.problems)
 	if p := inv.publication; p != nil {
-		p.markGeneratedKeysIfPublished(all)
+		p.markSentGeneratedColumns(all)
 		if failing := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.hasUsableReplicaIdentity() || !p.includesTable(&t) }); len(failing) > 0 {
 			if err := ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing); err != nil {
 				return nil, err
@@ -297,7 +297,7 @@ func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint s
 		// MySQL. So the pipeline has no publication on this server.
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, coverTimeout)
+	ctx, cancel := context.WithTimeout(ctx, catalogPollTimeout)
 	defer cancel()
 	if now, err := s.identifyServer(ctx); err != nil || now.system != at.system {
 		return err

@@ -33,7 +33,7 @@ func (ct *captureTracker) unpublishUnneededTables(ctx context.Context, conn *pgx
 		}
 		var foreign bool
 		var slots []string
-		err := conn.QueryRow(ctx, sharedSQL, name).Scan(&foreign, &slots)
+		err := conn.QueryRow(ctx, publicationUsersSQL, name).Scan(&foreign, &slots)
 		if err == nil && !foreign && !slices.ContainsFunc(slots, func(slot string) bool { return slot != ct.source.cfg.Slot }) {
 			err = execPublicationDDL(ctx, conn, dropFromPublicationSQL(name, quoteTable(c.Table)))
 		}

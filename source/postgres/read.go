@@ -25,9 +25,9 @@ const (
 	// meanwhile. It is far below the default deadlock_timeout of 1s, so that in a deadlock with a
 	// TRUNCATE or a migration, our query fails instead of the application's.
 	pageLockTimeout = 200 * time.Millisecond
-	// syntaxOrAccess is the SQLSTATE class "syntax error or access rule violation", which includes
-	// undefined columns.
-	syntaxOrAccess = "42"
+	// syntaxOrAccessErrorClass is the SQLSTATE class "syntax error or access rule violation", which
+	// includes undefined columns.
+	syntaxOrAccessErrorClass = "42"
 )
 
 // pageReader reads tables in key order. It implements source.Reader.
@@ -92,7 +92,7 @@ func (p *pageReader) Next(ctx context.Context, page source.Page, b *source.Batch
 	plan := p.plan
 	progress, err := p.readPage(ctx, page, b)
 	var refused *pgconn.PgError
-	if plan != nil && plan == p.plan && errors.As(err, &refused) && strings.HasPrefix(refused.Code, syntaxOrAccess) {
+	if plan != nil && plan == p.plan && errors.As(err, &refused) && strings.HasPrefix(refused.Code, syntaxOrAccessErrorClass) {
 		p.plan = nil // the table may have been altered since the plan was made
 		return p.readPage(ctx, page, b)
 	}
@@ -238,7 +238,7 @@ func (q *pagePlan) classifyReadError(err error, page source.Page, role string) e
 			Class: kafkasync.Wait, Fix: "correct the offending value in the database, or remove its column from the table rule's payload", Err: refused,
 			What: fmt.Sprintf("a row of %s %s; the row is among the first %d rows %s", page.Table, whyServerCannotSendRow(refused), page.Limit, after),
 		}
-	case page.Where != "" && (strings.HasPrefix(refused.Code, syntaxOrAccess) || strings.HasPrefix(refused.Code, dataException)):
+	case page.Where != "" && (strings.HasPrefix(refused.Code, syntaxOrAccessErrorClass) || strings.HasPrefix(refused.Code, dataException)):
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the WHERE condition (%s) is not valid for %s", page.Where, page.Table),
 			Fix: "write the condition as a valid SQL WHERE clause, without the word WHERE", Err: refused,

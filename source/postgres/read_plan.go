@@ -49,7 +49,7 @@ func (p *pageReader) cachedPlan(ctx context.Context, name string) (*pagePlan, er
 		return nil, err
 	}
 	var total int64
-	if err := p.conn.QueryRow(ctx, countSQL, t.OID).Scan(&total); err != nil {
+	if err := p.conn.QueryRow(ctx, rowEstimateSQL, t.OID).Scan(&total); err != nil {
 		return nil, classifyError(err, "inspecting table "+name)
 	}
 	primary := t.primaryKey()
@@ -99,12 +99,12 @@ func (p *pageReader) cachedPlan(ctx context.Context, name string) (*pagePlan, er
 }
 
 const findTableSQL = `SELECT c.oid, ` + relationColumnsSQL + `
-	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTables + `
+	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTablesWhereSQL + `
 	  AND n.nspname = $1 AND c.relname = $2`
 
-// countSQL adds up the row estimates of all partitions, because a partitioned table itself may have
-// none. The result is -1 if the server has no estimate.
-const countSQL = `WITH RECURSIVE tree (oid) AS (
+// rowEstimateSQL adds up the row estimates of all partitions, because a partitioned table itself
+// may have none. The result is -1 if the server has no estimate.
+const rowEstimateSQL = `WITH RECURSIVE tree (oid) AS (
 		SELECT $1::oid
 		UNION ALL
 		SELECT i.inhrelid FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'p' JOIN pg_inherits i ON i.inhparent = t.oid)

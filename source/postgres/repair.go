@@ -27,7 +27,7 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 	}
 	server, slot, err := s.inspectServerAndSlot(ctx)
 	if err != nil {
-		return false, s.fillPipelineNameInRemedy(err)
+		return false, s.withPipelineName(err)
 	}
 	refuse := func(what string, args ...any) (bool, error) {
 		return false, &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf("position %s: ", to) + fmt.Sprintf(what, args...)}
@@ -74,7 +74,7 @@ func (s *Source) DropSlot(ctx context.Context) error {
 		return err
 	}
 	defer closeConn(ctx, conn)
-	return s.fillPipelineNameInRemedy(s.dropSlot(ctx, conn))
+	return s.withPipelineName(s.dropSlot(ctx, conn))
 }
 
 func (s *Source) dropSlot(ctx context.Context, conn *pgx.Conn) error {
@@ -93,10 +93,10 @@ func (s *Source) dropSlot(ctx context.Context, conn *pgx.Conn) error {
 	return classifyError(err, "dropping slot "+slot.Name)
 }
 
-// sharedSQL returns whether another role owns a publication, and the database's slots that may be
-// reading it. Postgres does not record which publication a slot reads. The two usually share a
-// name, so slots named after other publications are omitted.
-const sharedSQL = `SELECT pg_get_userbyid(pubowner) <> current_user, ARRAY (
+// publicationUsersSQL returns whether another role owns a publication, and the database's slots
+// that may be reading it. Postgres does not record which publication a slot reads. The two usually
+// share a name, so slots named after other publications are omitted.
+const publicationUsersSQL = `SELECT pg_get_userbyid(pubowner) <> current_user, ARRAY (
 		SELECT slot_name::text FROM pg_replication_slots
 		WHERE plugin = 'pgoutput' AND database = current_database()
 		  AND NOT EXISTS (SELECT FROM pg_publication WHERE pubname = slot_name AND pubname <> $1) ORDER BY 1)
@@ -111,12 +111,12 @@ func (s *Source) DropServerObjects(ctx context.Context) (left []string, err erro
 	}
 	defer closeConn(ctx, conn)
 	if err := s.dropSlot(ctx, conn); err != nil {
-		return nil, s.fillPipelineNameInRemedy(err)
+		return nil, s.withPipelineName(err)
 	}
 	statement := "DROP PUBLICATION IF EXISTS " + quoteName(s.cfg.Publication) + ";"
 	var foreign bool
 	var slots []string
-	switch err = conn.QueryRow(ctx, sharedSQL, s.cfg.Publication).Scan(&foreign, &slots); {
+	switch err = conn.QueryRow(ctx, publicationUsersSQL, s.cfg.Publication).Scan(&foreign, &slots); {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, nil
 	case err != nil:
@@ -266,7 +266,7 @@ func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position) error {
 	defer closeConn(ctx, conn)
 	slot, err := findSlot(ctx, conn, s.cfg.Slot)
 	if err != nil || slot == nil {
-		return s.fillPipelineNameInRemedy(err)
+		return s.withPipelineName(err)
 	}
 	var system string
 	var timeline int32
@@ -274,7 +274,7 @@ func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position) error {
 		return classifyError(err, "identifying the server")
 	}
 	if was, err := parsePosition(at); err != nil || was.system != system {
-		return s.slotNotCreatedByUsFault(slot)
+		return s.foreignSlotFault(slot)
 	}
 	return nil
 }

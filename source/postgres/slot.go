@@ -214,7 +214,7 @@ func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPos
 
 // storedSlotName returns the name of the slot that the pipeline last read, or "" if unknown. The
 // name is stored in Register.SourceSpecificState, where earlier releases stored a position.
-func storedSlotName(memory source.Register) string {
+func storedSlotName(memory source.CaptureState) string {
 	if noted := string(memory.SourceSpecificState()); !strings.Contains(noted, ":") {
 		return noted
 	}

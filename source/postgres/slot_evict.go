@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	maxApplication  = 63 // bytes of application_name that the server stores
-	clusterInName   = 8  // characters of the cluster ID in application_name
-	evictionTimeout = 5 * time.Second
+	maxApplicationNameLen = 63 // bytes of application_name that the server stores
+	clusterIDPrefixLen    = 8  // characters of the cluster ID in application_name
+	evictionTimeout       = 5 * time.Second
 )
 
 // applicationName returns the application_name of a run's replication connection: "kafkasync
@@ -26,14 +26,14 @@ const (
 // truncated. Bytes outside printable ASCII are replaced here, because the server may replace them
 // with longer escapes and cut off the epoch.
 func applicationName(base, cluster string, epoch uint64) string {
-	end := " " + cluster[:min(clusterInName, len(cluster))] + "." + strconv.FormatUint(epoch, 10)
+	end := " " + cluster[:min(clusterIDPrefixLen, len(cluster))] + "." + strconv.FormatUint(epoch, 10)
 	plain := []byte(base)
 	for i, c := range plain {
 		if c < ' ' || c > '~' {
 			plain[i] = '?'
 		}
 	}
-	return string(plain[:min(len(plain), maxApplication-len(end))]) + end
+	return string(plain[:min(len(plain), maxApplicationNameLen-len(end))]) + end
 }
 
 // parseApplicationName is the inverse of applicationName. ok is false for any other name.
@@ -62,10 +62,10 @@ func isEarlierRunOfPipeline(reader, ours string) bool {
 	switch {
 	case base == ourBase:
 		return true
-	case len(reader) == maxApplication && strings.HasPrefix(ourBase, base):
+	case len(reader) == maxApplicationNameLen && strings.HasPrefix(ourBase, base):
 		return true
 	}
-	return len(ours) == maxApplication && strings.HasPrefix(base, ourBase)
+	return len(ours) == maxApplicationNameLen && strings.HasPrefix(base, ourBase)
 }
 
 // describeActiveWalsender describes the process that reads the slot.
@@ -85,7 +85,7 @@ func (s *slotState) describeActiveWalsender() string {
 // An earlier run cannot have confirmed a position past the checkpoint, at. A reader that has done
 // so is a second instance that runs on a copy of this cluster's data_dir. It is not terminated,
 // because the two instances would evict each other forever.
-func (s *Source) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState, at walPosition, memory source.Memory) error {
+func (s *Source) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState, at walPosition, memory source.PipelineState) error {
 	if slot.ActivePID == 0 {
 		return nil
 	}
@@ -162,7 +162,7 @@ func (s *slotState) slotInUseFault(cluster string) *kafkasync.Fault {
 		Fix: fmt.Sprintf("SELECT pg_terminate_backend(%d); -- first stop that program, or it will reconnect; two programs cannot share a slot",
 			s.ActivePID),
 	}
-	if _, theirs, _, ok := parseApplicationName(s.Application); ok && theirs == cluster[:min(clusterInName, len(cluster))] {
+	if _, theirs, _, ok := parseApplicationName(s.Application); ok && theirs == cluster[:min(clusterIDPrefixLen, len(cluster))] {
 		fault.What += ", a process of this kafkasync cluster that may still be running the pipeline"
 		fault.Risk = ""
 		fault.Fix = fmt.Sprintf("no action is needed if another node has just taken over; otherwise give each pipeline its own slot, "+

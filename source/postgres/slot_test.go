@@ -89,10 +89,10 @@ func TestSlotRiskOf_ClassifiesRetainedWAL(t *testing.T) {
 	}{
 		{"healthy, without a limit", slotState{WALStatus: "reserved", SafeWALSize: -1}, -1 << 20, noDanger},
 		{"healthy, with one", slotState{WALStatus: "reserved", SafeWALSize: 19 * gb}, 20 * gb, noDanger},
-		{"a tenth left", slotState{WALStatus: "extended", SafeWALSize: 2*gb - 1}, 20 * gb, low},
-		{"a gigabyte left", slotState{WALStatus: "extended", SafeWALSize: gb - 1}, 5 * gb, low},
+		{"a tenth left", slotState{WALStatus: "extended", SafeWALSize: 2*gb - 1}, 20 * gb, lowHeadroom},
+		{"a gigabyte left", slotState{WALStatus: "extended", SafeWALSize: gb - 1}, 5 * gb, lowHeadroom},
 		{"half of a small limit left", slotState{WALStatus: "reserved", SafeWALSize: gb/4 + 1}, gb / 2, noDanger},
-		{"less than half of it", slotState{WALStatus: "reserved", SafeWALSize: gb/4 - 1}, gb / 2, low},
+		{"less than half of it", slotState{WALStatus: "reserved", SafeWALSize: gb/4 - 1}, gb / 2, lowHeadroom},
 		{"beyond max_wal_size", slotState{WALStatus: "extended", SafeWALSize: -1}, -1 << 20, extended},
 		{"beyond the limit", slotState{WALStatus: "unreserved", SafeWALSize: -5}, gb, unreserved},
 		{"an old transaction", slotState{WALStatus: "reserved", SafeWALSize: -1, Restart: 1, ConfirmedFlush: gb + 2}, -1 << 20, pinned},

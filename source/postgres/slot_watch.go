@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	slotEvery = time.Minute
+	slotCheckInterval = time.Minute
 	// minSafeWAL is the safe_wal_size below which a warning is logged. The threshold rises to a
 	// tenth of max_slot_wal_keep_size if that is larger, and is capped at half of that setting.
 	minSafeWAL = 1 << 30
@@ -25,11 +25,11 @@ const (
 type slotRisk string
 
 const (
-	noDanger   slotRisk = ""
-	pinned     slotRisk = "an open transaction makes the server retain WAL for the slot"
-	extended   slotRisk = "the server retains more WAL for the slot than max_wal_size, and its disk may fill up"
-	low        slotRisk = "the server will soon remove WAL that the slot still needs"
-	unreserved slotRisk = "at its next checkpoint, the server removes WAL that the slot still needs"
+	noDanger    slotRisk = ""
+	pinned      slotRisk = "an open transaction makes the server retain WAL for the slot"
+	extended    slotRisk = "the server retains more WAL for the slot than max_wal_size, and its disk may fill up"
+	lowHeadroom slotRisk = "the server will soon remove WAL that the slot still needs"
+	unreserved  slotRisk = "at its next checkpoint, the server removes WAL that the slot still needs"
 )
 
 // slotRiskOf returns whether a still valid slot is about to lose WAL that it needs, or threatens to
@@ -39,7 +39,7 @@ func slotRiskOf(s *slotState, keep int64) slotRisk {
 	case s.WALStatus == "unreserved":
 		return unreserved
 	case s.SafeWALSize >= 0 && s.SafeWALSize < min(max(minSafeWAL, keep/10), keep/2):
-		return low
+		return lowHeadroom
 	case s.WALStatus == "extended":
 		return extended
 	case s.bytesPinnedByOpenTx() > maxPinnedWAL:
@@ -180,7 +180,7 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ t
 	}
 	at, err := parseCheckpoint(from)
 	if err != nil {
-		return source.RetainedLog{}, s.fillPipelineNameInRemedy(err)
+		return source.RetainedLog{}, s.withPipelineName(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout+queryTimeout)
 	defer cancel()
@@ -191,7 +191,7 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ t
 	defer closeConn(ctx, conn)
 	slot, err := s.findUsableSlot(ctx, conn, at, "")
 	if err != nil {
-		return source.RetainedLog{}, s.fillPipelineNameInRemedy(err)
+		return source.RetainedLog{}, s.withPipelineName(err)
 	}
 	keep, err := maxSlotWALKeepSize(ctx, conn)
 	if err != nil {

@@ -46,16 +46,16 @@ type stream struct {
 	// isDecoding asks the server whether our walsender is busy.
 	isDecoding func(context.Context) (bool, error)
 
-	requests  chan request
-	confirm   chan struct{} // capacity 1; signals that confirmed has advanced
-	confirmed atomic.Uint64 // the server may remove WAL before this LSN
-	reached   atomic.Uint64 // at.lsn, for other goroutines
-	openEnd   atomic.Uint64 // commit LSN of the transaction that is being read; 0 if there is none
-	openRest  atomic.Uint64 // bytes of that transaction that are still unread
-	cancel    context.CancelCauseFunc
-	ended     chan struct{} // closed when the goroutine has ended; err is valid from then on
-	err       error
-	closed    bool // Close was called; only Close uses it
+	requests          chan batchRequest
+	confirm           chan struct{} // capacity 1; signals that confirmed has advanced
+	confirmed         atomic.Uint64 // the server may remove WAL before this LSN
+	reached           atomic.Uint64 // at.lsn, for other goroutines
+	openTxEnd         atomic.Uint64 // commit LSN of the transaction that is being read; 0 if there is none
+	openTxUnreadBytes atomic.Uint64 // bytes of that transaction that are still unread
+	cancel            context.CancelCauseFunc
+	ended             chan struct{} // closed when the goroutine has ended; err is valid from then on
+	err               error
+	closed            bool // Close was called; only Close uses it
 
 	// The fields below belong to the run goroutine.
 	at        walPosition   // position up to which Next has returned changes
@@ -80,10 +80,10 @@ type stream struct {
 	received atomic.Int64
 }
 
-// request is sent by Next to the goroutine in stream.run, to have a batch filled. That goroutine
-// always replies on the done channel. To cancel a request, close its stop channel and then call
-// interruptRead.
-type request struct {
+// batchRequest is sent by Next to the goroutine in stream.run, to have a batch filled. That
+// goroutine always replies on the done channel. To cancel a request, close its stop channel and
+// then call interruptRead.
+type batchRequest struct {
 	batch *source.Batch
 	stop  <-chan struct{}
 	done  chan<- error
@@ -139,7 +139,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	defer stop()
 	done := make(chan error, 1)
 	select {
-	case s.requests <- request{b, ctx.Done(), done}:
+	case s.requests <- batchRequest{b, ctx.Done(), done}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-s.ended:
@@ -149,12 +149,12 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	if errors.Is(err, errStopped) {
 		return context.Cause(ctx)
 	}
-	return s.source.fillPipelineNameInRemedy(err)
+	return s.source.withPipelineName(err)
 }
 
 func (s *stream) terminationError() error {
 	if s.err != nil {
-		return s.source.fillPipelineNameInRemedy(s.err)
+		return s.source.withPipelineName(s.err)
 	}
 	return errClosed
 }
@@ -167,7 +167,7 @@ func (s *stream) interruptRead() {
 
 // fillBatch reads until the batch has changes or a new position. If the stream is behind, it
 // lingers briefly to collect more.
-func (s *stream) fillBatch(ctx context.Context, r request) error {
+func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 	if s.pendingErr != nil {
 		return s.pendingErr
 	}
@@ -184,7 +184,7 @@ func (s *stream) fillBatch(ctx context.Context, r request) error {
 		}
 		until := g.Deadline()
 		if until.IsZero() && s.decoder.End > s.at.lsn {
-			until = s.skipped.lost.nextRaftWriteTime()
+			until = s.skipped.lost.nextGapSaveTime()
 		}
 		err := s.receiveIntoBuffer(ctx, r.stop, until)
 		if errors.Is(err, errStopped) && g.IsWaiting() {
@@ -291,9 +291,9 @@ func (s *stream) decodeBuffered(ctx context.Context, b *source.Batch) error {
 			b.Changes = b.Changes[:whole]
 		}
 	}
-	if due := s.skipped.lost.nextRaftWriteTime(); s.decoder.End > s.at.lsn && (failed != nil || !time.Now().Before(due)) {
+	if due := s.skipped.lost.nextGapSaveTime(); s.decoder.End > s.at.lsn && (failed != nil || !time.Now().Before(due)) {
 		s.at.lsn = s.decoder.End
-		if err := s.skipped.saveSkippedRowsAsMissed(ctx, s.at.position()); err != nil {
+		if err := s.skipped.recordGapsForSkippedRows(ctx, s.at.position()); err != nil {
 			return err
 		}
 		s.reached.Store(uint64(s.at.lsn))
@@ -319,7 +319,7 @@ func (s *stream) handleMessage(ctx context.Context, b *source.Batch, kind byte, 
 			s.source.textOnly.Store(true)
 			return &kafkasync.Fault{What: "the server cannot send a column in binary form, so kafkasync switches to the pgoutput text format", Err: err}
 		}
-		return s.retryWithoutStreaming(s.faultIfServerCannotSendTx(err))
+		return s.retryWithoutStreaming(s.classifyUnsendableTxError(err))
 	case 'c', 'C': // CopyDone; CommandComplete alone if the server is shutting down
 		return &kafkasync.Fault{What: "the server has ended the replication stream"}
 	case 'N':

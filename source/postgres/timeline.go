@@ -234,12 +234,12 @@ func parsePosition(p source.Position) (walPosition, error) {
 //
 // RecoverFromLogLoss does not change the stored list of captured tables. If the publication had to
 // be created again, the next run detects that by comparing it with that list.
-func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.Memory) (source.Position, error) {
+func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.PipelineState) (source.Position, error) {
 	at, err := s.recoverFromLogLoss(ctx, from, earlier, memory)
-	return at, s.fillPipelineNameInRemedy(err)
+	return at, s.withPipelineName(err)
 }
 
-func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.Memory) (source.Position, error) {
+func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.PipelineState) (source.Position, error) {
 	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
 	if err != nil {
 		return "", err
@@ -275,7 +275,7 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 	if err != nil {
 		return "", err
 	}
-	if err := s.ensurePublication(ctx, conn, tablesToPublishBeforeSlotCreation(found, memory.CapturedTables())); err != nil {
+	if err := s.ensurePublication(ctx, conn, tablesToPublishBeforeSlot(found, memory.CapturedTables())); err != nil {
 		return "", err
 	}
 	if slot != nil && slot.lostReason() == "" {
@@ -293,7 +293,7 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 
 // resumeLSNOnExistingSlot returns the LSN at which to resume on a slot that has not been
 // invalidated.
-func (s *Source) resumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, server walPosition, from source.Position, memory source.Memory) (pglogrepl.LSN, error) {
+func (s *Source) resumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, server walPosition, from source.Position, memory source.PipelineState) (pglogrepl.LSN, error) {
 	at, err := parseCheckpoint(from)
 	if err != nil {
 		return 0, err

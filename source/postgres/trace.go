@@ -72,7 +72,7 @@ func (s *Source) explainPrepareError(ctx context.Context, catalog *traceCatalog,
 	switch root, _ := catalog.Relation(ctx, []string{schema, name}); {
 	case root == nil:
 	case root.View != "":
-		return trace.TableIsViewError(root)
+		return trace.TableIsViewFault(root)
 	case root.Name != q.Table:
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
@@ -154,9 +154,10 @@ func (s *planStep) isFullScan(alias string, firstColumnByIndex map[string]string
 	return s.IndexCond == "" || err == nil && firstColumnByIndex[s.Index] != "" && !slices.ContainsFunc(condition, names)
 }
 
-// scannedSQL returns each relation's partition root, row count and leading B-tree index columns.
-// The count also uses pg_stat, because the table may have been loaded since its last ANALYZE.
-const scannedSQL = `SELECT rn.nspname, r.relname, greatest(c.reltuples, pg_stat_get_live_tuples(c.oid), 1)::bigint,
+// scannedRelationsSQL returns each relation's partition root, row count and leading B-tree index
+// columns. The count also uses pg_stat, because the table may have been loaded since its last
+// ANALYZE.
+const scannedRelationsSQL = `SELECT rn.nspname, r.relname, greatest(c.reltuples, pg_stat_get_live_tuples(c.oid), 1)::bigint,
 		(SELECT json_object_agg(x.relname, a.attname) FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid
 			JOIN pg_am m ON m.oid = x.relam AND m.amname = 'btree'
 			JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = i.indkey[0] WHERE i.indrelid = c.oid)
@@ -184,7 +185,7 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) (al
 		Rows         int64
 		Leading      map[string]string
 	}
-	rows, _ := c.conn.Query(ctx, scannedSQL, schemas, names) // CollectRows returns the error
+	rows, _ := c.conn.Query(ctx, scannedRelationsSQL, schemas, names) // CollectRows returns the error
 	relations, err := pgx.CollectRows(rows, pgx.RowToStructByPos[scanned])
 	if err != nil {
 		return nil, err

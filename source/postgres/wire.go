@@ -16,9 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
-// wireSize is the size of the read buffer. Reading in large chunks matters as
+// readBufferSize is the size of the read buffer. Reading in large chunks matters as
 // much for speed as decoding: one system call then returns thousands of rows.
-const wireSize = 1 << 20
+const readBufferSize = 1 << 20
 
 // maxFrame limits the size of a message. Postgres itself sends at most 1 GB.
 const maxFrame = 1 << 30
@@ -37,7 +37,7 @@ type messageReader struct {
 // newFrontend makes w the reader of a pgx connection. pgx calls it for each address that it tries,
 // so it resets w.
 func (w *messageReader) newFrontend(r io.Reader, to io.Writer) *pgproto3.Frontend {
-	*w = messageReader{r: r, buf: make([]byte, wireSize)}
+	*w = messageReader{r: r, buf: make([]byte, readBufferSize)}
 	return pgproto3.NewFrontend(w, to)
 }
 
@@ -119,8 +119,8 @@ func (w *messageReader) fillBuffer() error {
 		grown := make([]byte, need)
 		w.to = copy(grown, w.buf[w.from:w.to])
 		w.from, w.buf = 0, grown
-	case len(w.buf) > wireSize && need <= wireSize && w.to-w.from <= wireSize:
-		small := make([]byte, wireSize)
+	case len(w.buf) > readBufferSize && need <= readBufferSize && w.to-w.from <= readBufferSize:
+		small := make([]byte, readBufferSize)
 		w.to = copy(small, w.buf[w.from:w.to])
 		w.from, w.buf = 0, small
 	case w.from > 0:
@@ -295,14 +295,14 @@ func (s *stream) updateUnreadBytes() {
 	case s.decoder.Open && s.changeLSN < s.decoder.CommitLSN:
 		end, rest = s.decoder.CommitLSN, s.decoder.CommitLSN-s.changeLSN
 	}
-	s.openEnd.Store(uint64(end))
-	s.openRest.Store(uint64(rest))
+	s.openTxEnd.Store(uint64(end))
+	s.openTxUnreadBytes.Store(uint64(rest))
 }
 
 // unreadBytes returns the size of the WAL whose changes Next has not returned yet. This is the WAL
 // after the stream's position. While a committed transaction is being read, it is instead the WAL
 // after the transaction's commit, plus the part of the transaction that has not been read yet.
 func (s *stream) unreadBytes() int64 {
-	end := max(s.reached.Load(), s.openEnd.Load())
-	return s.monitor.lagBytes(pglogrepl.LSN(end)) + int64(s.openRest.Load())
+	end := max(s.reached.Load(), s.openTxEnd.Load())
+	return s.monitor.lagBytes(pglogrepl.LSN(end)) + int64(s.openTxUnreadBytes.Load())
 }

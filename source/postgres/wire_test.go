@@ -14,7 +14,7 @@ import (
 
 // frames returns three messages. The second one is larger than the buffer.
 func frames() (stream []byte, bodies [][]byte) {
-	bodies = [][]byte{[]byte("one"), bytes.Repeat([]byte("2"), wireSize+100), []byte("three")}
+	bodies = [][]byte{[]byte("one"), bytes.Repeat([]byte("2"), readBufferSize+100), []byte("three")}
 	for _, body := range bodies {
 		stream = append(stream, pgoutputtest.Message('d', uint32(len(body)+4), body)...)
 	}
@@ -23,7 +23,7 @@ func frames() (stream []byte, bodies [][]byte) {
 
 func TestStream_LogsSizeOfHugeRowBeforeReadingItIntoMemory(t *testing.T) {
 	var log strings.Builder
-	s := &stream{source: &Source{log: slog.New(slog.NewTextHandler(&log, nil))}, wire: &messageReader{buf: make([]byte, wireSize)}, at: walPosition{system: "1", timeline: 2, lsn: 3}}
+	s := &stream{source: &Source{log: slog.New(slog.NewTextHandler(&log, nil))}, wire: &messageReader{buf: make([]byte, readBufferSize)}, at: walPosition{system: "1", timeline: 2, lsn: 3}}
 	s.wire.to = copy(s.wire.buf, pgoutputtest.Message('d', uint32(200<<20)))
 	s.logLargeMessage(t.Context())
 	if got := log.String(); !strings.Contains(got, "bytes=209715201") || !strings.Contains(got, "after=1:2:0/3") {
@@ -49,8 +49,8 @@ func TestMessageReader_ReassemblesSplitMessages(t *testing.T) {
 			if err := w.fillBuffer(); !errors.Is(err, io.EOF) {
 				t.Errorf("got %v after the last message, want EOF", err)
 			}
-			if len(w.buf) != wireSize {
-				t.Errorf("the buffer stays at %d bytes after a large row, want %d", len(w.buf), wireSize)
+			if len(w.buf) != readBufferSize {
+				t.Errorf("the buffer stays at %d bytes after a large row, want %d", len(w.buf), readBufferSize)
 			}
 		})
 	}

@@ -22,7 +22,7 @@ func testChangesInCommitOrder(t *testing.T, h Harness) {
 		{{Kind: Insert, Row: ItemRow(-9223372036854775808, "least")}, {Kind: Insert, Row: ItemRow(9223372036854775807, "most")}},
 	}
 	w.commitTransactions(t, txs...)
-	f := w.openStream(t, w.head)
+	f := w.openStream(t, w.startPosition)
 	f.expectChanges(t, txs...)
 
 	// The stream must also return a transaction that is committed while it waits.
@@ -37,7 +37,7 @@ func testChangesInCommitOrder(t *testing.T, h Harness) {
 // position (Change.Place), and that no other transaction has it.
 func checkOnePositionPerTransaction(t *testing.T, w fixture, txs []Tx) {
 	t.Helper()
-	f := w.openStream(t, w.head)
+	f := w.openStream(t, w.startPosition)
 	used := make(map[string]int) // position to transaction
 	for n, tx := 0, 0; tx < len(txs); {
 		f.readBatch(t)
@@ -67,7 +67,7 @@ func testRollbackIsNotDelivered(t *testing.T, h Harness) {
 	w.commitTransactions(t, before)
 	w.db.Rollback(t, Tx{{Kind: Insert, Row: ItemRow(2, "dropped")}, {Kind: Update, Row: ItemRow(1, "dropped")}})
 	w.commitTransactions(t, after)
-	w.openStream(t, w.head).expectChanges(t, before, after)
+	w.openStream(t, w.startPosition).expectChanges(t, before, after)
 }
 
 func testKeyChangeHasOldKey(t *testing.T, h Harness) {
@@ -79,7 +79,7 @@ func testKeyChangeHasOldKey(t *testing.T, h Harness) {
 		{{Kind: Delete, Row: ItemRow(10, "")}},
 	}
 	w.commitTransactions(t, txs...)
-	w.openStream(t, w.head).expectChanges(t, txs...)
+	w.openStream(t, w.startPosition).expectChanges(t, txs...)
 }
 
 func testTruncateIsDelivered(t *testing.T, h Harness) {
@@ -90,7 +90,7 @@ func testTruncateIsDelivered(t *testing.T, h Harness) {
 		{{Kind: Insert, Row: ItemRow(1, "new")}},
 	}
 	w.commitTransactions(t, txs...)
-	w.openStream(t, w.head).expectChanges(t, txs...)
+	w.openStream(t, w.startPosition).expectChanges(t, txs...)
 }
 
 // A change has the columns that the table had when the row was written, even if it is read after a
@@ -103,7 +103,7 @@ func testChangeKeepsSchemaOfWriteTime(t *testing.T, h Harness) {
 		{{Kind: Insert, Row: ItemRow(2, "wide")}, {Kind: Update, Row: ItemRow(1, "wider")}},
 	}
 	w.commitTransactions(t, txs...)
-	f := w.openStream(t, w.head)
+	f := w.openStream(t, w.startPosition)
 	var widths []int
 	var got []changeText
 	for len(got) < len(expectedChanges(txs...)) {
@@ -123,11 +123,11 @@ func testChangeKeepsSchemaOfWriteTime(t *testing.T, h Harness) {
 func testLargeTransaction(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	small := Tx{{Kind: Insert, Row: ItemRow(-1, "before")}}
-	large := Tx{{Kind: Fill, Row: ItemRow(0, "large"), Count: 2*h.MaxChanges + h.MaxChanges/2 + 1}}
+	large := Tx{{Kind: BulkInsert, Row: ItemRow(0, "large"), Count: 2*h.MaxChanges + h.MaxChanges/2 + 1}}
 	after := Tx{{Kind: Insert, Row: ItemRow(-2, "after")}}
 	w.commitTransactions(t, small, large, after)
 
-	f := w.openStream(t, w.head)
+	f := w.openStream(t, w.startPosition)
 	want := expectedChanges(small, large, after)
 	// indexes of the large transaction's changes
 	first, last := len(expectedChanges(small)), len(expectedChanges(small, large))
@@ -160,7 +160,7 @@ func testNextClearsReusedBatch(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	first := Tx{{Kind: Insert, Row: ItemRow(1, "first")}, {Kind: Insert, Row: OrderLineRow(1, 1, "first")}}
 	second := Tx{{Kind: Delete, Row: ItemRow(1, "")}}
-	f := w.openStream(t, w.head)
+	f := w.openStream(t, w.startPosition)
 	w.commitTransactions(t, first)
 	f.expectChanges(t, first)
 

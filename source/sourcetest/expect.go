@@ -38,7 +38,7 @@ func (s Step) expectedChanges() []changeText {
 		return []changeText{formatChange(s.Row.Table, kafkasync.Updated, strings.Join(keyStrings(s.From), ",")+"->"+key, s.Row.Text)}
 	case Truncate:
 		return []changeText{formatChange(s.Row.Table, kafkasync.Truncated, "", "")}
-	case Fill:
+	case BulkInsert:
 		var all []changeText
 		for i := range s.Count {
 			all = append(all, formatChange(Items, kafkasync.Created, strconv.FormatInt(s.Row.Key[0]+int64(i), 10), s.Row.Text))

@@ -16,9 +16,9 @@ const timeout = 30 * time.Second
 
 // fixture is a database on which PrepareFirstStart has run.
 type fixture struct {
-	h    Harness
-	db   Database
-	head source.Position
+	h             Harness
+	db            Database
+	startPosition source.Position
 	// memory is the replicated state as of the last pipeline run. Each opened stream simulates a
 	// new run.
 	memory *FakeState
@@ -28,7 +28,7 @@ type fixture struct {
 func newFixture(t *testing.T, h Harness) fixture {
 	t.Helper()
 	w := fixture{h: h, db: h.New(t)}
-	w.head = w.prepareFirstStart(t, NewState())
+	w.startPosition = w.prepareFirstStart(t, NewState())
 	return w
 }
 

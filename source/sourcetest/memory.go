@@ -18,15 +18,15 @@ type HookPoint string
 
 // The points at which Memory calls its test hook: before and after a method has taken effect.
 const (
-	BeforeHead    HookPoint = "Head, before"
-	AfterHead     HookPoint = "Head, after"
-	BeforeOpen    HookPoint = "Open, before"
-	AfterOpen     HookPoint = "Open, after"
-	BeforeNext    HookPoint = "Next, before"
-	AfterNext     HookPoint = "Next, after"
-	BeforeConfirm HookPoint = "Confirm, before"
-	AfterConfirm  HookPoint = "Confirm, after"
-	BeforeClose   HookPoint = "Close, before"
+	BeforeFirstStart HookPoint = "Head, before"
+	AfterFirstStart  HookPoint = "Head, after"
+	BeforeOpen       HookPoint = "Open, before"
+	AfterOpen        HookPoint = "Open, after"
+	BeforeNext       HookPoint = "Next, before"
+	AfterNext        HookPoint = "Next, after"
+	BeforeConfirm    HookPoint = "Confirm, before"
+	AfterConfirm     HookPoint = "Confirm, after"
+	BeforeClose      HookPoint = "Close, before"
 )
 
 // Memory is a fake in-memory database with one replication slot. It also implements source.Source.
@@ -42,7 +42,7 @@ type Memory struct {
 	slotExists bool
 	confirmed  int // number of the last confirmed transaction
 	stream     *memoryStream
-	moved      chan struct{} // closed and replaced when the log grows or the stream is disconnected
+	changed    chan struct{} // closed and replaced when the log grows or the stream is disconnected
 }
 
 // transaction is a committed transaction in the log.
@@ -65,7 +65,7 @@ func NewMemory(limit int, hook func(HookPoint) error) *Memory {
 	if hook == nil {
 		hook = func(HookPoint) error { return nil }
 	}
-	m := &Memory{limit: max(1, limit), hook: hook, tables: make(map[string]*source.Table), moved: make(chan struct{})}
+	m := &Memory{limit: max(1, limit), hook: hook, tables: make(map[string]*source.Table), changed: make(chan struct{})}
 	for _, name := range []string{Items, Lines} {
 		m.tables[name] = &source.Table{Name: name, Columns: columnsOf(name), PrimaryKey: keyColumnsOf(name)}
 	}
@@ -114,7 +114,7 @@ func (s Step) rowChanges(table *source.Table) []change {
 		row.op, row.old = kafkasync.Updated, s.From
 	case Truncate:
 		row.op = kafkasync.Truncated
-	case Fill:
+	case BulkInsert:
 		var all []change
 		for i := range s.Count {
 			all = append(all, change{table: table, op: kafkasync.Created, key: []int64{s.Row.Key[0] + int64(i)}, text: s.Row.Text})
@@ -171,8 +171,8 @@ func (m *Memory) CountChangesBefore(p source.Position) (int, error) {
 
 // PrepareFirstStart implements source.Source. It creates the slot, or reuses the slot of an
 // interrupted first start.
-func (m *Memory) PrepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
-	if err := m.hook(BeforeHead); err != nil {
+func (m *Memory) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (source.Position, error) {
+	if err := m.hook(BeforeFirstStart); err != nil {
 		return "", err
 	}
 	if !memory.ServerSetupStarted() {
@@ -187,7 +187,7 @@ func (m *Memory) PrepareFirstStart(ctx context.Context, memory source.Memory) (s
 		return "", err
 	}
 	at := m.ensureSlot()
-	if err := m.hook(AfterHead); err != nil {
+	if err := m.hook(AfterFirstStart); err != nil {
 		return "", err
 	}
 	return at, nil
@@ -210,7 +210,7 @@ func (m *Memory) ensureSlot() source.Position {
 }
 
 // Open implements source.Source.
-func (m *Memory) Open(_ context.Context, from source.Position, _ source.Memory) (source.Stream, error) {
+func (m *Memory) Open(_ context.Context, from source.Position, _ source.PipelineState) (source.Stream, error) {
 	if err := m.hook(BeforeOpen); err != nil {
 		return nil, err
 	}
@@ -251,8 +251,8 @@ func (m *Memory) attachStream(from source.Position) (*memoryStream, error) {
 
 // wakeStreams wakes the streams that wait for a change. The caller holds m.mu.
 func (m *Memory) wakeStreams() {
-	close(m.moved)
-	m.moved = make(chan struct{})
+	close(m.changed)
+	m.changed = make(chan struct{})
 }
 
 func formatMemoryPosition(number int) source.Position {

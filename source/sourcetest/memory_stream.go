@@ -63,7 +63,7 @@ func (s *memoryStream) fillBatch(b *source.Batch) (<-chan struct{}, error) {
 		b.Behind += int64(len(t.rows))
 	}
 	b.Behind -= int64(s.row)
-	return s.m.moved, nil
+	return s.m.changed, nil
 }
 
 // toSourceChange converts the change to a source.Change, allocating its values in the batch b.

@@ -64,7 +64,7 @@ func TestMemory_RejectsPositionsOutsideLog(t *testing.T) {
 func TestInMemorySource_PrepareFirstStartReturnsInjectedError(t *testing.T) {
 	want := errors.New("told to")
 	m := sourcetest.NewMemory(10, func(p sourcetest.HookPoint) error {
-		if p == sourcetest.AfterHead {
+		if p == sourcetest.AfterFirstStart {
 			return want
 		}
 		return nil

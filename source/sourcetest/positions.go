@@ -13,17 +13,17 @@ import (
 func testFirstStartIsAtLogEnd(t *testing.T, h Harness) {
 	w := fixture{h: h, db: h.New(t)}
 	w.commitTransactions(t, Tx{{Kind: Insert, Row: ItemRow(1, "before")}})
-	w.head = w.prepareFirstStart(t, NewState())
+	w.startPosition = w.prepareFirstStart(t, NewState())
 	after := Tx{{Kind: Insert, Row: ItemRow(2, "after")}}
 	w.commitTransactions(t, after)
-	w.openStream(t, w.head).expectChanges(t, after)
+	w.openStream(t, w.startPosition).expectChanges(t, after)
 }
 
 // If a pipeline crashes between PrepareFirstStart and its first checkpoint, the next run must reuse
 // the replication slot, and must not lose the changes committed in the meantime.
 func testInterruptedFirstStartReusesSlot(t *testing.T, h Harness) {
 	w := fixture{h: h, db: h.New(t)}
-	w.head = w.prepareFirstStart(t, NewStateAfterCrashInSetup()) // the crashed run created nothing
+	w.startPosition = w.prepareFirstStart(t, NewStateAfterCrashInSetup()) // the crashed run created nothing
 	if !h.Prepares {
 		return
 	}
@@ -70,8 +70,8 @@ func testReopenAtEveryPosition(t *testing.T, h Harness) {
 		{{Kind: Delete, Row: ItemRow(1, "")}, {Kind: Insert, Row: ItemRow(1, "c")}},
 		{{Kind: Rekey, From: []int64{2}, Row: ItemRow(3, "d")}},
 	}
-	at := []source.Position{w.head}
-	f := w.openStream(t, w.head)
+	at := []source.Position{w.startPosition}
+	f := w.openStream(t, w.startPosition)
 	for _, tx := range txs {
 		w.commitTransactions(t, tx)
 		f.expectChanges(t, tx)
@@ -95,7 +95,7 @@ func testUnconfirmedIsResent(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	confirmed := Tx{{Kind: Insert, Row: ItemRow(1, "confirmed")}}
 	read := Tx{{Kind: Insert, Row: ItemRow(2, "only read")}, {Kind: Insert, Row: ItemRow(3, "only read")}}
-	f := w.openStream(t, w.head)
+	f := w.openStream(t, w.startPosition)
 	w.commitTransactions(t, confirmed)
 	f.expectChanges(t, confirmed)
 	checkpoint := f.pos
@@ -112,7 +112,7 @@ func testUnconfirmedIsResent(t *testing.T, h Harness) {
 // received the confirmation before the next round commits.
 func testResumeAfterConfirm(t *testing.T, h Harness) {
 	w := newFixture(t, h)
-	at := w.head
+	at := w.startPosition
 	for id := range int64(3) {
 		tx := Tx{{Kind: Insert, Row: ItemRow(id, fmt.Sprint("run ", id))}}
 		w.commitTransactions(t, tx)
@@ -129,7 +129,7 @@ func testResumeAfterConfirm(t *testing.T, h Harness) {
 // normally does both at once.
 func testConfirmDuringNext(t *testing.T, h Harness) {
 	w := newFixture(t, h)
-	f := w.openStream(t, w.head)
+	f := w.openStream(t, w.startPosition)
 	first := Tx{{Kind: Insert, Row: ItemRow(1, "first")}}
 	w.commitTransactions(t, first)
 	f.expectChanges(t, first)
@@ -157,7 +157,7 @@ func testConfirmDuringNext(t *testing.T, h Harness) {
 
 func testInvalidPositionRejected(t *testing.T, h Harness) {
 	w := newFixture(t, h)
-	for _, from := range []source.Position{"", "nonsense", w.head + "x"} {
+	for _, from := range []source.Position{"", "nonsense", w.startPosition + "x"} {
 		if stream, err := w.db.Source(t).Open(t.Context(), from, w.memory.AfterPipelineRestart()); err == nil {
 			_ = stream.Close() // the test has failed already
 			t.Errorf("Open(%q): got a stream, want an error", from)
@@ -169,7 +169,7 @@ func testInvalidPositionRejected(t *testing.T, h Harness) {
 // would retain all of its WAL while the captured tables are idle.
 func testPositionAdvancesWhenIdle(t *testing.T, h Harness) {
 	w := newFixture(t, h)
-	f := w.openStream(t, w.head)
+	f := w.openStream(t, w.startPosition)
 	first := Tx{{Kind: Insert, Row: ItemRow(1, "first")}}
 	w.commitTransactions(t, first)
 	f.expectChanges(t, first)
@@ -177,7 +177,7 @@ func testPositionAdvancesWhenIdle(t *testing.T, h Harness) {
 		ctx, cancel := context.WithTimeout(t.Context(), h.IdleWithin)
 		defer cancel()
 		before := f.pos
-		w.commitTransactions(t, Tx{{Kind: Other, Row: Row{Key: []int64{1}}}})
+		w.commitTransactions(t, Tx{{Kind: InsertUncaptured, Row: Row{Key: []int64{1}}}})
 		for f.pos == before {
 			if err := f.stream.Next(ctx, &f.batch); err != nil {
 				t.Fatalf("waiting for the position to move past %q: %v", before, err)
@@ -193,7 +193,7 @@ func testPositionAdvancesWhenIdle(t *testing.T, h Harness) {
 			}
 		}
 	} else {
-		w.commitTransactions(t, Tx{{Kind: Other, Row: Row{Key: []int64{1}}}})
+		w.commitTransactions(t, Tx{{Kind: InsertUncaptured, Row: Row{Key: []int64{1}}}})
 	}
 	second := Tx{{Kind: Insert, Row: ItemRow(2, "second")}}
 	w.commitTransactions(t, second)

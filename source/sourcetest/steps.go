@@ -40,14 +40,14 @@ type Kind int
 
 // The kinds of a step.
 const (
-	Insert    Kind = iota
-	Update         // changes the row's text column
-	Delete         //
-	Rekey          // changes the row with the key From to have the key and text of Row
-	Fill           // inserts Count items, with ids from Row.Key[0] upwards
-	Truncate       // needs its own transaction, because some databases commit it implicitly
-	AddColumn      // adds the text column "extra" to Row.Table; needs its own transaction
-	Other          // inserts the id Row.Key[0] into the table Others, which is not captured
+	Insert           Kind = iota
+	Update                // changes the row's text column
+	Delete                //
+	Rekey                 // changes the row with the key From to have the key and text of Row
+	BulkInsert            // inserts Count items, with ids from Row.Key[0] upwards
+	Truncate              // needs its own transaction, because some databases commit it implicitly
+	AddColumn             // adds the text column "extra" to Row.Table; needs its own transaction
+	InsertUncaptured      // inserts the id Row.Key[0] into the table Others, which is not captured
 )
 
 // Step is one statement.
@@ -76,7 +76,7 @@ func (s Step) SQL() string {
 	case Rekey:
 		return fmt.Sprintf("UPDATE %s SET %s, %s = '%s' WHERE %s", s.Row.Table, keyEqualsSQL(s.Row.Table, s.Row.Key, ", "),
 			textColumnName(s.Row.Table), s.Row.Text, keyEqualsSQL(s.Row.Table, s.From, " AND "))
-	case Fill:
+	case BulkInsert:
 		return s.bulkInsertSQL()
 	case Truncate:
 		return "TRUNCATE TABLE " + s.Row.Table

@@ -16,7 +16,7 @@ var errEnded = errors.New("the test has ended the context")
 
 func testNextHonorsCancel(t *testing.T, h Harness) {
 	w := newFixture(t, h)
-	f := w.openStream(t, w.head)
+	f := w.openStream(t, w.startPosition)
 	first := Tx{{Kind: Insert, Row: ItemRow(1, "first")}}
 	w.commitTransactions(t, first)
 	f.expectChanges(t, first)
@@ -57,7 +57,7 @@ func testNextHonorsCancel(t *testing.T, h Harness) {
 func testStreamOutlivesContext(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	ctx, cancel := context.WithCancel(t.Context())
-	stream, err := w.db.Source(t).Open(ctx, w.head, w.memory.AfterPipelineRestart())
+	stream, err := w.db.Source(t).Open(ctx, w.startPosition, w.memory.AfterPipelineRestart())
 	if err != nil {
 		cancel()
 		t.Fatalf("Open: %v", err)
@@ -73,7 +73,7 @@ func testStreamOutlivesContext(t *testing.T, h Harness) {
 
 func testStreamCanBeClosedTwice(t *testing.T, h Harness) {
 	w := newFixture(t, h)
-	f := w.openStream(t, w.head)
+	f := w.openStream(t, w.startPosition)
 	tx := Tx{{Kind: Insert, Row: ItemRow(1, "first")}}
 	w.commitTransactions(t, tx)
 	f.expectChanges(t, tx)

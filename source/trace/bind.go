@@ -29,8 +29,8 @@ type binder struct {
 	usedAliases []string // the names that may refer to an alias in a select list
 	mentioned   []string // all names in the query and its views
 
-	unknown error // the first construct that the analysis does not support
-	err     error // returned by the catalog
+	unsupported error // the first construct that the analysis does not support
+	err         error // returned by the catalog
 }
 
 // cte is a query of a WITH clause. Its names are resolved again for each reference to it.
@@ -43,12 +43,12 @@ type cte struct {
 }
 
 func (b *binder) markUnsupported(err error) {
-	if b.unknown == nil {
-		b.unknown = err
+	if b.unsupported == nil {
+		b.unsupported = err
 	}
 }
 
-func (b *binder) failed() bool { return b.unknown != nil || b.err != nil }
+func (b *binder) failed() bool { return b.unsupported != nil || b.err != nil }
 
 func (b *binder) newFromItem(alias string) *fromItem {
 	if len(b.items) >= maxItems {
@@ -232,7 +232,7 @@ func (b *blockBinder) expandSelectStar(s *scope, star *sqltree.Token) {
 		}
 		fields, tables = table.fields, []tableName{*table}
 	}
-	if slices.ContainsFunc(tables, func(t tableName) bool { return t.open && len(t.fields) == 0 }) {
+	if slices.ContainsFunc(tables, func(t tableName) bool { return t.hasUnknownColumns && len(t.fields) == 0 }) {
 		b.markUnsupported(errors.New("unsupported SELECT * from a function that has no column list"))
 	}
 	for _, f := range fields {

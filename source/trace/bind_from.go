@@ -20,7 +20,7 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 		n := b.bindJoin(blk, outer, earlier, f.Join)
 		if f.Alias != "" {
 			n.fields = renameFields(n.fields, f.Columns)
-			n.tables = []tableName{{alias: f.Alias, fields: n.fields, open: slices.ContainsFunc(n.tables, func(t tableName) bool { return t.open })}}
+			n.tables = []tableName{{alias: f.Alias, fields: n.fields, hasUnknownColumns: slices.ContainsFunc(n.tables, func(t tableName) bool { return t.hasUnknownColumns })}}
 		}
 		return n
 	}
@@ -33,7 +33,7 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 	switch {
 	case f.Call != nil:
 		it.alias = cmp.Or(it.alias, f.Call[0].Path[len(f.Call[0].Path)-1])
-		it.call, it.columns, table.open = b.bindExpr(outer.withNamespace(earlier), f.Call), unresolvedExpr(f.ColumnList), true
+		it.call, it.columns, table.hasUnknownColumns = b.bindExpr(outer.withNamespace(earlier), f.Call), unresolvedExpr(f.ColumnList), true
 		for _, name := range f.Columns {
 			table.fields = append(table.fields, field{name: name, value: columnExpr(columnRef{item: it, name: name})})
 		}
@@ -48,7 +48,7 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 		table.fields, table.schema = b.bindTableName(it, outer, f.Table)
 	}
 	table.alias, table.fields = it.alias, renameFields(table.fields, f.Columns)
-	table.open = table.open || slices.ContainsFunc(table.fields, func(f field) bool { return f.name == "" })
+	table.hasUnknownColumns = table.hasUnknownColumns || slices.ContainsFunc(table.fields, func(f field) bool { return f.name == "" })
 	return namespace{[]tableName{table}, table.fields}
 }
 
@@ -187,7 +187,7 @@ func (b *binder) wrapInDerivedTable(inner *selectBlock, n namespace) (*selectBlo
 	}
 	exposed := namespace{fields: expose(n.fields)}
 	for _, t := range n.tables {
-		exposed.tables = append(exposed.tables, tableName{alias: t.alias, schema: t.schema, fields: expose(t.fields), open: t.open})
+		exposed.tables = append(exposed.tables, tableName{alias: t.alias, schema: t.schema, fields: expose(t.fields), hasUnknownColumns: t.hasUnknownColumns})
 	}
 	return &selectBlock{items: []*fromItem{it}}, exposed
 }
@@ -200,7 +200,7 @@ func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespac
 	if !j.Natural && len(names) == 0 {
 		return all, nil
 	}
-	if j.Natural && slices.ContainsFunc(all.tables, func(t tableName) bool { return t.open }) {
+	if j.Natural && slices.ContainsFunc(all.tables, func(t tableName) bool { return t.hasUnknownColumns }) {
 		b.markUnsupported(errors.New("unsupported NATURAL join with unknown columns"))
 	}
 	if j.Kind == sqltree.Right && b.MySQL { // MySQL's * lists the right side's columns first

@@ -11,7 +11,7 @@ import (
 // catalog.
 func (b *binder) setFunctionFlagsFromCatalog(n *node) {
 	f := b.describeFunction(&n.Token)
-	n.aggregate, n.expands = n.aggregate || f.Aggregate, f.SetReturning
+	n.aggregate, n.setReturning = n.aggregate || f.Aggregate, f.SetReturning
 	n.opaque = b.markQueryIfCallIsVolatile(&n.Token) || n.opaque
 }
 

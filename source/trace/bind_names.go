@@ -29,11 +29,11 @@ type namespace struct {
 
 // tableName is the table, subquery or join that a qualifier refers to, such as t in t.x.
 type tableName struct {
-	alias  string
-	schema string // of a table or a view
-	fields []field
-	item   *fromItem // nil for a join, and for a table in a join wrapped by wrapInDerivedTable
-	open   bool      // the table may have more columns than those in fields
+	alias             string
+	schema            string // of a table or a view
+	fields            []field
+	item              *fromItem // nil for a join, and for a table in a join wrapped by wrapInDerivedTable
+	hasUnknownColumns bool      // the table may have more columns than those in fields
 }
 
 type field struct {
@@ -95,7 +95,7 @@ func (b *binder) resolveQualified(s *scope, t *sqltree.Token) expr {
 			return b.findField(table.fields, name)
 		case table.item != nil && table.item.call != nil:
 			return columnExpr(columnRef{item: table.item, name: name})
-		case b.MySQL && !table.open:
+		case b.MySQL && !table.hasUnknownColumns:
 			// Unlike Postgres, MySQL goes on to an outer table with the same alias.
 			continue
 		}
@@ -125,7 +125,7 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 				b.markUnsupported(fmt.Errorf("cannot resolve %.80s", name))
 				return nil
 			}
-			if s.tables[i].open {
+			if s.tables[i].hasUnknownColumns {
 				open = append(open, &s.tables[i])
 			}
 		}
@@ -207,7 +207,7 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 			n.inner, n.opaque = unresolvedExpr(t.Inner), b.markQueryIfCallIsVolatile(qualifiedOperator(t))
 		case t.Kind == sqltree.Group:
 			n.inner = b.resolveNamesInTokens(s, t.Inner, before)
-			n.opaque = t.IDs || before.Is("isnull") && n.inner.isMySQLZeroDateAsNullColumn()
+			n.opaque = t.IDs || before.Is("isnull") && n.inner.isMySQLNotNullDateColumn()
 		case t.Kind == sqltree.Operator:
 			n = b.bindOperator(n)
 		case t.Kind != sqltree.Name:
@@ -216,7 +216,7 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 		case before.Is(".") && !b.MySQL: // (p).f is a field, or a call of f(p)
 			n.opaque = !b.tableHasColumn(s, tokenAt(tokens, i-2), t) && b.markQueryIfCallIsVolatile(t)
 		case t.Is("null") && before.Is("is", "<=>") && i > 1:
-			n.opaque = e[i-2 : i-1].isMySQLZeroDateAsNullColumn()
+			n.opaque = e[i-2 : i-1].isMySQLNotNullDateColumn()
 		default:
 			keyword := before.Is("::", "as", "collate", "over", "using", ".", "@") || after.Is("=>") || after.Kind == sqltree.String && !b.MySQL ||
 				i == 0 && enclosingCall != nil && enclosingCall.Is("extract", "timestampdiff", "timestampadd") || endsWithCompleteOperand(e)
@@ -240,10 +240,10 @@ func (b *binder) tableHasColumn(s *scope, row, name *sqltree.Token) bool {
 	return table != nil && b.findField(table.fields, name.Path[0]) != nil
 }
 
-// isMySQLZeroDateAsNullColumn reports whether an expression is a MySQL date column declared NOT
+// isMySQLNotNullDateColumn reports whether an expression is a MySQL date column declared NOT
 // NULL. For such a column, IS NULL matches the date 0000-00-00, but only in some clauses of a
 // query. Copying that test into generated SQL could therefore change its meaning.
-func (e expr) isMySQLZeroDateAsNullColumn() bool {
+func (e expr) isMySQLNotNullDateColumn() bool {
 	c := e.columnInfo()
 	return c != nil && c.ZeroIsNull
 }

@@ -20,9 +20,9 @@ type node struct {
 	// opaque is set if the token must not be copied into generated SQL, where it might have a
 	// different value: the current time, a whole row, or a name that could not be resolved with
 	// certainty.
-	opaque    bool
-	aggregate bool // the name of an aggregate or a window function, or OVER
-	expands   bool // the name of a set-returning function
+	opaque       bool
+	aggregate    bool // the name of an aggregate or a window function, or OVER
+	setReturning bool // the name of a set-returning function
 }
 
 func keywordNode(word string) node {
@@ -91,7 +91,7 @@ func (e expr) isUnsafeInGeneratedSQL() bool {
 // isScalar reports whether generated SQL can evaluate an expression for a single row: it is safe to
 // copy, and calls no aggregate, window or set-returning function.
 func (e expr) isScalar() bool {
-	return !e.isUnsafeInGeneratedSQL() && !e.anyNode(func(n *node) bool { return n.aggregate || n.expands })
+	return !e.isUnsafeInGeneratedSQL() && !e.anyNode(func(n *node) bool { return n.aggregate || n.setReturning })
 }
 
 // canInlineIntoOuterQuery reports whether a subquery's output expression can be inlined where the

@@ -32,9 +32,9 @@ func (a *analysis) generatedColumnExpr(it *fromItem, column int) expr {
 	return a.resolveNamesInTokens(&scope{namespace: namespace{fields: relationFields(it, it.relation)}}, tokens, nil)
 }
 
-// loggedColumnsDetermining returns the columns in the WAL or binlog that determine a column's
+// loggedInputColumns returns the columns in the WAL or binlog that determine a column's
 // value: the column itself, or the inputs of its generation expression.
-func (a *analysis) loggedColumnsDetermining(it *fromItem, column int) []int {
+func (a *analysis) loggedInputColumns(it *fromItem, column int) []int {
 	e := a.generatedColumnExpr(it, column)
 	if e == nil {
 		return []int{column}
@@ -53,7 +53,7 @@ func (a *analysis) columnsRead(it *fromItem) source.Reads {
 	}
 	var names []string
 	for _, read := range slices.Collect(maps.Keys(it.reads)) {
-		for _, column := range a.loggedColumnsDetermining(it, read) {
+		for _, column := range a.loggedInputColumns(it, read) {
 			names = append(names, it.relation.Columns[column].Name)
 		}
 	}
@@ -73,7 +73,7 @@ func (a *analysis) findJoinsToDocumentKey(it *fromItem, canUseColumn func(name s
 	return findJoinPathsToDocumentKey(it, a.key, func(term expr, column int) bool {
 		columns := it.relation.Columns
 		return columns[column].Type != "" && !a.generatedColumnExpr(it, column).isUnsafeInGeneratedSQL() && (!columns[column].Enum || comparesText(term)) &&
-			!slices.ContainsFunc(a.loggedColumnsDetermining(it, column), func(i int) bool { return columns[i].Type == "" || !canUseColumn(columns[i].Name) })
+			!slices.ContainsFunc(a.loggedInputColumns(it, column), func(i int) bool { return columns[i].Type == "" || !canUseColumn(columns[i].Name) })
 	})
 }
 
@@ -151,7 +151,7 @@ func (a *analysis) buildAffectedDocumentsQuery(it *fromItem, canUseColumn func(n
 		}
 		l.Step = p.printRecursiveStep(it)
 	} else if len(l.paths) == 1 {
-		l.Equals = a.mainTableColumnsIfPlainEquijoin(l.paths[0], p.inputs)
+		l.Equals = a.mainTableEquijoinColumns(l.paths[0], p.inputs)
 	}
 	for _, input := range p.inputs {
 		c := &it.relation.Columns[input]
@@ -160,11 +160,11 @@ func (a *analysis) buildAffectedDocumentsQuery(it *fromItem, canUseColumn func(n
 	return l
 }
 
-// mainTableColumnsIfPlainEquijoin recognizes a plain equality join between the changed rows and the
+// mainTableEquijoinColumns recognizes a plain equality join between the changed rows and the
 // store's main table, such as `products.brand_id = brands.id`. For each of changedColumns (here
 // id), it returns the main table's column that must equal it (here brand_id). It returns nil if the
 // join has any other condition.
-func (a *analysis) mainTableColumnsIfPlainEquijoin(p *joinPath, changedColumns []int) (names []string) {
+func (a *analysis) mainTableEquijoinColumns(p *joinPath, changedColumns []int) (names []string) {
 	root, others := a.key, 0
 	if len(p.items) == 3 && sameTable(p.items[1], a.key) {
 		// The join contains the store's main table twice: as items[1], which the user's query

@@ -19,8 +19,8 @@ type query struct {
 	// iteration. It is nil for any other query.
 	recursion *fromItem
 
-	free     []columnRef // cached result of outerColumnRefs
-	freeDone bool
+	outerRefs       []columnRef // cached result of outerColumnRefs
+	outerRefsCached bool
 }
 
 // selectBlock is one SELECT. Its FROM clause is flattened into a list of inner and left joins: see
@@ -128,7 +128,7 @@ func (it *fromItem) subqueryOrFunctionExpr() expr {
 
 // outerColumnRefs returns a subquery's references to columns of the enclosing queries.
 func (q *query) outerColumnRefs() []columnRef {
-	if !q.freeDone {
+	if !q.outerRefsCached {
 		own := map[*fromItem]bool{}
 		for _, b := range q.blocks() {
 			for _, it := range b.items {
@@ -137,14 +137,14 @@ func (q *query) outerColumnRefs() []columnRef {
 		}
 		for _, e := range q.exprs() {
 			for _, r := range e.columnRefs() {
-				if !own[r.item] && !slices.Contains(q.free, r) {
-					q.free = append(q.free, r)
+				if !own[r.item] && !slices.Contains(q.outerRefs, r) {
+					q.outerRefs = append(q.outerRefs, r)
 				}
 			}
 		}
-		q.freeDone = true
+		q.outerRefsCached = true
 	}
-	return q.free
+	return q.outerRefs
 }
 
 // outputColumnInfo describes the query's result column with the given index. It returns nil if that

@@ -26,7 +26,7 @@ type joinPath struct {
 	// inlinedOutputs maps each subquery that was replaced by its tables to the subquery's select
 	// list.
 	inlinedOutputs map[*fromItem][]expr
-	borrowed       map[*fromItem]bool // the FROM items of inlined subqueries
+	inlinedItems   map[*fromItem]bool // the FROM items of inlined subqueries
 	// deferredConditions holds the WHERE conditions of the inlined subqueries. Such a condition is
 	// added to this joinPath only after one of the tables that it references has been added.
 	deferredConditions []expr
@@ -35,8 +35,8 @@ type joinPath struct {
 	// If an inlined subquery is a UNION, each of its branches gets a separate joinPath. For the nth
 	// inlined subquery, options[n] is the number of branches, and choices[n] is the branch that
 	// this joinPath uses.
-	choices, options []int
-	retry            bool // start over: a FROM item must be left out, or must not be inlined
+	chosenBranches, branchCounts []int
+	retry                        bool // start over: a FROM item must be left out, or must not be inlined
 }
 
 // pathFinder builds the joins from the changed rows of one table to the document key.
@@ -47,14 +47,14 @@ type pathFinder struct {
 	// banned holds the FROM items that cannot be copied into the generated SQL. Conditions that
 	// reference them are dropped.
 	banned   map[*fromItem]bool
-	verbatim map[*fromItem]bool // must not be inlined
+	noInline map[*fromItem]bool // must not be inlined
 }
 
 // findJoinPathsToDocumentKey returns the joins that lead from a table's changed rows to the keys of
 // the affected documents. There can be several, because each branch of a UNION needs its own join.
 // If any of them does not reach the document key, documents could be missed, and the result is nil.
 func findJoinPathsToDocumentKey(changed, key *fromItem, available func(expr, int) bool) []*joinPath {
-	f := &pathFinder{changed: changed, available: available, banned: map[*fromItem]bool{}, verbatim: map[*fromItem]bool{}}
+	f := &pathFinder{changed: changed, available: available, banned: map[*fromItem]bool{}, noInline: map[*fromItem]bool{}}
 	for _, it := range changed.visibility.excludedItems {
 		f.banned[it] = true
 	}
@@ -76,9 +76,9 @@ func findJoinPathsToDocumentKey(changed, key *fromItem, available func(expr, int
 // nextUnionBranchCombination enumerates the ways to choose one branch from each inlined UNION or
 // other set operation. It returns the combination after p.choices, or nil after the last one.
 func (p *joinPath) nextUnionBranchCombination() []int {
-	for i, options := range slices.Backward(p.options) {
-		if p.choices[i]+1 < options {
-			return append(slices.Clone(p.choices[:i]), p.choices[i]+1)
+	for i, options := range slices.Backward(p.branchCounts) {
+		if p.chosenBranches[i]+1 < options {
+			return append(slices.Clone(p.chosenBranches[:i]), p.chosenBranches[i]+1)
 		}
 	}
 	return nil
@@ -87,13 +87,13 @@ func (p *joinPath) nextUnionBranchCombination() []int {
 func (f *pathFinder) newPath() *joinPath {
 	return &joinPath{
 		pathFinder: f, items: []*fromItem{f.changed},
-		outer: map[*fromItem]bool{}, inlinedOutputs: map[*fromItem][]expr{}, borrowed: map[*fromItem]bool{}, used: map[columnRef]bool{},
+		outer: map[*fromItem]bool{}, inlinedOutputs: map[*fromItem][]expr{}, inlinedItems: map[*fromItem]bool{}, used: map[columnRef]bool{},
 	}
 }
 
 func (f *pathFinder) buildJoinToDocumentKey(unionBranches []int) *joinPath {
 	p := f.newPath()
-	p.choices = unionBranches
+	p.chosenBranches = unionBranches
 	p.addWhereConditions(f.changed.guards)
 	for !p.retry {
 		if i := slices.IndexFunc(p.deferredConditions, func(e expr) bool { return e.referencesAny(p.hasItem) }); i >= 0 {
@@ -149,7 +149,7 @@ func (p *joinPath) addTablesReferencedBy(e expr) {
 		outputs, inlined := p.inlinedOutputs[r.item]
 		switch {
 		case inlined && (outputs[r.column] == nil || !p.canEvaluate(outputs[r.column])):
-			p.verbatim[r.item], p.retry = true, true
+			p.noInline[r.item], p.retry = true, true
 		case inlined:
 			p.addTablesReferencedBy(outputs[r.column])
 		case !p.hasItem(r.item):
@@ -173,7 +173,7 @@ func (p *joinPath) resolveColumn(e expr) (columnRef, bool) {
 // rejects the null-extended rows, an inner join is used instead.
 func (p *joinPath) joinItem(it *fromItem) {
 	outer, conditions := it.staysOuterJoined() && !slices.Contains(p.changed.visibility.neverNullExtended, it), it.guards
-	if p.borrowed[it] {
+	if p.inlinedItems[it] {
 		outer, conditions = it.outer, it.on
 	}
 	for _, term := range p.where {
@@ -199,7 +199,7 @@ func (p *joinPath) joinItem(it *fromItem) {
 // server can use their indexes. The derived table's grouping, windows and LIMIT are dropped. That
 // is safe, because the join may then find more documents than are affected, but never fewer.
 func (p *joinPath) inlineDerivedTable(it *fromItem) bool {
-	if it.query == nil || p.verbatim[it] {
+	if it.query == nil || p.noInline[it] {
 		return false
 	}
 	var used []int
@@ -251,13 +251,13 @@ func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRej
 		}) {
 		return nil
 	}
-	if len(p.choices) == len(p.options) {
-		p.choices = append(p.choices, 0)
+	if len(p.chosenBranches) == len(p.branchCounts) {
+		p.chosenBranches = append(p.chosenBranches, 0)
 	}
-	b := blocks[p.choices[len(p.options)]]
-	p.options = append(p.options, len(blocks))
+	b := blocks[p.chosenBranches[len(p.branchCounts)]]
+	p.branchCounts = append(p.branchCounts, len(blocks))
 	for _, it := range b.items {
-		p.borrowed[it] = true
+		p.inlinedItems[it] = true
 	}
 	p.deferredConditions = append(p.deferredConditions, b.where...)
 	return b.selectListWithMinMaxUnwrapped(usedColumns, outerRejectsNull)

@@ -10,12 +10,12 @@ import (
 // The examples in plan.go and plan_pushdown.go come from ruleCases in rules_test.go, which runs
 // them on real servers. In each, r is the store's main table, and r.id is the document key.
 type placement struct {
-	seq        int    // starts at 1; 0 until the item is placed
-	guards     []expr // conditions that a row must satisfy to affect a document
-	linked     bool   // a chain of guards connects the item to the key
-	reduced    bool   // the item's outer join can be treated as an inner join
-	visibility conditionScope
-	walk       *recursiveWalk
+	seq             int    // starts at 1; 0 until the item is placed
+	guards          []expr // conditions that a row must satisfy to affect a document
+	linked          bool   // a chain of guards connects the item to the key
+	actsAsInnerJoin bool   // the item's outer join can be treated as an inner join
+	visibility      conditionScope
+	walk            *recursiveWalk
 }
 
 // conditionScope says which tables and subqueries the conditions in one clause of the query may
@@ -78,7 +78,7 @@ type selectPlanner struct {
 	*planner
 
 	visibility conditionScope
-	pool       []*term // the terms of WHERE and of the ON clauses of inner joins
+	conditions []*term // the terms of WHERE and of the ON clauses of inner joins
 	on         map[*fromItem][]*term
 	unplaced   []*fromItem
 }
@@ -102,21 +102,21 @@ func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope
 		for _, it := range b.items {
 			// Treat both tables of the FULL JOIN as inner-joined. That is right for subqueries in
 			// its ON clause, which is evaluated before the join adds its rows of NULLs.
-			it.reduced = true
+			it.actsAsInnerJoin = true
 			p.planItemAfterItsSubqueries(it, nil, v)
 		}
 		p.addSubqueriesToJoinOrder(joinExprs(b.items[1].on, "and"), false, v)
 		return
 	}
-	bp := &selectPlanner{planner: p, visibility: v, pool: newConjuncts(b.where, false), on: map[*fromItem][]*term{}, unplaced: slices.Clone(b.items)}
-	bp.pool = append(bp.pool, newConjuncts(pushed, true)...)
+	bp := &selectPlanner{planner: p, visibility: v, conditions: newConjuncts(b.where, false), on: map[*fromItem][]*term{}, unplaced: slices.Clone(b.items)}
+	bp.conditions = append(bp.conditions, newConjuncts(pushed, true)...)
 	for _, it := range slices.Backward(b.items) {
 		// A left join acts as an inner join if a condition rejects its rows of NULLs. Its ON clause
 		// can then reject an earlier left join's rows of NULLs, so visit the joins last to first.
 		switch {
 		case !it.outer:
-		case slices.ContainsFunc(bp.pool, func(t *term) bool { return t.rejectsNull(it) }):
-			it.reduced, bp.pool = true, append(bp.pool, newConjuncts(it.on, false)...)
+		case slices.ContainsFunc(bp.conditions, func(t *term) bool { return t.rejectsNull(it) }):
+			it.actsAsInnerJoin, bp.conditions = true, append(bp.conditions, newConjuncts(it.on, false)...)
 		default:
 			bp.on[it] = newConjuncts(it.on, false)
 		}
@@ -124,7 +124,7 @@ func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope
 	for len(bp.unplaced) > 0 {
 		bp.planNextFromItem()
 	}
-	bp.planConditionSubqueries(bp.pool, v)
+	bp.planConditionSubqueries(bp.conditions, v)
 }
 
 func newConjuncts(exprs []expr, subqueriesPlanned bool) (terms []*term) {
@@ -144,7 +144,7 @@ func (e expr) rejectsNull(it *fromItem) (rejects bool) {
 	return rejects
 }
 
-func (it *fromItem) staysOuterJoined() bool { return it.outer && !it.reduced }
+func (it *fromItem) staysOuterJoined() bool { return it.outer && !it.actsAsInnerJoin }
 
 // planConditionSubqueries adds the tables of the conditions' subqueries to the join order.
 func (p *selectPlanner) planConditionSubqueries(terms []*term, v conditionScope) {
@@ -176,7 +176,7 @@ func (p *selectPlanner) planConditionSubqueries(terms []*term, v conditionScope)
 //
 //	SELECT r.id FROM r LEFT JOIN a ON a.x = r.y WHERE a.id IS NULL
 func (p *selectPlanner) applicableConditions(it *fromItem) (terms []*term) {
-	all := p.pool
+	all := p.conditions
 	if it.staysOuterJoined() {
 		all = p.on[it]
 	}

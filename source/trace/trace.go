@@ -77,7 +77,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 	}
 	t := &source.Trace{Key: in.Key}
 	a.getOrCreateDependency(in.Table)
-	if a.unknown != nil {
+	if a.unsupported != nil {
 		a.markQueryUnanalyzable()
 	} else {
 		for _, it := range a.tableReferences() {
@@ -98,8 +98,8 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 	return t, a.err
 }
 
-// TableIsViewError returns the Fault for a store whose table is a view.
-func TableIsViewError(view *Relation) error {
+// TableIsViewFault returns the Fault for a store whose table is a view.
+func TableIsViewFault(view *Relation) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: view.Name + " is a view, and the WAL or binlog records changes only for tables",
 		Fix: "set the store's table to the underlying table that has one row per document, " +
@@ -154,7 +154,7 @@ func (a *analysis) getOrCreateDependency(table string) *source.Dependency {
 // also records that documents can change without any captured change (source.Trace.Volatile),
 // because the SQL that was not understood may read other tables or call any function.
 func (a *analysis) markQueryUnanalyzable() {
-	reason := "kafkasync cannot analyze the query's SQL (" + a.unknown.Error() + ")"
+	reason := "kafkasync cannot analyze the query's SQL (" + a.unsupported.Error() + ")"
 	a.markQueryVolatile(reason)
 	for _, it := range a.items {
 		if it.relation != nil {
@@ -283,7 +283,7 @@ func (a *analysis) checkCascadesMissingFromBinlog(key []string) {
 		d := a.tables[it.relation.Name]
 		for _, c := range it.relation.Cascades {
 			read := d.Reads.All || slices.ContainsFunc(c.Columns, func(name string) bool { return slices.Contains(d.Reads.Columns, name) })
-			follows := a.unknown == nil && c.Parent == a.key.relation.Name && d.Table != c.Parent && slices.Equal(c.ParentColumns, key) &&
+			follows := a.unsupported == nil && c.Parent == a.key.relation.Name && d.Table != c.Parent && slices.Equal(c.ParentColumns, key) &&
 				d.Untraced == "" && !slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool { return !l.Direct || !slices.Equal(l.Inputs, c.Columns) })
 			if (c.Deletes || read) && !follows {
 				a.markQueryVolatile("the query reads " + d.Table + ", whose foreign key to " + c.Parent + " makes cascading changes that the binlog omits")
@@ -296,7 +296,7 @@ func (a *analysis) queryFingerprint() string {
 	parts := slices.Clone(a.definitions)
 	for _, it := range a.tableReferences() {
 		for i, c := range it.relation.Columns {
-			if it.reads[i] || it.readsAll || a.unknown != nil {
+			if it.reads[i] || it.readsAll || a.unsupported != nil {
 				parts = append(parts, fmt.Sprintf("%s %q %q %q %q %t", it.relation.SQL, c.Name, c.Type, c.Generated, c.Definition, c.NotNull))
 			}
 		}

@@ -127,9 +127,9 @@ func (op *Operator) findBackfill(id uint64) (*supervisor.Pipeline, backfill.Back
 	return nil, backfill.Backfill{}
 }
 
-// deleteMissedChangeRecords deletes a table's gaps (records of missed changes) after an operator
+// closeGaps deletes a table's gaps (records of missed changes) after an operator
 // has handled them. A gap remains if its end position is not known yet.
-func (op *Operator) deleteMissedChangeRecords(ctx context.Context, cmd api.CloseGap) (api.Result, error) {
+func (op *Operator) closeGaps(ctx context.Context, cmd api.CloseGap) (api.Result, error) {
 	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
@@ -139,7 +139,7 @@ func (op *Operator) deleteMissedChangeRecords(ctx context.Context, cmd api.Close
 	var shown []api.Gap
 	for _, g := range m.Backfills.View().Gaps {
 		if g.Table == cmd.Table && g.To != "" {
-			closed, shown = append(closed, g), append(shown, status.MissedChangesStatusOf(m.Name, g, m.Backfills.Mode))
+			closed, shown = append(closed, g), append(shown, status.GapStatusOf(m.Name, g, m.Backfills.Mode))
 		}
 	}
 	if len(closed) == 0 {

@@ -80,7 +80,7 @@ func TestCancelBackfill_OfFailedBackfillAllowsNewAutomaticRepair(t *testing.T) {
 	n := admintest.NewStreamingNode(t)
 	store := n.Pipelines[0].Backfills
 	failed := backfill.Backfill{
-		Table: sourcetest.Items, Why: backfill.Ordered, State: backfill.Failed, Ended: time.Now(), Error: "Kafka refuses a row",
+		Table: sourcetest.Items, Why: backfill.Requested, State: backfill.Failed, Ended: time.Now(), Error: "Kafka refuses a row",
 		Gaps: []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "a lost slot"}},
 	}
 	failed, err := store.Save(t.Context(), failed, nil)

@@ -32,7 +32,7 @@ func commandKinds() []commandKind {
 		newCommandKind("resume", (*Operator).resume, func(cmd *api.Resume) *string { return &cmd.Pipeline }),
 		newCommandKind("backfill", (*Operator).startBackfill, nil),
 		newCommandKind("backfill/steer", (*Operator).changeBackfillState, nil),
-		newCommandKind("gap/close", (*Operator).deleteMissedChangeRecords, nil),
+		newCommandKind("gap/close", (*Operator).closeGaps, nil),
 		newCommandKind("acknowledge", (*Operator).acknowledgeLostMessages, nil),
 		newCommandKind("store/steer", (*Operator).executeStoreCommand, nil),
 		newCommandKind("store/wait", (*Operator).awaitStoreCaughtUp, nil),
@@ -110,7 +110,7 @@ func (op *Operator) handleStoreHeartbeat(ctx context.Context, cmd api.StoreHeart
 }
 
 func (op *Operator) longPollForStoreUpdate(ctx context.Context, cmd api.StoreLongPoll) (api.Result, error) {
-	return op.Stores.Listen(ctx, cmd)
+	return op.Stores.LongPollStore(ctx, cmd)
 }
 
 func (op *Operator) longPollForAnyStoreUpdate(ctx context.Context, cmd api.AllStoresLongPoll) (api.Result, error) {

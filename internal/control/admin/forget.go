@@ -67,7 +67,7 @@ func (op *Operator) checkCapturedTableRemovable(m *supervisor.Pipeline, table st
 // requireNoPeerCapturesTable rejects a table that another node's rules capture, because that node
 // would capture the table again on becoming the leader.
 func (op *Operator) requireNoPeerCapturesTable(ctx context.Context, cmd api.ForgetTable) error {
-	for id, r := range cluster.PollNodes[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskForget, cmd) {
+	for id, r := range cluster.PollNodes[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskCapturesTable, cmd) {
 		if r.Err == nil && r.Answer {
 			return api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, "+
 				"a table rule of pipeline %s still captures %s", id, cmd.Pipeline, cmd.Table), "",

@@ -91,7 +91,7 @@ func (op *Operator) checkRemovalKeepsQuorum(ctx context.Context, state raftstate
 	if m.Role != "leader" && m.Role != "follower" {
 		return nil // not a voter
 	}
-	replies := cluster.PollNodes[cluster.SelfReport](ctx, op.Peers, cluster.OtherNodeIDs(state), cluster.AskSelf, nil)
+	replies := cluster.PollNodes[cluster.SelfReport](ctx, op.Peers, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
 	voters, reachable := 0, 0
 	for _, m := range state.Nodes {
 		if m.ID == id || m.Role != "leader" && m.Role != "follower" {

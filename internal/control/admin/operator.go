@@ -36,7 +36,7 @@ type Stores interface {
 	ExecuteStoreCommand(ctx context.Context, cmd api.ManageStore) (api.Result, error)
 	Wait(ctx context.Context, cmd api.WaitForStore) (api.Result, error)
 	HandleHeartbeat(ctx context.Context, cmd api.StoreHeartbeat) (api.Result, error)
-	Listen(ctx context.Context, cmd api.StoreLongPoll) (api.Result, error)
+	LongPollStore(ctx context.Context, cmd api.StoreLongPoll) (api.Result, error)
 	LongPollAllStores(ctx context.Context, cmd api.AllStoresLongPoll) (api.Result, error)
 	AllowTargetTakeover(ctx context.Context, pipeline string) error
 }
@@ -52,7 +52,7 @@ type Delays interface {
 // nothing was changed.
 func (op *Operator) ExecuteCommand(ctx context.Context, cmd api.Command) (api.Result, error) {
 	if request, ok := cmd.(api.WaitForStore); ok {
-		cmd = op.awaitLeaderAndDeductWaitTime(ctx, request)
+		cmd = op.awaitLeaderForStoreWait(ctx, request)
 	}
 	switch cmd.(type) {
 	case api.ChangeMembers, api.Transfer: // raftstate forwards these to the leader
@@ -131,13 +131,13 @@ func (op *Operator) submitToSupervisor(ctx context.Context, m *supervisor.Pipeli
 	return err
 }
 
-// newlyMissedChangeRanges returns the pipeline's gaps (missed changes) that are new compared with
+// newOrOpenEndedGaps returns the pipeline's gaps (missed changes) that are new compared with
 // the list before, or that have no end position yet.
-func (op *Operator) newlyMissedChangeRanges(pipelineName string, before []source.Gap) []api.Gap {
+func (op *Operator) newOrOpenEndedGaps(pipelineName string, before []source.Gap) []api.Gap {
 	var gaps []api.Gap
 	for _, g := range cluster.PipelineState(op.Peers, pipelineName).Gaps {
 		if g.To == "" || !slices.Contains(before, g) {
-			gaps = append(gaps, status.MissedChangesStatusOf(pipelineName, g, op.Pipelines.BackfillMode(pipelineName)))
+			gaps = append(gaps, status.GapStatusOf(pipelineName, g, op.Pipelines.BackfillMode(pipelineName)))
 		}
 	}
 	return gaps
@@ -160,9 +160,9 @@ func formatAfterPositionPhrase(p source.Position) string {
 	return " after " + string(p) + " and"
 }
 
-// awaitLeaderAndDeductWaitTime waits for a leader to be elected, so that "store wait" does not fail
+// awaitLeaderForStoreWait waits for a leader to be elected, so that "store wait" does not fail
 // on a node that has just started. It returns the request with its remaining timeout.
-func (op *Operator) awaitLeaderAndDeductWaitTime(ctx context.Context, request api.WaitForStore) api.WaitForStore {
+func (op *Operator) awaitLeaderForStoreWait(ctx context.Context, request api.WaitForStore) api.WaitForStore {
 	timeout, err := request.Timeout()
 	if err != nil || op.Peers.Status().Leader != "" {
 		return request

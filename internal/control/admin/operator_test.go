@@ -34,7 +34,7 @@ func gapsOf(from, to, cause string) []api.Gap {
 
 // snapshotGaps returns the gaps that stand for the initial snapshot of a pipeline that started at a
 // position.
-func snapshotGaps(at string) []api.Gap { return gapsOf("", at, source.Existing) }
+func snapshotGaps(at string) []api.Gap { return gapsOf("", at, source.CauseInitialSnapshot) }
 
 func TestRecover_ResumesPipelineOnNewSlotAndRecordsMissedChanges(t *testing.T) {
 	t.Parallel()

@@ -67,7 +67,7 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 // because they may be down for the same maintenance.
 func (op *Operator) checkPauseSupport(ctx context.Context) (unreachable []string, err error) {
 	var older []string
-	for id, r := range cluster.PollNodes[cluster.SelfReport](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskSelf, nil) {
+	for id, r := range cluster.PollNodes[cluster.SelfReport](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskSelfReport, nil) {
 		switch {
 		case r.Err != nil:
 			unreachable = append(unreachable, id)

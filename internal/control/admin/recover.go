@@ -14,10 +14,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// refreshLater tells the operator that backfills start only once the pipeline is streaming again.
-// It is printed after a skip to a position that is not known yet. A backfill that started sooner
-// could read a row before a skipped change updates that row.
-const refreshLater = "Once the pipeline is streaming, backfills resend the rows of the affected tables, unless backfills are off. " +
+// backfillsStartLaterText tells the operator that backfills start only once the pipeline is
+// streaming again. It is printed after a skip to a position that is not known yet. A backfill that
+// started sooner could read a row before a skipped change updates that row.
+const backfillsStartLaterText = "Once the pipeline is streaming, backfills resend the rows of the affected tables, unless backfills are off. " +
 	"'kafkasync status' shows the progress."
 
 // recoverPipeline skips changes so that a pipeline can resume. It refuses while the pipeline could
@@ -57,7 +57,7 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 		default:
 			result.Text, err = skipToPosition(ctx, m, l, source.Position(cmd.SkipTo), cause)
 		}
-		result.Gaps = op.newlyMissedChangeRanges(m.Name, before)
+		result.Gaps = op.newOrOpenEndedGaps(m.Name, before)
 		return err
 	})
 	return result, err
@@ -145,10 +145,10 @@ func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstat
 	if m.Slotless {
 		return fmt.Sprintf("Pipeline %s will start from scratch at the end of the binlog. "+
 			"Unpublished changes%s before that position are skipped. %s",
-			m.Name, formatAfterPositionPhrase(from), refreshLater), cleanupSQL, nil
+			m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), cleanupSQL, nil
 	}
 	return fmt.Sprintf("Pipeline %s starts from scratch with a new slot, once all currently open transactions have ended. "+
-		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, formatAfterPositionPhrase(from), refreshLater), cleanupSQL, nil
+		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), cleanupSQL, nil
 }
 
 // resumeFromExistingSlot makes the next run resume at the position of the existing slot. It is a
@@ -160,7 +160,7 @@ func resumeFromExistingSlot(ctx context.Context, m *supervisor.Pipeline, l *raft
 	}
 	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. "+
 		"Changes%s before that position are skipped, and recorded as a gap (missed changes). %s",
-		m.Name, formatAfterPositionPhrase(from), refreshLater), nil
+		m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), nil
 }
 
 func skipToPosition(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to source.Position, cause string) (string, error) {
@@ -214,7 +214,7 @@ func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.R
 		if err := l.SkipChangesUpTo(ctx, to, "an operator moved the pipeline's position forward"); err != nil {
 			return err
 		}
-		result.Gaps = op.newlyMissedChangeRanges(m.Name, before)
+		result.Gaps = op.newOrOpenEndedGaps(m.Name, before)
 		return nil
 	})
 	return result, err

@@ -58,9 +58,9 @@ type Drift struct {
 	Fields     []string `json:"fields"`
 }
 
-// NewStaleDocumentStatus returns the API status of the stale documents that were found in an index
+// NewDriftStatus returns the API status of the stale documents that were found in an index
 // although no pending change explains them. It returns nil if none were found.
-func NewStaleDocumentStatus(gen *record.Generation, now time.Time) *Drift {
+func NewDriftStatus(gen *record.Generation, now time.Time) *Drift {
 	d := &gen.Drift
 	if d.Documents == 0 {
 		return nil

@@ -165,7 +165,7 @@ type Gap struct {
 // IsInitialSnapshot reports whether g is the entry for the rows that existed before the pipeline
 // first started. These rows are recorded like missed changes, so that a backfill publishes them,
 // but are not displayed as missed changes.
-func (g *Gap) IsInitialSnapshot() bool { return g.Cause == source.Existing }
+func (g *Gap) IsInitialSnapshot() bool { return g.Cause == source.CauseInitialSnapshot }
 
 // ShouldListAsProblem reports whether the status should list the gap as a problem, because nothing
 // will repair it automatically. It returns false for the initial snapshot, which is not a loss, and

@@ -34,11 +34,11 @@ type Store struct {
 	BehindSeconds float64 `json:"behind_seconds"`
 	LastError
 	// Filling is the initial load or reindex in progress; null if there is none.
-	Filling *StoreFill `json:"filling"`
+	Filling *StoreLoadProgress `json:"filling"`
 	// Refused lists rejected documents, which are missing or stale in the target; MoreRefused is
 	// set if the list is incomplete.
-	Refused     []record.Refusal `json:"refused"`
-	MoreRefused bool             `json:"more_refused"`
+	Refused     []record.Rejection `json:"refused"`
+	MoreRefused bool               `json:"more_refused"`
 	// Warnings say which changes do not reach the documents.
 	Warnings     []kafkasync.Fault    `json:"warnings"`
 	Verification *record.Verification `json:"verification"` // the last one; null if there was none
@@ -105,8 +105,8 @@ const (
 	StoreWaiting   = "waiting"   // blocked by the reported error
 )
 
-// StoreFill is the progress of an initial load or reindex.
-type StoreFill struct {
+// StoreLoadProgress is the progress of an initial load or reindex.
+type StoreLoadProgress struct {
 	Why       string `json:"why"`       // the reason for the reindex; "" for the initial load
 	Documents int64  `json:"documents"` // in the target; -1 while that is not known
 	Total     int64  `json:"total"`     // estimated number of rows in the table; -1 if unknown
@@ -188,17 +188,17 @@ type AllStoresLongPoll struct {
 	News    map[string]int64 `json:"news"` // by store
 }
 
-// MeasuredStores is the largest number of stores with which kafkasync has been measured.
-const MeasuredStores = 200
+// MaxBenchmarkedStores is the largest number of stores with which kafkasync has been measured.
+const MaxBenchmarkedStores = 200
 
-// StoreCountWarning returns a warning if there are more than MeasuredStores stores, and otherwise
-// nil.
+// StoreCountWarning returns a warning if there are more than MaxBenchmarkedStores stores, and
+// otherwise nil.
 func StoreCountWarning(stores int) *kafkasync.Fault {
-	if stores <= MeasuredStores {
+	if stores <= MaxBenchmarkedStores {
 		return nil
 	}
 	return &kafkasync.Fault{
-		What: fmt.Sprintf("there are %d stores, and kafkasync has been measured with at most %d", stores, MeasuredStores),
+		What: fmt.Sprintf("there are %d stores, and kafkasync has been measured with at most %d", stores, MaxBenchmarkedStores),
 		Risk: "starts, initial loads and changes may be slow",
 		Fix:  "split the stores among several kafkasync installations, or merge stores that read the same table",
 	}

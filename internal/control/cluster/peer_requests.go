@@ -26,19 +26,20 @@ const (
 	AskCommand = "order/1"
 	// AskHistory asks the leader for its per-minute history of each pipeline.
 	AskHistory = "history/1"
-	// AskSelf asks any node for its SelfReport.
-	AskSelf = "self/1"
-	// AskLacks asks a node which of the given tables its config file does not mention.
-	AskLacks = "lacks/1"
-	// AskForget asks a node whether its rules still capture the table in a "table forget" command.
-	AskForget = "forget/1"
-	// AskReach asks a possible next leader whether it can reach Kafka and the databases. The
+	// AskSelfReport asks any node for its SelfReport.
+	AskSelfReport = "self/1"
+	// AskMissingTables asks a node which of the given tables its config file does not mention.
+	AskMissingTables = "lacks/1"
+	// AskCapturesTable asks a node whether its rules still capture the table in a "table forget"
+	// command.
+	AskCapturesTable = "forget/1"
+	// AskReachability asks a possible next leader whether it can reach Kafka and the databases. The
 	// request lists the captured tables, and the response also names those that the node's config
 	// file omits.
-	AskReach = "reach/1"
-	// AskLead tells the next leader why leadership is being transferred to it. The response is only
-	// an acknowledgement.
-	AskLead = "lead/1"
+	AskReachability = "reach/1"
+	// AskTakeOver tells the next leader why leadership is being transferred to it. The response is
+	// only an acknowledgement.
+	AskTakeOver = "lead/1"
 	// AskDropped tells a node that a pipeline is being dropped. The node responds whether the
 	// pipeline is in its config file.
 	AskDropped = "dropped/1"
@@ -48,15 +49,15 @@ const (
 	AskAcknowledge = "acknowledge/1"
 )
 
-// Question is a request from one node to another.
-type Question struct {
+// PeerRequest is a request from one node to another.
+type PeerRequest struct {
 	Kind string          `json:"kind"`
 	Body json.RawMessage `json:"body,omitempty"`
 }
 
 // SendRequest sends a request through via and decodes the response.
 func SendRequest[T any](ctx context.Context, via func(context.Context, []byte) ([]byte, error), kind string, body any) (answer T, err error) {
-	q := Question{Kind: kind}
+	q := PeerRequest{Kind: kind}
 	if body != nil {
 		if q.Body, err = json.Marshal(body); err != nil {
 			return answer, fmt.Errorf("encoding a request of kind %s: %w", kind, err)
@@ -77,7 +78,7 @@ func SendRequest[T any](ctx context.Context, via func(context.Context, []byte) (
 }
 
 // HandleRequest decodes the body of a request, calls do with it, and encodes the response.
-func HandleRequest[Q, A any](q Question, do func(Q) (A, error)) ([]byte, error) {
+func HandleRequest[Q, A any](q PeerRequest, do func(Q) (A, error)) ([]byte, error) {
 	var body Q
 	if err := json.Unmarshal(q.Body, &body); err != nil {
 		return nil, fmt.Errorf("reading a request of kind %s: %w", q.Kind, err)

@@ -37,9 +37,9 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	return slices.Concat(kind.check(ctx, sel, o), checkFanOutRules(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
 }
 
-// touchSelector is a table selector with fan-out rules (the touches setting), which republish other
-// tables' rows when a row changes. *route.Router implements it.
-type touchSelector interface {
+// fanOutSelector is a table selector with fan-out rules (the touches setting), which republish
+// other tables' rows when a row changes. *route.Router implements it.
+type fanOutSelector interface {
 	source.Selector
 	HasFanOutRules() bool
 	FanOutSourceAndTargetTables(tables []string) []string
@@ -48,7 +48,7 @@ type touchSelector interface {
 
 // checkFanOutRules checks the fan-out rules (the touches setting) against the table definitions.
 func checkFanOutRules(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
-	rules, ok := sel.(touchSelector)
+	rules, ok := sel.(fanOutSelector)
 	if !ok || !rules.HasFanOutRules() {
 		return nil
 	}

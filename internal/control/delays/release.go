@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// releaseChecks is the number of checks per unregisterAfter period. A topic's delayed redelivery is
-// unregistered only if all checks of one period find it unused.
-const releaseChecks = 6
+// checksBeforeUnregister is the number of checks per unregisterAfter period. A topic's delayed
+// redelivery is unregistered only if all checks of one period find it unused.
+const checksBeforeUnregister = 6
 
 type topicAndDelay struct {
 	topic string
@@ -27,7 +27,7 @@ type topicAndDelay struct {
 // runs on every node, but has an effect only on the leader.
 func (d *Runner) runUnusedRedeliveryCleanup(ctx context.Context) {
 	since := map[topicAndDelay]time.Time{} // since when each pair has been unused
-	for range wait.Ticks(ctx, d.unregisterAfter/releaseChecks) {
+	for range wait.Ticks(ctx, d.unregisterAfter/checksBeforeUnregister) {
 		d.unregisterUnusedRedeliveries(ctx, since, time.Now())
 	}
 }

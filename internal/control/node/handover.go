@@ -20,10 +20,10 @@ const (
 	// it has attempted a leadership transfer or found no candidate.
 	handoverRetryAfter = 5 * time.Second
 	transferTimeout    = 10 * time.Second
-	// unreachedTransferTimeout bounds a leadership transfer from a node that cannot reach Kafka or
-	// the database. It is shorter than transferTimeout, because waiting for in-flight messages is
-	// then pointless.
-	unreachedTransferTimeout = 3 * time.Second
+	// disconnectedTransferTimeout bounds a leadership transfer from a node that cannot reach Kafka
+	// or the database. It is shorter than transferTimeout, because waiting for in-flight messages
+	// is then pointless.
+	disconnectedTransferTimeout = 3 * time.Second
 )
 
 // handoverReason says why leadership is being transferred. The leader sends it to its successor.
@@ -81,12 +81,12 @@ func (h *leadershipHandover) transferLeadershipIfNeeded(ctx context.Context) boo
 		h.clearTimersAndProbeResults()
 		return false
 	}
-	return h.stepDownIfOwnConfigLacksTables(ctx, state) || h.stepDownIfKafkaOrDBUnreachable(ctx, state)
+	return h.stepDownIfTablesMissing(ctx, state) || h.stepDownIfDisconnected(ctx, state)
 }
 
-// stepDownIfOwnConfigLacksTables transfers leadership if this node's config file omits a captured
+// stepDownIfTablesMissing transfers leadership if this node's config file omits a captured
 // table and another node's file omits fewer. It reports whether it has done so.
-func (h *leadershipHandover) stepDownIfOwnConfigLacksTables(ctx context.Context, state raftstate.Status) bool {
+func (h *leadershipHandover) stepDownIfTablesMissing(ctx context.Context, state raftstate.Status) bool {
 	covered, lacks := cluster.CapturedTables(state.Pipelines), cluster.Tables{}
 	if !h.report.AllPipelinesAreStreaming(state) {
 		lacks = h.report.Pipelines.TablesMissingFromConfig(covered)
@@ -100,7 +100,7 @@ func (h *leadershipHandover) stepDownIfOwnConfigLacksTables(ctx context.Context,
 	}
 	h.nextConfigPoll = time.Now().Add(handoverRetryAfter)
 	voters := followerIDs(state)
-	replies := cluster.PollNodes[cluster.Tables](ctx, h.report.Peers, voters, cluster.AskLacks, covered)
+	replies := cluster.PollNodes[cluster.Tables](ctx, h.report.Peers, voters, cluster.AskMissingTables, covered)
 	return h.transferToFirstEligible(ctx, voters, handoverReason{From: state.ID, Lacks: lacks}, func(id string) string {
 		theirs := replies[id].Answer
 		if len(theirs.Without(lacks)) == 0 && len(lacks.Without(theirs)) > 0 {
@@ -166,12 +166,12 @@ func (h *leadershipHandover) transferToFirstEligible(ctx context.Context, voters
 func (h *leadershipHandover) transferTo(ctx context.Context, to string, why handoverReason) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	if _, err := cluster.SendRequest[bool](ctx, cluster.NewNodeRequestSender(h.report.Peers, to), cluster.AskLead, why); err != nil {
+	if _, err := cluster.SendRequest[bool](ctx, cluster.NewNodeRequestSender(h.report.Peers, to), cluster.AskTakeOver, why); err != nil {
 		return err
 	}
 	timeout := transferTimeout
 	if why.Unreached != "" {
-		timeout = unreachedTransferTimeout
+		timeout = disconnectedTransferTimeout
 	}
 	limited, end := context.WithTimeout(ctx, timeout)
 	defer end()
@@ -189,11 +189,11 @@ func (h *leadershipHandover) awaitStepDown(ctx context.Context) bool {
 	return wait.Poll(ctx, cluster.LeaderPollInterval, func() bool { return !cluster.IsLeader(h.report.Peers.Status()) })
 }
 
-// noteUpcomingLeadership records that the leader is about to transfer leadership to this node, and
+// recordIncomingTransfer records that the leader is about to transfer leadership to this node, and
 // why.
-func (h *leadershipHandover) noteUpcomingLeadership(ctx context.Context, why handoverReason) {
+func (h *leadershipHandover) recordIncomingTransfer(ctx context.Context, why handoverReason) {
 	if now := time.Now(); why.Unreached != "" {
-		h.probes.chosen.Store(&now)
+		h.probes.tookOverAt.Store(&now)
 		h.log.InfoContext(ctx, "this node takes over leadership from a node that cannot reach the database or Kafka",
 			"instead_of", why.From, "unreached", why.Unreached)
 		return

@@ -25,18 +25,18 @@ const (
 // connectivityProbeState is what the leader remembers between its probes of Kafka and the
 // databases. The probes decide whether to transfer leadership to a node with better connectivity.
 type connectivityProbeState struct {
-	since  map[string]time.Time      // when each pipeline was first seen not streaming
-	next   time.Time                 // when to probe again
-	chosen atomic.Pointer[time.Time] // when this node took over because of its connectivity
+	since      map[string]time.Time      // when each pipeline was first seen not streaming
+	next       time.Time                 // when to probe again
+	tookOverAt atomic.Pointer[time.Time] // when this node took over because of its connectivity
 
 	// why no node with better connectivity could take over, as last logged
 	loggedObstacle string
 }
 
-// stepDownIfKafkaOrDBUnreachable checks whether a pipeline is stalled on a server that this node
+// stepDownIfDisconnected checks whether a pipeline is stalled on a server that this node
 // cannot reach, and reports the result. If so, it tries to transfer leadership to a node that can
 // reach the server. The new leader does not transfer it back while it can reach its servers.
-func (h *leadershipHandover) stepDownIfKafkaOrDBUnreachable(ctx context.Context, state raftstate.Status) bool {
+func (h *leadershipHandover) stepDownIfDisconnected(ctx context.Context, state raftstate.Status) bool {
 	waiting := h.stalledPipelines()
 	if len(waiting) == 0 {
 		h.report.RecordUnreachableServers(nil)
@@ -55,11 +55,11 @@ func (h *leadershipHandover) stepDownIfKafkaOrDBUnreachable(ctx context.Context,
 		return false
 	}
 	h.report.RecordUnreachableServers(&mine)
-	if chosen := h.probes.chosen.Load(); chosen != nil && time.Since(*chosen) < reachCheckInterval {
+	if chosen := h.probes.tookOverAt.Load(); chosen != nil && time.Since(*chosen) < reachCheckInterval {
 		return true
 	}
 	voters := followerIDs(state)
-	replies := cluster.PollNodesWithTimeout[status.Reachability](ctx, status.ProbeTimeout+cluster.PollTimeout, h.report.Peers, voters, cluster.AskReach, covered)
+	replies := cluster.PollNodesWithTimeout[status.Reachability](ctx, status.ProbeTimeout+cluster.PollTimeout, h.report.Peers, voters, cluster.AskReachability, covered)
 	if len(h.stalledPipelines()) == 0 { // the pipelines may have recovered during the poll
 		return true
 	}

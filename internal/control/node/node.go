@@ -186,14 +186,15 @@ func (t *backgroundTask) stopAndWait() {
 	<-t.done
 }
 
-// removedEvery is how often the leader checks for pipelines that are no longer in its config file.
-const removedEvery = 10 * time.Second
+// removedPipelineCheckInterval is how often the leader checks for pipelines that are no longer in
+// its config file.
+const removedPipelineCheckInterval = 10 * time.Second
 
 // warnOfRemovedPipelines makes the leader log one warning for each pipeline that is in the Raft
 // state but not in the config file.
 func (n *Node) warnOfRemovedPipelines(ctx context.Context) {
 	warned := map[string]bool{}
-	for range wait.Ticks(ctx, removedEvery) {
+	for range wait.Ticks(ctx, removedPipelineCheckInterval) {
 		state := n.raft.Status()
 		if !cluster.IsLeader(state) {
 			continue

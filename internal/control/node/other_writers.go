@@ -31,11 +31,11 @@ func (o *sharedTopicCheck) withNewPipelineDetection(run func(context.Context, pi
 	}
 }
 
-// warnOnceIfOthersWriteTopics logs a warning if the latest messages in the tables' topics came from
+// warnOnceIfTopicsShared logs a warning if the latest messages in the tables' topics came from
 // a pipeline of another config file. For a new pipeline it reads them synchronously, because the
 // initial snapshot would soon append newer messages. Otherwise it reads them in the background, so
 // that a failover is not delayed.
-func (o *sharedTopicCheck) warnOnceIfOthersWriteTopics(ctx context.Context, router *route.Router, tables []string) {
+func (o *sharedTopicCheck) warnOnceIfTopicsShared(ctx context.Context, router *route.Router, tables []string) {
 	if o.inspected {
 		return
 	}

@@ -37,7 +37,7 @@ func TestPipeline_WarnsOnceIfForeignPipelineWritesToItsTopic(t *testing.T) {
 	cfg := &config.Config{Kafka: kafka.Config{Brokers: cluster.ListenAddrs()}, Pipelines: []config.Pipeline{{Name: "shop"}}}
 	o := &sharedTopicCheck{cfg: cfg, check: ProductionDependencies(cfg).CheckWriters, log: slog.New(slog.NewTextHandler(&logged, nil)), isNewPipeline: true}
 	for range 2 {
-		o.warnOnceIfOthersWriteTopics(t.Context(), router, []string{"public.products", "public.orders"})
+		o.warnOnceIfTopicsShared(t.Context(), router, []string{"public.products", "public.orders"})
 	}
 	if got := logged.String(); strings.Count(got, "level=WARN") != 1 || !strings.Contains(got, "pipeline staging") || !strings.Contains(got, "1 topic: products") {
 		t.Errorf("got the log %q, want one warning of the topic that no rule names", got)

@@ -14,14 +14,14 @@ import (
 
 // handlePeerRequest handles a request from another node.
 func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, error) {
-	var q cluster.Question
+	var q cluster.PeerRequest
 	if err := json.Unmarshal(payload, &q); err != nil {
 		return nil, fmt.Errorf("reading a request: %w", err)
 	}
 	switch q.Kind {
 	case cluster.AskStatus:
 		return json.Marshal(n.report.ClusterStatus(ctx))
-	case cluster.AskSelf:
+	case cluster.AskSelfReport:
 		return json.Marshal(n.report.SelfReport())
 	case cluster.AskHistory:
 		return json.Marshal(n.report.History())
@@ -29,20 +29,20 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 		return json.Marshal(n.operator.Delays.AcknowledgeLostMessages())
 	case cluster.AskCommand:
 		return cluster.HandleRequest(q, func(f admin.Forwarded) (admin.Outcome, error) { return n.operator.ExecuteForwarded(ctx, f) })
-	case cluster.AskLacks:
+	case cluster.AskMissingTables:
 		return cluster.HandleRequest(q, func(c cluster.Tables) (cluster.Tables, error) {
 			return n.report.Pipelines.TablesMissingFromConfig(c), nil
 		})
-	case cluster.AskForget:
+	case cluster.AskCapturesTable:
 		return cluster.HandleRequest(q, func(o api.ForgetTable) (bool, error) {
 			p := n.pipelines.Find(o.Pipeline)
 			return p != nil && p.Captures(o.Table), nil
 		})
-	case cluster.AskReach:
+	case cluster.AskReachability:
 		return cluster.HandleRequest(q, func(c cluster.Tables) (status.Reachability, error) { return n.report.ProbeServers(ctx, c), nil })
-	case cluster.AskLead:
+	case cluster.AskTakeOver:
 		return cluster.HandleRequest(q, func(s handoverReason) (bool, error) {
-			n.handover.noteUpcomingLeadership(ctx, s)
+			n.handover.recordIncomingTransfer(ctx, s)
 			return true, nil
 		})
 	case cluster.AskDropped:

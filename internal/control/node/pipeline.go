@@ -61,7 +61,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 			if err := loadTableSchemasForFanOut(ctx, router, source); err != nil {
 				return nil, err
 			}
-			writers.warnOnceIfOthersWriteTopics(ctx, router, source.Tables())
+			writers.warnOnceIfTopicsShared(ctx, router, source.Tables())
 			return topicNamesOf(router, source.Tables())
 		},
 		Carried: func(tables []string) map[string][]string { return tablesByTopic(router, tables) },
@@ -73,7 +73,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
-	formats := &schemas{}
+	formats := &schemaRegistryCache{}
 	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withFreshTableToTopicMapping(router, writers.withNewPipelineDetection(pipe.Run)))
 	run = n.withStaleOffsetsAndSlotRemoved(run, p, source, log)
 	supervised := supervisor.Config{

@@ -13,17 +13,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/schema"
 )
 
-// schemas holds a pipeline's schema registry client, which is created when the pipeline first runs.
-// The client's cached schema IDs survive pipeline restarts, so a registry outage blocks only new
-// schemas.
-type schemas struct {
+// schemaRegistryCache holds a pipeline's schema registry client, which is created when the pipeline
+// first runs. The client's cached schema IDs survive pipeline restarts, so a registry outage blocks
+// only new schemas.
+type schemaRegistryCache struct {
 	registry atomic.Pointer[schema.Registry]
 }
 
 // withRegistryEncoders wraps run, which runs a pipeline, so that the pipeline encodes its messages
 // with schemas from the schema registry. It returns run unchanged if no table rule needs a
 // registry.
-func (s *schemas) withRegistryEncoders(cfg schema.Config, p config.Pipeline, router *route.Router, log *slog.Logger, run func(context.Context, pipeline.Lease) error,
+func (s *schemaRegistryCache) withRegistryEncoders(cfg schema.Config, p config.Pipeline, router *route.Router, log *slog.Logger, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	if !database.NeedsSchemaRegistry(p) {
 		return run
@@ -44,7 +44,7 @@ func (s *schemas) withRegistryEncoders(cfg schema.Config, p config.Pipeline, rou
 
 // rejectedSchemas returns the schema changes that the registry has rejected, but that do not block
 // the pipeline yet.
-func (s *schemas) rejectedSchemas() []kafkasync.Fault {
+func (s *schemaRegistryCache) rejectedSchemas() []kafkasync.Fault {
 	if s.registry.Load() == nil {
 		return nil
 	}

@@ -70,7 +70,7 @@ func (*simDatabase) CheckLogRetained(context.Context, source.Position, time.Time
 	return source.RetainedLog{Bytes: -1}, nil
 }
 
-func (d *simDatabase) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
+func (d *simDatabase) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
 	stream, err := d.Memory.Open(ctx, from, memory)
 	if err != nil {
 		return nil, err

@@ -46,7 +46,7 @@ type simKafka struct {
 func newSimKafka() *simKafka {
 	k := &simKafka{Memory: sinktest.Memory{Partitions: simPartitions}, topics: grouptest.New(), groups: map[string]bool{}}
 	k.topics.Session = 10 * time.Second // as a store configures it
-	k.topics.Create("items", simPartitions, false)
+	k.topics.CreateTopic("items", simPartitions, false)
 	return k
 }
 

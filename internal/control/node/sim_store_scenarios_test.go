@@ -241,7 +241,7 @@ func TestStore_PicksUpMaterializedViewRefreshButMassDeleteNeedsApproval(t *testi
 		for range 2 { // one adopt lifts one hold
 			s.db.refreshView(storeRows - 10)
 			s.equals(20*time.Second, viewedItems)
-			sleep(2 * record.PassGap) // a pass counts the documents
+			sleep(2 * record.MinReconciliationPause) // a pass counts the documents
 			s.db.refreshView(1)
 			s.keeps(before, 20*time.Second)
 			s.order("stores/search/adopt", api.ManageStore{})

@@ -147,7 +147,7 @@ func (c *targetClient) in(generation string, do func(*simIndex)) error {
 	}
 	return c.request(func() error {
 		if c.indexes[generation] == nil {
-			return store.ErrLost
+			return store.ErrDataLost
 		}
 		do(c.indexes[generation])
 		return nil
@@ -191,7 +191,7 @@ func (c *targetClient) Create(_ context.Context, generation string, _ store.Owne
 func (c *targetClient) CheckAndRaiseDataLossCounter(_ context.Context, generation string, least, next int64) error {
 	return c.request(func() error {
 		if mark, exists := c.marks[generation]; !exists || mark < least {
-			return store.ErrLost
+			return store.ErrDataLost
 		}
 		c.marks[generation] = max(c.marks[generation], next)
 		return nil

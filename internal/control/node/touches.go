@@ -17,8 +17,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// describeEvery is how often to check whether a table in a fan-out rule (touches) was altered.
-const describeEvery = 10 * time.Second
+// schemaChangeCheckInterval is how often to check whether a table in a fan-out rule (touches) was
+// altered.
+const schemaChangeCheckInterval = 10 * time.Second
 
 // newFanOutBackfillEnqueuer returns a function that queues a backfill of the rows that a change
 // fans out to (the touches setting), and wakes the backfill runner.
@@ -64,7 +65,7 @@ func withPeriodicTableSchemaReload(runBackfills func(context.Context, *pipeline.
 		defer cancel()
 		describing.Go(func() {
 			outdated := false
-			for range wait.Ticks(ctx, describeEvery) {
+			for range wait.Ticks(ctx, schemaChangeCheckInterval) {
 				if outdated = router.ReadAndClearSchemaChanged() || outdated; !outdated {
 					continue
 				}

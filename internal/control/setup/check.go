@@ -41,7 +41,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		}
 	}
 	others := sync.OnceValues(func() (*api.Status, error) { return fetchStatusFromPeers(ctx, cfg) })
-	wanted := topics{at: map[string]int{}, pipelines: database.PipelineNames(cfg)}
+	wanted := topicCollector{at: map[string]int{}, pipelines: database.PipelineNames(cfg)}
 	for _, p := range cfg.Pipelines {
 		router, err := route.New(p.Name, p.Rules, p.Encoding)
 		if err != nil {
@@ -58,7 +58,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		for _, f := range database.CheckSchemas(ctx, cfg, p, router, seen.tables) {
 			findings = append(findings, Finding{f, p.Name})
 		}
-		findings = append(findings, missedChangesFindings(running, p.Name)...)
+		findings = append(findings, gapFindings(running, p.Name)...)
 		found, err := router.Topics(seen.tables)
 		for _, problem := range splitErrors(err) {
 			findings = append(findings, Finding{kafkasync.FindingOf("K02", problem), p.Name})

@@ -20,7 +20,7 @@ func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *wor
 		return nil
 	}
 	claims, _ := one.Target.Owners.ListIndexOwners(ctx) // the target check (S03) reports this error
-	at := slices.IndexFunc(claims, func(c store.Claim) bool { return c.Served && !c.Owner.Ephemeral })
+	at := slices.IndexFunc(claims, func(c store.IndexOwnership) bool { return c.Served && !c.Owner.Ephemeral })
 	if at < 0 {
 		return nil
 	}

@@ -109,8 +109,9 @@ func fetchStatusFromPeers(ctx context.Context, cfg *config.Config) (*api.Status,
 	return &status, err
 }
 
-// topics collects the topics of all pipelines, and merges those that several pipelines share.
-type topics struct {
+// topicCollector collects the topics of all pipelines, and merges those that several pipelines
+// share.
+type topicCollector struct {
 	all []kafka.Topic
 	at  map[string]int // by name
 	by  []pipelineTopics
@@ -124,7 +125,7 @@ type pipelineTopics struct {
 	topics   []route.Topic
 }
 
-func (t *topics) add(pipeline string, found []route.Topic) {
+func (t *topicCollector) add(pipeline string, found []route.Topic) {
 	t.by = append(t.by, pipelineTopics{pipeline, found})
 	for _, f := range found {
 		i, known := t.at[f.Name]
@@ -146,7 +147,7 @@ func (t *topics) add(pipeline string, found []route.Topic) {
 // There is no warning if both pipelines spell out the topic's name in their table rules. The check
 // cannot run when the config file is parsed, because the topics of a wildcard rule depend on which
 // tables exist in the database.
-func (t *topics) sharedTopicWarnings() []kafkasync.Finding {
+func (t *topicCollector) sharedTopicWarnings() []kafkasync.Finding {
 	var found []kafkasync.Finding
 	for i, one := range t.by {
 		for _, other := range t.by[i+1:] {
@@ -182,15 +183,15 @@ func (r pipelineTopics) describeTopicsSharedWith(other pipelineTopics) []string 
 	return both
 }
 
-// missedChangesFindings returns the findings for a pipeline's gaps that no backfill will close
+// gapFindings returns the findings for a pipeline's gaps that no backfill will close
 // automatically. An initial snapshot that the operator has turned off is reported separately from
 // lost changes.
-func missedChangesFindings(status *api.Status, pipeline string) []Finding {
+func gapFindings(status *api.Status, pipeline string) []Finding {
 	var unsent, lost []api.Gap
 	for _, g := range status.Gaps {
 		switch {
 		case g.Pipeline != pipeline || !g.NeedsManualBackfill():
-		case g.Cause == source.Existing:
+		case g.Cause == source.CauseInitialSnapshot:
 			unsent = append(unsent, g)
 		default:
 			lost = append(lost, g)

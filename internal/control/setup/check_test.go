@@ -189,13 +189,13 @@ func TestCheck_ReportsMissedChangesThatNeedOperator(t *testing.T) {
 		return api.Gap{Pipeline: pipeline, Table: table, To: "2", Cause: cause, Fix: fix}
 	}
 	got := setup.GapFindings(&api.Status{Gaps: []api.Gap{
-		gap("shop", "public.a", source.Existing, "kafkasync backfill start shop --table public.a"),
+		gap("shop", "public.a", source.CauseInitialSnapshot, "kafkasync backfill start shop --table public.a"),
 		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),
 		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),
 		{Pipeline: "shop", Table: "public.c", To: "2", Fix: "wait: a backfill will resend the table", Closing: true},
 		{Pipeline: "shop", Table: "public.open", Fix: "once the pipeline captures the table's changes again: ..."},
 		{Pipeline: "shop", Table: "public.failed", To: "2", Fix: "no privileges", Fault: &kafkasync.Fault{What: "no privileges"}},
-		gap("other", "public.d", source.Existing, "kafkasync backfill start other --table public.d"),
+		gap("other", "public.d", source.CauseInitialSnapshot, "kafkasync backfill start other --table public.d"),
 	}}, "shop")
 	if len(got) != 2 {
 		t.Fatalf("got %+v, want two findings", got)

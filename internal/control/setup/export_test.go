@@ -15,10 +15,10 @@ var (
 	CheckSlotOwner = reviseSlotFindingFromDataDir
 	StatusOfOthers = fetchStatusFromPeers
 	CheckpointOf   = checkpointFetcher
-	GapFindings    = missedChangesFindings
+	GapFindings    = gapFindings
 	Scalar         = yamlScalar
 	PipelineName   = pipelineName
-	NextCommands   = commandsToTypeAfterInit
+	NextCommands   = checkAndRunCommands
 )
 
 // StateFile exists in every directory that a node has used.
@@ -43,13 +43,13 @@ func WriteInitialFile(file string) error {
 func InitialURL(address string) (written, password string, err error) {
 	var d configDraft
 	err = d.setDatabase(address)
-	return d.URL, cmp.Or(d.typed, d.Password), err
+	return d.URL, cmp.Or(d.literalPassword, d.Password), err
 }
 
 // SharedTopics returns what check finds about topics of several pipelines, given the tables of
 // their databases.
 func SharedTopics(cfg *config.Config, tables map[string][]string) ([]kafkasync.Finding, error) {
-	all := topics{at: map[string]int{}}
+	all := topicCollector{at: map[string]int{}}
 	for _, p := range cfg.Pipelines {
 		router, err := route.New(p.Name, p.Rules, p.Encoding)
 		if err != nil {

@@ -33,11 +33,11 @@ type Init struct {
 	Store, Table, QueryFile, Index            string
 	Embed, EmbedModel                         string
 	Properties, Tables                        []string
-	Ask                                       Asker // nil without a terminal
+	Ask                                       Prompter // nil without a terminal
 }
 
-// Asker prompts the user for the values that no flag provides.
-type Asker interface {
+// Prompter prompts the user for the values that no flag provides.
+type Prompter interface {
 	// Text prompts for a line. An empty line selects defaultValue.
 	Text(ctx context.Context, question, defaultValue string) (string, error)
 	// Secret asks for a line that is not echoed. It may be empty.
@@ -225,18 +225,18 @@ func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 	if d.store != nil && d.store.Settings != "" {
 		fmt.Fprintf(&text, "wrote %s: the index mapping, which you can edit\n", d.store.Settings)
 	}
-	if len(d.left) > 0 {
-		fmt.Fprintf(&text, "skipped tables (the config file says why): %s\n", joinFirstFewNames(d.left))
+	if len(d.skippedTables) > 0 {
+		fmt.Fprintf(&text, "skipped tables (the config file says why): %s\n", joinFirstFewNames(d.skippedTables))
 	}
 	problems := errorsAndWarnings(findings)
 	result := &Result{Summary: text.String(), Heading: serverProblems, Problems: problems}
 	text.Reset()
 	text.WriteString("Next:\n")
-	if d.typed != "" {
-		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # type the database password; it is not in the config file\n", d.variable)
+	if d.literalPassword != "" {
+		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # type the database password; it is not in the config file\n", d.passwordEnvVar)
 	}
 	if d.store == nil {
-		text.WriteString(commandsToTypeAfterInit(file))
+		text.WriteString(checkAndRunCommands(file))
 	} else {
 		result.Problems = replaceSQLWithSeeBelowNote(problems)
 		text.WriteString(d.store.nextSteps(file, problems, d.unmapped))
@@ -259,8 +259,8 @@ func errorsAndWarnings(findings []Finding) (problems []Finding) {
 	return problems
 }
 
-// commandsToTypeAfterInit returns the shell commands that check the config file and start the node.
-func commandsToTypeAfterInit(file string) string {
+// checkAndRunCommands returns the shell commands that check the config file and start the node.
+func checkAndRunCommands(file string) string {
 	switch file {
 	case LocalFile:
 		return "  kafkasync check\n  kafkasync run\n"
@@ -311,28 +311,28 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (*configDraft, e
 // chooseDatabasePasswordSource chooses the variable or file from which the config file will read
 // the password.
 func (i *Init) chooseDatabasePasswordSource(ctx context.Context, d *configDraft) error {
-	d.variable = i.passwordEnvVarName(d)
-	_, set := os.LookupEnv(d.variable)
+	d.passwordEnvVar = i.passwordEnvVarName(d)
+	_, set := os.LookupEnv(d.passwordEnvVar)
 	switch {
 	case i.PasswordFile != "":
 		path, err := filepath.Abs(i.PasswordFile)
 		if err != nil {
 			return fmt.Errorf("locating the password file: %w", err)
 		}
-		d.Password, d.typed = "${file:"+path+"}", ""
+		d.Password, d.literalPassword = "${file:"+path+"}", ""
 		return nil
 	case d.Password != "" && i.PasswordVariable == "": // the URL's password is already a ${...} reference
 		return nil
 	case !set && i.PasswordVariable != "":
 		return usageErrorf("the environment variable %s (from --password-env) is not set", i.PasswordVariable)
-	case !set && d.typed == "" && !strings.HasPrefix(d.URL, "${") && i.Ask != nil:
+	case !set && d.literalPassword == "" && !strings.HasPrefix(d.URL, "${") && i.Ask != nil:
 		var err error
-		if d.typed, err = i.Ask.Secret(ctx, "Database password, if any"); err != nil {
+		if d.literalPassword, err = i.Ask.Secret(ctx, "Database password, if any"); err != nil {
 			return err
 		}
 	}
-	if set || d.typed != "" {
-		d.Password = "${" + d.variable + "}"
+	if set || d.literalPassword != "" {
+		d.Password = "${" + d.passwordEnvVar + "}"
 	}
 	return nil
 }

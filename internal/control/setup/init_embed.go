@@ -26,8 +26,8 @@ const draftEmbedText = `{{with .Embed}}    embed:
         # tokens_per_day: 50000000
 {{end}}`
 
-// parseVectorEmbeddingFlags reads the flags for embeddings; it returns nil without them.
-func (i *Init) parseVectorEmbeddingFlags(kind targets.Kind) (*draftEmbed, error) {
+// parseEmbedFlags reads the flags for embeddings; it returns nil without them.
+func (i *Init) parseEmbedFlags(kind targets.Kind) (*draftEmbed, error) {
 	if i.Embed == "" && i.EmbedModel == "" {
 		return nil, nil
 	}

@@ -35,14 +35,14 @@ type configDraft struct {
 	Rules           []draftRule
 	Store           string // the store's YAML entry, or ""
 
-	database     string   // the database named in a MySQL URL
-	variable     string   // the environment variable that Password refers to
-	typed        string   // the password, if no variable or file has it yet
-	captured     int      // how many tables the rules publish
-	left         []string // tables that cannot be published
-	store        *draftStore
-	dependencies []string // the other tables that the store's query reads
-	unmapped     bool     // the mapping is missing, because the role may not run the query yet
+	database        string   // the database named in a MySQL URL
+	passwordEnvVar  string   // the environment variable that Password refers to
+	literalPassword string   // the password, if no variable or file has it yet
+	captured        int      // how many tables the rules publish
+	skippedTables   []string // tables that cannot be published
+	store           *draftStore
+	dependencies    []string // the other tables that the store's query reads
+	unmapped        bool     // the mapping is missing, because the role may not run the query yet
 }
 
 type property struct{ Key, Value string }
@@ -170,8 +170,8 @@ func (d *configDraft) parse(file string) (*config.Config, error) {
 }
 
 func (d *configDraft) lookupEnv(name string) (string, bool) {
-	if name == d.variable && d.typed != "" {
-		return d.typed, true
+	if name == d.passwordEnvVar && d.literalPassword != "" {
+		return d.literalPassword, true
 	}
 	return os.LookupEnv(name)
 }
@@ -220,9 +220,9 @@ func (d *configDraft) takePasswordFromURL(text string, unescape func(string) (st
 		d.Password = text
 		return
 	}
-	d.typed = text
+	d.literalPassword = text
 	if plain, err := unescape(text); err == nil {
-		d.typed = plain
+		d.literalPassword = plain
 	}
 }
 
@@ -266,11 +266,11 @@ func parseKafkaProperties(texts []string) ([]property, error) {
 	return all, nil
 }
 
-var notInNames = regexp.MustCompile(`[^a-z0-9]+`)
+var invalidNameChars = regexp.MustCompile(`[^a-z0-9]+`)
 
 // pipelineName derives a valid pipeline name from a database name.
 func pipelineName(database string) string {
-	name := strings.Trim(notInNames.ReplaceAllString(strings.ToLower(database), "_"), "_")
+	name := strings.Trim(invalidNameChars.ReplaceAllString(strings.ToLower(database), "_"), "_")
 	return cmp.Or(name[:min(len(name), 40)], "main")
 }
 

@@ -22,14 +22,14 @@ import (
 func (i *Init) loadExistingConfig() (*config.Config, error) {
 	cfg, err := config.Load(i.File)
 	var d configDraft
-	if !errors.As(err, new(config.Problems)) || d.setDatabase(i.URL) != nil || d.typed == "" {
+	if !errors.As(err, new(config.Problems)) || d.setDatabase(i.URL) != nil || d.literalPassword == "" {
 		return cfg, err
 	}
 	text, err := os.ReadFile(i.File)
 	if err != nil {
 		return nil, fmt.Errorf("reading the config file: %w", err)
 	}
-	d.variable = i.passwordEnvVarName(&d)
+	d.passwordEnvVar = i.passwordEnvVarName(&d)
 	return config.Parse(i.File, text, d.lookupEnv)
 }
 
@@ -128,7 +128,7 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 	problems := errorsAndWarnings(findings)
 	return &Result{
 		Summary: summary, Heading: serverProblems, Problems: replaceSQLWithSeeBelowNote(problems),
-		Next: "Next:\n" + collectSQLToRun(problems) + again + commandsToTypeAfterInit(i.File),
+		Next: "Next:\n" + collectSQLToRun(problems) + again + checkAndRunCommands(i.File),
 	}, nil
 }
 

@@ -59,7 +59,7 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 		return nil, usageErrorf("--query does not apply to the target %s, which receives only ids", s.Target)
 	}
 	var err error
-	if s.Embed, err = i.parseVectorEmbeddingFlags(kind); err != nil {
+	if s.Embed, err = i.parseEmbedFlags(kind); err != nil {
 		return nil, err
 	}
 	if i.QueryFile != "" {
@@ -179,7 +179,7 @@ func (s *draftStore) nextSteps(file string, problems []Finding, lacksIndexMappin
 	if lacksIndexMapping {
 		steps += rerunInitCommand(file)
 	}
-	return steps + commandsToTypeAfterInit(file) +
+	return steps + checkAndRunCommands(file) +
 		fmt.Sprintf("\n'kafkasync run' loads the store, and keeps it in sync. The documents appear %s; "+
 			"'kafkasync status' shows the progress.\n", where)
 }
@@ -203,7 +203,7 @@ func (i *Init) instructionsForAddingStore(ctx context.Context, s *draftStore) (*
 	if cfg.HTTP.Token == "" {
 		fmt.Fprintf(&text, "\n# Add to the http section, and restart the nodes:\n  token: %s\n", rand.Text())
 	}
-	text.WriteString(includeTableAndDescribeRuleEdit(&p, s.Table))
+	text.WriteString(overrideExcludingRule(&p, s.Table))
 	problems, err := s.findProblems(ctx, *cfg, p)
 	if err != nil {
 		return nil, err
@@ -251,10 +251,10 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 	return errorsAndWarnings(all), nil
 }
 
-// includeTableAndDescribeRuleEdit overrides a rule in p that keeps table from being published, so
+// overrideExcludingRule overrides a rule in p that keeps table from being published, so
 // that later checks see the table as published. It returns instructions for making the same edit in
 // the config file, or "" if there is no such rule.
-func includeTableAndDescribeRuleEdit(p *config.Pipeline, table string) string {
+func overrideExcludingRule(p *config.Pipeline, table string) string {
 	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.PatternIncludes(r.Match, table) })
 	how := "add this as the first rule under tables:\n      - match: " + table
 	switch {

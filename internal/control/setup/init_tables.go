@@ -139,7 +139,7 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 		// keep it, so that 'kafkasync check' reports why it cannot be published.
 		if why, unpublishable := c.unpublishable[table]; unpublishable && patterns[at] != table {
 			rules = append(rules, draftRule{Match: table, Skip: true, Comments: []string{"left out: " + oneLine(why.What), "to publish it: " + oneLine(why.Fix)}})
-			d.left = append(d.left, table)
+			d.skippedTables = append(d.skippedTables, table)
 			continue
 		}
 		_, name := source.SplitName(table)

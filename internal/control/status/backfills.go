@@ -40,7 +40,7 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 			}
 		}
 		for _, g := range p.Gaps {
-			shown := MissedChangesStatusOf(p.Name, g, mode)
+			shown := GapStatusOf(p.Name, g, mode)
 			if one, known := closedBy[g]; known {
 				shown.Fix, shown.Closing = cmp.Or(remedyForBackfillState(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
 				shown.Fault = one.Fault
@@ -63,11 +63,11 @@ func (r *Collector) recentlyRepairedGaps(pipeline string, one *backfill.Backfill
 		return nil
 	}
 	state := api.SentAgain
-	if one.Ended.Before(r.consumers.timeAllConsumersHaveReadUpTo(one.Topic)) {
+	if one.Ended.Before(r.consumers.consumedUpTo(one.Topic)) {
 		state = api.Healed
 	}
 	for _, g := range one.Gaps {
-		if g.Cause != source.Existing {
+		if g.Cause != source.CauseInitialSnapshot {
 			all = append(all, api.Repair{
 				Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, State: state, Rows: one.Rows,
 				Began: one.Began.UTC().Truncate(time.Millisecond), Ended: one.Ended.UTC().Truncate(time.Millisecond),
@@ -102,9 +102,9 @@ func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 	return n
 }
 
-// MissedChangesStatusOf converts a gap (missed changes) to its API form. The suggested fix assumes
+// GapStatusOf converts a gap (missed changes) to its API form. The suggested fix assumes
 // that no backfill has started for the gap yet.
-func MissedChangesStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api.Gap {
+func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api.Gap {
 	fix, closing := "wait: a backfill will resend the table", true
 	switch {
 	case g.To == "":

@@ -30,7 +30,7 @@ func TestCountBackfills_GroupsByState(t *testing.T) {
 func TestStatus_SuggestsNewBackfillIfRepairOfMissedChangesWasCanceled(t *testing.T) {
 	gap := source.Gap{Table: "public.items", From: "1", To: "2", Cause: "a lost slot"}
 	for state, want := range map[backfill.State]string{backfill.Canceled: "kafkasync backfill start shop --table public.items", backfill.Running: "wait: backfill 7 is resending the table (0 rows so far)"} {
-		data, err := json.Marshal(backfill.Backfill{Table: gap.Table, Why: backfill.Closing, State: state, Gaps: []source.Gap{gap}})
+		data, err := json.Marshal(backfill.Backfill{Table: gap.Table, Why: backfill.GapRepair, State: state, Gaps: []source.Gap{gap}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -45,7 +45,7 @@ func TestStatus_SuggestsNewBackfillIfRepairOfMissedChangesWasCanceled(t *testing
 
 func TestStatus_ShowsRepairsOfMissedChangesForOneDay(t *testing.T) {
 	began := time.Now().Add(-time.Hour)
-	gaps := []source.Gap{{Table: "public.items", To: "1", Cause: source.Existing}, {Table: "public.items", To: "2", Cause: "a lost slot"}}
+	gaps := []source.Gap{{Table: "public.items", To: "1", Cause: source.CauseInitialSnapshot}, {Table: "public.items", To: "2", Cause: "a lost slot"}}
 	for name, tt := range map[string]struct {
 		ended, read time.Time
 		want        string
@@ -55,7 +55,7 @@ func TestStatus_ShowsRepairsOfMissedChangesForOneDay(t *testing.T) {
 		"all have read it":                     {began.Add(time.Minute), began.Add(2 * time.Minute), api.Healed},
 		"two days ago":                         {began.Add(-48 * time.Hour), began, ""},
 	} {
-		data, err := json.Marshal(backfill.Backfill{Table: "public.items", Why: backfill.Closing, State: backfill.Done, Topic: "items", Gaps: gaps, Rows: 7, Began: began, Ended: tt.ended})
+		data, err := json.Marshal(backfill.Backfill{Table: "public.items", Why: backfill.GapRepair, State: backfill.Done, Topic: "items", Gaps: gaps, Rows: 7, Began: began, Ended: tt.ended})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -17,9 +17,9 @@ import (
 const (
 	consumersEvery   = 10 * time.Second
 	consumersTimeout = 10 * time.Second
-	// consumersFactor limits the load on a Kafka cluster with many consumer groups: the pause
+	// pollPauseFactor limits the load on a Kafka cluster with many consumer groups: the pause
 	// between two polls is this many times the duration of the last poll.
-	consumersFactor   = 10
+	pollPauseFactor   = 10
 	consumersMaxPause = time.Minute // bounds the staleness of the lag
 )
 
@@ -33,20 +33,20 @@ type consumerMonitor struct {
 	log         *slog.Logger
 
 	found atomic.Pointer[[]api.Consumer]   // nil while nothing is known
-	seen  map[string]groupSeen             // by group; only run uses it
+	seen  map[string]groupSnapshot         // by group; only run uses it
 	read  atomic.Pointer[consumerProgress] // nil while nothing is known
 }
 
-// groupSeen is the state of a group at the last poll.
-type groupSeen struct {
+// groupSnapshot is the state of a group at the last poll.
+type groupSnapshot struct {
 	behind int64
 	at     time.Time
 	// for each lagging partition: the group's committed offset, and when a poll first saw it
-	waiting map[position]time.Time
+	waiting map[partitionOffset]time.Time
 }
 
-// position is a group's offset in a partition.
-type position struct {
+// partitionOffset is a group's offset in a partition.
+type partitionOffset struct {
 	topic     string
 	partition int32
 	offset    int64
@@ -67,7 +67,7 @@ func (c *consumerMonitor) run(ctx context.Context) {
 			if err := c.pollOnce(ctx); failed.IsNewError(err) && ctx.Err() == nil {
 				c.log.InfoContext(ctx, "the consumer groups of the topics cannot be listed, so the status omits them", "err", err)
 			}
-			next = time.Now().Add(min(consumersMaxPause, max(consumersEvery, consumersFactor*time.Since(began))))
+			next = time.Now().Add(min(consumersMaxPause, max(consumersEvery, pollPauseFactor*time.Since(began))))
 		}
 		if !wait.For(ctx, wait.ClockAlignedPause(time.Second)) {
 			return
@@ -102,9 +102,9 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 
 // update recomputes each group's lag, idle time and catch-up estimate from this poll and the last.
 func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
-	all, seen := make([]api.Consumer, 0, len(groups)), make(map[string]groupSeen, len(groups))
+	all, seen := make([]api.Consumer, 0, len(groups)), make(map[string]groupSnapshot, len(groups))
 	for _, g := range groups {
-		one, state := api.Consumer{Group: g.Name, Running: g.Running}, groupSeen{at: now, waiting: map[position]time.Time{}}
+		one, state := api.Consumer{Group: g.Name, Running: g.Running}, groupSnapshot{at: now, waiting: map[partitionOffset]time.Time{}}
 		before, known := c.seen[g.Name]
 		for _, t := range g.Topics {
 			one.Topics = append(one.Topics, api.ConsumerTopic{Topic: t.Topic, Behind: t.Behind})
@@ -112,7 +112,7 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 			// Track each partition separately: a poison message blocks one partition while the
 			// others advance.
 			for p, next := range t.Next {
-				if at := (position{t.Topic, p, next}); next < t.Ends[p] {
+				if at := (partitionOffset{t.Topic, p, next}); next < t.Ends[p] {
 					state.waiting[at] = cmp.Or(before.waiting[at], now)
 					one.IdleSeconds = max(one.IdleSeconds, now.Sub(state.waiting[at]).Seconds())
 				}
@@ -128,9 +128,9 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 	c.found.Store(&all)
 }
 
-// timeAllConsumersHaveReadUpTo returns a time such that every consumer of a topic has read all
+// consumedUpTo returns a time such that every consumer of a topic has read all
 // messages published before it; zero if unknown.
-func (c *consumerMonitor) timeAllConsumersHaveReadUpTo(topic string) time.Time {
+func (c *consumerMonitor) consumedUpTo(topic string) time.Time {
 	if known := c.read.Load(); known != nil {
 		return (*known)[topic].read
 	}

@@ -162,9 +162,10 @@ func (r *autoRecovery) skipLostChanges(ctx context.Context, lease skippableLease
 	return errRecovered
 }
 
-// maxCause limits the characters of the error text that is stored with each gap (missed changes).
-const maxCause = 300
+// maxGapCauseLength limits the characters of the error text that is stored with each gap (missed
+// changes).
+const maxGapCauseLength = 300
 
-// ShortenDataLossReason shortens the text that explains why changes were missed to maxCause
-// characters, because Raft stores a copy of it for every affected table.
-func ShortenDataLossReason(cause string) string { return human.Abbreviate(cause, maxCause) }
+// ShortenDataLossReason shortens the text that explains why changes were missed to
+// maxGapCauseLength characters, because Raft stores a copy of it for every affected table.
+func ShortenDataLossReason(cause string) string { return human.Abbreviate(cause, maxGapCauseLength) }

@@ -22,7 +22,7 @@ type truncatedServer struct {
 	earlier source.Position
 }
 
-func (s *truncatedServer) RecoverFromLogLoss(_ context.Context, _, earlier source.Position, _ source.Memory) (source.Position, error) {
+func (s *truncatedServer) RecoverFromLogLoss(_ context.Context, _, earlier source.Position, _ source.PipelineState) (source.Position, error) {
 	s.earlier = earlier
 	return "p9", s.refuses
 }

@@ -23,11 +23,11 @@ func PipelineNotInConfigFault(name string) *kafkasync.Fault {
 	}
 }
 
-// withDataLossCheckAfterRename wraps run to record gaps (missed changes) if a new pipeline replaces
+// withGapRecordingAfterRename wraps run to record gaps (missed changes) if a new pipeline replaces
 // a removed one, as after a rename. Neither pipeline publishes the changes between the old one's
 // last position and the new one's first. The gaps are stored before that first position is
 // committed, so that a crash cannot hide them.
-func withDataLossCheckAfterRename(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
+func withGapRecordingAfterRename(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		state := status().Pipelines
@@ -56,7 +56,7 @@ type renamedPipelineLease struct {
 // pipeline's last checkpoint and p as missed.
 func (l *renamedPipelineLease) Commit(ctx context.Context, p source.Position) error {
 	if l.Position() == "" {
-		if gaps := l.changesMissedSinceOldPipeline(p); len(gaps) > 0 {
+		if gaps := l.gapsSinceOldPipeline(p); len(gaps) > 0 {
 			if err := l.SaveCapturedTables(ctx, l.CapturedTables(), gaps); err != nil {
 				return err
 			}
@@ -65,10 +65,10 @@ func (l *renamedPipelineLease) Commit(ctx context.Context, p source.Position) er
 	return l.Lease.Commit(ctx, p)
 }
 
-// changesMissedSinceOldPipeline returns a range of missed changes for each table that this pipeline
+// gapsSinceOldPipeline returns a range of missed changes for each table that this pipeline
 // has taken over from a removed pipeline. The range runs from the removed pipeline's last
 // checkpoint to firstCheckpoint, where this pipeline begins.
-func (l *renamedPipelineLease) changesMissedSinceOldPipeline(firstCheckpoint source.Position) (gaps []source.Gap) {
+func (l *renamedPipelineLease) gapsSinceOldPipeline(firstCheckpoint source.Position) (gaps []source.Gap) {
 	for _, c := range l.CapturedTables() {
 		for _, p := range l.removed {
 			if p.Position != "" && p.Position != firstCheckpoint && slices.Contains(cluster.TableNames(p.Covered), c.Table) {
@@ -118,4 +118,4 @@ func PipelineDroppedFault(pipeline string) *kafkasync.Fault {
 
 // HasMissedChanges reports whether g records changes that were really missed. The same type also
 // records that a table's existing rows await their initial snapshot; for those it returns false.
-func HasMissedChanges(g source.Gap) bool { return g.Cause != source.Existing }
+func HasMissedChanges(g source.Gap) bool { return g.Cause != source.CauseInitialSnapshot }

@@ -55,7 +55,7 @@ type Config struct {
 // New returns the supervisor of a pipeline.
 func New(cfg Config) *Supervisor {
 	log := cfg.Logger.With("pipeline", cfg.Name)
-	run := withDataLossCheckAfterRename(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
+	run := withGapRecordingAfterRename(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
 	run = withIdlingWhilePaused(pausedPipeline{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
 	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.HoldLease, run: run, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
 	if cfg.Recovery != nil {

@@ -98,12 +98,12 @@ func TestSupervisor_ResetsBackoffAfterHealthyRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(func(n int) error {
 			if n == 8 {
-				time.Sleep(wait.Recovered + time.Second) //nolint:forbidigo // the bubble's time: it has run well for so long
+				time.Sleep(wait.BackoffResetAfter + time.Second) //nolint:forbidigo // the bubble's time: it has run well for so long
 			}
 			return errors.New("connection reset")
 		})
 		tr.superviseFor(t, 2*time.Minute)
-		if pause := tr.runs[8].Sub(tr.runs[7]) - wait.Recovered - time.Second; pause > wait.FirstPause {
+		if pause := tr.runs[8].Sub(tr.runs[7]) - wait.BackoffResetAfter - time.Second; pause > wait.FirstPause {
 			t.Errorf("got a pause of %v, want at most %v", pause, wait.FirstPause)
 		}
 	})

@@ -111,7 +111,7 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 	for _, n := range s.Cluster.Nodes {
 		o.Nodes = append(o.Nodes, nodeView{n, health.FormatRaftLag(n, s.Cluster.Leader)})
 	}
-	o.Gaps, o.Repairs = groupMissedChangesByCause(s.Gaps), health.SummarizeResentTablesByCause(s.Repairs)
+	o.Gaps, o.Repairs = groupGapsByCause(s.Gaps), health.SummarizeRepairs(s.Repairs)
 	return o
 }
 
@@ -128,7 +128,7 @@ func (o *overview) addConsumers(s *api.Status) {
 	}
 }
 
-func groupMissedChangesByCause(all []api.Gap) (groups []gapView) {
+func groupGapsByCause(all []api.Gap) (groups []gapView) {
 	type kind struct {
 		pipeline, cause string
 		closing         bool

@@ -81,8 +81,8 @@ func firstStart() api.Status {
 			TouchesOnly: map[string][]string{"public.categories": {"public.products"}},
 		}},
 		Gaps: []api.Gap{
-			{Pipeline: "shop", Table: "public.orders", Cause: source.Existing, Closing: true},
-			{Pipeline: "shop", Table: "public.products", Cause: source.Existing, Closing: true},
+			{Pipeline: "shop", Table: "public.orders", Cause: source.CauseInitialSnapshot, Closing: true},
+			{Pipeline: "shop", Table: "public.products", Cause: source.CauseInitialSnapshot, Closing: true},
 		},
 		Backfills:      []api.Backfill{{ID: 1, Pipeline: "shop", Table: "public.products", Why: "gap", FirstFill: true, State: "running", Rows: 5, Total: 20}},
 		ConsumersKnown: true,
@@ -100,7 +100,7 @@ func TestPage_ShowsInitialLoadAsProgressAndHidesRaftDetailsWhileHealthy(t *testi
 		"a first start": {
 			firstStart(), "/",
 			[]string{"public.products: 5 of about 20 rows", "will publish the rows of public.orders", "No consumer group has started"},
-			[]string{source.Existing, "16B3748", "6c1e", "Raft entries behind"},
+			[]string{source.CauseInitialSnapshot, "16B3748", "6c1e", "Raft entries behind"},
 		},
 		"its tables": {
 			firstStart(), "/tables",

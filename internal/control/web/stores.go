@@ -74,7 +74,7 @@ func (m *StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 	for _, s := range m.stores() {
 		refused, differences := len(s.Refused), int64(0)
 		if s.MoreRefused {
-			refused = record.MaxRefused + 1
+			refused = record.MaxListedRejections + 1
 		}
 		if v := s.Verification; v != nil {
 			differences = v.Differences() - v.Repaired

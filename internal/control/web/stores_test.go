@@ -20,8 +20,8 @@ func exampleStores() []api.Store {
 	began := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
 	return []api.Store{{
 		Name: "search", Pipeline: "shop", Table: "public.products", State: api.StoreFilling, Processes: 2, Documents: 19998, BehindSeconds: 0.25,
-		Filling:        &api.StoreFill{Why: "an operator has ordered it", Documents: 5000, Total: 20000},
-		Refused:        []record.Refusal{{ID: "7", Why: "<price> is out of range"}},
+		Filling:        &api.StoreLoadProgress{Why: "an operator has ordered it", Documents: 5000, Total: 20000},
+		Refused:        []record.Rejection{{ID: "7", Why: "<price> is out of range"}},
 		Warnings:       []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: "add a rule with touches"}},
 		Reconciliation: &api.Reconciliation{AgeSeconds: 42},
 		Drift:          &api.Drift{Documents: 3, Examples: []string{"7"}, Fields: []string{"price"}},
@@ -31,7 +31,7 @@ func exampleStores() []api.Store {
 		},
 	}, {
 		Name: "cache", Pipeline: "shop", Table: "public.products", State: api.StoreWaiting, Documents: -1, BehindSeconds: -1,
-		LastError: lastError("no process keeps it", "start one with 'kafkasync stores'"), Refused: []record.Refusal{}, Warnings: []kafkasync.Fault{},
+		LastError: lastError("no process keeps it", "start one with 'kafkasync stores'"), Refused: []record.Rejection{}, Warnings: []kafkasync.Fault{},
 	}}
 }
 

@@ -48,7 +48,7 @@ const (
 // StartsBackfillFor reports whether this mode automatically starts a backfill to repair the given
 // missed changes.
 func (m AutoStartMode) StartsBackfillFor(missed source.Gap) bool {
-	return m == All || m == Gaps && missed.Cause != source.Existing
+	return m == All || m == Gaps && missed.Cause != source.CauseInitialSnapshot
 }
 
 // Publisher publishes backfilled rows to Kafka. *pipeline.BackfillPublisher implements it.
@@ -143,7 +143,7 @@ const (
 func (r *Runner) Run(ctx context.Context, out Publisher) error {
 	c := &copier{Config: r.cfg, out: out}
 	defer c.disconnect()
-	s := &schedule{Config: r.cfg, count: c.estimateRowCount, backfills: map[string]*activeBackfill{}, txWaiter: newTxWaiter(r.cfg.Source, r.cfg.Logger), readyToBackfill: map[source.Gap]bool{}, backoffs: map[string]backoff{}}
+	s := &schedule{Config: r.cfg, estimateRowCount: c.estimateRowCount, backfills: map[string]*activeBackfill{}, txWaiter: newTxWaiter(r.cfg.Source, r.cfg.Logger), readyToBackfill: map[source.Gap]bool{}, backoffs: map[string]backoff{}}
 	w := &worker{Config: r.cfg, schedule: s, copier: c, unindexed: map[string]time.Time{}}
 	var settling sync.WaitGroup
 	defer settling.Wait()
@@ -162,7 +162,7 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 			continue
 		}
 		if !ready {
-			ready = r.awaitBackfillSupportOnAllNodes(ctx)
+			ready = r.awaitClusterSupport(ctx)
 			continue // the backfill may have changed during the wait
 		}
 		w.runTimeSlice(ctx, b)
@@ -171,9 +171,9 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 	return context.Cause(ctx)
 }
 
-// awaitBackfillSupportOnAllNodes waits until every node of the cluster can read the stored state of
+// awaitClusterSupport waits until every node of the cluster can read the stored state of
 // backfills; it returns false if ctx ends first.
-func (r *Runner) awaitBackfillSupportOnAllNodes(ctx context.Context) bool {
+func (r *Runner) awaitClusterSupport(ctx context.Context) bool {
 	logged := false
 	for {
 		err := r.cfg.Repository.CheckNodesSupportBackfills(ctx, false)

@@ -16,7 +16,7 @@ import (
 )
 
 func TestInitialLoad_IsNotLoggedAsMissedChanges(t *testing.T) {
-	for cause, want := range map[string]string{source.Existing: `"the initial load is complete" table=` + items + " rows=3\n", "a lost slot": "why=gap gaps=1\n"} {
+	for cause, want := range map[string]string{source.CauseInitialSnapshot: `"the initial load is complete" table=` + items + " rows=3\n", "a lost slot": "why=gap gaps=1\n"} {
 		synctest.Test(t, func(t *testing.T) {
 			w, one := newSimulation(3), gap(items)
 			one.Cause = cause
@@ -206,7 +206,7 @@ func TestPeriodicBackfill_ReportsMissingPrivilege(t *testing.T) {
 func TestBackfill_SchedulesRedeliveryOnlyForRecentlyChangedRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
-		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running}}, 1
+		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running}}, 1
 		router, err := route.New("shop", []route.Rule{{Match: "public.*", Delay: time.Minute}}, route.Encoding{})
 		if err != nil {
 			t.Fatal(err)
@@ -222,7 +222,7 @@ func TestBackfill_SchedulesRedeliveryOnlyForRecentlyChangedRows(t *testing.T) {
 		w.mu.Lock()
 		w.tables[items] = []int64{7, 8}
 		w.mu.Unlock()
-		if _, err := w.Save(t.Context(), backfill.Backfill{Table: items, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
+		if _, err := w.Save(t.Context(), backfill.Backfill{Table: items, Why: backfill.Requested, State: backfill.Running}, nil); err != nil {
 			t.Fatal(err)
 		}
 		w.until(t, time.Minute, "the second is done", func() bool { return w.view.Backfills[1].State == backfill.Done })

@@ -43,17 +43,17 @@ func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, 
 	p.progress = source.Progress{} // the previous page may be from another table
 	c.waitWhileStreamLags(ctx)
 	limit := c.nextPageSize(b)
-	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.shouldUseIndexScan(), Local: b.Why != Touched, After: after, Limit: limit}
+	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.shouldUseIndexScan(), Local: b.Why != FanOut, After: after, Limit: limit}
 	err := c.fetchPage(ctx, &b.Backfill, page, p)
 	if err != nil {
 		return fmt.Errorf("reading rows of %s: %w", b.Table, err)
 	}
 	p.full = p.progress.More || p.progress.Read >= limit
-	b.Total, b.slow, b.failures = p.progress.Total, backoff{}, 0
+	b.Total, b.retryBackoff, b.failures = p.progress.Total, backoff{}, 0
 	if page.Indexed {
 		b.indexQueryTime += p.progress.Took
 	}
-	b.fits = rowsPerPage(p)
+	b.rowsThatFit = rowsPerPage(p)
 	b.adaptPageSize(&p.progress, page.Indexed)
 	return nil
 }
@@ -148,7 +148,7 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq i
 		//   - The backfill was caused by changes (missed ones, or ones to another table), and
 		//     started less than m.Delay ago.
 		//   - The row itself has changed recently, so a redelivery is already pending for it.
-		if (len(bf.Gaps) == 0 && bf.Why != Touched || time.Since(bf.Began) > m.Delay) && !c.out.IsRowAwaitingRedelivery(m) {
+		if (len(bf.Gaps) == 0 && bf.Why != FanOut || time.Since(bf.Began) > m.Delay) && !c.out.IsRowAwaitingRedelivery(m) {
 			m.Delay = 0
 		}
 	}

@@ -12,20 +12,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// longOpen is how long the repair of a gap (missed changes) waits for open database transactions
-// before the status reports the wait.
-const longOpen = 10 * time.Minute
+// longTransactionThreshold is how long the repair of a gap (missed changes) waits for open database
+// transactions before the status reports the wait.
+const longTransactionThreshold = 10 * time.Minute
 
-// missedChangesByTable holds gaps by table name.
-type missedChangesByTable map[string][]source.Gap
+// gapsByTable holds gaps by table name.
+type gapsByTable map[string][]source.Gap
 
-// missedChangesNeedingBackfill returns the missed changes that need an automatic backfill and have
+// gapsNeedingBackfill returns the missed changes that need an automatic backfill and have
 // none yet. The first result holds those that can be backfilled immediately. The second holds those
 // that must wait for open database transactions to end.
-func (s *schedule) missedChangesNeedingBackfill(gaps []source.Gap, alreadyAssigned map[source.Gap]bool) (now, later missedChangesByTable) {
-	s.checkIfOpenTransactionsEnded()
+func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, alreadyAssigned map[source.Gap]bool) (now, later gapsByTable) {
+	s.pollTransactionWait()
 	var open []source.Gap
-	now, later = missedChangesByTable{}, missedChangesByTable{}
+	now, later = gapsByTable{}, gapsByTable{}
 	still := map[source.Gap]bool{}
 	s.tablesAwaitingTransactions = map[string]bool{}
 	for _, g := range gaps {
@@ -53,10 +53,10 @@ func (s *schedule) missedChangesNeedingBackfill(gaps []source.Gap, alreadyAssign
 	return now, later
 }
 
-// checkIfOpenTransactionsEnded polls the background wait for open database transactions. Once they
+// pollTransactionWait polls the background wait for open database transactions. Once they
 // have ended, it marks the waiting gaps (missed changes) as ready to backfill. If the wait takes
 // too long or its error needs an operator, the reason is recorded for the status.
-func (s *schedule) checkIfOpenTransactionsEnded() {
+func (s *schedule) pollTransactionWait() {
 	select {
 	case answer := <-s.txWaiter.answers:
 		s.txWaitStarted, s.txWaitFault = time.Time{}, nil
@@ -67,7 +67,7 @@ func (s *schedule) checkIfOpenTransactionsEnded() {
 			s.readyToBackfill[g] = true
 		}
 	default:
-		if !s.txWaitStarted.IsZero() && time.Since(s.txWaitStarted) > longOpen {
+		if !s.txWaitStarted.IsZero() && time.Since(s.txWaitStarted) > longTransactionThreshold {
 			s.txWaitFault = &kafkasync.Fault{
 				Class: kafkasync.Wait, What: "the backfill is waiting for a long-running transaction to end: " +
 					"if the backfill started now, it could miss rows that the transaction has changed",
@@ -77,19 +77,19 @@ func (s *schedule) checkIfOpenTransactionsEnded() {
 	}
 }
 
-// scheduleMissedChangeBackfills schedules a backfill for each table with missed changes. It also
+// scheduleGapBackfills schedules a backfill for each table with missed changes. It also
 // drops scheduled backfills that are not in Raft yet and have become unnecessary, for example
 // because an operator's backfill has repaired the table.
 //
 // If a table was repaired only recently, it will probably miss changes again. Its new backfill
 // therefore waits for a cooldown, and then repairs all missed changes at once.
-func (s *schedule) scheduleMissedChangeBackfills(tables missedChangesByTable) {
+func (s *schedule) scheduleGapBackfills(tables gapsByTable) {
 	maps.DeleteFunc(s.backfills, func(_ string, b *activeBackfill) bool { return b.ID == 0 && tables[b.Table] == nil })
 	for table := range tables {
-		bf := Backfill{Table: table, Why: Closing, State: Running}
+		bf := Backfill{Table: table, Why: GapRepair, State: Running}
 		if s.backfills[scheduleKey(&bf)] == nil {
 			b := &activeBackfill{Backfill: bf}
-			if last := s.complete[table]; last.RepairsLostChanges() && !s.Timing.Unguarded {
+			if last := s.lastFullBackfill[table]; last.RepairsLostChanges() && !s.Timing.Unguarded {
 				b.notBefore = last.EarliestNextAutoBackfill()
 			}
 			s.backfills[scheduleKey(&bf)] = b
@@ -102,12 +102,12 @@ func (s *schedule) scheduleMissedChangeBackfills(tables missedChangesByTable) {
 //
 // The missed changes are assigned to that backfill right away. Unassigned missed changes get a new
 // backfill automatically, which would defeat an operator who pauses or cancels the waiting one.
-func (s *schedule) reportWhyBackfillsCannotStart(ctx context.Context, tables missedChangesByTable) {
+func (s *schedule) reportWhyBackfillsCannotStart(ctx context.Context, tables gapsByTable) {
 	if s.txWaitFault == nil || len(tables) == 0 || s.Repository.CheckNodesSupportBackfills(ctx, false) != nil {
 		return
 	}
 	for table, gaps := range tables {
-		b := &activeBackfill{Backfill: Backfill{Table: table, Why: Closing, State: Running, Total: -1, Gaps: gaps}}
+		b := &activeBackfill{Backfill: Backfill{Table: table, Why: GapRepair, State: Running, Total: -1, Gaps: gaps}}
 		b.SetFault(s.txWaitFault)
 		if err := s.saveProgress(ctx, b, nil); err != nil {
 			s.Logger.DebugContext(ctx, "could not save the reason why a backfill is waiting", "table", table, "err", err)
@@ -123,10 +123,10 @@ func (s *schedule) reportWhyBackfillsCannotStart(ctx context.Context, tables mis
 // operator requested waits for at most maxWait.
 func (s *schedule) awaitsOpenTransactions(b *activeBackfill, now time.Time) bool {
 	const maxWait = 10 * time.Second
-	if b.Since != 0 || !b.canRepairMissedChanges() || !s.tablesAwaitingTransactions[b.Table] {
+	if b.Since != 0 || !b.canRepairGaps() || !s.tablesAwaitingTransactions[b.Table] {
 		return false
 	}
-	return b.Why == Closing && b.ID != 0 || b.Why == Ordered && now.Sub(b.firstSeen) < maxWait
+	return b.Why == GapRepair && b.ID != 0 || b.Why == Requested && now.Sub(b.firstSeen) < maxWait
 }
 
 // txWaiter delays the repair of a gap (a range of missed changes) until the transactions that were

@@ -99,7 +99,7 @@ func TestMissedChanges_OfUnpublishedTableAreClearedWithoutReadingIt(t *testing.T
 }
 
 func TestAutoStartMode_DecidesIfExistingRowsAndMissedChangesAreBackfilled(t *testing.T) {
-	existing := source.Gap{Table: lines, To: "1", Cause: source.Existing}
+	existing := source.Gap{Table: lines, To: "1", Cause: source.CauseInitialSnapshot}
 	for mode, left := range map[backfill.AutoStartMode]int{backfill.All: 0, backfill.Gaps: 1, backfill.Off: 2} {
 		t.Run(string(mode), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -113,7 +113,7 @@ func TestAutoStartMode_DecidesIfExistingRowsAndMissedChangesAreBackfilled(t *tes
 				}
 				for _, table := range []string{items, lines} {
 					// In every mode, a backfill that an operator requests closes the gaps.
-					if _, err := w.Save(t.Context(), backfill.Backfill{Table: table, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
+					if _, err := w.Save(t.Context(), backfill.Backfill{Table: table, Why: backfill.Requested, State: backfill.Running}, nil); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -152,8 +152,8 @@ func TestMissedChanges_AreNotRepairedByPartialBackfill(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Gaps = []source.Gap{gap(items)}
 		w.view.Backfills = []backfill.Backfill{
-			{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, Where: "id < 5"},
-			{ID: 2, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, For: "search"},
+			{ID: 1, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running, Where: "id < 5"},
+			{ID: 2, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running, For: "search"},
 		}
 		w.lastID = 2
 		end := w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })
@@ -202,7 +202,7 @@ func TestManualBackfill_RepairsMissedChangesOnlyIfOlderDBTransactionsHaveEnded(t
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(10)
 				w.view.Gaps, w.unsettle = []source.Gap{gap(items)}, open
-				w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running}}, 1
+				w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running}}, 1
 				end := w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })
 				defer end()
 				w.until(t, time.Minute, "it is done", func() bool { return w.view.Backfills[0].State == backfill.Done })

@@ -17,7 +17,7 @@ func TestPrune_KeepsFinishedManualBackfillsForAtLeastAMinute(t *testing.T) {
 		w := newSimulation(10)
 		w.refused = "no_such_column"
 		for id := uint64(1); id <= started; id++ {
-			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: id, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, Where: "id < 5"})
+			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: id, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running, Where: "id < 5"})
 		}
 		w.view.Backfills[0].Where, w.lastID = w.refused, started
 		defer w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })()

@@ -19,8 +19,8 @@ import (
 type schedule struct {
 	Config
 
-	// count returns the approximate number of rows in a table.
-	count                      func(ctx context.Context, table string) (int64, error)
+	// estimateRowCount returns the approximate number of rows in a table.
+	estimateRowCount           func(ctx context.Context, table string) (int64, error)
 	backfills                  map[string]*activeBackfill // by scheduleKey
 	txWaiter                   *txWaiter
 	txWaitStarted              time.Time           // when the pending txWaiter request was sent; zero if none
@@ -31,10 +31,10 @@ type schedule struct {
 	// backoffs holds, by table, the pause after a read that was slow or exhausted the database
 	// server's resources. The pause applies to all backfills of the table, because each of them
 	// would put the same load on the server.
-	backoffs map[string]backoff
-	complete map[string]Backfill // by table, the last full backfill; see canRepairMissedChanges
-	next     time.Time           // earliest time for any page; see throttleNextPage
-	lastPoll time.Time
+	backoffs         map[string]backoff
+	lastFullBackfill map[string]Backfill // by table, the last full backfill; see canRepairGaps
+	next             time.Time           // earliest time for any page; see throttleNextPage
+	lastPoll         time.Time
 }
 
 // activeBackfill is an unfinished backfill: the part that is stored in Raft, plus scheduling and
@@ -47,13 +47,13 @@ type activeBackfill struct {
 	notBefore            time.Time     // no turn before this time
 	next                 time.Time     // no page before this time; see throttleNextPage
 	limit                int           // size of the next page, adapted to the database's speed
-	fits                 int           // rows that fit into a page, judging by the last one; 0: unknown
+	rowsThatFit          int           // rows that fit into a page, judging by the last one; 0: unknown
 	overhead             time.Duration // overhead of a page, whatever its size; see adaptPageSize
 	indexQueryTime       time.Duration // total time of a fan-out backfill's index queries
-	slow                 backoff       // the backoff after a page that timed out or keeps failing
+	retryBackoff         backoff       // the backoff after a page that timed out or keeps failing
 	failures             int           // consecutive failures to read the next page
 	purgePostponedReason string        // why the sweep is postponed, as last stored
-	created              uint64        // the table's insert count as of quietSince; see hasRecentInserts
+	insertCount          uint64        // the table's insert count as of quietSince; see hasRecentInserts
 	quietSince           time.Time
 	end                  tableEnd // see hasCopiedAllPreexistingRows
 }
@@ -79,7 +79,7 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context) {
 			s.covered[c.Table] = c.Until == ""
 		}
 	}
-	s.complete = map[string]Backfill{}
+	s.lastFullBackfill = map[string]Backfill{}
 	stored, refreshed := map[string]bool{}, map[string]bool{}
 	// taken holds the gaps (missed changes) that already have a backfill, and so get no new one. A
 	// canceled backfill counts too, because starting another would undo the cancellation.
@@ -90,14 +90,14 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context) {
 	for i := range view.Backfills {
 		bf := &view.Backfills[i]
 		if bf.State == Done {
-			if bf.canRepairMissedChanges() && !bf.Ended.Before(s.complete[bf.Table].Ended) {
-				s.complete[bf.Table] = *bf
+			if bf.canRepairGaps() && !bf.Ended.Before(s.lastFullBackfill[bf.Table].Ended) {
+				s.lastFullBackfill[bf.Table] = *bf
 			}
 			continue
 		}
 		stored[scheduleKey(bf)] = true
 		s.loadStoredBackfill(bf)
-		busy[bf.Table] = busy[bf.Table] || bf.Why == Closing && bf.State == Running
+		busy[bf.Table] = busy[bf.Table] || bf.Why == GapRepair && bf.State == Running
 		if bf.State != Failed {
 			for _, g := range bf.Gaps {
 				taken[g] = true
@@ -111,10 +111,10 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context) {
 	maps.DeleteFunc(s.backfills, func(k string, b *activeBackfill) bool { return b.ID != 0 && !stored[k] })
 	s.pruneBackfills(ctx, &view)
 	s.pruneOldBackfillSummaries(ctx, &view)
-	now, later := s.missedChangesNeedingBackfill(view.Gaps, taken)
+	now, later := s.gapsNeedingBackfill(view.Gaps, taken)
 	maps.DeleteFunc(now, func(table string, _ []source.Gap) bool { return busy[table] })
 	maps.DeleteFunc(later, func(table string, _ []source.Gap) bool { return busy[table] || now[table] != nil })
-	s.scheduleMissedChangeBackfills(now)
+	s.scheduleGapBackfills(now)
 	s.reportWhyBackfillsCannotStart(ctx, later)
 	s.startPeriodicBackfills(ctx, refreshed)
 }
@@ -136,7 +136,7 @@ func (s *schedule) awaitWork(ctx context.Context) {
 // before the pipeline restarted.
 func (s *schedule) loadStoredBackfill(bf *Backfill) {
 	b := s.backfills[scheduleKey(bf)]
-	if bf.Why != Touched && (b == nil || b.Revision < bf.Revision) {
+	if bf.Why != FanOut && (b == nil || b.Revision < bf.Revision) {
 		// An operator has started or changed this backfill, so end the table's backoff. The
 		// operator may have fixed its cause, for example by raising a resource limit of the
 		// database server.
@@ -174,7 +174,7 @@ func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
 // table. (A fan-out backfill republishes the rows that a change to another table affects.) While bf
 // waits, QueueFanOutBackfill merges further changes into bf instead of storing a backfill for each.
 func (s *schedule) mustWaitForRunningFanOut(bf *Backfill) bool {
-	if bf.Why != Touched || bf.Since != 0 {
+	if bf.Why != FanOut || bf.Since != 0 {
 		return false
 	}
 	for _, b := range s.backfills {
@@ -220,7 +220,7 @@ func (s *schedule) startPeriodicBackfills(ctx context.Context, alreadyStarted ma
 			s.Logger.DebugContext(ctx, "a recurring backfill (refresh) could not be started", "err", err)
 			return
 		}
-		total, err := s.count(ctx, table)
+		total, err := s.estimateRowCount(ctx, table)
 		if refused := (*kafkasync.Fault)(nil); errors.As(err, &refused) && refused.Class != kafkasync.Retry && !refused.Unreachable {
 			total, err = -1, nil // the first turn stores why the table cannot be read
 		}

@@ -16,10 +16,10 @@ type Why string
 
 // The reasons for a backfill.
 const (
-	Ordered Why = "order"   // an operator asked for it
-	Closing Why = "gap"     // started automatically to repair gaps (missed changes)
-	Refresh Why = "refresh" // the table rule has a refresh interval
-	Touched Why = "touch"   // fan-out: a change to another table affects the rows
+	Requested Why = "order"   // an operator asked for it
+	GapRepair Why = "gap"     // started automatically to repair gaps (missed changes)
+	Refresh   Why = "refresh" // the table rule has a refresh interval
+	FanOut    Why = "touch"   // fan-out: a change to another table affects the rows
 )
 
 // State is the state of a backfill.
@@ -77,15 +77,15 @@ type Backfill struct {
 // delete the rows that were not sent. That is safe only if all rows were published. A fan-out
 // backfill never purges: it republishes rows because another table changed, so consumers have
 // missed no deletes.
-func (b *Backfill) purgesStaleRows() bool { return b.Where == "" && b.Why != Touched }
+func (b *Backfill) purgesStaleRows() bool { return b.Where == "" && b.Why != FanOut }
 
-// canRepairMissedChanges reports whether the backfill publishes all rows to all consumers. Only
+// canRepairGaps reports whether the backfill publishes all rows to all consumers. Only
 // then does it repair the table's gaps (missed changes).
-func (b *Backfill) canRepairMissedChanges() bool { return b.purgesStaleRows() && b.For == "" }
+func (b *Backfill) canRepairGaps() bool { return b.purgesStaleRows() && b.For == "" }
 
 // isFanOutWithWhereClause reports whether the backfill uses a WHERE condition to republish the rows
 // that a change to another table affects, such as the products of a renamed category.
-func (b *Backfill) isFanOutWithWhereClause() bool { return b.Why == Touched && b.Where != "" }
+func (b *Backfill) isFanOutWithWhereClause() bool { return b.Why == FanOut && b.Where != "" }
 
 // hasEnded reports whether the backfill is done, canceled or failed.
 func (b *Backfill) hasEnded() bool {
@@ -158,26 +158,26 @@ type Repository interface {
 // summaries for all tables together.
 func (b *Backfill) completionSummary(ended time.Time) Backfill {
 	return Backfill{
-		ID: b.ID, Revision: b.Revision, Table: b.Table, Why: Closing, State: Done, Gaps: b.Gaps, Topic: b.Topic, Rows: b.Rows,
+		ID: b.ID, Revision: b.Revision, Table: b.Table, Why: GapRepair, State: Done, Gaps: b.Gaps, Topic: b.Topic, Rows: b.Rows,
 		Began: b.Began, Sent: b.Sent, Took: b.Took, Ended: ended,
 	}
 }
 
 // IsCompletionSummary reports whether this is only the summary that is kept of a completed
 // backfill.
-func (b *Backfill) IsCompletionSummary() bool { return b.State == Done && b.Why == Closing }
+func (b *Backfill) IsCompletionSummary() bool { return b.State == Done && b.Why == GapRepair }
 
 // RepairsLostChanges reports whether the backfill makes up for changes that were really lost. It is
 // false for an initial load, although the rows that predate the pipeline are also recorded as a
 // Gap.
 func (b *Backfill) RepairsLostChanges() bool {
-	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause != source.Existing })
+	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause != source.CauseInitialSnapshot })
 }
 
 // IsInitialLoad reports whether the backfill is the initial load, which sends only the rows that
 // predate the pipeline.
 func (b *Backfill) IsInitialLoad() bool {
-	return b.Why == Closing && len(b.Gaps) > 0 && !b.RepairsLostChanges()
+	return b.Why == GapRepair && len(b.Gaps) > 0 && !b.RepairsLostChanges()
 }
 
 // EarliestNextAutoBackfill returns the end of the cooldown, after which the table's next automatic
@@ -212,23 +212,23 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 			continue
 		}
 		_, known := s.covered[bf.Table]
-		idle := bf.Why == Closing && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == bf.Table && s.Mode.StartsBackfillFor(g) })
+		idle := bf.Why == GapRepair && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == bf.Table && s.Mode.StartsBackfillFor(g) })
 		gone := !bf.hasEnded() && (!known || idle) || bf.Why == Refresh && s.Refresh(bf.Table) == 0
 		if bf.hasEnded() && bf.Why != Refresh {
-			if bf.Why == Touched { // keep one per table, since there may be several a second
+			if bf.Why == FanOut { // keep one per table, since there may be several a second
 				gone, touched[bf.Table] = gone || touched[bf.Table], true
 			}
 			if !gone {
 				finished++
 			}
-			gone = gone || finished > kept && (bf.Why != Ordered || time.Since(bf.Ended) > watched)
+			gone = gone || finished > kept && (bf.Why != Requested || time.Since(bf.Ended) > watched)
 		}
 		switch {
-		case gone && s.complete[bf.Table].ID == bf.ID:
-			s.saveOrDeleteIfStateEmpty(ctx, bf.completionSummary(bf.Ended))
+		case gone && s.lastFullBackfill[bf.Table].ID == bf.ID:
+			s.saveOrDelete(ctx, bf.completionSummary(bf.Ended))
 		case gone:
 			bf.State = ""
-			s.saveOrDeleteIfStateEmpty(ctx, bf)
+			s.saveOrDelete(ctx, bf)
 		}
 	}
 }
@@ -248,16 +248,16 @@ func (s *schedule) pruneOldBackfillSummaries(ctx context.Context, view *View) {
 		if !known {
 			uncovered++
 		}
-		if s.complete[bf.Table].ID != bf.ID || !known && uncovered > maxUncovered {
+		if s.lastFullBackfill[bf.Table].ID != bf.ID || !known && uncovered > maxUncovered {
 			bf.State = ""
-			s.saveOrDeleteIfStateEmpty(ctx, bf)
+			s.saveOrDelete(ctx, bf)
 		}
 	}
 }
 
-// saveOrDeleteIfStateEmpty stores a backfill's record, or deletes the backfill if its State is
+// saveOrDelete stores a backfill's record, or deletes the backfill if its State is
 // empty.
-func (s *schedule) saveOrDeleteIfStateEmpty(ctx context.Context, bf Backfill) {
+func (s *schedule) saveOrDelete(ctx context.Context, bf Backfill) {
 	if _, err := s.Repository.Save(ctx, bf, nil); err != nil && !errors.Is(err, ErrChanged) {
 		s.Logger.DebugContext(ctx, "removing a backfill record failed", "table", bf.Table, "err", err)
 		return

@@ -42,7 +42,7 @@ func (w *worker) markComplete(ctx context.Context, b *activeBackfill) error {
 		w.Logger.Log(ctx, level, "a backfill is complete", "table", b.Table, "rows", b.Rows, "why", string(b.Why), "gaps", len(closed))
 	}
 	switch {
-	case b.Why == Ordered:
+	case b.Why == Requested:
 		b.State, b.Ended = Done, time.Now()
 	case b.Why == Refresh:
 		// A periodic backfill stays stored for its next round, so the summary of this round is
@@ -54,7 +54,7 @@ func (w *worker) markComplete(ctx context.Context, b *activeBackfill) error {
 		}
 		b.resetProgress()
 		b.Began = w.schedule.nextPeriodicBackfillStart(&b.Backfill, time.Now())
-	case b.canRepairMissedChanges():
+	case b.canRepairGaps():
 		b.Backfill = b.completionSummary(time.Now())
 	default:
 		b.State = ""
@@ -172,11 +172,11 @@ func (w *worker) postponeStaleRowPurgeIfRisky(ctx context.Context, b *activeBack
 // kafkasync.Wait. A restart does not change the result, because all inputs are either stored or
 // measured again.
 func (w *worker) whyPostponeStaleRowPurge(b *activeBackfill) *kafkasync.Fault {
-	before, known := w.schedule.complete[b.Table]
+	before, known := w.schedule.lastFullBackfill[b.Table]
 	mayResolve := time.Since(b.Sent) < maxPurgeDelay
 	switch {
-	case b.Why == Ordered, w.Timing.Unguarded:
-	case mayResolve && b.repairsMissedChangesCausedBy(source.Recreated) && w.hasRecentInserts(b):
+	case b.Why == Requested, w.Timing.Unguarded:
+	case mayResolve && b.repairsGapCausedBy(source.CauseRecreated) && w.hasRecentInserts(b):
 		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
 	case known && 2*b.Rows < before.Rows:
 		return &kafkasync.Fault{
@@ -188,7 +188,7 @@ func (w *worker) whyPostponeStaleRowPurge(b *activeBackfill) *kafkasync.Fault {
 		}
 	// The table may have been emptied by mistake. That is possible even if the previous backfill
 	// also found it empty, because any number of rows may have been inserted in between.
-	case mayResolve && b.Rows == 0 && (!known || b.Why == Closing) && !b.repairsMissedChangesCausedBy(source.Existing):
+	case mayResolve && b.Rows == 0 && (!known || b.Why == GapRepair) && !b.repairsGapCausedBy(source.CauseInitialSnapshot):
 		return &kafkasync.Fault{What: b.Table + " is empty, and kafkasync cannot tell whether its rows were deleted by mistake"}
 	}
 	return nil
@@ -199,8 +199,8 @@ func (w *worker) whyPostponeStaleRowPurge(b *activeBackfill) *kafkasync.Fault {
 // pipeline has lagged during that time.
 func (w *worker) hasRecentInserts(b *activeBackfill) bool {
 	created := w.copier.out.PublishedInsertCount(b.Table)
-	if b.quietSince.IsZero() || created != b.created || w.copier.out.ReplicationLag() > maxBehind {
-		b.created, b.quietSince = created, time.Now()
+	if b.quietSince.IsZero() || created != b.insertCount || w.copier.out.ReplicationLag() > maxStreamLag {
+		b.insertCount, b.quietSince = created, time.Now()
 	}
 	return time.Since(b.quietSince) < w.Timing.QuietFor
 }
@@ -214,19 +214,19 @@ func (w *worker) mustRestartBackfill(b *activeBackfill) bool {
 	if time.Now().Before(b.EarliestNextAutoBackfill()) {
 		return false
 	}
-	if before := w.schedule.complete[b.Table].Rows; 2*b.Rows < before && 2*b.Total >= before {
+	if before := w.schedule.lastFullBackfill[b.Table].Rows; 2*b.Rows < before && 2*b.Total >= before {
 		return true
 	}
 	// Start over if more changes were missed, but only if the backfill has sent rows. If the table
 	// was empty, each attempt to finish reads the table from the start anyway. Starting over would
 	// then only reset the maxPurgeDelay timer, so consumers would keep their stale rows longer.
-	return b.Why == Closing && b.Rows > 0 && slices.ContainsFunc(w.Repository.View().Gaps, func(g source.Gap) bool {
+	return b.Why == GapRepair && b.Rows > 0 && slices.ContainsFunc(w.Repository.View().Gaps, func(g source.Gap) bool {
 		return g.Table == b.Table && w.schedule.readyToBackfill[g] && !slices.Contains(b.Gaps, g)
 	})
 }
 
-// repairsMissedChangesCausedBy reports whether the backfill repairs missed changes whose recorded
+// repairsGapCausedBy reports whether the backfill repairs missed changes whose recorded
 // cause starts with the given text.
-func (b *Backfill) repairsMissedChangesCausedBy(cause string) bool {
+func (b *Backfill) repairsGapCausedBy(cause string) bool {
 	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return strings.HasPrefix(g.Cause, cause) })
 }

@@ -39,7 +39,7 @@ func (w *simulation) sweeps() int {
 
 func (w *simulation) startBackfill(t *testing.T) {
 	t.Helper()
-	if _, err := w.Save(t.Context(), backfill.Backfill{Table: items, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
+	if _, err := w.Save(t.Context(), backfill.Backfill{Table: items, Why: backfill.Requested, State: backfill.Running}, nil); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -65,7 +65,7 @@ func TestStaleRowPurge_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T
 			t.Run(name+", until "+end, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					w := newSimulation(0)
-					w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Closing, State: backfill.Done, Rows: rows}}, 1
+					w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair, State: backfill.Done, Rows: rows}}, 1
 					w.setRows(left.from, left.to)
 					w.addGap("1", "the slot was lost")
 					for range 2 { // nodes
@@ -125,7 +125,7 @@ func TestStaleRowPurge_AfterPeriodicBackfillDeletesAtMostHalfOfRows(t *testing.T
 
 // After an upgrade, the previous row counts are unknown.
 func TestStaleRowPurge_WaitsAnHourIfTableIsEmptyAndEarlierRowCountIsUnknown(t *testing.T) {
-	for cause, held := range map[string]time.Duration{"the slot was lost": time.Hour, source.Existing: 0} {
+	for cause, held := range map[string]time.Duration{"the slot was lost": time.Hour, source.CauseInitialSnapshot: 0} {
 		t.Run(cause, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(0)
@@ -167,7 +167,7 @@ func TestStaleRowPurge_SafetyDelayForEmptyTableIsNotExtendedByMoreMissedChanges(
 func TestStaleRowPurge_IsPostponedIfTableIsEmptyEvenIfItWasEmptyAtInitialLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
-		w.addGap("1", source.Existing)
+		w.addGap("1", source.CauseInitialSnapshot)
 		defer w.run(t, nil)()
 		w.until(t, time.Minute, "the first fill has ended", w.healed)
 		w.addGap("2", "the slot was lost")
@@ -183,7 +183,7 @@ func TestStaleRowPurge_WaitsWhileRecreatedTableStillReceivesInserts(t *testing.T
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(0)
-				w.addGap("1", source.Recreated+" at 03:12")
+				w.addGap("1", source.CauseRecreated+" at 03:12")
 				began, ended := time.Now(), make(chan struct{})
 				go func() { // like loading a dump, whose rows are also in the WAL or binlog
 					defer close(ended)
@@ -215,7 +215,7 @@ func TestAutomaticBackfill_IsSpacedOutIfTriggeredEveryMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(6000)
 		slow := func(c *backfill.Config) { c.Rate = 100 } // so that it takes a minute
-		w.addGap("0", source.Existing)
+		w.addGap("0", source.CauseInitialSnapshot)
 		end := w.run(t, slow)
 		w.until(t, 2*time.Minute, "the first rows are sent", w.healed)
 		w.addGap("1", "a statement was logged without its rows")
@@ -296,12 +296,12 @@ func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 			w.view.Covered = append(w.view.Covered, source.Coverage{Table: name})
 			for range 2 {
 				w.lastID++
-				w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: w.lastID, Revision: 1, Table: name, Why: backfill.Ordered, State: backfill.Running})
+				w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: w.lastID, Revision: 1, Table: name, Why: backfill.Requested, State: backfill.Running})
 			}
 		}
 		for i := range uncovered {
 			w.lastID++
-			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: w.lastID, Revision: 1, Table: "public.scratch" + strconv.Itoa(i), Why: backfill.Closing, State: backfill.Done})
+			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: w.lastID, Revision: 1, Table: "public.scratch" + strconv.Itoa(i), Why: backfill.GapRepair, State: backfill.Done})
 		}
 		defer w.run(t, nil)()
 		w.until(t, 5*time.Minute, "the others are forgotten", func() bool { return len(w.view.Backfills) <= kept+tables+20 })
@@ -325,7 +325,7 @@ func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 func TestBackfill_ResendsRowsIfChangesAreMissedWhileMassDeleteAwaitsApproval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
-		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Closing, State: backfill.Done, Rows: 1000}}, 1
+		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair, State: backfill.Done, Rows: 1000}}, 1
 		w.addGap("1", "the slot was lost")
 		defer w.run(t, nil)()
 		w.until(t, time.Minute, "the sweep waits", func() bool { return len(w.view.Backfills) == 2 && w.view.Backfills[1].Error != "" })

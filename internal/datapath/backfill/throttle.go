@@ -26,10 +26,10 @@ const (
 	// pagesPerSecond limits the page size under a rate limit. A page has at most
 	// rate/pagesPerSecond rows, so that the rows are spread evenly over each second.
 	pagesPerSecond = 4
-	// Reading pauses while streamed changes lag by more than maxBehind. After maxYield, one page is
-	// read anyway, so that the backfill makes progress.
-	maxBehind = time.Second
-	maxYield  = 5 * time.Second
+	// Reading pauses while streamed changes lag by more than maxStreamLag. After maxStreamLagWait,
+	// one page is read anyway, so that the backfill makes progress.
+	maxStreamLag     = time.Second
+	maxStreamLagWait = 5 * time.Second
 )
 
 // nextPageSize returns the size of a backfill's next page, in rows.
@@ -42,7 +42,7 @@ func (c *copier) nextPageSize(b *activeBackfill) int {
 		pageRows = min(pageRows, max(minRows, rate/pagesPerSecond))
 	}
 	b.limit = max(minRows, min(cmp.Or(b.limit, first), pageRows))
-	b.limit = min(b.limit, cmp.Or(b.fits, b.limit))
+	b.limit = min(b.limit, cmp.Or(b.rowsThatFit, b.limit))
 	return b.limit
 }
 
@@ -78,7 +78,7 @@ func (b *activeBackfill) adaptPageSize(page *source.Progress, usedIndex bool) {
 	// A page with the minimum number of rows takes almost no time beyond the fixed cost of a query,
 	// so use its time as that cost. The exception is a page that is limited by its size in bytes,
 	// because large rows take time to read.
-	small := b.limit <= minRows && (b.fits == 0 || b.fits > minRows)
+	small := b.limit <= minRows && (b.rowsThatFit == 0 || b.rowsThatFit > minRows)
 	if small || page.Took < b.overhead {
 		b.overhead = page.Took
 	}
@@ -123,11 +123,11 @@ func (s *schedule) nextPageAllowedAt(b *activeBackfill) time.Time {
 	return laterTime(laterTime(s.next, b.next), s.backoffs[b.Table].until)
 }
 
-// waitWhileStreamLags waits while streamed changes lag by more than maxBehind, but for at most
-// maxYield.
+// waitWhileStreamLags waits while streamed changes lag by more than maxStreamLag, but for at most
+// maxStreamLagWait.
 func (c *copier) waitWhileStreamLags(ctx context.Context) {
 	const step = 50 * time.Millisecond
-	for waited := time.Duration(0); waited < maxYield && ctx.Err() == nil && c.out.ReplicationLag() > maxBehind; waited += step {
+	for waited := time.Duration(0); waited < maxStreamLagWait && ctx.Err() == nil && c.out.ReplicationLag() > maxStreamLag; waited += step {
 		wait.For(ctx, step)
 	}
 }
@@ -144,8 +144,8 @@ const (
 	// to maxBackoff.
 	minBackoff, maxBackoff = time.Minute, time.Hour
 	// After a fan-out query on a table has timed out, presumably for lack of an index, such queries
-	// are not tried again for unindexedFor. All rows of the table are republished instead.
-	unindexedFor = 10 * time.Minute
+	// are not tried again for slowQuerySuspension. All rows of the table are republished instead.
+	slowQuerySuspension = 10 * time.Minute
 )
 
 // errSlow is the error for a fan-out query that times out for lack of an index.
@@ -167,12 +167,12 @@ func (w *worker) handlePageTimeout(ctx context.Context, b *activeBackfill, err e
 	w.copier.disconnect() // the connection is unusable after the timeout
 	rows := b.limit
 	b.limit = minRows
-	b.slow = b.slow.doubled()
+	b.retryBackoff = b.retryBackoff.doubled()
 	switch {
 	case rows > minRows:
 		w.Logger.WarnContext(ctx, "a backfill page took too long; retrying with a smaller page", "table", b.Table, "err", err)
 	case w.isCausedByWhereClause(ctx, &b.Backfill, err):
-		w.unindexed[b.Table] = time.Now().Add(unindexedFor)
+		w.unindexed[b.Table] = time.Now().Add(slowQuerySuspension)
 		w.fallBackToWholeTableBackfill(ctx, b, errSlow, missingIndexAdvice(b.Table))
 	default:
 		fix := "check the load on the database server"
@@ -182,7 +182,7 @@ func (w *worker) handlePageTimeout(ctx context.Context, b *activeBackfill, err e
 		w.saveFaultAndDelayRetry(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the backfill's query for %d rows of %s "+
 			"is too slow", rows, b.Table), Fix: fix})
 	}
-	b.notBefore = b.slow.until
+	b.notBefore = b.retryBackoff.until
 }
 
 // backoff is a pause after a page that overloaded the database.

@@ -78,7 +78,7 @@ func TestThrottle_UsesSmallPagesOnBusyDatabase(t *testing.T) {
 
 // A page may be slow regardless of its size.
 func TestThrottle_PausesAfterSlowPages(t *testing.T) {
-	for _, why := range []backfill.Why{backfill.Ordered, backfill.Touched} {
+	for _, why := range []backfill.Why{backfill.Requested, backfill.FanOut} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(3000)
@@ -92,7 +92,7 @@ func TestThrottle_PausesAfterSlowPages(t *testing.T) {
 				if took, busy := time.Since(began), time.Duration(w.pages)*each; took < busy*3/2 {
 					t.Errorf("the database was busy for %s of %s", busy, took)
 				}
-				if why == backfill.Touched && w.pages > 3 {
+				if why == backfill.FanOut && w.pages > 3 {
 					t.Errorf("the database has searched the rows %d times, want larger pages", w.pages)
 				}
 			})
@@ -145,11 +145,11 @@ func TestRate_OfOneBackfillDoesNotSlowOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
 		w.tables[lines] = []int64{1001, 1002}
-		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, Rate: 1}}, 1
+		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running, Rate: 1}}, 1
 		end := w.run(t, nil)
 		defer end()
 		w.until(t, time.Minute, "it has begun", func() bool { return len(w.messages) >= 50 })
-		if _, err := w.Save(t.Context(), backfill.Backfill{Table: lines, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
+		if _, err := w.Save(t.Context(), backfill.Backfill{Table: lines, Why: backfill.Requested, State: backfill.Running}, nil); err != nil {
 			t.Fatal(err)
 		}
 		w.until(t, 2*time.Second, "another table is sent meanwhile", func() bool { return w.view.Backfills[1].State == backfill.Done })
@@ -259,7 +259,7 @@ func TestPage_ShrinksAfterTimeout(t *testing.T) {
 func TestBackfill_BacksOffAndReportsErrorIfItsQueryKeepsTimingOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
-		w.view.Backfills = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "slow(id)", Why: backfill.Ordered, State: backfill.Running}}
+		w.view.Backfills = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "slow(id)", Why: backfill.Requested, State: backfill.Running}}
 		w.slow = func(source.Page) bool { return true }
 		end := w.run(t, nil)
 		defer end()
@@ -277,7 +277,7 @@ func TestBackfill_BacksOffAndReportsErrorIfItsQueryKeepsTimingOut(t *testing.T) 
 
 // Each attempt takes the locks that other sessions need.
 func TestBackfill_BacksOffAndReportsWhenDatabaseIsOutOfResources(t *testing.T) {
-	for _, why := range []backfill.Why{backfill.Ordered, backfill.Touched} {
+	for _, why := range []backfill.Why{backfill.Requested, backfill.FanOut} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(200)
@@ -304,7 +304,7 @@ func TestBackfill_BacksOffAndReportsWhenDatabaseIsOutOfResources(t *testing.T) {
 
 // This happens on a corrupt block, or on a value that cannot be decoded.
 func TestBackfill_BacksOffAndReportsRepeatedReadErrors(t *testing.T) {
-	for _, why := range []backfill.Why{backfill.Ordered, backfill.Touched} {
+	for _, why := range []backfill.Why{backfill.Requested, backfill.FanOut} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(200)
@@ -314,7 +314,7 @@ func TestBackfill_BacksOffAndReportsRepeatedReadErrors(t *testing.T) {
 				end := w.run(t, nil)
 				defer end()
 				advance(2100 * time.Millisecond)
-				if _, err := w.Save(t.Context(), backfill.Backfill{Table: lines, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
+				if _, err := w.Save(t.Context(), backfill.Backfill{Table: lines, Why: backfill.Requested, State: backfill.Running}, nil); err != nil {
 					t.Fatal(err)
 				}
 				w.until(t, 600*time.Millisecond, "another table is sent meanwhile", func() bool { return w.view.Backfills[1].State == backfill.Done })

@@ -72,7 +72,7 @@ func queueWholeTableBackfills(ctx context.Context, repo Repository, r Router, qu
 // also saves the backfill when it starts, so one of the two saves fails with ErrChanged and is
 // retried.
 func mergeQueryIntoPendingBackfill(all []Backfill, query route.FanOutQuery) (Backfill, bool) {
-	count, added := 0, Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Why: Touched, State: Running}
+	count, added := 0, Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Why: FanOut, State: Running}
 	for _, bf := range all {
 		if !bf.canMergeWith(&added) || bf.hasEnded() {
 			continue
@@ -93,7 +93,7 @@ func mergeQueryIntoPendingBackfill(all []Backfill, query route.FanOutQuery) (Bac
 // of the same table, with the same Through setting. Either both or neither must have a WHERE
 // condition.
 func (b *Backfill) canMergeWith(other *Backfill) bool {
-	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.isFanOutWithWhereClause() == other.isFanOutWithWhereClause()
+	return b.Why == FanOut && other.Why == FanOut && b.Table == other.Table && b.Through == other.Through && b.isFanOutWithWhereClause() == other.isFanOutWithWhereClause()
 }
 
 // shouldUseIndexScan reports whether the query for the next page should use a database index for
@@ -149,7 +149,7 @@ func (w *worker) fallBackToWholeTableBackfill(ctx context.Context, b *activeBack
 // fallBackToWholeTableBackfill leaves behind for the status to show.
 func (s *schedule) hasFailedFanOutBackfill(table string) bool {
 	for _, b := range s.backfills {
-		if b.Why == Touched && b.State == Failed && b.Table == table {
+		if b.Why == FanOut && b.State == Failed && b.Table == table {
 			return true
 		}
 	}

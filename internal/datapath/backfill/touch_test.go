@@ -135,7 +135,7 @@ func TestFanOutBackfill_QueuesOneWholeTableBackfillIfTooManyArePending(t *testin
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(3)
 		for range 20 {
-			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: 100, Table: items, Where: "x", Why: backfill.Touched, State: backfill.Canceled})
+			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: 100, Table: items, Where: "x", Why: backfill.FanOut, State: backfill.Canceled})
 		}
 		for n := range 20 {
 			w.touch(t, fmt.Sprintf("(category = %0*d)", 20<<10, n))

@@ -96,13 +96,13 @@ func (w *worker) handleTransientError(ctx context.Context, b *activeBackfill, er
 		w.fallBackToWholeTableBackfill(ctx, b, readErr.error, fix)
 		return
 	}
-	b.slow = b.slow.doubled()
+	b.retryBackoff = b.retryBackoff.doubled()
 	what := "the backfill cannot read the first rows of " + b.Table
 	if b.After != "" {
 		what = fmt.Sprintf("the backfill cannot read the rows of %s after the key %s", b.Table, b.After)
 	}
 	w.saveFaultAndDelayRetry(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Err: readErr.error, Fix: fix})
-	b.notBefore = b.slow.until
+	b.notBefore = b.retryBackoff.until
 }
 
 // saveFaultAndDelayRetry stores why a table cannot be read, and delays its next turn, because an
@@ -128,7 +128,7 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 	}
 	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)
 	b.SetFault(fault)
-	if fault.Class == kafkasync.Stop && b.Why == Ordered {
+	if fault.Class == kafkasync.Stop && b.Why == Requested {
 		b.State, b.Ended = Failed, time.Now()
 	}
 	if err := w.schedule.saveProgress(ctx, b, nil); err != nil {
@@ -196,7 +196,7 @@ func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *activeBackfill) e
 // numbers), and the missed changes that the backfill will repair.
 func (w *worker) startBackfill(ctx context.Context, b *activeBackfill) error {
 	var gaps []source.Gap
-	if b.canRepairMissedChanges() && b.Why != Refresh {
+	if b.canRepairGaps() && b.Why != Refresh {
 		for _, g := range w.Repository.View().Gaps {
 			if g.Table == b.Table && w.schedule.readyToBackfill[g] {
 				gaps = append(gaps, g)
@@ -211,7 +211,7 @@ func (w *worker) startBackfill(ctx context.Context, b *activeBackfill) error {
 	if b.Why != Refresh { // each round of a refresh begins when it is due
 		b.Began = time.Now()
 	}
-	if b.Why == Touched {
+	if b.Why == FanOut {
 		// Record in Raft that the backfill has started. Until then, QueueFanOutBackfill adds the
 		// WHERE conditions for further changes to it. Each addition would restart the backfill, so
 		// it might never finish.

@@ -15,11 +15,11 @@ import (
 // trackedIndexes holds all indexes, live or being built, that the pipeline currently keeps up to
 // date, and the tables that each one depends on. It is immutable once it is stored in the Tracker.
 type trackedIndexes struct {
-	generations []Generation
-	byGroup     map[string]*trackedIndex
-	byTable     map[string][]*tableDependency
-	builtAt     time.Time
-	described   map[string]source.Description // definitions of the indexes' root tables, by name
+	generations     []Generation
+	byGroup         map[string]*trackedIndex
+	byTable         map[string][]*tableDependency
+	builtAt         time.Time
+	rootDefinitions map[string]source.Description // definitions of the indexes' root tables, by name
 	// describeFailed is set if the definition of an index's root table (one document per row) could
 	// not be read. No messages can be built for that index until a retry succeeds, so each change
 	// requests a reconciliation of the whole index instead.
@@ -100,12 +100,12 @@ func tableDependenciesOf(rules *route.Router, index *Generation) (all []*tableDe
 // pipeline start.
 func (t *Tracker) buildRowToDocumentMapping(ctx context.Context, generations []Generation, before *trackedIndexes) *trackedIndexes {
 	made := &trackedIndexes{generations: generations, byGroup: map[string]*trackedIndex{}, byTable: map[string][]*tableDependency{}}
-	made.described = t.fetchIndexedTableDefinitions(ctx, generations, before)
+	made.rootDefinitions = t.describeRootTables(ctx, generations, before)
 	for i := range generations {
 		f, edges := &trackedIndex{Generation: generations[i]}, tableDependenciesOf(t.cfg.Router, &generations[i])
 		f.reconciliationJobs, made.byGroup[f.Group] = jobGroup{index: f}, f
 		if canMapAnyRowsToDocuments(edges) {
-			if err := t.createMessageBuilders(ctx, f, made.described); err != nil && ctx.Err() == nil {
+			if err := t.createMessageBuilders(ctx, f, made.rootDefinitions); err != nil && ctx.Err() == nil {
 				t.cfg.Logger.WarnContext(ctx, "cannot map changes in a store's joined tables to the affected documents; "+
 					"each change to those tables triggers a full reconciliation of the store instead", "store", f.Store, "err", err)
 				made.describeFailed = true
@@ -125,11 +125,11 @@ func canMapAnyRowsToDocuments(edges []*tableDependency) bool {
 	return slices.ContainsFunc(edges, func(e *tableDependency) bool { return e.lookup != nil })
 }
 
-// fetchIndexedTableDefinitions returns the definitions of the tables whose rows become the
+// describeRootTables returns the definitions of the tables whose rows become the
 // documents of the given search indexes. For an unchanged index, it reuses the previous definition.
 // It reads all other definitions from the database in one call, because each call costs a
 // connection.
-func (t *Tracker) fetchIndexedTableDefinitions(ctx context.Context, generations []Generation, before *trackedIndexes) map[string]source.Description {
+func (t *Tracker) describeRootTables(ctx context.Context, generations []Generation, before *trackedIndexes) map[string]source.Description {
 	described := map[string]source.Description{}
 	var changed []string
 	for i := range generations {
@@ -139,7 +139,7 @@ func (t *Tracker) fetchIndexedTableDefinitions(ctx context.Context, generations 
 		}
 		if before != nil {
 			if same := before.byGroup[gen.Group]; same != nil && same.streamBuilder != nil && sameIndexGeneration(same.Generation, *gen) {
-				described[gen.Table] = before.described[gen.Table]
+				described[gen.Table] = before.rootDefinitions[gen.Table]
 				continue
 			}
 		}
@@ -184,7 +184,7 @@ func (t *Tracker) createMessageBuilders(ctx context.Context, index *trackedIndex
 // is handled first. That is harmless: the table stays locked until the DDL is visible, so the
 // reconciliation cannot read the table's old state.
 func (t *Tracker) HandleDDL(tables []source.Alteration) {
-	followed := t.followed.Load()
+	followed := t.tracked.Load()
 	for _, gen := range t.cfg.Records.Generations() { // not followed.generations, whose Started may be stale
 		to := followed.byGroup[gen.Group]
 		if to == nil || !gen.Started {
@@ -208,7 +208,7 @@ func (gen *Generation) readsTable(table string) bool {
 // the affected documents, it appends a message for each. Otherwise it queues a query for those
 // documents or, if they cannot be found that way, a reconciliation of the whole index.
 func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message {
-	for _, e := range t.followed.Load().byTable[c.Table.Name] {
+	for _, e := range t.tracked.Load().byTable[c.Table.Name] {
 		if e.layout.table != c.Table {
 			e.layout = newColumnLayout(c.Table, e)
 		}
@@ -228,7 +228,7 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 // appendDocumentsForOldAndNewRow finds the documents affected by the new and by the old version of
 // a row.
 func (t *Tracker) appendDocumentsForOldAndNewRow(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change) []kafkasync.Message {
-	for i, column := range e.layout.inputs {
+	for i, column := range e.layout.joinColumns {
 		e.now[i], e.old[i] = e.layout.newAndOldValue(c, column)
 	}
 	if c.Op != kafkasync.Deleted {
@@ -265,10 +265,10 @@ func commitOf(c *source.Change) source.Commit {
 // columnLayout holds the indexes of the columns that a store depends on, in the rows of one version
 // of a table. An index is -1 for a column that the WAL or binlog lacks.
 type columnLayout struct {
-	table         *source.Table
-	reads, inputs []int
-	oldUnknown    []bool // by column of the table
-	lossy         bool   // the decoded value of a join column may be wrong
+	table              *source.Table
+	reads, joinColumns []int
+	oldUnknown         []bool // by column of the table
+	lossy              bool   // the decoded value of a join column may be wrong
 }
 
 func newColumnLayout(table *source.Table, e *tableDependency) columnLayout {
@@ -280,7 +280,7 @@ func newColumnLayout(table *source.Table, e *tableDependency) columnLayout {
 	for _, name := range slices.Concat(reads, e.joinColumns()) {
 		l.reads = append(l.reads, slices.Index(table.Columns, name))
 	}
-	l.inputs = l.reads[len(reads):]
+	l.joinColumns = l.reads[len(reads):]
 	l.lossy = slices.ContainsFunc(e.joinColumns(), func(name string) bool { return slices.Contains(table.Lossy, name) })
 	for _, name := range table.Columns {
 		l.oldUnknown = append(l.oldUnknown, slices.Contains(table.OldUnknown, name))

@@ -35,10 +35,10 @@ func TestHandleDDL_RequestsFullIndexComparisonOnlyAfterIndexingHasBegun(t *testi
 
 func TestTracker_UpdatesDocumentsEvenIfLossyDecodingHidesARowChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		touch := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: []string{"name"}}
+		touch := route.FanOutRule{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: []string{"name"}}
 		update := &source.Change{Table: tableOf(variants), Op: kafkasync.Updated, Old: row("1 7 0 0"), New: row("1 7 0 0"), Concealed: true}
 		update.Table.PrimaryKey = []string{"id"}
-		touching := newTrackerFixture(t, route.Rule{Match: products}, route.Rule{Match: variants, Touches: []route.Touch{touch}})
+		touching := newTrackerFixture(t, route.Rule{Match: products}, route.Rule{Match: variants, Touches: []route.FanOutRule{touch}})
 		if _, err := touching.router.AppendFanOutMessages(nil, &touching.buf, update); err != nil || len(touching.router.CombineFanOutQueries(&touching.buf.TouchQueries)) != 1 {
 			t.Errorf("got %v, want that a touch in place of the lookup follows a concealed update", err)
 		}

@@ -54,8 +54,8 @@ type job struct {
 
 	// Once a job has found the affected documents, a separate sender goroutine publishes their
 	// messages. These fields track that step, during which queue.mu guards them.
-	sending bool // the query is done, and the sender has its messages
-	alone   bool // the sender has failed, so the job is rerun and published on its own
+	sending      bool // the query is done, and the sender has its messages
+	publishAlone bool // the sender has failed, so the job is rerun and published on its own
 }
 
 func (j *job) deadline() time.Time { return j.created.Add(maxWait) }
@@ -64,12 +64,12 @@ func (j *job) deadline() time.Time { return j.created.Add(maxWait) }
 type queue struct {
 	wake chan struct{} // signaled when a job is added
 
-	mu     sync.Mutex
-	jobs   []*job // ordered by id; includes the running job
-	last   uint64 // the highest id so far
-	bytes  int
-	newest bool   // takeReadyJob last searched from the newest job backward
-	packed []byte // scratch buffer
+	mu         sync.Mutex
+	jobs       []*job // ordered by id; includes the running job
+	last       uint64 // the highest id so far
+	bytes      int
+	tookNewest bool   // takeReadyJob last searched from the newest job backward
+	packed     []byte // scratch buffer
 }
 
 func newQueue() *queue { return &queue{wake: make(chan struct{}, 1)} }
@@ -142,9 +142,9 @@ func (q *queue) wakeWorker() {
 	}
 }
 
-// makeReconciliationJobsDueNow lets the worker write the queued requests for reconciling an index
+// expediteReconciliations lets the worker write the queued requests for reconciling an index
 // to Raft at once, without the usual pause between two requests.
-func (q *queue) makeReconciliationJobsDueNow() {
+func (q *queue) expediteReconciliations() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, j := range q.jobs {
@@ -162,7 +162,7 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	order, now := slices.All(q.jobs), time.Now()
-	if !q.newest {
+	if !q.tookNewest {
 		order = slices.Backward(q.jobs)
 	}
 	for _, j := range order {
@@ -174,7 +174,7 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 			at = j.deadline()
 		}
 		if !at.After(now) {
-			if q.newest = !q.newest; j.group.open == j {
+			if q.tookNewest = !q.tookNewest; j.group.open == j {
 				j.group.open = nil
 			}
 			return j, time.Time{}
@@ -215,7 +215,7 @@ func (q *queue) retryIndividually(jobs []*job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, j := range jobs {
-		j.sending, j.alone = false, true
+		j.sending, j.publishAlone = false, true
 	}
 	q.wakeWorker()
 }
@@ -246,9 +246,9 @@ func (q *queue) removeJobAndEarlierInGroup(last *job) {
 	q.remove(func(j *job) bool { return j.group == last.group && j.id <= last.id })
 }
 
-// closeCurrentBatch stops adding changed rows to the open job of a group, so that further rows
+// closeOpenJob stops adding changed rows to the open job of a group, so that further rows
 // start a new job. It returns the group's newest job.
-func (q *queue) closeCurrentBatch(l *jobGroup) (newest *job) {
+func (q *queue) closeOpenJob(l *jobGroup) (newest *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.open = nil

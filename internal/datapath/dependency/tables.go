@@ -76,10 +76,10 @@ func whyChangesCannotMapToDocuments(d *source.Dependency, tombstones bool) strin
 	return ""
 }
 
-// WhyCDCMissesQueryResultChanges returns why a query's result can change unnoticed, for example
+// WhyResultMayChangeUnnoticed returns why a query's result can change unnoticed, for example
 // because the query calls now(). Its index must then be compared with the query over and over. It
 // returns "" if the WAL or binlog shows every change to the result.
-func WhyCDCMissesQueryResultChanges(trace *source.Trace, tables []Table) string {
+func WhyResultMayChangeUnnoticed(trace *source.Trace, tables []Table) string {
 	if len(trace.Volatile) > 0 {
 		return trace.Volatile[0]
 	}

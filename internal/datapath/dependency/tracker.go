@@ -77,9 +77,9 @@ type Config struct {
 // Tracker maps the row changes of one pipeline to the store documents that they affect. It
 // implements pipeline.Dependents, and is reused when the pipeline restarts.
 type Tracker struct {
-	cfg      Config
-	queue    *queue
-	followed atomic.Pointer[trackedIndexes] // nil before the first run
+	cfg     Config
+	queue   *queue
+	tracked atomic.Pointer[trackedIndexes] // nil before the first run
 
 	// SelectTablesToCapture sets these each time the pipeline starts.
 	checkpoint func() source.Position
@@ -93,8 +93,9 @@ const (
 	describeInterval = 10 * time.Second
 	// Capturing more tables for a new index requires a pipeline restart, and the tables are known
 	// only once the index's query has been analyzed. To restart only once for several new indexes,
-	// the pipeline waits until no analysis has finished for traceGap, but at most maxTraceWait.
-	traceGap, maxTraceWait = 2 * time.Second, 10 * time.Second
+	// the pipeline waits until no analysis has finished for analysisQuietPeriod, but at most
+	// maxAnalysisWait.
+	analysisQuietPeriod, maxAnalysisWait = 2 * time.Second, 10 * time.Second
 )
 
 // New returns a tracker; it starts nothing.
@@ -238,7 +239,7 @@ func (t *Tracker) HandleMissedChanges(ctx context.Context, capturedBefore []sour
 		// The rows that existed before the table was first captured are also reported as missed
 		// changes. Ignore them for an index that has not begun loading, because it will read the
 		// current rows anyway.
-		first, keep := g.Cause == source.Existing || !isCaptured(capturedBefore, g.Table), t.matchesConfiguredTableRule(g.Table)
+		first, keep := g.Cause == source.CauseInitialSnapshot || !isCaptured(capturedBefore, g.Table), t.matchesConfiguredTableRule(g.Table)
 		for i := range generations {
 			gen := &generations[i]
 			if first && !gen.Started {
@@ -267,7 +268,7 @@ func (t *Tracker) BeginTracking(ctx context.Context) {
 	generations := t.cfg.Records.Generations()
 	next := t.buildRowToDocumentMapping(ctx, generations, nil)
 	next.partial = t.pipelineNeedsRestart(generations)
-	t.followed.Store(next)
+	t.tracked.Store(next)
 }
 
 // Run implements pipeline.Dependents.
@@ -284,9 +285,9 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	// The pipeline is stopping. Keep the mapping from changes to documents, because the publisher
 	// may still be routing a batch. Setting the flag below makes TablesTrackedForIndex return nil,
 	// so the leader no longer assumes that this pipeline keeps the search indexes up to date.
-	last := *t.followed.Load()
+	last := *t.tracked.Load()
 	last.partial = true
-	t.followed.Store(&last)
+	t.tracked.Store(&last)
 	return context.Cause(ctx)
 }
 
@@ -296,7 +297,7 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 func (t *Tracker) watchForAddedOrRemovedIndexes(ctx context.Context) error {
 	for wait.For(ctx, pollInterval) {
 		changed := t.cfg.Records.Changed() // before the generations are read, so that no change is missed
-		generations, current := t.cfg.Records.Generations(), t.followed.Load()
+		generations, current := t.cfg.Records.Generations(), t.tracked.Load()
 		switch {
 		case !current.partial && slices.EqualFunc(generations, current.generations, sameIndexGeneration) && !t.destinationTableSetChanged(generations) &&
 			(!current.describeFailed || time.Since(current.builtAt) < describeInterval):
@@ -312,7 +313,7 @@ func (t *Tracker) watchForAddedOrRemovedIndexes(ctx context.Context) error {
 			t.cfg.Logger.InfoContext(ctx, "restarting the pipeline, because the tables or columns that its stores read have changed")
 			return pipeline.ErrRestart
 		default:
-			t.followed.Store(t.buildRowToDocumentMapping(ctx, generations, current))
+			t.tracked.Store(t.buildRowToDocumentMapping(ctx, generations, current))
 		}
 	}
 	return context.Cause(ctx)
@@ -328,7 +329,7 @@ func sameIndexGeneration(a, b Generation) bool {
 func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, generations []Generation) []Generation {
 	untraced := func(gen Generation) bool { return gen.Trace == nil && !gen.Started }
 	began := time.Now()
-	for changed := began; slices.ContainsFunc(generations, untraced) && time.Since(changed) < traceGap && time.Since(began) < maxTraceWait; {
+	for changed := began; slices.ContainsFunc(generations, untraced) && time.Since(changed) < analysisQuietPeriod && time.Since(began) < maxAnalysisWait; {
 		if !wait.For(ctx, pollInterval/4) {
 			break
 		}
@@ -343,7 +344,7 @@ func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, generations []Gen
 // index with the given consumer group, and since when. It returns nil if the pipeline is not
 // mapping changes to that index's documents.
 func (t *Tracker) TablesTrackedForIndex(consumerGroup string) (*source.Trace, time.Time) {
-	current := t.followed.Load()
+	current := t.tracked.Load()
 	if current == nil || current.partial {
 		return nil, time.Time{}
 	}
@@ -370,4 +371,4 @@ func (t *Tracker) OldestQueuedChangeAge() time.Duration { return t.queue.oldestJ
 // SaveQueuedReconciliationsNow tells the worker to write all queued reconciliation requests to Raft
 // without the usual pause. This lets the checkpoint advance sooner. A request in memory would be
 // lost in a crash, so the checkpoint cannot pass the row change that caused an unsaved request.
-func (t *Tracker) SaveQueuedReconciliationsNow() { t.queue.makeReconciliationJobsDueNow() }
+func (t *Tracker) SaveQueuedReconciliationsNow() { t.queue.expediteReconciliations() }

@@ -19,11 +19,11 @@ import (
 func TestRowChange_RepublishesAffectedDocumentsOrRequestsFullIndexComparison(t *testing.T) {
 	const c, u, d = kafkasync.Created, kafkasync.Updated, kafkasync.Deleted
 	touch := func(changed ...string) []route.Rule {
-		to := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: changed}
-		return []route.Rule{{Match: products}, {Match: variants, Touches: []route.Touch{to}}}
+		to := route.FanOutRule{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: changed}
+		return []route.Rule{{Match: products}, {Match: variants, Touches: []route.FanOutRule{to}}}
 	}
 	where := func(condition string) []route.Rule {
-		return []route.Rule{{Match: products}, {Match: categories, Touches: []route.Touch{{Table: products, Where: condition, Changed: []string{"name"}}}}}
+		return []route.Rule{{Match: products}, {Match: categories, Touches: []route.FanOutRule{{Table: products, Where: condition, Changed: []string{"name"}}}}}
 	}
 	for _, tt := range []struct {
 		name     string
@@ -272,7 +272,7 @@ func TestTracker_RequestsReconciliationIfJoinedTableMissedChanges(t *testing.T) 
 		{"the same before the fill starts", source.Gap{Table: settings}, false, false, false},
 		{"a dependency with a rule", source.Gap{Table: categories}, true, true, true},
 		{"the root table", source.Gap{Table: products}, false, true, false},
-		{"its existing rows, which the fill orders itself", source.Gap{Table: products, Cause: source.Existing}, false, false, false},
+		{"its existing rows, which the fill orders itself", source.Gap{Table: products, Cause: source.CauseInitialSnapshot}, false, false, false},
 	} {
 		r := newTrackerFixture(t, route.Rule{Match: categories})
 		r.generations[0].Started = tt.started

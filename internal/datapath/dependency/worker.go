@@ -104,7 +104,7 @@ func (w *worker) replaceJobsWithReconciliation(ctx context.Context, j *job, why 
 func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 	l := j.group
 	if !time.Now().Before(j.deadline()) {
-		return w.replaceJobsWithReconciliation(ctx, w.queue.closeCurrentBatch(l),
+		return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(l),
 			"finding the documents affected by a change to "+l.table+" took longer than "+maxWait.String())
 	}
 	w.buf.Reset()
@@ -134,7 +134,7 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 		return nil
 	}
 	w.queue.suspendFailedLookup(l)
-	return w.replaceJobsWithReconciliation(ctx, w.queue.closeCurrentBatch(l), "the query that finds the documents affected by a change to "+l.table+" failed")
+	return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(l), "the query that finds the documents affected by a change to "+l.table+" failed")
 }
 
 // runLookupQuery runs a job's lookup, and publishes a message for each affected document. took is
@@ -160,7 +160,7 @@ func (w *worker) runLookupQuery(ctx context.Context, j *job) (took time.Duration
 				return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
 			}
 		}
-		if len(w.messages) == 0 || len(w.messages) <= smallResult && !j.alone {
+		if len(w.messages) == 0 || len(w.messages) <= smallResult && !j.publishAlone {
 			return nil // republishAffectedDocuments passes them to the sender
 		}
 		err = w.sender.send(ctx, w.messages)

@@ -20,11 +20,11 @@ type endlessSource struct {
 	left  int
 }
 
-func (e *endlessSource) PrepareFirstStart(context.Context, source.Memory) (source.Position, error) {
+func (e *endlessSource) PrepareFirstStart(context.Context, source.PipelineState) (source.Position, error) {
 	return "0", nil
 }
 
-func (e *endlessSource) Open(context.Context, source.Position, source.Memory) (source.Stream, error) {
+func (e *endlessSource) Open(context.Context, source.Position, source.PipelineState) (source.Stream, error) {
 	return e, nil
 }
 func (e *endlessSource) Confirm(context.Context, source.Position) error { return nil }

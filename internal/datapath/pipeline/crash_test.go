@@ -85,11 +85,11 @@ func scenario() []sourcetest.Tx {
 		{step(sourcetest.Insert, 1)},
 		{step(sourcetest.Insert, 2), step(sourcetest.Update, 1)},
 		{step(sourcetest.Delete, 1)},
-		{{Kind: sourcetest.Other, Row: sourcetest.ItemRow(1, "")}},
+		{{Kind: sourcetest.InsertUncaptured, Row: sourcetest.ItemRow(1, "")}},
 		// Larger than a batch.
-		{{Kind: sourcetest.Fill, Row: sourcetest.ItemRow(100, "many"), Count: 8}},
+		{{Kind: sourcetest.BulkInsert, Row: sourcetest.ItemRow(100, "many"), Count: 8}},
 		{step(sourcetest.Update, 2), step(sourcetest.Insert, 1)},
-		{{Kind: sourcetest.Other, Row: sourcetest.ItemRow(2, "")}},
+		{{Kind: sourcetest.InsertUncaptured, Row: sourcetest.ItemRow(2, "")}},
 		{step(sourcetest.Delete, 2), step(sourcetest.Delete, 1)},
 		{step(sourcetest.Insert, 3)},
 	}
@@ -110,7 +110,7 @@ func newCrashFixture(t *testing.T, c *crash) *crashFixture {
 	var first sync.Once
 	w.db = sourcetest.NewMemory(3, func(p sourcetest.HookPoint) error {
 		switch p {
-		case sourcetest.AfterHead:
+		case sourcetest.AfterFirstStart:
 			// The first transactions come between PrepareFirstStart and the first checkpoint,
 			// whether or not the run survives.
 			first.Do(func() { go w.write(t.Context(), txs) })

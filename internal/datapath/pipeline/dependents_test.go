@@ -47,7 +47,7 @@ type ddlSource struct {
 	source.Stream
 }
 
-func (a ddlSource) Open(ctx context.Context, from source.Position, memory source.Memory) (_ source.Stream, err error) {
+func (a ddlSource) Open(ctx context.Context, from source.Position, memory source.PipelineState) (_ source.Stream, err error) {
 	a.Stream, err = a.Source.Open(ctx, from, memory)
 	return a, err
 }

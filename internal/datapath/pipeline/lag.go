@@ -9,22 +9,22 @@ import (
 // lagTracker measures how far publishing is behind the database. Batches are published in the order
 // in which they are read, so the unpublished ones form a short queue.
 type lagTracker struct {
-	leased  bool          // this node holds the lease, as far as it knows
-	pending []unpublished // in read order
-	// leftover is the commit time of the oldest change that an earlier run read but did not
-	// publish.
-	leftover time.Time
+	leased  bool               // this node holds the lease, as far as it knows
+	pending []unpublishedBatch // in read order
+	// oldestFromPreviousRun is the commit time of the oldest change that an earlier run read but
+	// did not publish.
+	oldestFromPreviousRun time.Time
 	// caughtUpAt is the last time at which all changes were known to be published. Until that first
 	// happens, caughtUp is false, and caughtUpAt is when this node acquired the lease.
 	caughtUpAt time.Time
 	caughtUp   bool
 	// behind is the number of WAL or binlog bytes known to follow the newest batch, or -1 before
 	// the first batch.
-	behind  int64
-	watched source.LagReporter
+	behind      int64
+	lagReporter source.LagReporter
 }
 
-type unpublished struct {
+type unpublishedBatch struct {
 	oldest time.Time // commit time of the batch's first change; zero without changes
 	size   int64
 }
@@ -38,7 +38,7 @@ func (l *lagTracker) resetOnPipelineStart(sameNode bool, now time.Time) {
 		return
 	}
 	if oldest := l.oldestUnpublishedCommitTime(); !oldest.IsZero() {
-		l.leftover = oldest
+		l.oldestFromPreviousRun = oldest
 	}
 	l.pending, l.behind = l.pending[:0], -1
 }
@@ -46,22 +46,22 @@ func (l *lagTracker) resetOnPipelineStart(sameNode bool, now time.Time) {
 // setStream sets the stream that reports the remaining WAL or binlog. w is nil if no stream is
 // open.
 func (l *lagTracker) setStream(w source.LagReporter, now time.Time) {
-	if l.watched != nil {
+	if l.lagReporter != nil {
 		if behind, since := l.unreadLogBytes(); behind == 0 && len(l.pending) == 0 {
 			l.caughtUpAt, l.caughtUp = now, true
 		} else if since.After(l.caughtUpAt) {
 			l.caughtUpAt = since
 		}
 	}
-	l.watched = w
+	l.lagReporter = w
 	if w == nil {
 		l.behind = -1
 	}
 }
 
 func (l *lagTracker) recordReadBatch(b *source.Batch) {
-	l.leftover = time.Time{}
-	entry := unpublished{size: int64(b.Size())}
+	l.oldestFromPreviousRun = time.Time{}
+	entry := unpublishedBatch{size: int64(b.Size())}
 	if len(b.Changes) > 0 {
 		entry.oldest = b.Changes[0].Committed
 	}
@@ -81,8 +81,8 @@ func (l *lagTracker) recordPublishedBatch(now time.Time) {
 // unreadLogBytes returns the number of WAL or binlog bytes known to follow the newest batch, or -1
 // if unknown, and the earliest time at which they may have been written.
 func (l *lagTracker) unreadLogBytes() (bytes int64, since time.Time) {
-	if l.watched != nil {
-		if bytes, since = l.watched.Behind(); bytes >= 0 {
+	if l.lagReporter != nil {
+		if bytes, since = l.lagReporter.Behind(); bytes >= 0 {
 			return bytes, since
 		}
 	}
@@ -108,7 +108,7 @@ func (l *lagTracker) lagSeconds(now time.Time) float64 {
 	}
 	since := l.oldestUnpublishedCommitTime()
 	if since.IsZero() {
-		since = l.leftover
+		since = l.oldestFromPreviousRun
 	}
 	if since.IsZero() {
 		behind, first := l.unreadLogBytes()
@@ -129,7 +129,7 @@ func (l *lagTracker) lagSeconds(now time.Time) float64 {
 // either, lagSeconds only counts from when this node took over the pipeline, and the real lag may
 // be much larger.
 func (l *lagTracker) isLagMeasured() bool {
-	return l.caughtUp || !l.leftover.IsZero() || !l.oldestUnpublishedCommitTime().IsZero()
+	return l.caughtUp || !l.oldestFromPreviousRun.IsZero() || !l.oldestUnpublishedCommitTime().IsZero()
 }
 
 // oldestUnpublishedCommitTime returns the commit time of the oldest change that this run has read

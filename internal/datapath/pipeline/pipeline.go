@@ -29,9 +29,9 @@ import (
 
 const (
 	defaultCommitInterval = 200 * time.Millisecond
-	// flightGrace is how long the batch in flight may take to become durable after the lease has
-	// ended. Otherwise the next run republishes it.
-	flightGrace = 5 * time.Second
+	// inFlightGracePeriod is how long the batch in flight may take to become durable after the
+	// lease has ended. Otherwise the next run republishes it.
+	inFlightGracePeriod = 5 * time.Second
 	// lastCommitTimeout is ample for a commit with a quorum, and bounds the wait without one.
 	lastCommitTimeout = 2 * time.Second
 )
@@ -41,7 +41,7 @@ type Router interface {
 	// Append appends the change's messages to dst, without setting Seq. The messages share memory
 	// with the change's batch and with buf, and are valid until buf is reset.
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	relatedRowRules
+	fanOutRules
 }
 
 // Config holds the parts of a pipeline. Name, Source, OpenSink, Router and Logger must be set.
@@ -77,10 +77,10 @@ type Config struct {
 
 // Pipeline is one source, its tables and its checkpoint.
 type Pipeline struct {
-	cfg    Config
-	log    *slog.Logger
-	status *Status
-	hurry  chan struct{} // see RequestCheckpoint
+	cfg           Config
+	log           *slog.Logger
+	status        *Status
+	checkpointNow chan struct{} // see RequestCheckpoint
 }
 
 // New validates the configuration; it starts nothing.
@@ -107,13 +107,13 @@ func New(cfg Config) (*Pipeline, error) {
 	if cfg.Dependents == nil {
 		cfg.Dependents = noopDependencyTracker{}
 	}
-	return &Pipeline{cfg: cfg, log: cfg.Logger.With("pipeline", cfg.Name), status: NewStatus(cfg.Name), hurry: make(chan struct{}, 1)}, nil
+	return &Pipeline{cfg: cfg, log: cfg.Logger.With("pipeline", cfg.Name), status: NewStatus(cfg.Name), checkpointNow: make(chan struct{}, 1)}, nil
 }
 
 // RequestCheckpoint asks for a checkpoint ahead of the next regular one. It does not block.
 func (p *Pipeline) RequestCheckpoint() {
 	select {
-	case p.hurry <- struct{}{}:
+	case p.checkpointNow <- struct{}{}:
 	default:
 	}
 }
@@ -180,7 +180,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 		return fmt.Errorf("preparing the topics: %w", err)
 	}
 	known := p.newTopicMonitor(lease, out, fresh)
-	if err := known.detectLossOrTopicChangeAtStart(ctx); err != nil {
+	if err := known.checkTopicsAtStart(ctx); err != nil {
 		return err
 	}
 	p.cfg.Dependents.BeginTracking(ctx)
@@ -223,7 +223,7 @@ func markTablesForInitialBackfill(ctx context.Context, lease Lease, head source.
 	covered := lease.CapturedTables()
 	gaps := make([]source.Gap, len(covered))
 	for i, c := range covered {
-		gaps[i] = source.Gap{Table: c.Table, To: head, Cause: source.Existing}
+		gaps[i] = source.Gap{Table: c.Table, To: head, Cause: source.CauseInitialSnapshot}
 	}
 	if len(gaps) == 0 {
 		return nil
@@ -274,7 +274,7 @@ type SequenceReservation interface {
 // Lease is the part of the cluster's state that a run uses. *raftstate.Lease implements it.
 type Lease interface {
 	Checkpoint
-	source.Memory
+	source.PipelineState
 	SequenceReservation
 	RedeliveryTopicStore
 	TopicStateStore

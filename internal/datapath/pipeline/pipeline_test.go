@@ -155,7 +155,7 @@ func TestRun_EmptyBatchDoesNotMoveCheckpointPastUnacknowledgedBatch(t *testing.T
 		head := r.position()
 		r.db.Commit(insert(1))
 		synctest.Wait()
-		r.db.Commit(sourcetest.Tx{{Kind: sourcetest.Other, Row: sourcetest.ItemRow(1, "")}})
+		r.db.Commit(sourcetest.Tx{{Kind: sourcetest.InsertUncaptured, Row: sourcetest.ItemRow(1, "")}})
 		if err := after(t.Context(), time.Second); err != nil {
 			t.Fatal(err)
 		}
@@ -341,7 +341,7 @@ func TestSequenceNumbers_StartAbovePreviousLeaderDespiteSlowerClock(t *testing.T
 			return nil
 		}).open))
 		synctest.Wait()
-		r.db.Commit(sourcetest.Tx{{Kind: sourcetest.Fill, Row: sourcetest.ItemRow(1, "many"), Count: 3}})
+		r.db.Commit(sourcetest.Tx{{Kind: sourcetest.BulkInsert, Row: sourcetest.ItemRow(1, "many"), Count: 3}})
 		synctest.Wait()
 		r.end(errDone)
 		<-r.ended

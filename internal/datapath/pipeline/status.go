@@ -68,7 +68,7 @@ type Transaction struct {
 	Rows      uint64 // changes published so far
 	Committed time.Time
 
-	place string // where the transaction is in the WAL or binlog
+	position string // where the transaction is in the WAL or binlog
 }
 
 // MetricsSample holds the fields of a Snapshot that the charts sample every few seconds. It avoids
@@ -254,7 +254,7 @@ func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message,
 	if len(msgs) > 0 {
 		s.publish.Observe(took.Seconds(), 1)
 	}
-	s.open = s.open.openTransactionAfterBatch(b)
+	s.open = s.open.afterBatch(b)
 	s.messages += uint64(len(msgs))
 	// Consecutive changes usually share table, operation and transaction. Counting them in groups
 	// saves a map access and a histogram update per row.
@@ -277,7 +277,7 @@ func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for rest := msgs; len(rest) > 0; { // the rows may belong to several tables
-		first, n := &rest[0], countLeadingEqualToFirst(rest, sameTable)
+		first, n := &rest[0], countLeadingEqualToFirst(rest, sameTableAndOp)
 		s.changes[TableOp{first.Table, first.Op}] += uint64(n)
 		s.published[first.Topic] += uint64(n)
 		rest = rest[n:]
@@ -285,9 +285,9 @@ func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	s.messages += uint64(len(msgs))
 }
 
-// openTransactionAfterBatch returns the open transaction after a batch was published. A batch
+// afterBatch returns the open transaction after a batch was published. A batch
 // without changes only moves the position, so no transaction is open after it.
-func (t Transaction) openTransactionAfterBatch(b *source.Batch) Transaction {
+func (t Transaction) afterBatch(b *source.Batch) Transaction {
 	if len(b.Changes) == 0 {
 		if b.Pos != "" {
 			return Transaction{}
@@ -303,10 +303,10 @@ func (t Transaction) openTransactionAfterBatch(b *source.Batch) Transaction {
 			rows++
 		}
 	}
-	if t.place == last.Place {
+	if t.position == last.Place {
 		rows += t.Rows
 	}
-	return Transaction{Rows: rows, Committed: last.Committed, place: last.Place}
+	return Transaction{Rows: rows, Committed: last.Committed, position: last.Place}
 }
 
 func (s *Status) insertCount(table string) uint64 {
@@ -338,4 +338,4 @@ func sameTableOpAndCommit(a, b *source.Change) bool {
 
 func sameTopic(a, b *kafkasync.Message) bool { return a.Topic == b.Topic }
 
-func sameTable(a, b *kafkasync.Message) bool { return a.Table == b.Table && a.Op == b.Op }
+func sameTableAndOp(a, b *kafkasync.Message) bool { return a.Table == b.Table && a.Op == b.Op }

@@ -19,20 +19,20 @@ import (
 func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from source.Position, stream source.Stream, out sink.Sink, topics *topicMonitor) error {
 	ctx, end := context.WithCancelCause(ctx) // the first cause wins
 	defer end(nil)
-	publishCtx, endPublish := wait.WithGracePeriod(ctx, flightGrace)
+	publishCtx, endPublish := wait.WithGracePeriod(ctx, inFlightGracePeriod)
 	defer endPublish()
 
 	topicIDs := topics.fetchedIDs // read before the monitor's goroutine can replace it
 	acked := &ackedPosition{moved: make(chan struct{}, 1)}
-	touched := &relatedRowQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
+	touched := &fanOutQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
 		router: p.cfg.Router, dependents: p.cfg.Dependents, sink: out, lease: lease, acked: acked, status: p.status,
 		seq: newSequenceAllocator(lease.FirstMessageSequenceNumber()), redeliveryTopics: newRedeliveryTopicRegistry(out, lease, topicIDs),
-		tombstones: newRecentTombstones(), recentlyChanged: newRecentlyChangedRows(), relatedRows: touched,
+		tombstones: newRecentTombstones(), recentlyChanged: newRecentlyChangedRows(), fanOut: touched,
 	}
 	commit := &committer{
-		every: p.cfg.CommitEvery, hurry: p.hurry, lease: lease, stream: stream, acked: acked, status: p.status, relatedRows: touched,
+		every: p.cfg.CommitEvery, checkpointNow: p.checkpointNow, lease: lease, stream: stream, acked: acked, status: p.status, fanOut: touched,
 		// Opening the stream has already confirmed the start position to the database.
 		dependents: p.cfg.Dependents, committed: from, confirmed: from,
 	}
@@ -156,7 +156,7 @@ type publisher struct {
 	redeliveryTopics *redeliveryTopicRegistry
 	tombstones       *recentTombstones
 	recentlyChanged  *recentlyChangedRows
-	relatedRows      *relatedRowQueue
+	fanOut           *fanOutQueue
 
 	msgs []kafkasync.Message
 	buf  route.Buffer
@@ -179,7 +179,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	if err := p.buildMessages(b); err != nil {
 		return err
 	}
-	p.relatedRows.add(&p.buf.TouchQueries)
+	p.fanOut.add(&p.buf.TouchQueries)
 	began := time.Now()
 	if err := p.redeliveryTopics.saveNewTopicsInRaft(ctx, p.msgs); err != nil {
 		return err
@@ -235,13 +235,13 @@ func (p *publisher) buildMessages(b *source.Batch) error {
 // which may discard its WAL up to there. Positions are opaque, so "newest" means the last to
 // arrive.
 type committer struct {
-	every       time.Duration
-	hurry       <-chan struct{}
-	lease       Checkpoint
-	stream      source.Stream
-	acked       *ackedPosition
-	status      *Status
-	relatedRows *relatedRowQueue
+	every         time.Duration
+	checkpointNow <-chan struct{}
+	lease         Checkpoint
+	stream        source.Stream
+	acked         *ackedPosition
+	status        *Status
+	fanOut        *fanOutQueue
 
 	dependents Dependents
 	held       heldPosition
@@ -289,7 +289,7 @@ func (c *committer) run(ctx context.Context) error {
 		}
 		select {
 		case <-tick.C:
-		case <-c.hurry:
+		case <-c.checkpointNow:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -304,7 +304,7 @@ func (c *committer) run(ctx context.Context) error {
 // not moved.
 func (c *committer) checkpoint(ctx context.Context) error {
 	if newest := c.newestCommittablePosition(); newest != "" && newest != c.committed {
-		if err := c.relatedRows.queueBackfills(ctx, newest); err != nil {
+		if err := c.fanOut.queueBackfills(ctx, newest); err != nil {
 			return err
 		}
 		if err := c.lease.Commit(ctx, newest); err != nil {

@@ -80,11 +80,11 @@ func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, ignoreStoredS
 	return m
 }
 
-// detectLossOrTopicChangeAtStart checks, before the first message is published, whether a table has
+// checkTopicsAtStart checks, before the first message is published, whether a table has
 // moved to another topic or Kafka has lost messages. If Kafka does not respond in time, a loss is
 // still found later: the sink fails if a new record gets an offset below the saved end offset, and
 // checkPeriodically repeats the check.
-func (m *topicMonitor) detectLossOrTopicChangeAtStart(ctx context.Context) error {
+func (m *topicMonitor) checkTopicsAtStart(ctx context.Context) error {
 	if err := m.detectChangedTopics(ctx); err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (m *topicMonitor) detectChangedTopics(ctx context.Context) error {
 	if len(gaps) == 0 {
 		return nil
 	}
-	if err := m.lease.recordMissedChanges(ctx, gaps); err != nil {
+	if err := m.lease.recordGaps(ctx, gaps); err != nil {
 		return fmt.Errorf("recording the tables whose topic has changed: %w", err)
 	}
 	return m.saveTopicIDsAndOffsets(ctx)
@@ -199,7 +199,7 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 		}
 	}
 	if len(gaps) > 0 {
-		if err := m.lease.recordMissedChanges(ctx, gaps); err != nil {
+		if err := m.lease.recordGaps(ctx, gaps); err != nil {
 			return fmt.Errorf("recording a gap (missed changes) for the messages that Kafka has lost: %w", err)
 		}
 	}

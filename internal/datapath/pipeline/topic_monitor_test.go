@@ -79,7 +79,7 @@ func (w *topicLossFixture) write(t *testing.T, n int) {
 // lost returns the gaps caused by losses in Kafka.
 func (w *topicLossFixture) lost() (gaps []source.Gap) {
 	for _, g := range w.cluster.gaps {
-		if g.Cause != source.Existing {
+		if g.Cause != source.CauseInitialSnapshot {
 			gaps = append(gaps, g)
 		}
 	}

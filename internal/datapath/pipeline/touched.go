@@ -13,21 +13,21 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// relatedRowRules gives access to the fan-out rules, by which a change to one row republishes rows
+// fanOutRules gives access to the fan-out rules, by which a change to one row republishes rows
 // of other tables.
-type relatedRowRules interface {
+type fanOutRules interface {
 	HasFanOutRules() bool
 	TablesRepublishedByChangeTo(table string) []string
 	IsUnpublishedTable(table string) bool
 	CombineFanOutQueries(l *route.FanOutQuerySet) []route.FanOutQuery
 }
 
-// relatedRowQueue implements the touches setting, by which a changed row republishes rows of
+// fanOutQueue implements the touches setting, by which a changed row republishes rows of
 // another table, such as the order of a changed order line. It collects the WHERE conditions that
 // select those rows, and turns them into backfills at each checkpoint. The backfills are queued
 // before the position is committed, so a crash cannot lose them. Queueing per checkpoint rather
 // than per batch saves work, because many changes select the same rows.
-type relatedRowQueue struct {
+type fanOutQueue struct {
 	queueBackfill func(context.Context, route.FanOutQuery) error
 	lease         *runLease
 	log           *slog.Logger
@@ -37,7 +37,7 @@ type relatedRowQueue struct {
 	conditions route.FanOutQuerySet
 }
 
-func (t *relatedRowQueue) add(queries *route.FanOutQuerySet) {
+func (t *fanOutQueue) add(queries *route.FanOutQuerySet) {
 	if queries.Empty() {
 		return
 	}
@@ -51,7 +51,7 @@ func (t *relatedRowQueue) add(queries *route.FanOutQuerySet) {
 // example while a node of an older release is in the cluster, the whole table is recorded as having
 // missed changes instead. Every release can read that record, and a later backfill repairs the
 // table.
-func (t *relatedRowQueue) queueBackfills(ctx context.Context, checkpoint source.Position) error {
+func (t *fanOutQueue) queueBackfills(ctx context.Context, checkpoint source.Position) error {
 	t.mu.Lock()
 	taken := t.conditions
 	t.conditions = route.FanOutQuerySet{}
@@ -89,7 +89,7 @@ func (t *relatedRowQueue) queueBackfills(ctx context.Context, checkpoint source.
 	if len(missed) == 0 {
 		return nil
 	}
-	err := t.lease.recordMissedChanges(ctx, missed)
+	err := t.lease.recordGaps(ctx, missed)
 	// After a failure, the rows are neither queued for a backfill nor marked as missed, so put
 	// their conditions back in the queue. Otherwise the stopping pipeline's final checkpoint would
 	// commit the position, and the rows would never be republished.
@@ -105,9 +105,9 @@ func (t *relatedRowQueue) queueBackfills(ctx context.Context, checkpoint source.
 type runLease struct {
 	Lease
 
-	router     relatedRowRules
+	router     fanOutRules
 	dependents Dependents
-	// mu is held while the list of captured tables is stored, so that recordMissedChanges cannot
+	// mu is held while the list of captured tables is stored, so that recordGaps cannot
 	// restore an older list.
 	mu sync.Mutex
 }
@@ -122,27 +122,27 @@ func (l *runLease) SaveCapturedTables(ctx context.Context, covered []source.Cove
 			return err
 		}
 	}
-	return l.saveTablesAndMissedChanges(ctx, covered, gaps)
+	return l.saveTablesAndGaps(ctx, covered, gaps)
 }
 
-// recordMissedChanges marks tables for a backfill because their Kafka topics lack messages. It
+// recordGaps marks tables for a backfill because their Kafka topics lack messages. It
 // leaves the list of captured tables unchanged.
 //
 // Unlike SaveCapturedTables, it schedules no reconciliation of the stores that join these tables.
 // The pipeline did read the changes from the database, and notified those stores through other
 // topics.
-func (l *runLease) recordMissedChanges(ctx context.Context, gaps []source.Gap) error {
+func (l *runLease) recordGaps(ctx context.Context, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	covered := l.CapturedTables()
-	return l.saveTablesAndMissedChanges(ctx, covered, slices.DeleteFunc(gaps, func(g source.Gap) bool { return !isTableCaptured(covered, g.Table) }))
+	return l.saveTablesAndGaps(ctx, covered, slices.DeleteFunc(gaps, func(g source.Gap) bool { return !isTableCaptured(covered, g.Table) }))
 }
 
 func isTableCaptured(covered []source.Coverage, table string) bool {
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == table })
 }
 
-func (l *runLease) saveTablesAndMissedChanges(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+func (l *runLease) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	if !l.router.HasFanOutRules() {
 		return l.Lease.SaveCapturedTables(ctx, covered, gaps)
 	}
@@ -159,7 +159,7 @@ func (l *runLease) saveTablesAndMissedChanges(ctx context.Context, covered []sou
 	for _, g := range gaps {
 		// A gap that only stands for the initial load does not fan out: no change was missed, and
 		// the other tables get their own initial load.
-		if g.Cause == source.Existing {
+		if g.Cause == source.CauseInitialSnapshot {
 			continue
 		}
 		for _, table := range l.router.TablesRepublishedByChangeTo(g.Table) {

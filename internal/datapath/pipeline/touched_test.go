@@ -97,7 +97,7 @@ func TestCheckpoint_QueuesBackfillOfRelatedRowsBeforeCommittingPosition(t *testi
 // gapSource is a source that finds a gap whenever it is opened.
 type gapSource struct{ *sourcetest.Memory }
 
-func (l gapSource) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
+func (l gapSource) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
 	if err := memory.SaveCapturedTables(ctx, memory.CapturedTables(), []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "lost"}}); err != nil {
 		return nil, err
 	}

@@ -64,7 +64,7 @@ func (p *tableMessageLayout) appendChangedRow(dst []kafkasync.Message, buf *Buff
 	}
 	if p.isFanOutTarget && err == nil && c.Op != kafkasync.Truncated {
 		for i := before; i < len(dst); i++ {
-			buf.recent.addIfNew(&dst[i])
+			buf.sentRows.addIfNew(&dst[i])
 		}
 	}
 	return dst, err
@@ -127,8 +127,8 @@ func (p *tableMessageLayout) appendTruncate(dst []kafkasync.Message, buf *Buffer
 		return dst
 	}
 	at := len(buf.bytes)
-	buf.bytes = append(buf.bytes, p.nulls...)
-	dst = append(dst, p.blank)
+	buf.bytes = append(buf.bytes, p.truncatePayload...)
+	dst = append(dst, p.messageTemplate)
 	m := &dst[len(dst)-1]
 	m.Value, m.Op, m.Committed, m.Pos, m.Xid = buf.bytesFrom(at), c.Op, c.Committed, c.Place, c.Xid
 	m.Delay = 0 // by the time a delayed message arrived, the table might have rows again
@@ -146,7 +146,7 @@ func (p *tableMessageLayout) appendRowMessage(dst []kafkasync.Message, buf *Buff
 	if err := p.appendPayload(buf, row, fallback); err != nil {
 		return dst, err
 	}
-	dst = append(dst, p.blank)
+	dst = append(dst, p.messageTemplate)
 	m := &dst[len(dst)-1]
 	m.Key, m.Value = buf.bytes[at:middle:middle], buf.bytesFrom(middle)
 	m.Op, m.Committed, m.Pos, m.Xid = op, c.Committed, c.Place, c.Xid
@@ -196,7 +196,7 @@ type Buffer struct {
 	last  *tableMessageLayout            // cached, because consecutive rows are mostly from one table
 	plans map[string]*tableMessageLayout // by table name; a schema change replaces the plan
 
-	recent rowsSentInTransaction
+	sentRows rowsSentInTransaction
 	// TouchQueries holds the fan-out queries collected since the last Reset. They select the rows
 	// of other tables that the changes republish; see Touch.
 	TouchQueries FanOutQuerySet
@@ -234,9 +234,10 @@ func (b *Buffer) messageLayoutFor(r *Router, table *source.Table) (*tableMessage
 	return p, nil
 }
 
-// maxRecent limits the memory of rowsSentInTransaction, in bytes. At the limit the set is cleared.
-// The transaction may then publish a row a second time, which only costs a duplicate message.
-const maxRecent = 4 << 20
+// maxSentRowsBytes limits the memory of rowsSentInTransaction, in bytes. At the limit the set is
+// cleared. The transaction may then publish a row a second time, which only costs a duplicate
+// message.
+const maxSentRowsBytes = 4 << 20
 
 // rowsSentInTransaction holds the rows for which the current transaction already has a message, so
 // that changing 100 variants of a product republishes the product only once. One message is enough,
@@ -254,7 +255,7 @@ func (r *rowsSentInTransaction) addIfNew(m *kafkasync.Message) bool {
 	if m.Pos == "" {
 		return true // not from the WAL or binlog
 	}
-	if m.Pos != r.position || len(r.bytes) > maxRecent {
+	if m.Pos != r.position || len(r.bytes) > maxSentRowsBytes {
 		r.beginTransaction(m.Pos)
 	}
 	at := len(r.bytes)

@@ -10,7 +10,7 @@ import (
 func TestAppendDocument_WritesOneLineOfJSON(t *testing.T) {
 	for _, c := range []struct {
 		kind    source.Kind
-		as      source.Notation
+		as      source.JSONFormat
 		text    string
 		boolean bool
 		want    string

@@ -97,11 +97,11 @@ func (p *tableMessageLayout) initEncoder(columns []Column, types map[string]sour
 	if encoderOf == nil {
 		return fmt.Errorf("preparing messages for table %s: the table rule sets format, but no schema registry is configured", p.table.Name)
 	}
-	if p.encoder, err = (*encoderOf)(p.router.newPayloadLayout(p.table.Name, p.rule, p.blank.Topic, columns, types)); err != nil {
+	if p.encoder, err = (*encoderOf)(p.router.newPayloadLayout(p.table.Name, p.rule, p.messageTemplate.Topic, columns, types)); err != nil {
 		return err
 	}
 	p.values = slices.Repeat([]source.Value{{Kind: source.Null}}, len(columns))
-	p.nulls, err = p.encoder.Append(nil, p.values)
+	p.truncatePayload, err = p.encoder.Append(nil, p.values)
 	return err
 }
 

@@ -15,14 +15,14 @@ type tableMessageLayout struct {
 	rule   *rule
 	table  *source.Table
 
-	blank   kafkasync.Message // the fields that all messages of the table share
-	key     []int             // columns of the key
-	payload []field
+	messageTemplate kafkasync.Message // the fields that all messages of the table share
+	key             []int             // columns of the key
+	payload         []field
 	// identity holds the columns that identify a row to consumers: the columns of the message key,
 	// plus any primary key columns in the payload. An update that changes one of them is published
 	// as a delete and a create.
-	identity []int
-	nulls    []byte // payload of the message for a TRUNCATE, such as {"id":null}
+	identity        []int
+	truncatePayload []byte // payload of the message for a TRUNCATE, such as {"id":null}
 
 	encoder  Encoder        // nil unless the rule has a Format
 	values   []source.Value // of the payload, for the encoder
@@ -84,7 +84,7 @@ func (r *Router) newMessageLayout(table *source.Table) (*tableMessageLayout, err
 // buildMessageLayout returns the message layout of a table whose topic, key and payload are chosen.
 func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic string, key []string, payload []Column) *tableMessageLayout {
 	p := &tableMessageLayout{router: r, rule: rule, table: table, isFanOutTarget: r.isFanOutTarget(table.Name)}
-	p.blank = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}
+	p.messageTemplate = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}
 	for _, name := range key {
 		p.key = append(p.key, slices.Index(table.Columns, name))
 	}
@@ -99,7 +99,7 @@ func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic strin
 			p.identity = append(p.identity, f.column)
 		}
 	}
-	p.nulls = p.appendTruncatePayload(nil)
+	p.truncatePayload = p.appendTruncatePayload(nil)
 	return p
 }
 

@@ -21,7 +21,7 @@ type Router struct {
 	pipeline string
 	enc      Encoding
 	rules    []*rule
-	needs    atomic.Pointer[needs] // tables that stores need; nil before SetTablesNeededByStores
+	needs    atomic.Pointer[storeRules] // tables that stores need; nil before SetTablesNeededByStores
 
 	// described holds the definitions of the tables that take part in fan-out (see Touch): those
 	// whose changes republish rows, and those whose rows are republished.
@@ -32,20 +32,20 @@ type Router struct {
 
 	encoderOf atomic.Pointer[func(PayloadLayout) (Encoder, error)] // see SetSchemaEncoderFactory
 
-	named map[string]claim // topics reserved for tables that a rule names without wildcards
+	literalClaims map[string]topicReservation // topics reserved for tables that a rule names without wildcards
 
-	mu      sync.Mutex
-	claims  map[string]claim // topic reservations of the current run, by topic
-	covered func() []string  // lists the captured tables; nil before ResetTopicReservations
+	mu             sync.Mutex
+	claims         map[string]topicReservation // topic reservations of the current run, by topic
+	capturedTables func() []string             // lists the captured tables; nil before ResetTopicReservations
 }
 
 // New returns the router of a pipeline. The rules must already have been validated by package
 // config. New fails if a table that a rule names without wildcards has an invalid or conflicting
 // topic. WantedColumns and Topics check later whether the tables fit their rules.
 func New(pipeline string, rules []Rule, enc Encoding) (*Router, error) {
-	r := &Router{pipeline: pipeline, enc: enc, rules: compileTableRulePatterns(rules), named: map[string]claim{}}
+	r := &Router{pipeline: pipeline, enc: enc, rules: compileTableRulePatterns(rules), literalClaims: map[string]topicReservation{}}
 	err := r.reserveTopicsOfNonWildcardRules()
-	r.claims = maps.Clone(r.named)
+	r.claims = maps.Clone(r.literalClaims)
 	return r, err
 }
 
@@ -82,7 +82,7 @@ func (r *Router) PeriodicBackfillInterval(table string) time.Duration {
 // Key returns the columns of a captured table's message key. primaryKey must be in key order.
 func (r *Router) Key(table string, primaryKey []string) []string {
 	switch rule := r.findRule(table); {
-	case rule != nil && rule.observedOnly:
+	case rule != nil && rule.joinOnly:
 		return nil
 	case rule == nil || len(rule.Key) == 0:
 		return primaryKey

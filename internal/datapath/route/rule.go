@@ -34,7 +34,7 @@ type Rule struct {
 
 	Ignore []string // an update that changes only these columns is not published
 
-	Touches     []Touch
+	Touches     []FanOutRule
 	Unpublished bool // publish only the fan-out (Touches), not the changed row itself
 }
 
@@ -63,18 +63,18 @@ type Encoding struct {
 // rule is a compiled Rule.
 type rule struct {
 	Rule
-	match tablePattern
-	fixed bool // see HasFixedTopic
-	// observedOnly is set for a table that is captured only because a store's SQL query joins it.
+	match      tablePattern
+	fixedTopic bool // see HasFixedTopic
+	// joinOnly is set for a table that is captured only because a store's SQL query joins it.
 	// Its own rows are never published, so it needs neither a message key nor payload columns.
-	observedOnly bool
+	joinOnly bool
 }
 
 func compileTableRulePatterns(configured []Rule) []*rule {
 	rules := make([]*rule, len(configured))
 	for i, r := range configured {
 		r.Topic = cmp.Or(r.Topic, "{table}")
-		rules[i] = &rule{Rule: r, match: newTablePattern(r.Match), fixed: r.HasFixedTopic()}
+		rules[i] = &rule{Rule: r, match: newTablePattern(r.Match), fixedTopic: r.HasFixedTopic()}
 	}
 	return rules
 }
@@ -88,7 +88,7 @@ func (r *rule) matches(table string) bool {
 // chooseKeyAndPayload returns the key and the payload of a table, given its columns (at
 // least those that the rule names) and its primary key in key order.
 func (r *rule) chooseKeyAndPayload(table string, columns, primaryKey []string) (key []string, payload []Column, err error) {
-	if r.observedOnly {
+	if r.joinOnly {
 		return nil, nil, nil
 	}
 	key, payload = r.Key, r.Payload

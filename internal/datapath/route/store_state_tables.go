@@ -13,7 +13,7 @@ import (
 const StateSchema = "kafkasync"
 
 var (
-	notPlain = regexp.MustCompile(`[^a-z0-9]+`)
+	nonAlphanumeric = regexp.MustCompile(`[^a-z0-9]+`)
 	// stateTable matches the names of the stores' bookkeeping tables. It does not match every table
 	// in StateSchema, because the user may keep other tables there.
 	stateTable = regexp.MustCompile(`^` + StateSchema + `\.store_[a-z0-9_]*_[0-9a-f]{8}_(fill|versions)$`)
@@ -23,7 +23,7 @@ var (
 // tables for the given target table. The prefix needs no quotes, and leaves 18 bytes for a suffix
 // within the 63-byte limit on names.
 func BookkeepingTableNamePrefix(schema, table string) string {
-	return fmt.Sprintf("%s.store_%.30s_%08x", StateSchema, notPlain.ReplaceAllString(strings.ToLower(table), "_"),
+	return fmt.Sprintf("%s.store_%.30s_%08x", StateSchema, nonAlphanumeric.ReplaceAllString(strings.ToLower(table), "_"),
 		crc32.ChecksumIEEE([]byte(source.FullName(schema, table))))
 }
 

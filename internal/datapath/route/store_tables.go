@@ -50,8 +50,8 @@ type StoreRequirements struct {
 	Targets []string
 }
 
-// needs holds the tables that stores require, with the compiled rules for those tables.
-type needs struct {
+// storeRules holds the tables that stores require, with the compiled rules for those tables.
+type storeRules struct {
 	StoreRequirements
 
 	root, other *rule
@@ -62,8 +62,8 @@ type needs struct {
 // the router has selected.
 func (r *Router) SetTablesNeededByStores(n StoreRequirements) {
 	rules := compileTableRulePatterns([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
-	rules[1].observedOnly = true
-	r.needs.Store(&needs{StoreRequirements: n, root: rules[0], other: rules[1]})
+	rules[1].joinOnly = true
+	r.needs.Store(&storeRules{StoreRequirements: n, root: rules[0], other: rules[1]})
 }
 
 // ruleForStoreOnlyTable returns the rule of a table that only stores need, or nil if no store needs
@@ -114,7 +114,7 @@ func (r *Router) ColumnsReadByStores(table string, columns []string) []string {
 // IsCapturedOnlyForStores implements source.StoreSelector.
 func (r *Router) IsCapturedOnlyForStores(table string) bool {
 	rule := r.findRule(table)
-	return rule != nil && rule.observedOnly
+	return rule != nil && rule.joinOnly
 }
 
 // UpdateMessageBuilder builds an update message for a row from the row's key alone. The messages
@@ -143,7 +143,7 @@ func (r *Router) NewUpdateMessageBuilder(table string, definition source.Descrip
 	}
 	layout := &source.Table{Name: table, Columns: keyAndPayloadColumns(key, payload), PrimaryKey: definition.PrimaryKey}
 	w := &UpdateMessageBuilder{plan: r.buildMessageLayout(layout, rule, topic, key, payload), row: make([]source.Value, len(layout.Columns))}
-	w.plan.blank.For = consumer
+	w.plan.messageTemplate.For = consumer
 	for _, name := range key {
 		w.kinds = append(w.kinds, integerKindOrZero(definition.Forms[name]))
 	}
@@ -167,7 +167,7 @@ func (w *UpdateMessageBuilder) AppendUpdateForKey(dst []kafkasync.Message, buf *
 	if err != nil {
 		return dst, err
 	}
-	if last := len(dst) - 1; !buf.recent.addIfNew(&dst[last]) {
+	if last := len(dst) - 1; !buf.sentRows.addIfNew(&dst[last]) {
 		buf.bytes = buf.bytes[:at]
 		return dst[:last], nil
 	}
@@ -210,7 +210,7 @@ func (r *Router) FanOutRuleCoversJoin(table, root string, key []string, l *sourc
 	if l.Direct {
 		equals = key
 	}
-	return slices.ContainsFunc(written.Touches, func(t Touch) bool {
+	return slices.ContainsFunc(written.Touches, func(t FanOutRule) bool {
 		pairs := t.equiJoinColumns()
 		if t.Table != root || len(equals) == 0 || len(pairs) != len(equals) {
 			return false
@@ -233,7 +233,7 @@ var equality = regexp.MustCompile("^[\"`]?([a-z0-9_]+)[\"`]? ?= ?\\$([a-z0-9_]+)
 // equiJoinColumns returns the columns on which the changed table is joined to the republished
 // table. For category_id = $id, that is {Name: category_id, Source: id}. It returns nil if the
 // condition contains anything other than such equalities.
-func (t *Touch) equiJoinColumns() (pairs []Column) {
+func (t *FanOutRule) equiJoinColumns() (pairs []Column) {
 	if t.Where == "" {
 		return t.Columns
 	}

@@ -36,7 +36,7 @@ func (r *Router) Topics(tables []string) ([]Topic, error) {
 		wanted[table] = true
 	}
 	// Reserve the topics in a separate map, so that the running pipeline is not affected.
-	claims := map[string]claim{}
+	claims := map[string]topicReservation{}
 	found := map[string]*Topic{}
 	var problems []error
 	for _, table := range slices.Sorted(maps.Keys(wanted)) {
@@ -51,7 +51,7 @@ func (r *Router) Topics(tables []string) ([]Topic, error) {
 		}
 		t := found[name]
 		if t == nil {
-			t = &Topic{Name: name, Named: rule.fixed}
+			t = &Topic{Name: name, Named: rule.fixedTopic}
 			found[name] = t
 		}
 		t.Tables = append(t.Tables, table)
@@ -66,8 +66,8 @@ func (r *Router) Topics(tables []string) ([]Topic, error) {
 	return all, errors.Join(problems...)
 }
 
-// claim records the first table that is published to a topic.
-type claim struct {
+// topicReservation records the first table that is published to a topic.
+type topicReservation struct {
 	table string
 	rule  *rule
 }
@@ -79,7 +79,7 @@ type claim struct {
 func (r *Router) ResetTopicReservations(capturedTables func() []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.claims, r.covered = maps.Clone(r.named), capturedTables
+	r.claims, r.capturedTables = maps.Clone(r.literalClaims), capturedTables
 }
 
 // reserveTopicsOfNonWildcardRules claims the topics of all tables that rules name without
@@ -89,7 +89,7 @@ func (r *Router) reserveTopicsOfNonWildcardRules() error {
 	for _, rule := range r.rules {
 		// A rule has no effect on a table that an earlier rule matches.
 		if rule.match.isLiteral() && r.findRule(rule.match.name()) == rule {
-			_, err := r.reserveTopicIn(r.named, rule.match.name(), rule)
+			_, err := r.reserveTopicIn(r.literalClaims, rule.match.name(), rule)
 			problems = append(problems, err)
 		}
 	}
@@ -109,12 +109,12 @@ func (r *Router) ClaimTopic(table string) error {
 	return err
 }
 
-// Release frees the topic of a table that no longer exists, so that another table can claim it. The
-// topic of a table that a rule names without wildcards stays claimed.
-func (r *Router) Release(removedTable string) {
+// ReleaseTopic frees the topic of a table that no longer exists, so that another table can claim
+// it. The topic of a table that a rule names without wildcards stays claimed.
+func (r *Router) ReleaseTopic(removedTable string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.claims, func(_ string, c claim) bool { return c.table == removedTable && !c.rule.match.isLiteral() })
+	maps.DeleteFunc(r.claims, func(_ string, c topicReservation) bool { return c.table == removedTable && !c.rule.match.isLiteral() })
 }
 
 // reserveTopicAllowingRename claims and returns the topic of a table whose rows are being routed.
@@ -124,11 +124,11 @@ func (r *Router) reserveTopicAllowingRename(table string, rule *rule) (string, e
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	topic, err := r.reserveTopicIn(r.claims, table, rule)
-	if err == nil || r.covered == nil {
+	if err == nil || r.capturedTables == nil {
 		return topic, err
 	}
 	topic, nameErr := r.topicName(table, rule)
-	if covered := r.covered(); nameErr != nil || slices.Contains(covered, table) && slices.Contains(covered, r.claims[topic].table) {
+	if covered := r.capturedTables(); nameErr != nil || slices.Contains(covered, table) && slices.Contains(covered, r.claims[topic].table) {
 		return "", err
 	}
 	return topic, nil
@@ -150,7 +150,7 @@ func (r *Router) topicNameWithoutReserving(table string, rule *rule) (string, er
 // also be invalid. The method reserves no topics, so a source can use it to exclude a table before
 // its first change.
 func (r *Router) TablesWithUnusableTopic(tables []string) map[string]error {
-	claims, refused := maps.Clone(r.named), map[string]error{}
+	claims, refused := maps.Clone(r.literalClaims), map[string]error{}
 	for _, table := range tables {
 		if rule := r.findRule(table); rule != nil {
 			if _, err := r.reserveTopicIn(claims, table, rule); err != nil {
@@ -164,7 +164,7 @@ func (r *Router) TablesWithUnusableTopic(tables []string) map[string]error {
 // reserveTopicIn returns a table's topic, and records in the given map that the table uses it. Two
 // tables may share a topic only if both rules name it explicitly and neither enables tombstones. A
 // tombstone for one table's row could remove a row of the other table.
-func (r *Router) reserveTopicIn(claims map[string]claim, table string, rule *rule) (string, error) {
+func (r *Router) reserveTopicIn(claims map[string]topicReservation, table string, rule *rule) (string, error) {
 	if rule.Unpublished {
 		return "", nil
 	}
@@ -175,7 +175,7 @@ func (r *Router) reserveTopicIn(claims map[string]claim, table string, rule *rul
 	first, taken := claims[topic]
 	switch {
 	case !taken:
-		claims[topic] = claim{table, rule}
+		claims[topic] = topicReservation{table, rule}
 	case first.table == table:
 	default:
 		if why, risk, fix := TopicSharingProblem(first.rule.Rule, rule.Rule); why != "" {

@@ -10,10 +10,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Touch is a fan-out rule: it makes a change to a row also publish rows of another table, the
+// FanOutRule is a fan-out rule: it makes a change to a row also publish rows of another table, the
 // target. For example, it publishes the parent row when a child row changes. Either Columns or
 // Where is set. touch_append.go builds the messages.
-type Touch struct {
+type FanOutRule struct {
 	Table string // full name of the table whose rows are republished
 	// Columns selects the row to republish as a foreign key does. In each pair, the column Name of
 	// Table must equal the column Source of the changed row.
@@ -31,17 +31,17 @@ type Touch struct {
 // rows of another table, so this also limits how many messages one change produces.
 const MaxFanOutRules = 15
 
-// reference matches a $column in Touch.Where.
-var reference = regexp.MustCompile(`\$[\pL_][\pL\pN_]*`)
+// columnPlaceholder matches a $column in Touch.Where.
+var columnPlaceholder = regexp.MustCompile(`\$[\pL_][\pL\pN_]*`)
 
 // joinColumnsOfChangedRow returns the columns of the changed row whose values select the rows
 // to republish, such as a foreign key to the parent row.
-func (t *Touch) joinColumnsOfChangedRow() []string {
+func (t *FanOutRule) joinColumnsOfChangedRow() []string {
 	var names []string
 	for _, c := range t.Columns {
 		names = append(names, c.Source)
 	}
-	for _, name := range reference.FindAllString(t.Where, -1) {
+	for _, name := range columnPlaceholder.FindAllString(t.Where, -1) {
 		names = append(names, name[1:])
 	}
 	slices.Sort(names)
@@ -50,7 +50,7 @@ func (t *Touch) joinColumnsOfChangedRow() []string {
 
 // ValidateFanOutRule returns what is wrong with a fan-out rule (an entry of the touches setting),
 // and the suggested remedy. Both are "" if t is valid.
-func ValidateFanOutRule(rules []Rule, t Touch) (what, fix string) {
+func ValidateFanOutRule(rules []Rule, t FanOutRule) (what, fix string) {
 	schema, table, ok := source.ParseName(t.Table)
 	if !ok || strings.ContainsAny(schema+table, "*?") {
 		return fmt.Sprintf("%q is not the name of a table", t.Table), "write the table name as schema.table, as in public.products: {id: product_id}"
@@ -95,7 +95,7 @@ func ValidateFanOutRule(rules []Rule, t Touch) (what, fix string) {
 // so '$name' would put the row's text between two empty strings, where the server executes it as
 // SQL.
 func findPlaceholderInsideQuotes(where string) string {
-	for _, at := range reference.FindAllStringIndex(where, -1) {
+	for _, at := range columnPlaceholder.FindAllStringIndex(where, -1) {
 		open := byte(0) // the currently open quote
 		for i := range at[0] {
 			switch c := where[i]; {
@@ -134,19 +134,19 @@ func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 // typically foreign keys, that select the rows of other tables to republish after a change (the
 // touches setting).
 func (r *Router) ColumnsReferencingParents(table string) []string {
-	return r.collectFanOutRuleColumns(table, (*Touch).joinColumnsOfChangedRow)
+	return r.collectFanOutRuleColumns(table, (*FanOutRule).joinColumnsOfChangedRow)
 }
 
 // ColumnsNeedingOldValue returns the columns in the table's Touch.Changed lists. An update that
 // changes one of them republishes rows of other tables. Detecting such a change requires the old
 // row in the WAL or binlog.
 func (r *Router) ColumnsNeedingOldValue(table string) []string {
-	return r.collectFanOutRuleColumns(table, func(t *Touch) []string { return t.Changed })
+	return r.collectFanOutRuleColumns(table, func(t *FanOutRule) []string { return t.Changed })
 }
 
 // collectFanOutRuleColumns calls columnsOf for each fan-out rule of a table, and returns all the
 // resulting column names, sorted and without duplicates.
-func (r *Router) collectFanOutRuleColumns(table string, columnsOf func(*Touch) []string) []string {
+func (r *Router) collectFanOutRuleColumns(table string, columnsOf func(*FanOutRule) []string) []string {
 	rule := r.findRule(table)
 	if rule == nil {
 		return nil
@@ -168,7 +168,7 @@ func (r *Router) FanOutWhereClauses(table string) []string {
 	for _, rule := range r.rules {
 		for _, t := range rule.Touches {
 			if t.Table == table && t.Where != "" {
-				all = append(all, reference.ReplaceAllString(t.Where, "NULL"))
+				all = append(all, columnPlaceholder.ReplaceAllString(t.Where, "NULL"))
 			}
 		}
 	}
@@ -192,7 +192,7 @@ func (r *Router) HasFanOutRules() bool {
 // (the touches setting).
 func (r *Router) isFanOutTarget(table string) bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool {
-		return slices.ContainsFunc(rule.Touches, func(t Touch) bool { return t.Table == table })
+		return slices.ContainsFunc(rule.Touches, func(t FanOutRule) bool { return t.Table == table })
 	})
 }
 
@@ -269,7 +269,7 @@ func (r *Router) CheckFanOutRules(described map[string]source.Description) []kaf
 // whyParentRowMustBeQueried returns why the parent of a changed row cannot be republished from the
 // changed row's values alone, and must be read from the database. It also returns the suggested
 // remedy. Both are "" if no query is needed.
-func (r *Router) whyParentRowMustBeQueried(t *Touch, child, parent source.Description) (why, fix string) {
+func (r *Router) whyParentRowMustBeQueried(t *FanOutRule, child, parent source.Description) (why, fix string) {
 	key, payload, err := r.findRule(t.Table).chooseKeyAndPayload(t.Table, parent.Columns, parent.PrimaryKey)
 	if err != nil {
 		return "", "" // 'kafkasync check' reports this error as finding T03

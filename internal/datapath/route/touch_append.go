@@ -17,19 +17,19 @@ type fanOutPlan struct {
 // fanOutRulePlan is one fan-out rule, such as "a changed variant republishes its product", with the
 // column names resolved to indexes in the changed table's rows.
 type fanOutRulePlan struct {
-	table     string
-	columns   []int // the changed row's columns that select the rows to republish
-	changed   []int // see Touch.Changed
-	where     whereTemplate
-	condition bool // the rule has a custom SQL condition (Touch.Where)
-	chained   bool // the target table has fan-out rules of its own
+	table          string
+	columns        []int // the changed row's columns that select the rows to republish
+	changed        []int // see Touch.Changed
+	where          whereTemplate
+	hasCustomWhere bool // the rule has a custom SQL condition (Touch.Where)
+	chained        bool // the target table has fan-out rules of its own
 
 	// These fields are set if the parent row can be republished from the changed row's values,
 	// without a query. direct is the message layout of the parent table, and cells says where each
 	// of its column values comes from.
-	direct *tableMessageLayout
-	cells  []parentColumnSource
-	row    []source.Value
+	direct        *tableMessageLayout
+	parentColumns []parentColumnSource
+	row           []source.Value
 }
 
 // parentColumnSource says which column of the changed row supplies one column of the republished
@@ -114,7 +114,7 @@ func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf
 	for _, i := range t.columns {
 		switch columnValueOrFallback(i, row, fallback).Kind {
 		case source.Null:
-			if !t.condition {
+			if !t.hasCustomWhere {
 				// A NULL foreign key refers to no row, so there is nothing to republish. This does
 				// not apply to a custom WHERE condition: "id IN ($seller, $renter)" still matches
 				// the seller if the renter is NULL.
@@ -130,7 +130,7 @@ func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf
 		t.addQueryForRowsToRepublish(buf, row, fallback, false)
 		return dst, nil
 	}
-	for i, from := range t.cells {
+	for i, from := range t.parentColumns {
 		t.row[i] = *columnValueOrFallback(from.column, row, fallback)
 		if from.kind != 0 {
 			t.row[i].Kind = from.kind
@@ -144,7 +144,7 @@ func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf
 	if t.chained {
 		t.addQueryForRowsToRepublish(buf, row, fallback, true)
 	}
-	if last := len(dst) - 1; !buf.recent.addIfNew(&dst[last]) {
+	if last := len(dst) - 1; !buf.sentRows.addIfNew(&dst[last]) {
 		buf.bytes = buf.bytes[:at]
 		return dst[:last], nil
 	}
@@ -172,7 +172,7 @@ func (p *tableMessageLayout) resolveFanOutRuleColumns(described *map[string]sour
 	}
 	for i := range p.rule.Touches {
 		given := &p.rule.Touches[i]
-		t := fanOutRulePlan{table: given.Table, condition: given.Where != ""}
+		t := fanOutRulePlan{table: given.Table, hasCustomWhere: given.Where != ""}
 		t.where = newWhereTemplate(given, p.table.Columns, tables[p.table.Name].Padded, tables[given.Table].Forms, p.router.enc.MySQL)
 		for _, name := range given.joinColumnsOfChangedRow() {
 			t.columns = append(t.columns, slices.Index(p.table.Columns, name))
@@ -195,7 +195,7 @@ func (p *tableMessageLayout) resolveFanOutRuleColumns(described *map[string]sour
 // child row, without querying the database. The child row must contain every column of the parent's
 // message key and payload, each in the same text format as in the parent table. Otherwise t is left
 // unchanged.
-func (p *tableMessageLayout) planParentMessageFromChildRow(t *fanOutRulePlan, given *Touch, described map[string]source.Description) {
+func (p *tableMessageLayout) planParentMessageFromChildRow(t *fanOutRulePlan, given *FanOutRule, described map[string]source.Description) {
 	own, parent := described[p.table.Name], described[t.table]
 	rule := p.router.findRule(t.table)
 	key, payload, err := rule.chooseKeyAndPayload(t.table, parent.Columns, parent.PrimaryKey)
@@ -219,5 +219,5 @@ func (p *tableMessageLayout) planParentMessageFromChildRow(t *fanOutRulePlan, gi
 	if direct.initEncoder(payload, parent.Types) != nil {
 		return // the fan-out backfill reports the error, and retries
 	}
-	t.direct, t.cells, t.row = direct, cells, make([]source.Value, len(cells))
+	t.direct, t.parentColumns, t.row = direct, cells, make([]source.Value, len(cells))
 }

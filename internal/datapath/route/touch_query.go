@@ -31,9 +31,9 @@ type FanOutQuery struct {
 }
 
 // FanOutQuerySet is a bounded set of FanOutQuery values. The zero value is an empty set.
-type FanOutQuerySet struct{ conditions map[target]*conditions }
+type FanOutQuerySet struct{ conditions map[fanOutTarget]*conditions }
 
-type target struct {
+type fanOutTarget struct {
 	table   string
 	through bool
 }
@@ -48,11 +48,11 @@ type conditions struct {
 // Add adds a query to the set. If the conditions for the query's table become too many or too long,
 // they are replaced by a query for all rows.
 func (l *FanOutQuerySet) Add(query FanOutQuery) {
-	at := target{query.Table, query.Through}
+	at := fanOutTarget{query.Table, query.Through}
 	c := l.conditions[at]
 	if c == nil {
 		if l.conditions == nil {
-			l.conditions = map[target]*conditions{}
+			l.conditions = map[fanOutTarget]*conditions{}
 		}
 		c = &conditions{texts: map[string]struct{}{}}
 		l.conditions[at] = c
@@ -128,7 +128,7 @@ type whereTemplate struct {
 // under a fan-out rule. columns are those of the changed row, and spacePadded are those among them
 // whose trailing spaces are insignificant. targetForms holds the text format of each column of the
 // republished table.
-func newWhereTemplate(fanOut *Touch, columns, spacePadded []string, targetForms map[string]source.TextFormat, mySQL bool) whereTemplate {
+func newWhereTemplate(fanOut *FanOutRule, columns, spacePadded []string, targetForms map[string]source.TextFormat, mySQL bool) whereTemplate {
 	c := whereTemplate{mySQL: mySQL}
 	text := "("
 	add := func(column string, equals source.TextFormat) {
@@ -144,7 +144,7 @@ func newWhereTemplate(fanOut *Touch, columns, spacePadded []string, targetForms 
 		add(one.Source, targetForms[one.Name])
 	}
 	rest := fanOut.Where
-	for _, at := range reference.FindAllStringIndex(fanOut.Where, -1) {
+	for _, at := range columnPlaceholder.FindAllStringIndex(fanOut.Where, -1) {
 		text += fanOut.Where[len(fanOut.Where)-len(rest) : at[0]]
 		add(fanOut.Where[at[0]+1:at[1]], source.FormUnknown)
 		rest = fanOut.Where[at[1]:]

@@ -54,7 +54,7 @@ func decimalText(b []byte, scale int) []byte {
 const secondsPerDay = 24 * 60 * 60
 
 // timeLayout returns the date or time format that docs/messages.md specifies.
-func timeLayout(base source.Base) string {
+func timeLayout(base source.BaseType) string {
 	switch base {
 	case source.TypeDate:
 		return time.DateOnly
@@ -70,7 +70,7 @@ func timeLayout(base source.Base) string {
 // toAvroTime converts a date to days since 1970, a time to microseconds since midnight, and a
 // timestamp to microseconds since 1970. It returns false outside the years 1 to 9999 or the 24
 // hours of a day, where many languages' readers fail.
-func toAvroTime(base source.Base, v *source.Value) (int64, bool) {
+func toAvroTime(base source.BaseType, v *source.Value) (int64, bool) {
 	t, err := time.Parse(timeLayout(base), string(v.Bytes))
 	switch {
 	case err != nil || v.Kind != source.Text:
@@ -84,7 +84,7 @@ func toAvroTime(base source.Base, v *source.Value) (int64, bool) {
 }
 
 // formatAvroTime reverses toAvroTime.
-func formatAvroTime(base source.Base, n int64) []byte {
+func formatAvroTime(base source.BaseType, n int64) []byte {
 	t := time.UnixMicro(n)
 	if base == source.TypeDate {
 		t = time.Unix(n*secondsPerDay, 0)

@@ -79,7 +79,7 @@ func (w *Writer) appendJSON(dst []byte, row []source.Value) ([]byte, *fieldMappi
 	return append(dst, '}'), nil
 }
 
-func appendJSONValue(dst []byte, base source.Base, v source.Value, enc route.Encoding) ([]byte, bool) {
+func appendJSONValue(dst []byte, base source.BaseType, v source.Value, enc route.Encoding) ([]byte, bool) {
 	switch {
 	case v.Kind == source.Null, base == source.TypeFloat && v.Kind != source.Bool:
 	case base == source.TypeBigInt && v.Kind != source.Binary:

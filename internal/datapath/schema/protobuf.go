@@ -53,7 +53,7 @@ func (w *Writer) appendProtobuf(dst []byte, row []source.Value) ([]byte, *fieldM
 	return dst, nil
 }
 
-func appendProtobufValue(dst []byte, base source.Base, v *source.Value) ([]byte, bool) {
+func appendProtobufValue(dst []byte, base source.BaseType, v *source.Value) ([]byte, bool) {
 	switch base {
 	case source.TypeBigInt:
 		n, ok := asInt(v)

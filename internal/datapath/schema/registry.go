@@ -29,15 +29,15 @@ type Registry struct {
 	// Held during registry requests, so that the change stream and a backfill do not both create
 	// the next version.
 	mu    sync.Mutex
-	known map[string]*choice // by subject and the schema from FromPayloadLayout
+	known map[string]*chosenVersion // by subject and the schema from FromPayloadLayout
 
 	// rejections holds a *kafkasync.Fault for each table. It is not guarded by mu, because the
 	// status must not wait for the registry.
 	rejections sync.Map
 }
 
-// choice is the schema version that a payload is encoded with.
-type choice struct {
+// chosenVersion is the schema version that a payload is encoded with.
+type chosenVersion struct {
 	version
 	// rejection is set if the registry rejected the payload's schema. version is then the subject's
 	// latest version.
@@ -48,7 +48,7 @@ type choice struct {
 // New returns a Registry without connecting to the registry.
 func New(cfg Config, log *slog.Logger) (*Registry, error) {
 	c, err := newClient(cfg)
-	return &Registry{client: c, log: log, retryAfter: retryInterval, known: map[string]*choice{}}, err
+	return &Registry{client: c, log: log, retryAfter: retryInterval, known: map[string]*chosenVersion{}}, err
 }
 
 // Encoder returns an encoder for the message values of a table, and registers their schema if it is
@@ -65,7 +65,7 @@ func (r *Registry) Encoder(ctx context.Context, p *route.PayloadLayout) (route.E
 	key := Subject(p) + "\n" + wanted.Text()
 	e := &encoder{
 		retryAfter: r.retryAfter, payload: p,
-		choose: func() (*choice, error) {
+		choose: func() (*chosenVersion, error) {
 			chosen, err := r.chooseSchemaVersion(ctx, key, p, wanted)
 			if err == nil {
 				r.rejections.Store(p.Table, chosen.rejection)
@@ -98,7 +98,7 @@ func (r *Registry) RejectedSchemas() (all []kafkasync.Fault) {
 
 // chooseSchemaVersion returns the schema version to encode a payload with, from the cache or else
 // from the registry.
-func (r *Registry) chooseSchemaVersion(ctx context.Context, key string, p *route.PayloadLayout, wanted *Schema) (*choice, error) {
+func (r *Registry) chooseSchemaVersion(ctx context.Context, key string, p *route.PayloadLayout, wanted *Schema) (*chosenVersion, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known := r.known[key]
@@ -110,7 +110,7 @@ func (r *Registry) chooseSchemaVersion(ctx context.Context, key string, p *route
 	case err != nil && known == nil:
 		return nil, err
 	case err != nil: // keep the current version while the registry is unavailable
-		made = &choice{version: known.version, rejection: known.rejection}
+		made = &chosenVersion{version: known.version, rejection: known.rejection}
 	}
 	if made.rejection != nil {
 		r.log.WarnContext(ctx, "the registry rejected a new schema; rows are encoded with the previous schema as long as "+
@@ -126,7 +126,7 @@ func (r *Registry) chooseSchemaVersion(ctx context.Context, key string, p *route
 // an error only if that is unusable too.
 func (r *Registry) registerIfChanged(ctx context.Context, p *route.PayloadLayout, wanted *Schema,
 	register func(context.Context, string, *Schema) (id int, rejected, err error),
-) (*choice, error) {
+) (*chosenVersion, error) {
 	subject := Subject(p)
 	latest, err := r.client.fetchLatestVersion(ctx, subject, p.Format.Name)
 	if err != nil {
@@ -136,7 +136,7 @@ func (r *Registry) registerIfChanged(ctx context.Context, p *route.PayloadLayout
 	changes := ""
 	if usable {
 		if changes = wanted.describeChanges(latest.schema); changes == "" {
-			return &choice{version: *latest}, nil
+			return &chosenVersion{version: *latest}, nil
 		}
 		wanted = wanted.evolveFrom(latest.schema)
 	}
@@ -149,13 +149,13 @@ func (r *Registry) registerIfChanged(ctx context.Context, p *route.PayloadLayout
 		return nil, err
 	}
 	if rejected == nil {
-		return &choice{version: version{id: id, schema: wanted}}, nil
+		return &chosenVersion{version: version{id: id, schema: wanted}}, nil
 	}
 	fault := r.rejectedSchemaError(p, wanted, changes, rejected)
 	if !usable {
 		return nil, fault
 	}
-	return &choice{version: *latest, rejection: fault}, nil
+	return &chosenVersion{version: *latest, rejection: fault}, nil
 }
 
 // checkSafeForConsumers returns a reason not to register a schema that the registry might accept
@@ -164,7 +164,7 @@ func (r *Registry) checkSafeForConsumers(ctx context.Context, p *route.PayloadLa
 	switch {
 	case latest == nil:
 	case p.Format.Bare:
-		return errBare, nil
+		return errNoSchemaID, nil
 	case latest.schema != nil:
 		rejected = wanted.checkLogicalTypesCompatible(latest.schema)
 	case p.Format.Name == route.Protobuf:
@@ -179,7 +179,7 @@ func (r *Registry) checkSafeForConsumers(ctx context.Context, p *route.PayloadLa
 	return rejected, nil
 }
 
-var errBare = errors.New("with schema_id: none, consumers decode with the subject's latest version, " +
+var errNoSchemaID = errors.New("with schema_id: none, consumers decode with the subject's latest version, " +
 	"and would misread messages that were encoded with the previous schema")
 
 // rejectedSchemaError returns the Fault for a schema that cannot become a version of its subject.
@@ -212,11 +212,11 @@ func (r *Registry) rejectedSchemaError(p *route.PayloadLayout, wanted *Schema, c
 // encoder uses the previous version. It switches to the new schema once the registry accepts it.
 type encoder struct {
 	payload    *route.PayloadLayout
-	choose     func() (*choice, error)
+	choose     func() (*chosenVersion, error)
 	forget     func() // makes the next choose ask the registry
 	retryAfter time.Duration
 
-	chosen *choice
+	chosen *chosenVersion
 	writer *Writer
 }
 

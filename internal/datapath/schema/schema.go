@@ -190,7 +190,7 @@ func typeName(t source.Type) string {
 	if t.Base == source.TypeDecimal {
 		return fmt.Sprintf("decimal(%d,%d)", t.Precision, t.Scale)
 	}
-	return map[source.Base]string{
+	return map[source.BaseType]string{
 		source.TypeBigInt: "an integer", source.TypeUnsigned: "an unsigned integer", source.TypeFloat: "a float", source.TypeBool: "a boolean",
 		source.TypeBinary: "bytes", source.TypeText: "text", source.TypeDate: "a date", source.TypeTime: "a time",
 		source.TypeLocalTimestamp: "a timestamp without a zone", source.TypeTimestamp: "a timestamp",

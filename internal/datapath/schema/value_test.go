@@ -14,7 +14,7 @@ import (
 
 var formats = []string{route.Avro, route.Protobuf, route.JSONSchema}
 
-func typed(base source.Base) source.Type { return source.Type{Base: base} }
+func typed(base source.BaseType) source.Type { return source.Type{Base: base} }
 
 func value(kind source.Kind, text string) source.Value {
 	return source.Value{Kind: kind, Bytes: []byte(text)}
@@ -97,7 +97,7 @@ func TestWriter_EncodesRowsAsAvroProtobufAndJSONSpecsRequire(t *testing.T) {
 
 func TestWriter_ConvertsValueToFieldTypeOnlyIfLossless(t *testing.T) {
 	tests := []struct {
-		field source.Base
+		field source.BaseType
 		value source.Value
 		want  string // "": it does not fit
 	}{
@@ -222,7 +222,9 @@ func appender(t testing.TB, format string, wide bool) (rows int, each func()) {
 		t.Fatal(err)
 	}
 	router.SetSchemaEncoderFactory(func(p route.PayloadLayout) (route.Encoder, error) {
-		e := &encoder{payload: &p, choose: func() (*choice, error) { return &choice{version: version{id: 1, schema: schemaOf(t, &p)}}, nil }}
+		e := &encoder{payload: &p, choose: func() (*chosenVersion, error) {
+			return &chosenVersion{version: version{id: 1, schema: schemaOf(t, &p)}}, nil
+		}}
 		return e, e.reloadSchemaVersion()
 	})
 	change := &source.Change{Table: table, Op: kafkasync.Created, New: []source.Value{

@@ -7,8 +7,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-// onStock sets the share of the generated products that are in stock: one in 200.
-const onStock = 200
+// inStockEvery sets the share of the generated products that are in stock: one in 200.
+const inStockEvery = 200
 
 // database is the server with the tables that the demo changes: products, categories and variants
 // in the database shop.
@@ -19,9 +19,9 @@ type database interface {
 	execChange(ctx context.Context, sql string) (*change, error)
 	// query runs a statement, and returns its rows as text. NULL is "".
 	query(ctx context.Context, sql string) ([][]string, error)
-	// logPositionPublishedUpTo returns the WAL or binlog position up to which the pipeline has
+	// publishedPosition returns the WAL or binlog position up to which the pipeline has
 	// published everything. position is the pipeline's checkpoint.
-	logPositionPublishedUpTo(ctx context.Context, position string) (uint64, error)
+	publishedPosition(ctx context.Context, position string) (uint64, error)
 	close() error
 }
 

@@ -45,11 +45,11 @@ type Config struct {
 
 // demo is one run of the demo.
 type demo struct {
-	cfg     Config
-	screen  *screen
-	stack   *stack
-	ledger  *messageLog
-	changes []*change // all changes of the table so far
+	cfg      Config
+	screen   *screen
+	stack    *stack
+	received *messageLog
+	changes  []*change // all changes of the table so far
 
 	began    cpuUsage // CPU usage before the first scene
 	bulk     *change
@@ -72,9 +72,9 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if err != nil {
 		return err
 	}
-	d := &demo{cfg: cfg, screen: newScreen(cfg.Out), ledger: newMessageLog(k.parsePosition)}
-	d.screen.line("%s: a real %s, an embedded Kafka, three kafkasync nodes and a real %s,", d.screen.bold("kafkasync demo"), k.name, t.name)
-	d.screen.line("in temporary directories. All of them stop when the demo exits.")
+	d := &demo{cfg: cfg, screen: newScreen(cfg.Out), received: newMessageLog(k.parsePosition)}
+	d.screen.printLine("%s: a real %s, an embedded Kafka, three kafkasync nodes and a real %s,", d.screen.bold("kafkasync demo"), k.name, t.name)
+	d.screen.printLine("in temporary directories. All of them stop when the demo exits.")
 	if err := devstack.Install(ctx, cfg.Out, k.component, t.component); err != nil {
 		return replaceErrorIfInterrupted(ctx, err)
 	}
@@ -99,8 +99,8 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if cfg.Keep {
 		return d.superviseNodesUntilCanceled(ctx)
 	}
-	d.screen.line("")
-	d.screen.line("%s keeps the servers and nodes running so that you can experiment.", d.screen.bold(cfg.Call+" demo --keep"))
+	d.screen.printLine("")
+	d.screen.printLine("%s keeps the servers and nodes running so that you can experiment.", d.screen.bold(cfg.Call+" demo --keep"))
 	return d.screen.err
 }
 
@@ -111,7 +111,7 @@ func (d *demo) runDemoStepsWithConsumer(ctx context.Context) error {
 	var failed error
 	err := d.runDemoSteps(ctx, func() {
 		consumer.Go(func() {
-			failed = d.stack.consume(ctx, d.ledger)
+			failed = d.stack.consume(ctx, d.received)
 			cancel(failed) // aborts the scene that is waiting for messages
 		})
 	})
@@ -160,17 +160,17 @@ func (d *demo) startStackAndPrintAddresses(ctx context.Context, k databaseKind, 
 		return nil, errors.Join(s.withLogTails(err), s.close())
 	}
 	db := s.db.info()
-	d.screen.line("  %-16s %-26s database shop: %s products, their categories and variants", k.name+" "+db.version, db.addr, human.WithCommas(d.cfg.Rows))
-	d.screen.line("  Kafka            %-26s embedded in this program, empty", s.brokers())
-	d.screen.line("  %-16s %-26s empty", t.name, s.target.info().addr)
+	d.screen.printLine("  %-16s %-26s database shop: %s products, their categories and variants", k.name+" "+db.version, db.addr, human.WithCommas(d.cfg.Rows))
+	d.screen.printLine("  Kafka            %-26s embedded in this program, empty", s.brokers())
+	d.screen.printLine("  %-16s %-26s empty", t.name, s.target.info().addr)
 	for _, n := range s.nodes.All {
 		role := "follower"
 		if n == leader {
 			role = "leader: streams changes from " + k.name
 		}
-		d.screen.line("  kafkasync %s      %-26s process %d, %s", n.Name(), statusPageURL(n), n.PID(), role)
+		d.screen.printLine("  kafkasync %s      %-26s process %d, %s", n.Name(), statusPageURL(n), n.PID(), role)
 	}
-	d.screen.line("  %-43s process %d, loads %s and keeps it in sync", "kafkasync stores", s.stores.All[0].PID(), t.name)
+	d.screen.printLine("  %-43s process %d, loads %s and keeps it in sync", "kafkasync stores", s.stores.All[0].PID(), t.name)
 	d.screen.printRemark("  up after %s; each node's URL serves a status page of the whole cluster", formatDuration(time.Since(began)))
 	if k.seconds {
 		d.screen.printRemark("  %s records commit times in whole seconds, so the latencies below may be up to a second too high", k.name)

@@ -31,11 +31,11 @@ func (d *demo) superviseNodesUntilCanceled(ctx context.Context) error {
 		close(news)
 	}()
 	for text := range news {
-		if d.screen.line("%s", text); d.screen.err != nil {
+		if d.screen.printLine("%s", text); d.screen.err != nil {
 			stop()
 		}
 	}
-	d.screen.line("\nstopping the servers and nodes, and deleting their temporary files")
+	d.screen.printLine("\nstopping the servers and nodes, and deleting their temporary files")
 	return d.screen.err
 }
 
@@ -46,14 +46,14 @@ func (d *demo) printCommandsToTry(ctx context.Context) error {
 		return err
 	}
 	d.screen.printTitle("Everything keeps running until Ctrl-C. In other terminals:")
-	d.screen.line("  %s consume %s --brokers %s", d.cfg.Call, topic, d.stack.brokers())
-	d.screen.line("  %s", d.stack.db.info().shell)
-	d.screen.line("  %s%d", d.stack.target.info().read, onStock)
-	d.screen.line("  %s store verify %s -c %s", d.cfg.Call, storeName, d.stack.file)
-	d.screen.line("  %s status -c %s   %s", d.cfg.Call, d.stack.file, d.screen.dim("# queries the first node that responds"))
-	d.screen.line("  kill -9 %d   %s", leader.PID(), d.screen.dim("# node "+leader.Name()+", the leader; the demo restarts any node that exits"))
+	d.screen.printLine("  %s consume %s --brokers %s", d.cfg.Call, topic, d.stack.brokers())
+	d.screen.printLine("  %s", d.stack.db.info().shell)
+	d.screen.printLine("  %s%d", d.stack.target.info().read, inStockEvery)
+	d.screen.printLine("  %s store verify %s -c %s", d.cfg.Call, storeName, d.stack.file)
+	d.screen.printLine("  %s status -c %s   %s", d.cfg.Call, d.stack.file, d.screen.dim("# queries the first node that responds"))
+	d.screen.printLine("  kill -9 %d   %s", leader.PID(), d.screen.dim("# node "+leader.Name()+", the leader; the demo restarts any node that exits"))
 	for _, n := range d.stack.nodes.All {
-		d.screen.line("Status page of node %s: %s", n.Name(), statusPageURL(n))
+		d.screen.printLine("Status page of node %s: %s", n.Name(), statusPageURL(n))
 	}
 	return d.screen.err
 }

@@ -77,7 +77,7 @@ func (l *messageLog) add(m kafkasync.Message) error {
 		a = &receivedTransaction{times: map[string]int{}}
 		l.arrivals[pos] = a
 	}
-	l.updatePendingRedeliveryCount(&m)
+	l.trackRedelivery(&m)
 	if m.Delayed != 0 {
 		l.delayMessages++
 		if len(a.delayMessages) < shown {
@@ -111,7 +111,7 @@ func (l *messageLog) addBackfillMessage(m receivedMessage) {
 		e.swept = true // a sweep ends the backfill, and is never redelivered
 		return
 	}
-	l.updatePendingRedeliveryCount(&m.Message)
+	l.trackRedelivery(&m.Message)
 	if m.Delayed != 0 {
 		return
 	}
@@ -146,12 +146,12 @@ func (l *messageLog) failoverTime() time.Time {
 	return l.failover
 }
 
-// updatePendingRedeliveryCount updates l.rowsAwaitingRedelivery for a received message. kafkasync
+// trackRedelivery updates l.rowsAwaitingRedelivery for a received message. kafkasync
 // sends a second copy of each message after a delay. A row is counted from the arrival of its
 // newest message until the arrival of that message's second copy.
 //
 // It ignores messages without a redelivery delay, which include most backfill messages.
-func (l *messageLog) updatePendingRedeliveryCount(m *kafkasync.Message) {
+func (l *messageLog) trackRedelivery(m *kafkasync.Message) {
 	if m.Delay == 0 && m.Delayed == 0 {
 		return
 	}

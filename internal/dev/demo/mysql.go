@@ -52,7 +52,7 @@ func (m *mysql) createShopDatabase(ctx context.Context, rows int) (err error) {
 		);
 		INSERT INTO products (id, name, on_stock, category_id) %s;
 		%s
-		ANALYZE TABLE products, categories, variants`, generateRowsQuery(rows), relatedTables))
+		ANALYZE TABLE products, categories, variants`, generateRowsQuery(rows), joinedTablesSQL))
 	if err != nil {
 		return fmt.Errorf("creating the tables: %w", err)
 	}
@@ -78,7 +78,7 @@ func generateRowsQuery(rows int) string {
 		power *= 10
 	}
 	return fmt.Sprintf("SELECT n, CONCAT('product ', n), n %% %d = 0, n %% %d + 1 FROM (SELECT %s AS n FROM %s) numbers WHERE n <= %d ORDER BY n",
-		onStock, categories, number, tables, rows)
+		inStockEvery, categories, number, tables, rows)
 }
 
 func (m *mysql) close() error {
@@ -178,10 +178,10 @@ func (m *mysql) nextTransactionNumber(ctx context.Context) (uint64, error) {
 	return n + 1, err
 }
 
-// logPositionPublishedUpTo returns the transaction number of the checkpoint's GTID, plus one. It
+// publishedPosition returns the transaction number of the checkpoint's GTID, plus one. It
 // relies on the checkpoint because MySQL and MariaDB, unlike Postgres, do not track how far a
 // replication client has read.
-func (m *mysql) logPositionPublishedUpTo(_ context.Context, checkpoint string) (uint64, error) {
+func (m *mysql) publishedPosition(_ context.Context, checkpoint string) (uint64, error) {
 	n, err := parseGTID(checkpoint)
 	return n + 1, err
 }

@@ -73,7 +73,7 @@ func createShopTables(ctx context.Context, conn *pgx.Conn, rows int) error {
 		%s
 		ALTER TABLE categories REPLICA IDENTITY FULL;
 		ALTER TABLE variants REPLICA IDENTITY FULL;
-		ANALYZE`, onStock, categories, rows, relatedTables))
+		ANALYZE`, inStockEvery, categories, rows, joinedTablesSQL))
 	if err != nil {
 		return fmt.Errorf("creating the tables: %w", err)
 	}
@@ -148,8 +148,8 @@ func walInsertPosition(ctx context.Context, conn *pgx.Conn) (uint64, error) {
 	return parseLSN(lsn)
 }
 
-// logPositionPublishedUpTo returns the replication slot's confirmed_flush_lsn.
-func (p *postgres) logPositionPublishedUpTo(ctx context.Context, _ string) (uint64, error) {
+// publishedPosition returns the replication slot's confirmed_flush_lsn.
+func (p *postgres) publishedPosition(ctx context.Context, _ string) (uint64, error) {
 	var lsn string
 	err := p.app.QueryRow(ctx, "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = 'kafkasync_shop'").Scan(&lsn)
 	if errors.Is(err, pgx.ErrNoRows) {

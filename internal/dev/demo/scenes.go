@@ -26,11 +26,11 @@ func (d *demo) showInitialLoad(ctx context.Context, startConsumer func()) error 
 	}
 	startConsumer()
 	ok, err = pollUntil(ctx, func() (bool, int) {
-		rows, _, over := d.ledger.backfillProgress()
+		rows, _, over := d.received.backfillProgress()
 		d.screen.printWaiting("the existing rows to reach Kafka: %s of %s", human.WithCommas(rows), human.WithCommas(d.cfg.Rows))
 		return over && rows >= d.cfg.Rows, rows
 	})
-	rows, first, _ := d.ledger.backfillProgress()
+	rows, first, _ := d.received.backfillProgress()
 	if err == nil && !ok {
 		err = fmt.Errorf("only %s of %s rows arrived, and no further message arrived for %s", human.WithCommas(rows), human.WithCommas(d.cfg.Rows), stallTimeout)
 	}
@@ -38,7 +38,7 @@ func (d *demo) showInitialLoad(ctx context.Context, startConsumer func()) error 
 		return fmt.Errorf("waiting for the existing rows: %w", err)
 	}
 	d.printMessages(first[:2], false)
-	d.screen.line("  ... in total, %s messages with op=r, one for each existing row", human.WithCommas(rows))
+	d.screen.printLine("  ... in total, %s messages with op=r, one for each existing row", human.WithCommas(rows))
 	if err := d.awaitInitialLoad(ctx); err != nil {
 		return err
 	}
@@ -69,8 +69,8 @@ func (d *demo) bulkUpdate(ctx context.Context) error {
 		return err
 	}
 	d.printSampleMessages(c, true)
-	d.screen.line("  ... and the rest: all %s rows arrived within %s of the commit",
-		human.WithCommas(len(c.rows)), formatDuration(d.ledger.latencyOfLastRow(c)))
+	d.screen.printLine("  ... and the rest: all %s rows arrived within %s of the commit",
+		human.WithCommas(len(c.rows)), formatDuration(d.received.latencyOfLastRow(c)))
 	return d.screen.err
 }
 
@@ -80,27 +80,27 @@ func (d *demo) showDelayedRedeliveries(ctx context.Context) error {
 	if err := d.awaitRedeliveries(ctx); err != nil {
 		return err
 	}
-	d.printMessages(d.ledger.sampleRedeliveriesOf(d.changes[len(d.changes)-1]), true)
-	delayMessages, _ := d.ledger.redeliveryCounts()
-	d.screen.line("  ... in total, %s delay messages for %s original messages", human.WithCommas(delayMessages), human.WithCommas(d.ledger.messageCount()))
+	d.printMessages(d.received.sampleRedeliveriesOf(d.changes[len(d.changes)-1]), true)
+	delayMessages, _ := d.received.redeliveryCounts()
+	d.screen.printLine("  ... in total, %s delay messages for %s original messages", human.WithCommas(delayMessages), human.WithCommas(d.received.messageCount()))
 	return d.screen.err
 }
 
 // execAndPrint runs a statement, and prints it and its result as the database's client does.
 func (d *demo) execAndPrint(ctx context.Context, sql string) (*change, error) {
-	d.screen.line("  %s", d.screen.formatCommandLine(d.stack.kind.prompt, sql+";"))
+	d.screen.printLine("  %s", d.screen.formatCommandLine(d.stack.kind.prompt, sql+";"))
 	c, err := d.stack.db.execChange(ctx, sql)
 	if err != nil {
 		return nil, err
 	}
 	d.changes = append(d.changes, c)
-	d.screen.line("  %s", c.tag)
+	d.screen.printLine("  %s", c.tag)
 	return c, d.screen.err
 }
 
 // printSampleMessages prints the first few messages that arrived for a change.
 func (d *demo) printSampleMessages(c *change, showLatency bool) {
-	d.printMessages(d.ledger.sampleMessagesOf(c), showLatency)
+	d.printMessages(d.received.sampleMessagesOf(c), showLatency)
 }
 
 func (d *demo) printMessages(messages []receivedMessage, showLatency bool) {
@@ -112,7 +112,7 @@ func (d *demo) printMessages(messages []receivedMessage, showLatency bool) {
 		if m.Delayed != 0 {
 			delayMessage = fmt.Sprintf("  delayed=%d", m.Delayed.Milliseconds())
 		}
-		d.screen.line("  %s  %-13s op=%s  seq=%d%s%s", d.screen.green(m.Topic), m.Value, m.Op, m.Seq, delayMessage, d.screen.dim(after))
+		d.screen.printLine("  %s  %-13s op=%s  seq=%d%s%s", d.screen.green(m.Topic), m.Value, m.Op, m.Seq, delayMessage, d.screen.dim(after))
 	}
 }
 
@@ -140,13 +140,13 @@ func (d *demo) killLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.ledger.recordLeaderKillPosition(d.bulk.to)
+	d.received.recordLeaderKillPosition(d.bulk.to)
 	inKafka, pid, killed := d.stack.countTopicRecords()-before, leader.PID(), time.Now()
 	if err := leader.Kill(); err != nil {
 		return err
 	}
 	d.killed = leader
-	d.screen.line("  %s   node %s, the leader; %s of %s messages are in Kafka", d.screen.formatCommandLine("$", fmt.Sprintf("kill -9 %d", pid)),
+	d.screen.printLine("  %s   node %s, the leader; %s of %s messages are in Kafka", d.screen.formatCommandLine("$", fmt.Sprintf("kill -9 %d", pid)),
 		leader.Name(), human.WithCommas(inKafka), human.WithCommas(len(d.bulk.rows)))
 	return d.awaitLeaderFailover(ctx, killed, held)
 }
@@ -179,9 +179,9 @@ func (d *demo) awaitLeaderFailover(ctx context.Context, killed time.Time, killed
 	}
 	ok, err := pollUntil(ctx, func() (bool, int) {
 		d.screen.printWaiting("another node to take over")
-		first := d.ledger.failoverTime()
+		first := d.received.failoverTime()
 		d.failover = first.Sub(killed)
-		return !first.IsZero(), d.ledger.messageCount()
+		return !first.IsZero(), d.received.messageCount()
 	})
 	if err != nil {
 		return fmt.Errorf("waiting for another node to take over: %w", err)
@@ -193,7 +193,7 @@ func (d *demo) awaitLeaderFailover(ctx context.Context, killed time.Time, killed
 	if err != nil {
 		return err
 	}
-	d.screen.line("  node %s has taken over automatically: the next message arrived %s after the kill", leader.Name(), formatDuration(d.failover))
+	d.screen.printLine("  node %s has taken over automatically: the next message arrived %s after the kill", leader.Name(), formatDuration(d.failover))
 	if epoch != killedLeaderEpoch+1 {
 		d.screen.printRemark("  (leadership has changed hands %d times since the kill: this machine is very busy)", epoch-killedLeaderEpoch)
 	}
@@ -202,7 +202,7 @@ func (d *demo) awaitLeaderFailover(ctx context.Context, killed time.Time, killed
 			return err
 		}
 	}
-	d.screen.line("  all %s rows arrived while node %s was down", human.WithCommas(len(d.bulk.rows)+len(meanwhile.rows)), d.killed.Name())
+	d.screen.printLine("  all %s rows arrived while node %s was down", human.WithCommas(len(d.bulk.rows)+len(meanwhile.rows)), d.killed.Name())
 	return d.screen.err
 }
 
@@ -213,8 +213,8 @@ func (d *demo) awaitRedeliveriesAfterLeaderKill(ctx context.Context) error {
 	if err := d.awaitRedeliveries(ctx); err != nil {
 		return err
 	}
-	d.screen.line("  every row also got its delay message. Some took longer than %s, because Kafka reassigns a killed node's", delay)
-	d.screen.line("  partitions only after a session timeout of 15s")
+	d.screen.printLine("  every row also got its delay message. Some took longer than %s, because Kafka reassigns a killed node's", delay)
+	d.screen.printLine("  partitions only after a session timeout of 15s")
 	return d.screen.err
 }
 
@@ -231,7 +231,7 @@ func (d *demo) restartKilledNode(ctx context.Context) error {
 	if leader == d.killed.Name() { // on a very busy machine
 		as = "and is the leader again"
 	}
-	d.screen.line("  %s   process %d: up after %s, %s",
+	d.screen.printLine("  %s   process %d: up after %s, %s",
 		d.screen.formatCommandLine("$", "KAFKASYNC_NODE="+d.killed.Name()+" kafkasync run"), d.killed.PID(), formatDuration(time.Since(began)), as)
 	return d.screen.err
 }

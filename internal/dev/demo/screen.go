@@ -30,7 +30,7 @@ func isTerminal(out io.Writer) bool {
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
-func (s *screen) line(format string, args ...any) {
+func (s *screen) printLine(format string, args ...any) {
 	if s.err == nil {
 		_, s.err = fmt.Fprintf(s.out, format+"\n", args...)
 	}
@@ -49,11 +49,11 @@ func (s *screen) printWaiting(format string, args ...any) {
 }
 
 // printTitle prints the title of a scene.
-func (s *screen) printTitle(text string) { s.line("\n%s", s.bold(text)) }
+func (s *screen) printTitle(text string) { s.printLine("\n%s", s.bold(text)) }
 
 // printRemark prints a dimmed line.
 func (s *screen) printRemark(format string, args ...any) {
-	s.line("%s", s.dim(fmt.Sprintf(format, args...)))
+	s.printLine("%s", s.dim(fmt.Sprintf(format, args...)))
 }
 
 // formatCommandLine returns a command with its prompt, as a terminal shows it.
@@ -84,7 +84,7 @@ func formatDuration(d time.Duration) string {
 
 // printSummary prints the demo's results, and returns an error if a row is missing or wrong.
 func (d *demo) printSummary() error {
-	total := d.ledger.tallyDeliveryOf(d.changes...)
+	total := d.received.tallyDeliveryOf(d.changes...)
 	d.screen.printTitle("Summary")
 	plain := func(text string) string { return text }
 	verdict := d.screen.green
@@ -93,7 +93,7 @@ func (d *demo) printSummary() error {
 	}
 	d.printSummaryRow("rows changed", human.WithCommas(total.rows), plain, "as reported by "+d.stack.kind.name)
 	d.printSummaryRow("instant", human.WithCommas(total.messages), plain, "messages sent right after the commit, counted by a Kafka consumer")
-	delayMessages, behind := d.ledger.redeliveryCounts()
+	delayMessages, behind := d.received.redeliveryCounts()
 	d.printSummaryRow("delayed", human.WithCommas(delayMessages), plain, "delay messages, sent "+delay.String()+" later; changes to the same row may share one")
 	if behind > 0 {
 		d.printSummaryRow("not delayed", human.WithCommas(behind), verdict, "rows whose delay message did not arrive")
@@ -115,7 +115,7 @@ func (d *demo) printSummary() error {
 		d.printSummaryRow("failover time", formatDuration(d.failover), plain, "from kill -9 of the leader until the new leader's first message")
 	}
 	if d.bulk != nil {
-		last := d.ledger.latencyOfLastRow(d.bulk)
+		last := d.received.latencyOfLastRow(d.bulk)
 		meaning := fmt.Sprintf("from the bulk update's commit until all %s rows had arrived", human.WithCommas(len(d.bulk.rows)))
 		if last > d.failover { // otherwise the whole update was published before the kill
 			meaning += ", including the failover"
@@ -125,7 +125,7 @@ func (d *demo) printSummary() error {
 	if figure, meaning := readCPUUsage(os.DirFS("/proc"), os.Getpid()).describeUsageByOtherPrograms(d.began); figure != "" {
 		d.printSummaryRow("other load", figure, plain, meaning)
 	}
-	d.screen.line("  %-13s%s   %s", "status page", statusPageURL(d.stack.nodes.All[0]), d.screen.dim("shows the whole cluster while the demo runs"))
+	d.screen.printLine("  %-13s%s   %s", "status page", statusPageURL(d.stack.nodes.All[0]), d.screen.dim("shows the whole cluster while the demo runs"))
 	if d.screen.err != nil {
 		return d.screen.err
 	}
@@ -134,7 +134,7 @@ func (d *demo) printSummary() error {
 
 // printSummaryRow prints a figure and its meaning.
 func (d *demo) printSummaryRow(name, figure string, style func(string) string, meaning string) {
-	d.screen.line("  %-13s%s   %s", name, style(fmt.Sprintf("%9s", figure)), d.screen.dim(meaning))
+	d.screen.printLine("  %-13s%s   %s", name, style(fmt.Sprintf("%9s", figure)), d.screen.dim(meaning))
 }
 
 // checkNoneLostOrUnexpected returns an error if a changed row got no message, or if a message

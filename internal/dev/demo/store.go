@@ -22,9 +22,9 @@ const storeQuery = `SELECT p.id, p.name, p.price, c.name AS category,
        (SELECT %s FROM variants v WHERE v.product_id = p.id) AS skus
 FROM products p LEFT JOIN categories c ON c.id = p.category_id`
 
-// relatedTables creates the other two tables of the query, on any of the databases. The products
+// joinedTablesSQL creates the other two tables of the query, on any of the databases. The products
 // that are in stock have variants.
-const relatedTables = `
+const joinedTablesSQL = `
 	CREATE TABLE categories (id BIGINT PRIMARY KEY, name VARCHAR(100) NOT NULL);
 	CREATE TABLE variants (sku VARCHAR(40) PRIMARY KEY, product_id BIGINT NOT NULL);
 	INSERT INTO categories SELECT DISTINCT category_id, CONCAT('category ', category_id) FROM products;
@@ -158,7 +158,7 @@ func (d *demo) awaitInitialLoad(ctx context.Context) error {
 	if err := c.checkStoreMatchesTables(); err != nil {
 		return err
 	}
-	d.screen.line("  %s started empty, and now has all %s documents. This needed no code, only this query in the config file:",
+	d.screen.printLine("  %s started empty, and now has all %s documents. This needed no code, only this query in the config file:",
 		d.stack.target.info().name, human.WithCommas(c.rows))
 	for line := range strings.SplitSeq(d.stack.documentQuerySQL(), "\n") {
 		d.screen.printRemark("    %s", line)
@@ -170,14 +170,14 @@ func (d *demo) awaitInitialLoad(ctx context.Context) error {
 // document before and after. It also compares all documents with the tables.
 func (d *demo) showUpdatesToJoinedTables(ctx context.Context) (err error) {
 	d.screen.printTitle("The store stays in sync with all three tables of its query")
-	const product, category = onStock, onStock%categories + 1
+	const product, category = inStockEvery, inStockEvery%categories + 1
 	show := func() error {
 		id := strconv.Itoa(product)
 		bodies, err := d.stack.target.get(ctx, []string{id})
 		if err != nil {
 			return fmt.Errorf("reading the store: %w", err)
 		}
-		d.screen.line("  %s\n  %s", d.screen.formatCommandLine("$", d.stack.target.info().read+id), d.screen.green(string(bodies[id])))
+		d.screen.printLine("  %s\n  %s", d.screen.formatCommandLine("$", d.stack.target.info().read+id), d.screen.green(string(bodies[id])))
 		return d.screen.err
 	}
 	// Stop at a difference without reporting it: the demo's final summary does that.
@@ -191,7 +191,7 @@ func (d *demo) showUpdatesToJoinedTables(ctx context.Context) (err error) {
 		fmt.Sprintf("UPDATE categories SET name = 'teapots' WHERE id = %d", category),
 		fmt.Sprintf("INSERT INTO variants VALUES ('%d-blue', %[1]d)", product),
 	} {
-		d.screen.line("  %s", d.screen.formatCommandLine(d.stack.kind.prompt, sql+";"))
+		d.screen.printLine("  %s", d.screen.formatCommandLine(d.stack.kind.prompt, sql+";"))
 		if _, err := d.stack.db.query(ctx, sql); err != nil {
 			return fmt.Errorf("running %s: %w", sql, err)
 		}
@@ -202,6 +202,6 @@ func (d *demo) showUpdatesToJoinedTables(ctx context.Context) (err error) {
 	if err := show(); err != nil {
 		return err
 	}
-	d.screen.line("  %s matches the join of products, categories and variants: all %s documents were read and compared", d.stack.target.info().name, human.WithCommas(d.stored.rows))
+	d.screen.printLine("  %s matches the join of products, categories and variants: all %s documents were read and compared", d.stack.target.info().name, human.WithCommas(d.stored.rows))
 	return d.screen.err
 }

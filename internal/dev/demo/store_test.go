@@ -55,7 +55,7 @@ func TestAwaitEqualDocuments_PrintsProgressWhileDocumentsStillDiffer(t *testing.
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		scr := newScreen(&out)
-		scr.line("sent")
+		scr.printLine("sent")
 		_, err := awaitEqualDocuments(t.Context(), scr, fixed{}, map[string]document{"1": {Name: "pot"}}, 2*quietPeriod+time.Second)
 		if want := "sent\n" + strings.Repeat("  waiting for the store to match the tables: 0 of 1 documents match\n", 2); err != nil || out.String() != want {
 			t.Errorf("got %q and %v, want %q", out.String(), err, want)

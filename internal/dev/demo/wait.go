@@ -81,7 +81,7 @@ func pollUntilDoneOrStalled(ctx context.Context, timeout, every time.Duration, a
 // delayed redelivery.
 func (d *demo) awaitRedeliveries(ctx context.Context) error {
 	ok, err := pollUntil(ctx, func() (bool, int) {
-		_, behind := d.ledger.redeliveryCounts()
+		_, behind := d.received.redeliveryCounts()
 		d.screen.printWaiting("the delay messages of %s more rows", human.WithCommas(behind))
 		return behind == 0, behind
 	})
@@ -89,8 +89,8 @@ func (d *demo) awaitRedeliveries(ctx context.Context) error {
 		return fmt.Errorf("waiting for the delay messages: %w", err)
 	}
 	if !ok {
-		delayMessages, behind := d.ledger.redeliveryCounts()
-		d.screen.line("  %s delay messages arrived, and %s rows still lack their delay message; nothing has arrived for %s",
+		delayMessages, behind := d.received.redeliveryCounts()
+		d.screen.printLine("  %s delay messages arrived, and %s rows still lack their delay message; nothing has arrived for %s",
 			human.WithCommas(delayMessages), human.WithCommas(behind), stallTimeout)
 		return errMissing
 	}
@@ -101,15 +101,15 @@ func (d *demo) awaitRedeliveries(ctx context.Context) error {
 // statement c changed. It only counts them; printSummary later checks that they are the right rows.
 func (d *demo) awaitMessagesForChangedRows(ctx context.Context, c *change) error {
 	ok, err := pollUntil(ctx, func() (bool, int) {
-		n := d.ledger.countArrivedRows(c)
+		n := d.received.countArrivedRows(c)
 		d.screen.printWaiting("the changed rows to reach Kafka: %s of %s", human.WithCommas(n), human.WithCommas(len(c.rows)))
-		return n >= len(c.rows), d.ledger.messageCount()
+		return n >= len(c.rows), d.received.messageCount()
 	})
 	if err != nil {
 		return fmt.Errorf("waiting for the messages: %w", err)
 	}
 	if !ok {
-		d.screen.line("  %s of %s rows arrived, then nothing arrived for %s", human.WithCommas(d.ledger.countArrivedRows(c)), human.WithCommas(len(c.rows)), stallTimeout)
+		d.screen.printLine("  %s of %s rows arrived, then nothing arrived for %s", human.WithCommas(d.received.countArrivedRows(c)), human.WithCommas(len(c.rows)), stallTimeout)
 		return errMissing
 	}
 	return nil
@@ -124,15 +124,15 @@ func (d *demo) awaitCheckpointCaughtUp(ctx context.Context) error {
 		d.screen.printWaiting("the nodes to save a checkpoint")
 		response, ok := d.stack.status(ctx)
 		if !ok {
-			return false, d.ledger.messageCount()
+			return false, d.received.messageCount()
 		}
-		at, err := d.stack.db.logPositionPublishedUpTo(ctx, response.Pipelines[0].Position)
+		at, err := d.stack.db.publishedPosition(ctx, response.Pipelines[0].Position)
 		if err != nil {
 			failed = err
 			return true, 0
 		}
-		n := d.ledger.messageCount()
-		return at > d.ledger.latestPosition(), n
+		n := d.received.messageCount()
+		return at > d.received.latestPosition(), n
 	})
 	switch {
 	case err != nil:

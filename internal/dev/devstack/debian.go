@@ -59,10 +59,10 @@ func (t unpackedPackageDir) firstGlobMatch(patterns ...string) (string, error) {
 
 // debianPackages lists the Debian packages to unpack into one directory.
 type debianPackages struct {
-	release string   // the code name of a Debian release
-	with    []string // packages to unpack with their dependencies
+	release  string   // the code name of a Debian release
+	withDeps []string // packages to unpack with their dependencies
 	// packages to unpack without their dependencies, because only a few of their files are used
-	alone []string
+	withoutDeps []string
 }
 
 // unpack downloads the packages and unpacks them into root. apt keeps its files in work, so the
@@ -75,13 +75,13 @@ func (p debianPackages) unpack(ctx context.Context, work, root string) error {
 	if err := apt.run(ctx, "update"); err != nil {
 		return err
 	}
-	if len(p.with) > 0 {
-		if err := apt.run(ctx, append([]string{"-y", "--download-only", "--no-install-recommends", "install"}, p.with...)...); err != nil {
+	if len(p.withDeps) > 0 {
+		if err := apt.run(ctx, append([]string{"-y", "--download-only", "--no-install-recommends", "install"}, p.withDeps...)...); err != nil {
 			return err
 		}
 	}
-	if len(p.alone) > 0 {
-		if err := apt.run(ctx, append([]string{"download"}, p.alone...)...); err != nil {
+	if len(p.withoutDeps) > 0 {
+		if err := apt.run(ctx, append([]string{"download"}, p.withoutDeps...)...); err != nil {
 			return err
 		}
 	}
@@ -234,6 +234,6 @@ func installPrometheus(ctx context.Context, log io.Writer) error {
 	}
 	logInstalling(log, "Prometheus (19 MB) into %s", tree.root)
 	return createDirAtomically(tree.root, func(work, staged string) error {
-		return debianPackages{release: release, alone: []string{"prometheus"}}.unpack(ctx, work, staged)
+		return debianPackages{release: release, withoutDeps: []string{"prometheus"}}.unpack(ctx, work, staged)
 	})
 }

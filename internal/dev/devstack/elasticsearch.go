@@ -58,5 +58,5 @@ func installElasticsearch(ctx context.Context, log io.Writer, version string) er
 
 // StartElasticsearch is like StartOpenSearch, with a version that ElasticsearchComponent names.
 func StartElasticsearch(ctx context.Context, version string) (*OpenSearch, error) {
-	return elasticsearchEngine(version).start(ctx, quickSearch)
+	return elasticsearchEngine(version).start(ctx, quickStartSearchJVMOptions)
 }

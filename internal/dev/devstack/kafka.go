@@ -35,11 +35,11 @@ type KafkaConfig struct {
 // concurrent use, so that a test can kill the server while other code uses it.
 type Kafka struct {
 	*serverInstance
-	cfg        KafkaConfig
-	libs       string
-	port       int
-	controller int
-	behind     []int // for each proxy in cfg.Fronts, the broker port that it must connect to
+	cfg              KafkaConfig
+	libs             string
+	port             int
+	controller       int
+	proxyTargetPorts []int // for each proxy in cfg.Fronts, the broker port that it must connect to
 }
 
 //go:embed kafka.log4j2.properties
@@ -82,7 +82,7 @@ func (k *Kafka) configureAndStartOnFreePorts(ctx context.Context) error {
 		return fmt.Errorf("configuring Kafka: %w", err)
 	}
 	return onFreePorts(ctx, 2+len(k.cfg.Fronts), func(ports []int) error {
-		k.port, k.controller, k.behind = ports[0], ports[1], ports[2:]
+		k.port, k.controller, k.proxyTargetPorts = ports[0], ports[1], ports[2:]
 		if err := k.configure(); err != nil {
 			return err
 		}
@@ -137,7 +137,7 @@ func (k *Kafka) addProxyListeners(settings map[string]string) {
 	protocols := []string{"PLAINTEXT:PLAINTEXT", "CONTROLLER:PLAINTEXT"}
 	for i, front := range k.cfg.Fronts {
 		name := fmt.Sprintf("FRONT%d", i)
-		listeners = append(listeners, name+"://"+loopbackHostPort(k.behind[i]))
+		listeners = append(listeners, name+"://"+loopbackHostPort(k.proxyTargetPorts[i]))
 		advertised = append(advertised, name+"://"+front)
 		protocols = append(protocols, name+":PLAINTEXT")
 	}
@@ -191,12 +191,12 @@ func (k *Kafka) Version() string { return kafkaVersion }
 // Brokers returns the address for clients, 127.0.0.1:port; it stays the same after a restart.
 func (k *Kafka) Brokers() string { return loopbackHostPort(k.port) }
 
-// Behind returns the broker address to which the proxy at proxyAddress must connect. It stays the
-// same after a restart.
-func (k *Kafka) Behind(proxyAddress string) string {
+// BrokerAddrForProxy returns the broker address to which the proxy at proxyAddress must connect. It
+// stays the same after a restart.
+func (k *Kafka) BrokerAddrForProxy(proxyAddress string) string {
 	for i, address := range k.cfg.Fronts {
 		if address == proxyAddress {
-			return loopbackHostPort(k.behind[i])
+			return loopbackHostPort(k.proxyTargetPorts[i])
 		}
 	}
 	return ""

@@ -30,13 +30,13 @@ type mysqlDialect struct {
 	password   string // sets the password of root; takes the password
 	createUser string // takes a name, a plugin and a password
 	// makes the server a replica; takes a port, a password and whether to use TLS (0, 1)
-	follow      string
-	stop        string // stops the replication
-	forget      string // removes the settings of the replication
-	received    string // the column of SHOW REPLICA STATUS with the GTIDs in the relay log
-	semiSource  string // the prefix of the variables of a semi-synchronous primary
-	semiReplica string // the prefix of the variables of a semi-synchronous replica
-	semiClients string // the status variable with the number of semi-synchronous replicas
+	startReplication string
+	stop             string // stops the replication
+	resetReplication string // removes the settings of the replication
+	received         string // the column of SHOW REPLICA STATUS with the GTIDs in the relay log
+	semiSource       string // the prefix of the variables of a semi-synchronous primary
+	semiReplica      string // the prefix of the variables of a semi-synchronous replica
+	semiClients      string // the status variable with the number of semi-synchronous replicas
 	// the variable that makes the server read-only; on MySQL, it also applies to root
 	readOnly     string
 	waitExecuted string // a query that returns 1 once the server has executed a set of GTIDs
@@ -45,7 +45,7 @@ type mysqlDialect struct {
 func flavourMySQL() mysqlFlavour {
 	return mysqlFlavour{
 		name: "MySQL", key: "mysql", dirName: "mysql-sid", daemon: "mysqld",
-		packages: debianPackages{release: "sid", with: []string{"mysql-server-core", "mysql-client-core"}},
+		packages: debianPackages{release: "sid", withDeps: []string{"mysql-server-core", "mysql-client-core"}},
 		label:    "MySQL (apt-get, 66 MB, unpacked beside the system)",
 		settings: map[string]string{
 			"gtid_mode":                "ON",
@@ -59,16 +59,16 @@ func flavourMySQL() mysqlFlavour {
 			executed:   "SELECT @@global.gtid_executed",
 			password:   "ALTER USER root@localhost IDENTIFIED BY %s",
 			createUser: "CREATE USER %s@'%%' IDENTIFIED WITH %s BY %s",
-			follow: `CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = %d, SOURCE_USER = 'root', SOURCE_PASSWORD = %s,
+			startReplication: `CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = %d, SOURCE_USER = 'root', SOURCE_PASSWORD = %s,
 				SOURCE_SSL = %d, SOURCE_AUTO_POSITION = 1, GET_SOURCE_PUBLIC_KEY = 1, SOURCE_CONNECT_RETRY = 1; START REPLICA`,
-			stop:         "STOP REPLICA",
-			forget:       "RESET REPLICA ALL",
-			received:     "Retrieved_Gtid_Set",
-			semiSource:   "rpl_semi_sync_source",
-			semiReplica:  "rpl_semi_sync_replica",
-			semiClients:  "Rpl_semi_sync_source_clients",
-			readOnly:     "super_read_only",
-			waitExecuted: "SELECT GTID_SUBSET(%s, @@global.gtid_executed)",
+			stop:             "STOP REPLICA",
+			resetReplication: "RESET REPLICA ALL",
+			received:         "Retrieved_Gtid_Set",
+			semiSource:       "rpl_semi_sync_source",
+			semiReplica:      "rpl_semi_sync_replica",
+			semiClients:      "Rpl_semi_sync_source_clients",
+			readOnly:         "super_read_only",
+			waitExecuted:     "SELECT GTID_SUBSET(%s, @@global.gtid_executed)",
 		},
 	}
 }
@@ -77,9 +77,9 @@ func flavourMariaDB() mysqlFlavour {
 	return mysqlFlavour{
 		name: "MariaDB", key: "mariadb", dirName: "mariadb-bookworm-galera", daemon: "mariadbd",
 		packages: debianPackages{
-			release: "bookworm", with: []string{"mariadb-server-core", "mariadb-client-core"},
+			release: "bookworm", withDeps: []string{"mariadb-server-core", "mariadb-client-core"},
 			// These packages provide the auth_ed25519 plugin, mariadb-binlog and Galera (wsrep_on).
-			alone: []string{"mariadb-server", "mariadb-client", "galera-4"},
+			withoutDeps: []string{"mariadb-server", "mariadb-client", "galera-4"},
 		},
 		label: "MariaDB (apt-get, 24 MB, unpacked beside the system)",
 		settings: map[string]string{
@@ -95,16 +95,16 @@ func flavourMariaDB() mysqlFlavour {
 			executed:   "SELECT @@global.gtid_binlog_pos",
 			password:   "ALTER USER root@localhost IDENTIFIED BY %s",
 			createUser: "CREATE USER %s@'%%' IDENTIFIED VIA %s USING PASSWORD(%s)",
-			follow: `CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = %d, MASTER_USER = 'root', MASTER_PASSWORD = %s,
+			startReplication: `CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = %d, MASTER_USER = 'root', MASTER_PASSWORD = %s,
 				MASTER_SSL = %d, MASTER_USE_GTID = slave_pos, MASTER_CONNECT_RETRY = 1; START SLAVE`,
-			stop:         "STOP SLAVE",
-			forget:       "RESET SLAVE ALL",
-			received:     "Gtid_IO_Pos",
-			semiSource:   "rpl_semi_sync_master",
-			semiReplica:  "rpl_semi_sync_slave",
-			semiClients:  "Rpl_semi_sync_master_clients",
-			readOnly:     "read_only",
-			waitExecuted: "SELECT MASTER_GTID_WAIT(%s, 0.02) = 0",
+			stop:             "STOP SLAVE",
+			resetReplication: "RESET SLAVE ALL",
+			received:         "Gtid_IO_Pos",
+			semiSource:       "rpl_semi_sync_master",
+			semiReplica:      "rpl_semi_sync_slave",
+			semiClients:      "Rpl_semi_sync_master_clients",
+			readOnly:         "read_only",
+			waitExecuted:     "SELECT MASTER_GTID_WAIT(%s, 0.02) = 0",
 		},
 	}
 }

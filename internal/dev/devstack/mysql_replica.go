@@ -49,7 +49,7 @@ func (m *MySQL) startAsReplica(ctx context.Context, primary *MySQL) error {
 		tls = 1
 	}
 	dialect := m.flavour.dialect
-	follow := fmt.Sprintf(dialect.follow, primary.port, quoteLiteral(primary.cfg.Password), tls)
+	follow := fmt.Sprintf(dialect.startReplication, primary.port, quoteLiteral(primary.cfg.Password), tls)
 	if err := m.Exec(ctx, "", follow); err != nil {
 		return fmt.Errorf("following the primary: %w", err)
 	}
@@ -163,7 +163,7 @@ func (m *MySQL) Promote(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := m.Exec(ctx, "", dialect.stop+"; "+dialect.forget); err != nil {
+	if err := m.Exec(ctx, "", dialect.stop+"; "+dialect.resetReplication); err != nil {
 		return fmt.Errorf("promoting the replica: %w", err)
 	}
 	if err := m.setGlobal(ctx, dialect.readOnly, "OFF"); err != nil {

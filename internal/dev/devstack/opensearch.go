@@ -16,9 +16,9 @@ const (
 	openSearchVersion = "3.5.0"
 	// nobody is the UID under which root runs OpenSearch, which refuses to run as root.
 	nobody = 65534
-	// quickSearch holds the JVM options for a fast start of OpenSearch. It enables only the C1
-	// compiler, because tests are too short to gain from C2.
-	quickSearch = "-Xms512m -Xmx512m -XX:TieredStopAtLevel=1"
+	// quickStartSearchJVMOptions holds the JVM options for a fast start of OpenSearch. It enables
+	// only the C1 compiler, because tests are too short to gain from C2.
+	quickStartSearchJVMOptions = "-Xms512m -Xmx512m -XX:TieredStopAtLevel=1"
 )
 
 // searchEngine holds the differences between OpenSearch and Elasticsearch. Its directories are
@@ -94,7 +94,7 @@ type OpenSearch struct {
 // StartOpenSearch starts a server and returns once it answers. ctx limits only the start; the
 // server then runs until Close.
 func StartOpenSearch(ctx context.Context) (*OpenSearch, error) {
-	return StartOpenSearchWithJVMOptions(ctx, quickSearch)
+	return StartOpenSearchWithJVMOptions(ctx, quickStartSearchJVMOptions)
 }
 
 // StartOpenSearchWithJVMOptions is like StartOpenSearch, with the given JVM options.

@@ -40,13 +40,13 @@ func InstallNodePackages(ctx context.Context, log io.Writer, name string, manife
 	return dir, installOnce(ctx, func() bool { return exists(dir) && onPath("node") }, func() error { return npmInstall(ctx, log, dir, manifest, lock) })
 }
 
-// pythonList is the file with the list of installed packages. It is written last, so it marks a
-// complete installation.
-const pythonList = "requirements.txt"
+// installedRequirementsFile is the file with the list of installed packages. It is written last, so
+// it marks a complete installation.
+const installedRequirementsFile = "requirements.txt"
 
 func pythonPackagesInstalled(dir string) bool {
 	// bin/python is a symlink to the system's Python, which may have been replaced since.
-	return exists(filepath.Join(dir, pythonList)) && exists(filepath.Join(dir, "bin", "python"))
+	return exists(filepath.Join(dir, installedRequirementsFile)) && exists(filepath.Join(dir, "bin", "python"))
 }
 
 // pipInstallInVirtualEnv installs packages directly into dir. The installed files embed that path,
@@ -69,7 +69,7 @@ func pipInstallInVirtualEnv(ctx context.Context, log io.Writer, dir string, requ
 	if err := run(ctx, "", filepath.Join(dir, "bin", "python"), "-m", "pip", "install", "-q", "--disable-pip-version-check", "--no-deps", "--only-binary", ":all:", "-r", wanted); err != nil {
 		return err
 	}
-	if err := os.Rename(wanted, filepath.Join(dir, pythonList)); err != nil {
+	if err := os.Rename(wanted, filepath.Join(dir, installedRequirementsFile)); err != nil {
 		return fmt.Errorf("marking the packages as complete: %w", err)
 	}
 	return nil

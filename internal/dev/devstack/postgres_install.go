@@ -15,9 +15,9 @@ import (
 	"syscall"
 )
 
-// postgresBinDir finds the server's programs: those of the newest version from Debian,
+// systemPostgresBinDir finds the server's programs: those of the newest version from Debian,
 // else those on the PATH.
-func postgresBinDir() (string, error) {
+func systemPostgresBinDir() (string, error) {
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if err != nil {
 		return "", fmt.Errorf("looking for PostgreSQL: %w", err)
@@ -40,7 +40,7 @@ func postgresBinDir() (string, error) {
 }
 
 func postgresInstalled() bool {
-	_, err := postgresBinDir()
+	_, err := systemPostgresBinDir()
 	return err == nil
 }
 
@@ -138,7 +138,7 @@ func (r postgresRelease) installed() bool {
 // selects the system's own Postgres installation.
 func binDirForVersion(version string) (string, error) {
 	if version == "" {
-		return postgresBinDir()
+		return systemPostgresBinDir()
 	}
 	all := postgresReleases()
 	i := slices.IndexFunc(all, func(r postgresRelease) bool { return r.version == version })
@@ -183,7 +183,7 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 		return installFromConda(ctx, dir, "postgresql="+r.version)
 	}
 	return createDirAtomically(dir, func(work, staged string) error {
-		packages := debianPackages{release: r.debian, with: []string{"postgresql-" + r.version}}
+		packages := debianPackages{release: r.debian, withDeps: []string{"postgresql-" + r.version}}
 		if err := packages.unpack(ctx, work, staged); err != nil {
 			return err
 		}

@@ -68,7 +68,7 @@ func (p *Programs) Close() error {
 
 // start starts the programs with these ports. If one fails, it kills all of them.
 func (p *Programs) start(ctx context.Context, ports []int) error {
-	if err := p.resetDirsAndBuildCommandLines(ports); err != nil {
+	if err := p.prepareStart(ports); err != nil {
 		return fmt.Errorf("preparing %s: %w", p.cfg.Name, err)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -86,9 +86,9 @@ func (p *Programs) start(ctx context.Context, ports []int) error {
 	return errors.Join(context.Cause(ctx), p.forEachInParallel((*Program).Kill))
 }
 
-// resetDirsAndBuildCommandLines removes the files of an earlier attempt, and creates those for the
+// prepareStart removes the files of an earlier attempt, and creates those for the
 // next one.
-func (p *Programs) resetDirsAndBuildCommandLines(ports []int) error {
+func (p *Programs) prepareStart(ports []int) error {
 	left, err := os.ReadDir(p.dir)
 	if err != nil {
 		return err

@@ -95,7 +95,7 @@ func (s *sharedServer) start(ctx context.Context, c Component) error {
 		s.address, s.close = sharedAddress{k.dir, k.port}, k.Close
 	case ComponentOpenSearch:
 		// A larger heap, because this server holds the indexes of all test packages.
-		o, err := StartOpenSearchWithJVMOptions(ctx, quickSearch+" -Xms1g -Xmx1g")
+		o, err := StartOpenSearchWithJVMOptions(ctx, quickStartSearchJVMOptions+" -Xms1g -Xmx1g")
 		if err != nil {
 			return err
 		}

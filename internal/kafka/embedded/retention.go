@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// maxRetentions bounds the backlog kept for a slow consumer group. A partition's limit is the most
-// messages that it has ever received within this many retention periods. The limit is a count, not
-// an age, so that a slow consumer can read a backfill of any size to the end.
-const maxRetentions = 24
+// backlogLimitPeriods bounds the backlog kept for a slow consumer group. A partition's limit is the
+// most messages that it has ever received within this many retention periods. The limit is a count,
+// not an age, so that a slow consumer can read a backfill of any size to the end.
+const backlogLimitPeriods = 24
 
 // probeBytes is the fetch size for checking that a stalled consumer's messages are readable. It
 // exceeds the consumer's own fetch size per partition: an unreadable batch fails the whole fetch,
@@ -38,7 +38,7 @@ type retention struct {
 	period time.Duration
 	ends   []sample // oldest first
 	groups map[string]sample
-	limits map[partition]int64 // in messages: see maxRetentions
+	limits map[partition]int64 // in messages: see backlogLimitPeriods
 }
 
 // sample is a set of partition offsets with a timestamp. In retention.ends, it holds end offsets
@@ -57,7 +57,7 @@ func newRetention(period time.Duration) *retention {
 // offsets below which messages can be deleted.
 func (r *retention) deletableOffsets(now time.Time, ends offsets, committed map[string]offsets) offsets {
 	r.ends = append(r.ends, sample{now, ends})
-	for len(r.ends) > 1 && now.Sub(r.ends[1].at) >= maxRetentions*r.period {
+	for len(r.ends) > 1 && now.Sub(r.ends[1].at) >= backlogLimitPeriods*r.period {
 		r.ends = r.ends[1:]
 	}
 	groups := make(map[string]sample, len(committed))
@@ -69,7 +69,7 @@ func (r *retention) deletableOffsets(now time.Time, ends offsets, committed map[
 		groups[name] = last
 	}
 	r.groups = groups
-	expired, oldest := offsets{}, r.endOffsetsAt(now.Add(-maxRetentions*r.period))
+	expired, oldest := offsets{}, r.endOffsetsAt(now.Add(-backlogLimitPeriods*r.period))
 	for p, offset := range r.endOffsetsAt(now.Add(-r.period)) {
 		for _, g := range groups {
 			if read, reads := g.offsets[p]; reads && now.Sub(g.at) < r.period {

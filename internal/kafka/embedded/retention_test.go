@@ -34,7 +34,7 @@ func TestRetention_ExpiresOldMessagesUnlessAdvancingConsumerNeedsThem(t *testing
 		if got[p] != tt.want {
 			t.Errorf("%s: got offset %d, want %d", name, got[p], tt.want)
 		}
-		if len(r.ends) > maxRetentions*60+1 {
+		if len(r.ends) > backlogLimitPeriods*60+1 {
 			t.Errorf("%s: %d samples are kept", name, len(r.ends))
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// Work holds the callbacks and settings that an Assignment's user (package consumer or delayer)
-// provides. The callbacks run on the goroutine that owns the Assignment.
-type Work[P any] struct {
+// AssignmentConfig holds the callbacks and settings that an Assignment's user (package consumer or
+// delayer) provides. The callbacks run on the goroutine that owns the Assignment.
+type AssignmentConfig[P any] struct {
 	// Begin chooses start offsets. found are the partitions to read, and all is every partition of
 	// their topics. It returns an offset and the caller's per-partition state (P) for each element
 	// of found.
@@ -65,16 +65,16 @@ type Assignment[P any] struct {
 	Confirmed  time.Time // when the last accepted commit was sent
 
 	member Client
-	work   Work[P]
+	work   AssignmentConfig[P]
 	log    *slog.Logger
 
-	waiting *pendingAssign
-	leaving *pendingRevoke[P]
+	pendingAssign *pendingAssign
+	pendingRevoke *pendingRevoke[P]
 
-	nextCommit time.Time // when the next commit is due
-	settled    bool      // nothing to commit, so polling need not wake at nextCommit
-	sentAt     time.Time // when the last commit was sent
-	all        bool      // the next commit includes unchanged offsets
+	nextCommit      time.Time // when the next commit is due
+	nothingToCommit bool      // nothing to commit, so polling need not wake at nextCommit
+	sentAt          time.Time // when the last commit was sent
+	commitAll       bool      // the next commit includes unchanged offsets
 
 	stalls map[rdkafka.PartitionKey]stall
 }
@@ -103,7 +103,7 @@ type pendingRevoke[P any] struct {
 
 // NewAssignment returns an empty assignment. lastOffsets holds the offsets known to this process's
 // previous group member (Assignment.Last).
-func NewAssignment[P any](member Client, work Work[P], lastOffsets map[rdkafka.PartitionKey]rdkafka.Position, log *slog.Logger) *Assignment[P] {
+func NewAssignment[P any](member Client, work AssignmentConfig[P], lastOffsets map[rdkafka.PartitionKey]rdkafka.Position, log *slog.Logger) *Assignment[P] {
 	return &Assignment[P]{Partitions: map[rdkafka.PartitionKey]P{}, Last: lastOffsets, member: member, work: work, log: log, stalls: map[rdkafka.PartitionKey]stall{}}
 }
 
@@ -114,7 +114,7 @@ func (a *Assignment[P]) ApplyRebalanceAndPoll(ctx context.Context, limit time.Du
 	if err := a.applyPendingRebalance(ctx); err != nil {
 		return nil, err
 	}
-	if !a.settled {
+	if !a.nothingToCommit {
 		limit = min(limit, max(0, time.Until(a.nextCommit)))
 	}
 	event, err := a.member.Poll(limit)
@@ -127,7 +127,7 @@ func (a *Assignment[P]) ApplyRebalanceAndPoll(ctx context.Context, limit time.Du
 		a.addPendingPartitions(e.Places)
 	case rdkafka.Revoked:
 		a.Lost = a.Lost || e.Lost
-		a.leaving = a.beginRevoke(e.Places, e.Lost)
+		a.pendingRevoke = a.beginRevoke(e.Places, e.Lost)
 	case rdkafka.Committed:
 		return nil, a.handleCommitResult(e.Err)
 	case error:
@@ -144,10 +144,10 @@ func (a *Assignment[P]) ApplyRebalanceAndPoll(ctx context.Context, limit time.Du
 // partition just before the rebalance.
 func (a *Assignment[P]) addPendingPartitions(positions []rdkafka.Position) {
 	var all []rdkafka.Position
-	if a.waiting != nil {
-		all = withoutPartitions(a.waiting.positions, positions)
+	if a.pendingAssign != nil {
+		all = withoutPartitions(a.pendingAssign.positions, positions)
 	}
-	a.waiting = &pendingAssign{positions: append(all, positions...)}
+	a.pendingAssign = &pendingAssign{positions: append(all, positions...)}
 }
 
 // withoutPartitions returns the positions whose partitions are not in others.
@@ -173,7 +173,7 @@ func (a *Assignment[P]) beginRevoke(positions []rdkafka.Position, lost bool) *pe
 // applyPendingRebalance releases revoked partitions and starts assigned ones, as soon as either is
 // possible.
 func (a *Assignment[P]) applyPendingRebalance(ctx context.Context) error {
-	if g := a.leaving; g != nil {
+	if g := a.pendingRevoke; g != nil {
 		busy := false
 		for _, p := range g.partitions {
 			busy = a.work.Stop(p) || busy
@@ -181,12 +181,12 @@ func (a *Assignment[P]) applyPendingRebalance(ctx context.Context) error {
 		if busy && !g.lost && time.Now().Before(g.deadline) {
 			return nil
 		}
-		a.leaving = nil
+		a.pendingRevoke = nil
 		if err := a.releasePartitions(ctx, g); err != nil {
 			return err
 		}
 	}
-	if w := a.waiting; w != nil && !time.Now().Before(w.retryAt) {
+	if w := a.pendingAssign; w != nil && !time.Now().Before(w.retryAt) {
 		return a.startPartitions(ctx, w)
 	}
 	return nil
@@ -218,9 +218,9 @@ func (a *Assignment[P]) releasePartitions(ctx context.Context, g *pendingRevoke[
 			f.Close()
 		}
 	}
-	if a.waiting != nil {
-		if a.waiting.positions = withoutPartitions(a.waiting.positions, g.positions); len(a.waiting.positions) == 0 {
-			a.waiting = nil
+	if a.pendingAssign != nil {
+		if a.pendingAssign.positions = withoutPartitions(a.pendingAssign.positions, g.positions); len(a.pendingAssign.positions) == 0 {
+			a.pendingAssign = nil
 		}
 	}
 	if err := a.member.Unassign(g.positions); err != nil {
@@ -238,7 +238,7 @@ func (a *Assignment[P]) startPartitions(ctx context.Context, w *pendingAssign) e
 		a.scheduleRetry(w, err)
 		return nil
 	}
-	a.waiting = nil
+	a.pendingAssign = nil
 	if err != nil {
 		return err
 	}
@@ -254,7 +254,7 @@ func (a *Assignment[P]) startPartitions(ctx context.Context, w *pendingAssign) e
 	if w.positions = withoutPartitions(w.positions, positions); len(w.positions) == 0 {
 		a.work.Show(nil)
 	} else {
-		a.waiting = w
+		a.pendingAssign = w
 		a.scheduleRetry(w, fmt.Errorf("partition %d of topic %s has no leader; waiting for a leader election", w.positions[0].Partition, w.positions[0].Topic))
 	}
 	// Some partitions start at an offset other than their committed one. Commit those start offsets
@@ -299,7 +299,7 @@ func (a *Assignment[P]) chooseStartOffsets(ctx context.Context, assigned []rdkaf
 // be idle. It does nothing while a revocation is pending, because librdkafka would mistake this
 // Unassign for the answer to the revocation.
 func (a *Assignment[P]) RestartPartitions(ctx context.Context, positions []rdkafka.Position) error {
-	if len(positions) == 0 || a.leaving != nil {
+	if len(positions) == 0 || a.pendingRevoke != nil {
 		return nil
 	}
 	if err := a.releasePartitions(ctx, a.beginRevoke(positions, false)); err != nil {

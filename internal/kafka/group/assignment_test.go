@@ -31,7 +31,7 @@ func (m *silentMember) FetchOffsets(ctx context.Context, topics []string) ([]gro
 func TestAssignment_RebalanceKeepsPartitionWhoseStartOffsetIsNotFetchedYet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := grouptest.New()
-		k.Create("t", 2, false)
+		k.CreateTopic("t", 2, false)
 		g := k.Group("g")
 		g.AssignToOtherProcess(rdkafka.KeyOf("t", 1), false)
 		m := &silentMember{g.Join(2, func(string) error { return nil }), true}
@@ -41,7 +41,7 @@ func TestAssignment_RebalanceKeepsPartitionWhoseStartOffsetIsNotFetchedYet(t *te
 		}
 		feeds := map[int32]group.PartitionReader{}
 		var shown error
-		a := group.NewAssignment(m, group.Work[int32]{
+		a := group.NewAssignment(m, group.AssignmentConfig[int32]{
 			Begin: func(_ context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Position, numbers []int32, err error) {
 				for _, f := range found {
 					positions, numbers = append(positions, rdkafka.Position{Topic: f.Topic, Partition: f.Number}), append(numbers, f.Number)

@@ -13,23 +13,23 @@ import (
 // HasNoPendingAssignOrCommit reports whether all assigned partitions are being read and no commit
 // is pending.
 func (a *Assignment[P]) HasNoPendingAssignOrCommit() bool {
-	return a.waiting == nil && !a.Committing && !a.all
+	return a.pendingAssign == nil && !a.Committing && !a.commitAll
 }
 
 // Commit asynchronously commits the changed offsets, if Work.Every has elapsed and no commit is in
 // flight. With includeUnchanged, it commits all offsets.
 func (a *Assignment[P]) Commit(includeUnchanged bool) error {
 	now := time.Now()
-	if a.settled = false; now.Before(a.nextCommit) {
+	if a.nothingToCommit = false; now.Before(a.nextCommit) {
 		return nil
 	}
 	a.nextCommit = now.Add(a.work.Every)
 	if a.Committing {
 		return nil
 	}
-	positions := a.offsetsToCommit(slices.Collect(maps.Values(a.Partitions)), includeUnchanged || a.all)
-	if a.all = false; len(positions) == 0 {
-		a.settled = a.waiting == nil && a.leaving == nil
+	positions := a.offsetsToCommit(slices.Collect(maps.Values(a.Partitions)), includeUnchanged || a.commitAll)
+	if a.commitAll = false; len(positions) == 0 {
+		a.nothingToCommit = a.pendingAssign == nil && a.pendingRevoke == nil
 		return nil
 	}
 	a.Committing, a.sentAt = true, now
@@ -40,7 +40,7 @@ func (a *Assignment[P]) Commit(includeUnchanged bool) error {
 }
 
 // RecommitAll makes the next commit include the unchanged offsets.
-func (a *Assignment[P]) RecommitAll() { a.all = true }
+func (a *Assignment[P]) RecommitAll() { a.commitAll = true }
 
 // CommitSoon schedules the next commit earlier than planned, but leaves at least minInterval
 // between two commits. It does nothing while a commit is in flight.
@@ -69,7 +69,7 @@ func (a *Assignment[P]) handleCommitResult(err error) error {
 	switch {
 	case err == nil:
 		a.Confirmed = a.sentAt
-		if a.waiting == nil { // otherwise keep the error that says why partitions wait
+		if a.pendingAssign == nil { // otherwise keep the error that says why partitions wait
 			a.work.Show(nil)
 		}
 		return nil
@@ -80,7 +80,7 @@ func (a *Assignment[P]) handleCommitResult(err error) error {
 	default:
 		return fmt.Errorf("committing offsets: %w", a.work.Explain(err))
 	}
-	a.all = true
+	a.commitAll = true
 	return nil
 }
 
@@ -99,7 +99,7 @@ func (a *Assignment[P]) commitNow(ctx context.Context, positions []rdkafka.Posit
 		// sends all offsets again. If not, the new owner repeats the work since the last successful
 		// commit.
 		a.log.InfoContext(ctx, "an offset commit failed, so some messages may be processed again", "err", err)
-		a.all = true
+		a.commitAll = true
 	}
 }
 

@@ -17,10 +17,10 @@ const (
 	// quietAfter is how long a member must read little before it counts as idle.
 	quietAfter = 2 * time.Second
 	// recordWeight is added to the size of each record when fetchWaitTuner counts the bytes read. A
-	// count of LeastFetch bytes indicates a backlog, because it fills the smallest prefetch queue.
-	// That queue is also full at 50 records, however tiny. With this weight, any 50 records add up
-	// to at least LeastFetch bytes.
-	recordWeight = LeastFetch/50 + 1
+	// count of MinFetchBytes bytes indicates a backlog, because it fills the smallest prefetch
+	// queue. That queue is also full at 50 records, however tiny. With this weight, any 50 records
+	// add up to at least MinFetchBytes bytes.
+	recordWeight = MinFetchBytes/50 + 1
 
 	// Kafka 3.6 and 3.7 return no records if reading from tiered storage takes longer than
 	// fetch.wait.max.ms. When that is suspected, the setting is raised to 2 seconds for the next 10
@@ -39,8 +39,9 @@ const (
 type fetchWaitTuner struct {
 	busy, idle time.Duration
 	bytesRead  atomic.Int64 // bytes read in this measuring period, plus recordWeight per record
-	// remoteUntil is the time, in Unix nanoseconds, until which reads may hit tiered storage.
-	remoteUntil atomic.Int64
+	// tieredStorageUntil is the time, in Unix nanoseconds, until which reads may hit tiered
+	// storage.
+	tieredStorageUntil atomic.Int64
 
 	wait        time.Duration // the current wait
 	periodStart time.Time     // start of the current measuring period
@@ -59,9 +60,9 @@ func newFetchWaitTuner(backlogWait time.Duration, setByUser bool) *fetchWaitTune
 // nextFetchWait returns the wait for the next fetches, and whether it has changed.
 func (p *fetchWaitTuner) nextFetchWait(now time.Time) (wait time.Duration, changed bool) {
 	switch {
-	case now.UnixNano() < p.remoteUntil.Load():
+	case now.UnixNano() < p.tieredStorageUntil.Load():
 		wait = max(p.busy, tieredStorageFetchWait)
-	case p.bytesRead.Load() >= LeastFetch:
+	case p.bytesRead.Load() >= MinFetchBytes:
 		wait = p.busy
 	case now.Sub(p.periodStart) >= quietAfter:
 		wait = p.idle

@@ -9,9 +9,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// maxFetcherUsers limits the consumers of one fetcher. librdkafka has no fetch sessions (KIP-227),
-// so each fetch lists all of the client's partitions, and one new record costs more with each user.
-const maxFetcherUsers = 25
+// maxConsumersPerFetcher limits the consumers of one fetcher. librdkafka has no fetch sessions
+// (KIP-227), so each fetch lists all of the client's partitions, and one new record costs more with
+// each user.
+const maxConsumersPerFetcher = 25
 
 // fetcher is a librdkafka consumer that fetches the partitions of several StandaloneConsumers. It
 // never joins a group.
@@ -37,11 +38,11 @@ func (s *fetcherSet) acquire(user *StandaloneConsumer, log *slog.Logger) (*fetch
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.IndexFunc(s.open, func(f *fetcher) bool {
-		return len(f.consumers) < maxFetcherUsers && !slices.ContainsFunc(user.topics, func(topic string) bool { return f.topics[topic] })
+		return len(f.consumers) < maxConsumersPerFetcher && !slices.ContainsFunc(user.topics, func(topic string) bool { return f.topics[topic] })
 	})
 	if i < 0 {
 		admin := user.admin
-		client, err := Join(admin, admin.brokers, admin.group, user.size, admin.settings, log)
+		client, err := Join(admin, admin.brokers, admin.group, user.expectedPartitions, admin.settings, log)
 		if err != nil {
 			return nil, err
 		}

@@ -21,8 +21,8 @@ import (
 // Member is a membership in a consumer group. Only one goroutine may use it, except for
 // InterruptPoll and the methods of Offsets.
 type Member interface {
-	Events
-	Holder
+	Subscriber
+	PartitionAssigner
 	Offsets
 	// InterruptPoll makes the current Poll return, or the next one if none is running.
 	InterruptPoll()
@@ -30,8 +30,8 @@ type Member interface {
 	Close()
 }
 
-// Events subscribes a member and delivers the events of its group.
-type Events interface {
+// Subscriber subscribes a member and delivers the events of its group.
+type Subscriber interface {
 	// Subscribe sets the topics. It replaces those of an earlier call.
 	Subscribe(topics []string) error
 	// Poll waits up to limit for the next event, and returns nil if there is none. An event is an
@@ -43,8 +43,8 @@ type Events interface {
 	ExpectedPartitionCount() int
 }
 
-// Holder assigns and unassigns partitions, and commits their offsets.
-type Holder interface {
+// PartitionAssigner assigns and unassigns partitions, and commits their offsets.
+type PartitionAssigner interface {
 	// Assign accepts the partitions of a rebalance. Call it after Poll has returned an
 	// rdkafka.Assigned event. It returns one reader per position, in order, each starting at that
 	// position's offset.
@@ -155,7 +155,7 @@ const unansweredPolls = 3
 // error or nil. It returns an error if the member's Kafka client keeps failing although Kafka is
 // up. The caller must then rejoin the group with a new client.
 func (c *LostBrokerDetector) Check(ctx context.Context, member PartitionOwnership, polled error) error {
-	if !errors.Is(polled, rdkafka.ErrNoCommits) {
+	if !errors.Is(polled, rdkafka.ErrFetchCommitted) {
 		c.unanswered = 0
 		return nil
 	}
@@ -172,20 +172,20 @@ func (c *LostBrokerDetector) Check(ctx context.Context, member PartitionOwnershi
 	return nil
 }
 
-// ErrOutgrown ends a membership so that a new one can start. librdkafka's prefetch size per
-// partition is fixed when the client is created, so many more partitions would take too much
+// ErrTooManyPartitions ends a membership so that a new one can start. librdkafka's prefetch size
+// per partition is fixed when the client is created, so many more partitions would take too much
 // memory.
-var ErrOutgrown = errors.New("the consumer has been assigned many more partitions, and will rejoin its group to resize its fetch buffers")
+var ErrTooManyPartitions = errors.New("the consumer has been assigned many more partitions, and will rejoin its group to resize its fetch buffers")
 
-// outgrown is the factor by which a member's partition count may exceed the count that its prefetch
-// buffers were sized for.
-const outgrown = 4
+// maxPartitionGrowth is the factor by which a member's partition count may exceed the count that
+// its prefetch buffers were sized for.
+const maxPartitionGrowth = 4
 
-// CheckPrefetchBuffersSuffice returns ErrOutgrown if the member now has far more partitions than
-// its prefetch buffers were sized for when it joined.
-func CheckPrefetchBuffersSuffice(member Events, assigned int) error {
-	if assigned > outgrown*member.ExpectedPartitionCount() {
-		return ErrOutgrown
+// CheckPrefetchBuffersSuffice returns ErrTooManyPartitions if the member now has far more
+// partitions than its prefetch buffers were sized for when it joined.
+func CheckPrefetchBuffersSuffice(member Subscriber, assigned int) error {
+	if assigned > maxPartitionGrowth*member.ExpectedPartitionCount() {
+		return ErrTooManyPartitions
 	}
 	return nil
 }

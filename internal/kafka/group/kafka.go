@@ -27,8 +27,8 @@ type Settings struct {
 // Bounds on the bytes fetched per partition and request. Smaller fetches cost a request for every
 // few records, and larger ones are no faster.
 const (
-	LeastFetch = 16 << 10
-	MaxFetch   = 256 << 10
+	MinFetchBytes = 16 << 10
+	MaxFetchBytes = 256 << 10
 )
 
 // properties returns the properties for the member of a group.
@@ -84,14 +84,14 @@ type Kafka struct {
 	*rdkafka.Consumer
 	*rdkafka.Offsets
 
-	admin      Admin
-	token      rdkafka.TokenFunc
-	log        *slog.Logger
-	name       string
-	properties map[string]string
-	size       int
-	fetchWait  *fetchWaitTuner
-	backoff    time.Duration // fetch.queue.backoff.ms during a backlog
+	admin              Admin
+	token              rdkafka.TokenFunc
+	log                *slog.Logger
+	name               string
+	properties         map[string]string
+	expectedPartitions int
+	fetchWait          *fetchWaitTuner
+	backoff            time.Duration // fetch.queue.backoff.ms during a backlog
 }
 
 // Join creates a group member sized for about size partitions. It does not wait for a broker. It
@@ -113,7 +113,7 @@ func Join(admin Admin, brokers []string, group string, size int, s Settings, log
 		offsets.Consumer = throttledCommitReader{pooled.pool.memberRequests, consumer}
 	}
 	return &Kafka{
-		Consumer: consumer, Offsets: offsets, log: log, name: group, size: size,
+		Consumer: consumer, Offsets: offsets, log: log, name: group, expectedPartitions: size,
 		admin: admin, token: s.Token, properties: properties, fetchWait: newFetchWaitTuner(time.Duration(ms)*time.Millisecond, chosen),
 		backoff: time.Duration(backoff) * time.Millisecond,
 	}, nil
@@ -148,11 +148,11 @@ func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 
 // AllowSlowTieredStorageReads implements Client.
 func (k *Kafka) AllowSlowTieredStorageReads() {
-	k.fetchWait.remoteUntil.Store(time.Now().Add(tieredStoragePeriod).UnixNano())
+	k.fetchWait.tieredStorageUntil.Store(time.Now().Add(tieredStoragePeriod).UnixNano())
 }
 
 // ExpectedPartitionCount implements Events.
-func (k *Kafka) ExpectedPartitionCount() int { return k.size }
+func (k *Kafka) ExpectedPartitionCount() int { return k.expectedPartitions }
 
 // ExcludePartitionsOfOthers returns positions without the partitions that other members of the
 // group own. It asks the coordinator through a new Kafka client, because calls are rare and are

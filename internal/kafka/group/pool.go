@@ -90,7 +90,7 @@ func (g requestLimiter) acquire(ctx context.Context) (done func()) {
 }
 
 // PoolAdmin sends the admin requests of one group through a Pool. It implements Admin,
-// rdkafka.EndsReader and rdkafka.CommitReader.
+// rdkafka.EndOffsetsReader and rdkafka.CommittedOffsetsReader.
 type PoolAdmin struct {
 	pool     *Pool
 	brokers  []string
@@ -143,7 +143,7 @@ func (a *PoolAdmin) ListOffsets(
 	return result, err
 }
 
-// Committed implements rdkafka.CommitReader.
+// Committed implements rdkafka.CommittedOffsetsReader.
 func (a *PoolAdmin) Committed(ctx context.Context, positions []rdkafka.Position, _ time.Duration) ([]rdkafka.Position, error) {
 	var committed map[rdkafka.PartitionKey]rdkafka.Position
 	err := a.withGroupAdmin(ctx, func(admin *rdkafka.GroupAdmin) (err error) {
@@ -187,7 +187,7 @@ func (a *PoolAdmin) Close() {}
 // its committed offsets. Without a limit, all those requests would reach Kafka at once.
 type throttledCommitReader struct {
 	gate   requestLimiter
-	member rdkafka.CommitReader
+	member rdkafka.CommittedOffsetsReader
 }
 
 func (q throttledCommitReader) Committed(ctx context.Context, positions []rdkafka.Position, limit time.Duration) ([]rdkafka.Position, error) {

@@ -10,17 +10,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// EndOffsets implements rdkafka.EndsReader. Concurrent calls on the Pool share their requests. A
-// broker handles the requests of a connection one at a time, so hundreds of groups would otherwise
-// queue until they time out.
+// EndOffsets implements rdkafka.EndOffsetsReader. Concurrent calls on the Pool share their
+// requests. A broker handles the requests of a connection one at a time, so hundreds of groups
+// would otherwise queue until they time out.
 func (a *PoolAdmin) EndOffsets(ctx context.Context, topics []string) ([]Partition, error) {
 	return a.pool.ends.fetchEndOffsets(ctx, topics, func(ctx context.Context, topics []string) ([]Partition, error) {
 		return (&rdkafka.Offsets{Admin: a, KeepLeaderless: true}).FetchEndOffsets(ctx, topics)
 	})
 }
 
-// fetchEnds fetches the end offsets of the topics' partitions. It must apply its own timeout.
-type fetchEnds func(ctx context.Context, topics []string) ([]Partition, error)
+// endOffsetsFunc fetches the end offsets of the topics' partitions. It must apply its own timeout.
+type endOffsetsFunc func(ctx context.Context, topics []string) ([]Partition, error)
 
 // endOffsetsBatcher runs one fetch at a time, for all callers that arrived during the previous
 // fetch. A caller never joins a running fetch, whose end offsets may predate the call.
@@ -39,7 +39,7 @@ type endsBatch struct {
 }
 
 // fetchEndOffsets returns the end offsets of topics, from a fetch that starts after the call.
-func (e *endOffsetsBatcher) fetchEndOffsets(ctx context.Context, topics []string, fetch fetchEnds) ([]Partition, error) {
+func (e *endOffsetsBatcher) fetchEndOffsets(ctx context.Context, topics []string, fetch endOffsetsFunc) ([]Partition, error) {
 	topics = slices.Compact(slices.Sorted(slices.Values(topics)))
 	b := e.addToNextBatch(ctx, topics, fetch)
 	select {
@@ -62,7 +62,7 @@ func (e *endOffsetsBatcher) fetchEndOffsets(ctx context.Context, topics []string
 }
 
 // addToNextBatch adds topics to the next batch, and returns that batch.
-func (e *endOffsetsBatcher) addToNextBatch(ctx context.Context, topics []string, fetch fetchEnds) *endsBatch {
+func (e *endOffsetsBatcher) addToNextBatch(ctx context.Context, topics []string, fetch endOffsetsFunc) *endsBatch {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.next == nil {
@@ -79,7 +79,7 @@ func (e *endOffsetsBatcher) addToNextBatch(ctx context.Context, topics []string,
 }
 
 // run fetches batches until no caller is waiting.
-func (e *endOffsetsBatcher) run(ctx context.Context, fetch fetchEnds) {
+func (e *endOffsetsBatcher) run(ctx context.Context, fetch endOffsetsFunc) {
 	for b := e.takeNextBatch(); b != nil; b = e.takeNextBatch() {
 		var all []Partition
 		all, b.err = fetch(ctx, slices.Sorted(maps.Keys(b.topics)))

@@ -15,12 +15,12 @@ import (
 // its own, with four threads and a heartbeat; standalone consumers share their clients (see
 // fetcher). Kafka rejects a standalone consumer's commits while the group has members.
 type StandaloneConsumer struct {
-	admin   *PoolAdmin
-	topics  []string
-	size    int
-	fetcher *fetcher
-	waiter  *rdkafka.RecordWaiter
-	commit  sync.WaitGroup // the asynchronous commit
+	admin              *PoolAdmin
+	topics             []string
+	expectedPartitions int
+	fetcher            *fetcher
+	waiter             *rdkafka.RecordWaiter
+	commit             sync.WaitGroup // the asynchronous commit
 
 	sendCommit func([]rdkafka.Position) error
 
@@ -41,12 +41,12 @@ func (a *PoolAdmin) OpenStandaloneConsumer(ctx context.Context, topics []string,
 		return nil, err
 	}
 	s := &StandaloneConsumer{
-		admin: a, topics: topics, size: max(1, len(partitions)), waiter: waiter,
+		admin: a, topics: topics, expectedPartitions: max(1, len(partitions)), waiter: waiter,
 		assigned: map[rdkafka.PartitionKey]bool{}, committed: map[rdkafka.PartitionKey]rdkafka.Position{},
 	}
 	s.sendCommit = func(positions []rdkafka.Position) error {
 		// A stopping consumer commits after ctx has ended.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rdkafka.Patience)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rdkafka.BlockingCallTimeout)
 		defer cancel()
 		return a.Commit(ctx, positions)
 	}
@@ -118,7 +118,7 @@ func (s *StandaloneConsumer) WakeOnRecords(time.Duration) error { return nil }
 func (s *StandaloneConsumer) InterruptPoll() { s.waiter.Wake() }
 
 // ExpectedPartitionCount implements Events.
-func (s *StandaloneConsumer) ExpectedPartitionCount() int { return s.size }
+func (s *StandaloneConsumer) ExpectedPartitionCount() int { return s.expectedPartitions }
 
 // Assign implements Holder.
 func (s *StandaloneConsumer) Assign(positions []rdkafka.Position) ([]PartitionReader, error) {
@@ -178,7 +178,8 @@ func (s *StandaloneConsumer) commitAndCache(positions []rdkafka.Position) error 
 	return err
 }
 
-// Committed implements rdkafka.CommitReader. It sends a request only if an offset is not cached.
+// Committed implements rdkafka.CommittedOffsetsReader. It sends a request only if an offset is not
+// cached.
 func (s *StandaloneConsumer) Committed(ctx context.Context, positions []rdkafka.Position, limit time.Duration) ([]rdkafka.Position, error) {
 	found, cached := make([]rdkafka.Position, len(positions)), true
 	s.mu.Lock()

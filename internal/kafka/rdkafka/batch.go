@@ -12,16 +12,17 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// maxReused is the largest buffer that Reset keeps for reuse, in bytes.
-const maxReused = 1 << 20
+// maxReusedBytes is the largest buffer that Reset keeps for reuse, in bytes.
+const maxReusedBytes = 1 << 20
 
 // PartitionByKey lets the key choose the partition, as in every Kafka client: see partition_by_key
 // in topic.c. A record without a key goes to any partition.
 const PartitionByKey int32 = -1
 
-// ErrAlone is the error of Produce when a record must wait because its partition's first record is
-// not acknowledged yet (topic.h explains why). The caller retries after the next Report.
-var ErrAlone = errors.New("waiting for Kafka to acknowledge the producer's first record for this partition")
+// ErrFirstRecordPending is the error of Produce when a record must wait because its partition's
+// first record is not acknowledged yet (topic.h explains why). The caller retries after the next
+// Report.
+var ErrFirstRecordPending = errors.New("waiting for Kafka to acknowledge the producer's first record for this partition")
 
 // Batch holds records for Produce, in the layout that bulk.h describes. The zero
 // value is empty. Add copies its arguments, so the caller may reuse them.
@@ -101,26 +102,27 @@ func (b *Batch) MemoryBytesFromIndex(firstIndex int) int64 {
 // Reset empties the batch.
 func (b *Batch) Reset() {
 	b.records = b.records[:0]
-	if b.bytes = b.bytes[:0]; cap(b.bytes) > maxReused {
+	if b.bytes = b.bytes[:0]; cap(b.bytes) > maxReusedBytes {
 		b.bytes = nil
 	}
 }
 
 // Produce hands records to librdkafka in order, starting at index from, until one is rejected or
-// must wait (ErrAlone). It returns how many records librdkafka took, and the next record's error.
-// It never blocks: librdkafka sends the records in the background, after linger.ms or a Flush.
+// must wait (ErrFirstRecordPending). It returns how many records librdkafka took, and the next
+// record's error. It never blocks: librdkafka sends the records in the background, after linger.ms
+// or a Flush.
 func (p *Producer) Produce(b *Batch, from int) (int, error) {
 	if from == len(b.records) {
 		return 0, nil
 	}
 	done := C.ks_produce(C.ks_target{p.handle, p.headers}, &b.records[from], C.int(len(b.records)-from), (*C.char)(unsafe.Pointer(unsafe.SliceData(b.bytes))))
 	if done.alone != 0 {
-		return int(done.taken), ErrAlone
+		return int(done.taken), ErrFirstRecordPending
 	}
 	return int(done.taken), errorFromCode(done.err)
 }
 
-// NoteNoRecordsInFlight tells the producer that no record is in flight, which unblocks all
+// UnblockAllPartitions tells the producer that no record is in flight, which unblocks all
 // partitions.
 //
 // Produce predicts each record's partition. It sends the first record for a partition alone, and
@@ -128,7 +130,7 @@ func (p *Producer) Produce(b *Batch, from int) (int, error) {
 // prediction was wrong, the acknowledgement names another partition, and the predicted one would
 // stay blocked forever. A prediction can be wrong if partitions were added during an outage longer
 // than metadata.max.age.ms, after which librdkafka forgets a topic's partitions.
-func (p *Producer) NoteNoRecordsInFlight() {
+func (p *Producer) UnblockAllPartitions() {
 	for _, t := range p.topics {
 		C.ks_drained(t.handle)
 	}

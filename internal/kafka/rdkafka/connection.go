@@ -9,8 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Client describes a client's settings, so that connection errors can name the setting to correct.
-type Client struct {
+// ClientSettings describes a client's settings, so that connection errors can name the setting to
+// correct.
+type ClientSettings struct {
 	Brokers    []string
 	Properties map[string]string
 	// How the user's config names these settings, such as kafka.brokers and "under kafka.config".
@@ -73,21 +74,21 @@ func GrantACLCommand(brokers []string, properties map[string]string, rights stri
 
 // ExplainConnectionError returns a retryable error (class Wait) with a suggested remedy for a
 // connection, TLS or authentication error, and nil for any other error.
-func (c Client) ExplainConnectionError(err error) *kafkasync.Fault {
+func (c ClientSettings) ExplainConnectionError(err error) *kafkasync.Fault {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {
 	case isTokenMissing(err):
 		fault.What = "no OAuth or IAM token is available to authenticate to Kafka at " + strings.Join(c.Brokers, ",")
 		fault.Fix = "give the process access to its AWS credentials or OAuth token provider; no restart is needed"
 		fault.Unreachable = true // another process has its own credentials
-	case IsLoginRefused(err) && strings.Contains(err.Error(), "Cannot change principals"):
+	case IsAuthFailure(err) && strings.Contains(err.Error(), "Cannot change principals"):
 		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " closed a connection, because the renewed token names another principal"
 		fault.Fix = "wait: the client reconnects. EKS Pod Identity changes the session name at each renewal; " +
 			"to avoid that, set AWS_PROFILE to a profile that assumes a second role with a fixed role_session_name"
-	case IsLoginRefused(err) && usesIAM(c.Properties):
+	case IsAuthFailure(err) && usesIAM(c.Properties):
 		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " rejects the credentials"
 		fault.Fix = "allow kafka-cluster:Connect in the IAM policy, use the IAM port in the broker addresses, and check kafka.aws_iam_region"
-	case IsLoginRefused(err):
+	case IsAuthFailure(err):
 		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " rejects the credentials"
 		fault.Fix = "correct the sasl.* properties " + c.PropertiesPlace + ", and restart the process: the password is read only at startup"
 	case IsCode(err, ck.ErrSsl):
@@ -103,7 +104,7 @@ func (c Client) ExplainConnectionError(err error) *kafkasync.Fault {
 }
 
 // UnreachableFault returns the Fault for a client that gets no response.
-func (c Client) UnreachableFault(err error) *kafkasync.Fault {
+func (c ClientSettings) UnreachableFault(err error) *kafkasync.Fault {
 	fix := "start Kafka, correct " + c.BrokersKey + ", or allow the connection through the firewall"
 	if strings.Contains(strings.ToLower(c.Properties["security.protocol"]), "ssl") {
 		// In TLS 1.3 a broker rejects a certificate after the handshake, which librdkafka reports

@@ -10,7 +10,7 @@ import (
 )
 
 func TestFault_SuggestsIAMPolicyChangeOnlyIfAccessIsDenied(t *testing.T) {
-	client := rdkafka.Client{Brokers: []string{"msk:9098"}, Properties: rdkafka.IAMProperties()}
+	client := rdkafka.ClientSettings{Brokers: []string{"msk:9098"}, Properties: rdkafka.IAMProperties()}
 	for reason, want := range map[string]string{
 		"Access denied": "kafka-cluster:Connect",
 		"Cannot change principals during re-authentication from IAM.a: IAM.b": "role_session_name",

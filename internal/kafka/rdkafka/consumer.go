@@ -31,8 +31,8 @@ type Consumer struct {
 	lost        bool      // the assignment was lost, and there is no new one yet
 	nextConnect time.Time // the earliest time of the next forceConnect
 
-	parts     int   // unanswered requests of an asynchronous Commit
-	commitErr error // the first error in the responses to that Commit
+	pendingCommitRequests int   // unanswered requests of an asynchronous Commit
+	commitErr             error // the first error in the responses to that Commit
 }
 
 // Position is a partition, an offset, and the metadata committed with the offset.
@@ -136,7 +136,7 @@ func (c *Consumer) Poll(limit time.Duration) any {
 		return Revoked{positions, c.lost}
 	case C.RD_KAFKA_EVENT_OFFSET_COMMIT:
 		c.commitErr = cmp.Or(c.commitErr, offsetCommitEventError(event))
-		if c.parts--; c.parts > 0 {
+		if c.pendingCommitRequests--; c.pendingCommitRequests > 0 {
 			return nil
 		}
 		answer := Committed{c.commitErr}
@@ -187,10 +187,10 @@ func (c *Consumer) Unassign(positions []Position) error {
 	return nil
 }
 
-// commitPart is the number of partitions per commit request. A broker writes a request's offsets as
-// one batch, and rejects it above message.max.bytes, which by default is reached at about 7,000
-// partitions.
-const commitPart = 100
+// partitionsPerCommit is the number of partitions per commit request. A broker writes a request's
+// offsets as one batch, and rejects it above message.max.bytes, which by default is reached at
+// about 7,000 partitions.
+const partitionsPerCommit = 100
 
 // Commit commits offsets and their metadata as a member of the current generation, and fails if the
 // group has fenced the member. If wait is true, it returns once a broker has responded, or with an
@@ -200,7 +200,7 @@ const commitPart = 100
 func (c *Consumer) Commit(positions []Position, wait bool) error {
 	if !wait {
 		parts, err := c.sendCommit(positions, c.queue)
-		c.parts += parts
+		c.pendingCommitRequests += parts
 		return err
 	}
 	// rd_kafka_commit has no timeout, so send the responses to a queue that can be polled with one.
@@ -210,9 +210,9 @@ func (c *Consumer) Commit(positions []Position, wait bool) error {
 	defer C.rd_kafka_queue_destroy(queue)
 	parts, err := c.sendCommit(positions, queue)
 	for range parts {
-		event := C.rd_kafka_queue_poll(queue, C.int(Patience.Milliseconds()))
+		event := C.rd_kafka_queue_poll(queue, C.int(BlockingCallTimeout.Milliseconds()))
 		if event == nil {
-			return ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has responded to an offset commit within %s", Patience), false)
+			return ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has responded to an offset commit within %s", BlockingCallTimeout), false)
 		}
 		err = cmp.Or(err, offsetCommitEventError(event))
 		C.rd_kafka_event_destroy(event)
@@ -222,7 +222,7 @@ func (c *Consumer) Commit(positions []Position, wait bool) error {
 
 // sendCommit sends the requests of a commit, and returns how many responses queue will receive.
 func (c *Consumer) sendCommit(positions []Position, queue *C.rd_kafka_queue_t) (parts int, err error) {
-	for part := range slices.Chunk(positions, commitPart) {
+	for part := range slices.Chunk(positions, partitionsPerCommit) {
 		list := toPartitionList(part)
 		err := errorFromCode(C.rd_kafka_commit_queue(c.handle, list, queue, nil, nil))
 		C.rd_kafka_topic_partition_list_destroy(list)

@@ -30,8 +30,8 @@ func IsTopicMissing(err error) bool {
 	return IsCode(err, ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic, ck.ErrUnknownTopicID)
 }
 
-// IsLoginRefused reports whether the brokers rejected the credentials.
-func IsLoginRefused(err error) bool {
+// IsAuthFailure reports whether the brokers rejected the credentials.
+func IsAuthFailure(err error) bool {
 	return IsCode(err, ck.ErrAuthentication, ck.ErrSaslAuthenticationFailed) ||
 		// If a broker closes the connection instead of rejecting the credentials, librdkafka
 		// reports a transport failure.
@@ -69,7 +69,7 @@ func IsRetriedFetchError(err error) bool {
 // latest, unless that would hide an authentication failure: after one, librdkafka also reports that
 // all brokers are down, and every request times out.
 func MoreInformativeError(previous, latest error) error {
-	if IsLoginRefused(previous) && IsTransient(latest) {
+	if IsAuthFailure(previous) && IsTransient(latest) {
 		return previous
 	}
 	return latest

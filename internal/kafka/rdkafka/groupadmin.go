@@ -178,7 +178,7 @@ func parseCommittedOffsets(result *C.rd_kafka_event_t) (map[PartitionKey]Positio
 // Commit commits offsets and their metadata for a group. If the group has members, the error
 // satisfies IsFenced. After an error, some offsets may be committed.
 func (a *GroupAdmin) Commit(ctx context.Context, group string, positions []Position) error {
-	for part := range slices.Chunk(positions, commitPart) {
+	for part := range slices.Chunk(positions, partitionsPerCommit) {
 		_, err := askCoordinator(ctx, a, group, adminRequest[struct{}]{
 			send: func(options *C.rd_kafka_AdminOptions_t, queue *C.rd_kafka_queue_t) {
 				name, list := C.CString(group), toPartitionList(part)

@@ -167,7 +167,7 @@ func (r adminRequest[T]) run(c *Consumer, broker int32, timeout time.Duration) (
 	r.send(options, queue)
 	// librdkafka answers every request by its timeout. DescribeConsumerGroups may be two requests,
 	// one after the other.
-	event := C.rd_kafka_queue_poll(queue, C.int((2*timeout + Patience).Milliseconds()))
+	event := C.rd_kafka_queue_poll(queue, C.int((2*timeout + BlockingCallTimeout).Milliseconds()))
 	if event == nil {
 		return value, ck.NewError(ck.ErrTimedOut, "", false)
 	}

@@ -38,14 +38,14 @@ type TopicAdmin interface {
 	ListOffsets(context.Context, map[ck.TopicPartition]ck.OffsetSpec, ...ck.ListOffsetsAdminOption) (ck.ListOffsetsResult, error)
 }
 
-// EndsReader is an optional interface of a TopicAdmin that can fetch end offsets more cheaply. Its
-// result equals that of Offsets.FetchEndOffsets with KeepLeaderless set.
-type EndsReader interface {
+// EndOffsetsReader is an optional interface of a TopicAdmin that can fetch end offsets more
+// cheaply. Its result equals that of Offsets.FetchEndOffsets with KeepLeaderless set.
+type EndOffsetsReader interface {
 	EndOffsets(ctx context.Context, topics []string) ([]PartitionOffsets, error)
 }
 
-// CommitReader fetches the committed offsets of a group, as Consumer.Committed does.
-type CommitReader interface {
+// CommittedOffsetsReader fetches the committed offsets of a group, as Consumer.Committed does.
+type CommittedOffsetsReader interface {
 	Committed(ctx context.Context, positions []Position, limit time.Duration) ([]Position, error)
 }
 
@@ -53,7 +53,7 @@ type CommitReader interface {
 // responseTimeout. It is safe for concurrent use.
 type Offsets struct {
 	Admin    TopicAdmin
-	Consumer CommitReader // only FetchOffsets and FetchCommittedOffsets need it
+	Consumer CommittedOffsetsReader // only FetchOffsets and FetchCommittedOffsets need it
 	// KeepLeaderless makes FetchOffsets return leaderless partitions instead of failing.
 	KeepLeaderless bool
 }
@@ -125,7 +125,7 @@ func (o *Offsets) FetchOffsets(ctx context.Context, topics []string) (_ []Partit
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	fetch := o.FetchEndOffsets
-	if reader, ok := o.Admin.(EndsReader); ok && o.KeepLeaderless {
+	if reader, ok := o.Admin.(EndOffsetsReader); ok && o.KeepLeaderless {
 		fetch = reader.EndOffsets
 	}
 	partitions, err := fetch(ctx, topics)
@@ -166,10 +166,10 @@ func (o *Offsets) FetchStartAndEnd(ctx context.Context, partitions []PartitionOf
 	return nil
 }
 
-// ErrNoCommits means that the request for a consumer group's committed offsets failed.
+// ErrFetchCommitted means that the request for a consumer group's committed offsets failed.
 // FetchCommittedOffsets and FetchOffsets wrap it. That request goes through Offsets.Consumer,
 // whereas the requests for start and end offsets go through Offsets.Admin.
-var ErrNoCommits = errors.New("fetching the consumer group's committed offsets")
+var ErrFetchCommitted = errors.New("fetching the consumer group's committed offsets")
 
 // FetchCommittedOffsets updates the committed offsets and metadata of partitions.
 func (o *Offsets) FetchCommittedOffsets(ctx context.Context, partitions []PartitionOffsets) (err error) {
@@ -181,7 +181,7 @@ func (o *Offsets) FetchCommittedOffsets(ctx context.Context, partitions []Partit
 	}
 	committed, err := o.Consumer.Committed(ctx, positions, timeUntilDeadline(ctx))
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrNoCommits, err)
+		return fmt.Errorf("%w: %w", ErrFetchCommitted, err)
 	}
 	for i := range committed {
 		partitions[i].Committed, partitions[i].Note = committed[i].Offset, committed[i].Metadata

@@ -132,7 +132,7 @@ func produceAll(t *testing.T, p *rdkafka.Producer, batch *rdkafka.Batch) (stops 
 		if err == nil && taken == batch.Len() {
 			return stops, records, costs
 		}
-		if !errors.Is(err, rdkafka.ErrAlone) {
+		if !errors.Is(err, rdkafka.ErrFirstRecordPending) {
 			t.Fatalf("got %d records taken, error %v, want all %d", taken, err, batch.Len())
 		}
 		r := acknowledged(t, p)

@@ -2,9 +2,9 @@ package rdkafka
 
 import "time"
 
-// Patience is the timeout of a synchronous Commit and of CloseWithTimeout. A shutdown makes several
-// such calls in a row, and must finish before the service manager kills the process.
-const Patience = 3 * time.Second
+// BlockingCallTimeout is the timeout of a synchronous Commit and of CloseWithTimeout. A shutdown
+// makes several such calls in a row, and must finish before the service manager kills the process.
+const BlockingCallTimeout = 3 * time.Second
 
 // CloseWithTimeout calls free, which destroys librdkafka objects and may block indefinitely on an
 // unreachable broker or DNS server. It returns after Patience at the latest, and leaves free
@@ -15,7 +15,7 @@ func CloseWithTimeout(free func()) {
 		defer close(freed)
 		free()
 	}()
-	timer := time.NewTimer(Patience)
+	timer := time.NewTimer(BlockingCallTimeout)
 	defer timer.Stop()
 	select {
 	case <-freed:

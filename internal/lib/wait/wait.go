@@ -147,8 +147,8 @@ func StableErrorText(err error) string {
 const (
 	FirstPause = 250 * time.Millisecond
 	MaxPause   = 10 * time.Second
-	// Recovered is how long an attempt must run for the backoff to reset to FirstPause.
-	Recovered = 30 * time.Second
+	// BackoffResetAfter is how long an attempt must run for the backoff to reset to FirstPause.
+	BackoffResetAfter = 30 * time.Second
 )
 
 // Attempts computes the exponential backoff for a task that is restarted after each failure. The
@@ -161,7 +161,7 @@ type Attempts struct {
 // RecordFailure records the error and the start time of an attempt. It returns how long to wait
 // before the next attempt, and whether to log the error.
 func (a *Attempts) RecordFailure(err error, began time.Time) (pause time.Duration, shouldLog bool) {
-	if time.Since(began) > Recovered {
+	if time.Since(began) > BackoffResetAfter {
 		*a = Attempts{}
 	}
 	pause = max(a.pause, FirstPause)

@@ -84,7 +84,7 @@ func TestAttempts_BackoffGrowsAndResets(t *testing.T) {
 				t.Errorf("attempt %d: got a pause of %v, and news %v, want %v to %v, and news once", i, pause, news, limit/2, limit)
 			}
 		}
-		if pause, news := attempts.RecordFailure(io.EOF, time.Now().Add(-wait.Recovered-1)); pause > wait.FirstPause || !news {
+		if pause, news := attempts.RecordFailure(io.EOF, time.Now().Add(-wait.BackoffResetAfter-1)); pause > wait.FirstPause || !news {
 			t.Errorf("got a pause of %v, and news %v, want it to start over", pause, news)
 		}
 	})

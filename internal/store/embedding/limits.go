@@ -33,12 +33,12 @@ func EstimateTokens(text string) int64 { return int64(len(text)+3) / 4 }
 type rateLimiter struct {
 	cfg Config
 
-	mu         sync.Mutex
-	paidUntil  time.Time // when the rate limit has caught up with the tokens used
-	unreported int64     // tokens that record.Embedding.Spent does not include yet
-	pausedTo   time.Time // no request starts earlier
-	backoff    time.Duration
-	outage     error // if set, only the probe is sent, until it succeeds
+	mu          sync.Mutex
+	paidUntil   time.Time // when the rate limit has caught up with the tokens used
+	unreported  int64     // tokens that record.Embedding.Spent does not include yet
+	pausedUntil time.Time // no request starts earlier
+	backoff     time.Duration
+	outage      error // if set, only the probe is sent, until it succeeds
 }
 
 // tokensPerMinuteShare returns this process's share of tokens_per_minute; 0 if there is no limit.
@@ -66,8 +66,8 @@ func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader store.Leader, t
 		if isSmallWrite {
 			turn = turn.Add(-smallWriteHeadStart)
 		}
-		if turn.Before(l.pausedTo) {
-			turn = l.pausedTo
+		if turn.Before(l.pausedUntil) {
+			turn = l.pausedUntil
 		}
 		refused := l.whyCannotEmbedLocked(leader) != nil || turn.After(deadline) || now.After(deadline)
 		admitted := !refused && !turn.After(now)
@@ -145,16 +145,16 @@ func (l *rateLimiter) delayRequests(retryAfter time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	if !now.Before(l.pausedTo) { // concurrent requests count as one failure
+	if !now.Before(l.pausedUntil) { // concurrent requests count as one failure
 		l.backoff = min(max(2*l.backoff, time.Second), maxBackoff)
 	}
 	if retryAfter <= 0 {
 		retryAfter = l.backoff
 	}
-	if until := now.Add(retryAfter); until.After(l.pausedTo) {
-		l.pausedTo = until
+	if until := now.Add(retryAfter); until.After(l.pausedUntil) {
+		l.pausedUntil = until
 	}
-	return l.pausedTo
+	return l.pausedUntil
 }
 
 func (l *rateLimiter) resetBackoff() {
@@ -174,5 +174,5 @@ func (l *rateLimiter) setOutage(err error) {
 func (l *rateLimiter) isOutageProbeDue() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.outage != nil && !time.Now().Before(l.pausedTo)
+	return l.outage != nil && !time.Now().Before(l.pausedUntil)
 }

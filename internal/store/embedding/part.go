@@ -19,7 +19,7 @@ import (
 
 // documentChunk is a chunk of one write's documents, whose vectors are in memory together.
 type documentChunk struct {
-	step       *Embedder
+	embedder   *Embedder
 	call       writeContext
 	generation string
 	embeds     []record.Embed
@@ -37,15 +37,15 @@ type missingVector struct {
 	text  *text
 }
 
-func (g missingVector) slotInDocument() *store.Vector { return &g.doc.Vectors[g.embed] }
+func (g missingVector) vector() *store.Vector { return &g.doc.Vectors[g.embed] }
 
 func (g missingVector) setValues(values []byte) {
-	g.slotInDocument().Values, g.slotInDocument().Source = values, g.text.source
+	g.vector().Values, g.vector().Source = values, g.text.source
 }
 
 // embedAndWriteToTarget gets a vector for each text in the chunk's documents, and then writes the
 // documents to the target. loadedAt is when they were read from the database; the write fails if
-// that is more than maxAge ago.
+// that is more than maxLoadToWriteDelay ago.
 func (p *documentChunk) embedAndWriteToTarget(ctx context.Context, loadedAt time.Time) error {
 	p.findMissingVectors()
 	if err := p.reuseStoredVectors(ctx, p.generation); err != nil {
@@ -54,7 +54,7 @@ func (p *documentChunk) embedAndWriteToTarget(ctx context.Context, loadedAt time
 	known := &p.call.leader.CachedState().Record
 	if served, next := known.Served, known.Next; served != nil && next != nil && next.Name == p.generation && !served.HasLostData() &&
 		served.Definition.Place == next.Definition.Place {
-		if err := p.reuseStoredVectors(ctx, served.Name); err != nil && !errors.Is(err, store.ErrLost) {
+		if err := p.reuseStoredVectors(ctx, served.Name); err != nil && !errors.Is(err, store.ErrDataLost) {
 			return err
 		}
 	}
@@ -65,10 +65,10 @@ func (p *documentChunk) embedAndWriteToTarget(ctx context.Context, loadedAt time
 		return err
 	}
 	// Use the wall clock: the monotonic clock stops while the machine is suspended.
-	if age := time.Now().Round(0).Sub(loadedAt); age > maxAge {
+	if age := time.Now().Round(0).Sub(loadedAt); age > maxLoadToWriteDelay {
 		return fmt.Errorf("documents have waited %s for their vectors and may be stale, so they will be reloaded", age.Round(time.Second))
 	}
-	refused, err := p.step.writer.Write(ctx, p.generation, p.docs)
+	refused, err := p.embedder.writer.Write(ctx, p.generation, p.docs)
 	maps.Copy(p.refused, refused)
 	return err
 }
@@ -86,9 +86,9 @@ func (p *documentChunk) findMissingVectors() {
 				continue
 			}
 			g := missingVector{doc, n, t}
-			if values := p.step.cache.cachedVector(t.source); values != nil {
+			if values := p.embedder.cache.cachedVector(t.source); values != nil {
 				g.setValues(values)
-				p.step.counts.reused.Add(1)
+				p.embedder.counts.reused.Add(1)
 			} else {
 				p.missing = append(p.missing, g)
 			}
@@ -110,7 +110,7 @@ func (p *documentChunk) reuseStoredVectors(ctx context.Context, generation strin
 	for _, e := range p.embeds {
 		fields = append(fields, e.To)
 	}
-	stored, err := p.step.reader.Vectors(ctx, generation, slices.Compact(ids), fields)
+	stored, err := p.embedder.reader.Vectors(ctx, generation, slices.Compact(ids), fields)
 	if err != nil {
 		return fmt.Errorf("reading the stored vectors: %w", err)
 	}
@@ -118,11 +118,11 @@ func (p *documentChunk) reuseStoredVectors(ctx context.Context, generation strin
 		for _, v := range stored[g.doc.ID] {
 			if v.Source == g.text.source {
 				g.setValues(v.Values)
-				p.step.counts.reused.Add(1)
+				p.embedder.counts.reused.Add(1)
 				return true
 			}
-			if e := p.embeds[g.embed]; v.Field == e.To && strings.HasPrefix(v.Source, e.Model) && g.slotInDocument().Values == nil {
-				*g.slotInDocument() = v
+			if e := p.embeds[g.embed]; v.Field == e.To && strings.HasPrefix(v.Source, e.Model) && g.vector().Values == nil {
+				*g.vector() = v
 			}
 		}
 		return false
@@ -137,14 +137,14 @@ func (p *documentChunk) embedField(ctx context.Context, embed int) {
 	var own []*text
 	for i, g := range gaps {
 		var isOwn bool
-		if flights[i], isOwn = p.step.cache.joinOrStartEmbedding(g.text, done); isOwn {
+		if flights[i], isOwn = p.embedder.cache.joinOrStartEmbedding(g.text, done); isOwn {
 			own = append(own, g.text)
 		}
 	}
-	if provider := p.step.providerForField(p.embeds[embed]); provider != nil {
+	if provider := p.embedder.providerForField(p.embeds[embed]); provider != nil {
 		provider.embed(ctx, p.call, own)
 	}
-	p.step.cache.storeResults(own)
+	p.embedder.cache.storeResults(own)
 	close(done) // before waiting for other writes, which may be waiting for this one
 	for i, g := range gaps {
 		select {
@@ -155,10 +155,10 @@ func (p *documentChunk) embedField(ctx context.Context, embed int) {
 		switch result := flights[i].text; {
 		case result.values != nil:
 			if g.setValues(result.values); !slices.Contains(own, g.text) {
-				p.step.counts.reused.Add(1)
+				p.embedder.counts.reused.Add(1)
 			}
 		case result.refusal != nil:
-			*g.slotInDocument() = store.Vector{Field: g.slotInDocument().Field}
+			*g.vector() = store.Vector{Field: g.vector().Field}
 			g.doc.VectorState, p.refused[g.doc.ID] = store.VectorsRefused, result.refusal
 		default:
 			g.doc.VectorState = max(g.doc.VectorState, store.VectorsPending)

@@ -16,7 +16,7 @@ import (
 // succeeds, before it counts as rejected.
 const maxAttempts = 3
 
-var errNoTurn = errors.New("the request was not sent before its deadline")
+var errSendDeadline = errors.New("the request was not sent before its deadline")
 
 // provider embeds texts with one model, within the configured rate and concurrency limits.
 type provider struct {
@@ -105,7 +105,7 @@ func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text
 			outage = p.sendWithinLimits(ctx, c, nil)
 		}
 		switch status, _ := httpStatusOf(err); {
-		case errors.Is(outage, errNoTurn) || ctx.Err() != nil:
+		case errors.Is(outage, errSendDeadline) || ctx.Err() != nil:
 		case outage != nil:
 			p.recordOutage(outage)
 			if status == 0 {
@@ -139,7 +139,7 @@ func (p *provider) sendWithinLimits(ctx context.Context, c writeContext, texts [
 	}
 	release, ok := acquireSemaphore(ctx, p.slots, p.smallWriteSlot, c.isSmallWrite)
 	if !ok {
-		return errNoTurn
+		return errSendDeadline
 	}
 	defer release()
 	for p.limits.awaitRateLimit(ctx, c.leader, tokens, c.isSmallWrite, c.deadline) {
@@ -149,7 +149,7 @@ func (p *provider) sendWithinLimits(ctx context.Context, c writeContext, texts [
 			return err
 		}
 	}
-	return errNoTurn
+	return errSendDeadline
 }
 
 // send makes one request. estimate is the number of tokens that the caller has already counted

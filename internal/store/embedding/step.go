@@ -17,12 +17,12 @@ import (
 
 const (
 	// requestWindow is the time from the start of a write in which requests to the embedding API
-	// may begin. requestWindow plus requestTimeout must be less than maxAge, so that the documents
-	// can still be written after the last request.
+	// may begin. requestWindow plus requestTimeout must be less than maxLoadToWriteDelay, so that
+	// the documents can still be written after the last request.
 	requestWindow = 20 * time.Second
-	// maxAge is the longest allowed time between loading a document and writing it. A later write
-	// could resurrect a deleted document. Package store has the same limit.
-	maxAge = time.Minute
+	// maxLoadToWriteDelay is the longest allowed time between loading a document and writing it. A
+	// later write could resurrect a deleted document. Package store has the same limit.
+	maxLoadToWriteDelay = time.Minute
 	// A write of at most maxSmallWriteDocuments documents is probably a user's edit, so it gets its
 	// embeddings ahead of bulk writes.
 	maxSmallWriteDocuments = 10
@@ -130,7 +130,7 @@ func (s *Embedder) EmbedAndWrite(ctx context.Context, leader store.Leader, gener
 			break
 		}
 		n := min(len(docs), s.documentsPerChunk(embeds))
-		p := &documentChunk{step: s, call: c, generation: generation, embeds: embeds, docs: slices.Clone(docs[:n]), refused: map[string]error{}}
+		p := &documentChunk{embedder: s, call: c, generation: generation, embeds: embeds, docs: slices.Clone(docs[:n]), refused: map[string]error{}}
 		docs = docs[n:]
 		running.Go(func() {
 			defer release()

@@ -236,7 +236,7 @@ func TestWrite_BoundsVectorsInMemory(t *testing.T) {
 func TestWrite_FailsIfDocumentsWereLoadedTooLongAgo(t *testing.T) {
 	withFixture(t, Config{Concurrency: 1}, func(t *testing.T, f *fixture) {
 		f.step.chunkSlots <- struct{}{}
-		time.AfterFunc(2*maxAge, func() { <-f.step.chunkSlots })
+		time.AfterFunc(2*maxLoadToWriteDelay, func() { <-f.step.chunkSlots })
 		if _, err := f.step.EmbedAndWrite(t.Context(), f, "", f.record.Next.Definition.Embeds, documents(20, "cup", 1)); err == nil || len(f.generations) > 0 {
 			t.Errorf("got %v and %d fills, want an error and no write", err, len(f.generations))
 		}

@@ -76,7 +76,7 @@ func (o *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 	}
 	return o.applyUnlessDryRun(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
 		newest := r.NewestIndex()
-		newest.Outdated = record.Ordered
+		newest.Outdated = record.ReasonManualRebuild
 		r.StartReindexIfNeeded(newest.Definition, time.Now())
 	})
 }
@@ -100,9 +100,9 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 }
 
 // retryRejectedDocuments implements 'store retry': it schedules an immediate retry of the documents
-// that the target has rejected. The Raft state keeps at most record.MaxRefused of their IDs. If
-// more were rejected, the command discards the IDs, and backfillIfManyDocsRejected resends all rows
-// instead.
+// that the target has rejected. The Raft state keeps at most record.MaxListedRejections of their
+// IDs. If more were rejected, the command discards the IDs, and backfillIfManyDocsRejected resends
+// all rows instead.
 func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, error) {
 	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
 	for _, gen := range o.known.ActiveIndexes() {
@@ -135,7 +135,7 @@ func (o *storeCommand) approveRiskyAction(ctx context.Context) (api.Result, erro
 		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.Adopted = o.live[at].Definition.Hash })
 	}
 	text := fmt.Sprintf("Store %s will delete every document that its query does not return, even if this removes most of the documents.", o.Store)
-	gen, served, held := o.known.NewestIndex(), o.known.Served, o.leader.faultOfActionAwaitingApproval(o.Store, &o.known) != nil
+	gen, served, held := o.known.NewestIndex(), o.known.Served, o.leader.pendingApprovalFault(o.Store, &o.known) != nil
 	switch {
 	case !held && served != nil && served.Passes.DeletesAwaitingApproval() > 0:
 		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.ApproveBlockedMassDelete(time.Now().UTC().Truncate(time.Millisecond)) })
@@ -155,9 +155,9 @@ func (o *storeCommand) approveRiskyAction(ctx context.Context) (api.Result, erro
 	})
 }
 
-// faultOfActionAwaitingApproval returns the error of an action, such as a mass delete, that waits
+// pendingApprovalFault returns the error of an action, such as a mass delete, that waits
 // for an operator to confirm it with 'store adopt'; nil if there is none.
-func (s *Leader) faultOfActionAwaitingApproval(name string, known *record.Record) *kafkasync.Fault {
+func (s *Leader) pendingApprovalFault(name string, known *record.Record) *kafkasync.Fault {
 	h, live := s.storeStateAndLiveReports(name, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -92,11 +92,11 @@ func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Gene
 	return err
 }
 
-// ignoreDependenciesIfNodeOutdated discards the reported query dependencies (e.Trace) while any
+// dropTraceIfUnsupported discards the reported query dependencies (e.Trace) while any
 // node runs a release that does not support them. As leader, such a node would stall on the tables
 // that are captured only for a store, because no table rule matches them. Until all nodes are
 // upgraded, periodic reconciliation keeps a new index up to date.
-func (s *Leader) ignoreDependenciesIfNodeOutdated(ctx context.Context, name string, e *record.Event) {
+func (s *Leader) dropTraceIfUnsupported(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
 	}
@@ -105,7 +105,7 @@ func (s *Leader) ignoreDependenciesIfNodeOutdated(ctx context.Context, name stri
 	if gen == nil || gen.Trace != nil {
 		return
 	}
-	replies := cluster.PollNodes[cluster.SelfReport](ctx, s.records, cluster.OtherNodeIDs(s.records.Status()), cluster.AskSelf, nil)
+	replies := cluster.PollNodes[cluster.SelfReport](ctx, s.records, cluster.OtherNodeIDs(s.records.Status()), cluster.AskSelfReport, nil)
 	if older := cluster.OutdatedNodesFault(raftstate.DependenciesSince, "dependencies", replies); older != nil {
 		if e.Trace = nil; !gen.HasStartedLoading() {
 			e.Regular = &older.What
@@ -113,23 +113,23 @@ func (s *Leader) ignoreDependenciesIfNodeOutdated(ctx context.Context, name stri
 	}
 }
 
-// recordIfPipelineTracksQueryTables updates the store's state once the pipeline tracks the tables
+// updateTrackedDependencies updates the store's state once the pipeline tracks the tables
 // that the query now reads. To track a table is to map its changes to the affected documents.
-func (s *Leader) recordIfPipelineTracksQueryTables(name string, known *record.Record) {
+func (s *Leader) updateTrackedDependencies(name string, known *record.Record) {
 	for _, gen := range known.ActiveIndexes() {
 		if m := s.pipelines.Find(gen.Definition.Pipeline); m != nil && gen.Trace != nil {
 			if followed, _ := m.Dependencies.TablesTrackedForIndex(record.ConsumerGroupName(s.cfg.Name, name, gen.Name)); record.SameQueryDependencies(followed, gen.Trace) {
-				gen.RecordQueryTablesTracked(dependency.WhyCDCMissesQueryResultChanges(gen.Trace, s.syncModesOfQueryTables(gen, m)))
+				gen.RecordQueryTablesTracked(dependency.WhyResultMayChangeUnnoticed(gen.Trace, s.syncModesOfQueryTables(gen, m)))
 			}
 		}
 	}
 }
 
-// mustWaitForQueryTableCapture reports whether the loading of an index must wait for the pipeline
+// mustWaitForTableCapture reports whether the loading of an index must wait for the pipeline
 // to track the tables that the query reads. A change to an untracked table would never reach the
 // documents that are already loaded. The report r comes from the process that is in charge of the
-// store (see chooseProcessInChargeOfStore).
-func (s *Leader) mustWaitForQueryTableCapture(name string, gen *record.Generation, r *record.Report, m *supervisor.Pipeline) bool {
+// store (see chooseProcessInCharge).
+func (s *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r *record.Report, m *supervisor.Pipeline) bool {
 	if gen.Trace == nil {
 		return r.Derives && gen.Passes.Regular == ""
 	}
@@ -142,7 +142,7 @@ func (s *Leader) mustWaitForQueryTableCapture(name string, gen *record.Generatio
 	joining := joins(gen.Definition.Table) || slices.ContainsFunc(gen.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
 	// Also wait until the store's Raft state shows that the tables are captured. If loading began
 	// first, that update would trigger a needless reconciliation (see RecordQueryTablesTracked).
-	outdated := gen.Passes.Regular != dependency.WhyCDCMissesQueryResultChanges(gen.Trace, s.syncModesOfQueryTables(gen, m))
+	outdated := gen.Passes.Regular != dependency.WhyResultMayChangeUnnoticed(gen.Trace, s.syncModesOfQueryTables(gen, m))
 	return (joining || outdated) && time.Since(since) < tableCaptureTimeout
 }
 

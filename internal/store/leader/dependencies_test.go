@@ -38,17 +38,17 @@ func TestInitialLoad_WaitsForCaptureOfQueryTablesUnlessPeerRunsOldRelease(t *tes
 	shop.Dependencies = dependency.New(dependency.Config{Router: new(route.Router), Logger: slog.New(slog.DiscardHandler)})
 	r := record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Derives: true}
 	gen := w.sendReport(r).Record.Next
-	if !w.mustWaitForQueryTableCapture("search", gen, &r, shop) || w.mustWaitForQueryTableCapture("search", gen, &record.Report{}, shop) {
+	if !w.mustWaitForTableCapture("search", gen, &r, shop) || w.mustWaitForTableCapture("search", gen, &record.Report{}, shop) {
 		t.Error("want that a fill waits for dependencies only if its process derives them")
 	}
 
 	r.Event = &record.Event{Generation: gen.Name, Trace: &source.Trace{Fingerprint: "a"}}
-	if gen = w.sendReport(r).Record.Next; gen.Trace != nil || !strings.Contains(gen.Passes.Regular, "node b") || w.mustWaitForQueryTableCapture("search", gen, &r, shop) {
+	if gen = w.sendReport(r).Record.Next; gen.Trace != nil || !strings.Contains(gen.Passes.Regular, "node b") || w.mustWaitForTableCapture("search", gen, &r, shop) {
 		t.Errorf("got %+v, want a fill that starts with regular passes in place of dependencies", gen)
 	}
 
 	peer.level = raftstate.Level
-	if gen = w.sendReport(r).Record.Next; gen.Trace == nil || gen.Followed != "" || !w.mustWaitForQueryTableCapture("search", gen, &r, shop) {
+	if gen = w.sendReport(r).Record.Next; gen.Trace == nil || gen.Followed != "" || !w.mustWaitForTableCapture("search", gen, &r, shop) {
 		t.Errorf("got %+v, want stored dependencies, and a fill that waits for the pipeline to follow them", gen)
 	}
 	if generations := w.IndexesOfPipeline("shop"); len(generations) != 1 || generations[0].Group != record.ConsumerGroupName("k", "search", gen.Name) || len(w.IndexesOfPipeline("other")) > 0 {

@@ -59,10 +59,10 @@ func (d *storeCoordinator) updateIndexState(ctx context.Context, generation stri
 func (d *storeCoordinator) advanceIndexLoadStage(ctx context.Context, gen *record.Generation) error {
 	switch {
 	case gen != d.known.Next && !gen.Resending:
-	case gen.Stage == record.Created && !d.mustWaitForQueryTableCapture(d.name, gen, d.report, d.pipeline):
+	case gen.Stage == record.Created && !d.mustWaitForTableCapture(d.name, gen, d.report, d.pipeline):
 		return d.resetOffsetsAndStartBackfill(ctx, gen)
 	case gen.Stage == record.Backfilling:
-		return d.finishBackfill(ctx, gen)
+		return d.markSentIfBackfillDone(ctx, gen)
 	}
 	return nil
 }
@@ -123,13 +123,13 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 	return d.backfillAllRowsToIndex(ctx, gen, (*record.Generation).RecordBackfillStarted)
 }
 
-// finishBackfill moves gen to the stage Sent if its backfill has published all rows to Kafka. The
-// store may then delete the documents whose rows no longer exist.
-func (d *storeCoordinator) finishBackfill(ctx context.Context, gen *record.Generation) error {
+// markSentIfBackfillDone moves gen to the stage Sent if its backfill has published all rows to
+// Kafka. The store may then delete the documents whose rows no longer exist.
+func (d *storeCoordinator) markSentIfBackfillDone(ctx context.Context, gen *record.Generation) error {
 	view, table, id := d.pipeline.Backfills.View(), gen.Definition.Table, gen.Backfill
 	if id == 0 { // the generation relies on the pipeline's initial snapshot, unless that has ended early
 		at := slices.IndexFunc(view.Backfills, func(b backfill.Backfill) bool {
-			return b.Table == table && slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause == source.Existing })
+			return b.Table == table && slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause == source.CauseInitialSnapshot })
 		})
 		switch {
 		case at < 0 && isInitialSnapshotPending(d.pipeline, &view, table):
@@ -160,7 +160,7 @@ func (d *storeCoordinator) mayPurgeStaleDocuments(gen *record.Generation, rows i
 	counted := runs && p.Documents >= 0
 	switch {
 	case gen.Resending:
-		minimum = record.MinGuarded
+		minimum = record.MinDocsForDeleteLimit
 	case !gen.Definition.InPlace || gen.Definition.Queue:
 		return true, nil
 	case counted:
@@ -177,7 +177,7 @@ func (d *storeCoordinator) mayPurgeStaleDocuments(gen *record.Generation, rows i
 // incomplete.
 func isInitialSnapshotPending(m *supervisor.Pipeline, view *backfill.View, table string) bool {
 	return slices.ContainsFunc(view.Gaps, func(g source.Gap) bool {
-		return g.Table == table && g.Cause == source.Existing && m.Backfills.Mode.StartsBackfillFor(g)
+		return g.Table == table && g.Cause == source.CauseInitialSnapshot && m.Backfills.Mode.StartsBackfillFor(g)
 	})
 }
 
@@ -185,6 +185,6 @@ func isInitialSnapshotPending(m *supervisor.Pipeline, view *backfill.View, table
 // before the embedded broker was restarted. The rows that it sent before the restart are lost.
 func snapshotPredatesBrokerRestart(known *record.Record, view *backfill.View, table string) bool {
 	return slices.ContainsFunc(view.Backfills, func(b backfill.Backfill) bool {
-		return b.Table == table && b.Why == backfill.Closing && b.Since != 0 && b.State != backfill.Done && b.Began.Before(known.BrokerSince)
+		return b.Table == table && b.Why == backfill.GapRepair && b.Since != 0 && b.State != backfill.Done && b.Began.Before(known.BrokerSince)
 	})
 }

@@ -44,22 +44,22 @@ type Records interface {
 type Leader struct {
 	cfg *config.Config
 	// reloaded holds the stores from the latest config reload; nil before the first.
-	reloaded       atomic.Pointer[config.Config]
-	records        Records
-	groups         Groups
-	pipelines      supervisor.Pipelines
-	log            *slog.Logger
-	started        time.Time
-	changed        wait.Signal // see StoreStateChanged
-	announced      wait.Signal // signaled when the revision of any store changes
-	decoded        storeStateCache
-	starting       chan struct{} // a semaphore for resetOffsetsAndStartBackfill
-	installationMu wait.Mutex    // held while the installation's id is created
+	reloaded        atomic.Pointer[config.Config]
+	records         Records
+	groups          Groups
+	pipelines       supervisor.Pipelines
+	log             *slog.Logger
+	started         time.Time
+	changed         wait.Signal // see StoreStateChanged
+	revisionChanged wait.Signal // signaled when the revision of any store changes
+	decoded         storeStateCache
+	starting        chan struct{} // a semaphore for resetOffsetsAndStartBackfill
+	installationMu  wait.Mutex    // held while the installation's id is created
 
-	mu         sync.Mutex
-	since      time.Time              // when this node became leader; zero on a follower
-	reloadedAt time.Time              // of the last SetStores
-	stores     map[string]*storeState // by store name
+	mu          sync.Mutex
+	leaderSince time.Time              // when this node became leader; zero on a follower
+	reloadedAt  time.Time              // of the last SetStores
+	stores      map[string]*storeState // by store name
 }
 
 // New returns the Leader for the stores in cfg.
@@ -74,13 +74,13 @@ func New(cfg *config.Config, records Records, groups Groups, pipelines superviso
 // storeState is the leader's in-memory state of a store. Leader.mu guards reports, lastError,
 // written and embedded.
 type storeState struct {
-	reports   map[string]receivedReport // the latest report of each process
-	lastError error                     // the error of the leader's last step
-	written   uint64                    // documents written since this node became leader
-	embedded  record.EmbedCounts        // likewise
-	waits     sharedWaitState
-	news      int64       // the revision: see record.Answer.News
-	announced wait.Signal // signaled when news changes
+	reports         map[string]receivedReport // the latest report of each process
+	lastError       error                     // the error of the leader's last step
+	written         uint64                    // documents written since this node became leader
+	embedded        record.EmbedCounts        // likewise
+	waits           sharedWaitState
+	revision        int64       // the revision: see record.Answer.News
+	revisionChanged wait.Signal // signaled when news changes
 
 	// recordMu is held while the store's Raft state is changed. It also guards groupDeleteAttempts.
 	recordMu            wait.Mutex
@@ -90,7 +90,7 @@ type storeState struct {
 type receivedReport struct {
 	record.Report
 	received time.Time
-	at       time.Time // time of the process's last report or heartbeat
+	lastSeen time.Time // time of the process's last report or heartbeat
 }
 
 // Run tracks since when this node has been the leader, and discards the in-memory state while it is
@@ -101,9 +101,9 @@ func (s *Leader) Run(ctx context.Context) {
 		s.mu.Lock()
 		switch {
 		case !leading:
-			s.since, s.stores = time.Time{}, map[string]*storeState{}
-		case s.since.IsZero():
-			s.since = time.Now()
+			s.leaderSince, s.stores = time.Time{}, map[string]*storeState{}
+		case s.leaderSince.IsZero():
+			s.leaderSince = time.Now()
 		}
 		s.mu.Unlock()
 	}
@@ -117,7 +117,7 @@ func (s *Leader) storeStateAndLiveReports(name string, latest *record.Report) (*
 	h := s.stores[name]
 	if h == nil {
 		h = &storeState{reports: map[string]receivedReport{}, groupDeleteAttempts: map[string]int{}, waits: sharedWaitState{turn: make(chan struct{}, 1)}}
-		h.news = time.Now().UnixNano() // differs from the value of any previous leader
+		h.revision = time.Now().UnixNano() // differs from the value of any previous leader
 		s.stores[name] = h
 	}
 	if latest != nil {
@@ -143,12 +143,12 @@ func (s *Leader) storeStateAndLiveReports(name string, latest *record.Report) (*
 	return h, live
 }
 
-// heardFromAllStoreProcesses reports whether this node has been the leader for long enough to have
+// allProcessesHadTimeToReport reports whether this node has been the leader for long enough to have
 // a report from every live process.
-func (s *Leader) heardFromAllStoreProcesses() bool {
+func (s *Leader) allProcessesHadTimeToReport() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.since.IsZero() && time.Since(s.since) > record.ProcessTimeout
+	return !s.leaderSince.IsZero() && time.Since(s.leaderSince) > record.ProcessTimeout
 }
 
 func decodeStoreRaftState(text string) (r record.Record, err error) {
@@ -223,12 +223,12 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = s.tryDeleteOldConsumerGroup(ctx, h, name, e.Generation)
 	}
-	s.ignoreDependenciesIfNodeOutdated(ctx, name, r.Event)
+	s.dropTraceIfUnsupported(ctx, name, r.Event)
 	// Reindex with a changed definition only when all processes have it. During a deployment,
 	// processes with the old and the new config file would otherwise keep canceling each other's
 	// reindex. A new leader first waits until it has heard from every process, unless the store has
 	// no index yet.
-	agreed := !storeDefinitionsDiffer(live) && (s.heardFromAllStoreProcesses() || s.cfg.Ephemeral || s.records.EncodedStoreState(name) == "")
+	agreed := !storeDefinitionsDiffer(live) && (s.allProcessesHadTimeToReport() || s.cfg.Ephemeral || s.records.EncodedStoreState(name) == "")
 	var err error
 	answer.Record, err = s.updateStoreRaftState(ctx, name, func(known *record.Record) {
 		s.resetStateIfBrokerChanged(known)
@@ -244,14 +244,14 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 			known.StartReindexIfNeeded(newest.Definition, answer.Now)
 		}
 		if r.Verifiable {
-			known.StartIndexVerificationIfDue(answer.Now)
+			known.StartVerificationIfDue(answer.Now)
 		}
-		s.recordIfPipelineTracksQueryTables(name, known)
+		s.updateTrackedDependencies(name, known)
 	})
 	if err != nil {
 		return answer, err
 	}
-	answer.InCharge = chooseProcessInChargeOfStore(live, &answer.Record) == r.Process
+	answer.InCharge = chooseProcessInCharge(live, &answer.Record) == r.Process
 	if answer.InCharge {
 		lastError := (&storeCoordinator{s, name, &answer.Record, r, m}).advanceBackfills(ctx)
 		s.mu.Lock()
@@ -259,7 +259,7 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 		s.mu.Unlock()
 	}
 	s.mu.Lock()
-	answer.News, answer.CatchUp, answer.Drain, answer.Analyze = h.news, h.waits.catchUp, h.waits.drain, h.waits.analyze
+	answer.News, answer.CatchUp, answer.Drain, answer.Analyze = h.revision, h.waits.catchUp, h.waits.drain, h.waits.analyze
 	if answer.Hurry = h.waits.lastAwaitedReconciliationID(answer.Record.Served); r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
 		h.waits.traced = time.Now()
 	}
@@ -273,10 +273,10 @@ func storeDefinitionsDiffer(live []record.Report) bool {
 	return slices.ContainsFunc(live, func(r record.Report) bool { return r.Definition.Hash != live[0].Definition.Hash })
 }
 
-// chooseProcessInChargeOfStore returns the process that is in charge of the store: it runs the
+// chooseProcessInCharge returns the process that is in charge of the store: it runs the
 // tasks that only one process should run, such as reconciliation. The first choice is a process
 // whose config matches the newest index, then a process that is ready, then the first by name.
-func chooseProcessInChargeOfStore(live []record.Report, known *record.Record) string {
+func chooseProcessInCharge(live []record.Report, known *record.Record) string {
 	rank := func(r record.Report) (n int) {
 		if newest := known.NewestIndex(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
 			n += 2
@@ -297,7 +297,7 @@ func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *re
 		answer.Unpublished = time.Duration(now.LagSeconds*float64(time.Second)) + m.Dependencies.OldestQueuedChangeAge()
 	}
 	for _, j := range m.Backfills.View().Backfills {
-		if j.Why == backfill.Touched && j.State == backfill.Running {
+		if j.Why == backfill.FanOut && j.State == backfill.Running {
 			answer.TouchBackfills = append(answer.TouchBackfills, j.ID)
 		}
 	}

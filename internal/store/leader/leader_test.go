@@ -40,7 +40,7 @@ func newLeaderFixture(t *testing.T) *leaderFixture {
 	w := &leaderFixture{t: t, dir: t.TempDir()}
 	w.startLeader()
 	t.Cleanup(func() { w.stop() })
-	w.since = time.Now().Add(-time.Minute)
+	w.leaderSince = time.Now().Add(-time.Minute)
 	return w
 }
 
@@ -69,7 +69,7 @@ func (w *leaderFixture) startLeader() {
 		Backfills: &raftstore.Repository{Pipeline: "shop", Mode: backfill.All, Raft: raft},
 	}
 	w.Leader = New(&config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}}, raft, KafkaGroups{}, supervisor.Pipelines{shop}, quiet)
-	w.since = time.Now()
+	w.leaderSince = time.Now()
 }
 
 func definitionWith(query string) record.Definition {

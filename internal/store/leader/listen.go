@@ -13,20 +13,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Listen is a long poll by a store process. It returns when the leader's state of one store has
-// changed, or after the timeout. Processes of earlier releases use it, and current processes fall
-// back to it while LongPollAllStores fails.
-func (s *Leader) Listen(ctx context.Context, o api.StoreLongPoll) (api.Result, error) {
+// LongPollStore is a long poll by a store process. It returns when the leader's state of one store
+// has changed, or after the timeout. Processes of earlier releases use it, and current processes
+// fall back to it while LongPollAllStores fails.
+func (s *Leader) LongPollStore(ctx context.Context, o api.StoreLongPoll) (api.Result, error) {
 	if err := cluster.RequireLeader(s.records); err != nil {
 		return api.Result{}, err
 	}
 	s.mu.Lock()
 	h := s.stores[o.Store]
-	if h == nil || h.news != o.News {
+	if h == nil || h.revision != o.News {
 		s.mu.Unlock()
 		return api.Result{}, nil
 	}
-	announced := h.announced.Next()
+	announced := h.revisionChanged.Next()
 	s.mu.Unlock()
 	timeout := time.NewTimer(wait.ClockAlignedPause(min(o.Timeout, record.ReportEvery)))
 	defer timeout.Stop()
@@ -48,13 +48,13 @@ func (s *Leader) LongPollAllStores(ctx context.Context, o api.AllStoresLongPoll)
 	}
 	timeout := time.NewTimer(wait.ClockAlignedPause(record.ReportEvery))
 	defer timeout.Stop()
-	announced := s.announced.Next()
-	answer := record.Bulletin{News: s.heartbeatAndListChangedStores(o), Positions: map[string]source.Position{}}
+	announced := s.revisionChanged.Next()
+	answer := record.LongPollResponse{News: s.recordPollAndListChanges(o), Positions: map[string]source.Position{}}
 	for waiting := true; waiting && len(answer.News) == 0; {
 		select {
 		case <-announced:
-			announced = s.announced.Next()
-			answer.News = s.heartbeatAndListChangedStores(o)
+			announced = s.revisionChanged.Next()
+			answer.News = s.recordPollAndListChanges(o)
 		case <-timeout.C:
 			waiting = false
 		case <-ctx.Done():
@@ -68,9 +68,9 @@ func (s *Leader) LongPollAllStores(ctx context.Context, o api.AllStoresLongPoll)
 	return result, err
 }
 
-// heartbeatAndListChangedStores counts a long poll as a heartbeat for each store in it. It returns
+// recordPollAndListChanges counts a long poll as a heartbeat for each store in it. It returns
 // the current revision of each store whose revision differs from the one in the poll.
-func (s *Leader) heartbeatAndListChangedStores(o api.AllStoresLongPoll) map[string]int64 {
+func (s *Leader) recordPollAndListChanges(o api.AllStoresLongPoll) map[string]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	differing, now := map[string]int64{}, time.Now()
@@ -82,7 +82,7 @@ func (s *Leader) heartbeatAndListChangedStores(o api.AllStoresLongPoll) map[stri
 			// this store recently. Otherwise a store whose status reports no longer arrive would
 			// look alive for as long as the process keeps polling.
 			if r, live := h.reports[o.Process]; live && now.Sub(r.received) < 2*record.IdleReportEvery {
-				r.at, news = now, h.news
+				r.lastSeen, news = now, h.revision
 				h.reports[o.Process] = r
 			}
 		}
@@ -96,7 +96,7 @@ func (s *Leader) heartbeatAndListChangedStores(o api.AllStoresLongPoll) map[stri
 // forgetDeadProcesses drops the reports of processes that have timed out. The caller holds s.mu.
 func (s *Leader) forgetDeadProcesses(h *storeState) {
 	for process, r := range h.reports {
-		if time.Since(r.at) > record.ProcessTimeout {
+		if time.Since(r.lastSeen) > record.ProcessTimeout {
 			delete(h.reports, process)
 			s.wakeLongPollsLocked(h) // another process may be in charge now
 		}
@@ -112,7 +112,7 @@ func (s *Leader) wakeLongPolls(name string) {
 }
 
 func (s *Leader) wakeLongPollsLocked(h *storeState) {
-	h.news++
-	h.announced.Broadcast()
-	s.announced.Broadcast()
+	h.revision++
+	h.revisionChanged.Broadcast()
+	s.revisionChanged.Broadcast()
 }

@@ -26,11 +26,11 @@ func TestLongPoll_ReturnsOnStoreChangeOrTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
 		h, _ := s.storeStateAndLiveReports("search", nil)
-		news := h.news
+		news := h.revision
 		takes := func(what string, o api.StoreLongPoll, want time.Duration) {
 			t.Helper()
 			began := time.Now()
-			if _, err := s.Listen(t.Context(), o); err != nil || time.Since(began) != want {
+			if _, err := s.LongPollStore(t.Context(), o); err != nil || time.Since(began) != want {
 				t.Errorf("%s: got %v after %v, want a return after %v", what, err, time.Since(began), want)
 			}
 		}
@@ -52,11 +52,11 @@ func TestStoreLongPoll_CountsAsHeartbeatAndReturnsWhenProcessJoinsOrDies(t *test
 		s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
 		s.storeStateAndLiveReports("search", &record.Report{Process: "dead"})
 		h, _ := s.storeStateAndLiveReports("search", &record.Report{Process: "idle"})
-		known := map[string]int64{"search": h.news, "unreported": 0}
+		known := map[string]int64{"search": h.revision, "unreported": 0}
 		// listen polls until there is news, and returns the news of search.
 		listen := func(what string, want time.Duration) int64 {
 			t.Helper()
-			var bulletin record.Bulletin
+			var bulletin record.LongPollResponse
 			began := time.Now()
 			for len(bulletin.News) == 0 && time.Since(began) < time.Hour {
 				result, err := s.LongPollAllStores(t.Context(), api.AllStoresLongPoll{Process: "idle", News: known})

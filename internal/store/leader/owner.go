@@ -28,9 +28,9 @@ const (
 	installationKey = "installation"
 	// The key takeoverKey + store name holds an operator's permission to overwrite a target that
 	// belongs to another store or installation. The value names the target, such as "index
-	// products", or is anyPlace. The key is deleted once the store's new index is live.
+	// products", or is anyTarget. The key is deleted once the store's new index is live.
 	takeoverKey = "takeover/"
-	anyPlace    = "*"
+	anyTarget   = "*"
 )
 
 // installationID returns the installation's id, which the first call creates.
@@ -48,7 +48,7 @@ func (s *Leader) installationID(ctx context.Context) (string, error) {
 // replace documents that another store or another kafkasync installation has written.
 func (s *Leader) mayOverwriteForeignTarget(name string, known *record.Record) bool {
 	place := s.records.IndexOwnershipValue(takeoverKey + name)
-	return !s.cfg.Ephemeral && known.Next != nil && (place == anyPlace || place == known.Next.Definition.Place)
+	return !s.cfg.Ephemeral && known.Next != nil && (place == anyTarget || place == known.Next.Definition.Place)
 }
 
 // allowOverwritingTarget records that a store may overwrite a target that belongs to another store
@@ -85,7 +85,7 @@ func (s *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error
 	places := map[string]string{}
 	for _, one := range s.currentConfig().Stores {
 		if one.Pipeline == pipeline {
-			places[one.Name] = anyPlace // no process may have reported yet
+			places[one.Name] = anyTarget // no process may have reported yet
 		}
 	}
 	for name, text := range s.records.Stores() {

@@ -43,7 +43,7 @@ func TestApprovalToOverwriteForeignIndex_AppliesOnceAndKeepsMassDeleteLimit(t *t
 		}
 		report.Event = &record.Event{Generation: answer.Record.Next.Name, Served: true}
 		w.sendReport(report)
-		w.editRecord(func(r *record.Record) { r.Served.Outdated = record.Ordered })
+		w.editRecord(func(r *record.Record) { r.Served.Outdated = record.ReasonManualRebuild })
 		if answer = w.sendReport(report); answer.TakeOver || answer.Record.Next == nil {
 			t.Errorf("%s: got %+v, want a reindex that may take nothing over", name, answer)
 		}

@@ -113,7 +113,7 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 	}
 	now, event := time.Now().UTC().Truncate(time.Millisecond), &record.ReconciliationEvent{ID: gen.Passes.NextRunID()}
 	if gen.Passes.Current == nil {
-		if !isTimeToResendAllRows(gen, cmp.Or(r.PassShare, record.DefaultShare), now) {
+		if !isTimeToResendAllRows(gen, cmp.Or(r.PassShare, record.DefaultReconcileShare), now) {
 			return nil
 		}
 		// Record the reconciliation as running first; the next call starts the backfill. A backfill
@@ -130,7 +130,7 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 		return err
 	}
 	event.Progress, event.Ended = &record.PassProgress{Checked: b.Rows, Written: b.Rows}, true
-	if !d.cfg.Ephemeral && record.WouldDeleteOverHalf(d.known.Rows, b.Rows, record.MinGuarded) {
+	if !d.cfg.Ephemeral && record.WouldDeleteOverHalf(d.known.Rows, b.Rows, record.MinDocsForDeleteLimit) {
 		event.Progress.Held = d.known.Rows - b.Rows
 	}
 	return d.updateIndexState(ctx, gen.Name, func(stored *record.Record, gen *record.Generation) {

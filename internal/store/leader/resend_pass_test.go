@@ -49,7 +49,7 @@ func TestReconcile_UsesBackfillForWriteOnlyTarget(t *testing.T) {
 
 func TestResendOfAllRows_PausesInProportionToDurationOfLastResend(t *testing.T) {
 	ended := time.Now()
-	gen := &record.Generation{Passes: record.ReconciliationState{Requested: &record.Request{}, Last: &record.Pass{Began: ended.Add(-time.Minute), Ended: ended}}}
+	gen := &record.Generation{Passes: record.ReconciliationState{Requested: &record.Request{}, Last: &record.ReconciliationRun{Began: ended.Add(-time.Minute), Ended: ended}}}
 	gen.Passes.Last.Checked = 1000
 	if !isTimeToResendAllRows(gen, 0.05, ended.Add(time.Minute)) {
 		t.Error("want no long pause after a pass of few rows that has waited for its receiver")

@@ -30,7 +30,7 @@ func TestEmbeddedKafkaRestart_StoreSkipsRepairOnlyAfterCleanShutdown(t *testing.
 
 func TestRepairAfterLostMessages_RestartsRunningReconciliation(t *testing.T) {
 	now := time.Now()
-	gen := &record.Generation{Resending: true, Retried: now, Passes: record.ReconciliationState{Last: &record.Pass{ID: 1, Ended: now}}}
+	gen := &record.Generation{Resending: true, Retried: now, Passes: record.ReconciliationState{Last: &record.ReconciliationRun{ID: 1, Ended: now}}}
 	gen.Passes.Apply(&record.ReconciliationEvent{ID: 2}, now)
 	end := &record.ReconciliationEvent{ID: 2, Began: now, Progress: &record.PassProgress{}, Ended: true}
 	gen.RequestRepairAfterMessageLoss()

@@ -129,7 +129,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	case len(live) > 0:
 	case s.currentConfig().StoresProblem != nil:
 		lastError = &kafkasync.Fault{What: "the stores section of the config file has an error", Fix: "kafkasync check # shows the error"}
-	case !s.heardFromAllStoreProcesses():
+	case !s.allProcessesHadTimeToReport():
 		one.State = api.StoreStarting
 	case s.inConfig(one.Name):
 		lastError = &kafkasync.Fault{What: "no process is running the store", Fix: "run 'kafkasync stores'; if that process is already " +
@@ -190,13 +190,13 @@ func addIndexProgressToStatus(one *api.Store, known *record.Record, live []recor
 			one.Refused, one.MoreRefused = gen.Refused, gen.MoreRefused
 		}
 		if gen == known.Next {
-			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: gen.Why, Documents: p.Documents}
+			one.State, one.Filling = api.StoreFilling, &api.StoreLoadProgress{Why: gen.Why, Documents: p.Documents}
 			continue
 		}
 		one.State, one.Reconciliation = api.StoreFollowing, api.NewReconciliationStatus(&gen.Passes, time.Now())
-		one.Drift = api.NewStaleDocumentStatus(gen, time.Now())
+		one.Drift = api.NewDriftStatus(gen, time.Now())
 		if gen.Passes.Repair || gen.Resending && !gen.Resuming {
-			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: record.WhyRepair, Documents: -1, Total: -1}
+			one.State, one.Filling = api.StoreFilling, &api.StoreLoadProgress{Why: record.WhyRepair, Documents: -1, Total: -1}
 		} else if gen.Resuming {
 			one.State = api.StoreStarting
 		}
@@ -208,7 +208,7 @@ func addIndexProgressToStatus(one *api.Store, known *record.Record, live []recor
 }
 
 // mergeProgress combines the processes' reports about one index. It takes the highest lag, and the
-// document counts of the process in charge of the store (see chooseProcessInChargeOfStore).
+// document counts of the process in charge of the store (see chooseProcessInCharge).
 func mergeProgress(generation string, known *record.Record, live []record.Report) record.Progress {
 	all := record.Progress{Documents: -1}
 	for i := range live {
@@ -216,7 +216,7 @@ func mergeProgress(generation string, known *record.Record, live []record.Report
 		all.Behind = max(all.Behind, p.Behind)
 		// Only the process in charge of the store updates these counts. A process that has lost
 		// that role still reports its old counts.
-		if has && live[i].Process == chooseProcessInChargeOfStore(live, known) {
+		if has && live[i].Process == chooseProcessInCharge(live, known) {
 			all.Documents, all.Checked, all.PendingVectors = p.Documents, p.Checked, p.PendingVectors
 		}
 	}
@@ -257,7 +257,7 @@ func (s *Leader) ChartSamples(now time.Time) map[string]pipeline.MetricsSample {
 	for name, h := range s.stores {
 		pulse := pipeline.MetricsSample{Messages: h.written, LagBytes: -1, LagSeconds: -1}
 		for _, r := range h.reports {
-			if now.Sub(r.at) > record.ProcessTimeout {
+			if now.Sub(r.lastSeen) > record.ProcessTimeout {
 				continue
 			}
 			for _, progress := range r.Generations {

@@ -14,7 +14,7 @@ func TestTableLag_IncludesTimeToFindAffectedDocumentsOnlyWhereNeeded(t *testing.
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	known.StartReindexIfNeeded(definitionWith("query"), began)
 	now, request := began.Add(time.Hour), &record.Request{Why: "a change"}
-	last := &record.Pass{Began: now.Add(-30 * time.Second)}
+	last := &record.ReconciliationRun{Began: now.Add(-30 * time.Second)}
 	awaitPass, unseen := dependency.Table{Reason: "no link"}, dependency.Table{Reason: "a materialized view", Unseen: true}
 	for _, test := range []struct {
 		name    string
@@ -27,7 +27,7 @@ func TestTableLag_IncludesTimeToFindAffectedDocumentsOnlyWhereNeeded(t *testing.
 		{name: "a parent", lookups: []source.Lookup{{Direct: true}, {}}, want: 3},
 		{name: "no pass is pending", table: awaitPass, passes: record.ReconciliationState{Last: last}, want: 3},
 		{name: "a pass is requested", table: awaitPass, passes: record.ReconciliationState{Requested: request, Last: last}, want: 30},
-		{name: "a pass runs", table: awaitPass, passes: record.ReconciliationState{Current: &record.Pass{Request: *request}, Last: last}, want: 30},
+		{name: "a pass runs", table: awaitPass, passes: record.ReconciliationState{Current: &record.ReconciliationRun{Request: *request}, Last: last}, want: 30},
 		{name: "regular passes", table: unseen, passes: record.ReconciliationState{Regular: "a view", Last: last}, want: 30},
 		{name: "no pass since the fill", table: unseen, passes: record.ReconciliationState{Regular: "a view"}, want: 3600},
 	} {

@@ -28,10 +28,10 @@ type sharedWaitState struct {
 	publishPhaseBegan, searchablePhaseBegan time.Time
 	step                                    string // what the running phase is waiting for
 
-	catchUp, drain, analyze int64        // request IDs: see record.Answer
-	token                   int64        // the last request ID issued
-	traced                  time.Time    // when a process last reported changed dependencies
-	neededPasses            []neededPass // the last few, oldest first
+	catchUp, drain, analyze int64                   // request IDs: see record.Answer
+	lastRequestID           int64                   // the last request ID issued
+	traced                  time.Time               // when a process last reported changed dependencies
+	awaitedReconciliations  []awaitedReconciliation // the last few, oldest first
 }
 
 // Wait returns once searches in a store reflect all changes that were committed before the call. It
@@ -55,7 +55,7 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitForStore) (api.Result, erro
 	deadline := time.Now().Add(timeout)
 	limited, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	for err = errReplaced; errors.Is(err, errReplaced); {
+	for err = errIndexReplaced; errors.Is(err, errIndexReplaced); {
 		err = w.run(limited)
 	}
 	switch {
@@ -68,7 +68,7 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitForStore) (api.Result, erro
 	return api.Result{}, err
 }
 
-var errReplaced = errors.New("a reindex has replaced the store's documents")
+var errIndexReplaced = errors.New("a reindex has replaced the store's documents")
 
 // catchUpWaiter holds the state of one 'store wait' request while it waits for the store to apply
 // all earlier changes.
@@ -93,20 +93,20 @@ func (w *catchUpWaiter) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = w.runStepUnlessAlreadyDone(ctx, &w.state.publishPhaseBegan, w.called, func() error { return w.awaitEarlierChangesInKafka(ctx, m) })
+	err = w.runSharedPhase(ctx, &w.state.publishPhaseBegan, w.called, func() error { return w.awaitEarlierChangesInKafka(ctx, m) })
 	if err == nil {
 		err = w.awaitReconciliation(ctx, m)
 	}
 	if err != nil {
 		return err
 	}
-	return w.runStepUnlessAlreadyDone(ctx, &w.state.searchablePhaseBegan, time.Now(), func() error { return w.awaitChangesSearchable(ctx) })
+	return w.runSharedPhase(ctx, &w.state.searchablePhaseBegan, time.Now(), func() error { return w.awaitChangesSearchable(ctx) })
 }
 
-// runStepUnlessAlreadyDone runs one phase of 'store wait', unless a concurrent request has already
+// runSharedPhase runs one phase of 'store wait', unless a concurrent request has already
 // covered it. Requests run their phases one at a time. *lastStart is when the phase's last
 // successful run began; if that is after notBefore, the phase is skipped.
-func (w *catchUpWaiter) runStepUnlessAlreadyDone(ctx context.Context, lastStart *time.Time, notBefore time.Time, phase func() error) error {
+func (w *catchUpWaiter) runSharedPhase(ctx context.Context, lastStart *time.Time, notBefore time.Time, phase func() error) error {
 	covered := func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -151,7 +151,7 @@ func (w *catchUpWaiter) pollUntil(ctx context.Context, step string, done func(*r
 			return false, err
 		}
 		if gen := known.Served; w.served != nil && (!isIndexFullyLoaded(gen) || gen.Name != w.served.Name) {
-			return false, errReplaced
+			return false, errIndexReplaced
 		}
 		return done(&known)
 	})
@@ -163,7 +163,7 @@ func isIndexFullyLoaded(gen *record.Generation) bool {
 
 // failIfStoreNeedsOperator returns an error if the store cannot catch up without an operator.
 func (w *catchUpWaiter) failIfStoreNeedsOperator(known *record.Record) error {
-	if hold := w.faultOfActionAwaitingApproval(w.name, known); hold != nil {
+	if hold := w.pendingApprovalFault(w.name, known); hold != nil {
 		return w.needsOperatorError(hold.What, hold.Fix)
 	}
 	if m := w.pipelineOf(known); m != nil {

@@ -16,10 +16,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxBackfillCascade is how many rounds of fan-out backfills 'store wait' waits for. Such a
+// maxFanOutRounds is how many rounds of fan-out backfills 'store wait' waits for. Such a
 // backfill republishes the rows affected by a change in another table, and can trigger further
 // ones. Under load, some are always running, so an unlimited wait might never end.
-const maxBackfillCascade = 5
+const maxFanOutRounds = 5
 
 // awaitIndexLoaded waits until the store's live index is completely loaded and no reindex is
 // running. The index must have been built with the query and settings that are now in the config
@@ -72,8 +72,8 @@ func (w *catchUpWaiter) awaitEarlierChangesInKafka(ctx context.Context, m *super
 // returns the ID, which a process echoes in its status report when done.
 func (w *catchUpWaiter) sendRequestToProcesses(requestField *int64) int64 {
 	w.mu.Lock()
-	w.state.token = max(time.Now().UnixNano(), w.state.token+1)
-	token := w.state.token
+	w.state.lastRequestID = max(time.Now().UnixNano(), w.state.lastRequestID+1)
+	token := w.state.lastRequestID
 	*requestField = token
 	w.mu.Unlock()
 	w.wakeLongPolls(w.name)
@@ -85,7 +85,7 @@ func (w *catchUpWaiter) sendRequestToProcesses(requestField *int64) int64 {
 // the pipeline tracks the query's new tables and a reconciliation has been requested.
 func (w *catchUpWaiter) awaitQuerySchemaCheck(ctx context.Context, requestID int64) error {
 	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
-		r := w.statusOfProcessInChargeOfStore(known)
+		r := w.reportOfProcessInCharge(known)
 		return r != nil && (r.Analyzed == nil || *r.Analyzed == requestID), nil
 	})
 	if err != nil {
@@ -99,14 +99,14 @@ func (w *catchUpWaiter) awaitQuerySchemaCheck(ctx context.Context, requestID int
 	})
 }
 
-// statusOfProcessInChargeOfStore returns the latest status report of the process that runs the
+// reportOfProcessInCharge returns the latest status report of the process that runs the
 // store's singleton tasks, such as reconciliation; nil if no process runs the store.
-func (w *catchUpWaiter) statusOfProcessInChargeOfStore(known *record.Record) *record.Report {
+func (w *catchUpWaiter) reportOfProcessInCharge(known *record.Record) *record.Report {
 	_, live := w.storeStateAndLiveReports(w.name, nil)
 	if len(live) == 0 {
 		return nil
 	}
-	process := chooseProcessInChargeOfStore(live, known)
+	process := chooseProcessInCharge(live, known)
 	return &live[slices.IndexFunc(live, func(r record.Report) bool { return r.Process == process })]
 }
 
@@ -118,7 +118,7 @@ func (w *catchUpWaiter) updateLiveIndexRecord(ctx context.Context, edit func(*re
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	_, err := w.updateStoreRaftState(ctx, w.name, func(known *record.Record) {
-		w.recordIfPipelineTracksQueryTables(w.name, known)
+		w.updateTrackedDependencies(w.name, known)
 		if gen := known.Generation(w.served.Name); gen != nil {
 			edit(gen)
 		}
@@ -129,7 +129,7 @@ func (w *catchUpWaiter) updateLiveIndexRecord(ctx context.Context, edit func(*re
 // awaitCheckpointAtLogEnd waits until the pipeline's checkpoint is past the current end of the WAL
 // or binlog.
 func (w *catchUpWaiter) awaitCheckpointAtLogEnd(ctx context.Context, m *supervisor.Pipeline) error {
-	marker, ok := m.Source.(source.Bookmarker)
+	marker, ok := m.Source.(source.CatchUpChecker)
 	if !ok {
 		return fmt.Errorf("waiting for pipeline %s: %w", m.Name, errors.ErrUnsupported)
 	}
@@ -153,9 +153,9 @@ func (w *catchUpWaiter) awaitCheckpointAtLogEnd(ctx context.Context, m *supervis
 // table, and for the backfills that repair gaps (missed changes) in the given table.
 func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
 	open := func(b backfill.Backfill) bool {
-		return b.Why == backfill.Touched && (b.State == backfill.Running || b.State == backfill.Paused)
+		return b.Why == backfill.FanOut && (b.State == backfill.Running || b.State == backfill.Paused)
 	}
-	for range maxBackfillCascade {
+	for range maxFanOutRounds {
 		listed := slices.DeleteFunc(slices.Clone(m.Backfills.View().Backfills), func(b backfill.Backfill) bool { return !open(b) })
 		if len(listed) == 0 {
 			break
@@ -173,7 +173,7 @@ func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeli
 		closed := true
 		for _, g := range m.Backfills.View().Gaps {
 			switch {
-			case g.Table != table || g.Cause == source.Existing:
+			case g.Table != table || g.Cause == source.CauseInitialSnapshot:
 				// Ignore the gaps of other tables. Also ignore this table's pending initial
 				// snapshot, because the store's own initial load or reindex has already sent all
 				// rows.
@@ -212,7 +212,7 @@ func (w *catchUpWaiter) awaitChangesSearchable(ctx context.Context) error {
 		// will purge stale documents. Those deletes need another index refresh, so repeat the wait.
 		known, err := decodeStoreRaftState(w.records.EncodedStoreState(w.name))
 		if err != nil || known.Served == nil {
-			return cmp.Or(err, errReplaced)
+			return cmp.Or(err, errIndexReplaced)
 		}
 		after = known.Served.Sweep
 	}

@@ -19,16 +19,16 @@ const (
 	// maxQuickReconciliationRows is the largest table, in rows, whose reconciliation counts as
 	// quick if no duration has been measured.
 	maxQuickReconciliationRows = 10_000
-	// maxNeededPasses is how many reconciliations requested by 'store wait' are remembered: the
-	// running one, the next one, and the last finished one, so that a client's retry does not start
-	// another.
-	maxNeededPasses = 3
+	// maxAwaitedReconciliations is how many reconciliations requested by 'store wait' are
+	// remembered: the running one, the next one, and the last finished one, so that a client's
+	// retry does not start another.
+	maxAwaitedReconciliations = 3
 )
 
-// neededPass identifies a reconciliation that 'store wait' calls are waiting for.
-type neededPass struct {
+// awaitedReconciliation identifies a reconciliation that 'store wait' calls are waiting for.
+type awaitedReconciliation struct {
 	generation string
-	pass       int
+	id         int
 	covers     time.Time // the pass applies everything that was committed before this time
 }
 
@@ -36,8 +36,8 @@ type neededPass struct {
 // 'store wait' call has asked for, or 0. Reconciliations up to that ID get a larger budget. The
 // caller holds Leader.mu.
 func (w *sharedWaitState) lastAwaitedReconciliationID(liveIndex *record.Generation) int {
-	if last := len(w.neededPasses) - 1; last >= 0 && liveIndex != nil && w.neededPasses[last].generation == liveIndex.Name {
-		return w.neededPasses[last].pass
+	if last := len(w.awaitedReconciliations) - 1; last >= 0 && liveIndex != nil && w.awaitedReconciliations[last].generation == liveIndex.Name {
+		return w.awaitedReconciliations[last].id
 	}
 	return 0
 }
@@ -92,7 +92,7 @@ func (w *catchUpWaiter) whyReconciliationNeeded(gen *record.Generation, m *super
 		return "the store has drifted recently", true
 	case polls && poller.LastCatalogPollTime().Before(traced):
 		return "a table that the query reads may have been replaced", true
-	case gen.Trace != nil && dependency.WhyCDCMissesQueryResultChanges(gen.Trace, w.syncModesOfQueryTables(gen, m)) != "":
+	case gen.Trace != nil && dependency.WhyResultMayChangeUnnoticed(gen.Trace, w.syncModesOfQueryTables(gen, m)) != "":
 		// A table that the query reads has just stopped being captured, and gen.Passes.Regular does
 		// not show that yet.
 		return "a table that the query reads is not captured", true
@@ -103,7 +103,7 @@ func (w *catchUpWaiter) whyReconciliationNeeded(gen *record.Generation, m *super
 // isReconciliationQuick reports whether a reconciliation is expected to take at most
 // maxQuickReconciliation.
 func (w *catchUpWaiter) isReconciliationQuick(known *record.Record) bool {
-	r, gen := w.statusOfProcessInChargeOfStore(known), known.Served
+	r, gen := w.reportOfProcessInCharge(known), known.Served
 	if r == nil || !r.Verifiable || r.Analyzed == nil {
 		return false
 	}
@@ -120,9 +120,9 @@ func (w *catchUpWaiter) isReconciliationQuick(known *record.Record) bool {
 func (w *catchUpWaiter) requestedReconciliationID() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, g := range w.state.neededPasses {
+	for _, g := range w.state.awaitedReconciliations {
 		if g.generation == w.served.Name && g.covers.After(w.called) {
-			return g.pass
+			return g.id
 		}
 	}
 	return 0
@@ -144,7 +144,7 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun b
 		p := &gen.Passes
 		// Abort a throttled reconciliation, which may be pausing for minutes. A target that cannot
 		// be read back is reconciled by a backfill, which cannot be aborted.
-		if r := w.statusOfProcessInChargeOfStore(&record.Record{Served: gen}); p.Current != nil && p.Current.ID > hurried && r != nil && r.Verifiable {
+		if r := w.reportOfProcessInCharge(&record.Record{Served: gen}); p.Current != nil && p.Current.ID > hurried && r != nil && r.Verifiable {
 			p.AbortCurrentRun()
 		}
 		if needsNewRun || p.Current == nil && p.Requested == nil {
@@ -155,25 +155,25 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun b
 		}
 		// Mark the reconciliation as urgent before the request is saved. Otherwise a store process
 		// could see the request first, and start the reconciliation throttled.
-		w.trackAwaitedReconciliation(neededPass{generation: gen.Name, pass: id})
+		w.trackAwaitedReconciliation(awaitedReconciliation{generation: gen.Name, id: id})
 	})
 	if err != nil {
 		return 0, err
 	}
-	w.trackAwaitedReconciliation(neededPass{generation: w.served.Name, pass: id, covers: covers})
+	w.trackAwaitedReconciliation(awaitedReconciliation{generation: w.served.Name, id: id, covers: covers})
 	w.wakeLongPolls(w.name)
 	return id, nil
 }
 
-func (w *catchUpWaiter) trackAwaitedReconciliation(g neededPass) {
+func (w *catchUpWaiter) trackAwaitedReconciliation(g awaitedReconciliation) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	neededPasses := w.state.neededPasses
-	if last := len(neededPasses) - 1; last >= 0 && neededPasses[last].generation == g.generation && neededPasses[last].pass == g.pass {
+	neededPasses := w.state.awaitedReconciliations
+	if last := len(neededPasses) - 1; last >= 0 && neededPasses[last].generation == g.generation && neededPasses[last].id == g.id {
 		if g.covers.After(neededPasses[last].covers) {
 			neededPasses[last] = g
 		}
 		return
 	}
-	w.state.neededPasses = append(neededPasses[max(0, len(neededPasses)+1-maxNeededPasses):], g)
+	w.state.awaitedReconciliations = append(neededPasses[max(0, len(neededPasses)+1-maxAwaitedReconciliations):], g)
 }

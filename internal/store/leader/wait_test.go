@@ -53,7 +53,7 @@ func TestStoreWait_ReusesResultOfLaterCallAndReportsRejectedDocuments(t *testing
 	w.reportQuery("1", "query")
 	w.editRecord(func(r *record.Record) {
 		r.Served, r.Next = r.Next, nil
-		r.Served.Stage, r.Served.Refused, r.Served.Passes.Regular = record.Sent, []record.Refusal{{ID: "7"}}, "now()"
+		r.Served.Stage, r.Served.Refused, r.Served.Passes.Regular = record.Sent, []record.Rejection{{ID: "7"}}, "now()"
 	})
 	h, _ := w.storeStateAndLiveReports("search", nil)
 	h.waits.publishPhaseBegan, h.waits.searchablePhaseBegan = time.Now(), time.Now()
@@ -86,7 +86,7 @@ func TestWaitCommand_WaitsForFullIndexComparisonOnlyIfItIsQuick(t *testing.T) {
 		"a small store never measured": {1000, 0, 0, true},
 		"a large store never measured": {1e6, 0, 0, false},
 	} {
-		last := &record.Pass{PassProgress: record.PassProgress{Work: tt.pass}}
+		last := &record.ReconciliationRun{PassProgress: record.PassProgress{Work: tt.pass}}
 		known := &record.Record{Rows: tt.rows, Served: &record.Generation{LoadWork: tt.load, Passes: record.ReconciliationState{Last: last}}}
 		if got := (&catchUpWaiter{Leader: w.Leader, name: "search"}).isReconciliationQuick(known); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)

@@ -61,10 +61,10 @@ func (x *Index) updateAliases(ctx context.Context, actions []aliasAction) error 
 	return x.client.send(ctx, http.MethodPost, "/_aliases", map[string]any{"actions": actions}, nil)
 }
 
-// postponeAliasesUntilIndexIsLive removes the aliases that index templates have put on a new index.
+// deferTemplateAliases removes the aliases that index templates have put on a new index.
 // It saves them in the index's _meta, so that MakeLive can add them back once the index is fully
 // loaded.
-func (x *Index) postponeAliasesUntilIndexIsLive(ctx context.Context, generation string) error {
+func (x *Index) deferTemplateAliases(ctx context.Context, generation string) error {
 	index, err := x.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return err
@@ -98,7 +98,7 @@ func (x *Index) postponeAliasesUntilIndexIsLive(ctx context.Context, generation 
 // indexesBehindAlias returns the indexes that the store's alias resolves to.
 func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 	all, err := x.describeIndexes(ctx, x.alias)
-	if errors.Is(err, store.ErrLost) {
+	if errors.Is(err, store.ErrDataLost) {
 		return nil, nil
 	}
 	return all, err

@@ -85,7 +85,7 @@ func newClient(cfg Config) (*client, error) {
 }
 
 // send sends a request, and decodes the response into result unless result is nil. body is nil,
-// JSON as bytes, or a value to encode. The error for a missing index is store.ErrLost.
+// JSON as bytes, or a value to encode. The error for a missing index is store.ErrDataLost.
 func (c *client) send(ctx context.Context, method, path string, body, result any) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errTimeout)
 	defer cancel()

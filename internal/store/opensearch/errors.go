@@ -111,7 +111,7 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: f, Fix: c.suggestFix(f)}
 	switch {
 	case f.cause.Type == indexNotFound:
-		return store.ErrLost
+		return store.ErrDataLost
 	case f.status == http.StatusUnauthorized:
 		fault.What = "the search engine rejects the credentials"
 	case f.status < http.StatusBadRequest:

@@ -25,11 +25,11 @@ type Index struct {
 	store    string
 	settings []byte // see Settings
 
-	bulkSize  atomic.Int64              // the current limit of documents per bulk request
-	docValues atomic.Pointer[docValues] // cached for the index that was read last
-	anyShard  atomic.Bool               // the engine rejects preference=_primary
-	metaMu    sync.Mutex                // serializes _meta updates, which replace all keys
-	aliasMu   sync.Mutex                // serializes alias updates
+	bulkSize  atomic.Int64                     // the current limit of documents per bulk request
+	docValues atomic.Pointer[docValuesSupport] // cached for the index that was read last
+	anyShard  atomic.Bool                      // the engine rejects preference=_primary
+	metaMu    sync.Mutex                       // serializes _meta updates, which replace all keys
+	aliasMu   sync.Mutex                       // serializes alias updates
 }
 
 // New reads the files that the config names, without connecting. name is the store's name.
@@ -103,7 +103,7 @@ func (x *Index) Create(ctx context.Context, generation string, owner store.Owner
 		}
 		fallthrough
 	case err == nil:
-		return x.postponeAliasesUntilIndexIsLive(ctx, generation)
+		return x.deferTemplateAliases(ctx, generation)
 	case httpStatusOf(err) == http.StatusBadRequest:
 		return x.indexCreationError(err)
 	default:
@@ -185,14 +185,14 @@ func (x *Index) describeIndexes(ctx context.Context, name string) ([]*indexInfo,
 	return all, nil
 }
 
-// fetchIndexInfo returns the index of a generation, or store.ErrLost.
+// fetchIndexInfo returns the index of a generation, or store.ErrDataLost.
 func (x *Index) fetchIndexInfo(ctx context.Context, generation string) (*indexInfo, error) {
 	all, err := x.describeIndexes(ctx, x.indexName(generation))
 	if err != nil {
 		return nil, err
 	}
 	if len(all) != 1 || all[0].name != x.indexName(generation) {
-		return nil, store.ErrLost
+		return nil, store.ErrDataLost
 	}
 	return all[0], nil
 }
@@ -209,7 +209,7 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 }
 
 // CheckAndRaiseDataLossCounter implements store.Marker with a counter in the index's _meta. If the
-// counter is below least, the index was restored from a backup, and the error is store.ErrLost.
+// counter is below least, the index was restored from a backup, and the error is store.ErrDataLost.
 // Otherwise the counter is raised to next.
 func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	x.metaMu.Lock()
@@ -220,7 +220,7 @@ func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation str
 	}
 	var ours meta
 	if json.Unmarshal(index.Mappings.Meta["kafkasync"], &ours) != nil || ours.Mark < least {
-		return store.ErrLost
+		return store.ErrDataLost
 	}
 	if ours.Mark >= next {
 		return nil
@@ -230,7 +230,7 @@ func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation str
 
 func (x *Index) deleteIndex(ctx context.Context, generation string) error {
 	err := x.client.send(ctx, http.MethodDelete, indexPath(x.indexName(generation), ""), nil, nil)
-	if errors.Is(err, store.ErrLost) {
+	if errors.Is(err, store.ErrDataLost) {
 		return nil
 	}
 	return err

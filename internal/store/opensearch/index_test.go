@@ -252,7 +252,7 @@ func TestWrite_ToBlockedIndexFailsWholeBatchInsteadOfSingleDocuments(t *testing.
 		e.createGeneration(t, "1")
 		e.rawRequest(t, block[0], block[1], block[2])
 		refused, err := e.Write(t.Context(), "1", []store.Document{doc("2"), {ID: "1", Version: 11}})
-		if err == nil || errors.Is(err, store.ErrLost) || len(refused) > 0 {
+		if err == nil || errors.Is(err, store.ErrDataLost) || len(refused) > 0 {
 			t.Errorf("%s: got %v and the refusals %v, want an error after which the store waits", name, err, refused)
 		}
 		if name == "a full disk" {
@@ -270,8 +270,8 @@ func TestWrite_DoesNotRecreateDeletedIndex(t *testing.T) {
 		e := open(t, "")
 		e.createGeneration(t, "1")
 		e.rawRequest(t, "DELETE", "ALIAS-1", "")
-		if _, err := e.Write(t.Context(), "1", docs); !errors.Is(err, store.ErrLost) {
-			t.Errorf("%s: got %v, want %v", name, err, store.ErrLost)
+		if _, err := e.Write(t.Context(), "1", docs); !errors.Is(err, store.ErrDataLost) {
+			t.Errorf("%s: got %v, want %v", name, err, store.ErrDataLost)
 		}
 		if left := e.rawRequest(t, "GET", "_cat/indices/ALIAS-*", ""); left != "" {
 			t.Errorf("%s: got the index %s, want none", name, left)

@@ -27,7 +27,7 @@ func (x *Index) columns(ctx context.Context) ([]source.ResultColumn, error) {
 
 // fieldMapping returns the mapping for a column type; "" leaves the field to the engine. Text gets
 // the engine's default mapping for strings.
-func fieldMapping(t source.Base) string {
+func fieldMapping(t source.BaseType) string {
 	switch t {
 	case source.TypeInt, source.TypeBigInt:
 		return `{"type": "long"}`

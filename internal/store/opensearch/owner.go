@@ -27,7 +27,7 @@ func (i *indexInfo) owner() (owner store.Owner) {
 
 // ListIndexOwners implements store.Owners. It lists the indexes that any kafkasync installation has
 // created for this alias, each with its owner.
-func (x *Index) ListIndexOwners(ctx context.Context) ([]store.Claim, error) {
+func (x *Index) ListIndexOwners(ctx context.Context) ([]store.IndexOwnership, error) {
 	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return nil, err
@@ -36,10 +36,10 @@ func (x *Index) ListIndexOwners(ctx context.Context) ([]store.Claim, error) {
 	if err != nil {
 		return nil, err
 	}
-	var claims []store.Claim
+	var claims []store.IndexOwnership
 	for i, index := range slices.Concat(served, named) {
-		c := store.Claim{Generation: strings.TrimPrefix(index.name, x.indexName("")), Owner: index.owner(), Served: i < len(served)}
-		listed := slices.ContainsFunc(claims, func(other store.Claim) bool { return other.Generation == c.Generation })
+		c := store.IndexOwnership{Generation: strings.TrimPrefix(index.name, x.indexName("")), Owner: index.owner(), Served: i < len(served)}
+		listed := slices.ContainsFunc(claims, func(other store.IndexOwnership) bool { return other.Generation == c.Generation })
 		if index.isCreatedByKafkasync() && !listed && (c.Served || indexTimestampPattern.MatchString(c.Generation)) {
 			claims = append(claims, c)
 		}
@@ -60,11 +60,11 @@ func (x *Index) SetOwnerIfUnset(ctx context.Context, generation string, owner st
 
 // requireOwner checks that an existing index was not created by another store or installation. That
 // can happen because an index is named after the second in which its load began. The error is then
-// store.ErrLost, which makes the store start a reindex under a new name.
+// store.ErrDataLost, which makes the store start a reindex under a new name.
 func (x *Index) requireOwner(ctx context.Context, generation string, owner store.Owner) error {
 	index, err := x.fetchIndexInfo(ctx, generation)
 	if err == nil && index.owner().IsKnownToDifferFrom(owner) {
-		return store.ErrLost
+		return store.ErrDataLost
 	}
 	return err
 }

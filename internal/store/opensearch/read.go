@@ -125,9 +125,9 @@ func (x *Index) openScroll(ctx context.Context, generation string, belowVersion 
 	return x.search(ctx, generation, "/_search?allow_partial_search_results=false&scroll="+scrollKeepAlive, body, result)
 }
 
-// CloseListCursor implements store.ListEnder. It clears the scroll that List has opened. Scrolls
-// must not be left to expire, because an engine node allows only 500 open scrolls for all its
-// clients.
+// CloseListCursor implements store.ListCursorCloser. It clears the scroll that List has opened.
+// Scrolls must not be left to expire, because an engine node allows only 500 open scrolls for all
+// its clients.
 func (x *Index) CloseListCursor(ctx context.Context, next string) {
 	if next == "" {
 		return
@@ -167,9 +167,9 @@ func (x *Index) ListHashes(ctx context.Context, generation string, ids []string)
 	return stored, err
 }
 
-// docValues caches whether one index has doc values for kafkasync.h, the field with each document's
-// content hash. Indexes that earlier releases created have none.
-type docValues struct {
+// docValuesSupport caches whether one index has doc values for kafkasync.h, the field with each
+// document's content hash. Indexes that earlier releases created have none.
+type docValuesSupport struct {
 	generation string
 	present    bool
 }
@@ -183,7 +183,7 @@ func (x *Index) hasDocValues(ctx context.Context, generation string) (bool, erro
 		return false, err
 	}
 	enabled := index.Mappings.Properties["kafkasync"].Properties["h"].DocValues
-	known := &docValues{generation, enabled == nil || *enabled}
+	known := &docValuesSupport{generation, enabled == nil || *enabled}
 	x.docValues.Store(known)
 	return known.present, nil
 }
@@ -263,7 +263,7 @@ func (x *Index) multiGet(ctx context.Context, generation string, ids []string, q
 	for _, doc := range answer.Docs {
 		switch {
 		case doc.Error.Type == indexNotFound:
-			return store.ErrLost
+			return store.ErrDataLost
 		case doc.Error.Type != "":
 			return fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexName(generation), doc.Error.text())
 		case doc.Found:

@@ -169,7 +169,7 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 			// Check only successful items, because Elasticsearch also names the alias as the index
 			// of every failed item.
 			if item.Index == alias && item.Error.Type == "" {
-				return cmp.Or(x.client.send(ctx, http.MethodDelete, indexPath(alias, ""), nil, nil), store.ErrLost)
+				return cmp.Or(x.client.send(ctx, http.MethodDelete, indexPath(alias, ""), nil, nil), store.ErrDataLost)
 			}
 			switch rejected := item.isDocumentRejected(); {
 			case rejected && item.Error.hasType("status_exception"):
@@ -202,7 +202,7 @@ func (x *Index) itemError(generation string, item *bulkItem) error {
 	case "", "version_conflict_engine_exception":
 		return nil
 	case indexNotFound:
-		return store.ErrLost
+		return store.ErrDataLost
 	}
 	f := &engineError{item.Status, item.Error}
 	return &kafkasync.Fault{

@@ -63,7 +63,7 @@ func primaryKey(columns []column) []column {
 // columnLayout holds the columns that the store writes, and the SQL statements for them. Other
 // columns of the table are left alone.
 type columnLayout struct {
-	generation loadMetadataRow
+	generation generationRow
 	key        []column
 	values     []column // the written columns outside the key
 	kinds      []source.Kind
@@ -72,7 +72,7 @@ type columnLayout struct {
 	function, functionSQL string
 }
 
-func (t *target) newColumnLayout(generation loadMetadataRow, table []column) *columnLayout {
+func (t *target) newColumnLayout(generation generationRow, table []column) *columnLayout {
 	l := &columnLayout{generation: generation, key: primaryKey(table)}
 	for _, c := range l.key {
 		l.kinds = append(l.kinds, pgoutput.KindOf(c.OID))
@@ -91,10 +91,10 @@ func (t *target) newColumnLayout(generation loadMetadataRow, table []column) *co
 // store writes from kafkasync's own metadata table. It caches and returns the resulting layout.
 func (t *target) reloadLayout(ctx context.Context) (l *columnLayout, err error) {
 	var table []column
-	var generation loadMetadataRow
+	var generation generationRow
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		if table, err = t.readColumns(ctx, conn); err == nil {
-			generation, err = t.readLatestLoadMetadata(ctx, conn)
+			generation, err = t.readGenerationRow(ctx, conn)
 		}
 		return err
 	})

@@ -107,8 +107,8 @@ func (t *target) checkSchema(ctx context.Context, sample ...store.Vector) (l *co
 	return nil, fault
 }
 
-// access is what the role may do with the table and the state schema.
-type access struct {
+// rolePrivileges is what the role may do with the table and the state schema.
+type rolePrivileges struct {
 	Role, Database string
 	Kind           string // pg_class.relkind; "" if the table does not exist
 	HasSchema      bool
@@ -125,9 +125,9 @@ const accessSQL = `SELECT current_user::text, current_database()::text, coalesce
 	FROM (SELECT) one LEFT JOIN pg_namespace n ON n.nspname = $1
 	LEFT JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = $2 LEFT JOIN pg_namespace s ON s.nspname = $3`
 
-func (t *target) readPrivileges(ctx context.Context, conn *pgx.Conn) (access, error) {
+func (t *target) readPrivileges(ctx context.Context, conn *pgx.Conn) (rolePrivileges, error) {
 	rows, _ := conn.Query(ctx, accessSQL, t.schema, t.name, route.StateSchema) // rows has the error, too
-	return pgx.CollectOneRow(rows, pgx.RowToStructByPos[access])
+	return pgx.CollectOneRow(rows, pgx.RowToStructByPos[rolePrivileges])
 }
 
 // replaceUnknownTypesWithText replaces the types that the target's database lacks, such as the
@@ -169,7 +169,7 @@ func keyColumnList(query []source.ResultColumn) string {
 	return joinFormatted(key, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) })
 }
 
-func (t *target) suggestCreateTable(p *schemaProblems, a access, query []source.ResultColumn) {
+func (t *target) suggestCreateTable(p *schemaProblems, a rolePrivileges, query []source.ResultColumn) {
 	if !a.HasSchema {
 		p.sql = append(p.sql, "CREATE SCHEMA IF NOT EXISTS "+quoteName(t.schema)+";")
 	}
@@ -177,7 +177,7 @@ func (t *target) suggestCreateTable(p *schemaProblems, a access, query []source.
 		joinFormatted(query, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) + " " + c.SQLType }), keyColumnList(query))
 }
 
-func (t *target) checkPrivileges(p *schemaProblems, a access) {
+func (t *target) checkPrivileges(p *schemaProblems, a rolePrivileges) {
 	role, before := quoteName(a.Role), len(p.sql)
 	if !a.Usage {
 		p.sql = append(p.sql, fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s;", quoteName(t.schema), role))
@@ -202,7 +202,7 @@ func (t *target) checkTable(ctx context.Context, conn *pgx.Conn, p *schemaProble
 	if err != nil {
 		return nil, err
 	}
-	var generation loadMetadataRow
+	var generation generationRow
 	alter := "ALTER TABLE " + t.table
 	for _, q := range query {
 		generation.Columns = append(generation.Columns, q.Name)

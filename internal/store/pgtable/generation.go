@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// loadMetadataRow is the only row of the state table NAME_fill. It describes the latest initial
+// generationRow is the only row of the state table NAME_fill. It describes the latest initial
 // load or reindex of the target table.
-type loadMetadataRow struct {
+type generationRow struct {
 	Name    string // "" if there is no row
 	Owner   store.Owner
 	Mark    int64
@@ -37,14 +37,14 @@ const stateSQL = `
 // concurrent CREATE ... IF NOT EXISTS statements fails.
 const schemaLockID = 0x6b61666b6173796e
 
-// readLatestLoadMetadata returns the state of the latest initial load or reindex. The result is
+// readGenerationRow returns the state of the latest initial load or reindex. The result is
 // zero if there was none, or a state table is missing.
-func (t *target) readLatestLoadMetadata(ctx context.Context, conn *pgx.Conn) (generation loadMetadataRow, err error) {
+func (t *target) readGenerationRow(ctx context.Context, conn *pgx.Conn) (generation generationRow, err error) {
 	var owner []byte
 	err = conn.QueryRow(ctx, "SELECT name, owner, mark, columns, identity FROM "+t.generationTableName()+" WHERE to_regclass($1) IS NOT NULL",
 		t.versionsTable()).Scan(&generation.Name, &owner, &generation.Mark, &generation.Columns, &generation.Identity)
 	if errors.Is(err, pgx.ErrNoRows) || sqlState(err) == undefinedTable {
-		return loadMetadataRow{}, nil
+		return generationRow{}, nil
 	}
 	_ = json.Unmarshal(owner, &generation.Owner) // a corrupt value counts as no owner
 	return generation, err
@@ -58,10 +58,10 @@ func encodeOwnerAsJSON(owner store.Owner) string {
 	return string(text)
 }
 
-// requireLatestLoad returns an error unless the caller's generation is the one stored in the
+// requireCurrentGeneration returns an error unless the caller's generation is the one stored in the
 // database. Generation names sort by start time. If the stored one is older, the database has lost
 // data; if it is newer, the caller is outdated.
-func (t *target) requireLatestLoad(callerLoad, storedLoad string) error {
+func (t *target) requireCurrentGeneration(callerLoad, storedLoad string) error {
 	switch {
 	case storedLoad == callerLoad:
 		return nil
@@ -77,7 +77,7 @@ func (t *target) requireLatestLoad(callerLoad, storedLoad string) error {
 }
 
 func (t *target) dataLostError() error {
-	return fmt.Errorf("checking %s: %w", t.generationTableName(), store.ErrLost)
+	return fmt.Errorf("checking %s: %w", t.generationTableName(), store.ErrDataLost)
 }
 
 // Create implements store.Marker. It records the start of an initial load or reindex in kafkasync's
@@ -110,7 +110,7 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 	case l.generation.Name == generation && l.generation.Owner.IsKnownToDifferFrom(owner):
 		err = t.dataLostError()
 	default:
-		err = t.requireLatestLoad(generation, l.generation.Name)
+		err = t.requireCurrentGeneration(generation, l.generation.Name)
 	}
 	return t.wrapWithRemedy(doing, err)
 }
@@ -136,14 +136,14 @@ func (t *target) createStateTables(ctx context.Context, conn *pgx.Conn) error {
 
 // CheckAndRaiseDataLossCounter implements store.Marker. It checks a counter in the metadata table
 // that only ever grows. If the counter is below minValue, the database was restored from a backup,
-// and the error is store.ErrLost. Otherwise the counter is raised to newValue.
+// and the error is store.ErrDataLost. Otherwise the counter is raised to newValue.
 //
 // Raising the counter also removes the tombstones of rows that were deleted over an hour ago. A
 // tombstone only has to stop a delayed older write, and no write arrives an hour late.
 func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, minValue, newValue int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
-		err = t.requireLatestLoad(generation, l.generation.Name)
+		err = t.requireCurrentGeneration(generation, l.generation.Name)
 	}
 	switch {
 	case err != nil:
@@ -166,7 +166,7 @@ func (t *target) exec(ctx context.Context, sql string, args ...any) error {
 
 // ListIndexOwners implements store.Owners. It returns which store and installation own the target
 // table. A table that has rows but no kafkasync metadata counts as another program's.
-func (t *target) ListIndexOwners(ctx context.Context) (claims []store.Claim, err error) {
+func (t *target) ListIndexOwners(ctx context.Context) (claims []store.IndexOwnership, err error) {
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		// Check for rows first, and read the metadata second. In the other order, an initial load
 		// could start in between: its rows would be seen without its metadata, and be mistaken for
@@ -175,9 +175,9 @@ func (t *target) ListIndexOwners(ctx context.Context) (claims []store.Claim, err
 		if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+t.table+")").Scan(&hasRows); err != nil && sqlState(err) != undefinedTable {
 			return err
 		}
-		generation, err := t.readLatestLoadMetadata(ctx, conn)
+		generation, err := t.readGenerationRow(ctx, conn)
 		if generation.Name != "" || hasRows {
-			claims = []store.Claim{{Generation: generation.Name, Owner: generation.Owner, Served: true}}
+			claims = []store.IndexOwnership{{Generation: generation.Name, Owner: generation.Owner, Served: true}}
 		}
 		return err
 	})
@@ -247,7 +247,7 @@ func (t *target) registerNewDocumentFields(ctx context.Context, l *columnLayout,
 		}
 		var err error
 		if l, err = t.reloadLayout(ctx); err == nil {
-			err = t.requireLatestLoad(generation, l.generation.Name)
+			err = t.requireCurrentGeneration(generation, l.generation.Name)
 		}
 		if err != nil {
 			return nil, err

@@ -174,10 +174,10 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	p.requirePassRequested(true, "a new table")
 
 	p.exec("DROP SCHEMA kafkasync CASCADE; INSERT INTO products VALUES (1, 'restored')")
-	if _, err := p.Writer.Write(t.Context(), generation, []store.Document{kept}); !errors.Is(err, store.ErrLost) {
+	if _, err := p.Writer.Write(t.Context(), generation, []store.Document{kept}); !errors.Is(err, store.ErrDataLost) {
 		t.Errorf("without the state: got %v, want ErrLost", err)
 	}
-	if claims, err := p.Owners.ListIndexOwners(t.Context()); err != nil || !slices.Equal(claims, []store.Claim{{Served: true}}) {
+	if claims, err := p.Owners.ListIndexOwners(t.Context()); err != nil || !slices.Equal(claims, []store.IndexOwnership{{Served: true}}) {
 		t.Errorf("got %v and %v, want the claim of another program", claims, err)
 	}
 }

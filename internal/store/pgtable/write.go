@@ -192,7 +192,7 @@ func (t *target) callWriteFunction(ctx context.Context, l *columnLayout, generat
 		if err != nil {
 			return err
 		}
-		return t.requireLatestLoad(generation, stored)
+		return t.requireCurrentGeneration(generation, stored)
 	})
 }
 
@@ -257,7 +257,7 @@ func rejectionReason(err error) error {
 func (t *target) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
-		err = t.requireLatestLoad(generation, l.generation.Name)
+		err = t.requireCurrentGeneration(generation, l.generation.Name)
 	}
 	if err == nil {
 		err = t.exec(ctx, "UPDATE "+t.generationTableName()+" SET floor = $2 FROM pg_advisory_xact_lock($3::bigint) WHERE name = $1 AND floor < $2",

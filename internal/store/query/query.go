@@ -60,11 +60,11 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 	}
 	for _, a := range trace.Warnings {
 		if a.Kind == source.AdviceRows {
-			add(ForeignRows, warning, a.What, "a row gets a document only if "+q.Table+" has a row with the same key, "+
+			add(RowsOutsideTableID, warning, a.What, "a row gets a document only if "+q.Table+" has a row with the same key, "+
 				"and 'kafkasync store verify' does not count the other rows as missing", a.Fix)
 			continue
 		}
-		add(Misplaced, warning, a.What, "the documents differ from what the query returns in a SQL client, "+
+		add(MisplacedPlaceholderID, warning, a.What, "the documents differ from what the query returns in a SQL client, "+
 			"and reconciliation does not correct the difference", a.Fix)
 	}
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "S09" }) {
@@ -73,13 +73,13 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 	return found
 }
 
-// Misplaced is the ID of the warning that the /*ids*/ placeholder, where kafkasync inserts the keys
-// to load, is at a position where that filter changes the query's result.
-const Misplaced = "S11"
+// MisplacedPlaceholderID is the ID of the warning that the /*ids*/ placeholder, where kafkasync
+// inserts the keys to load, is at a position where that filter changes the query's result.
+const MisplacedPlaceholderID = "S11"
 
-// ForeignRows identifies the warning that the query can return rows whose key is not in the store's
-// main source table, as a UNION or FULL JOIN can. Such rows get no document.
-const ForeignRows = "S17"
+// RowsOutsideTableID identifies the warning that the query can return rows whose key is not in the
+// store's main source table, as a UNION or FULL JOIN can. Such rows get no document.
+const RowsOutsideTableID = "S17"
 
 // suggestedCreateIndexSQL returns the first CREATE INDEX statement that is advised for a table, or
 // "".

@@ -22,12 +22,12 @@ type Drift struct {
 }
 
 const (
-	// DriftFor is how long a store must have no unexplained stale documents (drift) before
-	// incremental updates are trusted again, and reconciliation slows down.
-	DriftFor = time.Hour
+	// DriftRecoveryPeriod is how long a store must have no unexplained stale documents (drift)
+	// before incremental updates are trusted again, and reconciliation slows down.
+	DriftRecoveryPeriod = time.Hour
 	// The pause between two background reconciliations grows from the minimum to the maximum while
 	// they find no stale documents.
-	minBackgroundGap, maxBackgroundGap = time.Minute, 10 * time.Minute
+	minBackgroundPause, maxBackgroundPause = time.Minute, 10 * time.Minute
 )
 
 // DriftedRecently reports whether unexplained stale documents (drift) were found recently.
@@ -44,9 +44,10 @@ func (gen *Generation) RepairedStaleDocsRecently(now time.Time) bool {
 }
 
 // hasStayedConsistentSince reports whether the index counts as healthy again after stale documents
-// were seen at driftAt: DriftFor has passed, and a reconciliation that began later has completed.
+// were seen at driftAt: DriftRecoveryPeriod has passed, and a reconciliation that began later has
+// completed.
 func (gen *Generation) hasStayedConsistentSince(driftAt, now time.Time) bool {
-	return driftAt.IsZero() || now.Sub(driftAt) >= DriftFor && gen.Passes.Last != nil && gen.Passes.Last.Began.After(driftAt)
+	return driftAt.IsZero() || now.Sub(driftAt) >= DriftRecoveryPeriod && gen.Passes.Last != nil && gen.Passes.Last.Began.After(driftAt)
 }
 
 // IsBackgroundReconciliationDue reports whether a background reconciliation of the live index
@@ -61,8 +62,8 @@ func (r *Record) IsBackgroundReconciliationDue(now time.Time) bool {
 		ended = last.Ended
 	}
 	if gen.RepairedStaleDocsRecently(now) {
-		return now.Sub(ended) >= PassGap
+		return now.Sub(ended) >= MinReconciliationPause
 	}
 	clean := ended.Sub(cmp.Or(gen.Drift.Found, gen.LoadStartTime()))
-	return now.Sub(ended) >= min(max(clean/4, minBackgroundGap), maxBackgroundGap)
+	return now.Sub(ended) >= min(max(clean/4, minBackgroundPause), maxBackgroundPause)
 }

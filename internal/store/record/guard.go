@@ -6,10 +6,10 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// MinGuarded is the smallest store, in documents, for which deleting more than half needs an
-// operator's approval. A smaller table can halve in ordinary use. A reindex is checked whatever the
-// store's size.
-const MinGuarded = 100
+// MinDocsForDeleteLimit is the smallest store, in documents, for which deleting more than half
+// needs an operator's approval. A smaller table can halve in ordinary use. A reindex is checked
+// whatever the store's size.
+const MinDocsForDeleteLimit = 100
 
 // WouldDeleteOverHalf is the delete guard: it reports whether a store would shrink to less than
 // half of the documents that it had, which needs an operator's consent. A store that had fewer
@@ -51,7 +51,7 @@ type DeleteGuard struct {
 // Either condition alone can be normal. A store of the last hour's orders deletes many times its
 // size in a day, and an application may delete most of a table.
 func (g *DeleteGuard) AllowsDeleting(n, remaining int64) bool {
-	return !WouldDeleteOverHalf(g.Peak, max(g.Peak-g.Deleted-n, remaining), MinGuarded)
+	return !WouldDeleteOverHalf(g.Peak, max(g.Peak-g.Deleted-n, remaining), MinDocsForDeleteLimit)
 }
 
 // DeleteGuardForNewScan returns the mass delete counters for a new scan of a target that now has
@@ -81,7 +81,7 @@ func (r *Record) ApproveBlockedMassDelete(now time.Time) {
 // forgets the deletes that the limit has blocked.
 func (p *ReconciliationState) resetMassDeleteCounters(now time.Time) {
 	p.Guard = DeleteGuard{Since: now}
-	for _, one := range []*Pass{p.Last, p.Current} {
+	for _, one := range []*ReconciliationRun{p.Last, p.Current} {
 		if one != nil {
 			one.Held = 0
 		}

@@ -20,8 +20,8 @@ type ReconciliationState struct {
 	// once a full comparison with the query has made up for them.
 	Repair bool `json:"repair,omitempty"`
 
-	Current *Pass `json:"current,omitempty"` // nil between passes
-	Last    *Pass `json:"last,omitempty"`    // the last complete pass
+	Current *ReconciliationRun `json:"current,omitempty"` // nil between passes
+	Last    *ReconciliationRun `json:"last,omitempty"`    // the last complete pass
 	// Rewritten is the start time of the last completed reconciliation that rewrote
 	// nondeterministic documents, such as those that contain now(). See Pass.Rewrite.
 	Rewritten time.Time   `json:"rewritten,omitzero"`
@@ -47,9 +47,9 @@ func (r *Request) CommitsToAwait() []source.Commit {
 	return []source.Commit{{Pos: r.Pos, Xid: r.Xid, At: r.Committed}}
 }
 
-// Pass is one run of reconciliation: a comparison of all documents with the query. Request.Why
-// holds the reason for the run, and is empty for a routine background check.
-type Pass struct {
+// ReconciliationRun is one run of reconciliation: a comparison of all documents with the query.
+// Request.Why holds the reason for the run, and is empty for a routine background check.
+type ReconciliationRun struct {
 	ID int `json:"id"`
 	Request
 	Began time.Time `json:"began"`
@@ -98,14 +98,14 @@ type ReconciliationEvent struct {
 }
 
 const (
-	// PassGap is the minimum pause between two reconciliations of a store.
-	PassGap = 5 * time.Second
+	// MinReconciliationPause is the minimum pause between two reconciliations of a store.
+	MinReconciliationPause = 5 * time.Second
 	// RewriteEvery is how often periodic reconciliation rewrites the documents whose content is
 	// different each time the query runs, such as those that contain now().
 	RewriteEvery = time.Hour
-	// DefaultShare is the default fraction of one database connection's time that reconciliation
-	// may use.
-	DefaultShare = 0.05
+	// DefaultReconcileShare is the default fraction of one database connection's time that
+	// reconciliation may use.
+	DefaultReconcileShare = 0.05
 )
 
 // RequestReconciliation requests a new full comparison of the index with the query. If commit is
@@ -126,7 +126,7 @@ func (gen *Generation) RequestReconciliation(why string, commit source.Commit) {
 
 // IsRoutineDriftCheck reports whether the pass runs only as a routine check for stale documents
 // (drift).
-func (p *Pass) IsRoutineDriftCheck() bool { return p.Why == "" }
+func (p *ReconciliationRun) IsRoutineDriftCheck() bool { return p.Why == "" }
 
 // AbortCurrentRun ends the running reconciliation without a result. The next reconciliation gets
 // the same ID. If the aborted one had been requested, that request becomes pending again.
@@ -153,7 +153,7 @@ func (p *ReconciliationState) RequestedRunReason() string {
 // deletes is blocking deletes, reconciliation repeats, because the missing rows may come back.
 func (p *ReconciliationState) IsRunDue(now time.Time) bool {
 	wanted := p.Requested != nil || p.Regular != "" || p.DeletesAwaitingApproval() > 0
-	return wanted && p.Current == nil && (p.Last == nil || p.Repair || now.Sub(p.Last.Ended) >= PassGap)
+	return wanted && p.Current == nil && (p.Last == nil || p.Repair || now.Sub(p.Last.Ended) >= MinReconciliationPause)
 }
 
 // NextRunID returns the ID of the running reconciliation, or of the next one if none is running.
@@ -167,7 +167,7 @@ func (p *ReconciliationState) NextRunID() int {
 // DeletesAwaitingApproval returns how many documents reconciliation has not deleted, because the
 // safety limit on mass deletes requires an operator's confirmation.
 func (p *ReconciliationState) DeletesAwaitingApproval() (n int64) {
-	for _, one := range []*Pass{p.Last, p.Current} {
+	for _, one := range []*ReconciliationRun{p.Last, p.Current} {
 		if one != nil {
 			n = max(n, one.Held)
 		}
@@ -208,7 +208,7 @@ func (p *ReconciliationState) Apply(e *ReconciliationEvent, now time.Time) {
 }
 
 func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
-	pass := &Pass{ID: e.ID, Request: Request{Why: p.Regular}, Began: now, Rewrite: now.Sub(p.Rewritten) >= RewriteEvery}
+	pass := &ReconciliationRun{ID: e.ID, Request: Request{Why: p.Regular}, Began: now, Rewrite: now.Sub(p.Rewritten) >= RewriteEvery}
 	if p.Requested != nil {
 		pass.Request, pass.Rewrite = *p.Requested, true
 	} else if p.Regular == "" && p.DeletesAwaitingApproval() > 0 {

@@ -120,11 +120,11 @@ type Generation struct {
 	Sweep int64 `json:"sweep,omitempty"`
 	Swept int64 `json:"swept,omitempty"`
 
-	// Refused lists up to MaxRefused rejected documents, which are missing or stale in the target.
-	// MoreRefused is set if there are more.
-	Refused     []Refusal `json:"refused,omitempty"`
-	MoreRefused bool      `json:"more_refused,omitempty"`
-	Retried     time.Time `json:"retried,omitzero"` // time of the last retry; zero if one is due
+	// Refused lists up to MaxListedRejections rejected documents, which are missing or stale in the
+	// target. MoreRefused is set if there are more.
+	Refused     []Rejection `json:"refused,omitempty"`
+	MoreRefused bool        `json:"more_refused,omitempty"`
+	Retried     time.Time   `json:"retried,omitzero"` // time of the last retry; zero if one is due
 
 	// Fields are the sorted field names of the documents. They are nil until a store process has
 	// reported them, and always nil if Definition.InPlace is set.
@@ -147,13 +147,15 @@ type Generation struct {
 	Identity string `json:"identity,omitempty"`
 }
 
-// Ordered is the reason for a reindex (Generation.Outdated) after the command 'store rebuild'. Any
-// other non-empty reason means that data was lost. The text is stored in Raft and compared like an
-// enum value, so it must never be reworded.
-const Ordered = "an operator has ordered it"
+// ReasonManualRebuild is the reason for a reindex (Generation.Outdated) after the command 'store
+// rebuild'. Any other non-empty reason means that data was lost. The text is stored in Raft and
+// compared like an enum value, so it must never be reworded.
+const ReasonManualRebuild = "an operator has ordered it"
 
 // HasLostData reports whether the index has lost documents or changes, and so must be rebuilt.
-func (gen *Generation) HasLostData() bool { return gen.Outdated != "" && gen.Outdated != Ordered }
+func (gen *Generation) HasLostData() bool {
+	return gen.Outdated != "" && gen.Outdated != ReasonManualRebuild
+}
 
 // LoadStartTime returns the generation's start time, which its name encodes.
 func (gen *Generation) LoadStartTime() time.Time {
@@ -171,16 +173,16 @@ func (gen *Generation) EarliestReindexTime() time.Time {
 	return gen.LoadStartTime().Add(15 * time.Second << min(gen.Losses-1, 7)) // up to half an hour
 }
 
-// Refusal describes a rejected document: one that cannot be built from its row, or that the target
-// does not accept.
-type Refusal struct {
+// Rejection describes a rejected document: one that cannot be built from its row, or that the
+// target does not accept.
+type Rejection struct {
 	ID  string `json:"id"`
 	Why string `json:"why"`
 }
 
-// MaxRefused is how many rejected documents are listed for an index. If more are rejected, the
-// cause is the query or the mapping rather than individual rows.
-const MaxRefused = 100
+// MaxListedRejections is how many rejected documents are listed for an index. If more are rejected,
+// the cause is the query or the mapping rather than individual rows.
+const MaxListedRejections = 100
 
 // ActiveIndexes returns the live index generation and the one that is loading, if they exist,
 // oldest first.
@@ -233,11 +235,11 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 		switch {
 		case newest.Definition.Hash != d.Hash:
 			next.Why = "its query or its settings have changed"
-		case newest.Outdated == Ordered:
+		case newest.Outdated == ReasonManualRebuild:
 			// If the reindex overwrites the existing documents, 'store rebuild' also counts as
 			// consent to a mass delete. If it builds a separate index, a much smaller result still
 			// needs confirmation before it replaces the live index.
-			next.Why, next.Adopt = Ordered, d.InPlace
+			next.Why, next.Adopt = ReasonManualRebuild, d.InPlace
 		case newest.HasLostData() && !now.Before(newest.EarliestReindexTime()):
 			next.Why = newest.Outdated
 			if now.Sub(newest.LoadStartTime()) < time.Hour {
@@ -338,15 +340,15 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 }
 
 func (gen *Generation) updateRejectedDocuments(e *Event, now time.Time) {
-	gen.Refused = slices.DeleteFunc(gen.Refused, func(r Refusal) bool { return slices.Contains(e.Accepted, r.ID) })
+	gen.Refused = slices.DeleteFunc(gen.Refused, func(r Rejection) bool { return slices.Contains(e.Accepted, r.ID) })
 	if e.Retried || len(gen.Refused) == 0 && len(e.Refused) > 0 {
 		gen.Retried = now
 	}
 	for _, one := range e.Refused {
-		switch at := slices.IndexFunc(gen.Refused, func(r Refusal) bool { return r.ID == one.ID }); {
+		switch at := slices.IndexFunc(gen.Refused, func(r Rejection) bool { return r.ID == one.ID }); {
 		case at >= 0:
 			gen.Refused[at] = one
-		case len(gen.Refused) < MaxRefused:
+		case len(gen.Refused) < MaxListedRejections:
 			gen.Refused = append(gen.Refused, one)
 		default:
 			gen.MoreRefused = true

@@ -82,7 +82,7 @@ func TestReindex_BacksOffAfterRepeatedDataLoss(t *testing.T) {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	lost := r.Next
-	lost.Outdated = record.Ordered
+	lost.Outdated = record.ReasonManualRebuild
 	if r.StartReindexIfNeeded(one, now); r.Next == lost {
 		t.Error("got no new fill, want one at once after an order")
 	}
@@ -104,18 +104,18 @@ func TestApply_LimitsListOfRejectedDocuments(t *testing.T) {
 	gen := r.Served
 	applyRejections := func(from, to int, why string) {
 		for id := from; id < to; id++ {
-			r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Refused: []record.Refusal{{ID: strconv.Itoa(id), Why: why}}}, noon)
+			r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Refused: []record.Rejection{{ID: strconv.Itoa(id), Why: why}}}, noon)
 		}
 	}
 	applyRejections(0, 2, "old")
 	applyRejections(1, 3, "new")
 	r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Accepted: []string{"0", "9"}}, noon)
-	if want := []record.Refusal{{ID: "1", Why: "new"}, {ID: "2", Why: "new"}}; !slices.Equal(gen.Refused, want) || gen.MoreRefused {
+	if want := []record.Rejection{{ID: "1", Why: "new"}, {ID: "2", Why: "new"}}; !slices.Equal(gen.Refused, want) || gen.MoreRefused {
 		t.Errorf("got %v, want %v", gen.Refused, want)
 	}
-	applyRejections(1, 2+record.MaxRefused, "new")
+	applyRejections(1, 2+record.MaxListedRejections, "new")
 	r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Accepted: []string{"1"}}, noon)
-	if len(gen.Refused) != record.MaxRefused-1 || !gen.MoreRefused {
+	if len(gen.Refused) != record.MaxListedRejections-1 || !gen.MoreRefused {
 		t.Errorf("got %d and more: %t, want that the one which found no room is not forgotten", len(gen.Refused), gen.MoreRefused)
 	}
 }
@@ -123,10 +123,10 @@ func TestApply_LimitsListOfRejectedDocuments(t *testing.T) {
 func TestAutomaticIndexVerification_StartsOnceAWeek(t *testing.T) {
 	const day = 24 * time.Hour
 	r := servedRecord(one)
-	if r.StartIndexVerificationIfDue(noon.Add(6 * day)); r.Verification != nil {
+	if r.StartVerificationIfDue(noon.Add(6 * day)); r.Verification != nil {
 		t.Fatalf("got %+v after six days, want none", r.Verification)
 	}
-	r.StartIndexVerificationIfDue(noon.Add(7 * day))
+	r.StartVerificationIfDue(noon.Add(7 * day))
 	if v := r.Verification; !v.IsRunning() || !v.Automatic || !v.Repair {
 		t.Fatalf("got %+v, want one that repairs", v)
 	}
@@ -136,7 +136,7 @@ func TestAutomaticIndexVerification_StartsOnceAWeek(t *testing.T) {
 	requested := r.StartVerification(false, noon.Add(7*day)).ID
 	end(requested - 1)
 	end(requested)
-	if r.StartIndexVerificationIfDue(noon.Add(14 * day)); r.Verification.IsRunning() || r.Verification.Missing != int64(requested) {
+	if r.StartVerificationIfDue(noon.Add(14 * day)); r.Verification.IsRunning() || r.Verification.Missing != int64(requested) {
 		t.Errorf("got %+v, want the result of the ordered one, and no other within a week of it", r.Verification)
 	}
 }

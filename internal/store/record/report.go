@@ -37,7 +37,8 @@ type Report struct {
 	// Started is when the process last loaded its config file, by its own clock.
 	Started time.Time `json:"started,omitzero"`
 	// PassShare throttles the comparison of the store's documents with the query. At 0.05, the
-	// comparison may keep one database connection busy for 5% of the time. 0 means DefaultShare.
+	// comparison may keep one database connection busy for 5% of the time. 0 means
+	// DefaultReconcileShare.
 	PassShare float64 `json:"pass_share,omitempty"`
 	// Shrinks is set if a reindex with the changed query would delete more than half of the live
 	// documents. It applies only to targets that are reindexed in place, such as Redis. The process
@@ -104,10 +105,10 @@ type Event struct {
 	Sweep int64 `json:"sweep,omitempty"` // sequence number of a purge request that was read
 	Swept int64 `json:"swept,omitempty"` // sequence number of a completed purge request
 
-	Refused     []Refusal `json:"refused,omitempty"`
-	MoreRefused bool      `json:"more_refused,omitempty"` // more were rejected than Refused lists
-	Accepted    []string  `json:"accepted,omitempty"`     // previously rejected IDs
-	Retried     bool      `json:"retried,omitempty"`      // all rejected documents were retried
+	Refused     []Rejection `json:"refused,omitempty"`
+	MoreRefused bool        `json:"more_refused,omitempty"` // more were rejected than Refused lists
+	Accepted    []string    `json:"accepted,omitempty"`     // previously rejected IDs
+	Retried     bool        `json:"retried,omitempty"`      // all rejected documents were retried
 
 	Verified *Verification `json:"verified,omitempty"`
 
@@ -186,9 +187,9 @@ type Answer struct {
 	Seq int64 `json:"seq,omitempty"`
 }
 
-// Bulletin is the leader's response to the long poll with which a 'kafkasync stores' process waits
-// for changes to the state of its stores (api.AllStoresLongPoll).
-type Bulletin struct {
+// LongPollResponse is the leader's response to the long poll with which a 'kafkasync stores'
+// process waits for changes to the state of its stores (api.AllStoresLongPoll).
+type LongPollResponse struct {
 	// News maps the name of each store whose state has changed to the new revision number of that
 	// state (see Answer.News). As a special case, 0 means that the leader has no recent status
 	// report for the store from the polling process.

@@ -23,13 +23,13 @@ func FormatOwnerField(generation string, owner store.Owner) string {
 	return generation + " " + string(text)
 }
 
-// RequireOwner is the Lua prelude of a script that creates a generation. Generations are named
+// OwnerCheckLua is the Lua prelude of a script that creates a generation. Generations are named
 // after their start time, so two installations can choose the same name. If the name already has
 // another owner, the script returns "", which the caller treats as data loss.
 //
 // KEYS[1] is the metadata hash, and ARGV[1] is the generation's name. The Lua variable "mine" must
 // hold the index in ARGV of the caller's FormatOwnerField value.
-const RequireOwner = `
+const OwnerCheckLua = `
 local named, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if named == ARGV[1] and ARGV[mine] ~= '' and owner and owner ~= ARGV[mine] and owner:sub(1, #named) == named then return '' end
 `
@@ -51,21 +51,21 @@ type ownerRegistry struct {
 
 // OwnerRegistry returns a store.Owners that records which kafkasync cluster and store own the data,
 // so that two stores do not overwrite each other. key is the Redis hash with the target's metadata.
-func (s *Server) OwnerRegistry(key string) store.Owners { return ownerRegistry{s.target, key} }
+func (s *Server) OwnerRegistry(key string) store.OwnerRegistry { return ownerRegistry{s.target, key} }
 
 // ListIndexOwners implements store.Owners.
-func (o ownerRegistry) ListIndexOwners(ctx context.Context) ([]store.Claim, error) {
+func (o ownerRegistry) ListIndexOwners(ctx context.Context) ([]store.IndexOwnership, error) {
 	fields, err := o.target.client.HMGet(ctx, o.key, "name", "owner").Result()
 	if err != nil || fields[0] == nil {
 		return nil, o.target.wrapWithRemedy("reading the owner of the keys in", err)
 	}
-	claim := store.Claim{Served: true}
+	claim := store.IndexOwnership{Served: true}
 	claim.Generation, _ = fields[0].(string)
 	field, _ := fields[1].(string)
 	if text, ok := strings.CutPrefix(field, claim.Generation+" "); ok {
 		_ = json.Unmarshal([]byte(text), &claim.Owner) // a corrupt value counts as no owner
 	}
-	return []store.Claim{claim}, nil
+	return []store.IndexOwnership{claim}, nil
 }
 
 // SetOwnerIfUnset implements store.Owners.

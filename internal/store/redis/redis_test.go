@@ -144,18 +144,18 @@ func TestDataLossCheck_DetectsSnapshotRestoreOrFlushAll(t *testing.T) {
 	must(t, client.Save(ctx).Err())
 	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 1, 2))
 	must(t, server.Kill())
-	if err := write(t, target, doc("1", 2)); err == nil || errors.Is(err, store.ErrLost) {
+	if err := write(t, target, doc("1", 2)); err == nil || errors.Is(err, store.ErrDataLost) {
 		t.Fatalf("while it is away: got %v, want an error that is no loss", err)
 	}
 	must(t, server.Start(ctx))
-	if err := target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 2, 3); !errors.Is(err, store.ErrLost) {
+	if err := target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 2, 3); !errors.Is(err, store.ErrDataLost) {
 		t.Errorf("restored: got %v, want ErrLost", err)
 	}
 	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 1, 2))
 
 	must(t, client.FlushAll(ctx).Err())
 	for _, err := range []error{write(t, target, doc("1", 2)), target.Writer.DeleteBelowVersion(ctx, generation, 2), target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 1)} {
-		if !errors.Is(err, store.ErrLost) {
+		if !errors.Is(err, store.ErrDataLost) {
 			t.Errorf("flushed: got %v, want ErrLost", err)
 		}
 	}
@@ -175,7 +175,7 @@ func TestDataLossCheck_DetectsSingleWriteLostInRedisCrash(t *testing.T) {
 	must(t, write(t, target, doc("2", 2)))
 	restart()
 	for _, err := range []error{target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0), write(t, target, doc("3", 2))} {
-		if !errors.Is(err, store.ErrLost) {
+		if !errors.Is(err, store.ErrDataLost) {
 			t.Errorf("got %v, want ErrLost", err)
 		}
 	}

@@ -42,14 +42,14 @@ floor = tonumber(floor) or -math.huge
 // createScript records the start of an initial load or reindex. ARGV[1] is the load's name, and
 // ARGV[2] says which installation and store started it. The script changes nothing if Redis has
 // already recorded that load or a newer one.
-const createScript = `local mine = 2` + RequireOwner + `
+const createScript = `local mine = 2` + OwnerCheckLua + `
 if (named or '') < ARGV[1] then redis.call('HSET', KEYS[1], 'name', ARGV[1], 'mark', '0', 'owner', ARGV[2]) end
 ` + generationPrelude + `return 0`
 
-// markScript returns 0 if the data loss counter (the hash field "mark") is below ARGV[2], which
-// means that Redis has lost data. Otherwise it raises the counter to ARGV[3]. The values are
+// lossCounterScript returns 0 if the data loss counter (the hash field "mark") is below ARGV[2],
+// which means that Redis has lost data. Otherwise it raises the counter to ARGV[3]. The values are
 // compared as strings, because they may exceed the precision of a Lua number.
-const markScript = generationPrelude + `
+const lossCounterScript = generationPrelude + `
 local function below(a, b) return #a < #b or #a == #b and a < b end
 if not mark or below(mark, ARGV[2]) then return 0 end
 if below(mark, ARGV[3]) then redis.call('HSET', KEYS[1], 'mark', ARGV[3]) end
@@ -182,7 +182,7 @@ func (t *target) runScript(ctx context.Context, doing, script, generation string
 }
 
 func (t *target) dataLostError() error {
-	return fmt.Errorf("checking the keys %s* in Redis at %s: %w", t.prefix, t.client.Options().Addr, store.ErrLost)
+	return fmt.Errorf("checking the keys %s* in Redis at %s: %w", t.prefix, t.client.Options().Addr, store.ErrDataLost)
 }
 
 // Create implements store.Marker. It starts a new generation (initial load or reindex). The
@@ -194,9 +194,9 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 
 // CheckAndRaiseDataLossCounter implements store.Marker with a counter in the metadata hash. If the
 // counter is missing or below least, Redis was flushed or restored from a snapshot, and the error
-// is store.ErrLost. Otherwise the counter is raised to next.
+// is store.ErrDataLost. Otherwise the counter is raised to next.
 func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
-	found, err := t.runScript(ctx, "checking for lost writes in", markScript, generation, nil, least, next)
+	found, err := t.runScript(ctx, "checking for lost writes in", lossCounterScript, generation, nil, least, next)
 	if err == nil && found == 0 {
 		return t.dataLostError()
 	}

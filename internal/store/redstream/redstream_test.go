@@ -128,7 +128,7 @@ func requireContains(t *testing.T, got any, parts ...string) {
 
 func requireErrLost(t *testing.T, err error) {
 	t.Helper()
-	if !errors.Is(err, store.ErrLost) {
+	if !errors.Is(err, store.ErrDataLost) {
 		t.Errorf("got %v, want the loss to be noticed", err)
 	}
 }

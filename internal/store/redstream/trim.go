@@ -97,7 +97,7 @@ func (s *streams) streamFullError(ctx context.Context, shard int) error {
 // returns warnings for the status, such as about a lagging consumer. A consumer without an offset
 // has processed nothing, so all entries are kept for that consumer.
 func (s *streams) Trim(ctx context.Context, generation string) ([]kafkasync.Fault, error) {
-	if _, err := s.runScript(ctx, "looking for lost entries in", lossCheck+"return 0", generation); err != nil {
+	if _, err := s.runScript(ctx, "looking for lost entries in", lossCheckLua+"return 0", generation); err != nil {
 		return nil, err
 	}
 	all, err := s.slowestConsumers(ctx, s.names)

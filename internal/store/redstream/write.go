@@ -20,9 +20,9 @@ import (
 // If Redis has recorded a different load, a script returns that load's name. If Redis has lost
 // data, it returns "".
 
-// lossCheck is Lua code that begins a script and detects data loss. A missing stream counts as data
-// loss, because Redis keeps a stream even after all its entries have been trimmed.
-const lossCheck = `
+// lossCheckLua is Lua code that begins a script and detects data loss. A missing stream counts as
+// data loss, because Redis keeps a stream even after all its entries have been trimmed.
+const lossCheckLua = `
 local fill, mark, writes = unpack(redis.call('HMGET', KEYS[1], 'name', 'mark', ARGV[2]))
 if fill ~= ARGV[1] then return fill or '' end
 if (tonumber(writes) or 0) < tonumber(ARGV[3]) or redis.call('EXISTS', unpack(KEYS)) < #KEYS then return '' end
@@ -34,7 +34,7 @@ if (tonumber(writes) or 0) < tonumber(ARGV[3]) or redis.call('EXISTS', unpack(KE
 //
 // To create a missing stream without adding an entry, the script creates a consumer group with
 // MKSTREAM, and then destroys the group.
-const createScript = `local mine = 4` + redis.RequireOwner + `
+const createScript = `local mine = 4` + redis.OwnerCheckLua + `
 if (named or '') < ARGV[1] then
 	for i = 2, #KEYS do
 		if redis.call('EXISTS', KEYS[i]) == 0 then
@@ -48,10 +48,10 @@ end
 local fill = redis.call('HGET', KEYS[1], 'name')
 return fill == ARGV[1] and 0 or fill`
 
-// markScript detects that Redis was restored to an older state. The hash field mark is a counter
-// that only grows. If it is below ARGV[4], the value that Redis last confirmed, the script reports
-// data loss. Otherwise it raises the counter to ARGV[5].
-const markScript = lossCheck + `
+// lossCounterScript detects that Redis was restored to an older state. The hash field mark is a
+// counter that only grows. If it is below ARGV[4], the value that Redis last confirmed, the script
+// reports data loss. Otherwise it raises the counter to ARGV[5].
+const lossCounterScript = lossCheckLua + `
 if (tonumber(mark) or -1) < tonumber(ARGV[4]) then return '' end
 if tonumber(mark) < tonumber(ARGV[5]) then redis.call('HSET', KEYS[1], 'mark', ARGV[5]) end
 return 0`
@@ -62,7 +62,7 @@ return 0`
 //
 // If stream n is full, the script returns -1 - n, and appends nothing to any stream. If it appended
 // to the other streams, each retry would duplicate their entries.
-const writeScript = lossCheck + `
+const writeScript = lossCheckLua + `
 local fits = {}
 for i = 5, #ARGV, 2 do
 	local shard = ARGV[i]
@@ -108,7 +108,7 @@ func (s *streams) runScript(ctx context.Context, doing, script, generation strin
 				"give each store its own stream or namespace, and run 'kafkasync store rebuild'",
 		}
 	}
-	return 0, fmt.Errorf("checking %s: %w", where, store.ErrLost)
+	return 0, fmt.Errorf("checking %s: %w", where, store.ErrDataLost)
 }
 
 // Create implements store.Marker. It records the start of an initial load or reindex, and creates
@@ -119,10 +119,10 @@ func (s *streams) Create(ctx context.Context, generation string, owner store.Own
 	return err
 }
 
-// CheckAndRaiseDataLossCounter implements store.Marker. It returns store.ErrLost if Redis has lost
-// data: see markScript.
+// CheckAndRaiseDataLossCounter implements store.Marker. It returns store.ErrDataLost if Redis has
+// lost data: see lossCounterScript.
 func (s *streams) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
-	_, err := s.runScript(ctx, "checking for lost writes in", markScript, generation, least, next)
+	_, err := s.runScript(ctx, "checking for lost writes in", lossCounterScript, generation, least, next)
 	return err
 }
 

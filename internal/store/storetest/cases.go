@@ -16,7 +16,7 @@ func testHighestVersionWins(t *testing.T, gen generation) {
 	gen.requireDocuments(t)
 	gen.writeDocuments(t)
 	gen.writeDocuments(t, doc("1", 2), doc("2", 2), doc("3", 2))
-	again := store.Document{ID: "3", Version: base + 2, Body: []byte(`{"name":"loaded again"}`)}
+	again := store.Document{ID: "3", Version: baseVersion + 2, Body: []byte(`{"name":"loaded again"}`)}
 	gen.writeDocuments(t, doc("1", 1), doc("2", 3), again)
 	gen.requireDocuments(t, doc("1", 2), doc("2", 3), again)
 }
@@ -33,20 +33,20 @@ func testDeleteBlocksOlderWrites(t *testing.T, gen generation) {
 }
 
 func testLargeVersionsAreNotRounded(t *testing.T, gen generation) {
-	const lowest, highest = 1 - base, 1<<54 - 1 - base
+	const lowest, highest = 1 - baseVersion, 1<<54 - 1 - baseVersion
 	gen.writeDocuments(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest), doc("deleted", highest-2))
 	gen.writeDocuments(t, doc("high", highest-3), deletion("highest", highest-1), deletion("deleted", highest-1))
 	gen.writeDocuments(t, doc("deleted", highest-2))
 	gen.requireDocuments(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest))
-	must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, base+highest-1))
+	must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, baseVersion+highest-1))
 	gen.requireDocuments(t, doc("highest", highest))
 }
 
 func testUnusualIDsAndBodiesRoundTrip(t *testing.T, gen generation) {
 	docs := []store.Document{
-		{ID: "empty", Version: base, Body: []byte(`{}`)},
-		{ID: "nested", Version: base, Body: []byte(`{"name":"<ü> \"&\" \\ \n","skus":["a","b"],"price":9.5,"maker":{"id":9007199254740993},"gone":null}`)},
-		{ID: "large", Version: base, Body: fmt.Appendf(nil, `{"name":"%s"}`, strings.Repeat("many words ", 200_000))},
+		{ID: "empty", Version: baseVersion, Body: []byte(`{}`)},
+		{ID: "nested", Version: baseVersion, Body: []byte(`{"name":"<ü> \"&\" \\ \n","skus":["a","b"],"price":9.5,"maker":{"id":9007199254740993},"gone":null}`)},
+		{ID: "large", Version: baseVersion, Body: fmt.Appendf(nil, `{"name":"%s"}`, strings.Repeat("many words ", 200_000))},
 	}
 	for _, id := range []string{`["acme",7]`, "a b/ü?#%2F", "*", "-1", "A", "a", "two\nlines", strings.Repeat("k", 500)} {
 		docs = append(docs, doc(id, 1))
@@ -67,7 +67,7 @@ func testDeleteOlderKeepsNewerVersions(t *testing.T, gen generation) {
 	gen.requireDocuments(t, all...)
 	gen.writeDocuments(t, doc("just written", 1))
 	for _, version := range []int64{2, 2, 1} { // repeated, and then an earlier one
-		must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, base+version))
+		must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, baseVersion+version))
 	}
 	gen.requireDocuments(t, kept...)
 	gen.writeDocuments(t, doc("0", 2))
@@ -87,7 +87,7 @@ func testListMissesNoIDDuringRewrites(t *testing.T, gen generation) {
 		}
 	}
 	gen.writeDocuments(t, all...)
-	got := gen.listIDsBelowVersion(t, base+2, func(ids []string) {
+	got := gen.listIDsBelowVersion(t, baseVersion+2, func(ids []string) {
 		var docs []store.Document
 		for i, id := range ids {
 			docs = append(docs, []store.Document{doc(id, 2), deletion(id, 2)}[i%2])
@@ -97,7 +97,7 @@ func testListMissesNoIDDuringRewrites(t *testing.T, gen generation) {
 	if slices.Sort(want); !slices.Equal(got, want) {
 		t.Errorf("got %d IDs, want exactly the %d with a lower version", len(got), len(want))
 	}
-	if left := gen.listIDsBelowVersion(t, base+2, func([]string) {}); len(left) > 0 {
+	if left := gen.listIDsBelowVersion(t, baseVersion+2, func([]string) {}); len(left) > 0 {
 		t.Errorf("got %d IDs after the sweep, want none", len(left))
 	}
 }
@@ -142,18 +142,18 @@ func testTargetDetectsDataLoss(t *testing.T, gen generation) {
 	}
 	generation{gen.Target, newer}.requireDataLossError(t, 0, "a fill that was never created")
 	gen.requireDataLossError(t, 1, "a new fill, asked for the mark 1")
-	mark(0, base+1)
-	mark(0, base+1)
-	gen.requireDataLossError(t, base+2, "a mark that is one too low")
-	gen.requireDataLossError(t, base+2, "a mark that is one too low, asked again")
+	mark(0, baseVersion+1)
+	mark(0, baseVersion+1)
+	gen.requireDataLossError(t, baseVersion+2, "a mark that is one too low")
+	gen.requireDataLossError(t, baseVersion+2, "a mark that is one too low, asked again")
 
 	gen.writeDocuments(t, doc("1", 1))
-	mark(0, base)                                  // a slow process does not lower the mark
+	mark(0, baseVersion)                           // a slow process does not lower the mark
 	createIndexGeneration(t, gen.Target, gen.name) // nor does one that creates the generation again
-	mark(base+1, base+2)
+	mark(baseVersion+1, baseVersion+2)
 	gen.requireDocuments(t, doc("1", 1))
-	must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, base+10))
-	mark(base+2, base+3)
+	must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, baseVersion+10))
+	mark(baseVersion+2, baseVersion+3)
 }
 
 func testNewIndexIgnoresOldIndexWrites(t *testing.T, old generation) {
@@ -165,15 +165,15 @@ func testNewIndexIgnoresOldIndexWrites(t *testing.T, old generation) {
 	gen := createIndexGeneration(t, old.Target, newer)
 	gen.requireDataLossError(t, 7, "a newer fill, asked for the mark of the former one")
 	gen.writeDocuments(t, doc("1", 2))
-	must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, base+2))
+	must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, baseVersion+2))
 	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 0, 3))
 
 	// A process with the old config file keeps writing to the old index. In a target that is
-	// reindexed in place, those writes may fail. But they must not fail with ErrLost (data loss),
-	// which would trigger yet another reindex.
+	// reindexed in place, those writes may fail. But they must not fail with ErrDataLost (data
+	// loss), which would trigger yet another reindex.
 	_, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 5), doc("3", 5)})
-	err = errors.Join(err, old.Writer.DeleteBelowVersion(t.Context(), old.name, base+4), old.Marker.Create(t.Context(), old.name, store.Owner{}), old.Marker.CheckAndRaiseDataLossCounter(t.Context(), old.name, 7, 8))
-	if errors.Is(err, store.ErrLost) || err != nil && gen.Switch != nil {
+	err = errors.Join(err, old.Writer.DeleteBelowVersion(t.Context(), old.name, baseVersion+4), old.Marker.Create(t.Context(), old.name, store.Owner{}), old.Marker.CheckAndRaiseDataLossCounter(t.Context(), old.name, 7, 8))
+	if errors.Is(err, store.ErrDataLost) || err != nil && gen.Switch != nil {
 		t.Fatalf("the former fill got %v", err)
 	}
 	gen.requireDocuments(t, doc("1", 2))
@@ -189,7 +189,7 @@ func testNewIndexIgnoresOldIndexWrites(t *testing.T, old generation) {
 	for range 2 {
 		must(t, gen.Switch.Remove(t.Context(), old.name))
 	}
-	if _, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 6)}); !errors.Is(err, store.ErrLost) {
+	if _, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 6)}); !errors.Is(err, store.ErrDataLost) {
 		t.Errorf("a write to a removed fill: got %v, want ErrLost", err)
 	}
 	old.requireDataLossError(t, 0, "a removed fill")

@@ -14,8 +14,8 @@ func (gen generation) requireOwner(t *testing.T, name string, owner store.Owner)
 	t.Helper()
 	claims, err := gen.Owners.ListIndexOwners(t.Context())
 	must(t, err)
-	served := slices.DeleteFunc(claims, func(c store.Claim) bool { return !c.Served })
-	if want := (store.Claim{Generation: name, Owner: owner, Served: true}); len(served) != 1 || served[0] != want {
+	served := slices.DeleteFunc(claims, func(c store.IndexOwnership) bool { return !c.Served })
+	if want := (store.IndexOwnership{Generation: name, Owner: owner, Served: true}); len(served) != 1 || served[0] != want {
 		t.Fatalf("got the served claims %+v, want %+v", served, want)
 	}
 }
@@ -41,7 +41,7 @@ func testFirstStoreToClaimIndexKeepsIt(t *testing.T, gen generation) {
 	must(t, gen.Owners.SetOwnerIfUnset(t.Context(), gen.name, second))
 	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 7, 8))
 	must(t, gen.Marker.Create(t.Context(), gen.name, first))
-	if err := gen.Marker.Create(t.Context(), gen.name, second); !errors.Is(err, store.ErrLost) {
+	if err := gen.Marker.Create(t.Context(), gen.name, second); !errors.Is(err, store.ErrDataLost) {
 		t.Errorf("creating a fill whose name another owner uses: got %v, want ErrLost", err)
 	}
 	gen.requireOwner(t, gen.name, first)
@@ -56,7 +56,7 @@ func testNewIndexDoesNotInheritOwnerLabel(t *testing.T, gen generation) {
 	owner := store.Owner{Installation: "1", Store: "search", Ephemeral: true}
 	must(t, gen.Marker.Create(t.Context(), newer, owner))
 	claims, err := gen.Owners.ListIndexOwners(t.Context())
-	if want := (store.Claim{Generation: newer, Owner: owner, Served: gen.Switch == nil}); err != nil || !slices.Contains(claims, want) {
+	if want := (store.IndexOwnership{Generation: newer, Owner: owner, Served: gen.Switch == nil}); err != nil || !slices.Contains(claims, want) {
 		t.Fatalf("got %+v and %v, want %+v among the claims", claims, err, want)
 	}
 	gen.pointAliasAt(t, newer)

@@ -20,9 +20,9 @@ const (
 	newer = "20261122-090000"
 )
 
-// base is added to the versions of the tests. Real versions have 16 digits, and a target that
-// rounds them must fail.
-const base = 3_590_516_201_743_730
+// baseVersion is added to the versions of the tests. Real versions have 16 digits, and a target
+// that rounds them must fail.
+const baseVersion = 3_590_516_201_743_730
 
 // Run runs the conformance tests for an implementation of store.Target. open must return an empty
 // target that no other test uses. If an optional field of the Target, such as Marker, is nil, its
@@ -79,11 +79,11 @@ func must(t *testing.T, err error) {
 
 // doc returns a document whose body contains its version.
 func doc(id string, version int64) store.Document {
-	return store.Document{ID: id, Version: base + version, Body: fmt.Appendf(nil, `{"name":"version %d"}`, version)}
+	return store.Document{ID: id, Version: baseVersion + version, Body: fmt.Appendf(nil, `{"name":"version %d"}`, version)}
 }
 
 func deletion(id string, version int64) store.Document {
-	return store.Document{ID: id, Version: base + version}
+	return store.Document{ID: id, Version: baseVersion + version}
 }
 
 func (gen generation) writeDocuments(t *testing.T, docs ...store.Document) {
@@ -151,11 +151,11 @@ func (gen generation) listIDsBelowVersion(t *testing.T, below int64, onPage func
 	}
 }
 
-// requireDataLossError fails the test unless the target reports data loss (ErrLost) when it is told
-// that its counter (see store.Marker) should be at least wantMark.
+// requireDataLossError fails the test unless the target reports data loss (ErrDataLost) when it is
+// told that its counter (see store.Marker) should be at least wantMark.
 func (gen generation) requireDataLossError(t *testing.T, wantMark int64, why string) {
 	t.Helper()
-	if err := gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, wantMark, wantMark+1); !errors.Is(err, store.ErrLost) {
+	if err := gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, wantMark, wantMark+1); !errors.Is(err, store.ErrDataLost) {
 		t.Fatalf("%s: got %v, want ErrLost", why, err)
 	}
 }

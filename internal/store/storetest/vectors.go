@@ -17,7 +17,7 @@ func RunVectorTests(t *testing.T, target store.Target, document func(id string, 
 	t.Helper()
 	gen := createIndexGeneration(t, target, older)
 	with := func(id string, version int64, values string, state store.VectorState) store.Document {
-		d := document(id, base+version)
+		d := document(id, baseVersion+version)
 		if d.Vectors, d.VectorState = []store.Vector{{Field: VectorField}}, state; values != "" {
 			d.Vectors[0].Values, d.Vectors[0].Source = []byte(values), "abc"+id
 		}
@@ -73,4 +73,6 @@ func (gen generation) requireVectors(t *testing.T, docs []store.Document, pendin
 }
 
 // DocumentWithNameField returns a test document whose JSON body has a field called "name".
-func DocumentWithNameField(id string, version int64) store.Document { return doc(id, version-base) }
+func DocumentWithNameField(id string, version int64) store.Document {
+	return doc(id, version-baseVersion)
+}

@@ -17,7 +17,7 @@ import (
 
 // All returns all kinds of targets.
 func All() []Kind {
-	return []Kind{searchEngineTargetKind("opensearch"), searchEngineTargetKind("elasticsearch"), postgresTargetKind(), redisTargetKind(), redstreamGemTargetKind(), httpTargetKind()}
+	return []Kind{searchEngineTargetKind("opensearch"), searchEngineTargetKind("elasticsearch"), postgresTargetKind(), redisTargetKind(), redstreamTargetKind(), httpTargetKind()}
 }
 
 // newRequiredURLSetting describes the required config key "url", whose value must begin with one of
@@ -146,7 +146,7 @@ func redisTargetKind() Kind {
 	}
 }
 
-func redstreamGemTargetKind() Kind {
+func redstreamTargetKind() Kind {
 	return Kind{
 		Name: "redstream", Purpose: "the consumers of the Ruby gem redstream", LocalURL: "redis://127.0.0.1:6379",
 		Keys: []Key{

@@ -32,10 +32,10 @@ type leaderPoller struct {
 // subscription notifies one store when its state on the leader changes. The notifications come from
 // a single long poll that all stores of the process share.
 type subscription struct {
-	listener *leaderPoller
-	store    *Store
-	node     client.Client // for the store's own polls
-	changed  wait.Signal   // signaled when revision changes, or the shared poll fails
+	poller  *leaderPoller
+	store   *Store
+	node    client.Client // for the store's own polls
+	changed wait.Signal   // signaled when revision changes, or the shared poll fails
 
 	revision  int64 // see record.Bulletin.News; guarded by listener.mu
 	delivered int64 // the last revision that ended awaitStoreStateChange
@@ -50,14 +50,14 @@ func newLeaderPoller(process string, node *client.Client) *leaderPoller {
 func (l *leaderPoller) subscribe(store *Store) *subscription {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.stores[store.Name] = &subscription{listener: l, store: store, node: *l.node}
+	l.stores[store.Name] = &subscription{poller: l, store: store, node: *l.node}
 	return l.stores[store.Name]
 }
 
 func (s *subscription) close() {
-	s.listener.mu.Lock()
-	defer s.listener.mu.Unlock()
-	delete(s.listener.stores, s.store.Name)
+	s.poller.mu.Lock()
+	defer s.poller.mu.Unlock()
+	delete(s.poller.stores, s.store.Name)
 }
 
 // run polls until ctx ends.
@@ -70,7 +70,7 @@ func (l *leaderPoller) run(ctx context.Context) {
 	}
 }
 
-func (l *leaderPoller) longPollForStateChanges(ctx context.Context, node *client.Client) (bulletin record.Bulletin, err error) {
+func (l *leaderPoller) longPollForStateChanges(ctx context.Context, node *client.Client) (bulletin record.LongPollResponse, err error) {
 	request := api.AllStoresLongPoll{Process: l.process, News: map[string]int64{}}
 	l.mu.Lock()
 	for name, s := range l.stores {
@@ -90,7 +90,7 @@ func (l *leaderPoller) longPollForStateChanges(ctx context.Context, node *client
 }
 
 // notifySubscribedStores passes the result of a poll to the stores.
-func (l *leaderPoller) notifySubscribedStores(bulletin *record.Bulletin, failed bool) {
+func (l *leaderPoller) notifySubscribedStores(bulletin *record.LongPollResponse, failed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for name, s := range l.stores {
@@ -113,9 +113,9 @@ func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision 
 	defer timer.Stop()
 	for timedOut := false; ; {
 		changed := s.changed.Next()
-		s.listener.mu.Lock()
-		polled, failed := s.revision, s.listener.failed
-		s.listener.mu.Unlock()
+		s.poller.mu.Lock()
+		polled, failed := s.revision, s.poller.failed
+		s.poller.mu.Unlock()
 		switch {
 		case timedOut:
 			return polled == knownRevision && !failed, nil
@@ -125,7 +125,7 @@ func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision 
 			s.delivered = polled
 			return false, nil
 		case failed:
-			return false, s.longPollForThisStoreOnly(ctx, knownRevision, timeout)
+			return false, s.longPollSingleStore(ctx, knownRevision, timeout)
 		}
 		select {
 		case <-changed:
@@ -137,7 +137,7 @@ func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision 
 	}
 }
 
-func (s *subscription) longPollForThisStoreOnly(ctx context.Context, knownRevision int64, timeout time.Duration) error {
+func (s *subscription) longPollSingleStore(ctx context.Context, knownRevision int64, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout+record.ReportEvery)
 	defer cancel()
 	_, err := s.node.Execute(ctx, "/api/stores/"+url.PathEscape(s.store.Name)+"/listen", api.StoreLongPoll{News: knownRevision, Timeout: timeout})

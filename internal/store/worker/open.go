@@ -43,7 +43,7 @@ type Source struct {
 	Router     *route.Router
 	Encoding   route.Encoding
 	Loader     database.Loader
-	tracer     *serialQueryAnalyzer
+	analyzer   *serialQueryAnalyzer
 	budgets    *store.Budgets
 	checkpoint atomic.Pointer[source.Position] // from the leader's latest answer
 }
@@ -96,7 +96,7 @@ func newStoreSet() *Set { return &Set{sources: map[string]*Source{}} }
 func (o *Set) Close(ctx context.Context) {
 	for _, s := range o.sources {
 		s.Loader.Close(ctx)
-		s.tracer.closeDatabaseSession(ctx)
+		s.analyzer.closeDatabaseSession(ctx)
 	}
 	for i := range o.All {
 		o.All[i].close()
@@ -125,8 +125,8 @@ func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalS
 		if s.Loader, err = parts.NewLoader(cfg, p, s.Router, func() source.Position { return *s.checkpoint.Load() }, log); err != nil {
 			return nil, err
 		}
-		s.tracer = newSerialQueryAnalyzer(s.Loader.Tracer)
-		s.Loader.Tracer = s.tracer
+		s.analyzer = newSerialQueryAnalyzer(s.Loader.Tracer)
+		s.Loader.Tracer = s.analyzer
 		o.sources[p.Name] = s
 	}
 	one := &Store{Store: entry, Source: o.sources[p.Name], set: o}
@@ -154,7 +154,7 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 		return nil, fmt.Errorf("%w: %w", store.ErrUnknownTables, err)
 	}
 	return slices.DeleteFunc(found, func(f kafkasync.Finding) bool {
-		return f.Severity != kafkasync.SeverityError && f.ID != query.Misplaced && f.ID != query.ForeignRows
+		return f.Severity != kafkasync.SeverityError && f.ID != query.MisplacedPlaceholderID && f.ID != query.RowsOutsideTableID
 	}), nil
 }
 

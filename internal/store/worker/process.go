@@ -50,13 +50,13 @@ func NewProcess(cfg *config.Config, node *client.Client, log *slog.Logger) (*Pro
 
 // Run runs the stores until ctx ends.
 func (p *Process) Run(ctx context.Context) error {
-	r := &storeRunner{Process: p, set: newStoreSet(), running: map[string]*runningStore{}, listener: newLeaderPoller(p.name, p.node)}
+	r := &storeRunner{Process: p, set: newStoreSet(), running: map[string]*runningStore{}, poller: newLeaderPoller(p.name, p.node)}
 	defer r.set.Close(ctx)
 	defer r.stopChangedOrRemovedStores(nil)
 	var listening sync.WaitGroup
 	defer listening.Wait()
 	r.applyConfig(ctx, p.cfg.Stores)
-	listening.Go(func() { r.listener.run(ctx) })
+	listening.Go(func() { r.poller.run(ctx) })
 	for {
 		select {
 		case stores := <-p.reloads:

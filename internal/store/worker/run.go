@@ -23,9 +23,9 @@ import (
 type storeRunner struct {
 	*Process
 
-	set      *Set // holds only the shared connections
-	listener *leaderPoller
-	running  map[string]*runningStore
+	set     *Set // holds only the shared connections
+	poller  *leaderPoller
+	running map[string]*runningStore
 }
 
 // runningStore is a store, or the task that reports why the store cannot be set up.
@@ -66,7 +66,7 @@ func (r *storeRunner) applyConfig(ctx context.Context, entries []config.Store) {
 	r.stopChangedOrRemovedStores(wanted)
 	for _, entry := range entries {
 		if one := r.running[entry.Name]; one != nil {
-			one.store.NoteConfigReload(names)
+			one.store.RecordConfigReload(names)
 			continue
 		}
 		r.running[entry.Name] = r.start(ctx, entry, names)
@@ -100,7 +100,7 @@ func (r *storeRunner) start(ctx context.Context, entry config.Store, siblings []
 		running.Go(func() { failed.reportSetupError(ctx, &node, r.name, err) })
 		return started
 	}
-	subscription := r.listener.subscribe(one)
+	subscription := r.poller.subscribe(one)
 	started.store = store.New(r.storeConfig(one, siblings, subscription))
 	running.Go(func() {
 		defer one.close()

@@ -7,10 +7,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// sessionIdle is how long the database connection for query analysis stays open while idle. Each
-// `kafkasync store wait` analyzes the query, and an application's test suite runs that command
+// sessionIdleTimeout is how long the database connection for query analysis stays open while idle.
+// Each `kafkasync store wait` analyzes the query, and an application's test suite runs that command
 // repeatedly.
-const sessionIdle = 5 * time.Second
+const sessionIdleTimeout = 5 * time.Second
 
 // serialQueryAnalyzer analyzes one query at a time, so that the stores of a pipeline can share one
 // database connection for that. The stores start together and repeat the analysis at the same
@@ -40,9 +40,9 @@ func (s *serialQueryAnalyzer) AnalyzeDependencies(ctx context.Context, q source.
 		return s.Tracer.AnalyzeDependencies(ctx, q)
 	}
 	if s.session == nil {
-		s.session, s.idle = opener.NewTraceSession(), time.AfterFunc(sessionIdle, func() { s.closeDatabaseSession(ctx) })
+		s.session, s.idle = opener.NewTraceSession(), time.AfterFunc(sessionIdleTimeout, func() { s.closeDatabaseSession(ctx) })
 	}
-	defer s.idle.Reset(sessionIdle)
+	defer s.idle.Reset(sessionIdleTimeout)
 	return s.session.AnalyzeDependencies(ctx, q)
 }
 

@@ -62,7 +62,7 @@ func TestQueryAnalyzer_KeepsItsDatabaseConnectionUntilIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		counted := &countingSessionTracer{}
 		serial := newSerialQueryAnalyzer(counted)
-		for _, pause := range []time.Duration{sessionIdle / 2, sessionIdle / 2, sessionIdle / 2, 2 * sessionIdle, 0} {
+		for _, pause := range []time.Duration{sessionIdleTimeout / 2, sessionIdleTimeout / 2, sessionIdleTimeout / 2, 2 * sessionIdleTimeout, 0} {
 			if _, err := serial.AnalyzeDependencies(t.Context(), source.Query{}); err != nil {
 				t.Fatal(err)
 			}

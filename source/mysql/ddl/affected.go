@@ -15,9 +15,9 @@ func (s *Statement) AffectedTables() []string {
 	return slices.DeleteFunc(named, func(table string) bool { return table == "" })
 }
 
-// alterTableKeepsRowsAndColumns reports whether all clauses of an ALTER TABLE are known to keep the
+// alterKeepsRowsAndColumns reports whether all clauses of an ALTER TABLE are known to keep the
 // table's rows and columns. It consumes no tokens.
-func (p *parser) alterTableKeepsRowsAndColumns() bool {
+func (p *parser) alterKeepsRowsAndColumns() bool {
 	ahead := &parser{rest: p.rest}
 	if ahead.accept("WAIT") {
 		ahead.skipTokenOrParenGroup() // the timeout

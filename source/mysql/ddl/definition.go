@@ -146,7 +146,7 @@ func (p *parser) parseAlter() Statement {
 	if !ok {
 		return Statement{Verb: Alter}
 	}
-	s := Statement{Verb: Alter, Altered: name, Redefined: p.tableNameIfColumnsChange(name), Reindexed: p.tableNameIfIndexesChange(name), Harmless: !ignores && p.alterTableKeepsRowsAndColumns()}
+	s := Statement{Verb: Alter, Altered: name, Redefined: p.tableNameIfColumnsChange(name), Reindexed: p.tableNameIfIndexesChange(name), Harmless: !ignores && p.alterKeepsRowsAndColumns()}
 	if ignores { // rows that violate the new definition are dropped
 		s.Discard = []string{name}
 	}

@@ -16,8 +16,8 @@ const (
 	// maxWindow limits the zstd window, and so the memory for decompression. It is the window size
 	// of MySQL's highest compression level, 22.
 	maxWindow = 128 << 20
-	// maxInner is the largest event that MySQL allows.
-	maxInner = 1 << 30
+	// maxInnerEventSize is the largest event that MySQL allows.
+	maxInnerEventSize = 1 << 30
 )
 
 // Payload is a compressed transaction. It is decompressed as a stream, so it needs memory only for
@@ -99,7 +99,7 @@ func (p *Payload) Peek() (*Event, error) {
 		return nil, fmt.Errorf("decompressing a transaction: %w", err)
 	}
 	size := binary.LittleEndian.Uint32(raw[9:])
-	if size < replication.EventHeaderSize || size > maxInner {
+	if size < replication.EventHeaderSize || size > maxInnerEventSize {
 		return nil, fmt.Errorf("decompressing a transaction: an event has the invalid size of %d bytes", size)
 	}
 	p.buf = slices.Grow(raw, int(size)-len(raw))

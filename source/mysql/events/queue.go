@@ -20,12 +20,12 @@ type Queue struct {
 
 	mu     sync.Mutex
 	events []Event
-	head   int                    // index of the next event to pop
-	bytes  int                    // queued events, plus the last popped one, plus reserved room
-	taken  Event                  // the last popped event, which may still be in use
-	err    error                  // why no more events follow
-	spare  [maxSpare + 1][][]byte // free buffers, indexed by log2 of their capacity
-	spares int                    // bytes in spare
+	head   int                            // index of the next event to pop
+	bytes  int                            // queued events, plus the last popped one, plus reserved room
+	taken  Event                          // the last popped event, which may still be in use
+	err    error                          // why no more events follow
+	spare  [maxSpareSizeLog2 + 1][][]byte // free buffers, indexed by log2 of their capacity
+	spares int                            // bytes in spare
 }
 
 // NewQueue returns a queue with a limit in bytes.
@@ -34,11 +34,11 @@ func NewQueue(limit int) *Queue {
 }
 
 const (
-	maxSpare = 16 // log2 of the largest buffer that is kept for reuse
-	// spareShare limits the total size of the free buffers, as a multiple of the queue's limit.
-	// Large transactions repeatedly fill and drain the queue, so a full queue's buffers are worth
-	// keeping. Rounded up to powers of two, they take up to twice the limit.
-	spareShare = 2
+	maxSpareSizeLog2 = 16 // log2 of the largest buffer that is kept for reuse
+	// spareLimitFactor limits the total size of the free buffers, as a multiple of the queue's
+	// limit. Large transactions repeatedly fill and drain the queue, so a full queue's buffers are
+	// worth keeping. Rounded up to powers of two, they take up to twice the limit.
+	spareLimitFactor = 2
 )
 
 // reserve waits until there is room for an event of that size, which push then adds.
@@ -104,7 +104,7 @@ func (q *Queue) Pop() (e Event, ok bool, err error) {
 // each would create much garbage.
 func (q *Queue) recycle(raw []byte) {
 	n := cap(raw)
-	if n == 0 || bits.OnesCount(uint(n)) != 1 || n > 1<<maxSpare || q.spares+n > spareShare*q.limit {
+	if n == 0 || bits.OnesCount(uint(n)) != 1 || n > 1<<maxSpareSizeLog2 || q.spares+n > spareLimitFactor*q.limit {
 		return
 	}
 	power := bits.TrailingZeros(uint(n))
@@ -115,7 +115,7 @@ func (q *Queue) recycle(raw []byte) {
 // alloc returns an empty slice with a capacity of at least size.
 func (q *Queue) alloc(size int) []byte {
 	power := bits.Len(uint(size - 1))
-	if size < 1 || power > maxSpare {
+	if size < 1 || power > maxSpareSizeLog2 {
 		return make([]byte, 0, size)
 	}
 	q.mu.Lock()

@@ -78,7 +78,7 @@ func BenchmarkRows(b *testing.B) {
 					}
 					l = r.layout(b, mappedRows{table: e.Table}, columns...)
 				}
-				return l.Rows(replication.UPDATE_ROWS_EVENTv2, body, func(_, _ []source.Value) error { rows++; return nil })
+				return l.DecodeRows(replication.UPDATE_ROWS_EVENTv2, body, func(_, _ []source.Value) error { rows++; return nil })
 			})
 		}
 	}

@@ -179,7 +179,7 @@ func copyRows(l *Layout, e mappedRows) (rows []rowCopy, err error) {
 		}
 		return kept
 	}
-	err = l.Rows(e.kind, e.body, func(old, now []source.Value) error {
+	err = l.DecodeRows(e.kind, e.body, func(old, now []source.Value) error {
 		rows = append(rows, rowCopy{keep(old), keep(now)})
 		return nil
 	})

@@ -133,11 +133,11 @@ func TestRows_RejectsTruncatedBody(t *testing.T) {
 	l := layoutFor(t, columnsOfEachType())
 	for _, kind := range []replication.EventType{replication.WRITE_ROWS_EVENTv2, replication.UPDATE_ROWS_EVENTv2, replication.DELETE_ROWS_EVENTv1} {
 		body, rows := rowBody(kind, l, 1, validValue), 0
-		if err := l.Rows(kind, body, func(_, _ []source.Value) error { rows++; return nil }); err != nil || rows != 1 {
+		if err := l.DecodeRows(kind, body, func(_, _ []source.Value) error { rows++; return nil }); err != nil || rows != 1 {
 			t.Fatalf("%s: got %d rows, %v", kind, rows, err)
 		}
 		for n := range body {
-			if err := l.Rows(kind, body[:n], func(_, _ []source.Value) error { return nil }); err == nil {
+			if err := l.DecodeRows(kind, body[:n], func(_, _ []source.Value) error { return nil }); err == nil {
 				t.Errorf("%s: no error from %d of %d bytes", kind, n, len(body))
 			}
 		}
@@ -167,7 +167,7 @@ func TestRows_RejectsCorruptBody(t *testing.T) {
 		{replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, "010000000000 0100 02 03 8109 789c63602065", "decompressing rows"},
 		{replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, "010000000000 0100 02 03 8103 789c636040050000100001", "differs from the length in the event"},
 	} {
-		err := l.Rows(c.kind, unhex(t, c.body), func(_, _ []source.Value) error { return nil })
+		err := l.DecodeRows(c.kind, unhex(t, c.body), func(_, _ []source.Value) error { return nil })
 		if err == nil || !strings.HasPrefix(err.Error(), "decoding rows of shop.products: ") || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s %s: got %v, want %s", c.kind, c.body, err, c.want)
 		}
@@ -177,7 +177,7 @@ func TestRows_RejectsCorruptBody(t *testing.T) {
 func TestRows_StopsOnCallbackError(t *testing.T) {
 	l := layoutFor(t, columnsOfEachType())
 	rows := 0
-	err := l.Rows(replication.WRITE_ROWS_EVENTv2, rowBody(replication.WRITE_ROWS_EVENTv2, l, 3, validValue), func(_, _ []source.Value) error {
+	err := l.DecodeRows(replication.WRITE_ROWS_EVENTv2, rowBody(replication.WRITE_ROWS_EVENTv2, l, 3, validValue), func(_, _ []source.Value) error {
 		rows++
 		return errEnough
 	})
@@ -193,7 +193,7 @@ func TestRows_ReleasesLargeBuffers(t *testing.T) {
 		return append([]byte{0, 0, 0x40, 0}, make([]byte, 4<<20)...)
 	})
 	seen := 0
-	if err := l.Rows(replication.WRITE_ROWS_EVENTv2, body, func(_, now []source.Value) error { seen = len(now[0].Bytes); return nil }); err != nil || seen != 4<<20 {
+	if err := l.DecodeRows(replication.WRITE_ROWS_EVENTv2, body, func(_, now []source.Value) error { seen = len(now[0].Bytes); return nil }); err != nil || seen != 4<<20 {
 		t.Errorf("got %d bytes, %v", seen, err)
 	}
 	if kept := cap(l.arena.bytes); kept > maxKeptMemory {
@@ -271,7 +271,7 @@ func TestRows_DoesNotAllocate(t *testing.T) {
 		rows := 0
 		allocations := func(body []byte) float64 {
 			return testing.AllocsPerRun(10, func() {
-				if err := l.Rows(kind, body, func(_, _ []source.Value) error { rows++; return nil }); err != nil {
+				if err := l.DecodeRows(kind, body, func(_, _ []source.Value) error { rows++; return nil }); err != nil {
 					t.Fatal(err)
 				}
 			})
@@ -300,7 +300,7 @@ func FuzzRows(f *testing.F) {
 	f.Fuzz(func(t *testing.T, i uint8, body []byte) {
 		kind := kinds[int(i)%len(kinds)]
 		left := 1000 // more rows would test nothing new
-		err := l.Rows(kind, body, func(old, now []source.Value) error {
+		err := l.DecodeRows(kind, body, func(old, now []source.Value) error {
 			if old == nil && now == nil {
 				t.Fatal("got a row that neither was nor is")
 			}

@@ -46,9 +46,9 @@ func (c *column) isSystemVersioningMaxValue(raw []byte) bool {
 	return false
 }
 
-// EnumColumnsWithGarbledLabels returns the ENUM and SET columns whose labels may be wrong if t is
+// ColumnsWithLossyLabels returns the ENUM and SET columns whose labels may be wrong if t is
 // from information_schema, which prints ? for each character outside utf8mb3.
-func (t *TableInfo) EnumColumnsWithGarbledLabels() (columns []string) {
+func (t *TableInfo) ColumnsWithLossyLabels() (columns []string) {
 	for i := range t.Columns {
 		if c := &t.Columns[i]; slices.ContainsFunc(c.Elements, func(label string) bool { return strings.Contains(label, "?") }) {
 			columns = append(columns, c.Name)

@@ -15,10 +15,10 @@ func (l *Layout) IgnoreColumns(columns []string) {
 	}
 }
 
-// skipUpdateOfOnlyIgnoredColumns skips the next row if it is an update that changed only ignored
+// skipIgnoredUpdate skips the next row if it is an update that changed only ignored
 // columns. It compares the raw bytes. If the event is truncated, the row is not skipped, so that
 // decoding it reports the error.
-func (l *Layout) skipUpdateOfOnlyIgnoredColumns(e *rowsEvent) bool {
+func (l *Layout) skipIgnoredUpdate(e *rowsEvent) bool {
 	if !l.ignores || e.before == nil || e.after == nil || e.beforeCount != len(l.columns) {
 		return false
 	}

@@ -123,10 +123,10 @@ func leaveUndecoded(_ *arena, wire []byte) (source.Value, error) {
 	return source.Value{Kind: source.Undecoded, Bytes: wire}, nil
 }
 
-// Rows decodes the rows in an event body without its checksum. each receives the before and after
-// images: old is nil for an insert, and new is nil for a delete. The rows and their bytes are valid
-// only during the call. A column that an image lacks is source.Absent.
-func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, new []source.Value) error) error {
+// DecodeRows decodes the rows in an event body without its checksum. each receives the before and
+// after images: old is nil for an insert, and new is nil for a delete. The rows and their bytes are
+// valid only during the call. A column that an image lacks is source.Absent.
+func (l *Layout) DecodeRows(kind replication.EventType, body []byte, each func(old, new []source.Value) error) error {
 	e, err := parseRows(kind, body, len(l.columns))
 	if err != nil {
 		return fmt.Errorf("decoding rows of %s: %w", l.table, err)
@@ -140,7 +140,7 @@ func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, ne
 	for {
 		l.arena.reset()
 		left := len(e.rest.rest)
-		if !l.skipUpdateOfOnlyIgnoredColumns(&e) {
+		if !l.skipIgnoredUpdate(&e) {
 			old, now, err := l.decodeRow(&e)
 			if err != nil {
 				return fmt.Errorf("decoding rows of %s: %w", l.table, err)

@@ -34,7 +34,7 @@ func uuidOrInetDecoder(dataType string, width int) (decoder, error) {
 		copy(whole[:], wire)
 		at := len(a.bytes)
 		write(a, whole)
-		return a.valueOfBytesAppendedSince(source.Text, at)
+		return a.valueFromOffset(source.Text, at)
 	}, nil
 }
 

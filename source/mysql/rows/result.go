@@ -48,9 +48,9 @@ func NewSelectRowDecoder(columns []string, key []int) *SelectRowDecoder {
 	return &SelectRowDecoder{columns: columns, keyIndexes: key, rawKey: make([][]byte, len(key))}
 }
 
-// Add adds the next column from the server's column definition and its DATA_TYPE in
+// AddColumn adds the next column from the server's column definition and its DATA_TYPE in
 // information_schema.
-func (r *SelectRowDecoder) Add(f *mysql.Field, dataType string) error {
+func (r *SelectRowDecoder) AddColumn(f *mysql.Field, dataType string) error {
 	c, err := newResultColumn(f, dataType)
 	if err != nil {
 		return err

@@ -115,7 +115,7 @@ func decodeNumberWithoutZerofill(a *arena, wire []byte) (source.Value, error) {
 		wire = wire[1:]
 	}
 	a.bytes = append(a.bytes, wire...)
-	return a.valueOfBytesAppendedSince(source.Text, at)
+	return a.valueFromOffset(source.Text, at)
 }
 
 // epochDate returns 1970-01-01 in the binary protocol.
@@ -154,7 +154,7 @@ func decodeResultDate(a *arena, wire []byte) (source.Value, error) {
 	}
 	at := len(a.bytes)
 	a.appendDate(c)
-	return a.valueOfBytesAppendedSince(source.Text, at)
+	return a.valueFromOffset(source.Text, at)
 }
 
 // resultDatetimeDecoder returns the decoder for a date and time with the given fractional digits.
@@ -172,7 +172,7 @@ func resultDatetimeDecoder(digits int, zone string) decoder {
 		if !c.isZeroDate() {
 			a.bytes = append(a.bytes, zone...)
 		}
-		return a.valueOfBytesAppendedSince(source.Text, at)
+		return a.valueFromOffset(source.Text, at)
 	}
 }
 
@@ -222,7 +222,7 @@ func paginationKeyDecoder(f *mysql.Field, decode decoder) decoder {
 func (a *arena) appendFloatAsDouble(f float64) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = strconv.AppendFloat(a.bytes, f, 'e', -1, 64)
-	return a.valueOfBytesAppendedSince(source.Text, at)
+	return a.valueFromOffset(source.Text, at)
 }
 
 // decodeDatetimeAsSQLText writes a date and time in a format that all server versions accept.

@@ -262,8 +262,8 @@ func (d *Decoder) decodeRelation(r *reader) {
 	if r.broken {
 		return // Decode reports it
 	}
-	d.streams.arrived++
-	rel := &relation{message: m, arrived: d.streams.arrived}
+	d.streams.relationCount++
+	rel := &relation{message: m, arrivalSeq: d.streams.relationCount}
 	if before := d.relations[m.oid]; before != nil {
 		rel.root = before.root
 		if !m.primaryKeyDiffers(&before.message) {

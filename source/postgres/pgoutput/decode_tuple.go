@@ -49,8 +49,8 @@ func (rel *relation) decodeRow(b *source.Batch, r *reader, whole bool) ([]source
 		if err != nil {
 			return nil, fmt.Errorf("decoding the WAL: column %q of %s: %w", c.name, rel.table.Name, err)
 		}
-		if c.slot >= 0 {
-			row[c.slot] = value
+		if c.rowIndex >= 0 {
+			row[c.rowIndex] = value
 		}
 	}
 	return row, nil
@@ -64,7 +64,7 @@ func (c *column) decodeValue(b *source.Batch, r *reader) (source.Value, error) {
 	case 'u': // unchanged TOAST
 		return source.Value{}, nil
 	case omitted:
-		if c.slot < 0 {
+		if c.rowIndex < 0 {
 			return source.Value{}, nil
 		}
 		if c.optional {
@@ -73,13 +73,13 @@ func (c *column) decodeValue(b *source.Batch, r *reader) (source.Value, error) {
 		return source.Value{}, errOmitted
 	case 't':
 		text := r.take(int(r.uint32()))
-		if c.slot < 0 || r.broken {
+		if c.rowIndex < 0 || r.broken {
 			return source.Value{}, nil
 		}
 		return c.text(b, text)
 	case 'b':
 		wire := r.take(int(r.uint32()))
-		if c.slot < 0 || r.broken {
+		if c.rowIndex < 0 || r.broken {
 			return source.Value{}, nil
 		}
 		return c.binary(b, wire)

@@ -19,18 +19,18 @@ import (
 // say which is which, and the config file's table rules must not be applied to a partition. So the
 // rules are evaluated only once a row or a truncate refers to the relation's OID.
 type relation struct {
-	message relationMessage
-	arrived uint64 // sequence number of its Relation message on this connection
+	message    relationMessage
+	arrivalSeq uint64 // sequence number of its Relation message on this connection
 	// partitions lists the partitions whose rows were sent under this relation, including detached
-	// ones (see partitionOIDsOrOwnOID).
+	// ones (see leafOIDs).
 	partitions []uint32
 	// root is the table OID in the last row message for this relation. For a partition, it is the
 	// OID of the partitioned table; otherwise it is the relation's own.
-	root       uint32
-	resolved   bool  // the config file's table rules have been applied
-	logsKeys   bool  // requireOldKeysInWAL has passed, and need not check again
-	skipped    bool  // cached decision to skip the table's rows
-	unreadable error // cached reason why the table's rows cannot be decoded
+	root            uint32
+	resolved        bool  // the config file's table rules have been applied
+	oldKeysVerified bool  // requireOldKeysInWAL has passed, and need not check again
+	skipped         bool  // cached decision to skip the table's rows
+	unreadable      error // cached reason why the table's rows cannot be decoded
 	// skipped and unreadable are valid only while SkipPolicy.DecisionVersion returns this number.
 	decisionVersion uint64
 
@@ -46,7 +46,7 @@ type column struct {
 	typeOID  uint32
 	modifier int32
 	identity bool // part of the replica identity
-	slot     int  // index in the decoded row; -1 if the column is not wanted
+	rowIndex int  // index in the decoded row; -1 if the column is not wanted
 	optional bool // see source.Table.Optional
 	codec         // set if the column is wanted
 }
@@ -75,7 +75,7 @@ func parseRelation(r *reader) relationMessage {
 		if r.broken {
 			break
 		}
-		m.columns = append(m.columns, column{name: name, typeOID: typeOID, modifier: modifier, identity: flags&1 != 0, slot: -1})
+		m.columns = append(m.columns, column{name: name, typeOID: typeOID, modifier: modifier, identity: flags&1 != 0, rowIndex: -1})
 	}
 	return m
 }
@@ -113,7 +113,7 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 		if oid == rel.message.oid || slices.Contains(rel.partitions, oid) {
 			continue
 		}
-		rel.partitions, rel.logsKeys = append(rel.partitions, oid), false
+		rel.partitions, rel.oldKeysVerified = append(rel.partitions, oid), false
 		if rel.table != nil && len(source.ColumnsReferencingParents(d.Selector, rel.table.Name))+len(d.columnsReadByStoreQueries(rel)) > 0 {
 			// Resolve the table again: which old values the WAL lacks depends on the replica
 			// identity of each partition.
@@ -161,7 +161,7 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 			continue // the table had no such column when the rows were written
 		}
 		c := &rel.columns[i]
-		c.slot, c.optional, types[slot] = slot, slot >= len(wanted)-optional, d.typeOf(c)
+		c.rowIndex, c.optional, types[slot] = slot, slot >= len(wanted)-optional, d.typeOf(c)
 		if c.codec, err = d.codecOf(ctx, c.typeOID); err != nil {
 			return fmt.Errorf("inspecting column %q of %s: %w", want, name, err)
 		}
@@ -197,24 +197,24 @@ func (d *Decoder) currentDefinition(ctx context.Context, table uint32) (source.D
 // deletes need. A row does not identify its partition, so the replica identities of all partitions
 // are checked.
 func (d *Decoder) requireOldKeysInWAL(rel *relation) error {
-	if rel.logsKeys {
+	if rel.oldKeysVerified {
 		return nil
 	}
 	t := rel.table
 	columns := ColumnsNeededFromOldRow(d.Selector.Key(t.Name, t.PrimaryKey), t.PrimaryKey, t.Columns[:len(t.Columns)-t.Optional])
-	for _, oid := range d.partitionOIDsOrOwnOID(rel) {
+	for _, oid := range d.leafOIDs(rel) {
 		if err := d.relations[oid].message.requireInReplicaIdentity(t.Name, columns); err != nil {
 			return err
 		}
 	}
-	rel.logsKeys = true
+	rel.oldKeysVerified = true
 	return nil
 }
 
-// partitionOIDsOrOwnOID returns the OIDs of the relation's partitions, or its own OID if it
+// leafOIDs returns the OIDs of the relation's partitions, or its own OID if it
 // has none. Each has its own replica identity. Detached partitions are omitted, because their key
 // may have changed since.
-func (d *Decoder) partitionOIDsOrOwnOID(rel *relation) []uint32 {
+func (d *Decoder) leafOIDs(rel *relation) []uint32 {
 	present := slices.DeleteFunc(slices.Clone(rel.partitions), func(oid uint32) bool { return d.relations[oid].root != rel.message.oid })
 	if len(present) == 0 {
 		return []uint32{rel.message.oid}
@@ -249,7 +249,7 @@ func (m *relationMessage) hasColumns(names []string) bool {
 
 // walLacksOldValues reports whether the WAL lacks the old value of any of the columns.
 func (d *Decoder) walLacksOldValues(rel *relation, columns []string) bool {
-	return len(columns) > 0 && slices.ContainsFunc(d.partitionOIDsOrOwnOID(rel), func(oid uint32) bool {
+	return len(columns) > 0 && slices.ContainsFunc(d.leafOIDs(rel), func(oid uint32) bool {
 		return d.relations[oid].message.requireInReplicaIdentity("", columns) != nil
 	})
 }

@@ -21,12 +21,12 @@ const (
 
 // streams holds the streamed transactions of a decoder.
 type streams struct {
-	running map[uint32]*transaction // by id
-	current *transaction            // between Stream Start and Stream Stop; else nil
-	replay  *replay                 // the committed transaction being decoded, or nil
-	limit   int                     // overrides maxStreamedBytes in tests, unless 0
-	record  []byte                  // reusable buffer
-	arrived uint64                  // number of Relation messages of this connection
+	running       map[uint32]*transaction // by id
+	current       *transaction            // between Stream Start and Stream Stop; else nil
+	replay        *replay                 // the committed transaction being decoded, or nil
+	limit         int                     // overrides maxStreamedBytes in tests, unless 0
+	record        []byte                  // reusable buffer
+	relationCount uint64                  // number of Relation messages of this connection
 }
 
 // transaction is a streamed transaction that has not ended.
@@ -53,10 +53,10 @@ type savepoint struct {
 // streamedTable is a table as a streamed transaction sees it.
 type streamedTable struct {
 	*bufferedColumns
-	captured bool
-	message  string        // the Relation message
-	at       spoolPosition // where the Relation message is in the spool
-	arrived  uint64        // sequence number of the Relation message on this connection
+	captured   bool
+	message    string        // the Relation message
+	at         spoolPosition // where the Relation message is in the spool
+	arrivalSeq uint64        // sequence number of the Relation message on this connection
 }
 
 // InStream reports whether the server is sending a chunk of an in-progress transaction.
@@ -189,17 +189,17 @@ func (t *transaction) abandonBuffering(why error) {
 func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byte {
 	message := r.rest
 	m := parseRelation(r)
-	d.streams.arrived++
+	d.streams.relationCount++
 	known := t.tables[m.oid]
 	switch {
 	case r.broken:
 		return record
 	case known != nil && known.message == string(message):
-		known.arrived = d.streams.arrived
+		known.arrivalSeq = d.streams.relationCount
 		return record
 	}
 	table := &streamedTable{
-		bufferedColumns: d.chooseColumnsToBuffer(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrived: d.streams.arrived,
+		bufferedColumns: d.chooseColumnsToBuffer(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrivalSeq: d.streams.relationCount,
 	}
 	t.tables[m.oid] = table
 	t.table, t.afterRelation = 0, true

@@ -52,7 +52,7 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return d.failAndRequestUnstreamedReread(t.abandoned)
+	return d.rereadWithoutStreaming(t.abandoned)
 }
 
 // checkNoRolledBackSavepoints returns an error if changes of a rolled-back savepoint are still
@@ -102,23 +102,23 @@ func (d *Decoder) DecodeNextBufferedMessage(ctx context.Context, b *source.Batch
 			return nil
 		}
 		if err != nil {
-			return d.failAndRequestUnstreamedReread(fmt.Errorf("reading the transaction's changes from a spool file: %w", err))
+			return d.rereadWithoutStreaming(fmt.Errorf("reading the transaction's changes from a spool file: %w", err))
 		}
 		p.rest = reader{rest: block}
 	}
 	if p.unpackNextMessage(); p.rest.broken {
-		return d.failAndRequestUnstreamedReread(errors.New("the transaction's buffered changes are damaged"))
+		return d.rereadWithoutStreaming(errors.New("the transaction's buffered changes are damaged"))
 	}
 	err := d.Decode(ctx, b, p.message)
 	if errors.Is(err, errOmitted) {
-		return d.failAndRequestUnstreamedReread(err)
+		return d.rereadWithoutStreaming(err)
 	}
 	return err
 }
 
-// failAndRequestUnstreamedReread arranges for the transaction to be read again without streaming,
+// rereadWithoutStreaming arranges for the transaction to be read again without streaming,
 // and returns the error that ends the stream. It does nothing if why is nil.
-func (d *Decoder) failAndRequestUnstreamedReread(why error) error {
+func (d *Decoder) rereadWithoutStreaming(why error) error {
 	if why == nil {
 		return nil
 	}
@@ -167,12 +167,12 @@ func (d *Decoder) finishBufferedTransaction() {
 		p.relations = map[uint32]*relation{}
 	}
 	for oid, rel := range d.relations {
-		rel.arrived = 0 // stays 0 if its Relation message was rolled back
+		rel.arrivalSeq = 0 // stays 0 if its Relation message was rolled back
 		if table := p.tables[oid]; table != nil {
-			rel.arrived = table.arrived
+			rel.arrivalSeq = table.arrivalSeq
 		}
 		known := p.relations[oid]
-		if known != nil && known.arrived > rel.arrived {
+		if known != nil && known.arrivalSeq > rel.arrivalSeq {
 			known, rel = rel, known
 		}
 		if known != nil && !rel.message.primaryKeyDiffers(&known.message) {

@@ -9,10 +9,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/scratch"
 )
 
-// Blocks start at firstBlock bytes and grow to blockSize. A larger record gets a larger block.
+// Blocks start at firstBlockSize bytes and grow to blockSize. A larger record gets a larger block.
 const (
-	firstBlock = 4 << 10
-	blockSize  = 1 << 20
+	firstBlockSize = 4 << 10
+	blockSize      = 1 << 20
 )
 
 // spool buffers the records of one transaction: in memory and, after moveToFile, in an unnamed
@@ -54,7 +54,7 @@ func (s *spool) write(record []byte) (grown bool) {
 	if last < 0 || cap(s.blocks[last].data)-s.blocks[last].size < len(record) {
 		size := blockSize
 		if s.file == nil {
-			size = min(size, max(firstBlock, s.memoryBytes))
+			size = min(size, max(firstBlockSize, s.memoryBytes))
 		}
 		size = max(size, len(record))
 		s.blocks = append(s.blocks, block{data: make([]byte, 0, size)})

@@ -33,7 +33,7 @@ func TestSpool_MatchesInMemoryModel(t *testing.T) {
 				want, places = want[:places[i].size], places[:i]
 			default:
 				places = append(places, place{s.end(), len(want)})
-				record := bytes.Repeat([]byte{byte(r.Uint32())}, 1+r.IntN(3*firstBlock))
+				record := bytes.Repeat([]byte{byte(r.Uint32())}, 1+r.IntN(3*firstBlockSize))
 				s.write(record)
 				want = append(want, record...)
 			}

@@ -20,13 +20,13 @@ import (
 )
 
 const (
-	answerTimeout = 10 * time.Second
-	// nextTimeout replaces answerTimeout if the client has other nodes to fail over to. It exceeds
-	// the time that a node waits for the leader's response.
-	nextTimeout    = 5 * time.Second
-	commandTimeout = 35 * time.Second // the node answers a command within 30 s
-	maxIdleConns   = 32               // the stores of a process report concurrently
-	maxAnswer      = 64 << 20
+	responseTimeout = 10 * time.Second
+	// failoverTimeout replaces responseTimeout if the client has other nodes to fail over to. It
+	// exceeds the time that a node waits for the leader's response.
+	failoverTimeout  = 5 * time.Second
+	commandTimeout   = 35 * time.Second // the node answers a command within 30 s
+	maxIdleConns     = 32               // the stores of a process report concurrently
+	maxResponseBytes = 64 << 20
 )
 
 // Client sends HTTP requests to one node of a cluster. Any node responds for the whole cluster.
@@ -44,12 +44,12 @@ type Client struct {
 // http.listen. It uses the tokens and the certificate of cfg for all nodes.
 func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 	c := &Client{scheme: "http", readToken: cfg.ReadToken, writeToken: cfg.Token, address: dialAddress(cfg.Listen)}
-	timeout := answerTimeout
+	timeout := responseTimeout
 	if len(addresses) > 0 {
 		c.address, c.others = addresses[0], addresses[1:]
 	}
 	if len(c.others) > 0 {
-		timeout = nextTimeout
+		timeout = failoverTimeout
 	}
 	dialer := &net.Dialer{Timeout: timeout}
 	// No proxy: nodes are on the local network, and a proxy would see the token.
@@ -122,9 +122,9 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (co
 	}
 	resp, err := asking.Do(req)
 	if err != nil {
-		return 0, nil, c.noAnswerFault(err)
+		return 0, nil, c.noResponseFault(err)
 	}
-	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err := errors.Join(err, resp.Body.Close()); err != nil {
 		return 0, nil, fmt.Errorf("reading the response of the node at %s: %w", c.address, err)
 	}
@@ -139,13 +139,13 @@ func (c *Client) unexpectedStatusError(code int, path string, body []byte) error
 // isTLSError reports whether a node responded, but the TLS handshake failed.
 func isTLSError(err error) bool { return fixForTLSError(err) != "" }
 
-// noAnswerFault returns the error for a request that got no response.
-func (c *Client) noAnswerFault(err error) error {
+// noResponseFault returns the error for a request that got no response.
+func (c *Client) noResponseFault(err error) error {
 	if failed, ok := errors.AsType[*url.Error](err); ok {
 		err = failed.Err // drop the URL: the Fault has the address
 	}
 	fault := &kafkasync.Fault{
-		What: noAnswer + c.address, Err: err, Unreachable: true,
+		What: noResponsePrefix + c.address, Err: err, Unreachable: true,
 		Fix: "start a node with 'kafkasync run', or select another node with --address HOST:PORT",
 	}
 	if fix := fixForTLSError(err); fix != "" {

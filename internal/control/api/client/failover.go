@@ -14,13 +14,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// askNext is how long to wait for a node's response before also querying the next node. A frozen
-// node accepts connections but never responds. A healthy node responds within askNext, even if one
-// of its peers is frozen.
-const askNext = 1500 * time.Millisecond
+// hedgeDelay is how long to wait for a node's response before also querying the next node. A frozen
+// node accepts connections but never responds. A healthy node responds within hedgeDelay, even if
+// one of its peers is frozen.
+const hedgeDelay = 1500 * time.Millisecond
 
-// Answer is the cluster status as returned by one node.
-type Answer struct {
+// StatusResponse is the cluster status as returned by one node.
+type StatusResponse struct {
 	Status api.Status
 	Raw    []byte // as received: a newer node may send fields that Status lacks
 }
@@ -28,8 +28,8 @@ type Answer struct {
 // Status returns the cluster status from the first responding node that knows the leader. If no
 // node knows a leader, it returns another response, preferably from a node that has joined the
 // cluster.
-func (c *Client) Status(ctx context.Context) (Answer, error) {
-	return queryWithFailover(ctx, c, fetchNodeStatus, func(a Answer) rank {
+func (c *Client) Status(ctx context.Context) (StatusResponse, error) {
+	return queryWithFailover(ctx, c, fetchNodeStatus, func(a StatusResponse) rank {
 		switch {
 		case a.Status.Cluster.Leader != "":
 			return enough
@@ -50,14 +50,14 @@ func (c *Client) LeaderStatus(ctx context.Context) (api.Status, error) {
 	return a.Status, err
 }
 
-func fetchNodeStatus(ctx context.Context, node *Client) (Answer, error) {
+func fetchNodeStatus(ctx context.Context, node *Client) (StatusResponse, error) {
 	body, err := node.Get(ctx, "/api/status")
 	if err != nil {
-		return Answer{}, err
+		return StatusResponse{}, err
 	}
-	a := Answer{Raw: body}
+	a := StatusResponse{Raw: body}
 	if err := json.Unmarshal(body, &a.Status); err != nil {
-		return Answer{}, fmt.Errorf("reading the status: the server at %s is not a kafkasync node: %w", node.address, err)
+		return StatusResponse{}, fmt.Errorf("reading the status: the server at %s is not a kafkasync node: %w", node.address, err)
 	}
 	return a, nil
 }
@@ -99,8 +99,8 @@ type reply[T any] struct {
 
 // queryWithFailover queries one node after another until a response is good enough according to
 // rankOf. If none is, it returns the highest-ranked response. It tries the next node when the
-// previous one fails, gives an insufficient response, or has not responded within askNext. The node
-// whose response is returned becomes the current node.
+// previous one fails, gives an insufficient response, or has not responded within hedgeDelay. The
+// node whose response is returned becomes the current node.
 func queryWithFailover[T any](ctx context.Context, node *Client, queryNode func(context.Context, *Client) (T, error), rankOf func(T) rank) (T, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -117,7 +117,7 @@ func queryWithFailover[T any](ctx context.Context, node *Client, queryNode func(
 		}()
 	}
 	next()
-	timer := time.NewTimer(askNext)
+	timer := time.NewTimer(hedgeDelay)
 	defer timer.Stop()
 	var best *reply[T]
 	var failed *kafkasync.Fault // why a node was unreachable
@@ -148,7 +148,7 @@ func queryWithFailover[T any](ctx context.Context, node *Client, queryNode func(
 			next()
 			waiting++
 		}
-		timer.Reset(askNext)
+		timer.Reset(hedgeDelay)
 	}
 	if best != nil {
 		node.setCurrentNode(best.address)
@@ -156,7 +156,7 @@ func queryWithFailover[T any](ctx context.Context, node *Client, queryNode func(
 	}
 	var none T
 	if !isTLSError(failed) {
-		failed.What = noAnswer + strings.Join(asked, " or ")
+		failed.What = noResponsePrefix + strings.Join(asked, " or ")
 	}
 	return none, failed
 }
@@ -175,5 +175,5 @@ func (c *Client) setCurrentNode(address string) {
 	c.address, c.others = address, slices.Concat(all[at+1:], all[:at])
 }
 
-// noAnswer is the prefix of the error message that lists the unreachable nodes.
-const noAnswer = "no node responds at "
+// noResponsePrefix is the prefix of the error message that lists the unreachable nodes.
+const noResponsePrefix = "no node responds at "

@@ -15,9 +15,9 @@ import (
 // certTrust decides which server certificates are accepted: those signed by a system CA, and the
 // one in http.tls.cert, which may be self-signed.
 type certTrust struct {
-	roots *x509.CertPool
-	name  string // the first name in http.tls.cert; "" if it has none
-	own   bool   // the client connects to http.listen, not to an explicit address
+	roots        *x509.CertPool
+	name         string // the first name in http.tls.cert; "" if it has none
+	dialsOwnNode bool   // the client connects to http.listen, not to an explicit address
 }
 
 func loadCertTrust(file string, dialsOwnNode bool) (certTrust, error) {
@@ -25,7 +25,7 @@ func loadCertTrust(file string, dialsOwnNode bool) (certTrust, error) {
 	if err != nil {
 		return certTrust{}, fmt.Errorf("reading http.tls.cert: %w", err)
 	}
-	t := certTrust{own: dialsOwnNode}
+	t := certTrust{dialsOwnNode: dialsOwnNode}
 	if t.roots, err = x509.SystemCertPool(); err != nil {
 		t.roots = x509.NewCertPool() // no system CAs
 	}
@@ -45,7 +45,7 @@ func (t certTrust) tlsDialer(dialer *net.Dialer) func(ctx context.Context, netwo
 			d := tls.Dialer{NetDialer: dialer, Config: &tls.Config{RootCAs: t.roots, ServerName: name, MinVersion: tls.VersionTLS12}}
 			return d.DialContext(ctx, network, address)
 		}
-		if t.name != "" && (t.own || isLoopback(address)) {
+		if t.name != "" && (t.dialsOwnNode || isLoopback(address)) {
 			conn, err := as(t.name)
 			if other := (x509.HostnameError{}); !errors.As(err, &other) {
 				return conn, err

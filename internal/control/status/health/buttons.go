@@ -58,9 +58,9 @@ func VerifyAndRebuildButtons(s *api.Store) []StatusPageButton {
 	}
 }
 
-// maxRebuilt is the maximum number of tables for which a consumer gets a Rebuild button. The status
-// page embeds one request per table, so larger rebuilds need the CLI.
-const maxRebuilt = 20
+// maxRebuildButtonTables is the maximum number of tables for which a consumer gets a Rebuild
+// button. The status page embeds one request per table, so larger rebuilds need the CLI.
+const maxRebuildButtonTables = 20
 
 // RebuildButtons returns the button that resends all rows of a consumer's topics. It returns nil if
 // the tables are unknown or too many.
@@ -81,7 +81,7 @@ func RebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
 			}
 		}
 	}
-	if len(b.Orders) == 0 || len(b.Orders) > maxRebuilt {
+	if len(b.Orders) == 0 || len(b.Orders) > maxRebuildButtonTables {
 		return nil
 	}
 	return []StatusPageButton{b}

@@ -46,17 +46,17 @@ func splitCauseAndDetail(text string, explained bool) (cause, detail string) {
 	to := from + 1
 	if to < len(parts) && startsWithGerund(parts[from]) {
 		cause = parts[from] + " failed"
-		return cause, strings.Join(slices.Delete(parts, from, to), link)
+		return cause, strings.Join(slices.Delete(parts, from, to), errorSeparator)
 	}
-	for to < len(parts) && len(strings.Fields(strings.Join(parts[from:to], link))) < 3 { // "ERROR" or "dial tcp" is too short for a cause
+	for to < len(parts) && len(strings.Fields(strings.Join(parts[from:to], errorSeparator))) < 3 { // "ERROR" or "dial tcp" is too short for a cause
 		to++
 	}
-	cause = strings.Join(parts[from:to], link)
-	return cause, strings.Join(slices.Delete(parts, from, to), link)
+	cause = strings.Join(parts[from:to], errorSeparator)
+	return cause, strings.Join(slices.Delete(parts, from, to), errorSeparator)
 }
 
-// link separates the parts of an error message.
-const link = ": "
+// errorSeparator separates the parts of an error message.
+const errorSeparator = ": "
 
 // splitErrorChain splits an error message at its colons, except those in parentheses or quotes and
 // those that follow a config key.
@@ -66,9 +66,9 @@ func splitErrorChain(text string) (parts []string) {
 		return strings.Count(part, "(") > strings.Count(part, ")") || strings.Count(part, `"`)%2 == 1 ||
 			!startsWithGerund(part) && slices.Contains([]string{"changed", "publish", "stores", "touches"}, last)
 	}
-	for piece := range strings.SplitSeq(text, link) {
+	for piece := range strings.SplitSeq(text, errorSeparator) {
 		if last := len(parts) - 1; last >= 0 && goesOn(parts[last]) {
-			parts[last] += link + piece
+			parts[last] += errorSeparator + piece
 		} else {
 			parts = append(parts, piece)
 		}

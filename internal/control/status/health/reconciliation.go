@@ -57,7 +57,7 @@ func reconciliationProblems(s *api.Store) (found []Problem) {
 	return found
 }
 
-func staleDocumentProblems(s *api.Store) []Problem {
+func driftProblems(s *api.Store) []Problem {
 	d := s.Drift
 	if d == nil || !d.Recent {
 		return nil

@@ -14,8 +14,8 @@ import (
 func TestReconciliation_ResultsAppearInStatus(t *testing.T) {
 	const compared = "was last compared with its query 30 s ago"
 	now := time.Now()
-	last := func(p record.PassProgress) *record.Pass {
-		return &record.Pass{Request: record.Request{Why: "a gap"}, Began: now.Add(-30 * time.Second), Ended: now.Add(-10 * time.Second), PassProgress: p}
+	last := func(p record.PassProgress) *record.ReconciliationRun {
+		return &record.ReconciliationRun{Request: record.Request{Why: "a gap"}, Began: now.Add(-30 * time.Second), Ended: now.Add(-10 * time.Second), PassProgress: p}
 	}
 	for _, test := range []struct {
 		passes            record.ReconciliationState
@@ -40,12 +40,12 @@ func TestStoreProblems_ReportStaleDocumentsUntilNoneAreFoundForAnHour(t *testing
 	found := time.Now()
 	gen := &record.Generation{Drift: record.Drift{Documents: 3, Found: found, Examples: []string{"7", "9"}, Fields: []string{"price"}}}
 	shown := func(after time.Duration) string {
-		return fmt.Sprint(health.ProblemsOfStore(&api.Store{Name: "search", Drift: api.NewStaleDocumentStatus(gen, found.Add(after))}))
+		return fmt.Sprint(health.ProblemsOfStore(&api.Store{Name: "search", Drift: api.NewDriftStatus(gen, found.Add(after))}))
 	}
 	if got := shown(2 * time.Hour); !strings.Contains(got, "3 stale documents") || !strings.Contains(got, "ids: 7, 9; fields: price") {
 		t.Errorf("got %s without a later pass, want the count, the ids and the fields", got)
 	}
-	gen.Passes.Last = &record.Pass{Began: found.Add(time.Minute)}
+	gen.Passes.Last = &record.ReconciliationRun{Began: found.Add(time.Minute)}
 	if early, late := shown(59*time.Minute), shown(time.Hour); early == "[]" || late != "[]" {
 		t.Errorf("got %s and then %s, want a problem for an hour", early, late)
 	}

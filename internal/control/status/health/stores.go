@@ -70,7 +70,7 @@ func ProblemsOfStore(s *api.Store) (found []Problem) {
 	if HasUnrepairedDocuments(s) {
 		found = append(found, verificationProblem(s))
 	}
-	found = slices.Concat(found, reconciliationProblems(s), staleDocumentProblems(s))
+	found = slices.Concat(found, reconciliationProblems(s), driftProblems(s))
 	for _, w := range s.Warnings {
 		found = append(found, problemFromLastError(api.LastError{Fault: &w}, "store "+s.Name, about+": "))
 	}
@@ -117,7 +117,7 @@ func HasUnrepairedDocuments(s *api.Store) bool {
 		return false
 	}
 	return v.Differences()-v.Repaired > int64(len(s.Refused)) || slices.ContainsFunc(v.Examples, func(id string) bool {
-		return !slices.ContainsFunc(s.Refused, func(r record.Refusal) bool { return r.ID == id })
+		return !slices.ContainsFunc(s.Refused, func(r record.Rejection) bool { return r.ID == id })
 	})
 }
 

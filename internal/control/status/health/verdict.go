@@ -22,10 +22,10 @@ const (
 	// failedShownFor is how long the status reports a failed backfill. The report ends earlier if a
 	// newer backfill of the same table is started.
 	failedShownFor = 24 * time.Hour
-	// failedTouchShownFor replaces failedShownFor for a fan-out backfill (the touches setting). It
+	// failedFanOutShownFor replaces failedShownFor for a fan-out backfill (the touches setting). It
 	// is short because a backfill of the whole table takes over after the failure. If the cause
 	// persists, that backfill fails too, and is reported instead.
-	failedTouchShownFor = time.Hour
+	failedFanOutShownFor = time.Hour
 )
 
 // fixWait is the default fix for an error that may be transient.
@@ -41,7 +41,7 @@ type Verdict struct {
 func Evaluate(s *api.Status, now time.Time) Verdict {
 	found := slices.Concat(
 		pipelineErrorProblems(s), nodeProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s), backfillProblems(s, now),
-		storeProblems(s), unrepairedMissedChangeProblems(s), delayedRedeliveryProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
+		storeProblems(s), unrepairedGapProblems(s), delayedRedeliveryProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
 	)
 	slices.SortStableFunc(found, func(a, b Problem) int {
 		switch {

@@ -116,7 +116,7 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 	for _, of := range groupBy(s.Backfills, func(b *api.Backfill) (kind, bool) {
 		shownFor := failedShownFor
 		if b.Why == "touch" {
-			shownFor = failedTouchShownFor
+			shownFor = failedFanOutShownFor
 		}
 		return kind{b.Pipeline, b.Ended != nil}, b.Error != "" && !replaced[b.ID] && (b.Ended == nil || now.Sub(*b.Ended) <= shownFor)
 	}) {
@@ -159,9 +159,9 @@ func commandsToDismissFailedBackfills(all []*api.Backfill) string {
 	return "to acknowledge the failure: " + joinFixes(commands)
 }
 
-// unrepairedMissedChangeProblems returns the gaps (missed changes) that no backfill is repairing,
+// unrepairedGapProblems returns the gaps (missed changes) that no backfill is repairing,
 // as one problem per pipeline and cause.
-func unrepairedMissedChangeProblems(s *api.Status) (found []Problem) {
+func unrepairedGapProblems(s *api.Status) (found []Problem) {
 	for _, gaps := range groupBy(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.ShouldListAsProblem() }) {
 		first, tables := gaps[0], map[string]bool{}
 		var fixes []string

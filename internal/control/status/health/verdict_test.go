@@ -118,18 +118,18 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		{
 			"the first fill", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Closing: true},
-				{Pipeline: "shop", Table: "t", Cause: source.Existing, Closing: true},
+				{Pipeline: "shop", Table: "t", Cause: source.CauseInitialSnapshot, Closing: true},
 			}}, "New changes are being published, but the existing rows are still being sent", 0, false,
 		},
 		{
 			"a gap that closes by itself, and rows from before the start", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Closing: true},
-				{Pipeline: "shop", Table: "t", Cause: source.Existing},
+				{Pipeline: "shop", Table: "t", Cause: source.CauseInitialSnapshot},
 			}}, "New changes are being published, but tables with missed changes are still being resent", 0, false,
 		},
 		{
 			"rows from before the start that nobody asked for", api.Status{Pipelines: well, Gaps: []api.Gap{
-				{Pipeline: "shop", Table: "t", Cause: source.Existing, Fix: "kafkasync backfill start shop --table t"},
+				{Pipeline: "shop", Table: "t", Cause: source.CauseInitialSnapshot, Fix: "kafkasync backfill start shop --table t"},
 			}}, "All is well: pipeline shop publishes every change", 0, false,
 		},
 		{
@@ -189,7 +189,7 @@ func TestEvaluate_ReportsRejectedSchemaWhilePipelineIsStillStreaming(t *testing.
 }
 
 func TestStoreProblems_WarnsOfMoreStoresThanBenchmarked(t *testing.T) {
-	for stores, want := range map[int]int{api.MeasuredStores: 0, api.MeasuredStores + 1: 1} {
+	for stores, want := range map[int]int{api.MaxBenchmarkedStores: 0, api.MaxBenchmarkedStores + 1: 1} {
 		all := slices.Repeat([]api.Store{{Name: "search", State: api.StoreFollowing}}, stores)
 		if got := health.StoreProblems(all); len(got) != want {
 			t.Errorf("got %+v for %d stores, want %d problems", got, stores, want)

@@ -38,7 +38,7 @@ func (b *Repository) StartBackfills(ctx context.Context, tables []string, o api.
 		free <- struct{}{}
 		storing.Go(func() {
 			defer func() { <-free }()
-			started[i], errs[i] = b.Save(ctx, backfill.Backfill{Table: table, Where: o.Where, For: o.For, Rate: o.Rate, Why: backfill.Ordered, State: backfill.Running}, nil)
+			started[i], errs[i] = b.Save(ctx, backfill.Backfill{Table: table, Where: o.Where, For: o.For, Rate: o.Rate, Why: backfill.Requested, State: backfill.Running}, nil)
 		})
 	}
 	storing.Wait()

@@ -69,7 +69,7 @@ func (b *Repository) CheckNodesSupportBackfills(ctx context.Context, forFanOut b
 	if state.Backfilled && known {
 		return nil
 	}
-	replies := cluster.PollNodes[cluster.SelfReport](ctx, b.Raft, cluster.OtherNodeIDs(state), cluster.AskSelf, nil)
+	replies := cluster.PollNodes[cluster.SelfReport](ctx, b.Raft, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
 	if fault := CheckBackfillSupport(replies); fault != nil && !state.Backfilled {
 		return fault
 	}

@@ -79,16 +79,17 @@ const versionVariable = "DEVTEST_POSTGRES"
 // devstack.PostgresConfig.Version.
 func DefaultPostgresVersion() string { return os.Getenv(versionVariable) }
 
-// limitVariable is the environment variable with a duration, such as "10m", after which a test that
-// uses a server counts as hung. Without it, only the package-wide -timeout of go test applies.
-const limitVariable = "DEVTEST_LIMIT"
+// hangTimeoutVariable is the environment variable with a duration, such as "10m", after which a
+// test that uses a server counts as hung. Without it, only the package-wide -timeout of go test
+// applies.
+const hangTimeoutVariable = "DEVTEST_LIMIT"
 
 var limited sync.Map //nolint:gochecknoglobals // by test, when its limit ends
 
 // panicIfTestHangs panics if the test takes too long. The message names the test and shows where it
 // is blocked.
 func panicIfTestHangs(t testing.TB) {
-	longest, err := time.ParseDuration(os.Getenv(limitVariable))
+	longest, err := time.ParseDuration(os.Getenv(hangTimeoutVariable))
 	if err != nil {
 		return
 	}

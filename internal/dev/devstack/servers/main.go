@@ -63,7 +63,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	say.line("starting %s and Kafka ...", kind.name)
+	say.printLine("starting %s and Kafka ...", kind.name)
 	db, err := kind.start(ctx)
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if say.err == nil {
 		<-ctx.Done()
 	}
-	say.line("\nstopping %s and Kafka; their data goes with them, %s stays", kind.name, file)
+	say.printLine("\nstopping %s and Kafka; their data goes with them, %s stays", kind.name, file)
 	return say.err
 }
 
@@ -95,7 +95,7 @@ type printer struct {
 	err error
 }
 
-func (p *printer) line(format string, args ...any) {
+func (p *printer) printLine(format string, args ...any) {
 	if p.err == nil {
 		_, p.err = fmt.Fprintf(p.out, format+"\n", args...)
 	}
@@ -107,24 +107,24 @@ func (p *printer) printWelcome(file, listen string, db *database, kafka *devstac
 	if file != "kafkasync.yaml" {
 		option = " -c " + file
 	}
-	p.line("")
-	p.line("  %-14s %s   database shop, table products", db.name, db.addr)
-	p.line("  Kafka          %s", kafka.Brokers())
-	p.line("  configuration  %s", file)
-	p.line("")
-	p.line("Build, then run a node:")
-	p.line("  make build")
-	p.line("  bin/kafkasync check%s", option)
-	p.line("  bin/kafkasync run%s", option)
-	p.line("  http://%s/ is a page of how far it is", listen)
-	p.line("")
-	p.line("In a second terminal, change rows:")
-	p.line("  %s %s 'UPDATE products SET featured = true WHERE on_stock'", db.shell, db.run)
-	p.line("  %s", db.shell)
-	p.line("")
-	p.line("And look at the messages, in either way:")
-	p.line("  bin/kafkasync consume products --from-beginning%s", option)
-	p.line("  kcat -b %s -C -t products -f '%%k %%s %%h\\n'", kafka.Brokers())
-	p.line("")
-	p.line("Ctrl-C stops both.")
+	p.printLine("")
+	p.printLine("  %-14s %s   database shop, table products", db.name, db.addr)
+	p.printLine("  Kafka          %s", kafka.Brokers())
+	p.printLine("  configuration  %s", file)
+	p.printLine("")
+	p.printLine("Build, then run a node:")
+	p.printLine("  make build")
+	p.printLine("  bin/kafkasync check%s", option)
+	p.printLine("  bin/kafkasync run%s", option)
+	p.printLine("  http://%s/ is a page of how far it is", listen)
+	p.printLine("")
+	p.printLine("In a second terminal, change rows:")
+	p.printLine("  %s %s 'UPDATE products SET featured = true WHERE on_stock'", db.shell, db.run)
+	p.printLine("  %s", db.shell)
+	p.printLine("")
+	p.printLine("And look at the messages, in either way:")
+	p.printLine("  bin/kafkasync consume products --from-beginning%s", option)
+	p.printLine("  kcat -b %s -C -t products -f '%%k %%s %%h\\n'", kafka.Brokers())
+	p.printLine("")
+	p.printLine("Ctrl-C stops both.")
 }

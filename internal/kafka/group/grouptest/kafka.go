@@ -72,8 +72,8 @@ func New() *Kafka {
 	return &Kafka{Session: 15 * time.Second, Refresh: 10 * time.Second, topics: map[string]*Topic{}, groups: map[string]*Group{}}
 }
 
-// Create creates a topic.
-func (k *Kafka) Create(topic string, partitions int, createTime bool) {
+// CreateTopic creates a topic.
+func (k *Kafka) CreateTopic(topic string, partitions int, createTime bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.serial++
@@ -93,8 +93,8 @@ func (k *Kafka) AddPartition(topic string) {
 	k.scheduleRebalance()
 }
 
-// Drop deletes a topic, and the offsets that groups have committed for it.
-func (k *Kafka) Drop(topic string) {
+// DeleteTopic deletes a topic, and the offsets that groups have committed for it.
+func (k *Kafka) DeleteTopic(topic string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.topics, topic)

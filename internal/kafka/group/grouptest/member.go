@@ -24,13 +24,13 @@ type Member struct {
 	Events  []any
 	Feeds   map[rdkafka.PartitionKey]*Feed
 
-	topics     []string
-	in         bool // currently a member of the group
-	expelled   bool // removed from the group, but not yet notified
-	generation int
-	alive      *time.Timer
-	signal     chan struct{}
-	woken      bool
+	topics       []string
+	joined       bool // currently a member of the group
+	expelled     bool // removed from the group, but not yet notified
+	generation   int
+	sessionTimer *time.Timer
+	signal       chan struct{}
+	woken        bool
 
 	buffers map[*rdkafka.Records][]byte // the backing memory of each caller's buffer
 	held    int                         // total size of buffers
@@ -45,7 +45,7 @@ func (g *Group) Join(size int, faultHook func(point string) error) *Member {
 		k: g.k, group: g, faultHook: faultHook, size: size,
 		Feeds: map[rdkafka.PartitionKey]*Feed{}, signal: make(chan struct{}, 1), buffers: map[*rdkafka.Records][]byte{},
 	}
-	x.alive = time.AfterFunc(g.k.Session, x.expireSession)
+	x.sessionTimer = time.AfterFunc(g.k.Session, x.expireSession)
 	return x
 }
 
@@ -76,17 +76,17 @@ func (x *Member) Close() {
 			x.k.violations = append(x.k.violations, fmt.Sprintf("the member left the group without closing partition %d of %s", p.Number, p.Topic))
 		}
 	}
-	x.alive.Stop()
+	x.sessionTimer.Stop()
 	x.leave()
 }
 
 // leave takes the member out of the group. k.mu is held.
 func (x *Member) leave() {
 	g := x.group
-	if !x.in {
+	if !x.joined {
 		return
 	}
-	x.in = false
+	x.joined = false
 	g.members = slices.DeleteFunc(g.members, func(o *Member) bool { return o == x })
 	for p, owner := range g.owner {
 		if owner == x {
@@ -101,12 +101,12 @@ func (x *Member) leave() {
 func (x *Member) expireSession() {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
-	x.expelled = x.in
+	x.expelled = x.joined
 	x.leave()
 }
 
 // heartbeat renews the session.
-func (x *Member) heartbeat() { x.alive.Reset(x.k.Session) }
+func (x *Member) heartbeat() { x.sessionTimer.Reset(x.k.Session) }
 
 // queueEvent queues an event for Poll. k.mu is held.
 func (x *Member) queueEvent(event any) {
@@ -144,8 +144,8 @@ func (x *Member) Subscribe(topics []string) error {
 
 // joinGroup adds x to the group if necessary, and rebalances. k.mu is held.
 func (x *Member) joinGroup() {
-	if !x.in {
-		x.in = true
+	if !x.joined {
+		x.joined = true
 		x.group.members = append(x.group.members, x)
 	}
 	x.group.balance()
@@ -261,9 +261,9 @@ func (x *Member) Unassign(positions []rdkafka.Position) error {
 			}
 		}
 		switch {
-		case !x.in && len(x.Feeds) == 0:
+		case !x.joined && len(x.Feeds) == 0:
 			x.joinGroup()
-		case x.in && balance:
+		case x.joined && balance:
 			g.balance()
 		}
 	})
@@ -318,7 +318,7 @@ func (x *Member) storeOffsets(positions []rdkafka.Position, generation int) erro
 	g := x.group
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
-	if !x.in || slices.ContainsFunc(positions, func(p rdkafka.Position) bool { return g.external[p.Key()] && g.owner[p.Key()] != x }) {
+	if !x.joined || slices.ContainsFunc(positions, func(p rdkafka.Position) bool { return g.external[p.Key()] && g.owner[p.Key()] != x }) {
 		return ck.NewError(ck.ErrUnknownMemberID, "", false)
 	}
 	if generation != g.generation {

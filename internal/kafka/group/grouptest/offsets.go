@@ -38,7 +38,7 @@ func (x *Member) FetchOffsets(ctx context.Context, topics []string) (found []gro
 		}
 	})
 	if deaf {
-		return nil, fmt.Errorf("%w: %w", rdkafka.ErrNoCommits, ck.NewError(ck.ErrTimedOut, "", false))
+		return nil, fmt.Errorf("%w: %w", rdkafka.ErrFetchCommitted, ck.NewError(ck.ErrTimedOut, "", false))
 	}
 	return found, err
 }

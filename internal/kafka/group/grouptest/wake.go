@@ -15,7 +15,7 @@ func (x *Member) WakeOnRecords(time.Duration) error {
 // wakeReaders interrupts Poll for the topic's subscribers that called WakeOnRecords. k.mu is held.
 func (k *Kafka) wakeReaders(topic string) {
 	for _, x := range k.waking {
-		if x.in && slices.Contains(x.topics, topic) {
+		if x.joined && slices.Contains(x.topics, topic) {
 			x.woken = true
 			x.wakePoll()
 		}
