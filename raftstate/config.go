@@ -62,8 +62,8 @@ type Config struct {
 	// TLS secures the connections between nodes; if it is nil, every machine that reaches Listen
 	// can connect.
 	TLS *TLS
-	// ElectionTimeout is how long a leader may be silent before the others vote;
-	// a leader without a quorum steps down after four fifths of it. Default 500 ms.
+	// ElectionTimeout is how long a leader may be silent before the others vote; a leader without a
+	// quorum steps down after four fifths of that time. Default 500 ms.
 	ElectionTimeout time.Duration
 	// SnapshotThreshold is the number of log entries after which the log is replaced by a snapshot.
 	// Default 4096.
@@ -78,8 +78,8 @@ type Config struct {
 
 	// Dial connects to an address; nil means TCP. Tests use it to partition the network.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// NewListener listens on an address; nil is TCP. It is for tests on a simulated network, and
-	// needs Dial.
+	// NewListener listens on an address; nil means TCP. It is for tests on a simulated network,
+	// which must also set Dial.
 	NewListener func(ctx context.Context, address string) (net.Listener, error)
 	// Disk is called before each write to the Raft log, and an error fails the write. Tests use it
 	// to inject disk failures.
@@ -165,8 +165,8 @@ func (c Config) raftConfig(dataDirID string) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = serverID(c.ID, dataDirID)
 	timeout := c.ElectionTimeout
-	// A single node elects itself at once, and frequent checks of its leader lease would only cause
-	// idle wakeups.
+	// Use a longer timeout for a single node. It elects itself at once anyway, and frequent checks
+	// of its leader lease would only cause idle wakeups.
 	if c.Address == "" {
 		timeout *= 10
 	}

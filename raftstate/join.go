@@ -168,8 +168,8 @@ func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error 
 			silent = time.Now()
 			s.setWaiting(nil)
 			clear(s.seen)
-			// The next election needs the current addresses, and those in the Raft configuration
-			// may be stale.
+			// Refresh the members' addresses once, even though there is a leader. The next election
+			// needs the current addresses, and those in the Raft configuration may be stale.
 			if !inspected {
 				s.refreshMemberAddresses(ctx, r)
 				inspected = true

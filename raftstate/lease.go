@@ -15,10 +15,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Lease is the exclusive right to run a pipeline. Each new lease has a higher epoch, and writes
-// through an older lease then fail with ErrFenced; only writes to a state.Bucket carry no epoch.
-// Until then, a Lease can still commit positions, even after its context is canceled. Its methods
-// may be called concurrently, but only one goroutine may call Commit.
+// Lease is the exclusive right to run a pipeline. Each new lease has a higher epoch, and makes
+// writes through older leases fail with ErrFenced. Writes to a state.Bucket are the exception,
+// because they carry no epoch. Until a newer lease is granted, a Lease can still commit positions,
+// even after its context is canceled. Its methods may be called concurrently, but only one
+// goroutine may call Commit.
 type Lease struct {
 	node           *Node
 	pipeline       string
@@ -215,9 +216,9 @@ func (l *Lease) SetSourceSpecificState(p source.Position) {
 // VerifyLease confirms with a quorum that, at the time of the call, this node was the leader and no
 // newer lease of the pipeline had been granted.
 func (l *Lease) VerifyLease(ctx context.Context) error {
-	// Checking leadership is not enough. This node may have lost it, another leader may have
-	// granted a lease, and this node may have been reelected without having applied that grant yet.
-	// The barrier waits for all earlier entries.
+	// Checking that this node is the leader is not enough. This node may have lost leadership,
+	// another leader may have granted a lease, and this node may have been reelected without having
+	// applied that grant yet. The barrier waits for all earlier entries.
 	if err := l.node.barrier(ctx); err != nil {
 		return fmt.Errorf("verifying the lease of pipeline %q: %w", l.pipeline, err)
 	}
@@ -266,7 +267,8 @@ func (l *Lease) SaveWALLimitExceededTimes(ctx context.Context, times []time.Time
 	return nil
 }
 
-// Topics returns the acknowledged Kafka offsets that SaveTopicOffsets stored last, under any lease.
+// Topics returns the entries that SaveTopicOffsets stored last, under any lease, such as the
+// acknowledged Kafka offsets of each topic. See pipeline.TopicStateStore for their format.
 func (l *Lease) Topics() []string {
 	return bucketValue(l.node.machine, state.TopicOffsetsBucket(), l.pipeline)
 }
@@ -321,9 +323,9 @@ func (n *Node) SaveBackfill(ctx context.Context, pipeline string, f Backfill, re
 // historyInterval is the interval between the positions that a positionHistory keeps.
 const historyInterval = 5 * time.Minute
 
-// positionHistory remembers the pipeline's position from a few minutes ago. That position
-// distinguishes a server that has lost only its newest WAL or binlog, and so still has the position
-// in its history, from a stale copy of the server, which does not.
+// positionHistory remembers the pipeline's position from a few minutes ago. A server that has lost
+// only its newest WAL or binlog still has that position in its history, whereas a stale copy of the
+// server does not. The position therefore tells the two cases apart.
 type positionHistory struct {
 	earlier source.Position // between one and two historyIntervals old
 	next    source.Position // replaces earlier after another historyInterval

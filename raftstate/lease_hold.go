@@ -92,8 +92,8 @@ func (n *Node) awaitLeadership(ctx context.Context) (*leadershipTerm, error) {
 	}
 }
 
-// tryRegisterLeaseHolder counts one more lease holder in t, this node's current period as leader.
-// It returns false if t has already ended.
+// tryRegisterLeaseHolder adds a lease holder to t.holders. It returns false if t, this node's term
+// as leader, has already ended.
 func (n *Node) tryRegisterLeaseHolder(t *leadershipTerm) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

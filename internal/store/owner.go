@@ -55,8 +55,8 @@ func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer)
 	}), err
 }
 
-// checkMayTakeOverIndexes returns an error unless the store may replace every index in
-// foreign.
+// checkMayTakeOverIndexes returns an error unless the store may replace all the given indexes,
+// which belong to other stores.
 func (s *Store) checkMayTakeOverIndexes(answer *record.Answer, foreign []IndexOwnership) error {
 	for _, c := range foreign {
 		sibling := c.Owner.Installation == answer.Installation
@@ -68,8 +68,8 @@ func (s *Store) checkMayTakeOverIndexes(answer *record.Answer, foreign []IndexOw
 	return nil
 }
 
-// OwnershipConflictFault returns the error for a store whose target already belongs to c.Owner.
-// place names the target, and the parameter to identifies the blocked store.
+// OwnershipConflictFault returns the error for a store whose target already belongs to c.Owner. The
+// parameter place names the target, and the parameter "to" is the store that is refused.
 func (c IndexOwnership) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
 	whose := fmt.Sprintf("store %s of another kafkasync installation", c.Owner.Store)
 	switch c.Owner.Installation {
@@ -115,8 +115,8 @@ func (gen *generation) createIndexIfTargetIsOurs(ctx context.Context, answer *re
 	}
 	if gen.def.InPlace && len(foreign) > 0 && foreign[0].Generation > gen.name {
 		// The store is taking over a target that is overwritten in place. Such a target refuses a
-		// generation older than the one it holds, and ours is older (the names are start times).
-		// ErrDataLost makes the leader start a new generation.
+		// generation that is older than its current generation, and gen is older (the names are
+		// start times). ErrDataLost makes the leader start a new generation.
 		return ErrDataLost
 	}
 	gen.removeEphemeralIndexes(ctx, slices.DeleteFunc(foreign, func(c IndexOwnership) bool { return c.Served }))

@@ -81,8 +81,8 @@ func (gen *generation) reconcileTargetWithQuery(ctx context.Context, answer *rec
 
 // mayStartBackgroundReconcile reports whether a background reconciliation is due and fits into the
 // store's share of database time. It may sleep briefly, to stagger the starts of a pipeline's
-// stores. A store that has recently repaired stale documents skips both the time limit and the
-// sleep.
+// stores. A store that has recently repaired stale documents is exempt from that share, and does
+// not sleep.
 func (gen *generation) mayStartBackgroundReconcile(ctx context.Context, answer *record.Answer) bool {
 	pace := gen.store.backgroundPacer
 	if pace == nil || !answer.Background || !answer.Record.IsBackgroundReconciliationDue(answer.Now) {
@@ -109,10 +109,11 @@ func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *
 	}
 	current := passes.Current
 	if gen.reconciliation == nil || gen.reconciliation.isAbortedOrReassigned() {
-		// Abort an interrupted reconciliation instead of resuming it if it is a background one and
-		// those are now disabled, or if its table scan is complete. The remaining phase, listing
-		// the target's IDs, starts over after each restart. With frequent deployments, a large
-		// store might never finish that phase, and so never scan its table again.
+		// An interrupted reconciliation is aborted instead of resumed in two cases: it is a
+		// background reconciliation and those are now disabled, or its table scan is complete. In
+		// the second case the remaining phase, listing the target's IDs, starts over after each
+		// restart. With frequent deployments, a large store might never finish that phase, and so
+		// never scan its table again.
 		if current.Walked || current.IsRoutineDriftCheck() && gen.store.backgroundPacer == nil {
 			end := &record.ReconciliationEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
 			return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Pass: end, RequestPass: current.Why})

@@ -26,8 +26,8 @@ type drift struct {
 // findDriftedDocuments rechecks the mismatched documents in p.suspects, and returns those that
 // no pending Kafka message will update. It removes from p.suspects those that need no repair.
 //
-// The result triggers a warning, so doubtful cases are omitted. They are repaired anyway, and a
-// false alarm costs more than a missed one.
+// The result triggers a warning, so it omits doubtful documents: a false alarm costs more than a
+// missed alarm. The omitted documents are still repaired.
 func (p *reconciliation) findDriftedDocuments(ctx context.Context) (found drift, err error) {
 	// Compare again: most mismatches were changes in flight, which have been applied by now.
 	if found.documents, err = p.compareAgain(ctx, p.suspects); err != nil {
@@ -114,7 +114,8 @@ func (p *reconciliation) readDocuments(ctx context.Context, ids []string, each f
 	return nil
 }
 
-// differingFields returns the fields in which some documents differ from the query.
+// differingFields reads the given documents from both the target and the query, and returns the
+// names of the fields that differ.
 func (p *reconciliation) differingFields(ctx context.Context, ids []string) (fields []string, err error) {
 	stored := map[string][]byte{}
 	if err := p.readDocuments(ctx, ids, func(d Document) { stored[d.ID] = d.Body }); err != nil {
@@ -129,7 +130,8 @@ func (p *reconciliation) differingFields(ctx context.Context, ids []string) (fie
 	return fields, err
 }
 
-// differingFields returns the sorted fields that both documents have, with different values.
+// differingFields returns the sorted names of the fields that have different values in the JSON
+// documents a and b. It ignores a field that only one document has.
 func differingFields(a, b []byte) (names []string) {
 	var before, after map[string]json.RawMessage
 	if json.Unmarshal(a, &before) != nil || json.Unmarshal(b, &after) != nil {

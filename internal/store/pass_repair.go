@@ -39,9 +39,10 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 		return err
 	}
 	// A transaction can reach Kafka before queries see it, as while a synchronous standby is down.
-	// The repair could then write the old row with a higher version than the message's, and the
-	// target would ignore the message's write. Consumers wait until a message's transaction is
-	// visible, so waiting for the consumers prevents that.
+	// The repair could then load the old row, and write it with a higher version than that of the
+	// transaction's message. The target would ignore the consumer's later write of the new row.
+	// Consumers wait until a message's transaction is visible, so waiting for the consumers
+	// prevents that.
 	if err := p.generation.awaitMessagesHandled(ctx); err != nil {
 		return err
 	}
@@ -110,9 +111,9 @@ func (p *reconciliation) repair(ctx context.Context, docs []Document) error {
 	return p.repairDocsChangedSinceScan(ctx, changed)
 }
 
-// repairDocsChangedSinceScan loads and writes documents whose first two loads differed. A document
-// that differs again is nondeterministic, as with now(), and is written only if Pass.Rewrite is
-// set.
+// repairDocsChangedSinceScan loads and writes the documents whose content changed between the table
+// scan and the reload by repair. A document whose content changes again in this third load is
+// nondeterministic, as with now(), and is written only if ReconciliationRun.Rewrite is set.
 func (p *reconciliation) repairDocsChangedSinceScan(ctx context.Context, changed []Document) error {
 	bodies, stored := make(map[string][]byte, len(changed)), make(map[string]documentState, len(changed))
 	for i := range changed {

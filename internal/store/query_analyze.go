@@ -32,8 +32,8 @@ func (s *Store) checkQuery(ctx context.Context) error {
 	case !errors.Is(err, ErrUnknownTables), ctx.Err() != nil:
 		return err
 	case s.queryErr != nil && !errors.Is(s.queryErr, errNotAnalyzed):
-		// The analysis has failed, and an earlier one blocked the query as harmful. Keep it
-		// blocked: the query's load on the database may be the cause of this failure.
+		// This analysis has failed, and an earlier analysis blocked the query as harmful. Keep the
+		// query blocked: the query's load on the database may be the cause of this failure.
 		return s.queryErr
 	default:
 		found = []kafkasync.Finding{kafkasync.FindingOf("S05", err)}
@@ -65,9 +65,10 @@ func (s *Store) whyQueryMustNotRun(query string) error {
 	if query != s.cfg.Definition.Query {
 		return nil
 	}
-	// A query must normally pass checkQuery first. But the checks run one at a time, so after a
-	// restart a store may wait for seconds, and with the embedded broker no other process can step
-	// in. In that setup, do not wait if the live index was built from the same definition.
+	// A query must normally pass checkQuery first. But the stores are checked one at a time, so
+	// after a restart a store may wait for seconds. With the embedded broker, no other process can
+	// apply changes meanwhile. So in that setup, run the query before its check if the live index
+	// was built from the same definition.
 	known := &s.answer.Load().Record
 	if errors.Is(s.queryErr, errNotAnalyzed) && known.Broker != "" && known.Served != nil && known.Served.Definition.Hash == s.cfg.Definition.Hash {
 		return nil
@@ -85,8 +86,8 @@ const (
 )
 
 // refreshDependencies determines which tables the query reads and reports them to the leader,
-// periodically and for each 'store wait' command. The leader makes the pipeline track them: see
-// leader/dependencies.go.
+// periodically and for each 'store wait' command. The leader makes the pipeline track those tables:
+// see leader/dependencies.go.
 func (gen *generation) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	s, age := gen.store, time.Since(gen.analyzedAt)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()

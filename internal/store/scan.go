@@ -47,7 +47,8 @@ func (s *scan) runRecheckQuery(ctx context.Context, query func() (rows int, err 
 	return err
 }
 
-// recordTargetRequestTime adds the duration of a request to the target to the scan's work time.
+// recordTargetRequestTime counts the time since began, which was spent waiting for the target, as
+// the scan's work time.
 func (s *scan) recordTargetRequestTime(began time.Time) {
 	took := min(time.Since(began), maxCountedFailureTime)
 	if s.work.Add(int64(took)); s.pacer().background {
@@ -60,8 +61,8 @@ func (s *scan) recordTargetRequestTime(began time.Time) {
 //
 // A scan builds one summary of the IDs that it has found in the table, and one of the IDs in the
 // target. Only a bucket whose two sums differ can contain a document without a row, so the scan
-// queries the database again only for the IDs in those buckets. An ID that is added twice or not at
-// all is harmless: it only causes that second query for its bucket.
+// queries the database again only for the IDs in those buckets. Counting an ID twice, or missing
+// one, is harmless: that only causes the IDs in its bucket to be queried again.
 type idChecksums [1 << 16]uint64
 
 func checksumBucketOf(id string) (bucket uint16, hash uint64) {
@@ -86,8 +87,8 @@ type tablePage struct {
 // the target does not leave the database connection idle.
 const pagesAhead = 32
 
-// scanTable calls each for every page of the table. It prefetches pages while it reads the current
-// page's hashes from the target.
+// scanTable passes the comparisons for each page of the table to the callback. It prefetches pages
+// while it reads the current page's hashes from the target.
 func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) error) error {
 	if s.tableScanned {
 		return nil
@@ -108,7 +109,7 @@ func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) e
 	// does so at its end, because rows inserted during its long run would make the checksums
 	// differ, which costs extra queries.
 	if s.pacer().atFullSpeed() && s.targetSums == nil {
-		// An error can be ignored: s.listed stays nil, so findOrphanedDocuments computes the
+		// An error can be ignored: s.targetSums stays nil, so findOrphanedDocuments computes the
 		// checksums later.
 		helpers.Go(func() { s.targetSums, _ = s.checksumTargetIDs(ctx) })
 	}
@@ -261,8 +262,8 @@ const rechecks = 2
 
 // recheckMismatches removes the false alarms from suspects, the documents that differed from their
 // rows. It calls catchUp to wait for pending Kafka messages, and compares again. If a document or
-// its row has changed meanwhile, the document is removed: the message for that change rewrites the
-// whole document anyway.
+// its row has changed meanwhile, the document is no longer a suspect: the message for that change
+// rewrites the whole document anyway.
 func (s *scan) recheckMismatches(ctx context.Context, suspects map[string]comparison, catchUp func(context.Context) error) error {
 	for i := 0; i < rechecks && len(suspects) > 0; i++ {
 		if err := catchUp(ctx); err != nil {

@@ -28,8 +28,9 @@ const (
 	replicaWarningTTL = 2 * time.Minute
 )
 
-// replicaScan is the state of a scan's use of a read replica. The replica only finds mismatched
-// documents, which are reloaded from the primary before they are counted, written or deleted.
+// replicaScan is the state of a scan's use of a read replica. The replica is used only to find
+// mismatched documents. Those are reloaded from the primary before they are counted, written or
+// deleted.
 type replicaScan struct {
 	// mayWait reports what to do while the replica is down or lags: wait for it (true), or read the
 	// primary (false). It is nil if the scan never uses the replica.
@@ -46,8 +47,8 @@ type replicaFailure struct {
 }
 
 // queryPreferringReplica runs a throttled query on the read replica if possible, and otherwise on
-// the primary. step performs the query through its argument, which reads from the chosen server.
-// step may be called several times, and must not write.
+// the primary. step must run the query through its parameter from, a generation that reads the
+// chosen server. step may be called several times, and must not write.
 func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *generation) (rows int, err error)) error {
 	r := &s.replica
 	for replicated, ok := s.generation.documents.(source.Replicated); ok && r.mayWait != nil; {
@@ -106,7 +107,7 @@ func (s *scan) awaitReplicaCatchUp(ctx context.Context, replicated source.Replic
 	return nil
 }
 
-// replicaWarnings returns the warning for status while the read replica cannot be used.
+// replicaWarnings returns the warning that the status shows while the read replica cannot be used.
 func (gen *generation) replicaWarnings() []kafkasync.Fault {
 	failure := gen.replicaFailure.Load()
 	if failure == nil || time.Since(failure.at) > replicaWarningTTL {

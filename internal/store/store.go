@@ -100,9 +100,9 @@ const (
 	maxWriters = 4
 	// reportTimeout is how long the leader may take to respond to a status report.
 	reportTimeout = 15 * time.Second
-	// afterReport is a special interval for repeatTask. Instead of on a timer, the task runs after
-	// each attempt to send the store's status to the leader, whose response may have new work for
-	// it.
+	// afterReport is a special interval for repeatTask. The task runs not on a timer, but after
+	// each attempt to send the store's status to the leader, because the response may have new work
+	// for the task.
 	afterReport time.Duration = 0
 	// checkQueryInterval is how often the query is rechecked, because indexes get dropped and
 	// tables grow.
@@ -136,8 +136,8 @@ func (s *Store) Run(ctx context.Context) error {
 		answer, err := s.sendStatusToLeader(ctx, record.Report{})
 		if err != nil && s.cfg.Target.Marker == nil && time.Since(reported) > record.ProcessTimeout {
 			// The leader considers this process dead, and may start a reindex with another query. A
-			// target that cannot fence old writers (it has no Marker) would accept the documents of
-			// both queries, so stop writing.
+			// target that cannot fence old writers (Target.Marker is nil) would accept the
+			// documents of both queries, so stop writing.
 			s.answer.Store(&record.Answer{})
 		}
 		s.startAndStopIndexWorkers(ctx, &tasks) // also after an error: commitEventViaLeader may have updated the answer
@@ -149,8 +149,8 @@ func (s *Store) Run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// repeatTask runs a task at the given interval until ctx ends, and backs off after errors. The
-// store reports the error of the task's last run.
+// repeatTask runs a task at the given interval until ctx ends, and backs off after errors. If the
+// task's last run failed, the store's status shows the error.
 func (s *Store) repeatTask(ctx context.Context, task string, every time.Duration, run func(context.Context) error) {
 	defer s.setLastError(task, nil)
 	failing := false
@@ -300,8 +300,9 @@ func (s *Store) startAndStopIndexWorkers(ctx context.Context, tasks *sync.WaitGr
 	}
 }
 
-// startGenerationLocked starts the tasks of a generation, once its canceled tasks have ended.
-// Otherwise the previous consumer's final commit could move the group's offsets back.
+// startGenerationLocked starts the tasks of a generation. If the generation is being restarted, the
+// new tasks first wait for the canceled ones to end. Otherwise the previous consumer's final commit
+// could move the group's offsets back.
 func (s *Store) startGenerationLocked(ctx context.Context, tasks *sync.WaitGroup, state *record.Generation) {
 	ctx, cancel := context.WithCancel(ctx)
 	gen, previous, stopped := newGeneration(s, state, cancel), s.stopped[state.Name], make(chan struct{})

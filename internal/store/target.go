@@ -19,14 +19,16 @@ import (
 // the store retries.
 type Target struct {
 	Writer Writer
-	// Marker is nil if the target cannot hold metadata. Data loss then goes undetected.
+	// Marker detects data loss. It is nil if the target cannot hold metadata. Data loss then goes
+	// undetected.
 	Marker DataLossDetector
-	// Owners is nil if the target cannot hold metadata. Any store may then write to the target.
+	// Owners records which store owns each index. It is nil if the target cannot hold metadata. Any
+	// store may then write to the target.
 	Owners OwnerRegistry
 	// Reader is nil if documents cannot be read back. The store then cannot be verified.
 	Reader Reader
-	// Switch is nil if the target has nothing like an index alias. A reindex then overwrites the
-	// documents in place.
+	// Switch selects the index that applications see. It is nil if the target has nothing like an
+	// index alias. A reindex then overwrites the documents in place.
 	Switch IndexSwitcher
 	// Queue is nil if the target holds documents rather than messages.
 	Queue Queue
@@ -35,17 +37,18 @@ type Target struct {
 	// Embedder adds vector embeddings to documents, and is nil if the store is configured without
 	// any. If Embedder is set, Reader must implement VectorReader.
 	Embedder Embedder
-	// Watcher is set only if the store is the target's sole legitimate writer. Background
-	// reconciliation then also reverts what other programs have written. If Watcher is nil, it
-	// leaves their documents alone.
+	// Watcher is set only if no other program is meant to write to the target. Background
+	// reconciliation then also reverts what other programs have written. If Watcher is nil, those
+	// writes are left alone.
 	Watcher Watcher
 }
 
 // Writer changes the documents of a target.
 type Writer interface {
-	// Write stores and deletes documents. It skips a document if the target has, or has recently
-	// deleted, a higher version. An equal version is written again. The map holds, by ID, the
-	// reason for each document that the target rejects; all other documents were applied.
+	// Write stores and deletes documents. It skips a document if the target holds a higher version
+	// of that document, or has recently applied a delete with a higher version. A document with an
+	// equal version is written again. The map holds, by ID, the reason for each document that the
+	// target rejects; all other documents were applied.
 	Write(ctx context.Context, generation string, docs []Document) (refused map[string]error, err error)
 	// DeleteBelowVersion deletes all documents with a lower version.
 	DeleteBelowVersion(ctx context.Context, generation string, version int64) error
@@ -165,8 +168,8 @@ type MappingChecker interface {
 	CheckMapping(ctx context.Context) ([]kafkasync.Finding, error)
 }
 
-// Watcher detects bulk changes by other programs that Marker cannot detect, such as a TRUNCATE of
-// the target table.
+// Watcher detects bulk changes by other programs that a DataLossDetector cannot detect, such as a
+// TRUNCATE of the target table.
 type Watcher interface {
 	// Watch calls requestPass, which schedules a reconciliation, if another program has changed the
 	// target in bulk since the last successful call.

@@ -209,7 +209,8 @@ func (v *verifier) awaitAllChangesApplied(ctx context.Context) error {
 // pollLeaderUntil polls the leader until its answer satisfies wanted.
 func (v *verifier) pollLeaderUntil(ctx context.Context, wanted func(*record.Answer) bool) (*record.Answer, error) {
 	for wait.For(ctx, record.ReportEvery/4) {
-		// The report task logs any error.
+		// An error can be ignored here, because the task that sends the periodic status reports
+		// logs such errors.
 		if answer, err := v.store.sendStatusToLeader(ctx, record.Report{}); err == nil && wanted(answer) {
 			return answer, nil
 		}

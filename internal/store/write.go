@@ -66,9 +66,10 @@ func (gen *generation) planWritesForMessages(batch []kafkasync.Message) batchWor
 			}
 			continue
 		}
-		// A backfill's last message requests a purge of the documents that were not resent. A
-		// backfill for all consumers omits child tables (INHERITS), and a write-only target purges
-		// without checking the database, so it would lose their documents. Reconcile instead.
+		// A backfill's last message requests a purge of the documents that were not resent. But a
+		// backfill for all consumers omits child tables (INHERITS). A write-only target purges
+		// without checking the database, and would lose the child tables' documents. Reconcile
+		// instead.
 		if m.Sweep > 0 && m.For == "" && gen.target.Reader == nil && gen.cachedRaftState().QueryReadsChildTables() {
 			w.reconcileReason = m.Table + " was backfilled without its inheriting tables"
 		} else {
@@ -124,9 +125,9 @@ func (gen *generation) applyBatch(ctx context.Context, batch []kafkasync.Message
 // loadAndWriteBatchDocuments loads docs, the documents that the batch's messages refer to, and
 // writes them to the target.
 //
-// A large batch spends most of its time waiting for a writer slot. Newer small transactions may
-// overtake it during that wait. Once it has the slot, they may write only documents outside the
-// batch.
+// A large batch spends most of its time waiting for a writer slot. During that wait, newer small
+// transactions may overtake the batch. Once the batch has its slot, small transactions may write
+// only documents that are not in the batch.
 func (gen *generation) loadAndWriteBatchDocuments(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
 	if len(docs) == 0 {
 		return nil
@@ -258,8 +259,9 @@ func (gen *generation) loadDocumentsWithSlotHeld(ctx context.Context, docs []Doc
 }
 
 // nextLoadChunk returns a copy of the documents to load with the next SQL statement. A previously
-// rejected document is loaded alone, because it may time out again. That would fail the other
-// documents too, and repeated timeouts would be blamed on the whole query.
+// rejected document is loaded alone, because its query may time out again. In a shared statement,
+// that would fail the other documents too, and repeated timeouts would be blamed on the whole
+// query.
 func nextLoadChunk(docs []Document, maxDocs int, rejectedBefore map[string]string) []Document {
 	docs = docs[:min(len(docs), maxDocs)]
 	for i := range docs {

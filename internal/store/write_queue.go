@@ -30,7 +30,7 @@ func (gen *generation) forwardMessagesToQueueTarget(ctx context.Context, batch [
 	for i := range batch {
 		switch m := &batch[i]; {
 		case m.Table != gen.def.Table || m.Pipeline != gen.def.Pipeline:
-			// Several tables may share the topic.
+			// Skip another table's message: several tables may share the topic.
 		case m.Op == kafkasync.Truncated:
 			truncate = max(truncate, consumer.Version(m))
 		case m.Value != nil: // skips tombstones, which follow their delete messages

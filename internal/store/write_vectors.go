@@ -153,8 +153,8 @@ func (gen *generation) checkEmbeddingProviders(ctx context.Context, answer *reco
 	return gen.target.Embedder.CheckProvidersAndSaveUsage(ctx, storeLeader{gen.store})
 }
 
-// listDocsAwaitingEmbedding returns up to limit documents whose embeddings are not computed yet,
-// and counts them all.
+// listDocsAwaitingEmbedding returns the IDs of up to limit documents whose embeddings are not
+// computed yet. It stores the total number of such documents in gen.pendingVectors.
 func (gen *generation) listDocsAwaitingEmbedding(ctx context.Context, limit int) ([]string, error) {
 	reader, ok := gen.target.Reader.(VectorReader)
 	if !ok || len(gen.embedSettings()) == 0 {
@@ -189,8 +189,9 @@ func (gen *generation) recountDocsAwaitingEmbedding(ctx context.Context) error {
 }
 
 // hasDocsAwaitingEmbedding reports whether any document, other than a rejected one, still lacks a
-// current embedding. It is called several times a second, so it trusts a cached count that shows
-// such documents, although that count may be too high.
+// current embedding. It is called several times a second, so it returns true without asking the
+// target if the cached count of pending documents exceeds the number of rejected ones. That count
+// may be too high.
 func (gen *generation) hasDocsAwaitingEmbedding(ctx context.Context) (bool, error) {
 	known := gen.cachedRaftState()
 	if len(gen.embedSettings()) == 0 {

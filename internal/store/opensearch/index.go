@@ -76,9 +76,9 @@ type meta struct {
 	Mark int64 `json:"mark"`
 }
 
-// Create implements store.Marker. It creates the index for an initial load or reindex from the
-// settings file, and records the owner in the index's _meta. Until the index goes live, it has only
-// its write alias.
+// Create implements store.DataLossDetector. It creates the index for an initial load or reindex
+// from the settings file, and records the owner in the index's _meta. Until the index goes live, it
+// has only its write alias.
 func (x *Index) Create(ctx context.Context, generation string, owner store.Owner) error {
 	columns, err := x.columns(ctx)
 	if err != nil {
@@ -140,8 +140,8 @@ func (x *Index) indexCreationError(err error) error {
 	return fault
 }
 
-// NameAvoidingDataStreams returns a name for the alias whose indexes match none of Elasticsearch's
-// built-in templates for data streams.
+// NameAvoidingDataStreams returns the alias name, with a prefix if the alias's indexes would
+// otherwise match one of Elasticsearch's built-in templates for data streams.
 func NameAvoidingDataStreams(name string) string {
 	first, _, _ := strings.Cut(name, "-")
 	if slices.Contains([]string{"logs", "metrics", "synthetics", "traces"}, first) {
@@ -150,7 +150,7 @@ func NameAvoidingDataStreams(name string) string {
 	return name
 }
 
-// indexInfo is the part of the response to GET /index that is used.
+// indexInfo holds the fields that this package needs from the response to GET /index.
 type indexInfo struct {
 	name string
 
@@ -208,9 +208,9 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 	return x.client.send(ctx, http.MethodPut, indexPath(index.name, "/_mapping"), map[string]any{"_meta": all}, nil)
 }
 
-// CheckAndRaiseDataLossCounter implements store.Marker with a counter in the index's _meta. If the
-// counter is below least, the index was restored from a backup, and the error is store.ErrDataLost.
-// Otherwise the counter is raised to next.
+// CheckAndRaiseDataLossCounter implements store.DataLossDetector with a counter in the index's
+// _meta. If the counter is below least, the index was restored from a backup, and the error is
+// store.ErrDataLost. Otherwise the counter is raised to next.
 func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()

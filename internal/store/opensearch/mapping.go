@@ -99,8 +99,8 @@ func InitialIndexSettingsJSON(columns []source.ResultColumn, vectors ...VectorFi
 	return "{\n  \"settings\": " + settings + ",\n  \"mappings\": {\n    \"properties\": {" + strings.Join(lines, ",") + "\n    }\n  }\n}\n"
 }
 
-// CheckMapping implements store.Mapper. It looks at the index that searches use, if kafkasync has
-// created that index.
+// CheckMapping implements store.MappingChecker. It looks at the index that searches use, if
+// kafkasync has created that index.
 func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
@@ -127,7 +127,8 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 				continue
 			case (c.Type == source.TypeFloat || c.Type == source.TypeDecimal) && isInteger(mapped):
 				f.What, f.Why = f.What+"but the column can contain fractional values", "filters, sorting and aggregations ignore the fraction: for example, they treat 9.90 as 9"
-				// The user has chosen the type, so a reindex would keep it.
+				// The type comes from the settings file or from the column's SQL type, so a reindex
+				// would not change the type.
 				if declared["type"] == mapped || index.hasColumnTypeTemplate(c.Name) {
 					f.Fix = `map the field as {"type": "double"} in the settings file; or cast the column to an integer in the query`
 				}

@@ -25,8 +25,8 @@ func (i *indexInfo) owner() (owner store.Owner) {
 	return owner
 }
 
-// ListIndexOwners implements store.Owners. It lists the indexes that any kafkasync installation has
-// created for this alias, each with its owner.
+// ListIndexOwners implements store.OwnerRegistry. It lists the indexes that any kafkasync
+// installation has created for this alias, each with its owner.
 func (x *Index) ListIndexOwners(ctx context.Context) ([]store.IndexOwnership, error) {
 	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
@@ -47,7 +47,7 @@ func (x *Index) ListIndexOwners(ctx context.Context) ([]store.IndexOwnership, er
 	return claims, nil
 }
 
-// SetOwnerIfUnset implements store.Owners.
+// SetOwnerIfUnset implements store.OwnerRegistry.
 func (x *Index) SetOwnerIfUnset(ctx context.Context, generation string, owner store.Owner) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()

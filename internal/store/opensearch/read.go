@@ -43,7 +43,8 @@ type searchResult struct {
 }
 
 // requireComplete returns an error for a partial result, which the engine sends with status 200.
-// The engine may omit an unassigned shard from its count of failed shards.
+// The count of failed shards is not enough to detect a partial result, because that count may omit
+// an unassigned shard.
 func (r *searchResult) requireComplete(index string) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the search engine returned a partial result for the index " + index}
 	switch {
@@ -61,7 +62,8 @@ func (r *searchResult) requireComplete(index string) error {
 
 // search sends a search or a count to the primary shards, because under OpenSearch's segment
 // replication a replica may lag behind a refresh. Elasticsearch has no segment replication and
-// rejects preference=_primary, so it is asked without it. path must include a query string.
+// rejects preference=_primary, so requests to Elasticsearch omit that parameter. path must include
+// a query string.
 func (x *Index) search(ctx context.Context, generation, path string, body any, result *searchResult) (err error) {
 	path = indexPath(x.indexName(generation), path)
 	anyShard := x.anyShard.Load()

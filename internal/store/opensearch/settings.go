@@ -19,7 +19,7 @@ import (
 const maxSettingsBytes = 16 << 20
 
 // readSettings returns the settings file without whitespace and with sorted keys, so that
-// formatting the file starts no reindex.
+// reformatting the file does not start a reindex.
 func readSettings(cfg Config) ([]byte, error) {
 	if cfg.Settings == "" {
 		return []byte("{}"), nil
@@ -111,8 +111,8 @@ func isIndexBodySection(key string) bool {
 	return key == "settings" || key == "mappings" || key == "aliases"
 }
 
-// dropGeneratedSettings removes the settings that describe one existing index. Keys may be nested
-// or dotted, with or without "index.".
+// dropGeneratedSettings removes the settings that apply only to the index from which they were
+// copied, such as uuid and creation_date. Keys may be nested or dotted, with or without "index.".
 func dropGeneratedSettings(settings map[string]any, path string) {
 	generated := []string{
 		"uuid", "history.uuid", "creation_date", "creation_date_string", "provided_name", "version", "resize", "shrink", "blocks",

@@ -95,8 +95,8 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []store.D
 // text alike, with status 400 (opensearch-project/ml-commons issue 2249).
 type modelError struct{ error }
 
-// retryDocsRejectedByMLModel resends each document that a remote model has rejected as part of a
-// bulk request.
+// retryDocsRejectedByMLModel resends, one per request, the documents that a remote model has
+// rejected in a bulk request.
 func (x *Index) retryDocsRejectedByMLModel(ctx context.Context, generation string, docs []store.Document, rejections map[string]error) error {
 	for i := range docs {
 		if _, ok := errors.AsType[modelError](rejections[docs[i].ID]); !ok {

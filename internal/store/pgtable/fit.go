@@ -147,7 +147,8 @@ func replaceUnknownTypesWithText(ctx context.Context, conn *pgx.Conn, query []so
 	return query, err
 }
 
-// customTypes returns each column's type or element type without its modifier; "" for a built-in.
+// customTypes returns the name of each column's user-defined type, without a type modifier, or ""
+// for a built-in type. For an array column it returns the element type.
 func customTypes(query []source.ResultColumn) []string {
 	names := make([]string, len(query))
 	for i, c := range query {
@@ -233,8 +234,8 @@ func (t *target) checkTable(ctx context.Context, conn *pgx.Conn, p *schemaProble
 	return t.newColumnLayout(generation, table), err
 }
 
-// canStoreType reports whether a column stores the values of a type exactly, or else rejects them.
-// Other types could round a value without an error.
+// canStoreType reports whether column c is safe for values of sqlType: Postgres either stores each
+// value exactly or returns an error. An unsafe column could silently round a value.
 func canStoreType(c column, sqlType string) bool {
 	have, want := schemaPrefix.ReplaceAllString(c.Type, ""), schemaPrefix.ReplaceAllString(sqlType, "")
 	unlimited := typeModifier.ReplaceAllString(want, "")
@@ -252,8 +253,8 @@ func canStoreType(c column, sqlType string) bool {
 
 // constraintsSQL lists the constraints that can block the store's writes: the primary key, foreign
 // keys that reference the table, exclusion indexes, and unique indexes that do not include the
-// primary key. Rows are written one by one in any order, so such an index would forever reject two
-// rows that swap a value.
+// primary key. Rows are written one by one in any order, so two rows could never swap their values
+// in such a unique index.
 const constraintsSQL = `SELECT CASE WHEN contype = 'f' THEN 'f' WHEN condeferrable THEN 'd' ELSE 'p' END, conname::text,
 		format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
 	FROM pg_constraint WHERE conparentid = 0 AND (contype = 'f' AND confrelid = $1::text::regclass OR contype = 'p' AND conrelid = $1::text::regclass)

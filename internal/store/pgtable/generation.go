@@ -80,9 +80,9 @@ func (t *target) dataLostError() error {
 	return fmt.Errorf("checking %s: %w", t.generationTableName(), store.ErrDataLost)
 }
 
-// Create implements store.Marker. It records the start of an initial load or reindex in kafkasync's
-// metadata tables, and creates those if necessary. The target table keeps its rows, but writes for
-// any earlier load are rejected from now on.
+// Create implements store.DataLossDetector. It records the start of an initial load or reindex in
+// kafkasync's metadata tables, and creates those if necessary. The target table keeps its rows, but
+// writes for any earlier load are rejected from now on.
 func (t *target) Create(ctx context.Context, generation string, owner store.Owner) error {
 	const doing = "starting a reindex in"
 	l, err := t.checkSchema(ctx)
@@ -134,9 +134,9 @@ func (t *target) createStateTables(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
-// CheckAndRaiseDataLossCounter implements store.Marker. It checks a counter in the metadata table
-// that only ever grows. If the counter is below minValue, the database was restored from a backup,
-// and the error is store.ErrDataLost. Otherwise the counter is raised to newValue.
+// CheckAndRaiseDataLossCounter implements store.DataLossDetector. It checks a counter in the
+// metadata table that only ever grows. If the counter is below minValue, the database was restored
+// from a backup, and the error is store.ErrDataLost. Otherwise the counter is raised to newValue.
 //
 // Raising the counter also removes the tombstones of rows that were deleted over an hour ago. A
 // tombstone only has to stop a delayed older write, and no write arrives an hour late.
@@ -164,8 +164,8 @@ func (t *target) exec(ctx context.Context, sql string, args ...any) error {
 	})
 }
 
-// ListIndexOwners implements store.Owners. It returns which store and installation own the target
-// table. A table that has rows but no kafkasync metadata counts as another program's.
+// ListIndexOwners implements store.OwnerRegistry. It returns which store and installation own the
+// target table. A table that has rows but no kafkasync metadata counts as another program's.
 func (t *target) ListIndexOwners(ctx context.Context) (claims []store.IndexOwnership, err error) {
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		// Check for rows first, and read the metadata second. In the other order, an initial load
@@ -184,8 +184,8 @@ func (t *target) ListIndexOwners(ctx context.Context) (claims []store.IndexOwner
 	return claims, t.wrapWithRemedy("reading the owner of", err)
 }
 
-// SetOwnerIfUnset implements store.Owners. It records the table's owner, unless one is recorded
-// already.
+// SetOwnerIfUnset implements store.OwnerRegistry. It records the table's owner, unless one is
+// recorded already.
 func (t *target) SetOwnerIfUnset(ctx context.Context, generation string, owner store.Owner) error {
 	err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET owner = $2 WHERE name = $1 AND owner = ''", generation, encodeOwnerAsJSON(owner))
 	if sqlState(err) == undefinedTable { // CheckAndRaiseDataLossCounter reports the loss

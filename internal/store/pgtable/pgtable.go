@@ -53,7 +53,8 @@ const (
 	timeout = 30 * time.Second
 )
 
-// target implements the parts of a store.Target.
+// target reads and writes a store's documents in a Postgres table. It implements the interfaces in
+// store.Target.
 type target struct {
 	cfg       Config
 	connector *postgres.Connector
@@ -62,7 +63,8 @@ type target struct {
 
 	schema, name string // of the table, without quotes
 	table        string // with quotes
-	// prefix begins the names of the target's objects, and needs no quotes.
+	// prefix begins the names of the target's metadata tables and write functions. It needs no
+	// quoting in SQL.
 	prefix string
 	// lockID is the key of the table's advisory lock. Writes hold the lock in shared mode. Create
 	// and DeleteBelowVersion take it exclusively, because they change which writes are accepted,

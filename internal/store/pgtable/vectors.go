@@ -67,14 +67,15 @@ func (t *target) vectorColumns(sample []store.Vector) (columns []source.ResultCo
 	return columns
 }
 
-// canStoreVector reports whether a column holds one of the store's embeddings, and has a type that
-// stores its vectors.
+// canStoreVector reports whether c is the column for one of the store's embeddings, and can store
+// vectors of type sqlType.
 func (t *target) canStoreVector(c column, sqlType string) bool {
 	have := strings.Replace(schemaPrefix.ReplaceAllString(c.Type, ""), "halfvec", "vector", 1)
 	return slices.Contains(t.cfg.Vectors, c.Name) && (have == sqlType || have == "vector" || sqlType == "vector" && strings.HasPrefix(have, "vector("))
 }
 
-// suggestCreateExtension puts CREATE EXTENSION before statements that use pgvector's type.
+// suggestCreateExtension prepends CREATE EXTENSION to the suggested statements if any of them uses
+// pgvector's type.
 func (t *target) suggestCreateExtension(p *schemaProblems) {
 	if len(t.cfg.Vectors) > 0 && slices.ContainsFunc(p.sql, func(sql string) bool { return strings.Contains(sql, " vector") }) {
 		p.sql = slices.Insert(p.sql, 0, "CREATE EXTENSION IF NOT EXISTS vector;")

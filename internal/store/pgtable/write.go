@@ -61,7 +61,8 @@ func (t *target) buildWriteFunction(l *columnLayout) (name, definition string) {
 		"{keys}", l.unnestKeysSQL(6), "{aliases}", columnAliases(l.key), "{key}", l.keyTextSQL(batchRowColumnRef), "{same}", l.keyJoinSQL(),
 	).Replace(writeBody)
 	name = t.prefix + "_write_" + shortHash(body)
-	// A generic plan from the time when the table was empty would scan the table.
+	// Force custom plans: a generic plan that was cached while the table was empty would keep
+	// scanning the whole table.
 	return name, fmt.Sprintf(`CREATE OR REPLACE FUNCTION %s(text, text[], bigint[], bigint[], json%s) RETURNS text
 		LANGUAGE plpgsql SECURITY INVOKER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_custom_plan AS %s`,
 		name, strings.Repeat(", text[]", len(l.key)), quoteText(body))

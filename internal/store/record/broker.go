@@ -20,9 +20,9 @@ type CleanStop struct {
 // The reasons for comparing all documents with the query after a restart of the embedded broker.
 const (
 	whyDelayed = "delay messages were pending when the node stopped"
-	// WhyRepair is the reason if the restart may have lost messages. The store's status shows this
-	// text during the repair, even if the target cannot be read and is repaired by resending all
-	// rows.
+	// WhyRepair is the reason that is given when the restart may have lost messages. The store's
+	// status shows this text during the repair, even if the target cannot be read and is repaired
+	// by resending all rows.
 	WhyRepair = "the embedded broker was restarted or replaced before the store had applied all messages"
 )
 

@@ -56,9 +56,9 @@ func (r *Record) usesModel(model string) bool {
 	})
 }
 
-// VectorFieldWithChangedModel returns a vector field whose embedding model the new definition d
-// changes, if the reindex would overwrite that field in place. Applications would then search a mix
-// of two models' vectors. It returns "" if there is no such field.
+// VectorFieldWithChangedModel returns a vector field that a reindex with the definition d would
+// overwrite in place, using a different embedding model. Applications would then search a mix of
+// two models' vectors. It returns "" if there is no such field.
 func (r *Record) VectorFieldWithChangedModel(d *Definition) string {
 	newest := r.NewestIndex()
 	if newest == nil || !d.InPlace || newest.Definition.Place != d.Place {

@@ -6,9 +6,9 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// MinDocsForDeleteLimit is the smallest store, in documents, for which deleting more than half
-// needs an operator's approval. A smaller table can halve in ordinary use. A reindex is checked
-// whatever the store's size.
+// MinDocsForDeleteLimit is how many documents a store must have before deleting more than half of
+// them needs an operator's approval. A smaller table can halve in ordinary use. A reindex is
+// checked whatever the store's size.
 const MinDocsForDeleteLimit = 100
 
 // WouldDeleteOverHalf is the delete guard: it reports whether a store would shrink to less than

@@ -10,8 +10,8 @@ import (
 // table, and writes or deletes the documents that differ from the query. Only the live index is
 // reconciled, so a request for an index that is still loading waits until it goes live.
 type ReconciliationState struct {
-	// Regular is why the index needs continuous reconciliation passes; "" if it needs only
-	// requested passes.
+	// Regular is the reason why the index must be reconciled continuously; "" if the index needs
+	// only requested passes.
 	Regular string `json:"regular,omitempty"`
 	// Requested is the pending request for a reconciliation; nil if there is none. A reconciliation
 	// that is already running does not satisfy the request.
@@ -23,7 +23,7 @@ type ReconciliationState struct {
 	Current *ReconciliationRun `json:"current,omitempty"` // nil between passes
 	Last    *ReconciliationRun `json:"last,omitempty"`    // the last complete pass
 	// Rewritten is the start time of the last completed reconciliation that rewrote
-	// nondeterministic documents, such as those that contain now(). See Pass.Rewrite.
+	// nondeterministic documents, such as those that contain now(). See ReconciliationRun.Rewrite.
 	Rewritten time.Time   `json:"rewritten,omitzero"`
 	Guard     DeleteGuard `json:"guard,omitzero"`
 }

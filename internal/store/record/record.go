@@ -109,8 +109,8 @@ type Generation struct {
 	// initial load or reindex began. The higher the count, the longer the next reindex is delayed.
 	Losses int `json:"losses,omitempty"`
 
-	// Mark is the data loss counter (see store.Marker) that the target last confirmed, at the time
-	// Marked. A target with a lower counter has lost writes.
+	// Mark is the data loss counter (see store.DataLossDetector) that the target last confirmed,
+	// and Marked is the time of that confirmation. A target with a lower counter has lost writes.
 	Mark   int64     `json:"mark,omitempty"`
 	Marked time.Time `json:"marked,omitzero"`
 
@@ -140,7 +140,8 @@ type Generation struct {
 	// the query. A leader of an earlier release drops this field when it saves the store's state.
 	Trace *source.Trace `json:"trace,omitempty"`
 	// Followed is the Trace.Fingerprint of the dependencies that the pipeline tracks; "" until it
-	// tracks any. If Trace has a different one, a view or another dependency has been redefined.
+	// tracks any. If Trace.Fingerprint differs from Followed, a view or another dependency has been
+	// redefined.
 	Followed string `json:"followed,omitempty"`
 	// Identity is the last saved fingerprint of the definitions of the query's tables, or "". If
 	// Trace.Identity differs, DDL has run since. A leader of an earlier release drops this field.

@@ -31,8 +31,8 @@ type Report struct {
 	// Ready is set if the target is reachable, and the query may run.
 	Ready      bool `json:"ready"`
 	Verifiable bool `json:"verifiable"` // the target can be read back
-	// Derives is set if the process determines which tables the query reads, which earlier releases
-	// do not.
+	// Derives is set if the process can determine which tables the query reads. Earlier releases
+	// cannot.
 	Derives bool `json:"derives,omitempty"`
 	// Started is when the process last loaded its config file, by its own clock.
 	Started time.Time `json:"started,omitzero"`

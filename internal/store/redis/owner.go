@@ -42,18 +42,19 @@ local fill, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if fill == ARGV[1] and (owner or ''):sub(1, #fill) ~= fill then redis.call('HSET', KEYS[1], 'owner', ARGV[2]) end
 return 0`
 
-// ownerRegistry implements store.Owners: it reads and sets which installation and store own the
-// data, in the Redis hash at key.
+// ownerRegistry implements store.OwnerRegistry: it reads and sets which installation and store own
+// the data, in the Redis hash at key.
 type ownerRegistry struct {
 	target *target
 	key    string
 }
 
-// OwnerRegistry returns a store.Owners that records which kafkasync cluster and store own the data,
-// so that two stores do not overwrite each other. key is the Redis hash with the target's metadata.
+// OwnerRegistry returns a store.OwnerRegistry that records which kafkasync cluster and store own
+// the data, so that two stores do not overwrite each other. key is the Redis hash with the target's
+// metadata.
 func (s *Server) OwnerRegistry(key string) store.OwnerRegistry { return ownerRegistry{s.target, key} }
 
-// ListIndexOwners implements store.Owners.
+// ListIndexOwners implements store.OwnerRegistry.
 func (o ownerRegistry) ListIndexOwners(ctx context.Context) ([]store.IndexOwnership, error) {
 	fields, err := o.target.client.HMGet(ctx, o.key, "name", "owner").Result()
 	if err != nil || fields[0] == nil {
@@ -68,7 +69,7 @@ func (o ownerRegistry) ListIndexOwners(ctx context.Context) ([]store.IndexOwners
 	return []store.IndexOwnership{claim}, nil
 }
 
-// SetOwnerIfUnset implements store.Owners.
+// SetOwnerIfUnset implements store.OwnerRegistry.
 func (o ownerRegistry) SetOwnerIfUnset(ctx context.Context, generation string, owner store.Owner) error {
 	err := o.target.client.Eval(ctx, claimScript, []string{o.key}, generation, FormatOwnerField(generation, owner)).Err()
 	return o.target.wrapWithRemedy("recording the owner of the keys in", err)

@@ -98,8 +98,8 @@ func (t *target) Count(ctx context.Context, _ string) (int64, error) {
 	return n, t.wrapWithRemedy("counting the documents in", err)
 }
 
-// Get implements store.Getter. A version without a value means that another program has deleted
-// the key.
+// Get implements store.Getter. If the sorted set has a document's version but the document's key is
+// missing, another program has deleted the key.
 func (t *target) Get(ctx context.Context, _ string, ids []string) (docs []store.Document, err error) {
 	err = t.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {
 		text, _ := score.(string)

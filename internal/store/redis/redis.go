@@ -180,7 +180,8 @@ func (t *target) wrapWithRemedy(doing string, err error) error {
 	case contains("NOAUTH", "WRONGPASS", "ERR AUTH"):
 		fault.Fix = "correct the store's password, or the user name in its url, in the config file"
 	case contains("NOPERM", "The user executing the script"):
-		// A key pattern does not restrict the commands that empty a database.
+		// Deny FLUSHALL, FLUSHDB and SWAPDB explicitly, because a key pattern does not restrict
+		// them.
 		fault.Fix = fmt.Sprintf("ACL SETUSER %s ~%s* +@read +@write -flushall -flushdb -swapdb +eval +info +select",
 			cmp.Or(t.client.Options().Username, "default"), t.prefix)
 	case contains("OOM command"):

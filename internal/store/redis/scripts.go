@@ -91,7 +91,7 @@ return redis.call('HINCRBY', KEYS[1], 'writes', 1)`
 //
 // The script also saves the limit in the metadata hash, under the name "floor". Writes with a lower
 // version are ignored from then on, so the deletes need no tombstones. The limit is saved last,
-// because a full Redis rejects a script that adds data before it deletes any.
+// because when Redis is out of memory, it rejects a script whose first write adds data.
 const deleteOlderScript = generationPrelude + `
 for i = 3, #KEYS do
 	local stored = redis.call('ZSCORE', KEYS[2], ARGV[i])
@@ -103,10 +103,10 @@ end
 if tonumber(ARGV[2]) > floor then redis.call('HSET', KEYS[1], 'floor', ARGV[2]) end
 return redis.call('ZCOUNT', KEYS[2], '-inf', '(' .. ARGV[2])`
 
-// testWriteScript creates and deletes a test key with each data type that the store uses. Its first
-// command adds data, so that it fails on a full Redis, and sets an expiry, in case the user may not
-// delete the key. The caller passes extra KEYS, so that the test fails on a sharding proxy, as a
-// real write would.
+// testWriteScript creates and deletes a test key with each data type that the store uses. The first
+// command adds data, so that the script fails if Redis is out of memory. That command also sets an
+// expiry, in case the Redis user has no permission to delete the key. The caller passes extra KEYS,
+// so that the test fails on a sharding proxy, as a real write would.
 const testWriteScript = `
 for _, command in ipairs({{'SET', KEYS[1], '', 'PX', 1}, {'ZADD', KEYS[1], 0, ''}, {'HSET', KEYS[1], '', ''}}) do
 	redis.call(unpack(command))
@@ -116,8 +116,8 @@ redis.call('GET', KEYS[1])
 return 0`
 
 const (
-	// A script blocks other clients, so each call is limited to maxDocuments, and stops adding
-	// documents after maxBytes. That takes a few milliseconds.
+	// A script blocks other clients, so each call writes at most maxDocuments documents, and gets
+	// no further documents once it has reached maxBytes. Such a call takes a few milliseconds.
 	maxDocuments = 250
 	maxBytes     = 1 << 20
 	// tombstoneTTL is how long the version of a deleted document keeps an older write from
@@ -125,8 +125,8 @@ const (
 	tombstoneTTL = time.Hour
 )
 
-// versionToScore converts a version to its sorted-set score. Scores and Lua numbers are exact from
-// -2^53 to 2^53, and versions go up to 2^54.
+// versionToScore converts a version to its sorted-set score. Versions go up to 2^54, so they are
+// shifted into the range in which scores and Lua numbers are exact, -2^53 to 2^53.
 func versionToScore(version int64) int64 { return version - 1<<53 }
 
 // writeCounter detects that Redis has lost recent writes, as in a failover. Each written batch
@@ -185,16 +185,16 @@ func (t *target) dataLostError() error {
 	return fmt.Errorf("checking the keys %s* in Redis at %s: %w", t.prefix, t.client.Options().Addr, store.ErrDataLost)
 }
 
-// Create implements store.Marker. It starts a new generation (initial load or reindex). The
-// existing documents stay, but writes for the previous generation are rejected from now on.
+// Create implements store.DataLossDetector. It starts a new generation (initial load or reindex).
+// The existing documents stay, but writes for the previous generation are rejected from now on.
 func (t *target) Create(ctx context.Context, generation string, owner store.Owner) error {
 	_, err := t.runScript(ctx, "starting a reindex in", createScript, generation, nil, FormatOwnerField(generation, owner))
 	return err
 }
 
-// CheckAndRaiseDataLossCounter implements store.Marker with a counter in the metadata hash. If the
-// counter is missing or below least, Redis was flushed or restored from a snapshot, and the error
-// is store.ErrDataLost. Otherwise the counter is raised to next.
+// CheckAndRaiseDataLossCounter implements store.DataLossDetector with a counter in the metadata
+// hash. If the counter is missing or below least, Redis was flushed or restored from a snapshot,
+// and the error is store.ErrDataLost. Otherwise the counter is raised to next.
 func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	found, err := t.runScript(ctx, "checking for lost writes in", lossCounterScript, generation, nil, least, next)
 	if err == nil && found == 0 {

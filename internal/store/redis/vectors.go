@@ -16,8 +16,8 @@ import (
 //	{"id":1,"embedding":[0.5,...],"kafkasync":{"e":{"embedding":"HASH"},"query_bytes":7}}
 //
 // "e" holds, for each vector, a hash of the model and the text that it was computed from.
-// "query_bytes" is the length of the leading part that came from the query, here {"id":1, so that
-// this part can be hashed without parsing the JSON.
+// "query_bytes" is the length of the leading part that came from the query, here the 7 bytes before
+// the first comma, so that this part can be hashed without parsing the JSON.
 const (
 	lengthKey  = `,"query_bytes":`
 	refusedKey = `,"refused":true`

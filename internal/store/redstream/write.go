@@ -111,16 +111,16 @@ func (s *streams) runScript(ctx context.Context, doing, script, generation strin
 	return 0, fmt.Errorf("checking %s: %w", where, store.ErrDataLost)
 }
 
-// Create implements store.Marker. It records the start of an initial load or reindex, and creates
-// missing streams. Existing entries stay, but appends for any earlier load are rejected from now
-// on.
+// Create implements store.DataLossDetector. It records the start of an initial load or reindex, and
+// creates missing streams. Existing entries stay, but appends for any earlier load are rejected
+// from now on.
 func (s *streams) Create(ctx context.Context, generation string, owner store.Owner) error {
 	_, err := s.runScript(ctx, "creating the streams in", createScript, generation, redis.FormatOwnerField(generation, owner))
 	return err
 }
 
-// CheckAndRaiseDataLossCounter implements store.Marker. It returns store.ErrDataLost if Redis has
-// lost data: see lossCounterScript.
+// CheckAndRaiseDataLossCounter implements store.DataLossDetector. It returns store.ErrDataLost if
+// Redis has lost data: see lossCounterScript.
 func (s *streams) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	_, err := s.runScript(ctx, "checking for lost writes in", lossCounterScript, generation, least, next)
 	return err

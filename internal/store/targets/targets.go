@@ -1,5 +1,6 @@
-// Package targets is the table of the targets that a store can have. The config parser, init and
-// the store worker all read this table, so a new target is one package and one row in table.go.
+// Package targets lists the kinds of target that a store can have. The config parser, `kafkasync
+// init` and the store worker all read this list, so a new kind needs only its own package and one
+// entry in table.go.
 package targets
 
 import (

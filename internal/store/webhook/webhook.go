@@ -38,7 +38,7 @@ const (
 	maxResponseBytes = 4 << 20
 )
 
-// receiver implements store.Writer.
+// receiver is the client for the application's HTTP endpoint. It implements store.Writer.
 type receiver struct {
 	cfg    Config
 	store  string
@@ -160,7 +160,7 @@ func statusError(status int, responseBody []byte) error {
 }
 
 // protocolError returns the error for a 2xx response that violates the contract. Such a response
-// may come from another program.
+// may mean that the URL points to the wrong application.
 func (r *receiver) protocolError(violation string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: r.host + " " + violation,

@@ -120,7 +120,8 @@ func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision 
 		case timedOut:
 			return polled == knownRevision && !failed, nil
 		// Return for a newer revision, but only once per revision. Each leader numbers revisions
-		// independently, so a previous leader's can keep looking newer, and the caller would spin.
+		// independently, so a revision from the previous leader can stay higher than knownRevision.
+		// Returning for that revision every time would make the caller spin.
 		case polled > knownRevision && polled != s.delivered:
 			s.delivered = polled
 			return false, nil

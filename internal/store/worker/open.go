@@ -111,7 +111,7 @@ func (o *Store) close() {
 	}
 }
 
-// buildStore builds a store on the set's connections to its database.
+// buildStore builds a store that uses the set's shared connections to the pipeline's database.
 func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalSystems, log *slog.Logger) (*Store, error) {
 	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == entry.Pipeline })]
 	if o.sources[p.Name] == nil {

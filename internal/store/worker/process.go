@@ -81,7 +81,7 @@ func (p *Process) Reload(ctx context.Context, stores []config.Store) error {
 	}
 }
 
-// Validate returns why stores cannot be set up under cfg. It connects to nothing.
+// Validate returns an error if the given stores cannot be set up with cfg. It connects to nothing.
 func Validate(ctx context.Context, cfg config.Config, stores []config.Store) error {
 	if cfg.Stores = stores; len(stores) > 0 && cfg.HTTP.Token == "" {
 		return MissingHTTPTokenFault()

@@ -19,7 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// storeRunner keeps the running stores of a process equal to those of its config file.
+// storeRunner starts and stops the stores of a process to match the config file.
 type storeRunner struct {
 	*Process
 
@@ -55,8 +55,8 @@ func readStoreSettings(entry config.Store) settings {
 	return s
 }
 
-// applyConfig starts, stops and restarts the stores that differ from entries. The others keep
-// running.
+// applyConfig starts the stores that are new in entries, stops the removed ones, and restarts the
+// changed ones. Unchanged stores keep running.
 func (r *storeRunner) applyConfig(ctx context.Context, entries []config.Store) {
 	var names []string
 	wanted := map[string]settings{}
@@ -130,8 +130,8 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 	}
 }
 
-// reportSetupError keeps sending the error that prevented a store's setup to the leader, so that
-// the status shows it. It returns when ctx ends. The other stores keep running.
+// reportSetupError repeatedly tells the leader why the store could not be set up, so that the
+// status shows the error. It returns when ctx ends. The other stores keep running.
 func (o *Store) reportSetupError(ctx context.Context, node *client.Client, process string, why error) {
 	lastError := api.LastErrorOf(why).Fault
 	lastError.Fix = strings.TrimPrefix(lastError.Fix+"; then run 'kafkasync reload', or send SIGHUP to a separate 'kafkasync stores' process", "; then ")
