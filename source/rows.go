@@ -10,7 +10,8 @@ import (
 var ErrLocked = errors.New("the read timed out while waiting for the lock")
 
 // ErrExhausted means that reading a table exhausts a resource that all sessions share. It is
-// wrapped in a Fault. Retries are infrequent, because each can make the application's SQL fail.
+// wrapped in a Fault. The read is retried only rarely, because each attempt can make the
+// application's SQL fail.
 var ErrExhausted = errors.New("reading the table exhausts a shared server resource, " +
 	"so each attempt can make statements in other sessions fail")
 
@@ -39,7 +40,7 @@ type Reader interface {
 	Close() error
 }
 
-// EndReader is a Reader that can tell where a table ends now.
+// EndReader is a Reader that can limit a scan to the table's current last row.
 type EndReader interface {
 	// WhereUpToCurrentLastRow returns a condition for Page.Where that excludes the rows after the
 	// table's current last row, or "" if the table is empty. shape identifies the table's key and
@@ -56,7 +57,7 @@ type Page struct {
 	// and counted.
 	Indexed bool
 	// Local means that timestamps in Where are in the server's time zone instead of UTC. It is set
-	// if a user wrote Where, to match the database's own client.
+	// if a user wrote Where, so that the condition means the same as in the database's own client.
 	Local bool
 	// Children adds the rows of the tables that inherit from Table, as Postgres does without ONLY.
 	Children bool

@@ -82,8 +82,9 @@ func ColumnsReadByStores(s Selector, table string, columns []string) []string {
 	return nil
 }
 
-// AppendColumnsReadByStores appends to wanted the other columns that the queries of stores read, if
-// the WAL or binlog has them (logged). optional is the number of columns appended.
+// AppendColumnsReadByStores extends wanted with the columns that the queries of stores read. It
+// considers only the columns in logged, which are those in the WAL or binlog. optional is the
+// number of columns appended.
 func AppendColumnsReadByStores(s Selector, table string, wanted, logged []string) (all []string, optional int) {
 	added := withoutNames(ColumnsReadByStores(s, table, logged), wanted)
 	return append(slices.Clip(wanted), added...), len(added)
@@ -107,8 +108,8 @@ type Description struct {
 	Padded []string
 }
 
-// TextFormat identifies the text format of a column's values. If it is the same for two columns,
-// equal values have the same text.
+// TextFormat identifies the text format of a column's values. In two columns with the same
+// TextFormat, equal values have the same text.
 type TextFormat string
 
 // The text formats that code outside the database-specific packages relies on. Values of FormInt

@@ -11,14 +11,15 @@ type Server interface {
 	Repairable
 	// CheckReachable returns nil if a connection like the pipeline's can be opened before ctx ends.
 	CheckReachable(ctx context.Context) error
-	// CheckLogRetained returns an error of class Stop if the server no longer has the WAL or binlog
-	// from position at. since is when the pipeline was paused or stopped.
+	// CheckLogRetained returns an error of class Stop if the server has discarded WAL or binlog
+	// that is needed to resume from the position `at`. since is when the pipeline was paused or
+	// stopped.
 	CheckLogRetained(ctx context.Context, at Position, since time.Time) (RetainedLog, error)
 	// CaptureProblems returns the tables that the config file selects but whose changes may not all
 	// reach Kafka. The map holds the reason for each table name.
 	CaptureProblems() map[string]error
-	// UnpublishTablesWithFailingDML stops publishing tables for which publishing blocks the
-	// application's writes, such as a Postgres table that has lost its primary key. from is the
+	// UnpublishTablesWithFailingDML stops publishing each table that the application cannot write
+	// while it is published, such as a Postgres table that has lost its primary key. from is the
 	// pipeline's position. While a stream is open, the source does this itself.
 	UnpublishTablesWithFailingDML(ctx context.Context, from Position) error
 	slotManager

@@ -33,7 +33,7 @@ type Table struct {
 	// queries of stores read them: see StoreSelector.
 	Optional int
 	// OldUnknown names the columns that stores read and whose old values are not in the WAL or
-	// binlog, regardless of what Change.Old holds for them.
+	// binlog. Ignore what Change.Old holds for these columns.
 	OldUnknown []string
 	// Lossy names the columns whose decoded values may differ from the values in the database.
 	Lossy []string
@@ -52,9 +52,9 @@ const (
 	Bool   // "true" or "false"
 	Text   // UTF-8
 	Binary // raw bytes
-	// Undecoded is a value of an optional column (Table.Optional) that cannot be decoded. Its bytes
-	// are the raw ones from the WAL or binlog, so it can only be compared. If it has no bytes,
-	// nothing is known about it.
+	// Undecoded is a value of an optional column (Table.Optional) that cannot be decoded. It holds
+	// the raw bytes from the WAL or binlog, which are only good for comparison. If there are no
+	// bytes, the value is unknown.
 	Undecoded
 )
 
@@ -68,8 +68,9 @@ type Value struct {
 type Change struct {
 	Table *Table
 	Op    kafkasync.Op // Created, Updated, Deleted or Truncated; Refreshed from a Reader
-	// Concealed is set if an update has changed more than New and Old show: two different values
-	// decode alike, or an implicit column has changed, such as the end of a system-versioned row.
+	// Concealed is set if an update has changed more than New and Old show. Either two different
+	// values decode to the same Value, or an implicit column has changed, such as the row end time
+	// of a system-versioned table.
 	Concealed bool
 	Xid       uint32 // the Postgres transaction id, or 0; the message header "xid"
 	// New is the row after the change, and Old the row before it, each with the values of
@@ -90,17 +91,17 @@ type Alteration struct {
 // Source is a database whose WAL or binlog can be read.
 type Source interface {
 	// PrepareFirstStart prepares the server for the pipeline's first start, saves the list of
-	// captured tables in the Memory, and returns the position at which reading starts. For
+	// captured tables in the PipelineState, and returns the position at which reading starts. For
 	// Postgres, it creates the publication, then saves the list, then creates the slot.
 	//
-	// It calls Memory.MarkServerSetupStarted before it creates anything. An object that already
-	// exists is adopted if an earlier run made that call. Otherwise the object belongs to another
-	// program, and the error is a Fault of class Stop.
+	// It calls PipelineState.MarkServerSetupStarted before it creates anything. An object that
+	// already exists is adopted if an earlier run made that call. Otherwise the object belongs to
+	// another program, and the error is a Fault of class Stop.
 	PrepareFirstStart(ctx context.Context, memory PipelineState) (Position, error)
 	// Open starts reading the WAL or binlog at the given position. The position must come from
 	// PrepareFirstStart or a Batch, and the caller must have stored it durably. Canceling ctx does
-	// not close an open stream. While the stream is open, it records new tables, dropped tables and
-	// missed changes in the Memory.
+	// not close an open stream. An open stream records new tables, dropped tables and missed
+	// changes in the PipelineState.
 	//
 	// Open also confirms the start position to the server, because the previous run may have
 	// crashed between storing and confirming it. The server may then discard older WAL. The caller
@@ -112,14 +113,15 @@ type Source interface {
 // Repairable is a source that can resume after a loss of WAL or binlog, and supports admin commands
 // such as recover. Its methods are called under the pipeline's lease, while no run is active.
 type Repairable interface {
-	// RecoverFromLogLoss makes the server readable again after a LostError whose After is "". It
-	// returns the position at which reading resumes: the current end of the WAL or binlog, or
-	// later. The caller must then record a gap (missed changes) since `from` for every captured
-	// table. Until then, Open fails as before.
+	// RecoverFromLogLoss makes the server readable again after the WAL or binlog from the
+	// pipeline's position on was lost (a LostError with an empty After). It returns the position at
+	// which reading resumes: the current end of the WAL or binlog, or later. The caller must then
+	// record a gap (missed changes) since `from` for every captured table. Until then, Open fails
+	// as before.
 	//
 	// `earlier` is the position that the pipeline had a few minutes before `from`. A server whose
-	// history lacks it is rejected, so that a stale standby or a restored copy is not mistaken for
-	// the original server.
+	// history lacks that position is rejected, so that a stale standby or a restored copy is not
+	// mistaken for the original server.
 	RecoverFromLogLoss(ctx context.Context, from, earlier Position, memory PipelineState) (Position, error)
 	// ValidateSeek checks an operator's request to move the pipeline from its current position,
 	// `from`, to the position `to`. It moves nothing. It returns an error if reading cannot start

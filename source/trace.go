@@ -67,9 +67,9 @@ type Trace struct {
 type Dependency struct {
 	Table string `json:"table"` // as the source names it: a partitioned table, not its partitions
 	Reads Reads  `json:"reads"` // the union over all occurrences in the query
-	// Mentioned lists every column of the table whose name appears in the query, in a view that it
-	// uses, or in the expression of a generated column that they use. Only the name is compared, so
-	// an occurrence counts even if it means a column of another table. See WatchedColumns.
+	// Mentioned lists every column of the table whose name appears in the query, or in a view or
+	// generated column that the query uses. Only names are compared, so a column is listed even if
+	// the name refers to a column of another table. See WatchedColumns.
 	Mentioned []string `json:"mentioned,omitempty"`
 	// Lookups are the queries that find the documents affected by a changed row of this table, one
 	// for each analyzable occurrence of the table in the query. An occurrence whose rows are
@@ -81,7 +81,8 @@ type Dependency struct {
 	// Unlogged is set if the table's changes do not appear in the WAL or binlog, as for a
 	// materialized view. Such a table has Untraced set, and is named in Trace.Volatile.
 	Unlogged bool `json:"unlogged,omitempty"`
-	// Scanned estimates the rows read per document if the plan scans the whole table, else 0.
+	// Scanned is the estimated number of rows read per document if the plan for loading documents
+	// scans the whole table. Otherwise it is 0.
 	Scanned int64    `json:"scanned,omitempty"`
 	Advice  []Advice `json:"advice,omitempty"`
 }
@@ -96,17 +97,16 @@ func (d *Dependency) WatchedColumns(reads Reads) Reads {
 	return reads
 }
 
-// Reads is the set of a table's columns that the column references in a query resolve to. If the
-// WAL or binlog lacks a generated column, the set holds the columns that it is computed from
-// instead.
+// Reads is the set of a table's columns that a query references. A generated column that is missing
+// from the WAL or binlog is replaced by the columns that it is computed from.
 type Reads struct {
 	Columns []string `json:"columns,omitempty"`
 	All     bool     `json:"all,omitempty"` // every column, including those added later
 }
 
-// Lookup is a query that finds the keys of the documents that a changed row affects. It belongs to
-// one occurrence of the row's table in the store's query. It has to run for both the old and the
-// new version of the row.
+// Lookup is a query that finds the keys of the documents that a changed row affects. Each
+// occurrence of the row's table in the store's query has its own Lookup. A Lookup has to run for
+// both the old and the new version of the row.
 type Lookup struct {
 	Reads  Reads    `json:"reads"`  // the columns read at that occurrence of the table
 	Inputs []string `json:"inputs"` // the columns whose values the lookup needs
@@ -116,8 +116,8 @@ type Lookup struct {
 	// another width. A row with NULL in one of them affects no document.
 	Direct bool `json:"direct,omitempty"`
 	// LacksOld is set if the WAL or binlog lacks the old value of a column in Inputs. The affected
-	// documents can then be found only for an insert. An update or a delete needs a full comparison
-	// of the target with the query.
+	// documents can then be found only for an insert. An update or a delete needs a reconciliation
+	// pass.
 	LacksOld bool `json:"lacks_old,omitempty"`
 	// Scans is set if the query for the affected documents scans a large table. Running it for many
 	// changed rows then costs little more than running it for one.
@@ -130,7 +130,8 @@ type Lookup struct {
 	// Direct makes that query unnecessary.
 	SQL   string   `json:"sql"`
 	Types []string `json:"types"` // the SQL type of each column in Inputs
-	// Step is the recursive SELECT that walks a tree from the changed rows, for a recursive query.
+	// Step is set for a recursive query. It is the recursive SELECT that walks the tree, starting
+	// at the changed rows.
 	Step       string `json:"step,omitempty"`
 	KeyColumns int    `json:"key_columns"`
 }

@@ -76,9 +76,9 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err := s.ensurePublication(ctx, conn, tablesToPublishBeforeSlot(found, memory.CapturedTables())); err != nil {
 		return "", err
 	}
-	// Store the list of captured tables before creating the slot. After a crash, a table that was
-	// published in the meantime is then not in the list. So it is treated as new, which is correct
-	// because the slot may lack its earlier changes.
+	// Store the list of captured tables before creating the slot. If this run crashes and a table
+	// is published before the next run, that table is missing from the list. The next run then
+	// treats the table as new, which is correct because the slot may lack its earlier changes.
 	if err := s.storeInitialCapturedTables(ctx, conn, memory, found, server); err != nil {
 		return "", err
 	}

@@ -26,14 +26,14 @@ const (
 
 // monitor polls the server on its own connection while a stream is open. It reads the end of the
 // WAL and the slot's state, looks for new, changed and dropped tables, and writes heartbeats while
-// the stream's position is not advancing. Correctness does not depend on it, so it logs each error
-// once and retries.
+// the stream's position is not advancing. Correctness does not depend on the monitor, so it logs
+// each error once and retries.
 type monitor struct {
 	conn *pgx.ConnConfig
 	log  *slog.Logger
-	// abort ends the stream. A server that is shutting down waits until we have received all its
-	// WAL. That never happens while Kafka is unavailable, and our feedback stops the server from
-	// dropping the connection, so we have to disconnect.
+	// abort ends the stream. Among other things, that lets the server shut down. A stopping server
+	// waits until we have received all its WAL, which never happens while Kafka is unavailable, and
+	// our feedback keeps it from dropping the connection.
 	abort            func(error)
 	tracker          *captureTracker
 	slot             *slotWatch
@@ -42,7 +42,8 @@ type monitor struct {
 	// caughtUpAt is when the stream was last at the end of the WAL, or else the time of the first
 	// poll. It is nil before the first poll.
 	caughtUpAt atomic.Pointer[time.Time]
-	// answeredAt is when the server last answered, initially when the stream was opened.
+	// answeredAt is when the server last answered. It starts as the time at which the stream was
+	// opened.
 	answeredAt atomic.Pointer[time.Time]
 	done       chan struct{}
 }
@@ -164,7 +165,7 @@ func (m *monitor) abortUnlessRetryable(ctx context.Context, err error) error {
 	return err
 }
 
-// readEndOfWAL reads the end of the server's WAL.
+// readEndOfWAL queries the end of the server's WAL, and updates walEnd and answeredAt.
 func (m *monitor) readEndOfWAL(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -197,12 +198,12 @@ func emitLogicalMessage(ctx context.Context, conn *pgx.Conn, content string) (pg
 
 const (
 	watchdogEvery = time.Second
-	// probeAfter is how long the server may be silent on all connections before the watchdog tests
-	// it with a new one. A healthy server sends a replication message, or answers the monitor,
+	// probeAfter is how long the server may be silent on all connections before the watchdog tries
+	// a new connection. A healthy server sends a replication message, or answers the monitor,
 	// within half this time.
 	probeAfter = 5 * time.Second
-	// giveUpAfter is the silence after which the stream ends if the server does not answer a new
-	// connection either.
+	// giveUpAfter is how long the server may be silent before the watchdog ends the stream,
+	// provided that a new connection gets no answer either.
 	giveUpAfter = 10 * time.Second
 )
 

@@ -87,7 +87,7 @@ func (s *Source) pluginArguments(binary bool) []string {
 	return arguments
 }
 
-// firstUserTypeOID exceeds all built-in type OIDs. pgoutput sends no Type message below it.
+// firstUserTypeOID exceeds all built-in type OIDs. pgoutput sends no Type message for a lower OID.
 const firstUserTypeOID = 10_000
 
 // baseType is the underlying type of a domain. Any other type is its own base type.
@@ -228,9 +228,10 @@ func (s *stream) classifyUnsendableTxError(err error) error {
 
 const fixDDLDecodingBug = "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"
 
-// hasConcurrentDDLDecodingBug reports whether a server_version_num can fail with
-// isAllocationOver1GBError although no row is large. In these four releases, schema changes during
-// open transactions accumulate invalidation messages until they reach 1 GB.
+// hasConcurrentDDLDecodingBug reports whether a server with this server_version_num can fail to
+// allocate over 1 GB (see isAllocationOver1GBError) although no row is large. In these four
+// releases, schema changes during open transactions accumulate invalidation messages until they
+// reach 1 GB.
 func hasConcurrentDDLDecodingBug(version int) bool {
 	return slices.Contains([]int{140018, 150013, 160009, 170005}, version)
 }

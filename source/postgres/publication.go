@@ -178,7 +178,7 @@ func (s *Source) createPublicationIfAllowed(ctx context.Context, conn *pgx.Conn,
 }
 
 // requireCreatePrivilege returns a Fault if the role cannot create a publication for these tables.
-// creates is whether the role has CREATE on the database.
+// The argument `creates` says whether the role has CREATE on the database.
 func (s *Source) requireCreatePrivilege(creates bool, found []table) *kafkasync.Fault {
 	what := fmt.Sprintf("publication %s does not exist, and role %s is not allowed to create it: ", s.cfg.Publication, s.conn.User)
 	if foreign := tablesNotOwned(found); len(foreign) > 0 {
@@ -230,8 +230,8 @@ func (p *publication) canAddTables(missing []table) bool {
 	return p.Owned && len(tablesNotOwned(missing)) == 0
 }
 
-// withAddTableAdvice extends the suggested fix in err, the reason why a table cannot be published.
-// It appends ALTER PUBLICATION ... ADD TABLE if our role may not run that statement itself.
+// withAddTableAdvice appends ALTER PUBLICATION ... ADD TABLE to the fix that err suggests, if our
+// role may not run that statement itself. err is the reason why the table cannot be published.
 func withAddTableAdvice(err error, p *publication, t *table) error {
 	missing := []table{*t}
 	var fault *kafkasync.Fault
@@ -333,7 +333,7 @@ func joinStatements(statements []string) string { return strings.Join(statements
 const publicationLockTimeout = 2 * time.Second
 
 // execEachPublicationDDL runs statements that change the publication, each in a transaction of its
-// own. After an error, the next run adds the rest.
+// own. If a statement fails, the pipeline's next run adds the remaining tables.
 func execEachPublicationDDL(ctx context.Context, conn *pgx.Conn, statements []string) error {
 	for _, statement := range statements {
 		if err := execPublicationDDL(ctx, conn, statement); err != nil {

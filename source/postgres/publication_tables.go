@@ -25,8 +25,8 @@ type problem struct {
 
 // topicAssigner is implemented by a selector that assigns topics to tables.
 type topicAssigner interface {
-	// TablesWithUnusableTopic returns an error for each table whose topic belongs to a table before
-	// it in the list.
+	// TablesWithUnusableTopic returns an error for each table whose topic is taken by an earlier
+	// table in the list.
 	TablesWithUnusableTopic(tables []string) map[string]error
 	// ReleaseTopic frees the topic of a dropped table for other tables.
 	ReleaseTopic(table string)
@@ -135,7 +135,8 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 		switch {
 		case h.replicaIdentityProblem() != "":
 		case len(missing) > 0:
-			// Consumers would silently keep a deleted row, or a row under its old key.
+			// Without the old values of these columns, consumers would silently keep a deleted row,
+			// or a row under its old key.
 			add("P12", h, "its replica identity lacks "+strings.Join(missing, ", "), h.adviseReplicaIdentity(identifying))
 		// pgoutput sends a partition's old row according to the root's replica identity. If that is
 		// FULL, columns that the partition does not log arrive as NULL.
@@ -180,7 +181,7 @@ func (s *Source) findPublicationFilterProblems(p *publication, t *table) (found 
 	if m != nil && m.Columns != nil {
 		return append(found, problem{"P09", fault})
 	}
-	// Without a column list, only generated columns are hidden.
+	// There is no column list, so the omitted columns must be generated columns.
 	fault.What = fmt.Sprintf("logical decoding does not send generated columns of %s (%s)", t.Name, columns)
 	fault.Fix, fault.SQL = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", columns, t.Name), ""
 	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a attribute) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
@@ -260,8 +261,7 @@ func dropFromPublicationSQL(publication, quoted string) string {
 }
 
 // inspectTables reads the definitions of the captured and the published tables, and returns the
-// captured ones. It removes a table from the publication if being in it makes UPDATE and DELETE
-// fail.
+// captured ones. It also unpublishes each table whose UPDATE and DELETE fail while it is published.
 func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]table, error) {
 	captures := ct.source.selector.Captures
 	all, err := listTables(ctx, conn, func(name string) bool {

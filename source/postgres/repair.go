@@ -94,8 +94,8 @@ func (s *Source) dropSlot(ctx context.Context, conn *pgx.Conn) error {
 }
 
 // publicationUsersSQL returns whether another role owns a publication, and the database's slots
-// that may be reading it. Postgres does not record which publication a slot reads. The two usually
-// share a name, so slots named after other publications are omitted.
+// that may be reading it. Postgres does not record which publication a slot reads. A slot usually
+// has the name of its publication, so slots named after other publications are omitted.
 const publicationUsersSQL = `SELECT pg_get_userbyid(pubowner) <> current_user, ARRAY (
 		SELECT slot_name::text FROM pg_replication_slots
 		WHERE plugin = 'pgoutput' AND database = current_database()
@@ -232,7 +232,7 @@ func inactiveSlots(ctx context.Context, conn *pgx.Conn, ownSlot string, configur
 }
 
 // DropOldSlotsSQL returns statements that drop slots the pipeline may have used before its slot
-// setting changed; the server retains WAL for them. They may belong to someone else, so each
+// setting changed; the server retains WAL for them. Such a slot may belong to someone else, so each
 // statement is commented out. DropOldSlotsSQL returns nothing if DropSlot or DropServerObjects has
 // just found the configured slot, because then the name has not changed.
 func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err error) {

@@ -31,8 +31,8 @@ type slotState struct {
 	Application string     // application_name of the reader; "" if the role may not see it
 	Address     string     // the reader's IP address; "" if it is local or the role may not see it
 	ActiveSince *time.Time // when that walsender started; nil if the role may not see it
-	// InactiveSince is by the server's clock, on Postgres 17 and later. It is zero if the slot is
-	// active or the time is unknown.
+	// InactiveSince is when the slot became inactive, by the server's clock (Postgres 17 and
+	// later). It is zero if the slot is active or the time is unknown.
 	InactiveSince time.Time
 
 	WALStatus string // reserved, extended, unreserved, lost
@@ -213,7 +213,7 @@ func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPos
 }
 
 // storedSlotName returns the name of the slot that the pipeline last read, or "" if unknown. The
-// name is stored in Register.SourceSpecificState, where earlier releases stored a position.
+// name is stored in CaptureState.SourceSpecificState, where earlier releases stored a position.
 func storedSlotName(memory source.CaptureState) string {
 	if noted := string(memory.SourceSpecificState()); !strings.Contains(noted, ":") {
 		return noted

@@ -75,7 +75,8 @@ func (w *slotWatch) check(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	if slot == nil {
-		// This is not the server that the stream reads, or the stream is ending.
+		// Either this connection has reached a different server than the stream's, or the stream is
+		// ending.
 		return fmt.Errorf("inspecting slot %s: the slot does not exist on this server", w.source.cfg.Slot)
 	}
 	w.retained.Store(slot.Retained)
@@ -130,9 +131,9 @@ type openTransaction struct {
 	Holder string
 }
 
-// transactionsSQL uses the locks on transaction ids, which every role may see, unlike other details
-// of a session. It includes all databases, because decoding follows the transactions of all of
-// them. A session with savepoints has several ids.
+// transactionsSQL finds open transactions by their transaction ID locks, which every role may see,
+// unlike other details of a session. The query covers all databases, because logical decoding
+// tracks the transactions of the whole server. A session with savepoints has several IDs.
 const transactionsSQL = `SELECT pid, gid, xid::text, holder FROM (
 		(SELECT DISTINCT ON (l.pid) l.pid, '' AS gid, l.transactionid AS xid,
 			'process ' || l.pid || coalesce(' (' || nullif(concat_ws(', ', nullif(a.application_name, ''), a.usename,

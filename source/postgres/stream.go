@@ -22,16 +22,16 @@ const (
 	minFeedbackEvery = 10 * time.Millisecond
 	writeTimeout     = 10 * time.Second
 	closeTimeout     = time.Second
-	// silenceTimeout is the silence after which the stream asks, on another connection, whether its
-	// walsender is still decoding. A live server answers a keepalive request at once unless it is
-	// decoding a huge transaction. The watchdog detects a dead server sooner, but cannot detect
-	// that only this connection is dead.
+	// silenceTimeout is how long the server may be silent before the stream asks, on another
+	// connection, whether its walsender is still decoding. A live server answers a keepalive
+	// request at once unless it is decoding a huge transaction. The watchdog detects a dead server
+	// sooner, but cannot detect that only this connection is dead.
 	silenceTimeout = 5 * time.Minute
 )
 
-// stream reads the WAL from one replication connection. Only the run goroutine uses the connection.
-// It keeps running between calls to Next, so that the server gets feedback while Kafka is
-// unavailable.
+// stream reads the WAL from one replication connection. Only the goroutine in stream.run uses the
+// connection. That goroutine keeps running between calls to Next, so that the server gets feedback
+// while Kafka is unavailable.
 type stream struct {
 	source   *Source
 	conn     *pgconn.PgConn
@@ -96,13 +96,14 @@ var errClosed = errors.New("the stream is closed")
 // errStopped means that Next was cancelled while its batch was being filled. The stream stays open.
 var errStopped = errors.New("stopped")
 
-// run owns the connection until ctx ends or it breaks.
+// run is the stream's goroutine. It owns the connection until ctx ends or the connection breaks.
 func (s *stream) run(ctx context.Context) {
 	defer close(s.ended)
 	defer s.decoder.Close()
 	defer func() {
 		if s.err != nil {
-			// Close may be called much later, and the server would hold the slot until then.
+			// Disconnect now. Close may be called much later, and the slot would stay active until
+			// then.
 			_ = s.conn.Conn().Close()
 		}
 	}()
@@ -171,7 +172,7 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 	if s.pendingErr != nil {
 		return s.pendingErr
 	}
-	// No one read the connection between two calls to Next, so restart the server's idle timer.
+	// The connection is not read between calls to Next, so that time does not count as silence.
 	s.resetServerSilenceTimer()
 	defer s.received.Store(-1)
 	var g source.BatchLinger
@@ -222,8 +223,9 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop <-chan struct{}, un
 	if err := s.conn.Conn().SetReadDeadline(deadline); err != nil {
 		return fmt.Errorf("reading the WAL: %w", err)
 	}
-	// SetReadDeadline may have undone an interruptRead, so check for each event that causes one: a
-	// stop, a cancellation or a new confirmed position. A later interruptRead does end the read.
+	// interruptRead works by expiring the read deadline, and SetReadDeadline above may have
+	// overwritten that deadline. So check for each reason to interrupt: a stop, a cancellation or a
+	// new confirmed position. An interruptRead after this point does end the read.
 	select {
 	case <-stop:
 		return errStopped
@@ -270,7 +272,7 @@ func (s *stream) timeSinceLastMessage() time.Duration {
 	return time.Since(s.opened) - time.Duration(received)
 }
 
-// decodeBuffered decodes the buffered messages, up to the batch limits.
+// decodeBuffered decodes the messages that have already arrived, until the batch is full.
 func (s *stream) decodeBuffered(ctx context.Context, b *source.Batch) error {
 	var failed error
 	for failed == nil && len(b.Changes) < source.MaxBatchChanges && b.Size() < source.MaxBatchBytes {

@@ -310,7 +310,8 @@ func (s *Source) resumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, re
 }
 
 // requireDescendantTimeline rejects a server whose timeline is neither p's timeline nor a
-// descendant of it. If reached is set, the server's WAL must also have reached p.
+// descendant of it. If the argument `reached` is true, the server's history must also extend to p's
+// LSN.
 func requireDescendantTimeline(ctx context.Context, replication *pgconn.PgConn, server walPosition, p source.Position, reached bool) error {
 	at, err := parseCheckpoint(p)
 	if err != nil {

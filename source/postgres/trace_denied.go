@@ -55,9 +55,9 @@ func (s *Source) dependencyInputForDeniedQuery(ctx context.Context, conn *pgx.Co
 	return in, err
 }
 
-// catalogForDeniedQuery is a trace.Catalog that needs no privileges. It records what the role lacks
-// on each relation that is asked for. In place of a plan, it assumes that every table is scanned,
-// so that the analysis names each missing index on a large table.
+// catalogForDeniedQuery is a trace.Catalog that needs no privileges. For each relation that is
+// looked up, it records the privileges that the role lacks. In place of a plan, it assumes that
+// every table is scanned, so that the analysis names each missing index on a large table.
 type catalogForDeniedQuery struct {
 	*traceCatalog
 

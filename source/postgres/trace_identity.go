@@ -55,7 +55,7 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 	var empty []string
 	var relation string
 	var isEmpty bool
-	// ForEachRow returns the error.
+	// ForEachRow also returns the error of Query.
 	rows, _ := conn.Query(ctx, relationRowsSQL, schemas, names, maxNewPartitions)
 	_, err := pgx.ForEachRow(rows, []any{&relation, &isEmpty}, func() error {
 		if sum.toggleMember(relation); isEmpty {

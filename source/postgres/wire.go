@@ -200,8 +200,8 @@ func (s *stream) Confirm(_ context.Context, p source.Position) error {
 // confirmedLSN returns the LSN that was confirmed last.
 func (s *stream) confirmedLSN() pglogrepl.LSN { return pglogrepl.LSN(s.confirmed.Load()) }
 
-// sendFeedback sends the confirmed LSN as the written, flushed and applied position. None is left
-// zero, which some implementations (pglogrepl) treat as "everything", and which can block
+// sendFeedback sends the confirmed LSN as the written, flushed and applied position. All three are
+// set, because some implementations (pglogrepl) treat zero as "everything", and a zero can block
 // synchronous commits. If the server has been silent, the feedback also requests a keepalive.
 func (s *stream) sendFeedback() error {
 	now, lsn := time.Now(), s.confirmedLSN()

@@ -8,8 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// FakeState is a fake source.Memory, the replicated state that a source keeps across restarts. Each
-// FakeState represents one run of a pipeline, with its own lease epoch.
+// FakeState is a fake source.PipelineState, the replicated state that a source keeps across
+// restarts. Each FakeState represents one run of a pipeline, with its own lease epoch.
 type FakeState struct {
 	// Lost is the error that VerifyLease returns. Set it to simulate losing the lease.
 	Lost error
@@ -64,14 +64,14 @@ func (n *FakeState) WasServerSetupEverStarted() bool {
 	return n.state.setupStarted
 }
 
-// CapturedTables implements source.Register.
+// CapturedTables implements source.CaptureState.
 func (n *FakeState) CapturedTables() []source.Coverage {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	return slices.Clone(n.state.covered)
 }
 
-// SaveCapturedTables implements source.Register.
+// SaveCapturedTables implements source.CaptureState.
 func (n *FakeState) SaveCapturedTables(_ context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
@@ -80,14 +80,14 @@ func (n *FakeState) SaveCapturedTables(_ context.Context, covered []source.Cover
 	return nil
 }
 
-// SourceSpecificState implements source.Register.
+// SourceSpecificState implements source.CaptureState.
 func (n *FakeState) SourceSpecificState() source.Position {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	return n.state.sourceState
 }
 
-// PositionMinutesAgo implements source.Register.
+// PositionMinutesAgo implements source.CaptureState.
 func (n *FakeState) PositionMinutesAgo() source.Position {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
@@ -101,8 +101,8 @@ func (n *FakeState) SetPositionMinutesAgo(p source.Position) {
 	n.state.earlier = p
 }
 
-// SetSourceSpecificState implements source.Register. The real implementation persists the value
-// only with the next checkpoint, but in this fake it survives a restart of the pipeline at once.
+// SetSourceSpecificState implements source.CaptureState. The real implementation persists the value
+// only with the next checkpoint. This fake persists it immediately.
 func (n *FakeState) SetSourceSpecificState(p source.Position) {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()

@@ -119,8 +119,7 @@ func (f *streamReader) readBatch(t *testing.T) []changeText {
 	return all
 }
 
-// readChanges reads n changes, and continues until a batch has a position at or after the last of
-// them.
+// readChanges reads batches until it has at least n changes and the last batch has a position.
 func (f *streamReader) readChanges(t *testing.T, n int) []changeText {
 	t.Helper()
 	var all []changeText

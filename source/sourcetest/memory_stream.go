@@ -10,7 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// memoryStream reads the log of a Memory. It is connected only while m.stream points to it.
+// memoryStream reads the log of a Memory. A stream counts as connected only while Memory.stream
+// points to that stream.
 type memoryStream struct {
 	m    *Memory
 	done int // number of transactions that were returned completely; guarded by m.mu

@@ -25,8 +25,8 @@ type Database interface {
 
 // Harness provides databases to the suite, and describes the source.
 type Harness struct {
-	// New returns a database with the suite's tables, all empty. No source has set it up yet, and
-	// it lasts until the test ends.
+	// New returns a database with the suite's tables, all empty. No source has set the database up
+	// yet, and it exists until the test ends.
 	New func(t *testing.T) Database
 	// Prefix is the prefix of table names in the source, such as "public.".
 	Prefix string

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// The suite's tables. No SQL database reserves these names. Others is not captured.
+// The suite's tables. No SQL database reserves these names. The table Others is not captured.
 const (
 	Items  = "items"
 	Lines  = "order_lines"

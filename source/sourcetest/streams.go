@@ -44,7 +44,7 @@ func testNextHonorsCancel(t *testing.T, h Harness) {
 		t.Fatalf("Next has not returned %v after its context ended", cancelTimeout)
 	}
 
-	// The last checkpoint is confirmed after reading has ended.
+	// Confirm must still work: a pipeline confirms its last checkpoint after reading has ended.
 	f.confirm(t, f.pos)
 	f.close(t)
 	second := Tx{{Kind: Insert, Row: ItemRow(2, "second")}}

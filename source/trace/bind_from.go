@@ -110,7 +110,7 @@ func (b *binder) cachedRelation(path []string) *Relation {
 	return r
 }
 
-// expandCTE binds one use of a CTE.
+// expandCTE resolves the names in a CTE for one reference to it, and returns its columns.
 func (b *binder) expandCTE(it *fromItem, c *cte) []field {
 	if q := c.binding; q != nil && c.recursive {
 		if q.recursion != nil || q.names == nil {

@@ -49,8 +49,9 @@ func qualifiedOperator(group *sqltree.Token) *sqltree.Token {
 	return &sqltree.Token{Kind: sqltree.Operator, Text: name, Word: name}
 }
 
-// describeFunction describes a function. If its source is available, its declared volatility is not
-// trusted, because a function that is declared IMMUTABLE can still read tables.
+// describeFunction returns the properties of a function or an operator. If its source code is
+// available, its declared volatility is not trusted, because a function that is declared IMMUTABLE
+// can still read tables.
 func (b *binder) describeFunction(name *sqltree.Token) Function {
 	if name.Is("and", "or", "not", "in", "exists", "any", "all", "over", "filter", "group", "when", "then", "else", "as", "by", "array", "row") {
 		return Function{}
@@ -86,7 +87,7 @@ func (b *binder) isImpureFunctionBody(tokens []sqltree.Token, called *sqltree.To
 			found = b.describeFunction(qualifiedOperator(t)).Volatile || found
 		case t.Kind == sqltree.Name && after.IsParenGroup(), b.isOverloadableOperator(t),
 			t.Kind == sqltree.Name && !b.MySQL && (len(t.Path) > 1 || before.Is(".")):
-			// On Postgres, p.f may call f(p).
+			// A qualified name counts too: on Postgres, p.f can be the function call f(p).
 			found = b.describeFunction(t).Volatile || found
 		default:
 			found = b.isImpureFunctionBody(t.Inner, before) || found

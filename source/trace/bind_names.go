@@ -96,7 +96,8 @@ func (b *binder) resolveQualified(s *scope, t *sqltree.Token) expr {
 		case table.item != nil && table.item.call != nil:
 			return columnExpr(columnRef{item: table.item, name: name})
 		case b.MySQL && !table.hasUnknownColumns:
-			// Unlike Postgres, MySQL goes on to an outer table with the same alias.
+			// The table lacks the column. Unlike Postgres, MySQL then tries an outer table with the
+			// same alias.
 			continue
 		}
 		break

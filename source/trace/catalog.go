@@ -58,8 +58,8 @@ type Relation struct {
 	// differently from the View field. It goes into the hash that detects a changed view. If it is
 	// empty, the View field is hashed instead.
 	Definition string
-	// Unlogged is set if the relation's changes are missing from the WAL or binlog. It describes
-	// the kind of relation, such as "a materialized view".
+	// Unlogged is "" unless the relation's changes are missing from the WAL or binlog. Then it
+	// names the kind of relation, such as "a materialized view".
 	Unlogged    string
 	Partitioned bool
 	Children    []*Relation // all tables that inherit from it

@@ -243,7 +243,7 @@ func (e expr) bindsTighterThanComparison() bool {
 			return false
 		case n.Kind != sqltree.Name, n.ref.item != nil:
 		case i+1 < len(e) && (e[i+1].Kind == sqltree.Group || e[i+1].Kind == sqltree.String):
-			// A function, or the type of a literal.
+			// The name is a function, or the type of a literal such as DATE '2020-01-01'.
 		case i > 0 && e[i-1].Is("::"), n.Is("varying", "precision", "with", "without", "time", "zone", "true", "false"):
 		default:
 			return false

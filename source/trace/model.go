@@ -69,7 +69,7 @@ type fromItem struct {
 	placement
 }
 
-// tables returns the FROM item's table and, without ONLY, the tables that inherit from it.
+// tables returns the FROM item's table, and its inheritance children unless the query says ONLY.
 func (it *fromItem) tables() []*Relation {
 	if it.only {
 		return []*Relation{it.relation}

@@ -33,8 +33,8 @@ type joinPath struct {
 	used               map[columnRef]bool
 
 	// If an inlined subquery is a UNION, each of its branches gets a separate joinPath. For the nth
-	// inlined subquery, options[n] is the number of branches, and choices[n] is the branch that
-	// this joinPath uses.
+	// inlined subquery, branchCounts[n] is the number of branches, and chosenBranches[n] is the
+	// branch that this joinPath uses.
 	chosenBranches, branchCounts []int
 	retry                        bool // start over: a FROM item must be left out, or must not be inlined
 }
@@ -74,7 +74,8 @@ func findJoinPathsToDocumentKey(changed, key *fromItem, available func(expr, int
 }
 
 // nextUnionBranchCombination enumerates the ways to choose one branch from each inlined UNION or
-// other set operation. It returns the combination after p.choices, or nil after the last one.
+// other set operation. It returns the combination after p.chosenBranches, or nil after the last
+// one.
 func (p *joinPath) nextUnionBranchCombination() []int {
 	for i, options := range slices.Backward(p.branchCounts) {
 		if p.chosenBranches[i]+1 < options {
@@ -241,7 +242,7 @@ func (p *joinPath) inlineSubquery(sub *fromItem, equals []expr) bool {
 
 // flattenSubqueryIntoJoin merges a subquery's tables and WHERE conditions into the join, and
 // returns the subquery's select list. For a UNION or other set operation, it merges only the branch
-// that p.choices selects. It returns nil if the subquery cannot be flattened.
+// that p.chosenBranches selects. It returns nil if the subquery cannot be flattened.
 func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRejectsNull bool) []expr {
 	blocks := q.blocks()
 	if q.recursion != nil || len(blocks) > maxInlined ||

@@ -168,8 +168,8 @@ func (p *planner) joinOnGroupingColumns(b *selectBlock, subquery *fromItem, oute
 	first := b.rebind()
 	theirs := first.commonGroupingExprs()
 	if len(theirs) != len(common) || len(first.outputs) != len(b.outputs) {
-		// b.rebind failed to analyze the SELECT's SQL again, so the copy is incomplete and cannot
-		// be joined to the original tables.
+		// b.rebind failed, so the copy of the SELECT is incomplete and cannot be joined to the
+		// original tables.
 		return nil
 	}
 	first.partitions = nil

@@ -67,12 +67,12 @@ type Decoder struct {
 	Transactions Transactions
 
 	Binary bool // the server was asked for binary output
-	// TextOnly is set if a column has no binary decoder, so the next stream must use text. It may
-	// be nil.
+	// TextOnly, if not nil, is set to true when the decoder meets a column that has no binary
+	// decoder. The next stream must then use text format.
 	TextOnly *atomic.Bool
 	TempDir  string // for spooling streamed transactions; "" for the system default
-	// Unstreamed is set to the end LSN of a streamed transaction whose changes could not be
-	// buffered. A connection that starts before that LSN must not enable streaming. It may be nil.
+	// Unstreamed, if not nil, receives the end LSN of a streamed transaction whose changes could
+	// not be buffered. A connection that starts before that LSN must not enable streaming.
 	Unstreamed *atomic.Uint64
 
 	// Open is true while the decoder is inside a transaction: between Begin and Commit, within a
@@ -80,8 +80,8 @@ type Decoder struct {
 	// commit.
 	Open      bool
 	CommitLSN pglogrepl.LSN // commit LSN of the current transaction
-	// End is the end of the last complete transaction, or of later WAL that the caller knows to
-	// contain no changes.
+	// End is the end LSN of the last complete transaction. The caller may advance End over WAL that
+	// it knows to contain no changes.
 	End pglogrepl.LSN
 
 	relations map[uint32]*relation
@@ -97,7 +97,7 @@ type Decoder struct {
 	streams       streams
 }
 
-// Decode adds one message to the batch.
+// Decode decodes one pgoutput message, and appends its changes, if any, to b.
 func (d *Decoder) Decode(ctx context.Context, b *source.Batch, message []byte) error {
 	r := &reader{rest: message}
 	var err error
@@ -240,7 +240,8 @@ func (d *Decoder) decodeDelete(ctx context.Context, b *source.Batch, r *reader) 
 func (d *Decoder) decodeTruncate(ctx context.Context, b *source.Batch, r *reader) error {
 	n := int(r.uint32())
 	r.byte() // options: cascade, restart identity
-	// A TRUNCATE may name several tables, none of which is a partition of another.
+	// A TRUNCATE may name several tables, none of which is a partition of another. So keep
+	// readRowRelation from taking the preceding Relation messages for partitions.
 	d.describedOIDs = d.describedOIDs[:0]
 	for range n {
 		rel, err := d.readRowRelation(ctx, r)

@@ -24,8 +24,8 @@ type relation struct {
 	// partitions lists the partitions whose rows were sent under this relation, including detached
 	// ones (see leafOIDs).
 	partitions []uint32
-	// root is the table OID in the last row message for this relation. For a partition, it is the
-	// OID of the partitioned table; otherwise it is the relation's own.
+	// root is the OID under which the server last sent a row of this relation. For a partition,
+	// that is the OID of the partitioned table; otherwise it is the relation's own OID.
 	root            uint32
 	resolved        bool  // the config file's table rules have been applied
 	oldKeysVerified bool  // requireOldKeysInWAL has passed, and need not check again

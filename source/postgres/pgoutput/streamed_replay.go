@@ -56,9 +56,9 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 }
 
 // checkNoRolledBackSavepoints returns an error if changes of a rolled-back savepoint are still
-// buffered. That happens because the server omits Stream Abort for a savepoint of which it has
-// spilled more than 4096 changes to disk. The server spills what it cannot stream yet: changes from
-// before the connection's start position, and the chunks of a multi-megabyte value.
+// buffered. That happens because the server sends no Stream Abort for a savepoint if it has spilled
+// more than 4096 of the savepoint's changes to disk. The server spills what it cannot stream yet:
+// changes from before the connection's start position, and the chunks of a multi-megabyte value.
 func (d *Decoder) checkNoRolledBackSavepoints(ctx context.Context, t *transaction) error {
 	if d.Transactions == nil || len(t.savepoints) == 0 {
 		return nil
@@ -158,9 +158,9 @@ func (p *replay) unpackNextMessage() {
 	}
 }
 
-// finishBufferedTransaction ends the transaction and merges its Relation messages into the
-// decoder's cache from before the replay. The server does not describe a table again for later
-// transactions unless it has changed, so the description that arrived last wins.
+// finishBufferedTransaction ends the replay, and merges the transaction's Relation messages into
+// the decoder's normal cache. If both describe a table, the message that arrived last wins, because
+// the server does not describe a table again unless it has changed.
 func (d *Decoder) finishBufferedTransaction() {
 	p := d.streams.replay
 	if p.relations == nil {

@@ -67,7 +67,7 @@ func (s *spool) write(record []byte) (grown bool) {
 	return grown
 }
 
-// truncateAt truncates the spool at from.
+// truncateAt discards everything from the given position on.
 func (s *spool) truncateAt(from spoolPosition) {
 	if from.block >= len(s.blocks) {
 		return

@@ -48,8 +48,8 @@ func (d *Decoder) typeOf(c *column) source.Type {
 		}
 		return source.Type{Base: source.TypeText}
 	}
-	// A numeric's modifier is -1, or (precision<<16 | scale) + 4 with an 11-bit scale. A negative
-	// scale reads as a scale greater than any precision.
+	// A numeric's modifier is -1, or (precision<<16 | scale) + 4 with an 11-bit scale. The scale is
+	// read as unsigned, so a negative scale exceeds any precision.
 	modifier := int(c.modifier) - 4
 	return TypeOf(c.typeOID, modifier>>16, modifier&0x7ff)
 }

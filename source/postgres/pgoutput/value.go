@@ -29,8 +29,8 @@ type builtin struct {
 // xid8OID is missing from package pgtype.
 const xid8OID = 5069
 
-// builtinTypes returns the table of types in docs/messages.md. A value of any other type is the
-// text that the database prints.
+// builtinTypes returns the types that docs/messages.md lists. A value of any other type is the text
+// that the database prints.
 func builtinTypes() []builtin {
 	number, bigNumber, text := verbatimDecoder(source.Int), verbatimDecoder(source.BigInt), verbatimDecoder(source.Text)
 	return []builtin{
@@ -107,7 +107,8 @@ func findCodec(is func(*builtin) bool) codec {
 	return textCodec()
 }
 
-// textCodec returns the codec of all other types: ranges, arrays, composite and extension types.
+// textCodec returns the codec of the types that are not in builtinTypes: ranges, arrays, composite
+// and extension types.
 func textCodec() codec { return codec{text: verbatimDecoder(source.Text)} }
 
 // verbatimDecoder returns a decoder that copies the bytes unchanged.

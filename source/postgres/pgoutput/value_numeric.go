@@ -18,9 +18,9 @@ const (
 	maxNumericScale = 0x3FFF
 )
 
-// decodeNumeric decodes a number made of groups of four decimal digits: the number of
-// groups, the weight of the first (a power of 10000), the sign, the number of digits
-// after the decimal point, then the groups. Groups that are left out are zero.
+// decodeNumeric decodes a binary numeric, whose decimal digits are stored in groups of four. The
+// fields are: the number of groups, the weight of the first group (a power of 10000), the sign, the
+// number of digits after the decimal point, and the groups. Omitted groups are zero.
 func decodeNumeric(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) < 8 {
 		return source.Value{}, fmt.Errorf("decoding a numeric: the value has %d bytes, fewer than its 8-byte header", len(wire))
@@ -55,7 +55,8 @@ func decodeNumeric(b *source.Batch, wire []byte) (source.Value, error) {
 	return textValue(b, out), nil
 }
 
-// appendNumeric appends the digits. ok is false if a group has more than four digits.
+// appendNumeric appends a numeric in decimal notation, without its sign. ok is false if a
+// base-10000 digit exceeds 9999.
 func appendNumeric(dst, base10000Digits []byte, weight, scale int) (out []byte, ok bool) {
 	for i := 0; i < len(base10000Digits); i += 2 {
 		if binary.BigEndian.Uint16(base10000Digits[i:]) > 9999 {
@@ -86,7 +87,7 @@ func appendNumeric(dst, base10000Digits []byte, weight, scale int) (out []byte, 
 	return dst[:end], true
 }
 
-// appendBase10000Digit appends the four digits of group i, zeros if it is left out.
+// appendBase10000Digit appends group i as four decimal digits, or 0000 if i is out of range.
 func appendBase10000Digit(dst, groups []byte, i int) []byte {
 	n := uint16(0)
 	if i >= 0 && 2*i < len(groups) {
