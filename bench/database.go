@@ -14,7 +14,7 @@ type database interface {
 	session
 
 	reportLabels() databaseLabels
-	// versionAndRowSize returns the version, with the settings that differ from the defaults, and
+	// versionAndRowSize returns the server's version together with its non-default settings, and
 	// the average size of a row in bytes.
 	versionAndRowSize(ctx context.Context) (version string, width float64, err error)
 	sourceConfig() string   // the source's text in kafkasync's config file
@@ -55,8 +55,8 @@ type session interface {
 	close(ctx context.Context) error
 }
 
-// databaseLabels holds the database's name for the report, and the values of the message headers
-// that differ between database systems.
+// databaseLabels holds the strings that differ between database systems: the name in the report,
+// and sample values of message headers.
 type databaseLabels struct {
 	server     string // in the report
 	table, pos string // sample values of the message headers "table" and "pos"

@@ -149,9 +149,9 @@ func machineCPUTime() (time.Duration, error) {
 	return parseBusyCPUTime(string(text))
 }
 
-// parseBusyCPUTime returns the busy time of all CPUs from the first line of /proc/stat. Its fields
-// are user, nice, system, idle, iowait, irq and softirq; the later ones are included in these or
-// belong to other virtual machines.
+// parseBusyCPUTime returns the busy time of all CPUs from the first line of /proc/stat. The line's
+// first fields are user, nice, system, idle, iowait, irq and softirq. The remaining fields are
+// ignored: they are already included in those, or count the time of other virtual machines.
 func parseBusyCPUTime(text string) (time.Duration, error) {
 	line, _, _ := strings.Cut(text, "\n")
 	fields := strings.Fields(line)

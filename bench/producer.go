@@ -49,7 +49,7 @@ func (b *bench) warmKafka(ctx context.Context) error {
 	return nil
 }
 
-// measurePlainCProducer writes the records of the bulk UPDATE into a new topic.
+// measurePlainCProducer times writing the bulk UPDATE's records to a new topic.
 func (b *bench) measurePlainCProducer(ctx context.Context, topic string) (s sample, err error) {
 	if err := b.createTopic(ctx, topic); err != nil {
 		return s, err

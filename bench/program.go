@@ -39,7 +39,7 @@ pipelines:
       - {match: %q, topic: %s, delay: %s%s}
 `
 
-// program is a built kafkasync with its configuration.
+// program is a kafkasync binary with its config file, HTTP address and log file.
 type program struct {
 	binary, file, address, log string
 	parsePosition              func(position string) (logPosition, error)
@@ -83,7 +83,7 @@ func (b *bench) writeNodeConfig(ctx context.Context, pipeline, topic, childTable
 	return p, nil
 }
 
-// process is a program that is measured.
+// process is a running program that the benchmark measures.
 type process struct{ *devstack.Process }
 
 // startNode closes the replication connections of earlier nodes, and starts a kafkasync node.

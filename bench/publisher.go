@@ -72,7 +72,7 @@ func (b *bench) measureCommitToKafka(ctx context.Context, p *publisherRun, rows 
 	if err != nil {
 		return s, err
 	}
-	// Use a new connection, because it commits synchronously, unlike the one in b.db.
+	// Use a new connection, which commits synchronously. The connection in b.db does not.
 	writer, err := b.db.connect(ctx)
 	if err != nil {
 		return s, err

@@ -119,7 +119,8 @@ func (b *bench) storeScenarios() []scenario {
 	return sides
 }
 
-// compareStores measures the benchmarks that need OpenSearch, and returns their report.
+// compareStores starts OpenSearch, runs the selected benchmarks that need it, and returns their
+// report.
 func (b *bench) compareStores(ctx context.Context) (report string, err error) {
 	b.progressf("starting OpenSearch")
 	engine, err := devstack.StartOpenSearchWithJVMOptions(ctx, "-Xms1g -Xmx1g")
@@ -171,7 +172,7 @@ func (b *bench) compareIndexers(ctx context.Context, engine *devstack.OpenSearch
 	return storesReport(b.o.products, sides, rounds), nil
 }
 
-// withDatabase creates the database, measures, and removes the database and the indexes.
+// withDatabase creates the database, calls measure, and then removes the database and the indexes.
 func (s *shop) withDatabase(ctx context.Context, measure func(context.Context, *shop) (metricValues, error)) (_ metricValues, err error) {
 	if err := s.server.CreateDatabase(ctx, s.name); err != nil {
 		return nil, err
@@ -203,8 +204,8 @@ func (s *shop) timeBulkPriceUpdate(ctx context.Context) (float64, error) {
 // indexer is a program that loads an index and keeps it current.
 type indexer struct {
 	began time.Time // when its first process was started
-	// main is the PID of the process that writes the documents, or 0 if unknown. other is the PID
-	// of the kafkasync node or, for PGSync, of its Redis server.
+	// main is the PID of the process that writes the documents, or 0 if unknown. helperPID is the
+	// PID of the kafkasync node or, for PGSync, of its Redis server.
 	main, helperPID int
 	alive           func() error
 	end             func() error

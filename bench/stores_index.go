@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// index identifies an OpenSearch index or alias. engine is the server's URL.
+// index identifies an OpenSearch index or alias.
 type index struct{ engineURL, name string }
 
 // errNotFound means that an index or a document does not exist.

@@ -217,8 +217,8 @@ func (f *manyStores) measureRowUpdateLatency(ctx context.Context, got metricValu
 	return err
 }
 
-// measureRestarts ends the node with each signal, changes one row of each store, and starts the
-// node again.
+// measureRestarts measures a restart after SIGTERM and one after SIGKILL. While the node is down,
+// one row of each store is changed.
 func (f *manyStores) measureRestarts(ctx context.Context, got metricValues) error {
 	if err := errors.Join(f.awaitAllStoresCaughtUp(ctx), sleep(ctx, settleTime)); err != nil {
 		return err

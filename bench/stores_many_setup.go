@@ -63,8 +63,8 @@ type manyStores struct {
 	process *devstack.Process
 }
 
-// withLoadedStores creates the database, loads the stores, measures, and removes the database and
-// the indexes.
+// withLoadedStores creates the database, loads the stores, calls measure, and then removes the
+// database and the indexes.
 func (f *manyStores) withLoadedStores(ctx context.Context, measure func(*manyStores, context.Context, metricValues) error) (_ metricValues, err error) {
 	f.server = f.bench.db.(*postgres).server
 	if err := f.server.CreateDatabase(ctx, f.name); err != nil {
@@ -146,7 +146,8 @@ func (f *manyStores) startNode(ctx context.Context) error {
 	return err
 }
 
-// awaitLoaded waits until every store has its alias, and checks the number of documents.
+// awaitLoaded waits for the initial load of all stores: until each store's index alias exists, and
+// the indexes have the expected number of documents.
 func (f *manyStores) awaitLoaded(ctx context.Context) error {
 	all := index{f.engineURL, f.name + "-*x"}
 	err := pollUntilDone(ctx, f.indexer, 100*time.Millisecond, func() (bool, error) {

@@ -32,8 +32,8 @@ const (
 	stockWrites     = "documents written, to the documents that these rows belong to"
 )
 
-// shortDelay is the time after which each message is sent a second time. It is long enough for a
-// store to write a quarter of its documents before the repeats arrive.
+// shortDelay is the redelivery delay: the time after which each message is sent a second time. It
+// is long enough for a store to write a quarter of its documents before the redeliveries arrive.
 const shortDelay = 10 * time.Second
 
 func sleep(ctx context.Context, d time.Duration) error {
@@ -61,8 +61,8 @@ func (s *shop) measureIdleCPU(ctx context.Context, p *indexer, f metricValues) e
 	return err
 }
 
-// medianLatency runs a statement 21 times, each time with a new text for its %s, and returns the
-// median duration of await in milliseconds.
+// medianLatency runs a statement 21 times, each time with a new text in place of its %s. After each
+// run it calls await, which waits for that change. It returns the median wait in milliseconds.
 func (s *shop) medianLatency(ctx context.Context, statement string, await func(text string) error) (float64, error) {
 	var took []time.Duration
 	for n := range 21 {
@@ -141,8 +141,8 @@ func (s *shop) maxUpdateLatencyUntil(ctx context.Context, p *indexer, done func(
 	return slowest, err
 }
 
-// raisePrices raises all product prices above the amount floor, so that a search can count the
-// updated documents.
+// raisePrices adds floor to every product's price, so that a search for prices of at least floor
+// counts the updated documents.
 func (s *shop) raisePrices(ctx context.Context, floor int) (c bulkChange, err error) {
 	c = bulkChange{query: fmt.Sprint("price:>=", floor), documents: s.products}
 	if c.writesBefore, err = s.countWrites(ctx); err != nil {

@@ -94,7 +94,7 @@ func (b *bench) timeStatement(ctx context.Context, s *shop, sql string) (time.Du
 	return time.Since(began), nil
 }
 
-// measureMaterializedView measures the database without kafkasync.
+// measureMaterializedView measures the baseline: a materialized view, without kafkasync.
 func (b *bench) measureMaterializedView(ctx context.Context, s *shop, f metricValues) error {
 	// Use jsonb, because a concurrent refresh compares rows and json has no equality operator. Turn
 	// off JIT, which would slow the query down.
@@ -156,8 +156,9 @@ func (b *bench) measureTableStore(ctx context.Context, s *shop, f metricValues) 
 	return err
 }
 
-// measureSingleSKUUpdates updates variants one at a time, and calls await after each. It returns
-// the median milliseconds of the statements, and the sorted durations of await.
+// measureSingleSKUUpdates updates product variants one at a time, and calls await after each
+// update. It returns the median duration of the UPDATE statements in milliseconds, and the sorted
+// durations of the await calls.
 func (s *shop) measureSingleSKUUpdates(ctx context.Context, await func(product int, sku string) error) (float64, []time.Duration, error) {
 	var updates, waits []time.Duration
 	for n := range min(singleUpdates, s.products/20) {
@@ -179,8 +180,9 @@ func (s *shop) measureSingleSKUUpdates(ctx context.Context, await func(product i
 	return milliseconds(percentile(updates, 50)), waits, nil
 }
 
-// awaitMatchingRowsInTarget waits until products 1 to last satisfy a condition in the target table.
-// It counts the rows only after the last product has arrived, to leave the CPU to the store.
+// awaitMatchingRowsInTarget waits until the products with IDs from 1 through last satisfy a
+// condition in the target table. To save CPU for the store, the query counts the rows only once the
+// product with the highest of those IDs matches.
 func (s *shop) awaitMatchingRowsInTarget(ctx context.Context, p *indexer, condition string, last int) error {
 	return s.pollUntilQueryTrue(ctx, p, 50*time.Millisecond, fmt.Sprintf(`SELECT CASE WHEN EXISTS (SELECT FROM stored WHERE id = $1::bigint AND %s)
 		THEN (SELECT count(*) FROM stored WHERE %[1]s) = $1 ELSE false END`, condition), last)

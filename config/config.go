@@ -125,8 +125,8 @@ func load(path string, isNeeded func(key string) bool) (*Config, error) {
 	return r.read(data)
 }
 
-// readFile reads at most one byte more than maxFileBytes. The size is not known beforehand: path
-// may be a pipe or a device.
+// readFile reads up to maxFileBytes+1 bytes, so that the caller can detect an oversized file. The
+// size is not known beforehand: path may be a pipe or a device.
 func readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -71,7 +71,7 @@ func (r *reader) singleDocumentRoot(file *ast.File) (field, bool) {
 	return field{path: "", node: bodies[0]}, true
 }
 
-// parseYAML converts a panic in the YAML library to an error.
+// parseYAML parses the tokens, and converts a panic in the YAML library to an error.
 func parseYAML(tokens token.Tokens) (file *ast.File, err error) {
 	defer func() {
 		if recover() != nil {
@@ -82,7 +82,7 @@ func parseYAML(tokens token.Tokens) (file *ast.File, err error) {
 }
 
 // reportSyntaxError reports why the file is invalid YAML. The parser's own message is shown only if
-// it cannot quote the file, which may contain secrets.
+// it contains no text from the file, because the file may contain secrets.
 func (r *reader) reportSyntaxError(err error) {
 	what, fix := "invalid YAML", "check the quotes, brackets and indentation on this line and the lines above it"
 	var at *token.Token
@@ -213,9 +213,10 @@ func firstToken(node ast.Node) *token.Token {
 	return node.GetToken()
 }
 
-// Users omit quotes that YAML requires. Such a value is accepted if it is unambiguous: before
-// lexing, the characters that YAML would treat as syntax are replaced by Unicode noncharacters,
-// which are restored in the tokens. Quoted text comes out unchanged.
+// Users often omit quotes that YAML requires. An unquoted value is accepted if it is unambiguous.
+// Before lexing, the characters that YAML would treat as syntax are replaced by Unicode
+// noncharacters. Afterwards, the original characters are restored in the tokens. Quoted text comes
+// out unchanged.
 var (
 	// braces matches variable references and topic name placeholders, which YAML would take for
 	// mappings: [${BROKER}:9092], topic: {schema}.{table}
@@ -232,8 +233,9 @@ var (
 	unescape = strings.NewReplacer("\ufdd0", "{", "\ufdd1", "}", "\ufdd2", ":", "\ufdd3", "*", "\ufdd4", "%", "\ufdd5", "@")
 )
 
-// isReservedNoncharacter reports whether c is in the range of noncharacters that escape uses.
-// Unicode reserves them for internal use, so no valid config contains them.
+// isReservedNoncharacter reports whether c is in the range of Unicode noncharacters that the
+// replacer named escape substitutes for YAML syntax. Unicode reserves them for internal use, so no
+// valid config contains them.
 func isReservedNoncharacter(c rune) bool { return c >= '\ufdd0' && c <= '\ufdef' }
 
 // tokenize splits the file into YAML tokens, tolerating some missing quotes.

@@ -144,8 +144,8 @@ type Backfill struct {
 	Rate int // maximum rows per second; 0: no limit; default 20000
 }
 
-// defaultBackfillRate publishes a million rows in under a minute, and does not overload the
-// primary, from which the consumers load each row.
+// defaultBackfillRate is in rows per second. It is high enough to publish a million rows in under a
+// minute, and low enough not to overload the primary, from which consumers load each row.
 const defaultBackfillRate = 20_000
 
 func (o *yamlMapping) readBackfill() Backfill {

@@ -33,8 +33,8 @@ type allPipelineRules struct {
 	delays map[string]bool // the distinct delays
 }
 
-// readTableRules reads the rules of a pipeline. systemSchemas are matched only by their exact name,
-// never by a wildcard.
+// readTableRules reads the table rules of a pipeline. A rule matches a schema in systemSchemas only
+// by its exact name, never with a wildcard.
 func (r *reader) readTableRules(f field, remedy string, pipelineName scalarValue, systemSchemas []string, routes *allPipelineRules) []route.Rule {
 	entries, ok := r.readList(f, remedy)
 	if !ok {

@@ -27,7 +27,8 @@ type scalarValue struct {
 	at     *token.Token
 }
 
-// addressForErrorMessage returns t.quoted for an address, or a mask if it may contain a password.
+// addressForErrorMessage returns the address as written in the file (t.quoted), or a mask if the
+// address may contain a password.
 func (t scalarValue) addressForErrorMessage() string {
 	if mayHoldCredentials(t.quoted) {
 		return `"***"`
@@ -44,7 +45,7 @@ func (o *yamlMapping) readString(key string) (scalarValue, bool) {
 	return o.r.readScalar(f, redactionClassOf(key) == classSecret || redactionClassOf(key) == classURL)
 }
 
-// readStrings reads each key of into that is present, and stores its value through the pointer.
+// readStrings reads several optional strings. into maps each config key to its destination.
 func (o *yamlMapping) readStrings(into map[string]*string) {
 	for key, to := range into {
 		if t, ok := o.readString(key); ok {
@@ -79,8 +80,8 @@ func (r *reader) readScalar(f field, secret bool) (scalarValue, bool) {
 			"put a value that starts with [ in quotes")
 		return scalarValue{}, false
 	}
-	// The first release accepted any value for data_dir and publication, so an existing directory
-	// or publication may have such a name.
+	// Typographic quotes are allowed in data_dir and publication. The first release accepted any
+	// value for them, so an existing directory or publication may have such quotes in its name.
 	anyName := f.path == "data_dir" || strings.HasSuffix(f.path, ".publication")
 	if !secret && typographic.MatchString(raw) && !anyName {
 		r.reportProblem(f.errorPositionToken(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")

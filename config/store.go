@@ -53,8 +53,8 @@ func (c *Config) TablesWrittenByStores(pipelineName string) (tables []string) {
 type Place struct {
 	File         string
 	Line, Column int // from 1
-	// Block is set for a literal block scalar, whose lines appear unchanged in the file, all with
-	// the same indentation.
+	// Block is set for a YAML literal block scalar (|). Each line of such a value appears verbatim
+	// in the file, with the same indentation added to every line.
 	Block bool
 }
 
@@ -123,7 +123,6 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 	}
 }
 
-// readReconcileShare reads reconcile_share.
 func (o *yamlMapping) readReconcileShare() float64 {
 	t, ok := o.readString("reconcile_share")
 	share := parsePercentage(t.value)
@@ -133,7 +132,6 @@ func (o *yamlMapping) readReconcileShare() float64 {
 	return share
 }
 
-// readBackgroundShare reads a pipeline's background_share.
 func (o *yamlMapping) readBackgroundShare() float64 {
 	t, ok := o.readString("background_share")
 	if !ok {
@@ -155,7 +153,7 @@ func parsePercentage(text string) float64 {
 	return 0
 }
 
-// readPipelineNameOfStore returns the pipeline whose table a store follows.
+// readPipelineNameOfStore returns the name of the pipeline that publishes the store's table.
 func (r *reader) readPipelineNameOfStore(s *yamlMapping, c *Config) string {
 	var names []string
 	for _, p := range c.Pipelines {

@@ -82,8 +82,10 @@ func (r *reader) checkSharedTopics(routes *allPipelineRules) {
 
 // rejectDelayOnCompactedTopic reports a table rule with delayed redelivery if kafka.topics.config
 // makes new topics compacted. A message that is redelivered after its row's tombstone would restore
-// the deleted key. Truncate messages are incompatible with compaction too, but the first release
-// accepted them and most tables are never truncated, so only 'kafkasync check' reports them.
+// the deleted key.
+//
+// Truncate messages are incompatible with compaction too. Only 'kafkasync check' reports that,
+// because the first release accepted the combination and most tables are never truncated.
 func (r *reader) rejectDelayOnCompactedTopic(topics *kafka.Topics, routes *allPipelineRules) {
 	if !strings.Contains(topics.Config["cleanup.policy"], "compact") {
 		return

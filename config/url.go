@@ -29,8 +29,8 @@ type databaseURL struct {
 // never shown, since it may hold a password.
 const postgresURLHint = "write postgres://USER@HOST:PORT/DATABASE, with commas between multiple hosts, and put the password in the separate password key"
 
-// parsePostgresURL parses the URL of a Postgres server as libpq does. The second result is its
-// problem, or "".
+// parsePostgresURL parses the URL of a Postgres server as libpq does. The second result says what
+// is wrong with the URL, or is "".
 func parsePostgresURL(s string) (databaseURL, string) {
 	db, fault := splitURL(s, "postgres://", "postgresql://")
 	if fault != "" {
@@ -104,12 +104,13 @@ func (db databaseURL) postgresURLProblem() string {
 	return ""
 }
 
-// validPostgresHosts also accepts an empty host and a path, which stand for a local socket.
+// validPostgresHosts is like validHosts, but also accepts an empty host or a path. Both stand for a
+// local socket.
 func validPostgresHosts(hosts string) bool {
 	return hosts == "" || strings.HasPrefix(hosts, "/") || strings.HasPrefix(hosts, "%2F") || strings.HasPrefix(hosts, "%2f") || validHosts(hosts, "5432")
 }
 
-// validHosts reports whether hosts is a list of host[:port] with commas between them.
+// validHosts reports whether hosts is a comma-separated list of host[:port]. port is the default.
 func validHosts(hosts, port string) bool {
 	for host := range strings.SplitSeq(hosts, ",") {
 		if strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
@@ -181,7 +182,7 @@ func (r *reader) readPostgres(f field, pipeline scalarValue) postgres.Config {
 	return c
 }
 
-// readPassword reads the password key of a source, and reports a second password in the URL.
+// readPassword reads a source's password key. It reports an error if the URL has a password too.
 func (o *yamlMapping) readPassword(db databaseURL) string {
 	t, ok := o.readString("password")
 	if ok && db.hasPassword {
@@ -196,8 +197,9 @@ const mysqlURLHint = "write mysql://USER@HOST:PORT/?tls=verify-full, with commas
 // allowedMySQLURLParams returns the parameters that a URL may have.
 func allowedMySQLURLParams() []string { return []string{"tls", "ssl-ca", "ssl-cert", "ssl-key"} }
 
-// parseMySQLURL parses the URL of a MySQL or MariaDB server. The second result is its problem, or
-// "". The URL may hold a password, so the problem quotes at most the name of a parameter.
+// parseMySQLURL parses the URL of a MySQL or MariaDB server. The second result says what is wrong
+// with the URL, or is "". It quotes at most the name of a parameter, because the URL may hold a
+// password.
 func parseMySQLURL(s string) (databaseURL, string) {
 	db, fault := splitURL(s, "mysql://", "mariadb://")
 	if fault != "" {
@@ -240,7 +242,7 @@ func parseMySQLURL(s string) (databaseURL, string) {
 	return db, ""
 }
 
-// parameterName matches the names of the parameters that applications put into their URLs.
+// parameterName matches text that looks like the name of a URL query parameter.
 var parameterName = regexp.MustCompile(`^[a-zA-Z][a-zA-Z_-]*$`)
 
 // firstUnknownURLParamName returns the name of the first unsupported parameter of a MySQL URL, for
@@ -348,10 +350,10 @@ func (c Config) String() string {
 	return fmt.Sprintf("%+v", plain(c))
 }
 
-// GoString returns String, so that %#v shows no secret either.
+// GoString returns c.String(), so that %#v shows no secrets.
 func (c Config) GoString() string { return c.String() }
 
-// LogValue returns String, so that no log shows a secret either.
+// LogValue returns c.String(), so that logs show no secrets.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 // String returns the settings without the tokens.
@@ -359,11 +361,11 @@ func (h HTTP) String() string {
 	return fmt.Sprintf("{Listen:%s Token:%s ReadToken:%s TLS:%+v}", h.Listen, human.RedactSecret(h.Token), human.RedactSecret(h.ReadToken), h.TLS)
 }
 
-// GoString returns String, so that %#v shows no secret either.
+// GoString returns h.String(), so that %#v shows no secrets.
 func (h HTTP) GoString() string { return h.String() }
 
-// MarshalText returns String, so that no encoder shows a secret either.
+// MarshalText returns h.String(), so that encoders write no secrets.
 func (h HTTP) MarshalText() ([]byte, error) { return []byte(h.String()), nil }
 
-// LogValue returns String, so that no log shows a secret either.
+// LogValue returns h.String(), so that logs show no secrets.
 func (h HTTP) LogValue() slog.Value { return slog.StringValue(h.String()) }

@@ -33,8 +33,8 @@ type undecodable struct {
 	err     error
 }
 
-// add decodes a record into the batch. Messages addressed to another consumer are dropped here,
-// before deduplication could keep one in place of a message for all consumers.
+// add decodes a record into the batch. It drops a message that is addressed to another consumer.
+// Otherwise deduplication could keep that message and discard one that this consumer needs.
 func (b *batch) add(d *decoder, r *group.Record) {
 	b.next = r.Offset + 1
 	m, err := d.decodeMessage(r)
@@ -147,7 +147,8 @@ func (d *decoder) copy(b []byte) []byte {
 	switch {
 	case b == nil:
 		return nil
-	// In the arena, any retained small value would keep this large one alive.
+	// A large value gets its own allocation, because an arena block is not freed while any value in
+	// it is in use.
 	case len(b) > arenaBytes/8:
 		return append([]byte{}, b...)
 	case len(b) > len(d.arena), d.arena == nil: // an empty key or value must not become null

@@ -48,8 +48,8 @@ func (f HandlerFunc) Handle(ctx context.Context, batch []kafkasync.Message) erro
 	return f(ctx, batch)
 }
 
-// ErrRevoked is the cause of a handler's context that ended because the partition was revoked. The
-// messages of the batch will be handled again by the partition's next owner.
+// ErrRevoked is the context.Cause of a handler's context that was canceled because the partition
+// was revoked. The messages of the batch will be handled again by the partition's next owner.
 var ErrRevoked = errors.New("the partition was revoked")
 
 // ErrDrain is wrapped in Run's error if a handler did not return within Config.Drain.
@@ -159,8 +159,8 @@ func (c *Consumer) consumeAndRejoinOnError(ctx context.Context, h Handler) error
 }
 
 // isCertRenewalError reports whether librdkafka has rejected properties that it accepted earlier.
-// The files that they name must then have changed: halfway through a certificate renewal, the
-// certificate and its key do not match.
+// That can only mean that the files named in the properties have changed. Halfway through a
+// certificate renewal, for example, the certificate and its key do not match.
 func (c *Consumer) isCertRenewalError(err error) bool {
 	return c.missing != nil && errors.As(err, new(*configError))
 }

@@ -100,7 +100,7 @@ func (b *batch) keepOnlyFailedMessages(err error) error {
 	return err
 }
 
-// The headers that a dead letter adds to those of its message.
+// The headers that are added to a message when it is sent to the dead-letter topic.
 const (
 	deadPrefix    = "dead-"
 	deadConsumer  = deadPrefix + "consumer"  // Config.Name

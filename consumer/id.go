@@ -59,7 +59,7 @@ func IDs[T comparable](batch []kafkasync.Message) ([]T, error) {
 	return ids, nil
 }
 
-// unquotedText returns a column as it appears in the key, where strings are unquoted.
+// unquotedText returns a column's value as it appears in a message key: strings have no quotes.
 func unquotedText(raw json.RawMessage) string {
 	if len(raw) > 0 && raw[0] == '"' {
 		var s string
@@ -70,7 +70,8 @@ func unquotedText(raw json.RawMessage) string {
 	return string(raw)
 }
 
-// decodeColumn parses a column's JSON value and sets into, whose type must satisfy isColumnType.
+// decodeColumn parses a column's JSON value and stores the result in the argument into, whose type
+// must satisfy isColumnType.
 func decodeColumn(into reflect.Value, c column) error {
 	if string(c.raw) == "null" {
 		return fmt.Errorf("column %s is null", c.name)
@@ -226,7 +227,7 @@ func decodeRowID[T comparable](p *idDecoder, m *kafkasync.Message) (id T, err er
 	return id, nil
 }
 
-// column is a column of a payload.
+// column is the name and raw JSON value of one column in a message's payload.
 type column struct {
 	name string
 	raw  json.RawMessage

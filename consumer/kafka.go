@@ -31,7 +31,8 @@ const (
 // kafkaBroker implements broker.Broker with librdkafka.
 type kafkaBroker struct{ cfg Config }
 
-// Join implements broker.Broker. It counts the partitions first, because they share Config.Memory.
+// Join implements broker.Broker. It counts the partitions first, because Config.Memory is divided
+// among them.
 func (k *kafkaBroker) Join(ctx context.Context) (joined group.Client, missing []string, err error) {
 	admin, err := k.cfg.openAdmin()
 	if err != nil {
@@ -166,8 +167,8 @@ type kafkaSender struct {
 	producer *producer
 }
 
-// producer is a producer whose events are dropped: delivery reports go to the channel of
-// produceAndAwaitAcks.
+// producer is a Kafka producer whose default event channel is drained and ignored.
+// produceAndAwaitAcks receives the delivery reports on a channel of its own.
 type producer struct {
 	*ck.Producer
 

@@ -322,7 +322,8 @@ func partitionsBehind(partitions []rdkafka.PartitionOffsets) (behind []rdkafka.P
 	for i := range partitions {
 		p := &partitions[i]
 		n, _ := parseCommitMeta(p.Note)
-		// The committed offset of a recreated topic belongs to the old topic.
+		// If the topic was recreated, the committed offset refers to the old topic, so none of the
+		// new topic's messages have been handled.
 		if p.Begin < p.End && (p.Committed < p.End || group.TopicRecreated(n.id, p.ID)) {
 			behind = append(behind, *p)
 		}

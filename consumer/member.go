@@ -195,7 +195,7 @@ func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration,
 			}
 			continue
 		}
-		// The end of ctx does not cancel a handler: leaveGroup waits for it.
+		// Canceling ctx must not cancel the handler: at shutdown, leaveGroup waits for the handler.
 		handling, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 		p.busy, p.cancel, limit = true, cancel, min(limit, commitEvery)
 		m.working.Go(func() { m.worker.processBatches(handling, p, b) })
@@ -203,7 +203,7 @@ func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration,
 	return limit, m.RestartPartitions(ctx, gone)
 }
 
-// fetchErrorTTL is how long after its last fetch error a partition counts as healthy again.
+// fetchErrorTTL is how long a partition must go without a fetch error to count as healthy again.
 // librdkafka retries twice a second.
 const fetchErrorTTL = 5 * time.Second
 
@@ -241,7 +241,8 @@ func (m *groupMember) explainMembershipError(err error) error {
 // warnEvery is the minimum interval between warnings about the same Kafka error.
 const warnEvery = 5 * time.Minute
 
-// reportKafkaError handles an error event from Kafka.
+// reportKafkaError logs a Kafka error and shows it in the status. It returns an error only for a
+// duplicate Config.Instance, or if the credential files have changed.
 func (m *groupMember) reportKafkaError(ctx context.Context, kafkaErr error) error {
 	if isDuplicateGroupInstanceID(kafkaErr) {
 		return m.explainMembershipError(kafkaErr)
@@ -265,7 +266,7 @@ func (m *groupMember) openPartition(p *partition, feed group.PartitionReader) {
 	m.status.trackAssignedPartition(p, m.lingering[p.PartitionKey] != nil)
 }
 
-// offsetsToCommit returns the offsets to commit. See group.Work.
+// offsetsToCommit returns the offsets to commit. It is the callback group.AssignmentConfig.Done.
 func (m *groupMember) offsetsToCommit(partitions []*partition) []rdkafka.Position {
 	positions := make([]rdkafka.Position, len(partitions))
 	for i, p := range partitions {
@@ -274,9 +275,9 @@ func (m *groupMember) offsetsToCommit(partitions []*partition) []rdkafka.Positio
 	return positions
 }
 
-// dropPartition forgets a partition and closes its reader. If the partition's handler is still
-// running, its context is canceled and the partition is added to m.lingering. If the partition is
-// assigned again, it then waits for that handler to return.
+// dropPartition forgets a partition and closes its reader. A handler that is still running has its
+// context canceled, and the partition is added to m.lingering. If the partition is assigned again,
+// reading waits until that handler has returned.
 func (m *groupMember) dropPartition(p *partition) {
 	if p.busy {
 		p.cancel(ErrRevoked)
@@ -352,7 +353,7 @@ type rejoinError struct{ error }
 
 func (r *rejoinError) Unwrap() error { return r.error }
 
-// isTransient reports whether an error goes away by itself or with a new membership.
+// isTransient reports whether an error goes away by itself or after rejoining the group.
 func isTransient(err error) bool {
 	return !errors.As(err, new(*onGapError)) && (errors.As(err, new(*rejoinError)) || rdkafka.IsTransient(err))
 }
@@ -371,7 +372,7 @@ func newRunningHandlers() *runningHandlers {
 	return &runningHandlers{workerExits: make(chan *partition, 16), runReturned: make(chan struct{}), lingering: map[rdkafka.PartitionKey]*partition{}}
 }
 
-// closeAndCheckAllReturned returns ErrDrain if a handler still runs.
+// closeAndCheckAllReturned stops tracking the handlers, and returns ErrDrain if one still runs.
 func (h *runningHandlers) closeAndCheckAllReturned() error {
 	for more := true; more; {
 		select {

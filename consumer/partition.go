@@ -44,7 +44,7 @@ type partition struct {
 	stopping bool                    // stop is closed
 
 	gap           *Gap      // blocks reading until Config.OnGap accepts it
-	gapErr        error     // OnGap's result; set before the send to worker.ended
+	gapErr        error     // OnGap's result; set before the send to worker.exits
 	onGapCalledAt time.Time // when OnGap was last called; zero if never
 
 	fetchErrs  int       // fetch errors since the last record
@@ -99,7 +99,8 @@ func (p *partition) nextBatch() *batch {
 		p.readErr = fmt.Errorf("fetching records: %w", err)
 	}
 	if b.next == 0 {
-		// No batch is in progress, because the caller finishes each batch before taking the next.
+		// If the read reached the end of the partition, all messages up to there are done, because
+		// the caller finishes each batch before taking the next.
 		if reached {
 			p.done.Store(max(p.done.Load(), end))
 		}
@@ -124,7 +125,7 @@ func (p *partition) takeFetchError() error {
 	return err
 }
 
-// readingStoppedError returns why no more records can be taken, or nil.
+// readingStoppedError returns the error that has stopped the reading of the partition, or nil.
 func (p *partition) readingStoppedError() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -142,7 +143,6 @@ func (p *partition) stopReading(why error) {
 	}
 }
 
-// setBatchLimits sets how large a batch may be.
 func (p *partition) setBatchLimits(maxRecords, size int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -190,13 +190,13 @@ func (p *partition) lastReadPosition() lastRead {
 	return lastRead{offset: p.done.Load(), outOfRange: rdkafka.IsOutOfRange(p.readErr), newest: p.newest, onGapCalledAt: p.onGapCalledAt}
 }
 
-// worker hands batches to the handler. The goroutines of all partitions share it.
+// worker passes batches to the handler. The goroutines of all partitions share one worker.
 type worker struct {
 	cfg              *Config
 	handler          Handler
 	status           *status
 	exits            chan<- *partition
-	runReturned      <-chan struct{} // closed when nothing receives from ended any more
+	runReturned      <-chan struct{} // closed when nothing receives from exits any more
 	wake             func()
 	deadLetterSender broker.Sender // nil: there is no dead-letter topic
 }

@@ -16,10 +16,10 @@ import (
 // pollInterval is how often a member compares its progress with the brokers' offsets.
 const pollInterval = 10 * time.Second
 
-// pollsPerRecommit is how many offset polls pass between two commits of all offsets by a standalone
-// consumer. Kafka expires the offsets of a group without members after offsets.retention.minutes
-// (KIP-211). If the group once had members, the expiry ignores later commits, and only the next
-// commit restores the offsets.
+// pollsPerRecommit is the number of offset polls after which a standalone consumer (one that does
+// not join its group) commits all offsets again. Kafka expires the offsets of a group without
+// members after offsets.retention.minutes (KIP-211). If the group once had members, later commits
+// do not postpone the expiry. Only the first commit after the expiry restores the offsets.
 const pollsPerRecommit = 6
 
 // offsetPoll holds the brokers' offsets for every partition of the topics.
@@ -75,8 +75,9 @@ func (m *groupMember) applyOffsetPoll(s offsetPoll) error {
 		if s.began.Before(p.assignedAt) { // f may predate p's start offset
 			continue
 		}
-		// librdkafka misses the recreation of a topic if the new topic grows past the offset before
-		// the next metadata refresh. It then continues in the middle of the new topic.
+		// librdkafka does not notice that a topic was recreated if the new topic grows past the
+		// consumer's offset before the next metadata refresh. librdkafka then continues in the
+		// middle of the new topic.
 		if group.TopicRecreated(p.meta.id, f.ID) {
 			p.stopReading(errRecreated) // startWorkers restarts it
 			continue
@@ -105,7 +106,7 @@ func (m *groupMember) canClearErrorAfterOffsetPoll(s offsetPoll, err error) bool
 			return !slices.ContainsFunc(s.partitions, func(f group.Partition) bool { return f.Topic == topic })
 		})
 	}
-	// Successfully fetching offsets does not prove that an authorization error is resolved. It
-	// needs only the Describe ACL, whereas consuming needs Read.
+	// Successfully fetching offsets does not prove that an authorization error is resolved:
+	// fetching offsets needs only the Describe ACL, whereas consuming needs Read.
 	return !rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed, ck.ErrGroupAuthorizationFailed)
 }

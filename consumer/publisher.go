@@ -81,7 +81,7 @@ func (p Publisher) whyNotPublished(ctx context.Context, pos string) (why, err er
 		}
 		if missing == nil {
 			missing, err = s.whyNotPublished(p.Pipeline, pos)
-			// A node without a leader may have a stale position, so try the next node.
+			// A node that knows of no Raft leader may have a stale position, so try the next node.
 			if missing == nil || s.Cluster.Leader != "" {
 				return missing, err
 			}
@@ -169,8 +169,8 @@ func (p Publisher) fetchStatus(ctx context.Context, node string) (s nodeStatus, 
 	}
 }
 
-// positionReached reports whether a pipeline at position has published everything up to pos, which
-// has the format of the pos header.
+// positionReached reports whether a pipeline has published everything up to pos. position is the
+// pipeline's current position, and pos has the format of the pos header.
 func positionReached(position, pos string) (bool, error) {
 	kind, at, _ := strings.Cut(position, ":")
 	var compare func(at, pos string) (passed, ok bool)

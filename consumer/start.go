@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// maxClockSkew is the tolerated clock difference between the group's processes and the brokers. A
-// process that joins a new group with Latest may receive messages from up to this long before the
-// start.
+// maxClockSkew is the tolerated clock difference between the group's processes and the brokers.
+// With Latest, a process that joins a new group may receive messages published up to this long
+// before the group first ran.
 const maxClockSkew = time.Second
 
 // offsetCommitMetadata is the metadata committed with each offset. The topic ID reveals whether the
@@ -117,9 +117,9 @@ func detectGap(p *group.Partition) *Gap {
 	return g
 }
 
-// triggersBackfill reports whether kafkasync automatically resends all rows of the topic's tables.
-// It does for a recreated topic and for one that lost acknowledged messages, but not for messages
-// deleted by retention.
+// triggersBackfill reports whether kafkasync automatically resends all rows of the topic's tables
+// after this gap. That happens if the topic was recreated or lost acknowledged messages, but not if
+// retention deleted the messages.
 func (g *Gap) triggersBackfill() bool { return g.From == g.To }
 
 // messagesExpiredError returns Run's error for messages that were deleted before they were read.
@@ -155,10 +155,11 @@ type lastRead struct {
 	onGapCalledAt time.Time // when OnGap was called for the last accepted gap; zero if none
 }
 
-// rewindTimeAfterLogTruncation returns the time from which a partition must be reread, or zero
-// if it can resume at the committed offset. After a log truncation (an unclean election),
-// librdkafka finds the next offset out of range. By the time the partition restarts, the log may
-// have grown past that offset again, with records that were never read (KIP-320).
+// rewindTimeAfterLogTruncation returns the timestamp from which a partition must be reread, or zero
+// if reading can resume at the committed offset. After a log truncation (an unclean election),
+// librdkafka reports that the next offset is out of range. By the time the partition is reopened,
+// the log may have grown past that offset again. Resuming at that offset would then skip the new
+// records before it (KIP-320).
 func (l *lastRead) rewindTimeAfterLogTruncation(f *group.Partition) time.Time {
 	// Do not rewind if the committed offset is beyond the point where this process stopped: another
 	// process has read the partition in the meantime.
@@ -168,7 +169,8 @@ func (l *lastRead) rewindTimeAfterLogTruncation(f *group.Partition) time.Time {
 	return l.newest.Add(-maxClockSkew)
 }
 
-// chooseStartOffsets decides where each partition is read from. See group.Work.
+// chooseStartOffsets decides where each partition is read from. It is the callback
+// group.AssignmentConfig.Begin.
 func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Partition, all []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
 	if err := group.CheckPrefetchBuffersSuffice(m.group, len(m.Partitions)+len(found)); err != nil {
 		return nil, nil, err
@@ -281,7 +283,8 @@ func (m *groupMember) finishOnGap(ctx context.Context, p *partition) error {
 	p.gap = nil
 	m.log.WarnContext(ctx, "resuming the partition after the lost messages, because Config.OnGap returned nil",
 		"topic", p.Topic, "partition", p.Number, "at", p.done.Load())
-	// Commit before handling any message, so that the partition's next owner starts there too.
+	// Commit the offset after the gap before handling any message, so that the partition's next
+	// owner starts there too.
 	m.CommitNow(ctx, p)
 	return nil
 }

@@ -72,7 +72,7 @@ func (s *status) setError(err error) {
 	s.err, s.errAt = rdkafka.MoreInformativeError(s.err, err), time.Now()
 }
 
-// lastErrorIfOlderThan returns the error, unless it was set after t.
+// lastErrorIfOlderThan returns the error shown in Status, or nil if that error was set after t.
 func (s *status) lastErrorIfOlderThan(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -76,8 +76,8 @@ const (
 	// to WAL and binlog readers slightly before other sessions can see it.
 	reloadAfter = 100 * time.Millisecond
 	// If the row of an update message is not found, and the update is younger than recentUpdate,
-	// Sync loads the row a second time. The same transaction may have inserted the row, and may not
-	// be visible yet.
+	// Sync loads the row a second time. The updating transaction may also have inserted the row,
+	// and its commit may not be visible yet.
 	recentUpdate = time.Minute
 )
 
@@ -195,7 +195,7 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *changedRows[K], ids []K) (
 	if err != nil {
 		return nil, err
 	}
-	// Copy the map, because syncRows adds to it and the application may keep its own.
+	// Copy the map, because syncRows adds to it and the application may still use the original.
 	all := make(map[K]Row, len(loaded))
 	var others []K
 	for id, row := range loaded {
@@ -238,8 +238,9 @@ type changedRows[K comparable] struct {
 	sweep  *kafkasync.Message // the message that ends a backfill, or nil
 	stale  bool               // the ids are from Stale; expect no delete message
 
-	// unrequested is set if Load returned a row with a string id that was not requested. That id
-	// may be another spelling of a requested one, so missing rows fail instead of being deleted.
+	// unrequested is set if Load returned a string id that was not requested. The id may be another
+	// spelling of a requested id, so rows that Load did not find then fail instead of being
+	// deleted.
 	unrequested error
 }
 

@@ -98,7 +98,8 @@ func sizeOf(m *kafkasync.Message) int {
 	return size
 }
 
-// removeOlderDuplicates removes the messages that a newer one has replaced.
+// removeOlderDuplicates removes the messages that add has marked, with an empty Topic, as replaced
+// by a newer message for the same row.
 func (b *batch) removeOlderDuplicates() {
 	kept := 0
 	for i := range b.messages {

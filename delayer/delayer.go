@@ -67,8 +67,8 @@ type Delayer struct {
 	cfg    Config
 	log    *slog.Logger
 	status *Status
-	// Only the current consumer group session uses these fields. outOfRange marks the partitions
-	// whose offset was out of range, until reading resumes.
+	// These fields outlive a consumer group session, but only the current session uses them.
+	// outOfRange marks the partitions whose offset was out of range, until reading resumes.
 	outOfRange map[rdkafka.PartitionKey]bool
 	lastKnown  map[rdkafka.PartitionKey]rdkafka.Position // see group.Assignment
 }
@@ -97,7 +97,7 @@ func ConsumerGroupName(name string, delay time.Duration) string {
 	return fmt.Sprintf("%s-delayer-%d", name, delay.Milliseconds())
 }
 
-// Status returns the delayer's status, which all of its runs share.
+// Status returns the delayer's status. The same Status is used by every call of Run.
 func (d *Delayer) Status() *Status { return d.status }
 
 // Run joins the group and resends messages until ctx ends or an error occurs, and returns the
@@ -174,7 +174,7 @@ func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *groupMember)
 	return err
 }
 
-// topicsWithDelay returns the registered topics that have this delay, by name.
+// topicsWithDelay returns the pairs that have this delay, keyed by topic name.
 func topicsWithDelay(pairs []kafkasync.Pair, delay time.Duration) map[string]*kafkasync.Pair {
 	found := map[string]*kafkasync.Pair{}
 	for i := range pairs {

@@ -118,8 +118,8 @@ func (p *partition) advanceCommitOffset() {
 }
 
 // canPublishNow reports whether messages can be written to the partition. If the topic was deleted,
-// the held messages are lost with it. Messages for a leaderless partition wait, because they would
-// block the whole batch.
+// its buffered messages are lost too. Messages for a leaderless partition are held back, because
+// they would block the whole batch.
 func (p *partition) canPublishNow() bool { return !p.topicMissing && !p.leaderless && !p.stopped }
 
 // stopResendingMessages keeps further messages out of batches, and reports whether some are in
@@ -129,8 +129,8 @@ func (p *partition) stopResendingMessages() (hasMessagesInFlight bool) {
 	return p.inFlight
 }
 
-// releaseAckedBuffers records that the partition's messages in flight are acknowledged, and returns
-// the chunks that are free now.
+// releaseAckedBuffers records that Kafka has acknowledged the partition's in-flight messages, and
+// returns the chunks that can now be reused.
 func (p *partition) releaseAckedBuffers() (free []*messageChunk) {
 	p.inFlight = false
 	for len(p.chunks) > 0 && p.batched >= len(p.chunks[0].messages) {
@@ -160,9 +160,8 @@ func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) 
 // offsetToCommit returns the offset to commit, with its metadata. topicHasDelay is false if the
 // topic is no longer configured with this delay.
 func (p *partition) offsetToCommit(delay int64, now clockReading, topicHasDelay bool) rdkafka.Position {
-	// commitMeta.at is the record timestamp from which reading resumes if the broker loses the end
-	// of its log. Cap it at the current time, because resuming from a time in the future would skip
-	// records.
+	// Reading resumes from resumeTimestamp if the broker loses the end of its log. Cap that
+	// timestamp at the current time, because resuming from a time in the future would skip records.
 	n := commitMeta{id: p.id, end: max(p.end, p.nextReadOffset), resumeTimestamp: min(p.resumeTimestamp, now.node, now.broker), truncated: p.outOfRange}
 	n.next, _ = p.nextDueTime(delay, now)
 	n.delayRemoved = !topicHasDelay && n.next == 0

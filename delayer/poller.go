@@ -138,8 +138,8 @@ type progress struct {
 	polls     int // consecutive polls with pending records and an unchanged commit
 }
 
-// findLaggingUnassignedPartitions returns the partitions that have been stalled for stallPolls
-// polls and are not assigned to another member.
+// findLaggingUnassignedPartitions returns the partitions whose commits have made no progress for
+// stallPolls polls, except those that are assigned to another member.
 func (s *offsetPoller) findLaggingUnassignedPartitions(ctx context.Context, partitions []group.Partition) []rdkafka.Position {
 	now := s.cfg.Clock.readNodeAndBrokerTime().broker
 	found := make(map[rdkafka.PartitionKey]progress, len(partitions))

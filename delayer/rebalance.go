@@ -48,7 +48,7 @@ func (m *groupMember) openPartition(p *partition, feed group.PartitionReader) {
 	delete(m.outOfRange, p.position.Key())
 }
 
-// offsetsToCommit returns the offsets to commit. See group.Work.
+// offsetsToCommit returns the offsets to commit. It is the callback group.AssignmentConfig.Done.
 func (m *groupMember) offsetsToCommit(partitions []*partition) []rdkafka.Position {
 	now := m.clock.readNodeAndBrokerTime()
 	pairs, _ := m.cfg.Pairs() // m.pairs may be older
@@ -106,7 +106,7 @@ const (
 	// confirmationTTL is how long an accepted commit proves that this process is a group member.
 	// The TTL is shorter than the session timeout, so a process that was paused for a whole session
 	// must commit again before publishing. The TTL starts when the commit is sent, so nothing is
-	// published while the broker's response time exceeds it.
+	// published while the broker takes longer than the TTL to respond.
 	confirmationTTL = sessionTimeout * 2 / 3
 )
 
@@ -122,9 +122,9 @@ func (m *groupMember) hasDueMessage(now clockReading) bool {
 	return false
 }
 
-// confirmMembership reports whether the group has recently accepted a commit from this member, and
-// schedules a commit if not. The group rejects commits from an older generation, which keeps a
-// paused process from publishing for partitions that have since been reassigned.
+// confirmMembership is like isMembershipConfirmed, but also schedules a commit if the result is
+// false. Kafka rejects commits from an older generation of the consumer group. That keeps a paused
+// process from publishing for partitions that have since been reassigned.
 func (m *groupMember) confirmMembership() bool {
 	if m.isMembershipConfirmed() {
 		return true

@@ -85,8 +85,8 @@ const (
 )
 
 // expiredAge is how overdue a record must be before the delayer warns that the group's committed
-// offset has expired. A missing offset alone does not prove expiry, because a topic whose delay was
-// only just configured has no offset either.
+// offset has expired. A missing offset alone does not prove expiry: the offset is also missing just
+// after a delay is first configured for the topic.
 const expiredAge = time.Hour
 
 // chooseStartOffset decides at which offset reading a partition starts. Normally that is the
@@ -164,7 +164,8 @@ func (s *startPoint) setOffsetFromTime(offsetAtTime int64) {
 	}
 }
 
-// chooseStartOffsets decides where each partition is read from. See group.Work.
+// chooseStartOffsets decides where each partition is read from. It is the callback
+// group.AssignmentConfig.Begin.
 func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
 	report := newOffsetResetReport()
 	for _, f := range found {

@@ -95,7 +95,7 @@ func explainReadError(ctx context.Context, options tail.Options, err error) erro
 				"if the name is correct, change a row in the topic's table: the first message creates the topic",
 		}
 	case ck.ErrTransport, ck.ErrAllBrokersDown, ck.ErrResolve, ck.ErrTimedOut:
-		// err does not distinguish rejected credentials from an outage
+		// err does not distinguish rejected credentials from an outage, so probe the brokers.
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
 		return cmp.Or(kafka.CheckBrokersReachable(ctx, kafka.Config{Brokers: options.Brokers, Properties: options.Properties, Token: options.Token}), err)

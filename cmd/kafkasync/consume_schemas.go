@@ -9,9 +9,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/schema"
 )
 
-// withSchemaDecoding wraps show to decode values that use the schema registry to JSON. The registry
-// settings are loaded only when the first such value arrives, so plain topics need no registry
-// credentials. Without a config file (hasFile) or a registry, values are shown unchanged.
+// withSchemaDecoding wraps show so that values with a schema ID are first decoded to JSON. The
+// registry settings are loaded only when the first such value arrives, so plain topics need no
+// registry credentials. If hasFile is false or no registry is configured, values are shown
+// unchanged.
 func withSchemaDecoding(cmd *cobra.Command, file string, hasFile bool, show func(kafkasync.Message) error) func(kafkasync.Message) error {
 	open := sync.OnceValues(func() (*schema.Reader, error) {
 		cfg, err := loadPartialConfig(cmd, file, "registry")

@@ -89,7 +89,8 @@ func topicsWithCommittedOffsets(ctx context.Context, c consumer.Config) ([]strin
 	cfg := kafka.Config{Brokers: c.Brokers, Properties: c.Kafka, Token: c.Token}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	// if Kafka rejects the credentials, the request below would only time out
+	// Check the connection first: if Kafka rejects the credentials, the request below just times
+	// out without giving the reason.
 	if err := kafka.CheckBrokersReachable(ctx, cfg); err != nil {
 		return nil, err
 	}
@@ -349,8 +350,8 @@ func (g *consumerGroupFlags) backfillRequestsForConsumer(cmd *cobra.Command, nam
 			return nil, err
 		}
 		tables := now.Pipelines[at].Tables
-		// Topics fails for a table that has no topic. That error can be ignored here, because the
-		// running pipeline already reports it.
+		// router.Topics returns an error for a table that has no topic. That error can be ignored
+		// here, because the running pipeline already reports it.
 		reached, _ := router.Topics(tables)
 		for _, t := range reached {
 			for _, table := range t.Tables {

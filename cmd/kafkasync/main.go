@@ -71,8 +71,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 }
 
-// newRootCmd returns the command tree. The writers are set first, because cobra's completion
-// command captures its writer when it is created.
+// newRootCmd returns the command tree. It sets stdout and stderr before it adds the subcommands,
+// because cobra's completion command captures its writer when it is created.
 func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "kafkasync",

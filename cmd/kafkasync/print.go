@@ -81,8 +81,7 @@ func writeJSON(w io.Writer, v any) error {
 	return enc.Encode(v)
 }
 
-// writeTable prints rows in aligned columns. Only the cell of the last column may
-// have several lines.
+// writeTable prints rows in aligned columns. Only cells in the last column may span several lines.
 func writeTable(w io.Writer, rows [][]string) error {
 	var text strings.Builder
 	appendTable(&text, rows)
@@ -134,7 +133,7 @@ func (t *terminal) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// close returns to the normal screen, and leaves the last text there.
+// close leaves the alternate screen, and prints the last text again on the normal screen.
 func (t *terminal) close() {
 	if t.last != "" {
 		// there is nowhere else to report a failure
@@ -156,7 +155,7 @@ func (t *terminal) size() (columns, rows int) {
 // are omitted, the last row says how many.
 func truncateToScreen(text string, columns, rows int) string {
 	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
-	// cumulative screen rows at the end of each line, with wrapping
+	// taken[i] is the number of screen rows that lines 0 to i occupy after wrapping.
 	taken := make([]int, len(lines))
 	for i, line := range lines {
 		taken[i] = max(1, (utf8.RuneCountInString(line)+columns-1)/columns)

@@ -161,7 +161,8 @@ func wrapText(text string, width int) string {
 	return out.String()
 }
 
-// requireArgs requires one argument for each name.
+// requireArgs returns a validator that requires one non-empty argument for each name. The names
+// appear in its error message.
 func requireArgs(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != len(names) || slices.Contains(args, "") {

@@ -57,7 +57,7 @@ The only output is the log, on standard error.`,
 	return cmd
 }
 
-// runFlags holds the flags of run.
+// runFlags holds the flags of 'kafkasync run'.
 type runFlags struct {
 	processFlags
 
@@ -151,7 +151,7 @@ func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
 	if err := p.node.Run(ctx); err != nil {
 		return err
 	}
-	// Without this line, the log of a graceful shutdown looks like that of a killed node.
+	// Log the stop, so that a graceful shutdown can be told apart from a kill.
 	p.log.InfoContext(ctx, "stopped", "node", p.cfg.NodeID)
 	return nil
 }

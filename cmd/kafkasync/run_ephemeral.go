@@ -76,15 +76,17 @@ func ephemeralSlotName(p *config.Pipeline) string {
 	return fmt.Sprintf("kafkasync_ephemeral_%x", sum[:6])
 }
 
-// runEphemeral calls run with a temporary data dir.
+// runEphemeral sets up 'kafkasync run --ephemeral' and calls run. The node gets a temporary data
+// directory, which is deleted afterwards, and shares no state with a normal run.
 func runEphemeral(ctx context.Context, p *nodeProcess, run func(context.Context) error) error {
 	dir, err := newEphemeralDir(p.cfg)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // nothing reads the dir again
-	// Ignore SIGTERM as a second signal, which would kill the node before it drops its slot. After
-	// Ctrl-C in a test run, the terminal sends SIGINT and the test fixture then sends SIGTERM.
+	// Keep catching SIGTERM during shutdown, or a second signal would kill the node before it drops
+	// its replication slot. After Ctrl-C in a test run, the terminal sends SIGINT and the test
+	// fixture then sends SIGTERM.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
 	isolateConfigForEphemeralRun(p.cfg, dir)
 	if p.child != nil {

@@ -14,7 +14,7 @@ import (
 )
 
 // storesSupervisor runs the 'kafkasync stores' child process in a single-node setup. The stores get
-// their own process, so that a document that causes a crash or exhausts memory spares the node.
+// their own process, so that the node survives if a document causes a crash or exhausts memory.
 type storesSupervisor struct {
 	args    []string
 	stderr  io.Writer
@@ -104,7 +104,8 @@ func (c *storesSupervisor) runChildForwardingReloads(ctx context.Context, progra
 	}
 }
 
-// shutdownTimeout exceeds the time that a node needs to stop its pipelines and drain its stores.
+// shutdownTimeout is how long the child process waits for its parent to close the pipe. It exceeds
+// the time that a node needs to stop its pipelines and drain its stores.
 const shutdownTimeout = 15 * time.Second
 
 // childProcessShutdownContext returns the context for 'kafkasync stores' when it runs as the child

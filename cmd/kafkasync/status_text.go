@@ -266,8 +266,8 @@ func gapTableRows(gaps []api.Gap) [][]string {
 	return rows
 }
 
-// repairBackfillTableRows returns a table of the backfills that repaired missed changes in the last
-// day.
+// repairBackfillTableRows returns the table rows for the last day's backfills that repaired missed
+// changes.
 func repairBackfillTableRows(repairs []api.Repair) [][]string {
 	rows := [][]string{{"REPAIRED IN", "TABLES", "ROWS", "STATE", "ENDED", "CAUSE"}}
 	for _, s := range health.SummarizeRepairs(repairs) {

@@ -174,8 +174,8 @@ the result. kafkasync also verifies and repairs each store once a week, at a low
 	return cmd
 }
 
-// awaitVerification polls until a verification has ended, and returns its store. Meanwhile it
-// prints the progress, and any error that the store is waiting on.
+// awaitVerification polls until verification id of the named store has ended, and returns the
+// store's status. Meanwhile it prints the progress, or the store's current error.
 func awaitVerification(ctx context.Context, node *client.Client, progress io.Writer, name string, id int) (*api.Store, error) {
 	for printed := ""; wait.For(ctx, watchInterval/5); {
 		now := ""

@@ -109,8 +109,8 @@ func (k *Kafka) Stop() {
 	}
 }
 
-// WantError ends the consumer, unless it has already stopped, and returns the error of its Run. It
-// fails the test if that is only the context's error.
+// WantError stops the consumer, unless it has already stopped, and returns the error from
+// Consumer.Run. It fails the test if Run returned only the context's error.
 func (k *Kafka) WantError() error {
 	k.t.Helper()
 	err := k.cancelAndWait()

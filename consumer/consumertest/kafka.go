@@ -116,7 +116,7 @@ func (k *Kafka) Assign(topic string, partition int32) {
 	synctest.Wait()
 }
 
-// Commit commits an offset as another process that owns the partition would.
+// Commit simulates an offset commit by another process that owns the partition.
 func (k *Kafka) Commit(topic string, partition int32, offset int64) {
 	k.broker.group().SetCommitted(rdkafka.Position{Topic: topic, Partition: partition, Offset: offset})
 }
