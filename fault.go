@@ -55,7 +55,7 @@ func (f *Fault) Summary() string {
 	return f.What + ": " + f.Err.Error()
 }
 
-// Error joins the parts in one line.
+// Error returns what happened, the risk and the fix in one line.
 func (f *Fault) Error() string {
 	text := f.Summary()
 	if f.Risk != "" {

@@ -31,10 +31,10 @@ func (c *cache) get(ctx context.Context, id int64) ([]byte, error) {
 	if err := c.primary.QueryRow(ctx, "SELECT to_json(products) FROM products WHERE id = $1", id).Scan(&row); err != nil {
 		return nil, fmt.Errorf("loading product %d: %w", id, err)
 	}
-	// The row may change between the SELECT and this SET, and the change's message may arrive in
-	// between too. The old row is then written after its key was evicted. This race needs no lock:
-	// kafkasync sends the message again minutes later (the delay message), which evicts the key
-	// again after every reader of the old row has finished.
+	// Between the SELECT and this SET, the row may change and its message may evict the key. The
+	// SET then caches the old row after the eviction. This race needs no lock: kafkasync sends the
+	// message again minutes later (the delay message), which evicts the key again after every
+	// reader of the old row has finished.
 	if err := c.redis.Set(ctx, key(id), row, keep).Err(); err != nil {
 		return nil, fmt.Errorf("keeping product %d: %w", id, err)
 	}

@@ -70,7 +70,7 @@ func (x *index) remove(ctx context.Context, missing []consumer.Ref[int64]) error
 	return x.write(ctx, docs)
 }
 
-// truncate deletes the rows that are stored with a lower version.
+// truncate replaces every row older than the given version with a tombstone.
 func (x *index) truncate(ctx context.Context, version int64) error {
 	for {
 		older, err := x.idsWithVersionBelow(ctx, version)
@@ -87,7 +87,7 @@ func (x *index) truncate(ctx context.Context, version int64) error {
 	}
 }
 
-// idsWithVersionBelow returns the ids of at most 1000 rows that are stored with a lower version.
+// idsWithVersionBelow returns the ids of at most 1000 rows that are older than the given version.
 func (x *index) idsWithVersionBelow(ctx context.Context, version int64) ([]int64, error) {
 	below := float64(version)
 	query := bleve.NewNumericRangeQuery(nil, &below)
@@ -105,8 +105,8 @@ func (x *index) idsWithVersionBelow(ctx context.Context, version int64) ([]int64
 	return ids, nil
 }
 
-// write stores documents, except those for which the index has a newer version. They are on disk
-// when it returns.
+// write stores documents, except those for which the index has a newer version. The documents are
+// on disk when write returns.
 func (x *index) write(ctx context.Context, docs map[string]document) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()

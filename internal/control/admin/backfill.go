@@ -69,8 +69,8 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackf
 		if m == nil {
 			return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("there is no backfill %d", cmd.ID), "", "'kafkasync backfill list' shows the IDs")
 		}
-		// Table is empty if a later release stored the backfill in a format that this one cannot
-		// decode. Such a backfill shows as failed, but must not be changed.
+		// Table is empty if a later release stored the backfill in a format that this release
+		// cannot decode. Such a backfill shows as failed, but must not be changed.
 		failed := bf.State == backfill.Failed && bf.Table != ""
 		if bf.State != backfill.Running && bf.State != backfill.Paused && (!failed || cmd.Do != "cancel") {
 			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d has already ended (state: %s)", cmd.ID, bf.State), "", "start a new backfill: 'kafkasync backfill start'")
@@ -85,9 +85,9 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackf
 			bf.SetFault(nil)
 		case "cancel":
 			if failed {
-				// Clear Gaps, so that another backfill can still repair these gaps automatically.
-				// Gaps listed in a canceled backfill are never retried, but canceling a failed
-				// backfill should only acknowledge the failure.
+				// Canceling a failed backfill only acknowledges the failure, and must not prevent a
+				// new automatic repair. Clear Gaps, because the gaps listed in a canceled backfill
+				// are never retried.
 				bf.Gaps = nil
 			}
 			bf.State, bf.Ended = backfill.Canceled, time.Now()

@@ -45,9 +45,10 @@ func commandKinds() []commandKind {
 	}
 }
 
-// newCommandKind returns a commandKind whose commands are executed by do. pipelineField is nil
-// unless the command's JSON omits the pipeline name, which the HTTP API takes from the URL path.
-// pipelineField then returns a pointer to the command's pipeline field.
+// newCommandKind returns a commandKind whose commands are executed by do. Some commands omit the
+// pipeline name from their JSON, because the HTTP API takes it from the URL path. For these,
+// pipelineField returns a pointer to the command's pipeline field. For all others, pipelineField is
+// nil.
 func newCommandKind[O api.Command](name string, do func(*Operator, context.Context, O) (api.Result, error), pipelineField func(*O) *string) commandKind {
 	return commandKind{
 		name: name,

@@ -76,7 +76,8 @@ func (op *Operator) pipelineReusingSlot(p raftstate.Pipeline) string {
 }
 
 // dropSlotAndPublication drops the slot and publication of a removed pipeline if they are on a
-// configured server. Otherwise found is false, and left holds the SQL statements that drop them.
+// configured server. Otherwise it returns found == false, and in left the SQL statements with which
+// an operator can drop them.
 func (op *Operator) dropSlotAndPublication(ctx context.Context, name string, l *raftstate.Lease) (found bool, left []string, err error) {
 	var errs []error
 	for _, m := range op.Pipelines {
@@ -166,9 +167,10 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 	return result, err
 }
 
-// dropOldPostgresObjectsSQL returns SQL that drops what the pipeline may have created under an
-// earlier config. That is an old slot or, if the pipeline no longer reads from Postgres, its slot
-// and publication. at is the pipeline's position.
+// dropOldPostgresObjectsSQL returns SQL that drops the Postgres objects left over from an earlier
+// config of the pipeline. For a Postgres pipeline, that is a slot that it used before. For a
+// pipeline that no longer reads from Postgres, it is the slot and the publication. at is the
+// pipeline's position.
 func dropOldPostgresObjectsSQL(ctx context.Context, m *supervisor.Pipeline, at source.Position) ([]string, error) {
 	if m.Slotless {
 		return database.DropSlotAndPublicationSQL(m.Name, at), nil

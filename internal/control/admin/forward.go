@@ -77,7 +77,8 @@ func (r Outcome) toError() error {
 		return nil
 	case r.Fault == nil:
 		return errors.New(r.Error)
-	// Earlier releases omit the operation and the cause from the Fault.
+	// An earlier release sends a Fault that lacks the operation and the cause, so use the full
+	// error text instead.
 	case r.Fault.Error() != r.Error:
 		r.Fault = &kafkasync.Fault{What: r.Error}
 	}

@@ -155,8 +155,8 @@ func (op *Operator) transferLeadership(ctx context.Context, cmd api.Transfer) (a
 		"node %s to %s.", state.Leader, op.awaitNewLeader(ctx, state.Leader, to))}, nil
 }
 
-// awaitNewLeader waits until this node knows a leader other than before, and returns "node ID". On
-// timeout it returns fallback.
+// awaitNewLeader waits until this node knows a leader whose ID differs from before, the ID of the
+// old leader. It returns the text "node <id>", or fallback after a timeout.
 func (op *Operator) awaitNewLeader(ctx context.Context, before, fallback string) string {
 	ctx, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 	defer cancel()

@@ -60,7 +60,8 @@ func (op *Operator) ExecuteCommand(ctx context.Context, cmd api.Command) (api.Re
 	default:
 		switch s := op.Peers.Status(); {
 		case cluster.IsLeader(s):
-		// This node's state may be stale, so any more specific refusal could be wrong.
+		// Without a leader, this node's state may be stale. Report only the missing leader, because
+		// a more specific error could be wrong.
 		case s.Leader == "":
 			return api.Result{}, cluster.RequireLeader(op.Peers)
 		default:
@@ -131,8 +132,8 @@ func (op *Operator) submitToSupervisor(ctx context.Context, m *supervisor.Pipeli
 	return err
 }
 
-// newOrOpenEndedGaps returns the pipeline's gaps (missed changes) that are new compared with
-// the list before, or that have no end position yet.
+// newOrOpenEndedGaps returns the pipeline's gaps (missed changes) that are not listed in the before
+// argument, or that have no end position yet.
 func (op *Operator) newOrOpenEndedGaps(pipelineName string, before []source.Gap) []api.Gap {
 	var gaps []api.Gap
 	for _, g := range cluster.PipelineState(op.Peers, pipelineName).Gaps {
@@ -151,8 +152,8 @@ func positionText(p source.Position) string {
 	return string(p)
 }
 
-// formatAfterPositionPhrase returns the " after P and" in a sentence such as "Changes after P and
-// before that position are skipped". It returns "" for an empty position.
+// formatAfterPositionPhrase returns " after <p> and", or "" if p is empty. The phrase is part of a
+// message such as "Changes after <p> and before that position are skipped".
 func formatAfterPositionPhrase(p source.Position) string {
 	if p == "" {
 		return ""

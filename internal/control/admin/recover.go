@@ -20,8 +20,8 @@ import (
 const backfillsStartLaterText = "Once the pipeline is streaming, backfills resend the rows of the affected tables, unless backfills are off. " +
 	"'kafkasync status' shows the progress."
 
-// recoverPipeline skips changes so that a pipeline can resume. It refuses while the pipeline could
-// still resume without loss.
+// recoverPipeline skips changes so that a pipeline can resume. The command is refused while the
+// pipeline could still resume without loss.
 func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.Result, error) {
 	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
 	if err != nil {
@@ -49,8 +49,8 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 			result.Text, result.Left, err = restartWithNewSlot(ctx, m, l, cause)
 		case cmd.AdoptSlot:
 			// Let the stores take over their targets, such as indexes, before the pipeline adopts
-			// the slot. If this step fails, the operator can still repeat the command, which is
-			// refused once the pipeline has resumed.
+			// the slot. In this order, the operator can repeat the command if the takeover fails.
+			// The command would be refused once the pipeline had resumed.
 			if err = op.Stores.AllowTargetTakeover(ctx, m.Name); err == nil {
 				result.Text, err = resumeFromExistingSlot(ctx, m, l, cause)
 			}

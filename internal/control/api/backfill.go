@@ -29,8 +29,8 @@ type Backfill struct {
 	FirstFill bool `json:"first_fill"`
 }
 
-// Shown returns the state for display: waiting instead of running while an error blocks the
-// backfill.
+// Shown returns the state for display. A running backfill that is blocked by an error is shown as
+// "waiting".
 func (b *Backfill) Shown() string {
 	if b.State == "running" && b.Error != "" {
 		return "waiting"
@@ -111,7 +111,7 @@ type Repair struct {
 	State    string    `json:"state"` // see SentAgain and Healed
 }
 
-// The values of Repair.State: how far the resent rows have got.
+// The values of Repair.State, which tracks the delivery of the resent rows.
 const (
 	SentAgain = "sent again" // all rows, and the request to purge stale ones, are in Kafka
 	Healed    = "healed"     // all known consumers have also read them

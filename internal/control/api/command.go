@@ -71,7 +71,7 @@ type Transfer struct {
 // due to be sent a second time after a delay, but never were.
 type Acknowledge struct{}
 
-// Reload makes the node that receives it read its config file again.
+// Reload makes the receiving node reread its config file.
 type Reload struct {
 	SHA256 string `json:"sha256"` // in hex; if set, the node refuses a file with another checksum
 }

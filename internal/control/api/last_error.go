@@ -25,8 +25,8 @@ func (t LastError) WithPrefix(prefix string) LastError {
 	return LastError{Error: prefix + t.Error, Fault: &fault}
 }
 
-// AsFault returns the error as a Fault. A node of an earlier release sends only the text, which
-// then becomes What.
+// AsFault returns the error as a Fault. A node of an earlier release sends only the text, which is
+// then used as the Fault's What field.
 func (t LastError) AsFault() kafkasync.Fault {
 	if t.Fault == nil {
 		return kafkasync.Fault{What: t.Error}

@@ -18,7 +18,7 @@ type Minute struct {
 	Lag      float64   `json:"lag"`      // the maximum, in seconds
 }
 
-// Rate returns the messages published per second; -1 if none were counted.
+// Rate returns the messages published per second, or -1 if no time was measured in this minute.
 func (m Minute) Rate() float64 {
 	if m.Seconds <= 0 {
 		return -1

@@ -25,12 +25,13 @@ type Status struct {
 	Consumers []Consumer `json:"consumers"`
 	Repairs   []Repair   `json:"repairs"`
 	Stores    []Store    `json:"stores"`
-	// ConsumersKnown is false while Kafka has not answered the leader. Consumers is empty then,
-	// although there may be some.
+	// ConsumersKnown is false while Kafka has not answered the leader. The Consumers list is then
+	// empty, even if consumer groups exist.
 	ConsumersKnown bool `json:"consumers_known"`
 }
 
-// Cluster is the cluster as its leader sees it; without a leader, as the answering node does.
+// Cluster is the leader's view of the cluster. If there is no leader, it is the view of the
+// responding node.
 type Cluster struct {
 	ID     string `json:"id"`
 	Leader string `json:"leader"` // the leader's node id; "" while there is none
@@ -106,7 +107,8 @@ type Transaction struct {
 	Committed time.Time `json:"committed"`
 }
 
-// Shown returns the state for display: paused instead of waiting for a paused pipeline.
+// Shown returns the state for display. A paused pipeline is shown as "paused", although its State
+// is "waiting".
 func (p Pipeline) Shown() string {
 	if p.PausedSince != nil && p.State == "waiting" {
 		return "paused"
@@ -144,7 +146,7 @@ type Delay struct {
 	// counts of the responding nodes, each since that node started.
 	Lost     int64 `json:"lost"`
 	Deserted bool  `json:"deserted"` // no table is published to the topic any more
-	// Acknowledged is the part of Lost that an operator has acknowledged.
+	// Acknowledged is how many of the Lost messages an operator has acknowledged.
 	Acknowledged int64 `json:"acknowledged"`
 }
 
@@ -168,8 +170,8 @@ type Gap struct {
 func (g *Gap) IsInitialSnapshot() bool { return g.Cause == source.CauseInitialSnapshot }
 
 // ShouldListAsProblem reports whether the status should list the gap as a problem, because nothing
-// will repair it automatically. It returns false for the initial snapshot, which is not a loss, and
-// if the gap's backfill has an error, which is listed separately.
+// will repair it automatically. It returns false for the initial snapshot, which is not a loss. It
+// also returns false if the gap's backfill has an error, because that error is listed separately.
 func (g *Gap) ShouldListAsProblem() bool {
 	return !g.Closing && !g.IsInitialSnapshot() && g.Fault == nil
 }

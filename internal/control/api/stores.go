@@ -23,7 +23,8 @@ type Store struct {
 	Documents int64  `json:"documents"` // in the target; -1 while that is not known
 	// Kind is the type of the target, as named in the config file. Target is its index name or key
 	// prefix. Generation identifies the live index, which applications read; each reindex builds a
-	// new one. Its JSON name, fill, is the CLI's word for an initial load or reindex.
+	// new one. Generation is named "fill" in JSON, which is the CLI's word for an initial load or
+	// reindex.
 	Kind       string `json:"kind,omitempty"`
 	Target     string `json:"target,omitempty"`
 	Generation string `json:"fill,omitempty"`
@@ -125,16 +126,17 @@ type ManageStore struct {
 type WaitForStore struct {
 	Store          string  `json:"store"`
 	TimeoutSeconds float64 `json:"timeout_seconds"` // 0: MaxWait
-	// Strict makes the command wait even for a slow comparison of all documents with the query,
-	// which it otherwise skips. It also makes the command fail if the store has rejected documents.
+	// Strict makes the command wait for a reconciliation (a comparison of all documents with the
+	// query) even if the reconciliation is slow. Strict also makes the command fail if the store
+	// has rejected documents.
 	Strict bool `json:"strict,omitempty"`
 	// WaitedSeconds is the time since the client's first attempt. It lets a retry reuse a
 	// reconciliation (a comparison of all documents with the query) that began after the first
 	// attempt, instead of starting another.
 	WaitedSeconds float64 `json:"waited_seconds,omitempty"`
 	// SkipPass tells the leader not to wait for a reconciliation (a comparison of all documents
-	// with the query). A running reconciliation sets it when it waits for the store to catch up,
-	// because it would otherwise wait for itself. The field is not part of the public API.
+	// with the query). A reconciliation sets SkipPass in its own request to wait for the store, and
+	// so avoids waiting for itself. The field is not part of the public API.
 	SkipPass bool `json:"skip_pass,omitempty"`
 }
 

@@ -55,7 +55,8 @@ type PeerRequest struct {
 	Body json.RawMessage `json:"body,omitempty"`
 }
 
-// SendRequest sends a request through via and decodes the response.
+// SendRequest encodes a request, sends it with the transport function via, and decodes the
+// response.
 func SendRequest[T any](ctx context.Context, via func(context.Context, []byte) ([]byte, error), kind string, body any) (answer T, err error) {
 	q := PeerRequest{Kind: kind}
 	if body != nil {

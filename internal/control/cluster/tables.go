@@ -47,7 +47,7 @@ func (c Tables) Without(other Tables) Tables {
 // maxListedTables is how many tables a message lists by name. The rest are only counted.
 const maxListedTables = 5
 
-// String lists the tables as part of a sentence.
+// String formats the tables for use in a sentence.
 func (c Tables) String() string {
 	var all []string
 	for _, pipeline := range slices.Sorted(maps.Keys(c)) {

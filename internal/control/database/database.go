@@ -22,10 +22,11 @@ type Source interface {
 	source.Readable
 	source.Describer
 	source.Server
-	// NewLoader returns a loader of store documents. The loader reads from the database server to
-	// which the position returned by checkpoint belongs.
+	// NewLoader returns a loader of store documents. checkpoint returns the pipeline's position,
+	// which determines the database server that the loader reads from.
 	NewLoader(checkpoint func() source.Position) source.Loader
-	// Tables names the tables whose changes are read, as of the last Open; nil before it.
+	// Tables returns the tables whose changes are read, as of the last Open. It returns nil before
+	// the first Open.
 	Tables() []string
 }
 

@@ -29,8 +29,9 @@ type Broker interface {
 // store that had applied all messages at the last shutdown has a clean-stop marker in Raft.
 // attachEmbeddedBroker returns once these markers are cleared, or ctx has ended.
 //
-// The markers must be gone before a pipeline commits a checkpoint. Otherwise a crash could lose the
-// messages before that checkpoint, and the next start would trust the old marker and not notice.
+// The markers must be gone before a pipeline commits a checkpoint. A crash would otherwise lose the
+// broker's messages from before that checkpoint. The next start would find the old marker, and
+// wrongly assume that the store had applied those messages.
 func (n *Node) attachEmbeddedBroker(ctx context.Context) {
 	if n.deps.Broker == nil {
 		return

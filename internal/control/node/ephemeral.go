@@ -21,8 +21,7 @@ type ephemeralSlot struct {
 	log    *slog.Logger
 	// owned is set once this process has dropped any leftover slot of the same name. Until then the
 	// slot may belong to another 'run --ephemeral' process, and must not be dropped at exit. No
-	// lock is needed: the runs of a pipeline never overlap, and the method drop is called after the
-	// last.
+	// lock is needed: the runs of a pipeline never overlap, and drop is called after the last run.
 	owned bool
 }
 

@@ -43,14 +43,14 @@ func (r handoverReason) logText() (problem, successor string, attrs []any) {
 	return "this node's config file omits tables that the cluster captures", "a node whose config file is complete", []any{"lacks", r.Lacks.String()}
 }
 
-// leadershipHandover moves Raft leadership to a node that is better able to run the pipelines. One
-// reason is that this node's config file has no rule for some tables that the cluster captures, and
-// another node's file lacks fewer of them. The other reason is an unreachable server: see
+// leadershipHandover moves Raft leadership to a node that is better able to run the pipelines. It
+// does so in two cases. In the first, this node's config file has no rule for some captured tables,
+// and another node's file omits fewer of them. In the second, this node cannot reach a server: see
 // handover_unreachable.go.
 //
-// A transfer for missing tables is never reversed. Only the leader's rules can add captured tables,
-// so the new leader's file always lacks fewer. Tables that every file lacks, such as those of a
-// pipeline that was removed but not dropped, cause no transfer.
+// A transfer for missing tables is never reversed: only the leader's rules can add captured tables,
+// so the new leader's file keeps omitting fewer tables than the old leader's. Tables that every
+// file omits, such as those of a pipeline that was removed but not dropped, cause no transfer.
 type leadershipHandover struct {
 	report   *status.Collector
 	transfer func(ctx context.Context, to string) error
@@ -58,7 +58,7 @@ type leadershipHandover struct {
 
 	// the earliest time to ask the other nodes again which captured tables their config files lack
 	nextConfigPoll time.Time
-	// why no node could take over from this one despite its missing tables, as last logged
+	// the last logged reason why a leadership transfer for missing tables was not possible
 	loggedObstacle string
 	probes         connectivityProbeState
 }
@@ -73,8 +73,9 @@ func (h *leadershipHandover) run(ctx context.Context) {
 	}
 }
 
-// transferLeadershipIfNeeded transfers leadership if there is a reason to. It returns true if it
-// has done so, or if this node cannot reach a server.
+// transferLeadershipIfNeeded transfers leadership if there is a reason to. It returns true after a
+// transfer, and also if this node cannot reach a server. The caller then waits longer before the
+// next check.
 func (h *leadershipHandover) transferLeadershipIfNeeded(ctx context.Context) bool {
 	state := h.report.Peers.Status()
 	if !cluster.IsLeader(state) {

@@ -29,13 +29,13 @@ type connectivityProbeState struct {
 	next       time.Time                 // when to probe again
 	tookOverAt atomic.Pointer[time.Time] // when this node took over because of its connectivity
 
-	// why no node with better connectivity could take over, as last logged
+	// the last logged reason why no node with better connectivity could take over
 	loggedObstacle string
 }
 
-// stepDownIfDisconnected checks whether a pipeline is stalled on a server that this node
-// cannot reach, and reports the result. If so, it tries to transfer leadership to a node that can
-// reach the server. The new leader does not transfer it back while it can reach its servers.
+// stepDownIfDisconnected reports whether a pipeline is stalled on a server that this node cannot
+// reach. If so, it also tries to transfer leadership to a node that can reach the server. The new
+// leader keeps leadership for as long as it can reach its servers.
 func (h *leadershipHandover) stepDownIfDisconnected(ctx context.Context, state raftstate.Status) bool {
 	waiting := h.stalledPipelines()
 	if len(waiting) == 0 {

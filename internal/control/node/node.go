@@ -162,7 +162,8 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// backgroundTask is a goroutine that outlives the node's context, and runs until stopAndWait.
+// backgroundTask is a goroutine that keeps running after the node's context is canceled, until
+// stopAndWait is called.
 type backgroundTask struct {
 	cancel context.CancelFunc
 	done   chan struct{}

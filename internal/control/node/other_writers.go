@@ -31,9 +31,9 @@ func (o *sharedTopicCheck) withNewPipelineDetection(run func(context.Context, pi
 	}
 }
 
-// warnOnceIfTopicsShared logs a warning if the latest messages in the tables' topics came from
-// a pipeline of another config file. For a new pipeline it reads them synchronously, because the
-// initial snapshot would soon append newer messages. Otherwise it reads them in the background, so
+// warnOnceIfTopicsShared logs a warning if the latest messages in the tables' topics came from a
+// pipeline of another config file. For a new pipeline, those messages are read synchronously,
+// before the initial snapshot appends newer ones. Otherwise they are read in the background, so
 // that a failover is not delayed.
 func (o *sharedTopicCheck) warnOnceIfTopicsShared(ctx context.Context, router *route.Router, tables []string) {
 	if o.inspected {

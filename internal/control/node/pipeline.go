@@ -20,8 +20,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// withCurrentPublisherTracking wraps runBackfills so that current holds the publisher argument
-// while runBackfills is running, and nil otherwise.
+// withCurrentPublisherTracking wraps runBackfills so that other goroutines can find its publisher.
+// current points to that publisher while runBackfills is running, and is nil otherwise.
 func withCurrentPublisherTracking(current *atomic.Pointer[pipeline.BackfillPublisher], runBackfills func(context.Context, *pipeline.BackfillPublisher) error) func(context.Context, *pipeline.BackfillPublisher) error {
 	return func(ctx context.Context, out *pipeline.BackfillPublisher) error {
 		current.Store(out)
@@ -106,8 +106,9 @@ func (n *Node) withStaleOffsetsAndSlotRemoved(
 }
 
 // withDelayRulesSavedToRaft wraps run so that it first registers this node's delayed redelivery
-// rules (topics and delays) in Raft. The cluster never stops a registered redelivery, so every
-// message that the pipeline then publishes to those topics is resent after its delay.
+// rules (topics and delays) in Raft. The cluster keeps a redelivery running while a node's rules
+// list it, so every message that the pipeline then publishes to those topics is resent after its
+// delay.
 func (n *Node) withDelayRulesSavedToRaft(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if err := n.raft.RegisterRedeliveryRules(ctx, n.delayRules); err != nil {

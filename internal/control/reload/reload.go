@@ -30,8 +30,8 @@ const (
 // Config holds the dependencies of a Watcher.
 type Config struct {
 	Path func() string // of the config file
-	// Apply puts the stores into effect. After an error it must have changed nothing. It is called
-	// only if the stores have changed.
+	// Apply puts the new store settings into effect. If it fails, it must change nothing. It is
+	// called only if the stores have changed.
 	Apply  func(ctx context.Context, stores []config.Store) error
 	Logger *slog.Logger
 }
@@ -220,8 +220,8 @@ func referencedFiles(stores []config.Store) (paths []string) {
 	return slices.Compact(paths)
 }
 
-// hashFiles hashes the content of files. A file that cannot be read counts as empty: a node of a
-// cluster need not have the files of the stores.
+// hashFiles hashes the content of files. An unreadable file counts as empty, because not every node
+// of a cluster needs the files that the stores refer to.
 func hashFiles(paths ...string) string {
 	sum := sha256.New()
 	for _, path := range paths {

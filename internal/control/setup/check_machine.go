@@ -141,7 +141,7 @@ func httpAddressFinding(err error) kafkasync.Finding {
 	return f
 }
 
-// peerTimeout is how long check waits for another node.
+// peerTimeout is how long 'kafkasync check' waits for another node.
 const peerTimeout = 2 * time.Second
 
 // checkRaftAddressTLSAndPeers checks whether this node could listen for its peers, and can reach
@@ -154,8 +154,8 @@ func checkRaftAddressTLSAndPeers(ctx context.Context, cfg *config.Config, nodeIs
 	if cfg.Cluster.TLS.Cert != "" {
 		findings = append(findings, checkClusterTLS(cfg.Cluster.TLS))
 	}
-	// An even number of nodes is only a warning: if one of three is removed, the other two must
-	// start.
+	// An even number of nodes is only a warning: after one of three nodes is removed, the other two
+	// must still be able to start.
 	if n := len(cfg.Cluster.Nodes); n%2 == 0 {
 		findings = append(findings, kafkasync.Finding{
 			ID: "C09", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("cluster.nodes lists an even number of nodes (%d)", n),

@@ -12,9 +12,9 @@ import (
 )
 
 // warnIfTargetHasOtherOwner warns if a store's target, such as its index, belongs to another store
-// or kafkasync installation. This installation's ID is in the Raft state, and so is not available
-// for comparison. A conflict is therefore reported only if the target has an owner and either this
-// installation has never run, or its running node shows the store waiting for the target.
+// or kafkasync installation. The check cannot compare owner IDs, because this installation's ID is
+// in the Raft state. It therefore warns about a target with an owner in only two cases: this
+// installation has never run, or its running node shows that the store is waiting for the target.
 func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *worker.Store, running *api.Status) []kafkasync.Finding {
 	if one.Target.Owners == nil {
 		return nil

@@ -52,10 +52,10 @@ func reviseSlotFindingFromDataDir(found []kafkasync.Finding, p config.Pipeline, 
 	return found
 }
 
-// unknownSlotFinding returns the finding for an existing slot when data_dir is still unused. If the
-// other nodes have a checkpoint for the pipeline, the slot belongs to the cluster, and this node is
-// merely new or has lost its data. Dropping the slot would then lose changes, so the finding
-// suggests it only if there is no checkpoint.
+// unknownSlotFinding returns the finding for an existing slot when no node has used data_dir yet.
+// If the other nodes have a checkpoint for the pipeline, the slot belongs to the cluster, and this
+// node is merely new or has lost its data. Dropping the slot would then lose changes, so the
+// finding suggests dropping it only if there is no checkpoint.
 func unknownSlotFinding(p config.Pipeline, dataDir string, others func() (*api.Status, error)) kafkasync.Finding {
 	f := kafkasync.Finding{ID: "P15", Severity: kafkasync.SeverityError}
 	slot := p.Postgres.Slot
@@ -88,8 +88,8 @@ func unknownSlotFinding(p config.Pipeline, dataDir string, others func() (*api.S
 	return f
 }
 
-// fetchStatusFromPeers fetches the cluster status from the other configured nodes. It is empty if
-// there are none.
+// fetchStatusFromPeers fetches the cluster status from the other configured nodes. It returns an
+// empty status if no other node is configured.
 func fetchStatusFromPeers(ctx context.Context, cfg *config.Config) (*api.Status, error) {
 	var addresses []string
 	for _, n := range cfg.Cluster.Nodes {
@@ -104,7 +104,7 @@ func fetchStatusFromPeers(ctx context.Context, cfg *config.Config) (*api.Status,
 	if err != nil {
 		return nil, err
 	}
-	// a node that does not know the leader may have no state yet
+	// Require a leader, because a node that knows none may have no state yet.
 	status, err := node.LeaderStatus(ctx)
 	return &status, err
 }
@@ -183,9 +183,9 @@ func (r pipelineTopics) describeTopicsSharedWith(other pipelineTopics) []string 
 	return both
 }
 
-// gapFindings returns the findings for a pipeline's gaps that no backfill will close
-// automatically. An initial snapshot that the operator has turned off is reported separately from
-// lost changes.
+// gapFindings returns the findings for a pipeline's gaps that no backfill will close automatically.
+// Tables whose initial snapshot is turned off get one finding, and tables with lost changes get
+// another.
 func gapFindings(status *api.Status, pipeline string) []Finding {
 	var unsent, lost []api.Gap
 	for _, g := range status.Gaps {

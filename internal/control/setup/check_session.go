@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// checkSessionSettings reports the session settings that make a store's query return different
-// documents than in the database's own client.
+// checkSessionSettings reports the session settings, such as the time zone, that make a store's
+// query return different results in kafkasync than in an SQL client.
 func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	if one.Query == "" { // without a query, a document is the row in a documented format
 		return nil

@@ -114,9 +114,9 @@ func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 	return found, trial
 }
 
-// warningsForQueryLackingGrants returns the warnings about a query that the database user is not
-// yet allowed to run. The administrator can then run the SQL that the warnings suggest, such as
-// CREATE INDEX, together with the missing GRANTs.
+// warningsForQueryLackingGrants analyzes a query that the database user is not yet allowed to run,
+// and returns the warnings. The administrator can then run the SQL that the warnings suggest, such
+// as CREATE INDEX, together with the missing GRANTs.
 func warningsForQueryLackingGrants(err error, rules *route.Router, q source.Query) []kafkasync.Finding {
 	denied, ok := errors.AsType[*source.DeniedError](err)
 	if !ok || denied.Trace == nil {
@@ -148,7 +148,7 @@ func findingForQueryError(err error, queryStart config.Place) kafkasync.Finding 
 }
 
 // checkQueryDependencies returns the findings from analyzing a valid query. A failed analysis is
-// only a warning, because the store can run without one.
+// only a warning, because the store can run without the analysis.
 func checkQueryDependencies(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	found, err := one.DiagnoseTablesReadByQuery(ctx)
 	if err != nil {
@@ -161,9 +161,9 @@ func checkQueryDependencies(ctx context.Context, one *worker.Store) []kafkasync.
 }
 
 // checkSampleDocumentsAreStable checks that a store's query is deterministic. It loads the first
-// few documents three times, and warns if a document changes both times. A single change is
-// tolerated, because a concurrent update could have caused it. The function also returns the
-// largest document, for a test write to the target.
+// few documents three times, and warns if a document changes on both the second and the third load.
+// A single change is tolerated, because a concurrent update could have caused it. The function also
+// returns the largest document, for a test write to the target.
 func checkSampleDocumentsAreStable(ctx context.Context, one *worker.Store) (kafkasync.Finding, store.Document) {
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
 	var loads [3][][]byte

@@ -60,8 +60,9 @@ func (e UsageError) Unwrap() error { return e.error }
 func usageErrorf(format string, args ...any) error { return UsageError{fmt.Errorf(format, args...)} }
 
 // Run executes 'kafkasync init', which normally writes a new config file. If the file exists and
-// the flags describe a new store, Run returns the lines that the user should add. If it exists
-// otherwise, Run writes the index mappings that an earlier init could not generate.
+// the flags describe a new store, Run returns the lines that the user should add. If the file
+// exists and the flags describe no new store, Run writes the index mappings that an earlier init
+// could not generate.
 func (i *Init) Run(ctx context.Context) (*Result, error) {
 	flags := *i
 	result, err := i.run(ctx)
@@ -198,7 +199,8 @@ func writeNewFile(file, text string, mode fs.FileMode) error {
 	return nil
 }
 
-// configNotWrittenError returns the error for a server that cannot be inspected.
+// configNotWrittenError converts a finding about a server that init cannot inspect into a "the
+// config file was not written" error.
 func configNotWrittenError(f kafkasync.Finding) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
 	if f.Why != "" {

@@ -53,8 +53,8 @@ func (e *draftEmbed) embeddingConfigs() []embedding.Config {
 	return []embedding.Config{{From: e.From, To: "embedding", URL: os.ExpandEnv(e.URL), APIKey: os.Getenv("EMBED_API_KEY"), Model: e.Model}}
 }
 
-// embedSampleDocument returns a test document that has only embedding vectors; an empty one if an
-// embedding provider fails.
+// embedSampleDocument calls a store's embedding providers, and returns a test document that
+// contains only the resulting vectors. The document is empty if a provider fails.
 func embedSampleDocument(ctx context.Context, one *worker.Store) (doc store.Document) {
 	if step, ok := one.Target.Embedder.(*embedding.Embedder); ok && step.EmbedTrialDocument(ctx, &doc) != nil {
 		return store.Document{}

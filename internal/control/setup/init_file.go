@@ -106,9 +106,9 @@ pipelines:
 stores:
 {{.Store}}{{end}}`
 
-// setAdminToken sets http.token, which admin commands require. With a token from the start, an
-// operator can run 'kafkasync recover' in an incident without editing the config first. The token
-// is random, or refers to KAFKASYNC_TOKEN if that variable is set.
+// setAdminToken sets http.token, which admin commands require. Setting it during init lets an
+// operator run 'kafkasync recover' in an incident without editing the config first. The token is
+// random, or refers to KAFKASYNC_TOKEN if that variable is set.
 func (d *configDraft) setAdminToken() {
 	d.Token = rand.Text()
 	if os.Getenv(tokenVariable) != "" {
@@ -176,8 +176,8 @@ func (d *configDraft) lookupEnv(name string) (string, bool) {
 	return os.LookupEnv(name)
 }
 
-// setDatabase converts an application's database URL for the config file: it removes the password,
-// and the database name of a MySQL URL.
+// setDatabase converts an application's database URL for the config file: it removes the password
+// and, for MySQL, the database name.
 func (d *configDraft) setDatabase(address string) error {
 	known := address
 	if name, ok := strings.CutPrefix(address, "${"); ok {

@@ -113,7 +113,7 @@ func (i *Init) addRerunCommandToError(err error, before *Init) error {
 	return &AnswersError{Err: err, Command: i.commandLine()}
 }
 
-// AnswersError is an error of init after the user has answered questions.
+// AnswersError is the error of an init that failed after the user had answered its prompts.
 type AnswersError struct {
 	Err     error
 	Command string // repeats init with the answers, but without a password

@@ -74,8 +74,7 @@ func commentedOutMappingPathRegexp(s *config.Store) *regexp.Regexp {
 	return regexp.MustCompile(`(?m)^( +)` + commentedOutSettingsKey + regexp.QuoteMeta(s.Name) + `\.json\b`)
 }
 
-// findMatchingStore returns the store of a config file that the flags describe; nil if there is
-// none.
+// findMatchingStore returns the store in cfg that matches init's flags, or nil.
 func (i *Init) findMatchingStore(cfg *config.Config, s *draftStore) *config.Store {
 	for n := range cfg.Stores {
 		known := &cfg.Stores[n]

@@ -53,7 +53,8 @@ func collectSQLToRun(problems []Finding) string {
 	return text.String()
 }
 
-// manualStepSQLComment returns a comment with the step that must follow a statement, or "".
+// manualStepSQLComment returns an SQL comment that names the manual step needed after a statement,
+// such as restarting Postgres. It returns "" if no step is needed.
 func manualStepSQLComment(sql string) string {
 	switch {
 	case strings.HasPrefix(sql, "ALTER SYSTEM"):
@@ -89,7 +90,8 @@ func withoutRepeatedGrants(statements []string) (kept []string) {
 }
 
 // replaceSQLWithSeeBelowNote returns the findings with "run the SQL below" in place of their SQL
-// statements. init prints all statements in one list (collectSQLToRun), and so prints each once.
+// statements. init prints the statements in a separate list (see collectSQLToRun), so that each
+// appears only once.
 func replaceSQLWithSeeBelowNote(problems []Finding) []Finding {
 	problems = slices.Clone(problems)
 	for i := range problems {

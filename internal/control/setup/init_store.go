@@ -225,7 +225,8 @@ func (i *Init) instructionsForAddingStore(ctx context.Context, s *draftStore) (*
 	}, nil
 }
 
-// findProblems returns the problems of a store's query, and the database problems that SQL can fix.
+// findProblems returns the errors and warnings about a store's query, plus those findings of the
+// database check that come with SQL to fix them.
 func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p config.Pipeline) ([]Finding, error) {
 	q := source.Query{Table: s.Table, SQL: s.Query}
 	var found []kafkasync.Finding

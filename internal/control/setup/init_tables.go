@@ -93,8 +93,8 @@ func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.
 		for word := range strings.FieldsSeq(f.What) {
 			table := strings.TrimRight(word, ",:;")
 			if _, is := slices.BinarySearch(c.tables, table); is && c.unpublishable[table].ID == "" {
-				// Cut the part of the message that mentions the table's rule: the user has written
-				// no such rule, init only made one up to list the tables.
+				// Cut the part of the message that mentions the table's rule: the user wrote no
+				// such rule. It is the temporary rule that init uses to list the tables.
 				f.What, _, _ = strings.Cut(f.What, ", and its rule")
 				c.unpublishable[table] = f
 			}
@@ -124,7 +124,8 @@ func (d *configDraft) patternsForAllTables(tables []string) []string {
 }
 
 // createTableRules creates the rules for the tables that the patterns match. A table that cannot be
-// published gets a skip rule with the reason, because check would otherwise reject the file.
+// published gets a skip rule with the reason, because 'kafkasync check' would otherwise reject the
+// file.
 func (d *configDraft) createTableRules(c catalog, patterns []string) {
 	matched := map[string][]string{}
 	names := map[string]bool{}

@@ -20,7 +20,7 @@ import (
 )
 
 // Status returns the status of the whole cluster, as its leader sees it. If no leader responds, it
-// returns this node's local view, and the errors of the pipelines say so.
+// returns this node's local view, in which each pipeline's error reports the missing leader.
 func (r *Collector) Status(ctx context.Context) api.Status {
 	asking, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 	defer cancel()
@@ -139,8 +139,8 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		default:
 			node.Reachable, node.Behind = true, committed-min(committed, reply.Answer.Applied)
 			node.PendingConfig = reply.Answer.PendingConfig
-			// Report captured tables that the node's config file omits. With a single node, the
-			// pipelines' errors already do.
+			// Report captured tables that the node's config file omits. On a single node, the
+			// pipelines' errors already name those tables.
 			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 {
 				node.LastError = api.LastErrorOf(&kafkasync.Fault{
 					What: fmt.Sprintf("the node's config file omits %s, which the cluster captures: if the node is elected, "+
@@ -164,9 +164,9 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 }
 
 // clusterCommitIndex returns the Raft index that a node must have applied to count as caught up. On
-// the leader it is the commit index from before the poll, so that entries committed meanwhile do
-// not count. Without a leader it is the highest index that any node reports, because a partitioned
-// node does not know of later entries.
+// the leader, that is the commit index from before the nodes were polled, so entries committed
+// during the poll do not count. Without a leader, it is the highest index that any node reports,
+// because a partitioned node does not know of later entries.
 func clusterCommitIndex(state raftstate.Status, replies map[string]cluster.Reply[cluster.SelfReport]) uint64 {
 	committed := state.Committed
 	if cluster.IsLeader(state) {

@@ -128,8 +128,8 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 	c.found.Store(&all)
 }
 
-// consumedUpTo returns a time such that every consumer of a topic has read all
-// messages published before it; zero if unknown.
+// consumedUpTo returns the publish time up to which every consumer of a topic has read all
+// messages, or the zero time if that is unknown.
 func (c *consumerMonitor) consumedUpTo(topic string) time.Time {
 	if known := c.read.Load(); known != nil {
 		return (*known)[topic].read

@@ -174,7 +174,7 @@ func (h *chartHistory) rateAndTimeLeft(name string) (rate, left *float64) {
 }
 
 // secondsToClearBacklog extrapolates the seconds until a backlog is gone, given that it shrank from
-// one size to another in the given time. It returns nil if it did not shrink.
+// backlogBefore to backlogNow in the given seconds. It returns nil if the backlog did not shrink.
 func secondsToClearBacklog(backlogBefore, backlogNow int64, seconds float64) *float64 {
 	if backlogNow >= backlogBefore || seconds <= 0 {
 		return nil

@@ -32,7 +32,7 @@ type Reachability struct {
 	Lacks     cluster.Tables         `json:"lacks,omitempty"`
 }
 
-// ProbeServers probes all servers in this node's config.
+// ProbeServers tests whether this node can reach Kafka and each configured database.
 func (r *Collector) ProbeServers(ctx context.Context, covered cluster.Tables) Reachability {
 	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 	defer cancel()

@@ -59,8 +59,8 @@ func (d *unusedTopicLogger) check(ctx context.Context) {
 	}
 }
 
-// markUnusedTopics sets Deserted on the entries for topics to which no table is published
-// any more.
+// markUnusedTopics sets the Deserted flag on each entry whose topic no longer has a table published
+// to it.
 func (r *Collector) markUnusedTopics(all []api.Delay, state raftstate.Status) {
 	if len(all) == 0 {
 		return
@@ -72,7 +72,7 @@ func (r *Collector) markUnusedTopics(all []api.Delay, state raftstate.Status) {
 }
 
 // publishedTopics returns the topics to which tables are published now. They are known only on the
-// leader, and only while it streams every pipeline.
+// leader, and only while every pipeline is streaming.
 func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]bool, known bool) {
 	if !cluster.IsLeader(state) || !r.AllPipelinesAreStreaming(state) {
 		return nil, false

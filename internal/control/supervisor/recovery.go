@@ -52,8 +52,8 @@ type skippableLease interface {
 
 // recoverIfLogLost returns err unchanged unless err reports lost WAL or binlog. During the grace
 // period, it returns the loss as a Fault of class Wait. Afterwards it skips the lost changes and
-// returns errRecovered. A loss with a known end (LostError.After) is skipped at once, because no
-// server will ever send those changes.
+// returns errRecovered. If the position after the lost changes is known (LostError.After), there is
+// no grace period, because no server will ever send those changes.
 func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLease, err error) error {
 	var lost *source.LostError
 	switch {
@@ -77,9 +77,9 @@ func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLeas
 }
 
 // earliestResumeAfterSlotOverflow returns the earliest time at which the pipeline may resume after
-// its slot exceeded the WAL retention limit, given the times of earlier resumptions. The first
-// resumption within a day is immediate, the second waits an hour, and each further one twice as
-// long.
+// its slot exceeded the WAL retention limit, given the times of earlier resumptions. Within a day,
+// the first resumption is immediate, the second comes at least an hour after the first, and the
+// interval then doubles each time.
 func earliestResumeAfterSlotOverflow(earlierResumes []time.Time, now time.Time) time.Time {
 	recent := recentWALLimitOverflows(earlierResumes, now)
 	if len(recent) == 0 {
@@ -100,9 +100,9 @@ func recentWALLimitOverflows(overflows []time.Time, now time.Time) []time.Time {
 // binlog did not succeed.
 func (r *autoRecovery) hasFailed() bool { return r != nil && r.loss != "" }
 
-// pendingLoss is a pipeline's error between a loss of WAL or binlog and the automatic recovery. The
-// embedded error supplies the text, and decides whether the pipeline retries or stops. errors.As
-// also finds the *source.LostError, so that an operator can recover manually meanwhile.
+// pendingLoss is the error of a pipeline that has lost WAL or binlog and awaits automatic recovery.
+// The embedded error supplies the text, and decides whether the pipeline retries or stops.
+// errors.As also finds the *source.LostError, so that an operator can recover manually meanwhile.
 type pendingLoss struct { //nolint:errname // it only annotates an error
 	error
 

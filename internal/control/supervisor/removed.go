@@ -94,8 +94,9 @@ type storedState interface {
 }
 
 // requireNotDropped returns an error if an operator has dropped the pipeline and it still has no
-// state in Raft. If it does have state, either the drop failed or a restarted node has started the
-// pipeline from scratch. This node then forgets the drop, and may run the pipeline again.
+// state in Raft. If the pipeline does have state, either the drop failed or a restarted node has
+// started the pipeline from scratch. This node then forgets the drop, and may run the pipeline
+// again.
 func (d *dropMarker) requireNotDropped(pipeline string, r storedState) error {
 	if !d.marked.Load() {
 		return nil
@@ -116,6 +117,6 @@ func PipelineDroppedFault(pipeline string) *kafkasync.Fault {
 	}
 }
 
-// HasMissedChanges reports whether g records changes that were really missed. The same type also
-// records that a table's existing rows await their initial snapshot; for those it returns false.
+// HasMissedChanges reports whether g records changes that were really missed. It returns false for
+// a Gap that only marks a table's existing rows as awaiting their initial snapshot.
 func HasMissedChanges(g source.Gap) bool { return g.Cause != source.CauseInitialSnapshot }

@@ -130,9 +130,10 @@ func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) 
 	return <-received, err
 }
 
-// withResumeHint appends instructions for resuming a stopped pipeline to err's suggested fix. They
-// are needed because the node does not notice when the cause is gone. A fix that starts with
-// "kafkasync recover" is left unchanged, because that command resumes the pipeline.
+// withResumeHint appends instructions for resuming a stopped pipeline to err's suggested fix. The
+// instructions are needed because a stopped pipeline does not resume by itself once the cause is
+// fixed. A fix that starts with "kafkasync recover" is left unchanged, because that command resumes
+// the pipeline.
 func withResumeHint(name string, err error) error {
 	doing, fault := kafkasync.FaultOf(err)
 	if fault.Fix == "" || strings.HasPrefix(fault.Fix, "kafkasync recover ") {
@@ -181,8 +182,8 @@ var errLossResolved = errors.New("the missing WAL or binlog is available again")
 // awaitRestart returns that command at once. Otherwise it returns nil.
 func (s *Supervisor) awaitRestart(ctx context.Context, err error, pause time.Duration) *command {
 	class := kafkasync.ClassOf(err)
-	// If this node has lost leadership, clear its status of the pipeline. Reporting that status is
-	// now the job of the new leader.
+	// If this node has lost leadership, clear the local pipeline status. The new leader reports the
+	// status from now on.
 	if errors.Is(err, raftstate.ErrLeadershipLost) {
 		s.status.ResetAfterLosingLeadership()
 	} else {

@@ -54,7 +54,8 @@ func lagChart(name string, current float64, minutes []api.Minute, now time.Time)
 	return c
 }
 
-// newChart draws the minutes whose value is not negative. The last bar is the current minute.
+// newChart draws one bar per minute, skipping minutes with a negative (unknown) value. The last bar
+// is the current minute.
 func newChart(minutes []api.Minute, now time.Time, value func(api.Minute) float64, text func(float64) string) chart {
 	present := now.Truncate(time.Minute)
 	age := func(m api.Minute) int { return int(present.Sub(m.Start) / time.Minute) }

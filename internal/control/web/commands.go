@@ -114,8 +114,8 @@ func httpStatusOf(err error) int {
 	}
 }
 
-// errorResponseOf returns an error as JSON, with the risk and the fix of a Fault in fields of their
-// own.
+// errorResponseOf converts an error to the JSON response body. A Fault's risk and fix get separate
+// fields.
 func errorResponseOf(err error) api.Failure {
 	doing, fault := kafkasync.FaultOf(err)
 	return api.Failure{Error: doing + fault.Summary(), Risk: fault.Risk, Fix: fault.Fix}

@@ -63,10 +63,10 @@ func (h *handlers) requireWriteToken(next http.Handler) http.Handler {
 	})
 }
 
-// requireReadToken requires http.read_token, if set, or http.token for every route that shows
-// cluster state. The token may also be the Basic authentication password, because a browser sends
-// no bearer token. Write requests do not accept Basic authentication, because a browser also sends
-// that password with cross-site requests.
+// requireReadToken protects the routes that show cluster state. If http.read_token is set, a
+// request must carry either that token or http.token. The token may also be the Basic
+// authentication password, because a browser sends no bearer token. Write requests do not accept
+// Basic authentication, because a browser also sends that password with cross-site requests.
 func (h *handlers) requireReadToken(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, password, _ := r.BasicAuth()

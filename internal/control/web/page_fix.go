@@ -54,7 +54,7 @@ func (r remedyParser) splitIntoSteps(fix string) (all []step) {
 		}
 	}
 	for line := range strings.SplitSeq(fix, "\n") {
-		// YAML, whose indentation matters, or an SQL comment
+		// The line is YAML, whose indentation matters, or an SQL comment.
 		if strings.HasPrefix(line, " ") || strings.HasPrefix(line, "-") {
 			paste(line)
 			continue
@@ -90,7 +90,8 @@ func (r remedyParser) splitAtCommands(sentence string) (all []span) {
 	return append(all, span{Text: sentence[from:]})
 }
 
-// isSentence distinguishes prose such as "kafkasync check prints the statement" from a command.
+// isSentence reports whether text is prose, such as "kafkasync check prints the statement", rather
+// than a command.
 func isSentence(text string) bool {
 	text, _, _ = strings.Cut(text, " # ")
 	return strings.Contains(text, " the ") || strings.Contains(text, ", ") || strings.Contains(text, "; ")

@@ -1,10 +1,10 @@
 // Package web is the HTTP server of a node: the status page, the status as JSON, health and
 // readiness checks, metrics, and the admin API.
 //
-// If configured, http.token protects all commands, and http.read_token all cluster state. Read
-// requests have no side effects. The package makes no decisions about the cluster, never reveals a
-// token, and never blocks the components that it reports on. The node that receives a request
-// checks the token; nodes do not use HTTP among themselves.
+// If configured, http.token protects all commands, and http.read_token protects all cluster state.
+// Read requests have no side effects. The package makes no decisions about the cluster, never
+// reveals a token, and never blocks the components that it reports on. The node that receives a
+// request checks the token; nodes do not use HTTP among themselves.
 package web
 
 import (

@@ -36,9 +36,9 @@ type readError struct{ error }
 
 func (e readError) Unwrap() error { return e.error }
 
-// readPage reads the next page of rows into p, starting after the given key. If publishing of the
-// WAL or binlog lags, readPage waits before it reads. Waiting after the read would risk publishing
-// rows that were deleted during the wait.
+// readPage reads the next page of rows into p, starting after the given key. If the change stream
+// is lagging, readPage lets the stream catch up before reading. Waiting after the read would risk
+// publishing rows that were deleted during the wait.
 func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, p *pageBuffer) error {
 	p.progress = source.Progress{} // the previous page may be from another table
 	c.waitWhileStreamLags(ctx)

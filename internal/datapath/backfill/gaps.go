@@ -53,9 +53,10 @@ func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, alreadyAssigned map[so
 	return now, later
 }
 
-// pollTransactionWait polls the background wait for open database transactions. Once they
-// have ended, it marks the waiting gaps (missed changes) as ready to backfill. If the wait takes
-// too long or its error needs an operator, the reason is recorded for the status.
+// pollTransactionWait polls the background wait for open database transactions. Once the
+// transactions have ended, it marks the waiting gaps (missed changes) as ready to backfill. If the
+// wait takes too long, or fails with an error that an operator must fix, the reason is recorded for
+// the status.
 func (s *schedule) pollTransactionWait() {
 	select {
 	case answer := <-s.txWaiter.answers:
@@ -100,8 +101,8 @@ func (s *schedule) scheduleGapBackfills(tables gapsByTable) {
 // reportWhyBackfillsCannotStart saves a waiting backfill for each of the tables, so that status and
 // metrics show why the table's missed changes are not being repaired.
 //
-// The missed changes are assigned to that backfill right away. Unassigned missed changes get a new
-// backfill automatically, which would defeat an operator who pauses or cancels the waiting one.
+// The missed changes are assigned to that backfill right away. Otherwise, if an operator paused or
+// canceled the waiting backfill, a new backfill would start for them automatically.
 func (s *schedule) reportWhyBackfillsCannotStart(ctx context.Context, tables gapsByTable) {
 	if s.txWaitFault == nil || len(tables) == 0 || s.Repository.CheckNodesSupportBackfills(ctx, false) != nil {
 		return

@@ -84,8 +84,8 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context) {
 	// taken holds the gaps (missed changes) that already have a backfill, and so get no new one. A
 	// canceled backfill counts too, because starting another would undo the cancellation.
 	taken := map[source.Gap]bool{}
-	// busy holds the tables whose missed changes are being backfilled right now. Changes that were
-	// missed since then wait, so that one further backfill repairs all of them.
+	// busy holds the tables whose missed changes are being backfilled right now. Newer gaps of such
+	// a table wait for that backfill to end, so that a single further backfill repairs them all.
 	busy := map[string]bool{}
 	for i := range view.Backfills {
 		bf := &view.Backfills[i]
@@ -138,8 +138,8 @@ func (s *schedule) loadStoredBackfill(bf *Backfill) {
 	b := s.backfills[scheduleKey(bf)]
 	if bf.Why != FanOut && (b == nil || b.Revision < bf.Revision) {
 		// An operator has started or changed this backfill, so end the table's backoff. The
-		// operator may have fixed its cause, for example by raising a resource limit of the
-		// database server.
+		// operator may have fixed the cause of the backoff, for example by raising a resource limit
+		// of the database server.
 		delete(s.backoffs, bf.Table)
 	}
 	switch {
@@ -159,8 +159,8 @@ func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
 			continue
 		}
 		if s.nextPageAllowedAt(b).Sub(now) > pollInterval {
-			// This backfill is throttled. Picking it would mean waiting while another one could
-			// run.
+			// This backfill is throttled. Picking it would block other backfills that could run
+			// now.
 			continue
 		}
 		if best == nil || b.lastServed.Before(best.lastServed) || b.lastServed.Equal(best.lastServed) && b.Table < best.Table {
@@ -178,9 +178,9 @@ func (s *schedule) mustWaitForRunningFanOut(bf *Backfill) bool {
 		return false
 	}
 	for _, b := range s.backfills {
-		// Wait for a similar backfill that has already started, unless it has a WHERE condition and
-		// is failing. Kafka may be rejecting one of its rows, which must not block bf from
-		// publishing other rows. Without WHERE conditions, bf would fail on the same row anyway.
+		// bf waits for a similar backfill b that has already started. The exception is a failing b
+		// with a WHERE condition: Kafka may be rejecting one of b's rows, and bf may select other
+		// rows. Without WHERE conditions, bf would fail on the same row.
 		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.isFanOutWithWhereClause()) && b.canMergeWith(bf) {
 			return true
 		}
@@ -238,14 +238,15 @@ func (s *schedule) startPeriodicBackfills(ctx context.Context, alreadyStarted ma
 }
 
 // nextPeriodicBackfillPageAt returns when a periodic backfill may read its next page of rows. The
-// pages are spread evenly over the backfill's interval. Other backfills are always due.
+// pages are spread evenly over the backfill's interval. For any other kind of backfill it returns
+// the zero time, which means no wait.
 func (s *schedule) nextPeriodicBackfillPageAt(bf *Backfill) time.Time {
 	every := s.Refresh(bf.Table)
 	if bf.Why != Refresh || every == 0 {
 		return time.Time{}
 	}
 	if bf.Total < 0 && bf.Rows == 0 {
-		// Counting the rows failed. Read the first page now, which reports why.
+		// Counting the rows failed. Read the first page now, so that the read reports the cause.
 		return bf.Began
 	}
 	pages := max(1, (bf.Total+refreshRows-1)/refreshRows)

@@ -68,7 +68,8 @@ type Backfill struct {
 	// Sent is when the last row was published. The final message, which makes consumers delete
 	// stale rows, may be sent later.
 	Sent time.Time `json:"sent,omitzero"`
-	// Took is the time spent reading and publishing, excluding other backfills' turns and outages.
+	// Took is the time spent reading and publishing, excluding outages and the time slices of other
+	// backfills.
 	Took  time.Duration `json:"took,omitempty"`
 	Ended time.Time     `json:"ended,omitzero"`
 }
@@ -113,8 +114,8 @@ func (b *Backfill) tableSchemaChanged(p *pageBuffer) bool {
 }
 
 // tableSchemaOrTopicChanged reports whether a page has a different table shape (key and columns) or
-// topic than the earlier pages, and remembers both from the first page. A page without messages has
-// no topic.
+// topic than the earlier pages. As a side effect, it saves the first shape and topic that it sees
+// in b. The topic is not compared for a page without messages.
 func (b *Backfill) tableSchemaOrTopicChanged(p *pageBuffer) bool {
 	topic := b.Topic
 	if len(p.messages) > 0 && !b.isFanOutWithWhereClause() {
@@ -163,8 +164,8 @@ func (b *Backfill) completionSummary(ended time.Time) Backfill {
 	}
 }
 
-// IsCompletionSummary reports whether this is only the summary that is kept of a completed
-// backfill.
+// IsCompletionSummary reports whether b is the record that remains of a completed backfill; see
+// completionSummary.
 func (b *Backfill) IsCompletionSummary() bool { return b.State == Done && b.Why == GapRepair }
 
 // RepairsLostChanges reports whether the backfill makes up for changes that were really lost. It is
@@ -181,8 +182,8 @@ func (b *Backfill) IsInitialLoad() bool {
 }
 
 // EarliestNextAutoBackfill returns the end of the cooldown, after which the table's next automatic
-// backfill may start. The cooldown grows with this backfill's duration. Otherwise a recurring cause
-// would have a large table resent without a break.
+// backfill may start. The cooldown grows with this backfill's duration. Otherwise a large table
+// that keeps missing changes would be resent continuously.
 func (b *Backfill) EarliestNextAutoBackfill() time.Time {
 	return b.Sent.Add(min(24*time.Hour, 10*b.Took))
 }

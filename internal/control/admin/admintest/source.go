@@ -76,7 +76,8 @@ func (l *Source) UsesSlotOfRemovedPipeline(_ string, removedPosition, ownPositio
 	return l.HasRemovedSlots && removedPosition != "" && ownPosition != ""
 }
 
-// DropObjectsOfPipeline implements source.Server. It finds only the slot of pipeline shop.
+// DropObjectsOfPipeline implements source.Server. It finds a slot only for the pipeline named
+// "shop".
 func (l *Source) DropObjectsOfPipeline(_ context.Context, pipeline string, at source.Position, covered []source.Coverage) (bool, []string, error) {
 	return pipeline == "shop" && at != "" && len(covered) > 0, l.Left, nil
 }

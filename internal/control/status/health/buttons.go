@@ -22,8 +22,8 @@ func newButton(label, effect, path string, o api.Command) StatusPageButton {
 	return StatusPageButton{Label: label, Effect: effect, Command: o.CommandLine(), Path: "api/" + path, Orders: []api.Command{o}}
 }
 
-// Bodies returns a JSON array with the body of each HTTP request that a click on the button sends,
-// one for each command in Orders.
+// Bodies returns a JSON array with the body of each HTTP request that the button sends. There is
+// one request per admin command in b.Orders.
 func (b StatusPageButton) Bodies() (string, error) {
 	text, err := json.Marshal(b.Orders)
 	return string(text), err
@@ -62,8 +62,8 @@ func VerifyAndRebuildButtons(s *api.Store) []StatusPageButton {
 // button. The status page embeds one request per table, so larger rebuilds need the CLI.
 const maxRebuildButtonTables = 20
 
-// RebuildButtons returns the button that resends all rows of a consumer's topics. It returns nil if
-// the tables are unknown or too many.
+// RebuildButtons returns one button, which resends all rows of the tables that a consumer reads. It
+// returns nil if those tables are unknown, or if there are more than maxRebuildButtonTables.
 func RebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
 	b := StatusPageButton{
 		Label: "Rebuild", Command: api.CommandLine{"consumer", "rebuild", c.Group}.String(), Path: "api/backfills",

@@ -11,9 +11,10 @@ import (
 // maxShownAdvice is how many SQL statements a status line shows in full.
 const maxShownAdvice = 2
 
-// tableStatusLines describes how changes to a query's tables reach the store. Traced tables, whose
-// changes update only the affected documents, share one line. Tables that need a full
-// reconciliation get one line per reason. A query that reads only its own table needs no line.
+// tableStatusLines describes how changes to a query's tables reach the store. One line lists all
+// tables whose changes update only the affected documents (api.TableTraced). Tables that need a
+// full reconciliation get one line per reason. A query that reads only the store's root table needs
+// no line.
 func tableStatusLines(tables []api.StoreTable) (all []ProgressLine) {
 	groups := [][]api.StoreTable{nil} // the traced tables come first
 	for _, t := range tables {
@@ -52,8 +53,8 @@ func formatTableNamesAndWorstLag(group []api.StoreTable) string {
 	return joint.NameWithMaxLag()
 }
 
-// adviceToReduceStoreLag returns what would make changes to the tables reach the store faster, or
-// "".
+// adviceToReduceStoreLag returns advice on making changes to these tables reach the store sooner,
+// or "" if there is none.
 func adviceToReduceStoreLag(group []api.StoreTable) string {
 	var remarks, statements []string
 	for _, t := range group {
@@ -62,8 +63,8 @@ func adviceToReduceStoreLag(group []api.StoreTable) string {
 				remarks = append(remarks, "; "+a.What)
 			}
 			for line := range strings.Lines(a.Fix) {
-				// Strip a trailing SQL comment. The statements are joined into one line, where it
-				// would comment out the next statement.
+				// Strip a trailing SQL comment. The statements are joined into one line, where the
+				// comment would swallow the next statement.
 				if end := strings.LastIndex(line, "; -- "); end >= 0 {
 					line = line[:end+1]
 				}

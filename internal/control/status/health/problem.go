@@ -31,12 +31,12 @@ func problemFromLastError(t api.LastError, component, headlinePrefix string) Pro
 }
 
 // splitCauseAndDetail splits an error message into its cause and the details. The message is a
-// chain: the node ("node a: "), the operation ("opening the log: "), the sentence of a Fault, and a
-// library's error. It parses text because earlier releases, stored backfills and store processes
-// pass errors on as one string.
+// chain: the node ("node a: "), the operation ("opening the log: "), a Fault's What text, and a
+// library's error. The function parses text because earlier releases, stored backfills and store
+// processes pass errors on as one string.
 //
-// explained says whether the message includes a Fault's sentence. If not, the cause is "<operation>
-// failed".
+// explained is true if the message includes a Fault's What text. Otherwise, if the message names an
+// operation, the cause is "<operation> failed".
 func splitCauseAndDetail(text string, explained bool) (cause, detail string) {
 	parts := splitErrorChain(text)
 	from := 0

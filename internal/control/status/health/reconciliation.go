@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// lastReconciliationStatusLines reports the last reconciliation, which bounds how stale a document
-// can be.
+// lastReconciliationStatusLines describes the last reconciliation. Its age is an upper bound on the
+// staleness of any document.
 func lastReconciliationStatusLines(r *api.Reconciliation) []ProgressLine {
 	switch {
 	case r == nil:
@@ -44,8 +44,8 @@ func reconciliationProblems(s *api.Store) (found []Problem) {
 		p.Buttons = []StatusPageButton{storeButton("Delete", "All documents that the query does not return are deleted.", api.ManageStore{Store: s.Name, Do: "adopt"})}
 		found = append(found, p)
 	}
-	// Unstable counts the documents that differ on every load, as when the query uses now(). A few
-	// frequently updated rows look the same, so the thresholds ignore small counts.
+	// Unstable counts the documents that differ on every load, as when the query uses now(). A
+	// frequently updated row also differs on every load, so the thresholds ignore small counts.
 	if r.Unstable >= 100 || r.Unstable > 0 && 10*r.Unstable >= r.Checked {
 		found = append(found, Problem{
 			What: "Store " + s.Name + ": the field " + cmp.Or(r.UnstableField, "(unknown)") + " has a different value each time the query runs, in " +

@@ -93,9 +93,9 @@ func storesInSyncText(stores []api.Store) string {
 	return ", and " + human.Pluralize(len(stores), "store") + " are in sync"
 }
 
-// pendingBackfillsText says that backfills are still sending the initial snapshot or resending
-// tables with missed changes; "" if there are none. Consumers lack rows until those backfills
-// finish.
+// pendingBackfillsText returns a clause saying that backfills are still sending the initial
+// snapshot, or resending tables with missed changes. It returns "" if no such backfill is pending.
+// Consumers lack rows until those backfills finish.
 func pendingBackfillsText(s *api.Status) string {
 	text := ""
 	for _, g := range s.Gaps {

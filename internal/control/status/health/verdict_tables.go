@@ -45,8 +45,8 @@ func missingTableProblems(s *api.Status) (found []Problem) {
 	return found
 }
 
-// rejectedSchemaProblems warns of rejected schema changes before they block their pipeline. After
-// that, the pipeline's error reports them.
+// rejectedSchemaProblems warns of rejected schema changes that do not block their pipeline yet.
+// Once the pipeline is blocked, its own error reports them.
 func rejectedSchemaProblems(s *api.Status) (found []Problem) {
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
@@ -101,8 +101,9 @@ func joinFixes(fixes []string) string {
 	return text
 }
 
-// backfillProblems returns the errors of backfills, except those replaced by a newer backfill of
-// the same table. The errors of one pipeline are merged, because they usually have the same cause.
+// backfillProblems returns the errors of backfills, ignoring any backfill that a newer backfill of
+// the same table has replaced. The errors of one pipeline are merged, because they usually have the
+// same cause.
 func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 	type kind struct {
 		pipeline string
@@ -144,8 +145,9 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 	return found
 }
 
-// commandsToDismissFailedBackfills returns the CLI commands that dismiss the failed backfills among
-// all. It returns "" if none has failed, as when they are all blocked by an error but will retry.
+// commandsToDismissFailedBackfills returns the CLI commands that dismiss the failed backfills in
+// the list. It returns "" if none has failed. A backfill that has an error but will retry does not
+// count as failed.
 func commandsToDismissFailedBackfills(all []*api.Backfill) string {
 	var commands []string
 	for _, b := range all {

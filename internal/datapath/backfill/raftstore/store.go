@@ -143,7 +143,7 @@ func (b *Repository) Decode(stored []raftstate.Backfill) []backfill.Backfill {
 func decodeBackfill(s raftstate.Backfill) backfill.Backfill {
 	bf := backfill.Backfill{}
 	if err := json.Unmarshal([]byte(s.Data), &bf); err != nil {
-		// Stored by a newer release that has changed a field.
+		// The record was written by a newer release that changed the format of a field.
 		bf = backfill.Backfill{State: backfill.Failed}
 		bf.SetFault(&kafkasync.Fault{What: "the backfill was stored in a format that this release cannot read", Err: err})
 	}
