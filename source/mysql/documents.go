@@ -72,8 +72,8 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 	return nil
 }
 
-// IsPrimaryFor implements documents.Conn. An old primary either lacks transactions of the new one,
-// or has become its read-only replica.
+// IsPrimaryFor implements documents.Conn. It recognizes a former primary by either of two signs:
+// the server lacks transactions of the new primary, or has become its read-only replica.
 func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Position) (bool, error) {
 	if checkpoint == "" {
 		return true, nil

@@ -89,8 +89,8 @@ func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)
 	const header = 4
 	command := binary.LittleEndian.AppendUint32(append(make([]byte, header, 16), mysql.COM_STMT_EXECUTE), stmt.ID)
 	conn.ResetSequence()
+	// The appended bytes are the flags (no cursor) and the iteration count (1).
 	if err := conn.WritePacket(append(command, 0, 1, 0, 0, 0)); err != nil {
-		// The bytes appended to COM_STMT_EXECUTE above mean: no cursor, one iteration.
 		return err
 	}
 	result, err := s.readColumns()
@@ -157,7 +157,7 @@ func (s *documentStatement) readColumns() (*rows.SelectRowDecoder, error) {
 }
 
 // emitRowIfKeyRequested passes a row to found if its key matches a requested key byte for byte.
-// With a case-insensitive collation, the server also returns bob for Bob.
+// With a case-insensitive collation, a query for the key "Bob" also returns the row "bob".
 func (s *documentStatement) emitRowIfKeyRequested(row []source.Value, asked *keyIndex, found func(int, []source.Field)) error {
 	asked.buffer = asked.buffer[:0]
 	for _, at := range s.keyIndexes {

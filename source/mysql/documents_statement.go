@@ -103,7 +103,8 @@ func isSameTableColumn(a, b *mysql.Field) bool {
 	return bytes.Equal(a.Schema, b.Schema) && bytes.Equal(a.OrgTable, b.OrgTable) && bytes.Equal(a.OrgName, b.OrgName)
 }
 
-// MainTableFilter implements documents.Statement. It says which keys can have a document.
+// MainTableFilter implements documents.Statement. The filter restricts the query's result to the
+// keys that exist in its main table.
 func (s *documentStatement) MainTableFilter() documents.MainTableFilter { return s.scope }
 
 // selectWholeRowSQL returns the default query, which selects the whole row. SELECT * omits

@@ -120,8 +120,8 @@ func (d *dump) sendCommand(body []byte) error {
 	return d.conn.WritePacket(append(make([]byte, header, header+len(body)), body...))
 }
 
-// reportedReplicaHostName returns the name under which a server lists an application among its
-// replicas.
+// reportedReplicaHostName returns the host name under which the application appears in the server's
+// list of replicas.
 func reportedReplicaHostName(application string) string {
 	const maxBytes = 60 // the longest host name that the server accepts
 	return strings.ToValidUTF8(application[:min(len(application), maxBytes)], "")
@@ -181,7 +181,7 @@ func isDumpPreambleEvent(kind replication.EventType) bool {
 	}
 }
 
-// close ends the connection, waits until run has returned, and frees the queue.
+// close ends the connection, waits until receiveEvents has returned, and frees the queue.
 func (d *dump) close() {
 	d.queue.Close()
 	d.binlogConn.close()
@@ -249,8 +249,8 @@ type binlogConn struct {
 	closed bool
 }
 
-// withReadTimeout returns c with the binlog read timeout. If l is already closed, it closes c and
-// fails.
+// withReadTimeout wraps c so that its reads use the binlog read timeout. If the binlogConn is
+// already closed, withReadTimeout closes c and returns an error.
 func (l *binlogConn) withReadTimeout(c net.Conn) (net.Conn, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -227,7 +227,8 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 	return nil
 }
 
-// unreadBinlogFiles returns at least the binlog files from the stream's position to the given end.
+// unreadBinlogFiles returns the binlog files from the stream's position to the end of the binlog,
+// which file and at give. The list may also contain other files.
 func (m *monitor) unreadBinlogFiles(ctx context.Context, c *session, file string, at uint64) ([]binlogFile, error) {
 	if isInnoDBBinlog(file) {
 		last, err := c.currentPosition(ctx, true)
@@ -267,8 +268,9 @@ func (m *monitor) watchTables(ctx context.Context) {
 		rest = listInterval
 		if m.listing.Load() != nil {
 			// Wait until the stream has processed the previous list. A list may include a table
-			// that has since been dropped. The stream filters these out, but remembers a DROP TABLE
-			// for only one list, so a second pending list could bring the dropped table back.
+			// that has since been dropped. The stream filters out such tables, but forgets a DROP
+			// TABLE after processing one list. A second pending list could therefore bring the
+			// dropped table back.
 			continue
 		}
 		began := time.Now()

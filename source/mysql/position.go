@@ -113,7 +113,7 @@ func parseFilePosition(text string) (o filePosition, err error) {
 	if o.server, err = gtid.ParseUUID(server); err != nil {
 		return filePosition{}, fmt.Errorf("reading the server UUID of a file position: %w", err)
 	}
-	// Split at the last colon, because the file name may contain one.
+	// Split at the last colon, because the file name may also contain colons.
 	colon := strings.LastIndexByte(rest, ':')
 	if colon < 0 {
 		return filePosition{}, fmt.Errorf("%q is not a binlog file position: expected <server UUID>:<file>:<offset>", text)

@@ -94,9 +94,9 @@ func (c *session) queryCommittingGTIDs(ctx context.Context) ([]string, error) {
 // finished waiting.
 type semiSyncCounters struct{ waiting, ended int }
 
-// allFinishedSince reports whether all transactions that were in the binlog at the time of before
-// have finished waiting. If n commit groups were waiting then, n+1 must have finished: one more
-// group may have been in the binlog already, queued behind the others.
+// allFinishedSince reports whether the transactions that were in the binlog when the earlier
+// counters (before) were read have all finished waiting. If n commit groups were waiting then, n+1
+// must have finished: one more group may have been in the binlog already, queued behind the others.
 func (c semiSyncCounters) allFinishedSince(before semiSyncCounters) bool {
 	return c.waiting == 0 || c.ended > before.ended+before.waiting
 }

@@ -131,7 +131,7 @@ func (k *keyPart) comparisonSQL(sign, value string) string {
 }
 
 // encodeCursor returns the value for Progress.Last: a hash of the key and column definitions
-// (p.shape), and the key of the last row read.
+// (p.schemaHash), and the key of the last row read.
 func (p *readPlan) encodeCursor(b *rows.Buffer) (string, error) {
 	text := []byte(p.schemaHash)
 	for i := range p.order {

@@ -172,7 +172,8 @@ func (f *tableFacts) chooseScanIndex(key []string) *indexFacts {
 // columnsIfIndexable returns the columns if an index can hold all of their values in full,
 // else nil.
 func (f *tableFacts) columnsIfIndexable(columns []string) []string {
-	// In bytes: InnoDB's index key limit, and an upper bound for a non-string column.
+	// maxKeyBytes is InnoDB's limit for an index key. other is an upper bound for the size in bytes
+	// of a non-string column.
 	const maxKeyBytes, other = 3072, 32
 	size := 0
 	for _, name := range columns {

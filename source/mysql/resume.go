@@ -129,8 +129,8 @@ func transactionsNotInBinlogFault(host, setting string) *kafkasync.Fault {
 	}
 }
 
-// ownServerID returns the server id in the GTIDs that MariaDB generates, or 0 if other servers use
-// the same id, as in a Galera cluster.
+// ownServerID returns the server_id that this MariaDB server puts in the GTIDs of its own
+// transactions. It returns 0 in a Galera cluster, where other servers use the same id.
 func (c *session) ownServerID(ctx context.Context) (uint32, error) {
 	const operation = "reading the server's server_id"
 	rows, err := c.queryStrings(ctx, operation, "SELECT @@global.server_id, (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON')")

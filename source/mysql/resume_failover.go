@@ -33,7 +33,8 @@ func (s *Source) connectToServerWithPosition(ctx context.Context, at position) (
 
 // connectToNewPrimary connects to the server that replaced an old primary. The new server's binlog
 // must be readable from the position, and contain all of the old primary's binlog. If no server
-// qualifies, the error is refused (the old primary's error), or that of a server still catching up.
+// qualifies, the function returns the error of a server that is still catching up, or else the
+// argument refused, which says why the old primary was rejected.
 func (s *Source) connectToNewPrimary(ctx context.Context, old *session, at position, refused error) (*session, error) {
 	// Try only the hosts that follow the old primary in the connection URL. Those before it were
 	// already tried, and are unreachable or read-only.
@@ -118,9 +119,10 @@ type catchUpTimer struct {
 	last  time.Time // when the timer was last consulted
 }
 
-// catchUpTimerExpiry is how long a catchUpTimer may go unused before it resets. The leader uses the
-// timer more often, even for a paused pipeline. A longer pause therefore means that another node
-// was the leader, and the timer's state may date from an earlier database failover.
+// catchUpTimerExpiry is how long a catchUpTimer may go unused before it resets. The Raft leader
+// uses the timer at shorter intervals, even for a paused pipeline. A longer interval therefore
+// means that another node was the leader, and the timer's state may date from an earlier database
+// failover.
 const catchUpTimerExpiry = 5 * time.Minute
 
 // makeRetryableWhileCatchingUp makes the error of verifyResume retryable if the server lacks

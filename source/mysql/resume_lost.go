@@ -48,8 +48,9 @@ func (s *Source) recordGapsIfBinlogLost(ctx context.Context, err error, memory s
 // unreadFile is a placeholder file name, which means that nothing has been read yet.
 const unreadFile = "unread.000001"
 
-// saveFilePosition stores the binlog file and offset at which the last transaction read ends. They
-// are saved with the checkpoint, in Memory.SourceSpecificState, which earlier releases ignore.
+// saveFilePosition stores the binlog file and offset of the end of the last transaction read. They
+// are saved with the checkpoint, in PipelineState.SourceSpecificState, which earlier releases
+// ignore.
 func saveFilePosition(memory source.PipelineState, read filePosition) {
 	memory.SetSourceSpecificState(position{kind: kindFile, file: read}.encode())
 }

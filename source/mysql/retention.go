@@ -214,8 +214,8 @@ func (s *Source) oldestBinlogAge(ctx context.Context, conn *client.Conn, host st
 	}
 	files, err := (&session{conn: conn, server: from}).binlogFiles(ctx)
 	if err != nil || len(files) == 0 || isInnoDBBinlog(files[0].name) {
-		// The age is unknown. It comes from the file's first event, which an InnoDB-based binlog
-		// cannot send by file name.
+		// The age is unknown. It would come from the file's first event, but a file of an
+		// InnoDB-based binlog cannot be requested by name.
 		return 0, err
 	}
 	if _, number, err := splitBinlogName(files[0].name); err != nil || number == 1 {

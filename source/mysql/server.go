@@ -30,8 +30,8 @@ type server struct {
 	lowerCaseNames bool // table names are stored in lower case
 }
 
-// identifyServer reads the identity and the settings of a server. It fails if the server's binlog
-// cannot be read.
+// identifyServer reads the identity and the settings of a server. It fails if the server has the
+// wrong flavour, or if it writes no binlog and is not the read replica.
 func (s *Source) identifyServer(ctx context.Context, conn *client.Conn, host string) (server, error) {
 	found := server{host: host, version: conn.GetServerVersion()}
 	if err := s.requireFlavour(found.version); err != nil {

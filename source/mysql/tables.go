@@ -187,8 +187,9 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 }
 
 // shouldSkipTable reports whether to skip a table that failed with err, so that the other tables
-// can continue. If the config file names the table in full and has a mistake, such as an unknown
-// column, the pipeline stops instead, so that the rows can still be read after the fix.
+// can continue. It returns false if the config file lists the table by its full name and has a
+// mistake, such as an unknown column. The pipeline then stops, so that the rows can still be read
+// after the fix.
 func (t *tableCache) shouldSkipTable(table string, err error) bool {
 	var unpublishable *unpublishableError
 	if !errors.As(err, &unpublishable) {

@@ -20,8 +20,8 @@ func containsAny(columns, others []string) bool {
 	})
 }
 
-// newPrimaryKeyChangesIDs reports whether a new primary key changes which of a table's
-// columns its Kafka messages contain. It returns true if the table is missing from the catalog. It
+// newPrimaryKeyChangesIDs reports whether the table's Kafka messages contain different columns now
+// that its primary key was replaced. It returns true if the table is missing from the catalog. It
 // records the new key for the next comparison.
 //
 // reusedNames lists the column names that now refer to a different column, as after dropping a

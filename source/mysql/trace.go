@@ -96,7 +96,8 @@ func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.A
 	return c.explainTableAccesses(ctx, affectedDocumentKeysSQL(trace.Page{Lookup: l}))
 }
 
-// explainTableAccesses returns the steps of a plan, which name their tables only by alias.
+// explainTableAccesses runs EXPLAIN and returns the steps of the plan. Each step identifies its
+// table only by alias.
 func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]trace.Access, error) {
 	explain := "EXPLAIN FORMAT=TRADITIONAL "
 	if c.mariaDB {
@@ -178,10 +179,11 @@ func changedRowsJSON(l *source.Lookup, rows [][]source.Value) []byte {
 	return text
 }
 
-// affectedDocumentKeysSQL returns the query for one page of the keys of the documents that changed
-// rows affect. Each result row has a hash of the key, followed by the key's columns. The pages are
-// ordered by that hash, and each starts after the previous page's last hash. Ordering by the key
-// itself would be unreliable, because the server sorts long values only by a prefix.
+// affectedDocumentKeysSQL returns the query for one page of document keys: those of the documents
+// affected by the changed rows. Each result row has a hash of the key, followed by the key's
+// columns. The pages are ordered by that hash, and each starts after the previous page's last hash.
+// Ordering by the key itself would be unreliable, because the server sorts long values only by a
+// prefix.
 func affectedDocumentKeysSQL(page trace.Page) string {
 	var columns, values, parts []string
 	for i, passed := range page.Lookup.Types {
@@ -197,7 +199,8 @@ func affectedDocumentKeysSQL(page trace.Page) string {
 	rows := fmt.Sprintf("SELECT %s FROM JSON_TABLE(_utf8mb4 X'%x', '$[*]' COLUMNS (%s)) j",
 		strings.Join(values, ", "), changedRowsJSON(page.Lookup, page.Rows), strings.Join(columns, ", "))
 	if strings.Contains(strings.ToLower(page.Lookup.SQL), "json_table") {
-		// MySQL refuses a JSON_TABLE over a merged JSON_TABLE. LIMIT prevents the merge.
+		// MySQL rejects a JSON_TABLE that reads from another JSON_TABLE if the optimizer merges the
+		// derived table into the outer query. LIMIT prevents the merge.
 		rows += " LIMIT " + strconv.Itoa(max(len(page.Rows), 1))
 	}
 	return trace.ChangedRowsCTE(page.Lookup, rows) + fmt.Sprintf("SELECT DISTINCT %s AS page, k.* FROM (%s) k WHERE %[1]s > _utf8mb4 X'%[3]x' ORDER BY 1 LIMIT %d",

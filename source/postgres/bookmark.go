@@ -8,8 +8,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// NewCaughtUpCheck implements source.Bookmarker. It writes a heartbeat and uses its LSN as the
-// target, because the last records in the WAL may never advance a stream's position.
+// NewCaughtUpCheck implements source.CatchUpChecker. It writes a heartbeat, and the returned
+// function reports whether a position is past that heartbeat. The current end of the WAL would not
+// do as a target, because the last WAL records may never advance a stream's position.
 func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
 	server, err := parseCheckpoint(checkpoint)
 	if err != nil {

@@ -255,8 +255,9 @@ const relationColumnsSQL = `c.oid, n.nspname, c.relname, c.relkind::text, c.relp
 		  AND a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated <> ''),
 	c.oid ` + hasColumnList + ` OR coalesce(pg_partition_root(c.oid)::oid, c.oid) ` + hasColumnList
 
-// hasColumnList is an SQL predicate to append to a table's OID. Postgres 14 lacks the column
-// pg_publication_rel.prattrs, so there the name resolves to the NULL of the enclosing query.
+// hasColumnList is an SQL predicate to append to a table's OID. It is true if a publication has a
+// column list for the table. Postgres 14 lacks pg_publication_rel.prattrs, so there the name
+// prattrs resolves to the NULL column of the subquery named fallback.
 const hasColumnList = `IN (SELECT listed.prrelid FROM (SELECT NULL::int2vector AS prattrs) fallback,
 	LATERAL (SELECT prrelid FROM pg_publication_rel WHERE prattrs IS NOT NULL) listed)`
 

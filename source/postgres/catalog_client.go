@@ -167,7 +167,8 @@ func (a *attribute) valueTextFormat() source.TextFormat {
 	case pgtype.BPCharOID: // "character(8)": the values are padded to their length
 		return source.TextFormat(a.TypeName)
 	case pgtype.NumericOID:
-		// Values of "numeric(10,2)" always have two decimals. Without a scale, the number varies.
+		// Values of "numeric(10,2)" always have two decimal places. Without a declared scale, the
+		// number of decimal places varies.
 		if _, scale, ok := strings.Cut(a.TypeName, ","); ok {
 			return source.TextFormat("numeric " + strings.TrimSuffix(scale, ")"))
 		}

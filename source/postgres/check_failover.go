@@ -207,7 +207,8 @@ func (c *checker) warnOfAbandonedSlot(id string, s standby) bool {
 		maxRetained += c.slot.Retained
 	}
 	synchronises := c.server.Version >= 170000 && !s.SyncOff
-	// Patroni enables hot_standby_feedback on standbys to which it copies a slot.
+	// Patroni enables hot_standby_feedback on standbys to which it copies a slot. If the setting is
+	// off, Patroni is therefore not maintaining this slot.
 	ignored := c.server.Patroni && !s.Feedback
 	if !synchronises && !ignored && s.Slot.Retained < maxRetained {
 		return false // an external tool may be synchronizing the slot

@@ -209,7 +209,8 @@ func (s *serverFacts) adviseWALRetention(megabytes int, remark string) string {
 // it, otherwise under P04.
 func (c *checker) reportConnectError(err error) {
 	if errors.Is(err, errPooled) || hasSQLState(err, "08P01") {
-		// 08P01: a startup parameter was rejected that Postgres itself always accepts.
+		// SQLSTATE 08P01 means that a pooler rejected a startup parameter, which Postgres itself
+		// always accepts.
 		c.reportFailure("P05", err)
 		return
 	}

@@ -217,7 +217,8 @@ func (c *checker) checkInactiveSlots(ctx context.Context, conn *pgx.Conn) {
 			continue
 		}
 		if slices.Contains(c.opts.Pipelines, pipeline) {
-			// The pipeline now uses another slot, and `pipeline drop` would drop that one.
+			// Do not suggest `pipeline drop`: the pipeline now uses another slot, and the command
+			// would drop the new slot.
 			c.Warnf("P30", why,
 				fmt.Sprintf("-- drop the old slot once the pipeline streams from its new slot, "+
 					"unless another kafkasync instance reads the old slot: SELECT pg_drop_replication_slot(%s);", quoteText(name)),

@@ -218,7 +218,8 @@ func enforcedConnParameters(application string) map[string]string {
 func removeIgnorableLibpqOptions(conn *pgx.ConnConfig) {
 	for name, value := range conn.RuntimeParams {
 		switch name {
-		// The watchdog detects a dead connection.
+		// These TCP options are not needed, because the stream's watchdog detects a dead
+		// connection.
 		case "keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count", "tcp_user_timeout",
 			// libpq itself ignores some of the following options.
 			"sslcompression", "gsslib", "gssdelegation", "authtype", "tty",

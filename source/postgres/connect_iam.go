@@ -28,7 +28,8 @@ func useIAMAuth(conn *pgx.ConnConfig, region string) error {
 	signer, address := awsiam.New(region), net.JoinHostPort(conn.Host, strconv.Itoa(int(conn.Port)))
 	conn.Password = "" // discard any password from PGPASSWORD or a password file
 	conn.AfterNetConnect = func(ctx context.Context, own *pgconn.Config, c net.Conn) (_ net.Conn, err error) {
-		// Each connection has its own copy of the settings.
+		// Setting the password here is safe, because each connection has its own copy of the
+		// settings.
 		own.Password, err = signer.DatabaseToken(ctx, address, own.User)
 		// Return the network connection even with an error, because pgx then calls Close on it.
 		return c, err

@@ -84,7 +84,7 @@ type lockedPipelineState struct {
 	mu sync.Mutex
 }
 
-// SaveCapturedTables implements source.Register.
+// SaveCapturedTables implements source.PipelineState.
 func (r *lockedPipelineState) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -208,8 +208,9 @@ func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Con
 	if err := ct.syncCapturedTables(ctx, conn, inv); err != nil {
 		return err
 	}
-	// Take the snapshot before publishTables, which may reread the catalog. DDL that only the
-	// reread sees has not been handled, so the next poll must still detect it as a change.
+	// Take the snapshot before calling publishTables, which may read the catalog again. That second
+	// read may see newer DDL, which this poll has not handled. The next poll must still detect such
+	// DDL as a change.
 	compared, shape := inv.entries, inv.schemaHash
 	if _, err := ct.publishTables(ctx, conn, inv, found); err != nil {
 		return err

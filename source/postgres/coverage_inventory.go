@@ -20,7 +20,8 @@ type tableInventory struct {
 	publication *publication // nil: there is none
 	entries     []inventoryEntry
 	// schemaHash is a hash of the keys, replica identities, columns and partitions of all tables.
-	// It reveals changes that entries does not, and that affect whether a table can be published.
+	// It detects changes that affect whether a table can be published, but that the entries field
+	// does not show.
 	schemaHash string
 
 	names, memberships map[string]int // indexes in entries

@@ -65,8 +65,8 @@ func (ct *captureTracker) withoutTopicConflicts(inv *tableInventory, before, aft
 	return slices.DeleteFunc(after, func(c source.Coverage) bool { return renamed[c.Table] == c.ID && refused[c.Table] != nil })
 }
 
-// undoRenamesIfOldNameReused handles a rename and a CREATE TABLE under the old name that two
-// different catalog polls have seen. If both tables map to the same Kafka topic, it undoes the
+// undoRenamesIfOldNameReused handles a table that was renamed, when a later catalog poll finds a
+// new table under the old name. If both tables map to the same Kafka topic, the function undoes the
 // rename in the list of captured tables. The caller then detects both changes together, and gives
 // the topic to the new table.
 func (ct *captureTracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []source.Coverage) []source.Coverage {
@@ -206,9 +206,9 @@ func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []
 		switch {
 		case found[root]:
 		case time.Since(began) > catalogPollTimeout/3:
-			// Time is running out, so assume that the table was rewritten without checking the age
-			// of its rows. One query for each of thousands of empty partitions is too slow on a
-			// distant server.
+			// The catalog poll risks timing out, so assume that the table was rewritten without
+			// checking the age of its rows. One query for each of thousands of empty partitions is
+			// too slow on a distant server.
 			found[root] = true
 		default:
 			if found[root], err = wereRowsRewrittenSinceXID(ctx, conn, name, lastInspection); err != nil {

@@ -346,7 +346,8 @@ type loggedProblems struct {
 	logged map[string]string // by table
 }
 
-// recordIfNew stores the last text that was logged for a table, and reports whether it is new.
+// recordIfNew stores text as the problem last logged for a table, and reports whether it differs
+// from the previous text.
 func (n *loggedProblems) recordIfNew(table, text string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -51,8 +51,9 @@ func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, 
 	if err != nil {
 		return err
 	}
-	// Update the caller's inventory to show the added tables as published. The next poll still
-	// detects any unrelated DDL in it, because applyCatalogChanges compares with the old inventory.
+	// Update the caller's inventory to show the added tables as published. The new inventory may
+	// also reflect unrelated DDL. The next poll still detects that DDL, because applyCatalogChanges
+	// keeps the old inventory for the comparison.
 	now.lsn = inv.lsn
 	*inv = now
 	if now.publication == nil {

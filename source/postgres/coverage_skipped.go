@@ -48,8 +48,9 @@ type skippedTables struct {
 	// captured tables by OID. The cache is valid while capturedNamesVersion equals decisionVersion.
 	capturedNames        map[uint32]string
 	capturedNamesVersion uint64
-	// skippedAtVersion holds the OIDs of uncaptured tables, whose decoding errors can be ignored.
-	// An entry is valid while it equals decisionVersion+1; the +1 makes a missing entry invalid.
+	// skippedAtVersion is keyed by the OIDs of uncaptured tables, whose decoding errors can be
+	// ignored. An entry is valid while its value equals decisionVersion+1. Adding 1 ensures that
+	// the zero value of a missing entry is never valid.
 	skippedAtVersion map[uint32]uint64
 	lost             undecodableRows
 }
@@ -95,7 +96,8 @@ func (o *skippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name s
 	return nil
 }
 
-// ShouldSkipRowsOfTable reports whether the rows of a captured table are skipped.
+// ShouldSkipRowsOfTable implements pgoutput.SkipPolicy. It reports whether the decoder should skip
+// the rows of a table.
 func (o *skippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, name string) (skips bool, err error) {
 	registered := o.capturedTableName(oid)
 	if registered == name || registered == "" && o.canBeCaptured(oid) {
@@ -219,7 +221,8 @@ type undecodableRows struct {
 }
 
 // skipUndecodableRow skips a row of a captured table. If no backfill could resend the row, it
-// returns an error instead (normally why, the decoding error), and the pipeline stops.
+// returns an error instead, and the pipeline stops. That error is normally the decoding error,
+// passed as why.
 func (o *skippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
 	published := !source.IsCapturedOnlyForStores(o.source.selector, name)
 	if published && !o.source.skipUndecodableRows {
@@ -246,8 +249,8 @@ func (o *skippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name
 }
 
 // cannotSkipRowFault returns the Fault that stops the pipeline at an undecodable row. Such a row is
-// normally skipped and resent by a backfill, but here the table cannot be queried. why is the
-// decoding error, and refused the query's error.
+// normally skipped and resent by a backfill, but here the table cannot be queried. The argument why
+// is the decoding error, and refused is the query's error.
 func cannotSkipRowFault(why, refused error) error {
 	doing, fault := kafkasync.FaultOf(why)
 	fault.What = doing + fault.What

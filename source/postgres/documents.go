@@ -90,7 +90,8 @@ func (c *documentConn) IsPrimaryFor(_ context.Context, checkpoint source.Positio
 }
 
 // txSnapshotSQL reads the running transactions, the next transaction ID and the end of the WAL.
-// Asking for the next ID would allocate it, so it is computed instead: age(x) is the next ID - x.
+// Asking for the next ID would allocate it. Since age(x) is the next ID minus x, the query computes
+// it as age(3) + 3 instead.
 const txSnapshotSQL = `SELECT pg_current_snapshot()::text, age('3'::xid)::bigint + 3, pg_current_wal_insert_lsn()::text`
 
 // txSnapshot is the result of txSnapshotSQL. IDs are 32 bits wide, as in the WAL, and wrap around.

@@ -19,10 +19,10 @@ const childrenSQL = `WITH RECURSIVE tree (oid) AS (SELECT inhrelid FROM pg_inher
 		UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
 	SELECT n.nspname, c.relname FROM tree JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = c.relnamespace`
 
-// resolveChildTableScope decides whether listing all document keys includes the rows of t's
-// inheritance children. They are excluded only if children exist and the user's query reads none,
-// as with FROM ONLY; listing them could then scan a large table without an index. If t has no
-// children yet, future ones are included.
+// resolveChildTableScope decides whether the rows of t's inheritance children count when all
+// document keys are listed. The children are excluded only if some exist and the user's query reads
+// none of them, as with FROM ONLY. Listing their keys could then scan a large table without an
+// index. If t has no children yet, future children are included.
 func (s *documentStatement) resolveChildTableScope(ctx context.Context, t *table) error {
 	if s.scope.Children = true; t.Kind == 'p' {
 		return nil

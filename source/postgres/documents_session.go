@@ -81,8 +81,8 @@ func dataTypeOfResultColumn(f pgconn.FieldDescription, t columnType) source.Base
 	case t.Nested && t.Element == 0, oid == pgtype.JSONOID, oid == pgtype.JSONBOID:
 		return source.TypeUnknown
 	case t.Element == pgtype.Float4OID:
-		// A real[] is taken for a vector embedding, which Elasticsearch detects only if the field
-		// has no mapping.
+		// Assume that a real[] is a vector embedding. Elasticsearch detects an embedding only if
+		// the field has no mapping.
 		return source.TypeUnknown
 	case oid != pgtype.NumericOID:
 		return pgoutput.TypeOf(oid, 0, 0).Base

@@ -69,7 +69,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	if err := s.prepare(ctx, from); err != nil {
 		return nil, s.classifyError(err)
 	}
-	// Privileges are checked only when a statement runs.
+	// Run the statement once with no keys, because the server checks privileges only at execution.
 	if err := s.Run(ctx, nil, nil); err != nil {
 		if failed, ok := errors.AsType[*documents.RowError](err); ok && !failed.Slow { // no rows were read
 			return nil, documents.InvalidQueryFault(s.spec, -1, failed.Err)

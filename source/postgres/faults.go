@@ -59,7 +59,7 @@ func classifyError(err error, doing string) error {
 	return err
 }
 
-// oneLineError formats an error on one line; pgx puts each connection attempt on its own.
+// oneLineError formats an error on one line, whereas pgx prints one line per connection attempt.
 // Uninformative attempts are omitted (see distinctConnectErrorTexts).
 type oneLineError struct{ err error }
 
@@ -164,7 +164,8 @@ func lostWALFault(err error) *kafkasync.Fault {
 
 // isLockTableFull reports whether the error means that the server's shared lock table is full.
 func isLockTableFull(pg *pgconn.PgError) bool {
-	// Without this hint, 53200 means that the server is out of memory.
+	// SQLSTATE 53200 means that the server is out of memory, unless the error's hint names
+	// max_locks_per_transaction.
 	return pg.Code == "53200" && strings.Contains(pg.Hint, "max_locks_per_transaction")
 }
 

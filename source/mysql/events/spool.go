@@ -114,7 +114,7 @@ func (s *spool) updateCRC(crc uint32, n int) (sum uint32, rest []byte, err error
 	return crc, rest, err
 }
 
-// trimEnd removes up to n bytes from the end, and returns how many of the n it could not remove.
+// trimEnd removes up to n bytes from the end. It returns n minus the number of bytes removed.
 func (s *spool) trimEnd(n int) (left int) {
 	took := min(n, s.size())
 	if took > 0 {

@@ -133,8 +133,8 @@ func (r *rowReader) readRawValue(f *field) []byte {
 	return r.take(n)
 }
 
-// readPartialJSONBitmap reads the bitmap of the JSON columns that the next image holds as partial
-// updates. It returns nil if there are none.
+// readPartialJSONBitmap reads the bitmap that marks which JSON columns have only a partial update
+// in the next row image. It returns nil if there are no partial updates.
 func (r *rowReader) readPartialJSONBitmap(json int) ([]byte, error) {
 	const partialJSON = 1
 	options := r.readPackedInt()

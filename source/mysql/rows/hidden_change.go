@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// DecodedValuesHideChange reports whether the update that Rows is currently passing to its callback
-// has a change that the decoded values do not show. See source.Change.Concealed.
+// DecodedValuesHideChange reports whether the update that DecodeRows is currently passing to its
+// callback has a change that the decoded values do not show. See source.Change.Concealed.
 func (l *Layout) DecodedValuesHideChange() bool { return l.concealed }
 
 // hasChangeLostInDecoding reports whether the last decoded update changed more than its decoded
@@ -32,10 +32,11 @@ func (l *Layout) hasChangeLostInDecoding() bool {
 
 func equalValues(a, b source.Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes) }
 
-// isSystemVersioningMaxValue reports whether raw is the maximum of TIMESTAMP(6), which MariaDB 11.5
-// raised, or of BIGINT UNSIGNED. In a system-versioned table, that ROW END value marks a current
-// row, and a DELETE is logged as an update of it. The column must be recognized by its value,
-// because the table map does not mark it, and the catalog may be newer than the row.
+// isSystemVersioningMaxValue reports whether raw is the maximum value of BIGINT UNSIGNED or of
+// TIMESTAMP(6); MariaDB 11.5 raised the latter. In a system-versioned table, a current row has that
+// value in its ROW END column, and a DELETE is logged as an update of that column. The column must
+// be recognized by its value, because the table map does not mark it, and the catalog may be newer
+// than the row.
 func (c *column) isSystemVersioningMaxValue(raw []byte) bool {
 	switch {
 	case c.code == mysql.MYSQL_TYPE_TIMESTAMP2:

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// IgnoreColumns makes Rows skip updates that change only these columns, provided that the binlog
-// has the full before image. Unknown column names have no effect.
+// IgnoreColumns makes DecodeRows skip updates that change only these columns, provided that the
+// binlog has the full before image. Unknown column names have no effect.
 func (l *Layout) IgnoreColumns(columns []string) {
 	for i := range l.columns {
 		c := &l.columns[i]

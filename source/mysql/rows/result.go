@@ -43,7 +43,7 @@ func (b *Buffer) reset() {
 
 // NewSelectRowDecoder returns a decoder for the rows of a SELECT. columns names the leading result
 // columns, which make up the decoded row. key lists the indexes of the result columns that order
-// the rows. The caller must call Add for every result column before it decodes the first row.
+// the rows. The caller must call AddColumn for every result column before decoding the first row.
 func NewSelectRowDecoder(columns []string, key []int) *SelectRowDecoder {
 	return &SelectRowDecoder{columns: columns, keyIndexes: key, rawKey: make([][]byte, len(key))}
 }

@@ -45,7 +45,8 @@ type ColumnInfo struct {
 	// other types.
 	Charset  string
 	Elements []string // labels of an ENUM or SET, in UTF-8
-	// DataType is information_schema's DATA_TYPE; "" where the binlog described the table.
+	// DataType is information_schema's DATA_TYPE. It is "" if the column's description comes only
+	// from the binlog.
 	DataType string
 	Fraction int  // DATETIME_PRECISION; set with DataType
 	RowEnd   bool // GENERATED ALWAYS AS ROW END; set with DataType
@@ -89,8 +90,8 @@ func (t *TableInfo) NeedsCatalog() bool {
 	return t.versioned || slices.ContainsFunc(t.Columns, func(c ColumnInfo) bool { return c.ambiguous && c.DataType == "" })
 }
 
-// CompleteFromCatalog fills in what the binlog lacks. now is the table in information_schema;
-// columns are matched by name.
+// CompleteFromCatalog fills in what the binlog lacks. The argument now is the table's current
+// definition in information_schema. Columns are matched by name.
 func (t *TableInfo) CompleteFromCatalog(now *TableInfo) {
 	for i := range t.Columns {
 		c := &t.Columns[i]

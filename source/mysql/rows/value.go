@@ -107,7 +107,8 @@ func decodeBytes(_ *arena, wire []byte) (source.Value, error) {
 	return source.Value{Kind: source.Binary, Bytes: wire}, nil
 }
 
-// binaryDecoder restores the trailing zero bytes, which the binlog omits.
+// binaryDecoder returns the decoder for BINARY(width). The decoder restores the trailing zero
+// bytes, which the binlog omits.
 func binaryDecoder(width int) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
 		if len(wire) > width {
