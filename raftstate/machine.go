@@ -55,8 +55,8 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 	}
 	revision := m.state.RedeliveryRevision()
 	r, err := m.state.Apply(c)
-	// Notify watchers if the list of topics with delayed redelivery has changed. A new revision
-	// indicates that, except after SetRedeliveryRules, which changes only the rules.
+	// Notify watchers if the list of redelivery topics has changed. The revision increases when
+	// either the topics or the rules change, and SetRedeliveryRules changes only the rules.
 	if _, registers := c.(state.SetRedeliveryRules); !registers && m.state.RedeliveryRevision() != revision {
 		m.notifyRedeliveryTopicsChanged()
 	}
@@ -193,7 +193,7 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot and does nothing.
 func (s snapshot) Release() {}
 
-// propose stores c in the Raft log. It returns the pipeline's record once a quorum has stored c and
+// propose stores c in the Raft log. It returns the pipeline's state once a quorum has stored c and
 // this node has applied it. If ctx ends first, or leadership is lost, c may still be stored.
 func (n *Node) propose(ctx context.Context, c state.Command) (state.PipelineState, error) {
 	data := state.Encode(c)

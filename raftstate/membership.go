@@ -90,9 +90,8 @@ func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error 
 	if err := m.checkRemainingQuorum(ctx, members, id); err != nil {
 		return err
 	}
-	// Delete the settings that the node has registered in Raft before removing the node itself. In
-	// the opposite order, a retry after an interruption would fail with ErrNotMember, and the
-	// settings would stay forever.
+	// Delete the node's redelivery rules before removing the node itself. In the opposite order, a
+	// retry after an interruption would fail with ErrNotMember, and the rules would stay forever.
 	if _, err := m.proposer.propose(ctx, state.SetRedeliveryRules{Member: id}); err != nil {
 		return err
 	}
@@ -206,8 +205,8 @@ func (m *membership) joinRefusedFault(ctx context.Context, id, address string) e
 }
 
 // maintainWhileLeader runs for as long as this node is the leader. It promotes nonvoters that have
-// caught up, and corrects this node's own address. If a node has rejoined with a new data directory
-// and the previous leader did not get to remove its old Raft member, it removes that member.
+// caught up, and corrects this node's own address. It also removes the old Raft member of a node
+// that has rejoined with a new data directory, if the previous leader did not finish doing so.
 func (m *membership) maintainWhileLeader(ctx context.Context, r *raft.Raft, self raft.Server, ended <-chan struct{}) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

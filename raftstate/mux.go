@@ -66,8 +66,8 @@ func (n *Node) openMux(ctx context.Context, s *storage) (*mux, error) {
 		defer cancel()
 		cfg := n.cfg
 		if own, _ := splitAddress(w.self); address == own {
-			// The only voter dials itself to start an election. Behind a proxy or NAT, its
-			// advertised address may not be reachable from this host.
+			// A sole voter dials itself to start an election. Use the listener's address: behind a
+			// proxy or NAT, the advertised address may not be reachable from this host.
 			cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) { return dialSelf(ctx, l.Addr().String()) }
 		}
 		return dialNode(ctx, cfg, address)

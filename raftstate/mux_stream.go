@@ -95,7 +95,7 @@ func (a memberAddr) String() string { return string(a) }
 
 // Every connection between nodes starts with two bytes: the connection type and the protocol
 // version. Frames follow, each a four-byte big-endian length and a payload. On a Raft connection,
-// the dialer sends one frame, the hello, and then hands the connection to the Raft library.
+// the dialer sends one frame, a raftHandshake, and then hands the connection to the Raft library.
 const (
 	forRaft     = 'R'
 	forPeer     = 'P'

@@ -86,9 +86,9 @@ func New(cfg Config) (*Node, error) {
 }
 
 // trackLeadership starts and ends a leadershipTerm whenever this node gains and loses leadership.
-// It returns when ctx is canceled or the node must stop. Every value from leads ends the previous
-// term, even true: the channel keeps only its latest value (see raft.Raft.LeaderCh), so a loss of
-// leadership in between may have been dropped.
+// It returns when ctx is canceled or the node must stop. Any value received from the leads channel
+// ends the previous term, even the value true: the channel keeps only its latest value (see
+// raft.Raft.LeaderCh), so a loss of leadership in between may have been dropped.
 func (n *Node) trackLeadership(ctx context.Context, leads <-chan bool) error {
 	defer close(n.trackingEnded)
 	for {

@@ -96,8 +96,8 @@ func (n *Node) localClusterID() string {
 }
 
 // addressOverrides holds the current addresses of members whose address in the Raft configuration
-// is stale. Only a leader can update the configuration, so when most nodes have moved, they need
-// these addresses to elect one.
+// is stale. Only a leader can update the configuration. When most nodes have moved, they need these
+// addresses to elect a leader in the first place.
 //
 // The elected leader updates only its own address in the configuration. Another member's address is
 // updated once that member becomes the leader or loses contact with the leader. Changing it during

@@ -100,7 +100,7 @@ func (n *Node) startRaft(ctx context.Context, s *storage, w *mux, disc *discover
 	if err != nil {
 		return nil, nil, errors.Join(err, closeTransport(transport))
 	}
-	// Ignore cancellation: writes must also time out while the node is shutting down.
+	// Ignore ctx's cancellation, because disk writes must also time out during shutdown.
 	s.log.enableWriteTimeoutWhen(func() bool { return n.hasQuorumWithoutSelf(context.WithoutCancel(ctx), r) })
 	if members := r.GetConfiguration().Configuration().Servers; w == nil && len(members) > 1 {
 		return nil, nil, errors.Join(&kafkasync.Fault{
@@ -115,7 +115,8 @@ func (n *Node) startRaft(ctx context.Context, s *storage, w *mux, disc *discover
 func (n *Node) openRaft(s *storage, rc *raft.Config, transport raft.Transport, first raft.Configuration) (*raft.Raft, error) {
 	if len(first.Servers) > 0 {
 		if err := s.bootstrap(rc, transport, first); err != nil {
-			// The library does not wrap the disk's Fault, so prefer the original.
+			// The Raft library's error does not wrap the Fault of a failed disk write, so prefer
+			// that Fault.
 			return nil, cmp.Or(s.log.firstWriteError(), err)
 		}
 	}
@@ -203,8 +204,9 @@ func (n *Node) electSoleVoter(r *raft.Raft, transport raft.Transport) {
 	}
 }
 
-// shutdown stops lease holders, background tasks, leadership, in-flight operations and Raft, in
-// that order: each depends on those after it.
+// shutdown waits for the lease holders and background tasks, transfers leadership, waits for
+// in-flight operations, and stops Raft. The order matters: each of these needs the later ones to be
+// still running.
 func (n *Node) shutdown(ctx context.Context, r *raft.Raft) error {
 	n.advanceLifecyclePhase(open, closing)
 	n.holds.Wait()

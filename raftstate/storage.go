@@ -27,7 +27,8 @@ const (
 	keyNode        = "kafkasync/node"        // ID of the node that owns the directory
 	keyIncarnation = "kafkasync/incarnation" // see identity.go
 	keyCluster     = "kafkasync/cluster"     // ID of the directory's cluster
-	// keyFormed is set once the directory holds entries, so that their loss can be detected.
+	// keyFormed is set once the directory holds Raft log entries, so that a later loss of the
+	// entries can be detected.
 	keyFormed   = "kafkasync/formed"
 	keyTerm     = "CurrentTerm"  // written by the Raft library
 	keyVoteTerm = "LastVoteTerm" // written by the Raft library

@@ -44,8 +44,9 @@ type CaptureState interface {
 	// slot, but may find a WAL position that an earlier release saved.
 	SourceSpecificState() Position
 	// PositionMinutesAgo returns the pipeline's position of a few minutes ago, or its current
-	// position if no older one is known. A server that has lost only its newest WAL or binlog still
-	// has that position in its history; a stale standby or a restored copy does not.
+	// position if no older one is known. The older position tells two cases apart: a server that
+	// has lost only its newest WAL or binlog still has that position in its history, whereas a
+	// stale standby or a restored copy does not.
 	PositionMinutesAgo() Position
 	// SetSourceSpecificState sets the value that SourceSpecificState returns. This run sees it
 	// immediately; it is persisted with the next checkpoint.

@@ -28,8 +28,8 @@ const (
 	// the config file lists, so it would wait for the operator to add the others.
 	DependenciesSince = 3
 	// Level is this release's feature level, which says which Raft commands it supports. An unknown
-	// command halts a node, so a command is proposed only if every member has the required level.
-	// The release from before feature levels has level 0.
+	// command halts a node, so a command is proposed only if every member has the required level. A
+	// release that predates feature levels has level 0.
 	Level = DependenciesSince
 )
 

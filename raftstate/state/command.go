@@ -28,7 +28,8 @@ const (
 	kindBackfill
 )
 
-// version returns the version that this release writes. It also reads all earlier versions.
+// version returns the encoding version that this release writes for commands of kind k. Decode also
+// reads all earlier versions.
 func (k kind) version() byte {
 	if k == kindCommit {
 		return 2 // version 1 lacks Intact

@@ -89,8 +89,9 @@ func (s *State) setRedeliveryRules(c SetRedeliveryRules) (PipelineState, error) 
 }
 
 // unregisterTopicForRedelivery removes a topic and delay from delayed redelivery, unless c.Revision
-// is stale. The proposer must check that no node's topic glob still matches the topic. This
-// function cannot: it must behave the same in every release, so glob matching could never change.
+// is stale. The proposer must check that no node's topic glob still matches the topic. The check is
+// not made here, because a command must have the same effect in every release, and the rules of
+// glob matching could then never change.
 func (s *State) unregisterTopicForRedelivery(c UnregisterTopicForRedelivery) (PipelineState, error) {
 	at, found := s.findRedeliveryTopic(c.Topic, c.Delay)
 	switch {
@@ -104,8 +105,8 @@ func (s *State) unregisterTopicForRedelivery(c UnregisterTopicForRedelivery) (Pi
 	return PipelineState{}, nil
 }
 
-// setRedeliveryTopics stores a new list of redelivery topics. The caller must not change the old
-// one in place, because readers may still use it.
+// setRedeliveryTopics replaces the list of redelivery topics. pairs must be a new slice, because
+// readers may still use the old list.
 func (s *State) setRedeliveryTopics(pairs []kafkasync.Pair) {
 	s.redeliveryTopics = pairs
 	s.revision++

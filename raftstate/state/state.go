@@ -66,8 +66,8 @@ type PipelineState struct {
 }
 
 // skippedWALRange is a part of the WAL or binlog that the pipeline will never read, for example
-// because the server has deleted it. Its end is unknown until the pipeline has a new position. Each
-// table is then marked as having missed the changes in the range.
+// because the server has deleted it. The end of the range is unknown until the pipeline has a new
+// position. At that point, the range is recorded as a gap for each table.
 type skippedWALRange struct {
 	from  source.Position
 	cause string
@@ -225,8 +225,8 @@ func (s *State) dropPipeline(c DropPipeline) (PipelineState, error) {
 	return r, nil
 }
 
-// pipelineIfEpochIsCurrent returns the pipeline's record, or ErrFenced if epoch is not the current
-// one.
+// pipelineIfEpochIsCurrent returns the pipeline's state, or ErrFenced if epoch is not the
+// pipeline's current epoch.
 func (s *State) pipelineIfEpochIsCurrent(pipeline string, epoch uint64) (PipelineState, error) {
 	r, ok := s.pipelines[pipeline]
 	if !ok || r.Epoch != epoch {

@@ -142,7 +142,8 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 // findMissingACL returns an operation on the topic whose ACL is missing, and the consequence. It
 // returns "" if none is known to be missing.
 func findMissingACL(allowed []ck.ACLOperation, t Topic) (what, why string) {
-	// Old brokers, and those without an authorizer, do not list operations.
+	// An empty list counts as allowing everything, because old brokers, and those without an
+	// authorizer, do not list the allowed operations.
 	may := func(operation ck.ACLOperation) bool {
 		return len(allowed) == 0 || slices.Contains(allowed, operation) || slices.Contains(allowed, ck.ACLOperationAll)
 	}
@@ -183,8 +184,8 @@ func (s *Sink) checkMissingTopic(ctx context.Context, t Topic, missing error) []
 	return findings
 }
 
-// maxReplicas is the recommended number of partition replicas for a small hosted broker, such as a
-// kafka.m7g.large on Amazon MSK.
+// maxReplicas is the recommended limit on the partition replicas of one small hosted broker, such
+// as a kafka.m7g.large on Amazon MSK.
 const maxReplicas = 1000
 
 // checkTotalPartitions adds up the partitions of the topics that will be created. Hosted Kafka

@@ -22,7 +22,7 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 	for _, p := range described.Partitions {
 		replicas = min(replicas, len(p.Replicas))
 	}
-	// A parse error is ignored: the value is then 0, and is treated as min.insync.replicas=0.
+	// An unparsable value counts as 0.
 	inSync, _ := strconv.Atoi(settings["min.insync.replicas"])
 	warn := func(what, why, fix string) []kafkasync.Finding {
 		return []kafkasync.Finding{{ID: "K03", Severity: kafkasync.SeverityWarning, What: what, Why: why, Fix: fix}}

@@ -92,8 +92,8 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 	}
 }
 
-// largestMessage returns the largest message of a topic. A delivery report does not identify its
-// message, but if any message is too large, this one is.
+// largestMessage returns the largest message of a topic. A delivery report does not say which
+// message was too large, but the largest message certainly is.
 func largestMessage(msgs []kafkasync.Message, topic string) *kafkasync.Message {
 	found := &kafkasync.Message{Topic: topic}
 	for i := range msgs {
@@ -137,8 +137,8 @@ func (s *Sink) invalidRecordFault(topic string, err error, msgs []kafkasync.Mess
 	return fault
 }
 
-// topicDeletedFault describes a topic that was deleted while it was in use. The next run creates
-// it, or waits for it.
+// topicDeletedFault describes a topic that was deleted while it was in use. After restarting, the
+// pipeline creates the topic, or waits for an operator to create it.
 func (s *Sink) topicDeletedFault(name string, err error) error {
 	fix := "no action is needed: the pipeline restarts and creates the topic"
 	if !s.cfg.Topics.Create {

@@ -79,8 +79,8 @@ func (s *Sink) partitionsForParallelSend(msgs []kafkasync.Message) (partitions [
 	return partitions
 }
 
-// parallelProducersIfConnected returns the additional producers if they know all the partitions.
-// Otherwise it starts connecting them, and returns nil.
+// parallelProducersIfConnected returns the additional producers if their metadata includes all the
+// given partitions. Otherwise it starts connecting the producers, and returns nil.
 func (s *Sink) parallelProducersIfConnected(partitions []partitionMessages) *parallelProducers {
 	if len(partitions) == 0 {
 		return nil
@@ -165,7 +165,8 @@ func (s *Sink) publishInParallel(ctx context.Context, l *parallelProducers, part
 		producer, topic, number := s.producer, p.topic, rdkafka.PartitionByKey
 		if extra := i%(extraProducerCount+1) - 1; extra >= 0 {
 			producer, topic, number = l.producers[extra], l.topics[p.topic.Name()].handles[extra], p.number
-			// Detecting a truncated log needs the partition's last offset from any producer.
+			// Share the partition's end offset between the producers. Detecting a truncated log
+			// needs the last offset, whichever producer wrote it.
 			topic.MergeEndOffset(p.topic, number)
 			defer p.topic.MergeEndOffset(topic, number)
 		}

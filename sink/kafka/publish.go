@@ -100,7 +100,8 @@ func (s *Sink) sendToAllPartitions(ctx context.Context, topic *rdkafka.Topic, m 
 	return nil
 }
 
-// send adds one record to the batch, once the limit on in-flight bytes has room for it.
+// send adds one record to the batch. If the record would exceed the limit on in-flight bytes, send
+// first waits for acknowledgements.
 func (s *Sink) send(ctx context.Context, topic *rdkafka.Topic, partition int32, m *kafkasync.Message) error {
 	charge := inFlightBytes(m)
 	if held := s.window.held.Load() + s.batch.memoryBytes; held > 0 && held+charge > s.maxInFlightBytes {
@@ -161,8 +162,8 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 	return nil
 }
 
-// awaitInFlightBelow blocks until at most maxBytes are in flight, or publishing fails. No records
-// are added during the wait, so it flushes those that librdkafka holds back for linger.ms.
+// awaitInFlightBelow blocks until at most maxBytes are in flight, or publishing fails. It flushes
+// the records that librdkafka holds back for linger.ms, because no more are added during the wait.
 func (s *Sink) awaitInFlightBelow(ctx context.Context, maxBytes int64) error {
 	w := s.window
 	for {

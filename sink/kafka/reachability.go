@@ -91,9 +91,9 @@ func (s *Sink) brokerResponds(ctx context.Context, broker int) bool {
 	return err == nil || ctx.Err() == nil && !isTransient(err)
 }
 
-// probeCredentials checks whether the admin client times out because the credentials are no longer
-// valid. The admin client reports nothing but timeouts in that case, and the producer reports
-// nothing while its existing connections last.
+// probeCredentials opens new connections to find out whether invalid credentials are the cause of
+// the admin client's timeouts. The existing clients do not reveal that: the admin client reports
+// only timeouts, and the producer reports nothing while its connections stay open.
 func (s *Sink) probeCredentials(ctx context.Context) {
 	lastError := s.window.getLastError()
 	unanswered := errors.Is(lastError, context.DeadlineExceeded) || rdkafka.IsCode(lastError, ck.ErrTimedOut)

@@ -20,8 +20,8 @@ const (
 	// maxAdminTimeout.
 	initialAdminTimeout = time.Second
 	maxAdminTimeout     = 16 * time.Second
-	// metadataTimeout is the timeout of a metadata request, which is short as it cannot be
-	// canceled.
+	// metadataTimeout is the timeout of a metadata request. It is short because the request cannot
+	// be canceled.
 	metadataTimeout = 2 * time.Second
 	// propagationTime is how long a new topic may remain unknown to some brokers.
 	propagationTime = 30 * time.Second
@@ -161,8 +161,8 @@ func (s *Sink) describeTopic(ctx context.Context, name string) (ck.TopicDescript
 	return topic, nil
 }
 
-// adminTimeoutOption applies ctx's deadline to a librdkafka request. Otherwise the request would
-// run for a minute, overlapping its retries.
+// adminTimeoutOption returns the option that applies ctx's deadline to a librdkafka request.
+// Without the option, an abandoned request would run for a minute, concurrently with its retries.
 func adminTimeoutOption(ctx context.Context) ck.AdminOptionRequestTimeout {
 	limit := maxAdminTimeout
 	if until, ok := ctx.Deadline(); ok {

@@ -109,9 +109,9 @@ func (s *MemorySink) ensureTopic(topic string) []int64 {
 	return ends
 }
 
-// trackEndOffsets records the end offsets of the messages' topics before the messages are stored.
-// Call checkTruncation afterwards; it returns ErrCutBack if the messages got lower offsets than
-// earlier ones.
+// trackEndOffsets records the current end offsets of the messages' topics. Call it before storing
+// the messages, and call checkTruncation afterwards. checkTruncation returns ErrCutBack if the
+// messages got lower offsets than earlier messages.
 func (s *MemorySink) trackEndOffsets(msgs []kafkasync.Message) (checkTruncation func() error) {
 	before := map[string][]int64{}
 	for i := range msgs {

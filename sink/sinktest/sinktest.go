@@ -100,7 +100,7 @@ func testKeepsOrderPerKey(t *testing.T, h Harness) {
 	for i := range msgs {
 		msgs[i].Key = fmt.Append(nil, i%keys)
 	}
-	// Several calls: order holds across them as well as within one.
+	// Publish in several calls, because the order must hold across calls as well as within one.
 	for len(msgs) > 0 {
 		n := min(len(msgs), 130)
 		mustPublish(t, s, msgs[:n])

@@ -246,8 +246,8 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 	for i := from; i < to; i++ {
 		key, err := l.codec.ParseKey(&k.values, l.keys[i], kinds)
 		if err != nil {
-			// No row has this key: another program wrote the document, or the table's key has
-			// changed.
+			// A key that cannot be parsed matches no row: another program wrote the document, or
+			// the table's key has changed.
 			continue
 		}
 		keys, indexes = append(keys, key), append(indexes, i)

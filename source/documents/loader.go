@@ -26,14 +26,14 @@ const (
 	responseTimeout = 3 * Timeout
 	// maxConns is the maximum number of connections that a Loader opens.
 	maxConns = 2
-	// maxSmallKeys is the largest number of keys for which a statement has priority over the
-	// waiting statements of a reindex or a bulk change.
+	// maxSmallKeys is the most keys that a statement may have to count as small. Small statements
+	// have priority over the waiting statements of a reindex or a bulk change.
 	maxSmallKeys = 100
 )
 
 // Conn is a read-only connection. It is used by one goroutine at a time, and closed after an error.
 type Conn interface {
-	// Reader returns rows with only the key columns; see KeyColumns.
+	// The rows that Reader returns contain only the key columns; see KeyColumns.
 	source.Reader
 	// IsPrimaryFor reports whether the server is still the primary that the checkpoint refers to.
 	IsPrimaryFor(ctx context.Context, checkpoint source.Position) (bool, error)
@@ -119,8 +119,9 @@ var (
 	errServerChanged = errors.New("the pipeline has switched to a different database server")
 )
 
-// withConnSmallQueriesFirst is like withPooledConn, for a statement with the given number of keys.
-// Large statements first queue among themselves, so a small one gets the next free connection.
+// withConnSmallQueriesFirst is like withPooledConn, but gives priority to a statement with few
+// keys. Large statements wait in a queue of their own before they wait for a connection, so a small
+// statement gets the next free connection.
 func (l *Loader[C]) withConnSmallQueriesFirst(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
 	if keyCount > maxSmallKeys {
 		select {

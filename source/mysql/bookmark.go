@@ -6,10 +6,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// NewCaughtUpCheck implements source.Bookmarker. It returns a function that reports whether a
+// NewCaughtUpCheck implements source.CatchUpChecker. It returns a function that reports whether a
 // position has reached the current end of the binlog.
 func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
-	// connectForDocuments skips an old primary, whose binlog ends too early.
+	// After a failover, connectForDocuments skips the old primary, whose binlog ends too early.
 	c, err := s.connectForDocuments(ctx, checkpoint)
 	if err != nil {
 		return nil, s.withPipelineName(err)

@@ -144,7 +144,8 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 	for _, name := range key {
 		info.PrimaryKey = append(info.PrimaryKey, slices.IndexFunc(info.Columns, func(c rows.ColumnInfo) bool { return c.Name == name }))
 	}
-	// MySQL lists a key even if its columns are hidden from the user. MariaDB hides both.
+	// If a key's columns are hidden from the user, MySQL still lists the key, whereas MariaDB hides
+	// the key too.
 	hidden := slices.Contains(info.PrimaryKey, -1)
 	if hidden || len(key) == 0 {
 		info.PrimaryKey = nil
@@ -301,7 +302,8 @@ func quoteText(text string) string {
 	if strings.ContainsAny(text, `'"\`) || !utf8.ValidString(text) {
 		return fmt.Sprintf("CONVERT(0x%x USING utf8mb4)", text)
 	}
-	// With a plain literal, an information_schema query opens only the named table, not all tables.
+	// Prefer a plain literal, which lets an information_schema query open only the named table
+	// instead of all tables.
 	return "'" + text + "'"
 }
 

@@ -55,7 +55,7 @@ func (f serverFacts) displayName() string {
 	return "the server at " + f.host
 }
 
-// byFlavour returns the argument for the flavour being checked. Some checks have a
+// byFlavour returns ofMariaDB for a MariaDB server, and ofMySQL otherwise. Some checks have a
 // different id for each flavour.
 func (c *checker) byFlavour(ofMySQL, ofMariaDB string) string {
 	if c.mariaDB() {

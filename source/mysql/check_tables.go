@@ -46,7 +46,7 @@ func (c *checker) checkTableRules() {
 	}
 }
 
-// reportUnmatchedRule reports why a table that a rule names literally cannot be captured.
+// reportUnmatchedRule reports why a table that a rule selects by its exact name cannot be captured.
 func (c *checker) reportUnmatchedRule(name string, all []string) {
 	const why = "the rule would never publish anything"
 	if i := slices.IndexFunc(c.tables, func(t checkedTable) bool { return t.fullName() == name }); i >= 0 {
@@ -220,8 +220,8 @@ func (c *checker) isTransactionalEngine(engine string) bool {
 	return slices.ContainsFunc(c.transactionalEngines, func(name string) bool { return strings.EqualFold(name, engine) })
 }
 
-// keepsClientSpelling reports whether the column keeps the client's spelling of a value. ENUM and
-// SET columns do not: they use the spelling in the column definition.
+// keepsClientSpelling reports whether the column stores a value as the client wrote it, including
+// its letter case. ENUM and SET columns do not: they use the spelling in the column definition.
 func (f *checkedColumn) keepsClientSpelling() bool {
 	return f.dataType != "enum" && f.dataType != "set"
 }
@@ -339,8 +339,8 @@ func (c *checker) checkRowImages() {
 }
 
 // warnOfMissingOldValues warns if a table rule must detect changes to a column (touches[].changed),
-// but the binlog omits the column's old value. omitted lists the columns that the binlog omits. The
-// result is omitted without the columns that were warned about.
+// but the binlog omits the column's old value. The omitted parameter lists the columns that the
+// binlog omits; the result is that list minus the columns in the warning.
 func (c *checker) warnOfMissingOldValues(t *checkedTable, omitted []string, fix faults.Fix) []string {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok {

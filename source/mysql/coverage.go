@@ -62,10 +62,10 @@ type capturedTableTracker struct {
 	notStoredYet       map[string]bool
 	binlogEndAtListing position
 	caughtUp           bool // the stream has reached binlogEndAtListing
-	// removed lists the tables dropped or renamed since the server's table list was last processed.
-	// The next list may have been read before their removal, and still include them.
+	// removed lists the tables dropped or renamed since the last table listing was processed. The
+	// next listing may predate their removal, and so still include them.
 	removed []removedTables
-	// listed are the captured tables that the server showed when it was last asked.
+	// listed holds the captured tables of the previous table listing.
 	listed         []string
 	skipUnreadable bool                  // see Options
 	readable       map[string]bool       // tables that a backfill can read
@@ -183,8 +183,9 @@ func (c *capturedTableTracker) syncTablesOnceCaughtUp(ctx context.Context, at po
 	return c.storeNewTablesAsCaptured(ctx, tables, c.from, causeLate)
 }
 
-// didSkippedTableReappear reports whether a table that is skipped as unpublishable has
-// reappeared in the server's table list. The user may have been granted access to the table.
+// didSkippedTableReappear reports whether a table that is skipped as unpublishable is in the
+// listing l but was not in the previous listing, as when the user has been granted access to the
+// table. It also saves l for the next comparison.
 func (c *capturedTableTracker) didSkippedTableReappear(l *tableListing) bool {
 	before := c.listed
 	c.listed = l.tables
@@ -193,9 +194,9 @@ func (c *capturedTableTracker) didSkippedTableReappear(l *tableListing) bool {
 	})
 }
 
-// captureNewlyVisibleTables finds the new tables in the server's table list. They are stored as
-// captured once the stream reaches l.end. The list is needed because the binlog does not reveal the
-// tables that a GRANT made visible after the stream started.
+// captureNewlyVisibleTables finds the new tables in the listing l. They are stored as captured once
+// the stream reaches l.end. The listing is needed because the binlog does not show which tables a
+// GRANT has made visible since the stream started.
 func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l *tableListing, at position) error {
 	// binlogEndAtListing includes transactions that were in progress (gtid_owned) at an earlier
 	// table listing. Those missing from l.end were rolled back and will never reach the binlog, so
@@ -299,10 +300,10 @@ func (c *capturedTableTracker) saveTablesAndLogGaps(ctx context.Context, covered
 	return nil
 }
 
-// initialCapturedTables returns the list of captured tables that PrepareFirstStart stores. If a
-// list already exists (storedTables), as after an interrupted first start, tables that it lacks or
-// marks as dropped are not added. The stream captures those later, and records their missed
-// changes.
+// initialCapturedTables returns the list of captured tables that PrepareFirstStart stores. An
+// interrupted first start may already have stored a list, storedTables. In that case, a table that
+// storedTables lacks or marks as dropped is not added: the stream captures that table later, and
+// records its missed changes.
 func initialCapturedTables(storedTables []source.Coverage, tables []string) []source.Coverage {
 	covered := slices.DeleteFunc(slices.Clone(storedTables), func(c source.Coverage) bool { return !isDropped(c) })
 	for _, table := range tables {

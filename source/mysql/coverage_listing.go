@@ -8,9 +8,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 )
 
-// tableListing holds the server's captured tables, and the end of the binlog right after they were
-// listed. If the stream reaches end without seeing a new table's CREATE TABLE, the table predates
-// the stream, and may have rows that the binlog will not deliver.
+// tableListing holds the captured tables that exist on the server, and the end position of the
+// binlog right after they were listed. If the stream reaches that position without reading a new
+// table's CREATE TABLE, the table predates the stream, and may have rows that the binlog will not
+// deliver.
 type tableListing struct {
 	tables []string
 	end    position

@@ -86,7 +86,7 @@ func (c *capturedTableTracker) takeTopicFromRenamedTable(ctx context.Context, ta
 	return nil
 }
 
-// removedTables are tables that were dropped or renamed away.
+// removedTables holds the names of tables that were dropped or renamed, or of a dropped database.
 type removedTables struct {
 	tables []string
 	schema string // a dropped database

@@ -108,7 +108,8 @@ func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at posit
 	for _, known := range c.memory.CapturedTables() {
 		out[known.Table] = known.Until != ""
 	}
-	// An operator may have removed a table with `kafkasync table forget`.
+	// Delete the skip reason of each table that is no longer stored as interrupted. An operator may
+	// have removed the table with `kafkasync table forget`.
 	c.skipped.deleteIf(func(table string) bool { return !out[table] })
 	if err := c.reserveTopicsForAllTables(ctx, at); err != nil {
 		return err

@@ -44,7 +44,7 @@ type decoder struct {
 	domains             []uint32                // MariaDB's GTID domains, as listed at the start of the file
 	deletedDomainGTIDs  []gtid.MariaID          // the last GTID of each domain that the server has deleted
 	guesses             map[string]catalogGuess // by table
-	// sideEffects caches why a change to a table may change other tables; "" if it cannot.
+	// sideEffects caches the results of whyMayChangeOtherTables for uncaptured tables.
 	sideEffects map[uncapturedTable]string
 }
 
@@ -114,7 +114,7 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 		replication.IGNORABLE_EVENT, replication.ROWS_QUERY_EVENT, replication.TRANSACTION_CONTEXT_EVENT, replication.VIEW_CHANGE_EVENT,
 		// Parameters of a statement, whose text is in a separate event.
 		replication.INTVAR_EVENT, replication.RAND_EVENT, replication.USER_VAR_EVENT,
-		// The file of a LOAD DATA.
+		// The contents of the file that a LOAD DATA reads.
 		replication.BEGIN_LOAD_QUERY_EVENT, replication.APPEND_BLOCK_EVENT, replication.DELETE_FILE_EVENT,
 		replication.MARIADB_ANNOTATE_ROWS_EVENT, replication.MARIADB_BINLOG_CHECKPOINT_EVENT, replication.MARIADB_START_ENCRYPTION_EVENT:
 		return nil
@@ -193,18 +193,19 @@ func (dec *decoder) advanceToNextFile() {
 	}
 }
 
-// advancePastFileHeader moves a position from the start of a binlog file to the end of the file's
-// header events. An idle MySQL server reports that offset as the end of its binlog.
+// advancePastFileHeader moves a file position that is at the start of a binlog file past the file's
+// header events. An idle MySQL server reports the offset after those events as the end of its
+// binlog.
 func (dec *decoder) advancePastFileHeader(e *events.Event) {
 	if dec.at.kind == kindFile && dec.at.file.file == dec.file && dec.at.file.offset == firstOffset && !dec.tx.open && dec.prepared.empty() && e.Header.LogPos > firstOffset {
 		dec.at.file.offset, dec.moved = e.Header.LogPos, true
 	}
 }
 
-// handleGTIDList reads the GTID list at the start of each MariaDB binlog file. A GTID domain that
-// the previous file listed and this one lacks was deleted on the server. The stream has read all of
-// its transactions, so the domain is removed from the checkpoint. Otherwise the server would seem
-// to have lost those transactions at the next start.
+// handleGTIDList reads the GTID list at the start of each MariaDB binlog file. If a GTID domain was
+// in the previous file's list but is missing now, the domain was deleted on the server. The stream
+// has read all of the domain's transactions, so the domain is removed from the checkpoint.
+// Otherwise, at the next start, the server would seem to have lost those transactions.
 func (dec *decoder) handleGTIDList(e *events.Event) error {
 	if e.IsArtificial() { // only reports how far the server has skipped
 		return nil
@@ -272,9 +273,10 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 	return nil
 }
 
-// addRows decodes the rows of an event and adds them to the batch. If the rows do not fit a table
-// definition from the catalog, which may be newer, the table is skipped until the binlog has a new
-// definition. If a single row cannot be read, that row and the rest of the event are skipped.
+// addRows decodes the rows of an event and adds them to the batch. A table definition that came
+// from the catalog may be newer than the rows. If the rows do not fit such a definition, the table
+// is skipped until the binlog has a new definition. If a single row cannot be read, that row and
+// the rest of the event are skipped.
 func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Event, d *tableDefinition) error {
 	seen := 0
 	var callbackErr error // set by the callback, so not a decoding error

@@ -154,9 +154,10 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 	if err := dec.trackPrimaryKeyChange(ctx, s); err != nil {
 		return err
 	}
-	// The statement may have made a skipped table publishable, for example by adding a key. Do not
-	// check that while catching up, because the catalog may describe a later version of the table.
-	// Until then, a table resumes only when the binlog has publishable rows of it.
+	// The statement may have made a skipped table publishable, for example by adding a key. Check
+	// that only once the stream has caught up, because the catalog may otherwise describe a later
+	// version of the table. While catching up, a table resumes only when the binlog contains
+	// publishable rows for it.
 	if err := dec.trackCreateRenameOrDrop(ctx, s); err != nil || !dec.coverage.caughtUp {
 		return err
 	}

@@ -75,8 +75,8 @@ func mayUseTemporaryTable(e *events.Event) bool {
 }
 
 // isServerGeneratedDelete reports whether the server itself logged a DELETE because a restart
-// emptied a MEMORY table. Such a DELETE runs no triggers. MariaDB logs no other DELETE without a
-// BEGIN; MySQL marks the statement with a comment.
+// emptied a MEMORY table. Such a DELETE runs no triggers. On MariaDB, it is the only DELETE that is
+// logged without a BEGIN; MySQL marks the statement with a comment.
 func (dec *decoder) isServerGeneratedDelete(sql string) bool {
 	if dec.tables.mariaDB {
 		return !dec.tx.untilCommit
@@ -189,7 +189,8 @@ func parseStatusVars(variables []byte, mariaDB bool) statusVars {
 	return vars
 }
 
-// tooManyDatabases replaces the database count if there are too many databases to list.
+// tooManyDatabases is the value that the server logs in place of the database count if there are
+// too many databases to list.
 const tooManyDatabases = 254
 
 // statusVariableSize returns how many bytes a variable has after its code; -1 if that is not known.

@@ -69,7 +69,8 @@ func (dec *decoder) beginMySQLTransaction(e *events.Event) error {
 	}
 	dec.tx = transaction{open: true, committed: eventTime(e), file: dec.file, offset: uint64(e.Header.LogPos)}
 	if g.TransactionLength > uint64(e.Header.EventSize) {
-		// Use the end of the transaction, which is the position of a replica that has applied it.
+		// Use the offset at which the transaction ends, because a replica that has applied the
+		// transaction is at that position.
 		dec.tx.offset += g.TransactionLength - uint64(e.Header.EventSize)
 	}
 	if g.ImmediateCommitTimestamp != 0 {
@@ -239,7 +240,8 @@ func (dec *decoder) advancePosition(e *events.Event) error {
 // servers log part of a transaction followed by ROLLBACK TO in that case, and also if the
 // transaction changed a non-transactional table, such as a MyISAM table.
 
-// trackPublishedChanges notes a batch that the stream returns, in case a rollback follows.
+// trackPublishedChanges records the changes of a batch that the stream is returning, so that a
+// later rollback can tell which changes were already published.
 func (dec *decoder) trackPublishedChanges(b *source.Batch) {
 	dec.trackUncommittedRows(b)
 	dec.returnedChangeCount += len(b.Changes)
@@ -283,8 +285,8 @@ func truncateBatch(b *source.Batch, n int) {
 
 // setSavepoint records a savepoint, replacing any older one of the same name.
 func (dec *decoder) setSavepoint(b *source.Batch, name string) {
-	// The server compares savepoint names without accents, so a non-ASCII name may have replaced
-	// any other savepoint.
+	// The server ignores accents when it compares savepoint names. A savepoint with a non-ASCII
+	// name may thus have replaced any other savepoint, so forget them all.
 	beyondASCII := strings.ContainsFunc(name, func(r rune) bool { return r >= utf8.RuneSelf })
 	if beyondASCII || len(dec.tx.savepoints) >= maxCached {
 		clear(dec.tx.savepoints)

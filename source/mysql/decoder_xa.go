@@ -190,7 +190,7 @@ func (dec *decoder) handleXAStatement(ctx context.Context, b *source.Batch, e *e
 }
 
 // handleXAPrepare handles the XA_PREPARE event that follows the rows of an XA transaction. The
-// event also represents a one-phase commit.
+// server logs the same event type for XA COMMIT ... ONE PHASE.
 func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *events.Event) error {
 	if dec.tx.onePhase != "" { // the previous batch was full
 		return dec.commitOnePhase(ctx, b, e, dec.tx.onePhase)
@@ -252,8 +252,8 @@ func (dec *decoder) positionWithPreparedXA() position {
 	return to
 }
 
-// addPurgedGTIDs adds GTIDs that are in no binlog file to the position, except those of prepared
-// transactions. It reports whether it added any.
+// addPurgedGTIDs extends the position with GTIDs that no binlog file contains, except those of
+// prepared XA transactions. It reports whether it added any.
 func (dec *decoder) addPurgedGTIDs(gone gtid.Set) bool {
 	if dec.at.kind != kindMySQL {
 		return false

@@ -133,8 +133,8 @@ func (p *parser) parseRename() Statement {
 	}
 }
 
-// parseAlter parses ALTER TABLE: the names that it changes, the rows that it removes without
-// logging them, and whether it replaces the primary key.
+// parseAlter parses ALTER TABLE. The result says which names the statement changes, whether it
+// removes rows without logging them, and whether it replaces the primary key.
 func (p *parser) parseAlter() Statement {
 	p.accept("ONLINE")
 	ignores := p.accept("IGNORE")

@@ -234,7 +234,8 @@ func (p *parser) parseIdentifier() (string, bool) {
 	return name, true
 }
 
-// RedactLiterals returns a truncated statement without its literals, which may be confidential.
+// RedactLiterals replaces a statement's literals, which may be confidential, with "?". It also
+// shortens a long statement.
 func RedactLiterals(sql string, d Dialect) string {
 	var words []string
 	for _, t := range lex(sql, d) {
