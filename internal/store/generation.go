@@ -40,12 +40,13 @@ type generation struct {
 	mapping       atomic.Pointer[mappingCheck]      // the latest result; nil before the first
 	// pendingVectors is the last count of the documents whose embeddings are not computed yet.
 	pendingVectors atomic.Int64
-	// countingVectors keeps a slow count from overwriting a count that began later.
+	// countingVectors serializes the updates of pendingVectors, so that a slow count cannot
+	// overwrite the result of a count that began later.
 	countingVectors wait.Mutex
 	// inFlight maps each partition to the publish time of its oldest unfinished message.
 	inFlight sync.Map
 	// truncating serializes truncates. Every partition delivers the same truncate, and only the
-	// first has much to delete.
+	// first delivery has many documents to delete.
 	truncating sync.Mutex
 	smallTxns  smallTxnQueues
 	// verifier holds the state of the latest 'store verify' run. Only verifyTargetAgainstQuery uses

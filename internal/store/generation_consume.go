@@ -10,13 +10,15 @@ import (
 )
 
 // standaloneAfter is how long a process must be a store's only process before it leaves the
-// consumer group. A new leader counts too few processes until all of them have reported.
+// consumer group. The delay is needed because a new leader undercounts the processes until all of
+// them have reported.
 const standaloneAfter = 2 * record.ProcessTimeout
 
 // consume reads the table's topic until ctx ends, or the consumer must change its mode.
 func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *record.Generation) error {
-	// In these stages, the group's initial offsets are not set yet. And a process that cannot run
-	// the query must not take partitions from the other processes.
+	// Do not consume in the stages Planned and Created, because the group's initial offsets are not
+	// set yet. Also, a process that cannot run the query must not take partitions from the other
+	// processes.
 	if known.Stage == record.Planned || known.Stage == record.Created || gen.store.whyQueryMustNotRun(gen.def.Query) != nil {
 		return nil
 	}
@@ -60,10 +62,10 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 
 // awaitConsumerModeChange blocks until the consumer must restart in the other mode, or ctx ends.
 //
-// The only process of a store runs a standalone consumer, which needs no Kafka client of its own
-// and waits for no rebalance. Several processes join the group to divide the partitions. During a
-// switch, two processes may briefly handle the same messages, as after a session timeout. Document
-// versions make that harmless.
+// If only one process runs a store, that process uses a standalone consumer, which needs no Kafka
+// client of its own and waits for no rebalance. If several processes run the store, they join the
+// group to divide the partitions. During a switch, two processes may briefly handle the same
+// messages, as after a session timeout. Document versions make that harmless.
 func (s *Store) awaitConsumerModeChange(ctx context.Context, standalone bool) {
 	lastShared := time.Now()
 	for {

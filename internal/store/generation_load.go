@@ -44,7 +44,8 @@ func (gen *generation) purgeStaleDocsAndGoLive(ctx context.Context, answer *reco
 	// awaits approval.
 	//
 	// The exception is recovery from a restart of the embedded broker (known.Resending):
-	// reconciliation waits for the recovery, which waits for the purge, so it would deadlock.
+	// reconciliation waits for the recovery, which waits for the purge, so postponing the purge
+	// would deadlock.
 	if gen.target.Reader == nil && !known.Resending && known.Passes.BlocksStaleDocumentPurge() {
 		return nil
 	}

@@ -22,8 +22,9 @@ const (
 	// target and in Raft (see Marker). A restore from a backup sets the target's counter back, and
 	// so is detected, unless the backup was taken after the last increment.
 	lossCounterInterval = time.Minute
-	// countIntervalFactor limits how often the rows of a SQL target table are counted: the interval
-	// between two counts is at least countIntervalFactor times the duration of the first.
+	// countIntervalFactor limits how often the rows of a SQL target table are counted: after a
+	// count that took time d, the next count begins at least countIntervalFactor*d after that count
+	// began.
 	countIntervalFactor = 50
 )
 

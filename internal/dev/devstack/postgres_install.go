@@ -65,8 +65,8 @@ func installPostgres(ctx context.Context, log io.Writer) error {
 	return errors.Join(err, os.Remove(file)) // later installations behave as usual
 }
 
-// postgresUser returns the credentials of the user postgres if this process runs as root, which
-// Postgres refuses to do. Otherwise it returns nil.
+// postgresUser returns the credentials of the user postgres if this process runs as root, because
+// Postgres refuses to run as root. Otherwise it returns nil.
 func postgresUser() (*syscall.Credential, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil //nolint:nilnil // nil: the user of this process
@@ -118,7 +118,7 @@ func (r postgresRelease) dir() (string, error) {
 	return filepath.Join(cache, "postgresql-"+r.version), nil
 }
 
-// relativeBinDir returns the directory of the programs, relative to dir.
+// relativeBinDir returns the directory of the programs, relative to r.dir().
 func (r postgresRelease) relativeBinDir() string {
 	if r.debian == "" {
 		return "bin"

@@ -48,7 +48,7 @@ func (p *Postgres) startAsStandby(ctx context.Context, primary *Postgres, settin
 	if err != nil {
 		return fmt.Errorf("creating the slot of a standby: %w", err)
 	}
-	// The standby streams its WAL from the primary, so the backup needs none.
+	// The standby streams its WAL from the primary, so the base backup need not include WAL.
 	backup := p.Command(ctx, "pg_basebackup", "-d", primary.conninfo(p.slot), "-D", p.dataDir(), "--wal-method=none", "--checkpoint=fast", "--no-sync", "--no-manifest")
 	if err := runCommand(backup); err != nil {
 		return fmt.Errorf("copying the primary: %w", err)

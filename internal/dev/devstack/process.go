@@ -70,8 +70,8 @@ func launchServer(g *cleanupProcess, c command) (*Process, error) {
 	cmd.Dir = c.dir
 	cmd.Env = serverEnv()
 	cmd.ExtraFiles = []*os.File{g.pipe}
-	// In a session of its own, the server does not get Ctrl-C: this process gets it, and stops the
-	// server cleanly.
+	// Run the server in a session of its own, so that Ctrl-C reaches only this process, which then
+	// stops the server cleanly.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: c.user}
 	return StartProcess(c.name, cmd, c.log)
 }
@@ -89,8 +89,8 @@ func serverEnv() []string {
 	return append(env, "LC_ALL=C")
 }
 
-// awaitReady calls ask until it returns true. If the server ends before, or takes too long,
-// the error shows the end of its log.
+// awaitReady calls ask until it returns true. If the server exits first, or takes too long, the
+// error includes the end of the server's log.
 func (p *Process) awaitReady(ctx context.Context, ask func(context.Context) bool) error {
 	return p.awaitReadyWithin(ctx, startTimeout, ask)
 }

@@ -18,8 +18,8 @@ type ProgramsConfig struct {
 	Names []string
 	Ports int // how many ports each program needs
 	// Lines writes the programs' files to dir and returns each program's command line. dir starts
-	// with one empty subdirectory per program. Lines is called again with other ports if another
-	// process took one.
+	// with one empty subdirectory per program. If another process has taken one of the ports, Lines
+	// is called again with new ports.
 	Lines func(dir string, ports [][]int) ([][]string, error)
 	// Ready reports whether a program is ready. That may depend on the other programs.
 	Ready func(ctx context.Context, ports []int) bool

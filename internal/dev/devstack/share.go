@@ -153,8 +153,8 @@ func requestSharedServer(ctx context.Context, c Component) (_ *serverInstance, p
 	return &serverInstance{name: string(c), dir: address.Dir}, address.Port, nil
 }
 
-// SharedKafka returns the Kafka that the test processes share, or else starts one with the default
-// settings.
+// SharedKafka returns the Kafka broker that the test processes share. If none is shared, it starts
+// a broker with the default settings.
 func SharedKafka(ctx context.Context) (*Kafka, error) {
 	inst, port, err := requestSharedServer(ctx, ComponentKafka)
 	if inst == nil && err == nil {

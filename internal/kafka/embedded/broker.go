@@ -224,7 +224,7 @@ func lockDir(ctx context.Context, dir string) (*os.File, error) {
 	}
 }
 
-// logger turns kfake's write errors into failures: kfake reports them only to its logger.
+// logger reports kfake's write errors as fatal errors of the broker, because kfake only logs them.
 type logger struct{ broker *Broker }
 
 func (l logger) Logf(level kfake.LogLevel, format string, args ...any) {
@@ -241,7 +241,8 @@ func (l logger) Logf(level kfake.LogLevel, format string, args ...any) {
 	l.broker.cfg.Logger.Debug("embedded broker", "text", strings.TrimSpace(text))
 }
 
-// listener turns an Accept error into a failure: kfake would silently stop listening.
+// listener reports an Accept error as a fatal error of the broker. Otherwise kfake would silently
+// stop listening.
 type listener struct {
 	net.Listener
 

@@ -11,9 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// backlogLimitPeriods bounds the backlog kept for a slow consumer group. A partition's limit is the
-// most messages that it has ever received within this many retention periods. The limit is a count,
-// not an age, so that a slow consumer can read a backfill of any size to the end.
+// backlogLimitPeriods bounds the backlog kept for a slow consumer group. A partition's backlog
+// limit is the highest number of messages that the partition has ever received in a window of this
+// many retention periods. The limit is a count, not an age, so that a slow consumer can read a
+// backfill of any size to the end.
 const backlogLimitPeriods = 24
 
 // probeBytes is the fetch size for checking that a stalled consumer's messages are readable. It

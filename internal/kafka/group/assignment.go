@@ -15,9 +15,9 @@ import (
 // AssignmentConfig holds the callbacks and settings that an Assignment's user (package consumer or
 // delayer) provides. The callbacks run on the goroutine that owns the Assignment.
 type AssignmentConfig[P any] struct {
-	// Begin chooses start offsets. found are the partitions to read, and all is every partition of
-	// their topics. It returns an offset and the caller's per-partition state (P) for each element
-	// of found.
+	// Begin chooses start offsets. The argument found lists the partitions to read, and the
+	// argument all lists every partition of their topics. Begin returns an offset and the caller's
+	// per-partition state (P) for each element of found.
 	Begin func(ctx context.Context, found []*Partition, all []Partition) ([]rdkafka.Position, []P, error)
 	// Open gives a partition its reader, which begins at the chosen start offset.
 	Open func(p P, feed PartitionReader)
@@ -44,8 +44,8 @@ type AssignmentConfig[P any] struct {
 	Surveys int
 }
 
-// RetryError marks an error of Work.Begin as retriable: the partitions wait and Begin is called
-// again, as after a transient Kafka error.
+// RetryError marks an error of AssignmentConfig.Begin as retriable: the partitions wait and Begin
+// is called again, as after a transient Kafka error.
 type RetryError struct{ Err error }
 
 func (e *RetryError) Error() string { return e.Err.Error() }
@@ -230,8 +230,8 @@ func (a *Assignment[P]) releasePartitions(ctx context.Context, g *pendingRevoke[
 	return nil
 }
 
-// startPartitions starts reading partitions. Leaderless partitions stay pending, and all stay
-// pending if the start offsets cannot be fetched.
+// startPartitions starts reading partitions. Leaderless partitions stay pending. If the start
+// offsets cannot be fetched, all partitions stay pending.
 func (a *Assignment[P]) startPartitions(ctx context.Context, w *pendingAssign) error {
 	positions, partitions, moved, err := a.chooseStartOffsets(ctx, w.positions)
 	if err != nil && (rdkafka.IsTransient(err) || errors.As(err, new(*RetryError))) && ctx.Err() == nil {
@@ -271,8 +271,8 @@ func (a *Assignment[P]) scheduleRetry(w *pendingAssign, why error) {
 	a.work.Show(a.work.Explain(why))
 }
 
-// chooseStartOffsets chooses the start offset of each partition that has a leader. The result moved
-// lists the partitions that do not start at their committed offset.
+// chooseStartOffsets chooses the start offset of each partition that has a leader. The return value
+// named moved lists the partitions that do not start at their committed offset.
 func (a *Assignment[P]) chooseStartOffsets(ctx context.Context, assigned []rdkafka.Position) (positions []rdkafka.Position, partitions, moved []P, err error) {
 	if len(assigned) == 0 {
 		return nil, nil, nil, nil

@@ -16,8 +16,9 @@ func (a *Assignment[P]) HasNoPendingAssignOrCommit() bool {
 	return a.pendingAssign == nil && !a.Committing && !a.commitAll
 }
 
-// Commit asynchronously commits the changed offsets, if Work.Every has elapsed and no commit is in
-// flight. With includeUnchanged, it commits all offsets.
+// Commit asynchronously commits the changed offsets, if the commit interval
+// (AssignmentConfig.Every) has elapsed and no commit is in flight. With includeUnchanged, it
+// commits all offsets.
 func (a *Assignment[P]) Commit(includeUnchanged bool) error {
 	now := time.Now()
 	if a.nothingToCommit = false; now.Before(a.nextCommit) {
@@ -107,8 +108,8 @@ func (a *Assignment[P]) commitNow(ctx context.Context, positions []rdkafka.Posit
 // recreated, from this process's memory. Kafka deletes a group's offsets along with the topic, so
 // the partitions would look as if they had never been read.
 //
-// The metadata of each restored offset contains the ID of the deleted topic. Work.Begin compares
-// that ID with the current one, and so detects that messages were lost.
+// The metadata of each restored offset contains the ID of the deleted topic. AssignmentConfig.Begin
+// compares that ID with the current one, and so detects that messages were lost.
 func (a *Assignment[P]) restoreOffsetsIfTopicRecreated(ctx context.Context, assigned []*Partition) {
 	var restored []rdkafka.Position
 	for _, f := range assigned {

@@ -14,7 +14,7 @@ const (
 	// idleBackoff is how often librdkafka checks the full queues of an idle member, such as a
 	// delayer whose messages are not due.
 	idleBackoff = 200 * time.Millisecond
-	// quietAfter is how long a member must read little before it counts as idle.
+	// quietAfter is how long a member's read volume must stay low before the member counts as idle.
 	quietAfter = 2 * time.Second
 	// recordWeight is added to the size of each record when fetchWaitTuner counts the bytes read. A
 	// count of MinFetchBytes bytes indicates a backlog, because it fills the smallest prefetch

@@ -10,8 +10,8 @@ import (
 )
 
 // maxConsumersPerFetcher limits the consumers of one fetcher. librdkafka has no fetch sessions
-// (KIP-227), so each fetch lists all of the client's partitions, and one new record costs more with
-// each user.
+// (KIP-227), so each fetch lists all of the client's partitions, and the cost of fetching one new
+// record grows with the number of consumers.
 const maxConsumersPerFetcher = 25
 
 // fetcher is a librdkafka consumer that fetches the partitions of several StandaloneConsumers. It
@@ -58,10 +58,12 @@ func (s *fetcherSet) acquire(user *StandaloneConsumer, log *slog.Logger) (*fetch
 	return f, nil
 }
 
-// detachConsumer removes a consumer from its fetcher, which is closed after its last consumer.
+// detachConsumer removes a consumer from its fetcher, which is closed once its last consumer has
+// left.
 //
-// The fetcher accepts no more consumers. A consumer restarts to get a new client, after a stall or
-// a certificate renewal, and must not be given the equally stale client of other consumers.
+// From then on, the fetcher accepts no new consumers. After a stall or a certificate renewal, a
+// consumer restarts in order to get a new Kafka client, so it must not be given an existing client
+// that is just as stale.
 func (s *fetcherSet) detachConsumer(consumer *StandaloneConsumer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,7 +74,7 @@ func (s *fetcherSet) detachConsumer(consumer *StandaloneConsumer) {
 	}
 }
 
-// closeToNewConsumers keeps acquire from adding users to f. The caller holds s.mu.
+// closeToNewConsumers keeps acquire from adding consumers to f. The caller holds s.mu.
 func (s *fetcherSet) closeToNewConsumers(f *fetcher) {
 	s.open = slices.DeleteFunc(s.open, func(other *fetcher) bool { return other == f })
 }

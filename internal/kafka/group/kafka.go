@@ -35,7 +35,8 @@ const (
 func (s Settings) properties(brokers []string, group string) map[string]string {
 	m := rdkafka.DefaultProperties("kafkasync")
 	maps.Copy(m, map[string]string{
-		// Reconnect a silent connection after this long, which also ends a commit waiting on it.
+		// Reconnect if a broker does not respond for this long. That also ends a commit that is
+		// waiting for the broker.
 		"socket.timeout.ms": "10000",
 		// How long a partition with a full queue is left out of fetches. The default is a second.
 		"fetch.queue.backoff.ms": "20",
@@ -94,8 +95,9 @@ type Kafka struct {
 	backoff            time.Duration // fetch.queue.backoff.ms during a backlog
 }
 
-// Join creates a group member sized for about size partitions. It does not wait for a broker. It
-// takes ownership of admin, and closes it on failure.
+// Join creates a group member. size is the expected number of partitions, for sizing the prefetch
+// buffers. Join does not wait for a broker. It takes ownership of admin, and closes admin on
+// failure.
 func Join(admin Admin, brokers []string, group string, size int, s Settings, log *slog.Logger) (*Kafka, error) {
 	properties := s.properties(brokers, group)
 	consumer, err := rdkafka.NewConsumer(properties)
@@ -119,7 +121,7 @@ func Join(admin Admin, brokers []string, group string, size int, s Settings, log
 	}, nil
 }
 
-// Poll implements Events. It drops the events of librdkafka that do not concern a member.
+// Poll implements Subscriber. It drops the events of librdkafka that do not concern a member.
 func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 	if wait, changed := k.fetchWait.nextFetchWait(time.Now()); changed {
 		backoff := k.backoff
@@ -151,7 +153,7 @@ func (k *Kafka) AllowSlowTieredStorageReads() {
 	k.fetchWait.tieredStorageUntil.Store(time.Now().Add(tieredStoragePeriod).UnixNano())
 }
 
-// ExpectedPartitionCount implements Events.
+// ExpectedPartitionCount implements Subscriber.
 func (k *Kafka) ExpectedPartitionCount() int { return k.expectedPartitions }
 
 // ExcludePartitionsOfOthers returns positions without the partitions that other members of the
@@ -188,7 +190,7 @@ func (k *Kafka) Close() {
 	})
 }
 
-// Assign implements Holder.
+// Assign implements PartitionAssigner.
 func (k *Kafka) Assign(positions []rdkafka.Position) ([]PartitionReader, error) {
 	partitions, err := k.Consumer.Assign(positions)
 	if err != nil {

@@ -18,8 +18,9 @@ const (
 	poolLinger = 30 * time.Second
 	// minClientAge keeps callers that retry quickly from opening a client for each attempt.
 	minClientAge = time.Second
-	// A requestLimiter admits maxRequests at a time. A request stops counting after slowRequest, so
-	// that an unresponsive broker does not block the requests to other brokers.
+	// A requestLimiter admits maxRequests requests at a time. A request that takes longer than
+	// slowRequest no longer counts toward that limit, so that an unresponsive broker does not block
+	// the requests to other brokers.
 	maxRequests, slowRequest = 4, 250 * time.Millisecond
 	// maxQueueTime is how long a member waits at a requestLimiter before it sends its request
 	// anyway.
@@ -244,7 +245,8 @@ func (s *sharedClientHolder[C]) acquire(open func() (C, error)) (*sharedClient[C
 	return c, nil
 }
 
-// release ends a use of c. A replaced client is closed by its last user.
+// release ends a use of c. If replace is set, later callers get a new client. A replaced client is
+// closed by its last user.
 func (s *sharedClientHolder[C]) release(c *sharedClient[C], replace bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

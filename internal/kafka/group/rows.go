@@ -43,8 +43,8 @@ func (r *MessageIndexByRow) Reset() {
 // IgnoreMessagesSoFar makes Find ignore all messages so far, such as those before a truncate.
 func (r *MessageIndexByRow) IgnoreMessagesSoFar() { r.from = r.end }
 
-// Find returns the index of the newest message for m's row. On a hash collision it may miss a
-// message, but never returns another row's.
+// Find returns the index of the newest message for m's row. On a hash collision, Find may miss a
+// message, but it never matches a message of another row.
 func (r *MessageIndexByRow) Find(messages []kafkasync.Message, m *kafkasync.Message) (int, bool) {
 	r.last = r.Hash(m)
 	at, ok := r.newest[r.last]

@@ -76,8 +76,8 @@ func (s *StandaloneConsumer) assignNewPartitions(found []Partition) {
 }
 
 // reportError hands this consumer an error from the Kafka client that it shares with other
-// consumers, and wakes Poll to return it. The first argument is an error to show in the status. The
-// second is an error that has made the client unusable. Either may be nil.
+// consumers, and wakes Poll to return it. err is an error to show in the status. fatal is an error
+// that has made the client unusable. Either may be nil.
 func (s *StandaloneConsumer) reportError(err, fatal error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,10 +87,11 @@ func (s *StandaloneConsumer) reportError(err, fatal error) {
 	s.InterruptPoll()
 }
 
-// Subscribe implements Events. The topics are those of OpenStandaloneConsumer.
+// Subscribe implements Subscriber. It does nothing, because OpenStandaloneConsumer has set the
+// topics.
 func (s *StandaloneConsumer) Subscribe([]string) error { return nil }
 
-// Poll implements Events. It also returns when records arrive.
+// Poll implements Subscriber. It also returns when records arrive.
 func (s *StandaloneConsumer) Poll(limit time.Duration) (event any, err error) {
 	if event, err = s.nextEvent(); event != nil || err != nil {
 		return event, err
@@ -117,10 +118,10 @@ func (s *StandaloneConsumer) WakeOnRecords(time.Duration) error { return nil }
 // InterruptPoll implements Member.
 func (s *StandaloneConsumer) InterruptPoll() { s.waiter.Wake() }
 
-// ExpectedPartitionCount implements Events.
+// ExpectedPartitionCount implements Subscriber.
 func (s *StandaloneConsumer) ExpectedPartitionCount() int { return s.expectedPartitions }
 
-// Assign implements Holder.
+// Assign implements PartitionAssigner.
 func (s *StandaloneConsumer) Assign(positions []rdkafka.Position) ([]PartitionReader, error) {
 	client := s.fetcher.client
 	partitions, err := client.Consumer.Assign(positions)
@@ -134,12 +135,12 @@ func (s *StandaloneConsumer) Assign(positions []rdkafka.Position) ([]PartitionRe
 	return client.newPartitionReaders(partitions), nil
 }
 
-// Unassign implements Holder.
+// Unassign implements PartitionAssigner.
 func (s *StandaloneConsumer) Unassign(positions []rdkafka.Position) error {
 	return s.fetcher.client.Unassign(positions)
 }
 
-// Commit implements Holder.
+// Commit implements PartitionAssigner.
 func (s *StandaloneConsumer) Commit(positions []rdkafka.Position, wait bool) error {
 	s.commit.Wait() // otherwise the earlier commit could overwrite this one
 	if wait {
@@ -155,8 +156,9 @@ func (s *StandaloneConsumer) Commit(positions []rdkafka.Position, wait bool) err
 	return nil
 }
 
-// withoutCommitted omits the offsets that are already committed, so that an idle consumer stops
-// without a request. Its final commit would also recreate a group that has just been deleted.
+// withoutCommitted omits the offsets that are already committed, so that an idle consumer can shut
+// down without sending a commit. Such a commit would also recreate a group that has just been
+// deleted.
 func (s *StandaloneConsumer) withoutCommitted(positions []rdkafka.Position) []rdkafka.Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -39,8 +39,8 @@ type Batch struct {
 // memory that the caller accounts to the record; it must be below 2^32, and is returned in the
 // delivery Report.
 //
-// Put the header whose value varies between records last. To save allocations, the producer
-// recycles the header lists of acknowledged records, and replaces only the last header.
+// If a header's value varies between records, make it the last header. To save allocations, the
+// producer recycles the header lists of acknowledged records, and replaces only the last header.
 func (b *Batch) Add(t *Topic, partition int32, memoryBytes int64, key, value []byte, headers []kafkasync.Header) {
 	b.add(t, partition, memoryBytes, key, value, len(headers))
 	b.headers = len(b.bytes)

@@ -14,7 +14,8 @@ import (
 type ClientSettings struct {
 	Brokers    []string
 	Properties map[string]string
-	// How the user's config names these settings, such as kafka.brokers and "under kafka.config".
+	// BrokersKey and PropertiesPlace say where the settings are in the user's config, such as
+	// "kafka.brokers" and "under kafka.config".
 	BrokersKey, PropertiesPlace string
 }
 

@@ -93,10 +93,10 @@ func (c *Consumer) Close() {
 	c.shutDown()
 	c.arrivals.setDeadline(time.Now()) // ends the goroutine of WakeOnRecords
 	CloseWithTimeout(func() {
-		// Nothing reads the log queue now, so lines would go to stderr.
+		// Turn logging off: nothing reads the log queue now, so log lines would go to stderr.
 		C.rd_kafka_set_log_level(c.handle, 0)
 		c.calls.Wait()
-		// This waits for every commit's response, indefinitely if a commit could not be sent yet.
+		// Closing waits for every commit's response, indefinitely if a commit is still unsent.
 		C.rd_kafka_consumer_close(c.handle) // its error would change nothing
 		C.rd_kafka_queue_destroy(c.queue)
 		C.rd_kafka_destroy(c.handle)
@@ -116,8 +116,8 @@ func (c *Consumer) Subscribe(topics []string) error {
 	return errorFromCode(C.rd_kafka_subscribe(c.handle, list))
 }
 
-// Poll waits for the next event, until the limit or until Interrupt is called. It returns an
-// Assigned, Revoked, Committed, Statistics, ck.Error or ck.LogEvent; nil if there was none.
+// Poll waits up to limit for the next event, or until Interrupt is called. It returns an Assigned,
+// Revoked, Committed, Statistics, ck.Error or ck.LogEvent; nil if there was none.
 func (c *Consumer) Poll(limit time.Duration) any {
 	c.forceConnect()
 	event := c.nextEvent(limit)
@@ -188,13 +188,13 @@ func (c *Consumer) Unassign(positions []Position) error {
 }
 
 // partitionsPerCommit is the number of partitions per commit request. A broker writes a request's
-// offsets as one batch, and rejects it above message.max.bytes, which by default is reached at
-// about 7,000 partitions.
+// offsets as one batch, and rejects a batch larger than message.max.bytes. About 7,000 partitions
+// reach the default limit.
 const partitionsPerCommit = 100
 
 // Commit commits offsets and their metadata as a member of the current generation, and fails if the
 // group has fenced the member. If wait is true, it returns once a broker has responded, or with an
-// error after the timeout Patience, in which case the commit may still take effect. Otherwise it
+// error after BlockingCallTimeout, in which case the commit may still take effect. Otherwise it
 // returns immediately, and Poll later returns a Committed. After an error, some offsets may be
 // committed.
 func (c *Consumer) Commit(positions []Position, wait bool) error {
@@ -280,7 +280,7 @@ func (c *Consumer) Committed(ctx context.Context, positions []Position, limit ti
 		switch {
 		case err == nil:
 			found, err = committedPositions(list)
-		// Some brokers return this for a group without commits.
+		// Some brokers return ErrGroupIDNotFound for a group without commits.
 		case ck.ErrorCode(code) == ck.ErrGroupIDNotFound:
 			found, err = slices.Clone(positions), nil
 			for i := range found {

@@ -57,9 +57,9 @@ func (f CredentialFiles) ErrorIfChangedOnDisk(cause error) error {
 	return fmt.Errorf("the Kafka client must restart, because its certificate or key files have changed: %w", cause)
 }
 
-// InvalidConfigError returns the Fault for properties that librdkafka rejected. If they name files,
-// the Fault is retryable (class Wait), because a certificate and its key do not match halfway
-// through a renewal.
+// InvalidConfigError returns the Fault for properties that librdkafka rejected. If the properties
+// name files, the Fault is retryable (class Wait): halfway through a renewal, a certificate does
+// not match its key.
 func (f CredentialFiles) InvalidConfigError(what string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: what, Fix: "correct the Kafka client properties in the config file", Err: err}
 	if len(f) > 0 {

@@ -66,8 +66,8 @@ func IsRetriedFetchError(err error) bool {
 }
 
 // MoreInformativeError chooses which of two consecutive errors to show in a status. It returns
-// latest, unless that would hide an authentication failure: after one, librdkafka also reports that
-// all brokers are down, and every request times out.
+// latest, unless that would hide an authentication failure. After such a failure, librdkafka also
+// reports that all brokers are down, and every request times out.
 func MoreInformativeError(previous, latest error) error {
 	if IsAuthFailure(previous) && IsTransient(latest) {
 		return previous

@@ -93,7 +93,7 @@ func (a *GroupAdmin) List(ctx context.Context) (_ []GroupListing, err error) {
 		}
 		errs = append(errs, err)
 		for _, g := range listed {
-			// Two brokers list a group while it moves between them.
+			// While a group moves to another coordinator, both brokers list it.
 			if _, seen := coordinators[g.Name]; !seen {
 				groups, coordinators[g.Name] = append(groups, g), broker
 			}

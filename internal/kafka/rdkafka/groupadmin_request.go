@@ -13,7 +13,8 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// coordinatorTimeout limits a request to the last known coordinator or brokers, which may be down.
+// coordinatorTimeout is the timeout of a request that goes to the cached coordinator or the cached
+// list of brokers, which may be down.
 const coordinatorTimeout = 2 * time.Second
 
 // brokers returns the IDs of the cluster's brokers.
@@ -109,7 +110,7 @@ func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, req
 // retry would change.
 func isFinalBrokerResponse(err error) bool {
 	var e ck.Error
-	// librdkafka's own codes are negative.
+	// A broker's error codes are positive, and librdkafka's own codes are negative.
 	return err == nil || errors.As(err, &e) && e.Code() > 0 && !IsTransient(err)
 }
 

@@ -13,10 +13,11 @@ import (
 // responseTimeout limits each call of Offsets and GroupAdmin.
 const responseTimeout = 10 * time.Second
 
-// minListTimeout is the shortest request timeout that ListOffsets gets; its context may still end
-// the wait earlier. rd_kafka_topic_partition_list_query_leaders_async starts the request's timer,
-// and then works on the request in the calling thread. If the timer fires before that thread is
-// done, librdkafka's main thread frees the request, and the process crashes.
+// minListTimeout is the shortest request timeout passed to ListOffsets. The call's context may
+// still end the wait earlier. The minimum avoids a race in librdkafka:
+// rd_kafka_topic_partition_list_query_leaders_async starts the request's timer, and then works on
+// the request in the calling thread. If the timer fires before that thread is done, librdkafka's
+// main thread frees the request, and the process crashes.
 const minListTimeout = 5 * time.Second
 
 // PartitionOffsets holds a partition's start and end offsets, and the group's committed offset.
@@ -94,8 +95,8 @@ func adminProperties() map[string]string {
 	}
 }
 
-// PartitionKey identifies a partition in a map. confluent-kafka-go's TopicPartition cannot, because
-// it holds a pointer.
+// PartitionKey identifies a partition in a map. confluent-kafka-go's TopicPartition is unsuitable
+// as a map key, because it holds a pointer.
 type PartitionKey struct {
 	Topic  string
 	Number int32
@@ -108,7 +109,7 @@ func KeyOf(topic string, number int32) PartitionKey { return PartitionKey{topic,
 func (s *PartitionOffsets) Key() PartitionKey { return PartitionKey{s.Topic, s.Number} }
 
 // withResponseTimeout returns a context that ends after responseTimeout. Call end when the request
-// is done; if the timeout expired, it adds ErrTimedOut to *err.
+// is done. If the timeout has expired, end adds ErrTimedOut to *err.
 func withResponseTimeout(ctx context.Context, err *error) (limited context.Context, end func()) {
 	limited, cancel := context.WithTimeout(ctx, responseTimeout)
 	return limited, func() {
@@ -211,7 +212,7 @@ func (o *Offsets) ListPartitions(ctx context.Context, topics []string) (_ []Part
 		}
 		id := ""
 		if t.TopicID.GetMostSignificantBits() != 0 || t.TopicID.GetLeastSignificantBits() != 0 {
-			// Brokers before 2.8 have no topic IDs and report zero, which stays "".
+			// Brokers before 2.8 have no topic IDs and report the zero UUID. id is then left empty.
 			id = t.TopicID.String()
 		}
 		for _, p := range t.Partitions {
@@ -257,7 +258,7 @@ func (o *Offsets) listWithoutRetry(ctx context.Context, partitions []PartitionOf
 	// Read uncommitted, so that the end includes records of other producers' open transactions.
 	isolation, timeout := ck.SetAdminIsolationLevel(ck.IsolationLevelReadUncommitted), max(timeUntilDeadline(ctx), minListTimeout)
 	answer, err := o.Admin.ListOffsets(ctx, asked, isolation, ck.SetAdminRequestTimeout(timeout))
-	// librdkafka's code when no partition has a leader, as while a broker starts.
+	// librdkafka returns ErrNoent when no partition has a leader, as while a broker starts.
 	if IsCode(err, ck.ErrNoent) {
 		return nil, ck.NewError(ck.ErrLeaderNotAvailable, "the partitions have no leader", false)
 	}

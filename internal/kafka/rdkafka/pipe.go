@@ -11,7 +11,8 @@ import (
 )
 
 // wakeupPipe receives a byte from librdkafka when a queue becomes non-empty. A callback would not
-// work: librdkafka invokes it with the queue locked, and forbids it to call librdkafka.
+// work: librdkafka invokes the callback with the queue locked, and forbids calls into librdkafka
+// from there.
 type wakeupPipe struct {
 	reader  *os.File
 	writer  int // a file descriptor
@@ -32,8 +33,8 @@ func newPipe() (*wakeupPipe, error) {
 	return &wakeupPipe{reader: os.NewFile(uintptr(fds[0]), "librdkafka"), writer: fds[1]}, nil
 }
 
-// watch makes librdkafka signal the pipe when a queue gets entries. Like setDeadline and close, it
-// does nothing if p is nil.
+// watch makes librdkafka signal the pipe when a queue becomes non-empty. Like setDeadline and
+// close, watch does nothing if p is nil.
 func (p *wakeupPipe) watch(queue *C.rd_kafka_queue_t) {
 	if p != nil {
 		C.ks_signal(queue, C.int(p.writer))
@@ -57,8 +58,8 @@ func (p *wakeupPipe) setDeadline(deadline time.Time) {
 	}
 }
 
-// close must be called after the watched queues are closed, or librdkafka could write to another
-// file with the same descriptor.
+// close must be called after the watched queues are closed, or librdkafka could write to an
+// unrelated file that reuses the pipe's descriptor.
 func (p *wakeupPipe) close() {
 	if p != nil {
 		_, _ = p.reader.Close(), syscall.Close(p.writer)
@@ -118,7 +119,8 @@ func (w *RecordWaiter) Wait(timeout time.Duration) {
 	w.pipe.await()
 }
 
-// Wake makes the current Wait return, or the next one if there is none. Any goroutine may call it.
+// Wake makes the current Wait return, or the next Wait if none is running. Any goroutine may call
+// Wake.
 func (w *RecordWaiter) Wake() { w.pipe.signal() }
 
 // Close must be called after the watched partitions are closed.

@@ -110,8 +110,9 @@ func (t *Topic) SetEndOffsets(ends []int64) {
 
 // AckedEndOffsets returns each partition's end offset: the offset after its last acknowledged
 // record, or 0 if there is none. If Kafka acknowledges a record below that end, the log was
-// truncated. From then on the entry is negative: ^end, where end is the value before the
-// truncation. AckedEndOffsets may run concurrently with all methods but Close.
+// truncated. From then on the partition's entry is negative: the bitwise complement (^end) of the
+// end offset before the truncation. AckedEndOffsets may run concurrently with all methods but
+// Close.
 func (t *Topic) AckedEndOffsets() (ends []int64) {
 	for {
 		end := int64(C.ks_end(t.handle, C.int32_t(len(ends))))
@@ -124,7 +125,8 @@ func (t *Topic) AckedEndOffsets() (ends []int64) {
 
 // MergeEndOffset copies what another producer knows about a partition into t: its acknowledged end
 // offset if that is higher, or the fact that the log was truncated (see AckedEndOffsets). from is
-// the other producer's handle of the same topic. It must not run concurrently with Produce.
+// the other producer's handle of the same topic. MergeEndOffset must not run concurrently with
+// Produce.
 func (t *Topic) MergeEndOffset(from *Topic, partition int32) {
 	C.ks_merge_end(t.handle, from.handle, C.int32_t(partition))
 }

@@ -11,7 +11,7 @@
 // calls Go and never keeps a pointer to Go memory.
 //
 // A client and its queue, topics, partitions and cached headers are C memory until Close frees
-// them. An event belongs to the Poll call that took it.
+// them. A librdkafka event is owned by the Poll call that dequeued it.
 package rdkafka
 
 // #include <stdlib.h>
@@ -45,8 +45,8 @@ type client struct {
 	stopTokens func() // nil without UseTokens
 }
 
-// addBrokersTries is how many times, once a second, addBrokers adds the bootstrap brokers.
-// librdkafka takes up to a second to forget the old ones.
+// addBrokersTries is how many times addBrokers adds the bootstrap brokers, at intervals of one
+// second. librdkafka takes up to a second to forget the old brokers.
 const addBrokersTries = 5
 
 // addBrokers adds the bootstrap brokers again after librdkafka has lost all brokers.

@@ -68,7 +68,7 @@ func (r *Records) Len() int { return r.count }
 // transaction markers take offsets too. It requires enable.partition.eof.
 func (r *Records) PartitionEndOffset() (offset int64, reached bool) { return r.end, r.ended }
 
-// Size is how many bytes r occupies.
+// Size returns the size of r's byte buffer.
 func (r *Records) Size() int { return len(r.bytes) }
 
 // Offset is a record's offset.
@@ -95,8 +95,8 @@ func (r *Records) Value(i int) []byte {
 	return clippedSlice(r.bytes, uint64(t.at)+uint64(max(t.key, 0)), int64(t.value))
 }
 
-// clippedSlice returns a slice without spare capacity, so that an append to it cannot overwrite the
-// bytes that follow.
+// clippedSlice returns b[at:at+length], or nil if length is negative. The result has no spare
+// capacity, so that an append cannot overwrite the bytes that follow.
 func clippedSlice(b []byte, at uint64, length int64) []byte {
 	if length < 0 {
 		return nil

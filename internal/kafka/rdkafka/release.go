@@ -7,8 +7,8 @@ import "time"
 const BlockingCallTimeout = 3 * time.Second
 
 // CloseWithTimeout calls free, which destroys librdkafka objects and may block indefinitely on an
-// unreachable broker or DNS server. It returns after Patience at the latest, and leaves free
-// running in its goroutine.
+// unreachable broker or DNS server. CloseWithTimeout returns after BlockingCallTimeout at the
+// latest, and leaves free running in its goroutine.
 func CloseWithTimeout(free func()) {
 	freed := make(chan struct{})
 	go func() {

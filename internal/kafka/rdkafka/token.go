@@ -23,8 +23,8 @@ type TokenFunc = func(context.Context) (token string, expires time.Time, err err
 const (
 	// tokenTimeout bounds one call of a TokenFunc.
 	tokenTimeout = 30 * time.Second
-	// The pause between two calls is at least minTokenPause. After failures it doubles up to
-	// maxTokenRetry.
+	// The pause between two calls of a TokenFunc is at least minTokenPause. After failures the
+	// pause doubles up to maxTokenRetry.
 	minTokenPause = 250 * time.Millisecond
 	maxTokenRetry = 10 * time.Second
 )
@@ -120,8 +120,8 @@ func isTokenMissing(err error) bool {
 	return IsCode(err, ck.ErrAuthentication) && strings.Contains(err.Error(), "Failed to acquire SASL OAUTHBEARER token")
 }
 
-// UseTokens makes the client authenticate with tokens from token, unless token is nil. It must be
-// called before the first Poll.
+// UseTokens makes the client authenticate with the tokens that the given function returns, unless
+// the function is nil. UseTokens must be called before the first Poll.
 func (c *client) UseTokens(token TokenFunc) {
 	if token != nil {
 		c.stopTokens = RenewTokens(tokenHandle{c.handle}, token)

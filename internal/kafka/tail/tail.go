@@ -37,9 +37,9 @@ type Options struct {
 }
 
 // Run calls fn with each record. It returns nil after Limit records, ctx's error when ctx ends, or
-// the first other error. For records from other producers it fills in the fields that it finds; a
-// known header with an invalid value is an error. With a group, a record is committed only after fn
-// has returned nil for it. fn may retain the message.
+// the first other error. For a record that kafkasync did not write, Run fills in only the message
+// fields that the record has. A known header with an invalid value is an error. With a group, a
+// record is committed only after fn has returned nil for it. fn may retain the message.
 func Run(ctx context.Context, opts Options, fn func(kafkasync.Message) error) (err error) {
 	consumer, err := ck.NewConsumer(consumerConfig(opts))
 	if err != nil {

@@ -79,8 +79,8 @@ func (s *Signer) KafkaToken(ctx context.Context) (token string, expires time.Tim
 		return "", time.Time{}, fmt.Errorf("signing a token for MSK: %w", err)
 	}
 	expires = now.Add(tokenLifetime)
-	// The token expires with its credentials at the latest. Add renewBefore to get their real
-	// expiry, because the SDK's cache has subtracted it.
+	// The token expires no later than its credentials. The SDK's cache has subtracted renewBefore
+	// from the credentials' expiry time, so add renewBefore back.
 	if end := current.Expires.Add(renewBefore); current.CanExpire && end.Before(expires) {
 		expires = end
 	}

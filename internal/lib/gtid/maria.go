@@ -132,9 +132,9 @@ func (p *MariaPosition) Add(id MariaID) {
 	p.newest[id.Domain] = id
 }
 
-// RewindDomainTo moves p back to the target position, but only in the replication domain
-// current.Domain. It does so only if the target has a GTID in that domain whose sequence number is
-// below current.Sequence. It reports whether it moved p.
+// RewindDomainTo replaces p's GTID in the domain current.Domain with target's GTID in that domain,
+// and reports whether it did. It does nothing if target has no such GTID, or if that GTID's
+// sequence number is not below current.Sequence.
 func (p *MariaPosition) RewindDomainTo(target MariaPosition, current MariaID) bool {
 	id, known := target.newest[current.Domain]
 	if !known || id.Sequence >= current.Sequence {

@@ -63,7 +63,7 @@ func TimeUntilDue(waitingMessages int64, next *time.Time, now time.Time) string 
 	case left > time.Hour:
 		unit = time.Minute
 	}
-	// Rounded up, so that no message is due earlier than shown.
+	// Round up, so that the message is due within the time shown.
 	return "in " + Duration((left + unit - 1).Truncate(unit).Milliseconds())
 }
 
@@ -161,7 +161,7 @@ func Abbreviate(text string, maxRunes int) string {
 	return text
 }
 
-// Indent adds the prefix blanks to every line of text except the first.
+// Indent indents every line of text except the first, with blanks as the prefix.
 func Indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }
 
 // Nodes formats node IDs as "node a", or "nodes a and b".

@@ -3,7 +3,7 @@
 package typo
 
 // DidYouMean returns a "did you mean" hint with the name nearest to written. If no name is similar
-// enough, it returns the argument otherwise.
+// enough, it returns the fallback text in the last argument.
 func DidYouMean(written string, names []string, otherwise string) string {
 	if near := Nearest(written, names); near != "" {
 		return "did you mean " + near + "?"

@@ -106,7 +106,8 @@ func (s *Signal) Broadcast() {
 	}
 }
 
-// WithGracePeriod returns a context that ends d after ctx, or when cancel is called.
+// WithGracePeriod returns a context that ends when d has passed since ctx ended, or when cancel is
+// called.
 func WithGracePeriod(ctx context.Context, d time.Duration) (late context.Context, cancel context.CancelFunc) {
 	late, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {

@@ -3,8 +3,8 @@ package embedding
 import "sync"
 
 const (
-	// cacheBytes limits each of the cache's two maps, fresh and stale. One map fits the vectors of
-	// all writes in progress, so retrying a failed write needs no provider request.
+	// cacheBytes limits each of the cache's two maps, fresh and stale. Each map is large enough for
+	// the vectors of all writes in progress, so retrying a failed write needs no provider request.
 	cacheBytes    = 16 << 20
 	entryOverhead = 128
 )
@@ -39,9 +39,9 @@ func (c *cache) cachedVectorLocked(textHash string) []byte {
 }
 
 // joinOrStartEmbedding keeps concurrent writes from sending the same text to the provider twice. If
-// the text is cached, or another write is already embedding it, own is false, and f has the result
-// once f.done is closed. Otherwise own is true, and the caller must embed t, call storeResults, and
-// close done.
+// own is true, the caller must embed t, call storeResults, and close done. If own is false, the
+// text is cached or another write is already embedding it, and f has the result once f.done is
+// closed.
 func (c *cache) joinOrStartEmbedding(t *text, done <-chan struct{}) (f inFlightText, own bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -75,8 +75,8 @@ func httpStatusOf(err error) (status int, retryAfter time.Duration) {
 	return 0, 0
 }
 
-// mayBeCausedByInputText reports whether one text of a request can have caused err. llama.cpp
-// answers a text that is too long with 500.
+// mayBeCausedByInputText reports whether one text of a request can have caused err. That includes
+// status 500, which llama.cpp returns for a text that is too long.
 func mayBeCausedByInputText(err error) bool {
 	status, _ := httpStatusOf(err)
 	return slices.Contains([]int{

@@ -21,7 +21,8 @@ import (
 
 // The defaults of Config.
 const (
-	// DefaultMaxBytes fits into the 8,192 tokens of OpenAI's models, whatever the language.
+	// DefaultMaxBytes keeps a text within the 8,192-token limit of OpenAI's models, whatever the
+	// language.
 	DefaultMaxBytes    = 8000
 	DefaultBatchSize   = 128
 	DefaultConcurrency = 4

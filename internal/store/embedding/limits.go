@@ -17,9 +17,9 @@ const (
 	// requestsPerMinute is how many requests of the maximum size fit into the tokens_per_minute
 	// limit. With a limit of 100,000 tokens, for example, one request may have 5,000 tokens.
 	requestsPerMinute = 20
-	// smallWriteHeadStart is subtracted from the rate limiter's wait for a write of only a few
-	// documents. It is twice the wait that a full-size request causes, so a small write never waits
-	// behind bulk writes.
+	// smallWriteHeadStart is how much earlier the rate limiter admits a write of only a few
+	// documents. It is twice the delay that a full-size request causes, so a small write never
+	// waits behind bulk writes.
 	smallWriteHeadStart = 2 * time.Minute / requestsPerMinute
 	// maxRequestTokens is a third of OpenAI's limit, because tokens are only estimated.
 	maxRequestTokens = 100_000

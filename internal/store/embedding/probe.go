@@ -11,8 +11,8 @@ import (
 )
 
 // Probe is the first text of every request. Its vector identifies the model that answered. The
-// model's name cannot, because servers accept any name, and providers replace the model behind a
-// name. The text must never change, because its vector's fingerprint is stored.
+// model's name is unreliable for that, because servers accept any name, and providers replace the
+// model behind a name. The text must never change, because its vector's fingerprint is stored.
 const Probe = "kafkasync probe"
 
 const (

@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// maxAttempts is how often a single text must fail with status 500, while the known-good Probe text
-// succeeds, before it counts as rejected.
+// maxAttempts is how many times a single text must fail with status 500, while the known-good Probe
+// text succeeds, before the text counts as rejected.
 const maxAttempts = 3
 
 var errSendDeadline = errors.New("the request was not sent before its deadline")
@@ -66,7 +66,7 @@ type text struct {
 	refusal error
 }
 
-// writeContext holds what the provider requests of one EmbedAndWrite call share.
+// writeContext holds the state that is common to all requests of one EmbedAndWrite call.
 type writeContext struct {
 	leader       store.Leader
 	isSmallWrite bool      // the write is small, and has priority over large writes
@@ -182,8 +182,9 @@ func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text,
 	return nil
 }
 
-// checkAvailability ends an outage once a test request with the Probe text succeeds, and returns
-// why the provider is unavailable.
+// checkAvailability returns why the provider is unavailable, or nil. During an outage, it
+// periodically sends a test request with the Probe text, and a success ends the outage. It also
+// saves the token usage in Raft.
 func (p *provider) checkAvailability(ctx context.Context, leader store.Leader) error {
 	if p.limits.isOutageProbeDue() {
 		if err := p.send(ctx, leader, nil, 0); err != nil {

@@ -108,9 +108,9 @@ func (s *Embedder) Counts() record.EmbedCounts {
 	return record.EmbedCounts{Tokens: c.tokens.Load(), Embedded: c.embedded.Load(), Reused: c.reused.Load(), Cut: c.cut.Load()}
 }
 
-// EmbedAndWrite implements store.Embedder. It splits docs into groups, embeds the groups
-// concurrently, and writes each group as soon as it has its vectors. After an error, the groups in
-// progress still complete, because the provider has already billed their texts.
+// EmbedAndWrite implements store.Embedder. It splits docs into chunks, embeds the chunks
+// concurrently, and writes each chunk as soon as its vectors are ready. After an error, the chunks
+// in progress still complete, because the provider has already billed their texts.
 func (s *Embedder) EmbedAndWrite(ctx context.Context, leader store.Leader, generation string, embeds []record.Embed, docs []store.Document) (map[string]error, error) {
 	began := time.Now()
 	c := writeContext{leader: leader, isSmallWrite: len(docs) <= maxSmallWriteDocuments, deadline: began.Add(requestWindow)}

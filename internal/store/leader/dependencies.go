@@ -48,8 +48,8 @@ func (d *storeStateCache) decodeAll(texts map[string]string) map[string]*record.
 	return byName
 }
 
-// IndexesOfPipeline returns the live indexes and the indexes being built of a pipeline's stores,
-// sorted by store. The caller must not modify their Trace, which is shared with a cache.
+// IndexesOfPipeline returns the indexes of a pipeline's stores, both live and being built, sorted
+// by store. The caller must not modify their Trace, which is shared with a cache.
 func (s *Leader) IndexesOfPipeline(pipeline string) (all []dependency.Generation) {
 	records := s.decoded.decodeAll(s.records.Stores())
 	for _, name := range slices.Sorted(maps.Keys(records)) {
@@ -65,8 +65,8 @@ func (s *Leader) IndexesOfPipeline(pipeline string) (all []dependency.Generation
 	return all
 }
 
-// TablesWrittenByStores returns the tables of a pipeline's database that the configured stores
-// write.
+// TablesWrittenByStores returns the tables in a pipeline's database that the configured stores
+// write to.
 func (s *Leader) TablesWrittenByStores(pipeline string) []string {
 	// A config reload updates only the stores, so take the pipelines from the startup config.
 	cfg := config.Config{Pipelines: s.cfg.Pipelines, Stores: s.currentConfig().Stores}

@@ -28,8 +28,8 @@ type storeCoordinator struct {
 	pipeline *supervisor.Pipeline
 }
 
-// advanceBackfills runs all steps, and returns the first error. A failing step does not block the
-// next step.
+// advanceBackfills cancels the store's obsolete backfills, and starts or checks those that load or
+// repair an index. It runs every step even if an earlier step fails, and returns the first error.
 func (d *storeCoordinator) advanceBackfills(ctx context.Context) error {
 	err := d.cancelBackfills(ctx, d.name, d.known.Retired, d.pipeline)
 	for _, gen := range d.known.ActiveIndexes() {
@@ -71,8 +71,8 @@ const (
 	// stepTimeout bounds the Kafka calls that the leader makes while it handles a status report,
 	// because the store process is waiting for the response.
 	stepTimeout = 5 * time.Second
-	// maxStarting is how many initial loads or reindexes set their consumer group's offsets at
-	// once. Hundreds would all time out.
+	// maxStarting is how many initial loads or reindexes may set their consumer group's offsets
+	// concurrently. If hundreds did so at once, all would time out.
 	maxStarting = 16
 )
 
@@ -152,8 +152,8 @@ func (d *storeCoordinator) markSentIfBackfillDone(ctx context.Context, gen *reco
 // deleted. rows is the number of rows sent. If that is less than half of the previous backfill's
 // count, an operator must confirm the deletes.
 //
-// An in-place reindex uses the target's current document count instead if that is lower, as after a
-// TRUNCATE that the store has already applied.
+// For an in-place reindex, the baseline is the lower of that count and the target's current
+// document count. The latter is lower after a TRUNCATE that the store has already applied.
 func (d *storeCoordinator) mayPurgeStaleDocuments(gen *record.Generation, rows int64) (bool, error) {
 	had, minimum := d.known.Rows, int64(0)
 	p, runs := d.report.Generations[gen.Name]

@@ -93,7 +93,7 @@ type receivedReport struct {
 	lastSeen time.Time // time of the process's last report or heartbeat
 }
 
-// Run tracks since when this node has been the leader, and discards the in-memory state while it is
+// Run records when this node became the leader, and discards the in-memory state while the node is
 // a follower.
 func (s *Leader) Run(ctx context.Context) {
 	for wait.For(ctx, wait.ClockAlignedPause(record.ReportEvery)) {

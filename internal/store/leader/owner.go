@@ -13,9 +13,9 @@ import (
 )
 
 // Ownership is a key-value map in Raft that holds this installation's id, and the permissions to
-// overwrite another owner's target. They are kept outside record.Record, because a leader of an
-// earlier release drops its unknown fields, and 'store drop' deletes the whole Record. Ownership is
-// implemented by *raftstate.Node.
+// overwrite another owner's target. These values are kept outside record.Record, because a leader
+// of an earlier release drops the Record fields that it does not know, and 'store drop' deletes the
+// whole Record. Ownership is implemented by *raftstate.Node.
 type Ownership interface {
 	IndexOwnershipValue(key string) string
 	UpdateIndexOwnershipValue(ctx context.Context, key string, change func(value string) string) error
@@ -26,9 +26,10 @@ const (
 	// its targets. An id derived from the config file or the database would not be unique, because
 	// staging is often cloned from production.
 	installationKey = "installation"
-	// The key takeoverKey + store name holds an operator's permission to overwrite a target that
-	// belongs to another store or installation. The value names the target, such as "index
-	// products", or is anyTarget. The key is deleted once the store's new index is live.
+	// takeoverKey, followed by a store's name, is the key that holds an operator's permission to
+	// overwrite a target that belongs to another store or installation. The value names the target,
+	// such as "index products", or is anyTarget. The key is deleted once the store's new index is
+	// live.
 	takeoverKey = "takeover/"
 	anyTarget   = "*"
 )

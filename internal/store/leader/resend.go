@@ -118,7 +118,7 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 		}
 		// Record the reconciliation as running first; the next call starts the backfill. A backfill
 		// ends with a purge of the documents that were not resent, and a running reconciliation
-		// holds that purge back until it has been checked against the mass delete limit.
+		// postpones that purge until the deletes have been checked against the mass delete limit.
 		return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Passes.Apply(event, now) })
 	}
 	b, err := d.checkOrRestartBackfill(ctx, gen, gen.Passes.Current.Backfill, func(gen *record.Generation, id uint64) {

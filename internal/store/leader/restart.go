@@ -68,8 +68,9 @@ func (s *Leader) lockAndUpdateStoreRaftState(ctx context.Context, name string, e
 // messages may have been lost. The store then compares all documents with the query. If the target
 // cannot be read, all rows are resent instead.
 func (d *storeCoordinator) recoverIndexOnNewBroker(ctx context.Context, gen *record.Generation) error {
-	// d.report.Verifiable, which selects the kind of recovery, describes the target in the
-	// reporting process's config file. If that is not this index's target, wait for another report.
+	// The kind of recovery depends on d.report.Verifiable, which describes the target in the
+	// reporting process's config file. If this index has a different target, wait for another
+	// report.
 	if d.report.Definition.Place != gen.Definition.Place {
 		return nil
 	}
@@ -117,8 +118,8 @@ type StoppedBroker interface {
 }
 
 // DrainStores waits during a shutdown until the stores have applied all messages. For each store
-// that has, it saves a record.CleanStop, so that the store needs no repair at the next start. The
-// caller must have stopped everything that publishes messages.
+// that has caught up, it saves a record.CleanStop, so that the store needs no repair at the next
+// start. The caller must have stopped everything that publishes messages.
 func (s *Leader) DrainStores(ctx context.Context, broker StoppedBroker) {
 	_ = s.forEachStore(func(name string) error { // it returns only nil
 		if err := s.drainStore(ctx, name, broker); err != nil {
@@ -162,9 +163,9 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 }
 
 // mayQueryBeforeCommitVisible reports whether the store may load a changed row before its
-// transaction is visible. The store would then write a stale document, which only the delay message
-// repairs. Fan-out (the touches setting) is one such case, because its query does not wait for the
-// transaction.
+// transaction is visible. The store would then write a stale document, which only the delayed
+// redelivery repairs. That can happen with fan-out (the touches setting), for example, because the
+// fan-out query does not wait for the transaction.
 func (s *Leader) mayQueryBeforeCommitVisible(gen *record.Generation) bool {
 	m := s.pipelines.Find(gen.Definition.Pipeline)
 	if m == nil || m.Router.HasFanOutRules() && m.Router.RepublishesUnchangedRows(gen.Definition.Table) {

@@ -61,7 +61,7 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitForStore) (api.Result, erro
 	switch {
 	case err == nil:
 		return w.result()
-	// A dial can fail with the deadline before the context reports it.
+	// A dial can time out at the deadline before the context reports that the deadline has passed.
 	case !time.Now().Before(deadline) && ctx.Err() == nil:
 		return api.Result{}, w.timeoutError((timeout + o.TimeSinceFirstAttempt()).Round(min(timeout, time.Second)))
 	}

@@ -80,9 +80,10 @@ func (w *catchUpWaiter) sendRequestToProcesses(requestField *int64) int64 {
 	return token
 }
 
-// awaitQuerySchemaCheck waits until a store process has analyzed the query for requestID, which is
-// needed because the WAL does not show a replaced view. After a schema change, it also waits until
-// the pipeline tracks the query's new tables and a reconciliation has been requested.
+// awaitQuerySchemaCheck waits until a store process has analyzed the query in response to
+// requestID. The analysis is needed because the WAL does not show that a view was replaced. After a
+// schema change, awaitQuerySchemaCheck also waits until the pipeline tracks the query's new tables
+// and a reconciliation has been requested.
 func (w *catchUpWaiter) awaitQuerySchemaCheck(ctx context.Context, requestID int64) error {
 	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
 		r := w.reportOfProcessInCharge(known)
@@ -208,8 +209,9 @@ func (w *catchUpWaiter) awaitChangesSearchable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// If Sweep has changed, the store has read the end of a backfill while catching up, and
-		// will purge stale documents. Those deletes need another index refresh, so repeat the wait.
+		// If Served.Sweep has changed, the store has read a backfill's final message while catching
+		// up, and will purge stale documents. Those deletes need another index refresh, so repeat
+		// the wait.
 		known, err := decodeStoreRaftState(w.records.EncodedStoreState(w.name))
 		if err != nil || known.Served == nil {
 			return cmp.Or(err, errIndexReplaced)

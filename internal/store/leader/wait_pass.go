@@ -33,8 +33,8 @@ type awaitedReconciliation struct {
 }
 
 // lastAwaitedReconciliationID returns the highest ID of a reconciliation of the live index that a
-// 'store wait' call has asked for, or 0. Reconciliations up to that ID get a larger budget. The
-// caller holds Leader.mu.
+// 'store wait' call has asked for, or 0. Reconciliations up to that ID are expedited (see
+// record.Answer.Hurry). The caller holds Leader.mu.
 func (w *sharedWaitState) lastAwaitedReconciliationID(liveIndex *record.Generation) int {
 	if last := len(w.awaitedReconciliations) - 1; last >= 0 && liveIndex != nil && w.awaitedReconciliations[last].generation == liveIndex.Name {
 		return w.awaitedReconciliations[last].id

@@ -162,8 +162,8 @@ func (x *Index) checkMayMoveAliasFrom(previous *indexInfo, own string) error {
 }
 
 // detachAliases returns the actions that remove the previous index's aliases, and copies the
-// manually created ones into newAliases. Aliases from the settings file or an index template are
-// not copied, because the user may have removed them there since.
+// manually created aliases into newAliases. Aliases from the settings file or an index template are
+// not copied, because the user may since have removed them from that file or template.
 func (x *Index) detachAliases(previous *indexInfo, newAliases aliases) (actions []aliasAction) {
 	planned := previous.plannedAliases().Aliases
 	for _, name := range slices.Sorted(maps.Keys(previous.Aliases)) {

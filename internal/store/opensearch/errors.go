@@ -104,7 +104,8 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 	// A proxy's response may have any format, and then only the status is known.
 	_ = json.Unmarshal(body, &parsed)
 	if c.iam != nil && parsed.Error.Reason == "" {
-		// For a wrong signature, the following lines repeat the request with its session token.
+		// Keep only the first line. If the signature is wrong, the rest of the message quotes the
+		// request, including its session token.
 		parsed.Error.Reason, _, _ = strings.Cut(parsed.Message, "\n")
 	}
 	f := &engineError{response.StatusCode, parsed.Error}

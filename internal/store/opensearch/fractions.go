@@ -16,8 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxFractionFields keeps the document that probeDynamicMapping indexes below the engine's limit of
-// 1,000 fields.
+// maxFractionFields caps the number of fields in probeDynamicMapping's test document, because the
+// engine allows only 1,000.
 const maxFractionFields = 100
 
 // numberSamples summarizes the numbers that sample documents have in one field.

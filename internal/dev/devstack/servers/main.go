@@ -4,8 +4,8 @@
 // It writes a kafkasync.yaml for them, and prints commands to try. It overwrites only
 // files that it has written itself, and leaves no data behind.
 //
-// With -share it runs the tests of `make test` instead, and starts the servers that their processes
-// share.
+// With -share, it instead runs the test command of `make test`, and starts the servers that the
+// test processes share.
 package main
 
 import (

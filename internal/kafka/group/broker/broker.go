@@ -1,5 +1,6 @@
 // Package broker declares the Kafka interface that package consumer uses. Package consumer
-// implements it with Kafka, and tests implement it in memory, so that they run the same consumer.
+// implements it with Kafka, and tests implement it in memory, so that tests run the same consumer
+// code as production.
 package broker
 
 import (

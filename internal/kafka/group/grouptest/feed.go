@@ -85,8 +85,8 @@ func (f *Feed) readNextRecords(buffer *rdkafka.Records, maxRecords, size int) ([
 	return f.x.copyRecordsToBuffer(buffer, p.Records[first:first+int64(n)], size), nil
 }
 
-// copyRecordsToBuffer returns copies of records that are backed by buffer's memory. It overwrites
-// the previous contents with garbage. k.mu is held.
+// copyRecordsToBuffer copies records into buffer's memory, and returns the copies. It first
+// overwrites the buffer's previous contents with garbage. k.mu is held.
 func (x *Member) copyRecordsToBuffer(buffer *rdkafka.Records, records []Record, size int) []group.Record {
 	b := x.buffers[buffer]
 	for i := range b {

@@ -64,7 +64,7 @@ func (x *Member) PeakBufferedBytes() int {
 	return x.maxHeld
 }
 
-// ExpectedPartitionCount implements group.Events.
+// ExpectedPartitionCount implements group.Subscriber.
 func (x *Member) ExpectedPartitionCount() int { return x.size }
 
 // Close implements group.Member.
@@ -97,7 +97,7 @@ func (x *Member) leave() {
 	g.balance()
 }
 
-// expireSession ends the membership of a silent member.
+// expireSession expels a member whose session has timed out.
 func (x *Member) expireSession() {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
@@ -133,7 +133,7 @@ func (x *Member) callWithFaultHook(name string, do func()) error {
 	return x.faultHook(name + ", after")
 }
 
-// Subscribe implements group.Events.
+// Subscribe implements group.Subscriber.
 func (x *Member) Subscribe(topics []string) error {
 	return x.callWithFaultHook("Subscribe", func() {
 		x.heartbeat()
@@ -151,7 +151,7 @@ func (x *Member) joinGroup() {
 	x.group.balance()
 }
 
-// Poll implements group.Events.
+// Poll implements group.Subscriber.
 func (x *Member) Poll(limit time.Duration) (event any, err error) {
 	if err := x.faultHook("Poll, before"); err != nil {
 		return nil, err
@@ -221,7 +221,7 @@ func (x *Member) awaitEvent(limit <-chan time.Time) any {
 // InterruptPoll implements group.Member.
 func (x *Member) InterruptPoll() { x.WithLock(func() { x.woken = true }) }
 
-// Assign implements group.Holder.
+// Assign implements group.PartitionAssigner.
 func (x *Member) Assign(positions []rdkafka.Position) (feeds []group.PartitionReader, err error) {
 	err = x.callWithFaultHook("Assign", func() {
 		x.heartbeat()
@@ -243,7 +243,7 @@ func (x *Member) Assign(positions []rdkafka.Position) (feeds []group.PartitionRe
 	return feeds, nil
 }
 
-// Unassign implements group.Holder. A member that was expelled joins again afterwards.
+// Unassign implements group.PartitionAssigner. An expelled member then rejoins.
 func (x *Member) Unassign(positions []rdkafka.Position) error {
 	return x.callWithFaultHook("Unassign", func() {
 		x.heartbeat()
@@ -269,7 +269,7 @@ func (x *Member) Unassign(positions []rdkafka.Position) error {
 	})
 }
 
-// Commit implements group.Holder.
+// Commit implements group.PartitionAssigner.
 func (x *Member) Commit(positions []rdkafka.Position, wait bool) error {
 	positions = slices.Clone(positions)
 	generation := 0
