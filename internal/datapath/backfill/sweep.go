@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// finishBackfill ends a backfill. After a backfill of the whole table it publishes the sweep
-// message, which tells consumers to delete the rows that were not sent, unless that must be
-// postponed.
+// finishBackfill ends a backfill. After a backfill of the whole table, it first publishes the purge
+// (sweep) message, which tells consumers to delete the rows that were not sent. If the purge must
+// be postponed, the backfill stays unfinished.
 func (w *worker) finishBackfill(ctx context.Context, b *activeBackfill) error {
 	if b.purgesStaleRows() {
 		if held, err := w.postponeStaleRowPurgeIfRisky(ctx, b); held || err != nil {
@@ -29,7 +29,7 @@ func (w *worker) finishBackfill(ctx context.Context, b *activeBackfill) error {
 }
 
 // markComplete records in Raft that a backfill has sent everything. The same Raft entry marks the
-// missed changes that the backfill made up for as repaired.
+// backfill's gaps (missed changes) as repaired.
 func (w *worker) markComplete(ctx context.Context, b *activeBackfill) error {
 	closed := b.Gaps
 	level := slog.LevelInfo
@@ -194,9 +194,9 @@ func (w *worker) whyPostponeStaleRowPurge(b *activeBackfill) *kafkasync.Fault {
 	return nil
 }
 
-// hasRecentInserts reports whether rows were inserted into the table within Timing.QuietFor. It
-// also returns true if it cannot know: if it has not watched the table for that long yet, or if the
-// pipeline has lagged during that time.
+// hasRecentInserts reports whether rows may have been inserted into the table within
+// Timing.QuietFor. Inserts cannot be ruled out if the table has not been watched for that long yet,
+// or if the pipeline has lagged during that time.
 func (w *worker) hasRecentInserts(b *activeBackfill) bool {
 	created := w.copier.out.PublishedInsertCount(b.Table)
 	if b.quietSince.IsZero() || created != b.insertCount || w.copier.out.ReplicationLag() > maxStreamLag {

@@ -21,7 +21,8 @@ const (
 	// maxPageTime is half of the server's timeout for a page. After a slower page, the page size
 	// does not grow.
 	maxPageTime = 30 * time.Second
-	// maxRoundTrip is the longest network round trip that throttleNextPage allows for.
+	// maxRoundTrip is how much of a page's read time throttleNextPage attributes to the network.
+	// Any time beyond that counts as load on the database.
 	maxRoundTrip = 200 * time.Millisecond
 	// pagesPerSecond limits the page size under a rate limit. A page has at most
 	// rate/pagesPerSecond rows, so that the rows are spread evenly over each second.
@@ -46,8 +47,8 @@ func (c *copier) nextPageSize(b *activeBackfill) int {
 	return b.limit
 }
 
-// rowsPerPage returns how many rows of the same average size as those in p fit into a page. The
-// server would send any further rows only to have them discarded.
+// rowsPerPage returns how many rows fit into a page's byte limit, judging by the average size of
+// the rows in p. If a query asked for more, the extra rows would be sent and then discarded.
 func rowsPerPage(p *pageBuffer) int {
 	if p.progress.Read == 0 || p.batch.Size() == 0 {
 		return 0
@@ -75,9 +76,9 @@ func (b *activeBackfill) adaptPageSize(page *source.Progress, usedIndex bool) {
 		b.limit *= 2
 		return
 	}
-	// A page with the minimum number of rows takes almost no time beyond the fixed cost of a query,
-	// so use its time as that cost. The exception is a page that is limited by its size in bytes,
-	// because large rows take time to read.
+	// Estimate the fixed cost of a query from a page with the minimum number of rows, because so
+	// few rows take almost no time to read. That does not hold if the rows are large enough to
+	// reach the page's byte limit.
 	small := b.limit <= minRows && (b.rowsThatFit == 0 || b.rowsThatFit > minRows)
 	if small || page.Took < b.overhead {
 		b.overhead = page.Took
@@ -109,8 +110,8 @@ func (s *schedule) throttleNextPage(b *activeBackfill, page *source.Progress) {
 	}
 }
 
-// nextPageAt returns the earliest time for the next page at a limit of rate rows per second.
-// previous and rows are the earliest time and the row count of the last page.
+// nextPageAt returns the earliest time to read the next page, at a limit of rate rows per second.
+// previous is the result of the previous call, and rows is the size of the page just read.
 func nextPageAt(previous, now time.Time, rows, rate int) time.Time {
 	if rate == 0 {
 		return previous

@@ -64,13 +64,13 @@ func queueWholeTableBackfills(ctx context.Context, repo Repository, r Router, qu
 
 // mergeQueryIntoPendingBackfill returns a backfill that republishes the rows that query selects. If
 // a similar backfill has not started yet, the result is that backfill, with the query's WHERE
-// condition added with OR. Otherwise the result is a new backfill, and the bool is false if the
-// table already has maxFanOutBackfills unfinished ones.
+// condition ORed in. Otherwise the result is a new backfill, and the bool is false if the table
+// already has maxFanOutBackfills unfinished ones.
 //
-// The caller must save the result even if its condition is unchanged. A worker may be starting that
-// backfill right now, and could read the rows before the change that caused the query. The worker
-// also saves the backfill when it starts, so one of the two saves fails with ErrChanged and is
-// retried.
+// The caller must save the result even if its condition is unchanged, to detect a race. A worker
+// may be starting that backfill right now, and may read the rows too early to see the change behind
+// query. The worker saves the backfill when starting it, so the two saves conflict: one fails with
+// ErrChanged and is retried.
 func mergeQueryIntoPendingBackfill(all []Backfill, query route.FanOutQuery) (Backfill, bool) {
 	count, added := 0, Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Why: FanOut, State: Running}
 	for _, bf := range all {

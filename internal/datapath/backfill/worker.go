@@ -105,8 +105,8 @@ func (w *worker) handleTransientError(ctx context.Context, b *activeBackfill, er
 	b.notBefore = b.retryBackoff.until
 }
 
-// saveFaultAndDelayRetry stores why a table cannot be read, and delays its next turn, because an
-// operator must act first.
+// saveFaultAndDelayRetry stores why a table cannot be read, and delays the backfill's next turn,
+// because an operator must act first.
 func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, fault *kafkasync.Fault) {
 	after := retryAfter
 	switch {
@@ -164,9 +164,9 @@ func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *activeBackfill) e
 		}
 		reshaped := b.tableSchemaChanged(p)
 		if err != nil && !reshaped {
-			// The error is ignored if the table's key or columns have changed. The query may then
-			// have failed only because the saved position is a value of the old key, and the
-			// backfill restarts below.
+			// The query may have failed only because the saved position is a value of an old key.
+			// So if the table's key or columns have changed, the backfill restarts below instead of
+			// returning the error.
 			return err
 		}
 		if reshaped || b.tableSchemaOrTopicChanged(p) {
@@ -212,9 +212,9 @@ func (w *worker) startBackfill(ctx context.Context, b *activeBackfill) error {
 		b.Began = time.Now()
 	}
 	if b.Why == FanOut {
-		// Record in Raft that the backfill has started. Until then, QueueFanOutBackfill adds the
-		// WHERE conditions for further changes to it. Each addition would restart the backfill, so
-		// it might never finish.
+		// Record in Raft that the backfill has started, so that QueueFanOutBackfill stops adding
+		// WHERE conditions to it. Each added condition would restart the backfill, which might then
+		// never finish.
 		return w.schedule.saveProgress(ctx, b, nil)
 	}
 	return nil

@@ -96,7 +96,7 @@ func tableDependenciesOf(rules *route.Router, index *Generation) (all []*tableDe
 }
 
 // buildRowToDocumentMapping builds the state for mapping row changes to the documents of the given
-// indexes. before is the state that it replaces, whose table definitions are reused, or nil after a
+// indexes. It reuses the table definitions in before, the previous state, which is nil after a
 // pipeline start.
 func (t *Tracker) buildRowToDocumentMapping(ctx context.Context, generations []Generation, before *trackedIndexes) *trackedIndexes {
 	made := &trackedIndexes{generations: generations, byGroup: map[string]*trackedIndex{}, byTable: map[string][]*tableDependency{}}
@@ -179,10 +179,10 @@ func (t *Tracker) createMessageBuilders(ctx context.Context, index *trackedIndex
 // HandleDDL implements pipeline.Dependents. For each store that reads an altered table, it requests
 // a reconciliation: a full comparison of the index with the query.
 //
-// The reconciliation waits until the commit named in the request is visible, normally the DDL's
-// commit. An older row change in the same batch may overwrite that commit with its own, because DDL
-// is handled first. That is harmless: the table stays locked until the DDL is visible, so the
-// reconciliation cannot read the table's old state.
+// Each request names a commit, normally the DDL's, and the reconciliation waits until that commit
+// is visible. A batch's DDL is handled before its row changes, so an older row change may put its
+// own commit in the request instead. The reconciliation may then start early, but still cannot read
+// the table's old state: the table stays locked until the DDL is visible.
 func (t *Tracker) HandleDDL(tables []source.Alteration) {
 	followed := t.tracked.Load()
 	for _, gen := range t.cfg.Records.Generations() { // not followed.generations, whose Started may be stale
@@ -225,8 +225,8 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 	return dst
 }
 
-// appendDocumentsForOldAndNewRow finds the documents affected by the new and by the old version of
-// a row.
+// appendDocumentsForOldAndNewRow handles the documents that the new and the old version of a row
+// affect. It appends their messages, or queues a lookup or a reconciliation.
 func (t *Tracker) appendDocumentsForOldAndNewRow(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change) []kafkasync.Message {
 	for i, column := range e.layout.joinColumns {
 		e.now[i], e.old[i] = e.layout.newAndOldValue(c, column)
@@ -262,8 +262,8 @@ func commitOf(c *source.Change) source.Commit {
 	return source.Commit{Pos: c.Place, Xid: c.Xid, At: c.Committed}
 }
 
-// columnLayout holds the indexes of the columns that a store depends on, in the rows of one version
-// of a table. An index is -1 for a column that the WAL or binlog lacks.
+// columnLayout says where the columns that a store depends on are in a row, for one version of a
+// table. A column that the WAL or binlog lacks has the offset -1.
 type columnLayout struct {
 	table              *source.Table
 	reads, joinColumns []int

@@ -17,7 +17,8 @@ const (
 	// maxBytes limits the memory of the queue. When the queue is full, a changed row is not queued,
 	// and the whole index is reconciled with the database instead.
 	maxBytes = 64 << 20
-	// rowOverhead and commitBytes estimate the memory of a row besides its values, and of a commit.
+	// rowOverhead is the estimated memory of a queued row, excluding its values. commitBytes is the
+	// estimated memory of a queued commit.
 	rowOverhead, commitBytes = 48, 96
 	// maxWait limits how long a lookup (a query for the documents that a change affects) may be
 	// queued or running, and thus how long it holds back the checkpoint. After maxWait, a
@@ -155,9 +156,11 @@ func (q *queue) expediteReconciliations() {
 	}
 }
 
-// takeReadyJob returns a job that may start now. If there is none, next is when one may start, or
-// zero if the queue is empty. It alternates between the newest job, so that a single edit overtakes
-// a bulk change, and the oldest job, so that the checkpoint still advances.
+// takeReadyJob returns a job that may start now. If no job is ready, next is the earliest time at
+// which one will be, or zero if no job is waiting to start.
+//
+// Calls alternate between the newest and the oldest job. Taking the newest lets a single edit
+// overtake a bulk change, and taking the oldest lets the checkpoint advance.
 func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -210,7 +213,8 @@ func (q *queue) markJobAsPublishing(j *job) {
 	j.sending = true
 }
 
-// retryIndividually makes jobs run again, after publishing their messages together has failed.
+// retryIndividually is called when the combined messages of several jobs could not be published.
+// Each job then runs again, and publishes its messages separately.
 func (q *queue) retryIndividually(jobs []*job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

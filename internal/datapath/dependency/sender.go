@@ -12,13 +12,14 @@ const (
 	// If a query for affected documents yields at most smallResult messages, they are published in
 	// the background. Otherwise the goroutine that runs the query publishes them itself.
 	smallResult = 100
-	// maxResults bounds the results that wait for the sender.
+	// maxResults is how many finished lookups may wait for the sender to publish their messages.
 	maxResults = 64
 )
 
 // sender publishes messages in the background, so that the worker can already run the next query
-// for affected documents. A change to a row that many stores read needs one query per store, and
-// each would otherwise wait for Kafka before the next could start.
+// for affected documents. A change to a row that many stores read needs one query per store.
+// Without the sender, each query would wait until Kafka had acknowledged the previous query's
+// messages.
 type sender struct {
 	queue   *queue
 	results chan jobMessages

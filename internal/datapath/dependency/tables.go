@@ -51,8 +51,8 @@ func ClassifyTablesByTrackability(rules *route.Router, rootTable string, trace *
 	return all
 }
 
-// keyColumnsOf returns a table's key columns. The query analysis (trace) knows only those of the
-// root table, which has one document per row.
+// keyColumnsOf returns the key columns of the root table, which has one document per row. It
+// returns nil for any other table, whose key the query analysis does not know.
 func keyColumnsOf(table, rootTable string, analysis *source.Trace) []string {
 	if table == rootTable {
 		return analysis.Key

@@ -32,8 +32,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Generation is one index of a store, either live or being built. Each initial load or reindex
-// creates a new one, which then receives the updates that follow.
+// Generation is one build of a store's index, either live or in progress. Each initial load or
+// reindex creates a new generation, which then receives the updates that follow.
 type Generation struct {
 	Store, Name string
 	Group       string        // its consumer group, to which messages can be addressed
@@ -62,7 +62,7 @@ type Database interface {
 	NewAffectedDocumentFinder(checkpoint func() source.Position) source.Finder
 }
 
-// Config holds the dependencies of a Tracker.
+// Config configures a Tracker.
 type Config struct {
 	Cluster  string // the name in the config file
 	Router   *route.Router
@@ -187,8 +187,8 @@ func (t *Tracker) destinationTableSetChanged(generations []Generation) bool {
 	return t.cfg.Targets != nil && !slices.Equal(WriteOnlyDestinationTables(t.cfg.Router, t.cfg.Targets(), generations), t.captured.Targets) && t.pipelineNeedsRestart(generations)
 }
 
-// WriteOnlyDestinationTables returns the tables that are the destination of a store and that a
-// rule matches, but that no store's query reads. See route.StoreRequirements.Targets.
+// WriteOnlyDestinationTables returns those targets (tables that a store writes to) that match a
+// table rule and are not read by any store's query. See route.StoreRequirements.Targets.
 func WriteOnlyDestinationTables(rules *route.Router, targets []string, generations []Generation) []string {
 	return slices.DeleteFunc(slices.Clone(targets), func(table string) bool {
 		_, hasRule := rules.Rule(table)
@@ -198,10 +198,9 @@ func WriteOnlyDestinationTables(rules *route.Router, targets []string, generatio
 	})
 }
 
-// pipelineNeedsRestart reports whether the pipeline must restart, because the given indexes need
-// other tables or columns than it captures. A table that is no longer needed causes a restart only
-// once the queries of all indexes have been analyzed, because a new index usually needs the tables
-// of the index that it replaces.
+// pipelineNeedsRestart reports whether the given indexes need other tables or columns than the
+// pipeline captures. A table that is no longer needed counts only once the queries of all indexes
+// have been analyzed, because a new index usually needs the same tables as its predecessor.
 func (t *Tracker) pipelineNeedsRestart(generations []Generation) bool {
 	has, wants := &t.captured, t.tablesNeededByStores(generations)
 	if !isSubset(wants.Roots, has.Roots) || !isSubset(has.Targets, wants.Targets) {
@@ -323,9 +322,9 @@ func sameIndexGeneration(a, b Generation) bool {
 	return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace)
 }
 
-// awaitDependencyAnalysis waits briefly until the queries of new indexes have been analyzed, which
-// reveals the tables that they read. One start of the pipeline can then capture the tables of all
-// of them. It returns the indexes that are live or being built after the wait.
+// awaitDependencyAnalysis waits briefly until it is known which tables the queries of new indexes
+// read, so that a single pipeline start can capture all those tables. It returns the indexes that
+// are live or being built after the wait.
 func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, generations []Generation) []Generation {
 	untraced := func(gen Generation) bool { return gen.Trace == nil && !gen.Started }
 	began := time.Now()

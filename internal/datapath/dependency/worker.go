@@ -20,12 +20,11 @@ const (
 	// retryAfter is the delay before a query for affected documents is retried after a transient
 	// error, such as a lost connection.
 	retryAfter = time.Second
-	// suspendFor is how long a query for affected documents is not used after the server has
-	// rejected it, or it has timed out. Meanwhile changes cause a reconciliation of the whole
-	// index.
+	// suspendFor is how long a query for affected documents stays disabled after it was rejected by
+	// the server or timed out. Meanwhile changes cause a reconciliation of the whole index.
 	suspendFor = time.Minute
-	// After a lookup query that scans a table, the same query pauses for scanDelayFactor times its
-	// duration. Like reconciliation, such lookups thus use a connection only 5% of the time.
+	// If a lookup query scans a table, its next run waits scanDelayFactor times as long as the scan
+	// took. Like reconciliation, such lookups thus use a connection only 5% of the time.
 	scanDelayFactor = 19
 )
 
@@ -97,10 +96,10 @@ func (w *worker) replaceJobsWithReconciliation(ctx context.Context, j *job, why 
 	return nil
 }
 
-// republishAffectedDocuments finds the affected documents for a batch of changed rows, and
-// publishes a message for each. After a transient error, the batch stays in the queue for a retry.
-// After any other error, or once the batch is overdue, it requests a reconciliation of the whole
-// index, which replaces all batches that wait for the same query.
+// republishAffectedDocuments finds the documents affected by a job's changed rows, and publishes a
+// message for each. After a transient error, the job stays in the queue for a retry. After any
+// other error, or once the job is overdue, a reconciliation of the whole index replaces all queued
+// jobs for the same query.
 func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 	l := j.group
 	if !time.Now().Before(j.deadline()) {

@@ -13,8 +13,8 @@ import (
 )
 
 // ErrReadAgain means that some rows were not published, because they may have been deleted since
-// they were read. Either they were read too long ago, or too many rows were deleted in the meantime
-// to track them all.
+// they were read. The rows were read too long ago, too many rows were deleted in the meantime to
+// track them all, or a row has a recent tombstone and cannot safely be omitted.
 var ErrReadAgain = errors.New("the backfill must reread some rows, because they may have been deleted since they were read")
 
 const (
@@ -65,8 +65,8 @@ func (o *BackfillPublisher) Send(ctx context.Context, messages []kafkasync.Messa
 	return o.publishOrFailPipeline(ctx, messages)
 }
 
-// ReserveSequenceNumbers reserves n sequence numbers and returns the first. If they are reserved
-// before a row is read, each later change of the row is published with a higher number.
+// ReserveSequenceNumbers reserves n sequence numbers and returns the first. Call it before reading
+// the rows, so that each later change of a row is published with a higher number.
 func (o *BackfillPublisher) ReserveSequenceNumbers(ctx context.Context, n int64) (int64, error) {
 	return o.seq.reserve(ctx, o.lease, n, time.Now())
 }
@@ -81,10 +81,10 @@ func (o *BackfillPublisher) ReserveSequenceNumbers(ctx context.Context, n int64)
 // the sink, and an error of class Stop, which means that Kafka rejected a row for its size or
 // content.
 //
-// A large page is sent in parts of a few partitions each. Each partition costs Kafka one request,
-// so a whole page would cause a burst of requests that holds up the streamed changes. On a busy
-// machine, the parts together are as fast as a whole page. A burst would also slow down the
-// concurrent read of the next page, and the backfill would react by choosing smaller pages.
+// A large page is sent in parts of a few partitions each, because each partition costs Kafka one
+// request. A burst of requests for a whole page would hold up the streamed changes. The burst would
+// also slow down the concurrent read of the next page, so the backfill would choose smaller pages.
+// On a busy machine, sending a page in parts takes no longer than sending it at once.
 func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Message, minDuration time.Duration) error {
 	if minDuration == 0 && len(messages) < minSplitSize && o.ReplicationLag() == 0 {
 		return o.publishSkippingDeletedRows(ctx, messages)

@@ -14,9 +14,11 @@ const (
 	tombstoneRetention = 30 * time.Second
 	// maxPageAge is the longest time allowed between reading a page of rows and publishing it to a
 	// topic with recent tombstones. An older page must be reread, because the tombstones of its
-	// rows may have been forgotten. tombstoneRetention is longer than maxPageAge because a
-	// tombstone can even predate the page: a database may stream a delete before other sessions can
-	// see it.
+	// rows may have been forgotten.
+	//
+	// tombstoneRetention exceeds maxPageAge because a page can contain a row whose tombstone was
+	// published before the page was read: a database may stream a delete before other sessions can
+	// see the delete.
 	maxPageAge = 15 * time.Second
 	// maxTombstones bounds each of the two key sets (recent and older) of recentTombstones.
 	maxTombstones = 50_000
@@ -61,9 +63,9 @@ func (g *recentTombstones) lock(ctx context.Context) error {
 
 func (g *recentTombstones) unlock() { <-g.locked }
 
-// recordBeforePublishing records which rows the messages delete or reinsert. Call it before
-// publishing the messages. If there are such rows, it waits for a backfill's publish in progress,
-// so that a tombstone reaches Kafka after the backfill's copy of the row.
+// recordBeforePublishing records which rows the messages delete or reinsert, and must be called
+// before the messages are published. If there are such rows and a backfill is publishing, it waits
+// for that publish to end, so that a tombstone reaches Kafka after the backfill's copy of the row.
 func (g *recentTombstones) recordBeforePublishing(ctx context.Context, messages []kafkasync.Message, now time.Time) error {
 	deleted := now.Sub(g.newest) < 2*tombstoneRetention
 	first := 0

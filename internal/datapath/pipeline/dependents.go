@@ -34,8 +34,8 @@ type Dependents interface {
 	// changed row itself. For the other documents it queues background work: a query that finds
 	// them, or a full comparison of the store's target with its query.
 	AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
-	// HandleDDL queues a full comparison of target and query for each store that a batch's DDL
-	// affects. It is called before AppendDocumentMessages.
+	// HandleDDL queues a reconciliation (a full comparison of the index with its query) for each
+	// store that a batch's DDL affects. It is called before AppendDocumentMessages.
 	HandleDDL(tables []source.Alteration)
 	// Run executes the background work that AppendDocumentMessages and HandleDDL queue. It blocks
 	// until ctx is canceled. If the set of tables or columns to capture changes, it returns early
@@ -59,8 +59,9 @@ type StoreCaptureState interface {
 	Checkpoint
 	CapturedTables() []source.Coverage
 	// QueryOnlyTables returns the tables that were captured only because a store's query reads
-	// them. SaveQueryOnlyTables replaces that list. The list tells a table that stores no longer
-	// need from one whose rule was deleted from the config file by mistake.
+	// them. SaveQueryOnlyTables replaces that list. When a table is no longer selected, the list
+	// shows whether the stores stopped needing the table or its rule was deleted from the config
+	// file by mistake.
 	QueryOnlyTables() []string
 	SaveQueryOnlyTables(ctx context.Context, tables []string) error
 }

@@ -14,8 +14,8 @@ type lagTracker struct {
 	// oldestFromPreviousRun is the commit time of the oldest change that an earlier run read but
 	// did not publish.
 	oldestFromPreviousRun time.Time
-	// caughtUpAt is the last time at which all changes were known to be published. Until that first
-	// happens, caughtUp is false, and caughtUpAt is when this node acquired the lease.
+	// caughtUpAt is the last time at which all changes were known to be published. If the pipeline
+	// has not caught up yet, caughtUp is false and caughtUpAt is when this node acquired the lease.
 	caughtUpAt time.Time
 	caughtUp   bool
 	// behind is the number of WAL or binlog bytes known to follow the newest batch, or -1 before
@@ -43,8 +43,8 @@ func (l *lagTracker) resetOnPipelineStart(sameNode bool, now time.Time) {
 	l.pending, l.behind = l.pending[:0], -1
 }
 
-// setStream sets the stream that reports the remaining WAL or binlog. w is nil if no stream is
-// open.
+// setStream sets the stream that reports how much WAL or binlog is still unread. w is nil if no
+// stream is open.
 func (l *lagTracker) setStream(w source.LagReporter, now time.Time) {
 	if l.lagReporter != nil {
 		if behind, since := l.unreadLogBytes(); behind == 0 && len(l.pending) == 0 {
@@ -78,8 +78,8 @@ func (l *lagTracker) recordPublishedBatch(now time.Time) {
 	}
 }
 
-// unreadLogBytes returns the number of WAL or binlog bytes known to follow the newest batch, or -1
-// if unknown, and the earliest time at which they may have been written.
+// unreadLogBytes returns how many bytes of WAL or binlog are known to follow the last batch read,
+// or -1 if that is unknown. since is the earliest time at which those bytes may have been written.
 func (l *lagTracker) unreadLogBytes() (bytes int64, since time.Time) {
 	if l.lagReporter != nil {
 		if bytes, since = l.lagReporter.Behind(); bytes >= 0 {

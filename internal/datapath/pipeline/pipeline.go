@@ -30,9 +30,10 @@ import (
 const (
 	defaultCommitInterval = 200 * time.Millisecond
 	// inFlightGracePeriod is how long the batch in flight may take to become durable after the
-	// lease has ended. Otherwise the next run republishes it.
+	// lease has ended. If the batch takes longer, the next run republishes it.
 	inFlightGracePeriod = 5 * time.Second
-	// lastCommitTimeout is ample for a commit with a quorum, and bounds the wait without one.
+	// lastCommitTimeout limits the final checkpoint of a run. With a Raft quorum, the commit takes
+	// far less time.
 	lastCommitTimeout = 2 * time.Second
 )
 
@@ -55,8 +56,8 @@ type Config struct {
 	// Topics returns the topics of the captured tables. It is called after the source has been
 	// opened. By default, a topic is not known until its first message.
 	Topics func(ctx context.Context) ([]string, error)
-	// Carried maps each Kafka topic to those of the given tables that publish to it. The pipeline
-	// checks these topics for lost messages, and marks their tables for a backfill after a loss. If
+	// Carried groups the given tables by the Kafka topic that they publish to. The pipeline checks
+	// these topics for lost messages, and marks their tables for a backfill after a loss. If
 	// Carried is nil, no topic is checked.
 	Carried func(tables []string) map[string][]string
 	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows
@@ -75,7 +76,7 @@ type Config struct {
 	Logger           *slog.Logger
 }
 
-// Pipeline is one source, its tables and its checkpoint.
+// Pipeline streams the changes of one source's tables to Kafka, and keeps a checkpoint.
 type Pipeline struct {
 	cfg           Config
 	log           *slog.Logger

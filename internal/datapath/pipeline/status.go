@@ -53,8 +53,8 @@ type Snapshot struct {
 	Changes    map[TableOp]uint64 // published changes, since the process started
 	Published  map[string]uint64  // published messages by topic, since the process started
 	Restarts   map[string]uint64  // by cause, since the process started
-	// Loss says which WAL or binlog the server has lost, if Err is due to a source.LostError; ""
-	// otherwise.
+	// Loss describes the WAL or binlog that the server has lost. It is "" unless Err is due to a
+	// source.LostError.
 	Loss string
 	// Transaction is the transaction that is partly published, or zero if there is none.
 	Transaction Transaction
@@ -121,7 +121,8 @@ func (s *Status) SetState(state State, err error) {
 	defer s.mu.Unlock()
 	s.state, s.err, s.loss, s.stall = state, nil, "", nil
 	if err != nil {
-		// Drop the wrapping context, which the log already shows.
+		// Keep only the Fault, without the prefixes that wrapping errors added. The log shows
+		// those.
 		_, fault := kafkasync.FaultOf(err)
 		s.err = &fault
 	}
@@ -213,8 +214,8 @@ func (s *Status) RecordPaused(l Lease, now time.Time, why error) {
 	s.SetState(Paused, why)
 }
 
-// PublishedUntil returns a time such that all changes committed before it are published. It returns
-// the zero time if this node knows no such time.
+// PublishedUntil returns a watermark: all changes committed before that time are published. It
+// returns the zero time if this node knows no watermark.
 func (s *Status) PublishedUntil(now time.Time) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -224,8 +225,8 @@ func (s *Status) PublishedUntil(now time.Time) time.Time {
 	return now.Add(-time.Duration(s.lag.lagSeconds(now) * float64(time.Second)))
 }
 
-// setStream sets the stream that reports the remaining WAL or binlog, if the stream supports that.
-// stream is nil if none is open.
+// setStream makes stream the source of lag measurements, if it is a source.LagReporter. stream is
+// nil if none is open.
 func (s *Status) setStream(stream source.Stream, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -285,8 +286,8 @@ func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	s.messages += uint64(len(msgs))
 }
 
-// afterBatch returns the open transaction after a batch was published. A batch
-// without changes only moves the position, so no transaction is open after it.
+// afterBatch returns the transaction that is partly published once b has been published. If b only
+// moves the position and has no changes, there is no such transaction.
 func (t Transaction) afterBatch(b *source.Batch) Transaction {
 	if len(b.Changes) == 0 {
 		if b.Pos != "" {
@@ -322,8 +323,8 @@ func (s *Status) lagDuration(now time.Time) time.Duration {
 	return time.Duration(s.lag.lagSeconds(now) * float64(time.Second))
 }
 
-// countLeadingEqualToFirst returns the length of the run of elements at the start of s that are
-// alike. s must not be empty.
+// countLeadingEqualToFirst returns how many consecutive elements at the start of s match s[0]
+// according to alike, including s[0]. s must not be empty.
 func countLeadingEqualToFirst[T any](s []T, alike func(a, b *T) bool) int {
 	n := 1
 	for n < len(s) && alike(&s[0], &s[n]) {

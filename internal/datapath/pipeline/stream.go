@@ -111,8 +111,8 @@ func (p *ackedPosition) newest() source.Position {
 	return p.pos
 }
 
-// reader fills batches from the stream. Only its goroutine calls Next, and it exits before the
-// stream is closed.
+// reader fills batches from the stream. Only the reader's goroutine calls Next, and that goroutine
+// exits before the stream is closed.
 type reader struct {
 	stream source.Stream
 	status *Status
@@ -185,9 +185,9 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		return err
 	}
 	if len(p.msgs) > 0 {
-		// Record the changed rows before numbering the changes. A concurrent backfill whose message
-		// gets a higher sequence number is then sure to find the row in recentlyChanged, and to
-		// request the delayed redelivery that the row needs.
+		// Add the rows to recentlyChanged before assigning sequence numbers. If a concurrent
+		// backfill numbers one of these rows higher than its change, the backfill is then sure to
+		// find the row there, and requests the delayed redelivery that the row needs.
 		p.recentlyChanged.add(p.msgs, began)
 		if err := p.seq.assignNumbers(ctx, p.lease, p.msgs, began); err != nil {
 			return err

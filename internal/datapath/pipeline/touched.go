@@ -107,12 +107,12 @@ type runLease struct {
 
 	router     fanOutRules
 	dependents Dependents
-	// mu is held while the list of captured tables is stored, so that recordGaps cannot
-	// restore an older list.
+	// mu is held while the list of captured tables is saved. recordGaps reads that list and saves
+	// it again, and could otherwise overwrite a newer list.
 	mu sync.Mutex
 }
 
-// SaveCapturedTables implements source.Register.
+// SaveCapturedTables implements source.CaptureState.
 func (l *runLease) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -157,8 +157,8 @@ func (l *runLease) saveTablesAndGaps(ctx context.Context, covered []source.Cover
 		add(g)
 	}
 	for _, g := range gaps {
-		// A gap that only stands for the initial load does not fan out: no change was missed, and
-		// the other tables get their own initial load.
+		// The initial load is recorded as a gap too, but does not fan out: no change was missed,
+		// and the other tables get their own initial load.
 		if g.Cause == source.CauseInitialSnapshot {
 			continue
 		}

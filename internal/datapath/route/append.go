@@ -14,8 +14,8 @@ import (
 // each delete. A truncate may be skipped. Seq is not set; the caller must give a tombstone (nil
 // Value) the Seq of the preceding message.
 //
-// Fan-out messages for rows of other tables (see Touch) follow. If only the database can identify
-// those rows, a query for them is added to buf.TouchQueries instead.
+// Fan-out messages for rows of other tables (see FanOutRule) follow. If only the database can
+// identify those rows, a query for them is added to buf.TouchQueries instead.
 //
 // The bytes of the messages belong to buf, and are valid until its Reset. On an error, dst is
 // returned unchanged. A *kafkasync.Fault of class Stop means that the rule does not fit the table.
@@ -198,7 +198,7 @@ type Buffer struct {
 
 	sentRows rowsSentInTransaction
 	// TouchQueries holds the fan-out queries collected since the last Reset. They select the rows
-	// of other tables that the changes republish; see Touch.
+	// of other tables that the changes republish; see FanOutRule.
 	TouchQueries FanOutQuerySet
 }
 

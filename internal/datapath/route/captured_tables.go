@@ -6,8 +6,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// CapturedTableNames returns the schema and table name of each capturing rule, and of each store's
-// root table (the table with one document per row). A part with wildcards is returned as "".
+// CapturedTableNames returns a {schema, table} pair for each rule other than skip rules, and for
+// each store's root table (the table with one document per row). A schema or table name that
+// contains wildcards is returned as "".
 func (r *Router) CapturedTableNames() (wanted [][2]string) {
 	plain := func(part string) string {
 		if strings.ContainsAny(part, "*?") {

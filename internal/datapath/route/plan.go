@@ -81,7 +81,8 @@ func (r *Router) newMessageLayout(table *source.Table) (*tableMessageLayout, err
 	return p, p.initEncoder(payload, types)
 }
 
-// buildMessageLayout returns the message layout of a table whose topic, key and payload are chosen.
+// buildMessageLayout returns the message layout of a table for the given topic, key and payload.
+// Unlike newMessageLayout, it reserves no topic.
 func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic string, key []string, payload []Column) *tableMessageLayout {
 	p := &tableMessageLayout{router: r, rule: rule, table: table, isFanOutTarget: r.isFanOutTarget(table.Name)}
 	p.messageTemplate = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}

@@ -87,9 +87,9 @@ func (r *Router) isStoreTarget(table string) bool {
 	return n != nil && slices.Contains(n.Targets, table)
 }
 
-// IsNoLongerNeededByStores reports whether a change to the stores explains why a table is no longer
-// captured. There are two cases:
-//   - The table was captured only for stores, and none reads it any more.
+// IsNoLongerNeededByStores reports whether a table stopped being captured because the stores
+// changed. There are two cases:
+//   - The table was captured only for stores, and no store reads it any more.
 //   - A store now writes to the table, which excludes the table from wildcard rules.
 func (r *Router) IsNoLongerNeededByStores(table string) bool {
 	n := r.needs.Load()
@@ -111,7 +111,8 @@ func (r *Router) ColumnsReadByStores(table string, columns []string) []string {
 	return slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return !reads.All && !slices.Contains(reads.Columns, name) })
 }
 
-// IsCapturedOnlyForStores implements source.StoreSelector.
+// IsCapturedOnlyForStores implements source.StoreSelector. It reports whether a table is captured
+// only because a store's query joins it. A store's root table does not count.
 func (r *Router) IsCapturedOnlyForStores(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.joinOnly
@@ -227,7 +228,7 @@ func (r *Router) FanOutRuleCoversJoin(table, root string, key []string, l *sourc
 }
 
 // equality matches a part of a WHERE condition that has the form column = $other_column, such as
-// category_id = $id. See Touch.Where.
+// category_id = $id. See FanOutRule.Where.
 var equality = regexp.MustCompile("^[\"`]?([a-z0-9_]+)[\"`]? ?= ?\\$([a-z0-9_]+)$")
 
 // equiJoinColumns returns the columns on which the changed table is joined to the republished

@@ -117,9 +117,10 @@ func (r *Router) ReleaseTopic(removedTable string) {
 	maps.DeleteFunc(r.claims, func(_ string, c topicReservation) bool { return c.table == removedTable && !c.rule.match.isLiteral() })
 }
 
-// reserveTopicAllowingRename claims and returns the topic of a table whose rows are being routed.
-// Another table's claim is a conflict only if both tables are currently captured. Otherwise they
-// may be one renamed table, whose earlier changes still arrive under the old name.
+// reserveTopicAllowingRename reserves and returns the topic of a table whose rows are being routed.
+// If another table has reserved the topic, that is a conflict only if both tables are currently
+// captured. Otherwise the two names may belong to one renamed table, whose earlier changes still
+// arrive under the old name.
 func (r *Router) reserveTopicAllowingRename(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -10,13 +10,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// FanOutRule is a fan-out rule: it makes a change to a row also publish rows of another table, the
-// target. For example, it publishes the parent row when a child row changes. Either Columns or
-// Where is set. touch_append.go builds the messages.
+// FanOutRule makes a change to a row also publish rows of another table, the target. For example,
+// it publishes the parent row when a child row changes. Either Columns or Where is set.
+// touch_append.go builds the messages.
 type FanOutRule struct {
 	Table string // full name of the table whose rows are republished
-	// Columns selects the row to republish as a foreign key does. In each pair, the column Name of
-	// Table must equal the column Source of the changed row.
+	// Columns selects the row to republish, like a foreign key. In each element, Name is a column
+	// of Table and Source is a column of the changed row; their values must be equal.
 	Columns []Column
 	// Where is an SQL condition that selects the rows of Table to republish. $column stands for a
 	// value of the changed row, as in category_id = $id.
@@ -31,7 +31,7 @@ type FanOutRule struct {
 // rows of another table, so this also limits how many messages one change produces.
 const MaxFanOutRules = 15
 
-// columnPlaceholder matches a $column in Touch.Where.
+// columnPlaceholder matches a $column in FanOutRule.Where.
 var columnPlaceholder = regexp.MustCompile(`\$[\pL_][\pL\pN_]*`)
 
 // joinColumnsOfChangedRow returns the columns of the changed row whose values select the rows
@@ -59,8 +59,8 @@ func ValidateFanOutRule(rules []Rule, t FanOutRule) (what, fix string) {
 		return "the where condition contains a comment", "remove the comment from the condition"
 	}
 	for _, unclear := range []string{`\'`, `\"`, "$$"} {
-		// With this kind of quoting, where an SQL string ends depends on the server and its
-		// settings, so findPlaceholderInsideQuotes would be unreliable.
+		// With this kind of quoting, the server and its settings determine where an SQL string
+		// ends, so findPlaceholderInsideQuotes would be unreliable.
 		if strings.Contains(t.Where, unclear) {
 			return "the where condition contains the unsupported quoting " + unclear,
 				"write a string in single quotes, and double any quote inside it, as in 'it''s'"
@@ -137,9 +137,9 @@ func (r *Router) ColumnsReferencingParents(table string) []string {
 	return r.collectFanOutRuleColumns(table, (*FanOutRule).joinColumnsOfChangedRow)
 }
 
-// ColumnsNeedingOldValue returns the columns in the table's Touch.Changed lists. An update that
-// changes one of them republishes rows of other tables. Detecting such a change requires the old
-// row in the WAL or binlog.
+// ColumnsNeedingOldValue returns the columns in the table's FanOutRule.Changed lists. An update
+// that changes one of them republishes rows of other tables. Detecting such a change requires the
+// old row in the WAL or binlog.
 func (r *Router) ColumnsNeedingOldValue(table string) []string {
 	return r.collectFanOutRuleColumns(table, func(t *FanOutRule) []string { return t.Changed })
 }

@@ -19,14 +19,14 @@ type fanOutPlan struct {
 type fanOutRulePlan struct {
 	table          string
 	columns        []int // the changed row's columns that select the rows to republish
-	changed        []int // see Touch.Changed
+	changed        []int // see FanOutRule.Changed
 	where          whereTemplate
-	hasCustomWhere bool // the rule has a custom SQL condition (Touch.Where)
+	hasCustomWhere bool // the rule has a custom SQL condition (FanOutRule.Where)
 	chained        bool // the target table has fan-out rules of its own
 
 	// These fields are set if the parent row can be republished from the changed row's values,
-	// without a query. direct is the message layout of the parent table, and cells says where each
-	// of its column values comes from.
+	// without a query. direct is the message layout of the parent table, and parentColumns says
+	// where each column value of the parent row comes from.
 	direct        *tableMessageLayout
 	parentColumns []parentColumnSource
 	row           []source.Value

@@ -18,9 +18,9 @@ const (
 	maxConditionBytes = 24 << 10
 )
 
-// FanOutQuery selects the rows to republish after a change to another table, when the changed
-// row does not contain their keys. An example is all products of a renamed category. These queries
-// come from the config file (see Touch); stores derive their own, as source.Lookup.
+// FanOutQuery selects the rows to republish after a change to another table, when the changed row
+// does not contain their keys. An example is all products of a renamed category. These queries come
+// from the config file (see FanOutRule); stores derive their own, as source.Lookup.
 type FanOutQuery struct {
 	Table string
 	Where string // a condition in the database's SQL; "": all rows
@@ -118,8 +118,8 @@ type whereTemplate struct {
 	texts   []string
 	columns []int
 	padded  []bool // by index in columns: trailing spaces are insignificant
-	// forms[i] is the text format of the column that the value of columns[i] is compared with. It
-	// is FormUnknown in a condition that the user wrote, because that column is not known.
+	// forms[i] is the text format of the target column that columns[i] is compared with. In a
+	// condition that the user wrote, the target column is not known, and forms[i] is FormUnknown.
 	forms []source.TextFormat
 	mySQL bool
 }

@@ -53,8 +53,8 @@ func (s *Schema) checkLogicalTypesCompatible(latest *Schema) error {
 	return nil
 }
 
-// nullableAvroType returns the type of a field, as an Avro union, with a string branch for
-// unrepresentable values if the type can have one.
+// nullableAvroType returns the Avro union for a column type. If the Avro type cannot represent
+// every value of the column, the union also has a string branch.
 func nullableAvroType(t source.Type) []any {
 	logical := func(base, name string) []any {
 		return []any{"null", map[string]any{"type": base, "logicalType": name}, "string"}

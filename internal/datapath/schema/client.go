@@ -31,10 +31,10 @@ func (c Config) String() string {
 	return fmt.Sprintf("{URL:%s Username:%s CA:%s}", c.URL, c.Username, c.CA)
 }
 
-// GoString returns String, so that %#v shows no secret either.
+// GoString returns the result of String, so that %#v reveals no secrets.
 func (c Config) GoString() string { return c.String() }
 
-// MarshalText returns String, so that no encoder shows a secret either.
+// MarshalText returns the result of String, so that encoding a Config reveals no secrets.
 func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
 const requestTimeout = 10 * time.Second
@@ -73,15 +73,15 @@ func newClient(cfg Config) (*client, error) {
 	return &client{url: cfg.URL, api: api}, nil
 }
 
-// version is a schema in the registry.
+// version is one registered version of a subject's schema.
 type version struct {
 	id     int
 	schema *Schema // nil if Parse does not support the schema
 	text   string  // the registry's text; set only if schema is nil
 }
 
-// fetchLatestVersion returns the latest version of a subject, as a schema of this format; nil if
-// the subject has none.
+// fetchLatestVersion returns the latest version of a subject, parsed in the given format, or nil if
+// the subject has no version.
 func (c *client) fetchLatestVersion(ctx context.Context, subject, format string) (*version, error) {
 	found, err := c.api.SchemaByVersion(ctx, subject, -1)
 	if httpStatusOf(err) == http.StatusNotFound {

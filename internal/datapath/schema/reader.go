@@ -15,8 +15,8 @@ type Reader struct {
 	byID   map[uint32]*Schema // nil for an unknown or unsupported schema
 }
 
-// maxCachedSchemas bounds a Reader's cache. In another program's topic, every value may appear to
-// have a different schema ID.
+// maxCachedSchemas bounds a Reader's cache. In a topic that another program writes, the leading
+// bytes of every value may look like a different schema ID.
 const maxCachedSchemas = 1000
 
 // NewReader returns a Reader without connecting to the registry.

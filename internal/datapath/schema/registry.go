@@ -120,10 +120,10 @@ func (r *Registry) chooseSchemaVersion(ctx context.Context, key string, p *route
 	return made, nil
 }
 
-// registerIfChanged returns the schema version to encode a table's rows with. That is the subject's
-// latest version if it already has the wanted fields. Otherwise registerIfChanged calls register
-// with a new version. If the new version is rejected, it falls back to the latest one, and returns
-// an error only if that is unusable too.
+// registerIfChanged returns the schema version to encode a table's rows with. If the subject's
+// latest version already has the wanted fields, that is the result. Otherwise registerIfChanged
+// calls register with a new version. If the new version is rejected, the result is the latest
+// version, or an error if the subject has no usable version.
 func (r *Registry) registerIfChanged(ctx context.Context, p *route.PayloadLayout, wanted *Schema,
 	register func(context.Context, string, *Schema) (id int, rejected, err error),
 ) (*chosenVersion, error) {
@@ -158,8 +158,8 @@ func (r *Registry) registerIfChanged(ctx context.Context, p *route.PayloadLayout
 	return &chosenVersion{version: *latest, rejection: fault}, nil
 }
 
-// checkSafeForConsumers returns a reason not to register a schema that the registry might accept
-// but that would break consumers.
+// checkSafeForConsumers sets rejected if the wanted schema would break consumers, even though the
+// registry might accept the schema.
 func (r *Registry) checkSafeForConsumers(ctx context.Context, p *route.PayloadLayout, wanted *Schema, latest *version) (rejected, err error) {
 	switch {
 	case latest == nil:

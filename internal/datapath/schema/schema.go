@@ -103,7 +103,8 @@ func (s *Schema) Text() string {
 	}
 }
 
-// evolveFrom returns s as the version that follows latest.
+// evolveFrom returns the next version of the schema latest. The result keeps all fields of latest
+// in their order, and adds or updates the fields of s.
 func (s *Schema) evolveFrom(latest *Schema) *Schema {
 	next := &Schema{format: s.format, name: s.name, fields: slices.Clone(latest.fields), options: latest.options, reserved: latest.reserved}
 	names := s.fieldNames()
@@ -252,10 +253,9 @@ func sanitizeIdentifier(name string) string {
 	return name
 }
 
-// parseType returns the column type that a schema spells as text. It calls typeToText for each
-// candidate type until the result equals text. Decimals have too many precisions and scales to try,
-// so the caller supplies one candidate. TypeText is tried first, because some formats spell many
-// types as text.
+// parseType returns the column type for which typeToText returns text, by trying each type in turn.
+// Decimals have too many precisions and scales to try, so the caller supplies one candidate.
+// TypeText is tried first, because some formats represent many column types as strings.
 func parseType(text string, decimalCandidate source.Type, typeToText func(source.Type) string) (source.Type, bool) {
 	candidates := []source.Type{{Base: source.TypeText}, decimalCandidate}
 	for base := source.TypeBigInt; base <= source.TypeTimestamp; base++ {

@@ -122,9 +122,9 @@ func (w *Writer) Append(dst []byte, row []source.Value) ([]byte, error) {
 
 func isNull(v *source.Value) bool { return v.Kind == source.Null || v.Kind == source.Absent }
 
-// The following functions report whether a field of their type can hold a value losslessly. A
-// value's type can differ from its field's after a column's type has changed and the registry has
-// rejected the new schema.
+// The following functions report whether a value fits a field type, such as text, without loss. A
+// value may not fit its field if the column's type has changed and the registry has rejected the
+// new schema.
 
 func isText(v *source.Value) bool { return v.Kind != source.Binary && utf8.Valid(v.Bytes) }
 

@@ -25,7 +25,8 @@ import (
 // DefaultRows is the number of rows of the bulk update.
 const DefaultRows = 200_000
 
-// MinRows keeps the bulk update large enough to kill the leader halfway through.
+// MinRows is the smallest table size. It makes the bulk update large enough for the demo to kill
+// the leader halfway through.
 const MinRows = 1000
 
 // Config holds the settings of the demo.
@@ -178,8 +179,8 @@ func (d *demo) startStackAndPrintAddresses(ctx context.Context, k databaseKind, 
 	return s, d.screen.err
 }
 
-// replaceErrorIfInterrupted returns err, or, if ctx has ended, an error that says that the user has
-// interrupted the demo.
+// replaceErrorIfInterrupted returns err unchanged while ctx is live. Once ctx has ended, it returns
+// an error saying that the demo was interrupted.
 func replaceErrorIfInterrupted(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return errors.New("the demo was interrupted, and has stopped its servers and nodes")

@@ -39,7 +39,6 @@ func (d *demo) superviseNodesUntilCanceled(ctx context.Context) error {
 	return d.screen.err
 }
 
-// printCommandsToTry prints commands that the user can try.
 func (d *demo) printCommandsToTry(ctx context.Context) error {
 	leader, _, err := d.stack.awaitLeader(ctx)
 	if err != nil {
@@ -82,8 +81,8 @@ func (s *stack) restartNodeOnExit(ctx context.Context, n *devstack.Program, news
 	}
 }
 
-// retryNodeStart retries starting a node until it succeeds: its port may be in use, for example. It
-// returns false if ctx ends first.
+// retryNodeStart tries to start a node until it succeeds, and returns false if ctx ends first. A
+// start can fail because the node's port is in use, for example.
 func (s *stack) retryNodeStart(ctx context.Context, n *devstack.Program, news chan<- string) bool {
 	for said := false; ; said = true {
 		err := n.Start(ctx)

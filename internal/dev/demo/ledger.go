@@ -139,7 +139,7 @@ func (l *messageLog) recordLeaderKillPosition(position uint64) {
 	l.killed = position
 }
 
-// failoverTime returns when the first message from another node arrived, or the zero time.
+// failoverTime returns when the first message from the new leader arrived, or the zero time.
 func (l *messageLog) failoverTime() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -282,7 +282,8 @@ func (l *messageLog) sampleRedeliveriesOf(c *change) []receivedMessage {
 	return all
 }
 
-// latencyOfLastRow returns the time from the commit until a message of every row had arrived.
+// latencyOfLastRow returns the time from the commit until every changed row's first message had
+// arrived.
 func (l *messageLog) latencyOfLastRow(c *change) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

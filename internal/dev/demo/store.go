@@ -32,7 +32,6 @@ const joinedTablesSQL = `
 	CREATE INDEX by_category ON products (category_id);
 	CREATE INDEX by_product ON variants (product_id);`
 
-// categories is the number of categories.
 const categories = 100
 
 // storeTimeout is how long the demo waits for the store to make progress. It exceeds stallTimeout

@@ -13,8 +13,9 @@ import (
 )
 
 // unpackedPackageDir is a directory with the unpacked packages of a server, from any Debian
-// release. Nothing is installed into the system, so it needs no root and conflicts with no
-// installed package. It contains its own C library, and therefore its own dynamic loader.
+// release. Unpacking installs nothing into the system, so it needs no root and conflicts with no
+// installed package. The directory contains its own C library, and therefore its own dynamic
+// loader.
 type unpackedPackageDir struct {
 	root string
 }

@@ -38,11 +38,11 @@ type cleanupProcess struct {
 }
 
 // startCleanupProcess starts a shell process that cleans up once its pipe is closed, at the latest
-// when this process dies. It stops the server that launchServer registered with it, using the named
-// signal, and then removes dir, unless dir is "".
+// when this process dies. The shell sends the named signal to the server that launchServer
+// registered, and then removes dir, unless dir is "".
 //
 // laterCleanupPipes holds the pipes of other cleanup processes that must run after the new one. The
-// new process keeps these pipes open until it exits.
+// new process delays them by keeping their pipes open until it exits.
 func startCleanupProcess(signal, dir string, laterCleanupPipes ...*os.File) (*cleanupProcess, error) {
 	r, w, err := os.Pipe()
 	if err != nil {

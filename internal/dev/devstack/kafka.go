@@ -26,8 +26,8 @@ type KafkaConfig struct {
 	Settings map[string]string // written to server.properties; they override our defaults
 	Heap     string            // the JVM's -Xmx; default 512m
 	Java     []string          // JVM options; the default favors a quick start
-	// Fronts are addresses of proxies. To a client that connects through one, the broker advertises
-	// only that proxy's address.
+	// Fronts lists the addresses of proxies in front of the broker. When a client connects through
+	// a proxy, the broker advertises only that proxy's address.
 	Fronts []string
 }
 

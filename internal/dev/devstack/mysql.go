@@ -133,7 +133,7 @@ func (m *MySQL) configure() error {
 		// relative to the data directory, because the path of a socket must be short
 		"socket":   "mysqld.sock",
 		"pid_file": "mysqld.pid",
-		// a starting MariaDB deletes the temporary tables of other servers in a shared tmpdir
+		// Do not share a tmpdir: at startup, MariaDB deletes other servers' temporary tables in it.
 		"tmpdir":              m.dir,
 		"log_bin":             "binlog",
 		"binlog_format":       "ROW",
@@ -146,7 +146,7 @@ func (m *MySQL) configure() error {
 		"default_time_zone":              "+00:00",
 		"secure_file_priv":               "",
 		"relay_log":                      "relay",
-		// the relay log of a killed replica may end within an event
+		// If a replica is killed, its relay log may end in the middle of an event.
 		"relay_log_recovery": "ON",
 		// All tests of a package share the server, and tests that kill their clients leave
 		// connections behind.

@@ -166,7 +166,7 @@ func (m *MySQL) CreateUser(ctx context.Context, name, plugin, password string) e
 	return nil
 }
 
-// setPassword sets the password of root, without writing that to the binlog.
+// setPassword sets root's password, and keeps the statement out of the binlog.
 func (m *MySQL) setPassword(ctx context.Context) error {
 	if m.cfg.Password == "" {
 		return nil

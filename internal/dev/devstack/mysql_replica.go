@@ -134,8 +134,9 @@ func (m *MySQL) WaitExecuted(ctx context.Context, gtids string) error {
 	})
 }
 
-// Promote makes a replica a writable primary, once it has executed all transactions that it has
-// received. The old primary may be down. The replica keeps its port, so clients must list both.
+// Promote waits until a replica has executed all transactions that it has received, and then makes
+// it a writable primary. The old primary may be down. The replica keeps its port, so clients must
+// list the addresses of both servers.
 func (m *MySQL) Promote(ctx context.Context) error {
 	dialect := m.flavour.dialect
 	if err := m.Exec(ctx, "", dialect.stop+" IO_THREAD"); err != nil {

@@ -14,7 +14,8 @@ import (
 
 const (
 	openSearchVersion = "3.5.0"
-	// nobody is the UID under which root runs OpenSearch, which refuses to run as root.
+	// nobody is the UID that OpenSearch runs under if this process is root, because OpenSearch
+	// refuses to run as root.
 	nobody = 65534
 	// quickStartSearchJVMOptions holds the JVM options for a fast start of OpenSearch. It enables
 	// only the C1 compiler, because tests are too short to gain from C2.

@@ -67,14 +67,16 @@ func (a *Account) Env() []string {
 	}
 	return append(env,
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_EC2_METADATA_SERVICE_ENDPOINT="+a.url, "AWS_ENDPOINT_URL="+a.url,
-		// the credential chain creates its STS client before the SDK has read AWS_ENDPOINT_URL
+		// STS needs its own variable: the credential chain creates its STS client before the SDK
+		// has read AWS_ENDPOINT_URL.
 		"AWS_ENDPOINT_URL_STS="+a.url,
 		"AWS_CONFIG_FILE="+filepath.Join(a.dir, "config"), "AWS_SHARED_CREDENTIALS_FILE="+filepath.Join(a.dir, "credentials"),
 		"AWS_CONTAINER_CREDENTIALS_FULL_URI="+a.url+"/credentials",
 	)
 }
 
-// Setenv sets Env in this process, until the test ends. The test cannot be parallel.
+// Setenv sets the variables from Env in this process until the test ends. The test cannot be
+// parallel.
 func (a *Account) Setenv(t testing.TB) {
 	t.Helper()
 	for _, variable := range a.Env() {
