@@ -120,7 +120,7 @@ func (b *bench) runBackfill(ctx context.Context, node process, rate int) (done a
 	var started api.Result
 	// Retry until the node knows the table.
 	err = pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
-		code, err := b.program.callHTTPAPI(ctx, http.MethodPost, "/api/backfills", api.StartBackfill{Pipeline: databaseName, Table: b.db.reportLabels().table, Rate: rate}, &started)
+		code, err := b.program.callHTTPAPI(ctx, http.MethodPost, "/api/backfills", api.StartBackfill{Pipeline: databaseName, Table: b.db.labelsAndSampleHeaders().table, Rate: rate}, &started)
 		return code == http.StatusOK, errors.Join(node.checkAlive(), err)
 	})
 	if err != nil || len(started.Backfills) != 1 {

@@ -137,7 +137,7 @@ func TestReport_ComparesCompetitorsUsingSamplesOfSameRound(t *testing.T) {
 }
 
 func TestStoresReport_ComputesRatiosFromSamplesOfSameRound(t *testing.T) {
-	got := storesReport(10, []scenario{{name: "ours"}, {name: "limit"}}, [][]metricValues{
+	got := formatStoresReport(10, []scenario{{name: "ours"}, {name: "limit"}}, [][]metricValues{
 		{{initialLoadRate: 100, storeMemory: 7}, {initialLoadRate: 900, storeMemory: 9}, {initialLoadRate: 200, storeMemory: 8}},
 		{{initialLoadRate: 200}, {initialLoadRate: 1000}, {initialLoadRate: 800}},
 	})
@@ -158,7 +158,7 @@ func TestMedian_AveragesMiddleValuesOfEvenCount(t *testing.T) {
 	}
 }
 
-func TestParse_RejectsInconsistentFlags(t *testing.T) {
+func TestParseFlags_RejectsInvalidValuesAndCombinations(t *testing.T) {
 	for _, args := range []string{
 		"-rows 0", "-rounds 0", "-rows 10 -txs 11", "-rows 1000 -txs 10 -rate 100 -latency 10s", "-latency -1s", "-rest -1s",
 		"-only consume", "-only readers,consume", "-only latency -latency 0", "-only readers -rows 10",

@@ -13,7 +13,7 @@ import (
 type database interface {
 	session
 
-	reportLabels() databaseLabels
+	labelsAndSampleHeaders() databaseLabels
 	// versionAndRowSize returns the server's version together with its non-default settings, and
 	// the average size of a row in bytes.
 	versionAndRowSize(ctx context.Context) (version string, width float64, err error)
@@ -22,7 +22,7 @@ type database interface {
 	createProductsTable(ctx context.Context, rows int) error
 	connect(ctx context.Context) (session, error)
 
-	runMaintenance(ctx context.Context) error
+	vacuumOrRotateLog(ctx context.Context) error
 	// commitDummyUpdate updates one row and commits. On Postgres, this commit also flushes earlier
 	// asynchronous commits to disk, so that replication clients can read them.
 	commitDummyUpdate(ctx context.Context) error

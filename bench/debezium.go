@@ -90,10 +90,10 @@ func (b *bench) debeziumPublisher(tuned bool) publisher {
 }
 
 func (b *bench) startDebezium(ctx context.Context, heap string, tuned bool) (*publisherRun, error) {
-	if err := errors.Join(b.db.runMaintenance(ctx), b.db.endReplicationConns(ctx)); err != nil {
+	if err := errors.Join(b.db.vacuumOrRotateLog(ctx), b.db.endReplicationConns(ctx)); err != nil {
 		return nil, err
 	}
-	table := b.db.reportLabels().table
+	table := b.db.labelsAndSampleHeaders().table
 	p := &publisherRun{pipeline: peerDebezium, topic: "debezium." + table}
 	if err := b.createTopic(ctx, p.topic); err != nil {
 		return nil, err

@@ -108,7 +108,7 @@ func (b *bench) measureFanOutLatency(ctx context.Context, table string) (l laten
 	if err := b.createTopic(ctx, table); err != nil {
 		return l, err
 	}
-	notes := strings.TrimSuffix(b.db.reportLabels().table, "products") + table
+	notes := strings.TrimSuffix(b.db.labelsAndSampleHeaders().table, "products") + table
 	p, err := b.writeNodeConfig(ctx, table, table, notes)
 	if err != nil {
 		return l, err

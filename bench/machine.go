@@ -37,7 +37,7 @@ func (b *bench) describeEnvironment(ctx context.Context) ([][2]string, error) {
 		{"load average before", loadAverage()},
 	}
 	version, width, err := b.db.versionAndRowSize(ctx)
-	about = append(about, [2]string{b.db.reportLabels().server, version})
+	about = append(about, [2]string{b.db.labelsAndSampleHeaders().server, version})
 	if len(b.o.selectedBenchmarks()) > 0 {
 		about = append(about, [2]string{"rows", fmt.Sprintf("%d of %.0f bytes in 11 columns", b.o.rows, width)})
 	}
@@ -209,9 +209,9 @@ func peakMemory(pid int) (int64, error) {
 	return 0, fmt.Errorf("reading the memory of process %d: there is no VmHWM", pid)
 }
 
-// walSenderCPUTime returns the CPU time of the WAL sender or binlog dump thread, or 0 if it has
-// exited.
-func walSenderCPUTime(tid int) time.Duration {
+// replicationSenderCPUTime returns the CPU time of the WAL sender or binlog dump thread, or 0 if it
+// has exited.
+func replicationSenderCPUTime(tid int) time.Duration {
 	used, err := readProcStatCPUTime(fmt.Sprintf("/proc/%d/task/%[1]d/stat", tid))
 	if err != nil {
 		return 0
@@ -238,7 +238,7 @@ func readCPUUsage(pid, server int) (u usage, err error) {
 		return u, err
 	}
 	if server != 0 {
-		u.sender = walSenderCPUTime(server)
+		u.sender = replicationSenderCPUTime(server)
 	}
 	u.machine, err = machineCPUTime()
 	return u, err

@@ -63,7 +63,7 @@ func (m *mysql) close(ctx context.Context) error {
 	return errors.Join(m.mysqlSession.close(ctx), m.server.Close())
 }
 
-func (m *mysql) reportLabels() databaseLabels { return m.labels }
+func (m *mysql) labelsAndSampleHeaders() databaseLabels { return m.labels }
 
 func (m *mysql) versionAndRowSize(ctx context.Context) (version string, width float64, err error) {
 	if err := m.exec(ctx, "ANALYZE TABLE products"); err != nil {
@@ -171,8 +171,8 @@ func (s mysqlSession) close(context.Context) error {
 	return err
 }
 
-// runMaintenance rotates the binlog.
-func (m *mysql) runMaintenance(ctx context.Context) error {
+// vacuumOrRotateLog rotates the binlog.
+func (m *mysql) vacuumOrRotateLog(ctx context.Context) error {
 	if err := m.exec(ctx, "FLUSH BINARY LOGS"); err != nil {
 		return fmt.Errorf("beginning a file of the log: %w", err)
 	}
@@ -242,7 +242,7 @@ func (m *mysql) tryAdvanceRestartPosition(context.Context, logPosition) (bool, e
 	return true, nil
 }
 
-// discardOldLog purges the binlog files before the current one, which runMaintenance has
+// discardOldLog purges the binlog files before the current one, which vacuumOrRotateLog has
 // started.
 func (m *mysql) discardOldLog(ctx context.Context) error {
 	if err := m.exec(ctx, "PURGE BINARY LOGS BEFORE now()"); err != nil {

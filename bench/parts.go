@@ -93,7 +93,7 @@ func (b *bench) measureAllAndReport(ctx context.Context) (string, error) {
 	if !b.o.needsOpenSearch() {
 		return r.markdown() + table, nil
 	}
-	stores, err := b.compareStores(ctx)
+	stores, err := b.runOpenSearchBenchmarks(ctx)
 	return r.markdown() + table + stores, err
 }
 

@@ -50,7 +50,7 @@ func (p *postgres) close(ctx context.Context) error {
 	return errors.Join(p.postgresSession.close(ctx), p.server.Close())
 }
 
-func (p *postgres) reportLabels() databaseLabels {
+func (p *postgres) labelsAndSampleHeaders() databaseLabels {
 	return databaseLabels{server: "Postgres", table: "public.products", pos: "0/16B3748"}
 }
 
@@ -129,7 +129,7 @@ func (s postgresSession) close(ctx context.Context) error {
 	return s.conn.Close(ctx)
 }
 
-func (p *postgres) runMaintenance(ctx context.Context) error {
+func (p *postgres) vacuumOrRotateLog(ctx context.Context) error {
 	if err := p.exec(ctx, "VACUUM ANALYZE products"); err != nil {
 		return fmt.Errorf("cleaning the table: %w", err)
 	}
@@ -266,7 +266,7 @@ func (p *postgres) runRecvlogical(ctx context.Context, end logPosition) (s sampl
 		return s, errors.Join(err, cmd.Process.Kill())
 	}
 	began := time.Now()
-	before := walSenderCPUTime(server)
+	before := replicationSenderCPUTime(server)
 	busy, err := machineCPUTime()
 	if err != nil {
 		return s, errors.Join(err, cmd.Process.Kill())
@@ -288,7 +288,7 @@ func (p *postgres) runRecvlogical(ctx context.Context, end logPosition) (s sampl
 			// Sample the walsender's CPU time and pg_recvlogical's memory while they run. The peak
 			// memory that the kernel reports after the exit would include this process's memory
 			// from before the exec.
-			s.sender = max(s.sender, walSenderCPUTime(server)-before)
+			s.sender = max(s.sender, replicationSenderCPUTime(server)-before)
 			if peak, err := peakMemory(cmd.Process.Pid); err == nil {
 				s.peak = peak
 			}

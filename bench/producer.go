@@ -95,7 +95,7 @@ func (b *bench) produceRecordPerRow(ctx context.Context, p *C.producer) error {
 
 // allocCMessageHeaders returns the headers that kafkasync writes, in C memory.
 func (b *bench) allocCMessageHeaders() (headers *[C.MAX_HEADERS]C.header, free func()) {
-	labels := b.db.reportLabels()
+	labels := b.db.labelsAndSampleHeaders()
 	m := kafkasync.Message{Op: kafkasync.Updated, Pipeline: databaseName, Table: labels.table, Committed: time.Now(), Pos: labels.pos, Delay: longRedeliveryDelay}
 	all, _ := m.AppendHeaders(nil, nil)
 	headers = (*[C.MAX_HEADERS]C.header)(C.calloc(C.MAX_HEADERS, C.sizeof_header))

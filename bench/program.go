@@ -68,7 +68,7 @@ func (b *bench) writeNodeConfig(ctx context.Context, pipeline, topic, childTable
 	if p.address, err = devstack.FreeAddress(ctx); err != nil {
 		return nil, err
 	}
-	table := b.db.reportLabels().table
+	table := b.db.labelsAndSampleHeaders().table
 	var format, registry string // omitted for JSON: an older -binary may not know these keys
 	if b.registry != nil {
 		format, registry = ", format: "+b.o.format, fmt.Sprintf("registry: {url: %q}", b.registry.URL())

@@ -99,7 +99,7 @@ func (b *bench) measureReader(ctx context.Context, reader string, w workload, en
 
 // skipReadersToLogEnd moves the start positions of all readers to the end of the WAL or binlog.
 func (b *bench) skipReadersToLogEnd(ctx context.Context) error {
-	if err := b.db.runMaintenance(ctx); err != nil {
+	if err := b.db.vacuumOrRotateLog(ctx); err != nil {
 		return err
 	}
 	target, err := b.db.logEndPosition(ctx)

@@ -91,10 +91,10 @@ type shop struct {
 func (b *bench) storeScenarios() []scenario {
 	changes := []measureStep{(*shop).measureVariantUpdates, (*shop).measurePriceUpdate, (*shop).measureCategoryRename, (*shop).measurePeakMemory}
 	operations := []measureStep{(*shop).measureIdleCPU, (*shop).measureStoreWaitCommand, (*shop).measureSmallCategoryRename}
-	plain := b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay})
+	plain := b.newKafkasyncStartFunc(storeSetup{delay: longRedeliveryDelay})
 	// Reindex between the two bulk updates, so that each starts from a fresh index. Otherwise the
 	// second would be slowed by segment merges that purge the documents replaced by the first.
-	edits := scenario{"edits", b.measureIndexer(plain, (*shop).measureBulkUpdateBaseline, (*shop).measureLatencyDuringReindex, (*shop).measureLatencyDuringBulkUpdate)}
+	edits := scenario{"edits", b.newIndexerMeasurement(plain, (*shop).measureBulkUpdateBaseline, (*shop).measureLatencyDuringReindex, (*shop).measureLatencyDuringBulkUpdate)}
 	if b.o.shouldRunBenchmark(partBackground) {
 		return b.throttledReconcileScenarios()
 	}
@@ -105,23 +105,23 @@ func (b *bench) storeScenarios() []scenario {
 		return []scenario{edits}
 	}
 	sides := []scenario{
-		{"kafkasync", b.measureIndexer(plain, slices.Concat([]measureStep{(*shop).measureStoreVerifyCommand}, changes, operations)...)},
+		{"kafkasync", b.newIndexerMeasurement(plain, slices.Concat([]measureStep{(*shop).measureStoreVerifyCommand}, changes, operations)...)},
 		edits,
-		{"`kafka: embedded`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay, embedded: true}), changes...)},
-		{"`delay: " + shortDelay.String() + "`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: shortDelay}), (*shop).measureUnusedColumnUpdate, (*shop).measureRedeliveryCost)},
-		{"two joins", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay, stock: true}), (*shop).measureNestedJoinTableUpdate)},
+		{"`kafka: embedded`", b.newIndexerMeasurement(b.newKafkasyncStartFunc(storeSetup{delay: longRedeliveryDelay, embedded: true}), changes...)},
+		{"`delay: " + shortDelay.String() + "`", b.newIndexerMeasurement(b.newKafkasyncStartFunc(storeSetup{delay: shortDelay}), (*shop).measureUnusedColumnUpdate, (*shop).measureRedeliveryCost)},
+		{"two joins", b.newIndexerMeasurement(b.newKafkasyncStartFunc(storeSetup{delay: longRedeliveryDelay, stock: true}), (*shop).measureNestedJoinTableUpdate)},
 		{"`_bulk` alone", b.measureBulkAPIBaseline},
 		{"the database alone", b.measureDatabaseBaseline},
 	}
 	if b.o.peer == peerPGSync {
-		sides = append(sides, scenario{"PGSync 7.3", b.measureIndexer(b.startPGSync, changes...)})
+		sides = append(sides, scenario{"PGSync 7.3", b.newIndexerMeasurement(b.startPGSync, changes...)})
 	}
 	return sides
 }
 
-// compareStores starts OpenSearch, runs the selected benchmarks that need it, and returns their
-// report.
-func (b *bench) compareStores(ctx context.Context) (report string, err error) {
+// runOpenSearchBenchmarks starts OpenSearch, runs the selected benchmarks that need it, and returns
+// their report.
+func (b *bench) runOpenSearchBenchmarks(ctx context.Context) (report string, err error) {
 	b.progressf("starting OpenSearch")
 	engine, err := devstack.StartOpenSearchWithJVMOptions(ctx, "-Xms1g -Xmx1g")
 	if err != nil {
@@ -169,7 +169,7 @@ func (b *bench) compareIndexers(ctx context.Context, engine *devstack.OpenSearch
 			}
 		}
 	}
-	return storesReport(b.o.products, sides, rounds), nil
+	return formatStoresReport(b.o.products, sides, rounds), nil
 }
 
 // withDatabase creates the database, calls measure, and then removes the database and the indexes.
@@ -218,9 +218,9 @@ type indexer struct {
 // measureStep takes one measurement of an indexer whose index is complete.
 type measureStep func(*shop, context.Context, *indexer, metricValues) error
 
-// measureIndexer returns a function that starts an indexer, times its initial load, and then runs
-// each of the given measurement steps.
-func (b *bench) measureIndexer(start func(context.Context, *shop) (*indexer, error), steps ...measureStep) func(context.Context, *shop) (metricValues, error) {
+// newIndexerMeasurement returns a function that starts an indexer, times its initial load, and then
+// runs each of the given measurement steps.
+func (b *bench) newIndexerMeasurement(start func(context.Context, *shop) (*indexer, error), steps ...measureStep) func(context.Context, *shop) (metricValues, error) {
 	return func(ctx context.Context, s *shop) (_ metricValues, err error) {
 		p, err := start(ctx, s)
 		if err != nil {
@@ -306,9 +306,9 @@ func (s *shop) measureCategoryRename(ctx context.Context, p *indexer, f metricVa
 	return nil
 }
 
-// storesReport returns a table with a column for each scenario in sides. rounds has the measured
-// values of each scenario, round by round.
-func storesReport(products int, sides []scenario, rounds [][]metricValues) string {
+// formatStoresReport returns a table with a column for each scenario in sides. rounds has the
+// measured values of each scenario, round by round.
+func formatStoresReport(products int, sides []scenario, rounds [][]metricValues) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "\nA store of %d products in OpenSearch. In brackets, kafkasync's figure divided by this one: the median of the rounds' ratios.\n\n| |", products)
 	for _, s := range sides {

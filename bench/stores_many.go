@@ -137,11 +137,11 @@ func (b *bench) compareManyStores(ctx context.Context, engine *devstack.OpenSear
 			columns, results = append(columns, column), append(results, rounds)
 		}
 	}
-	return manyStoresReport(p, columns, results), nil
+	return formatManyStoresReport(p, columns, results), nil
 }
 
-// manyStoresReport returns a table with the medians of the rounds.
-func manyStoresReport(p manyStoresPart, columns []string, results [][]metricValues) string {
+// formatManyStoresReport returns a table with the medians of the rounds.
+func formatManyStoresReport(p manyStoresPart, columns []string, results [][]metricValues) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "\n%s:\n\n| | %s |\n|---%s|\n", p.title, strings.Join(columns, " | "), strings.Repeat("|---", len(columns)))
 	for _, line := range p.lines {
@@ -207,13 +207,13 @@ func (f *manyStores) measureRowUpdateLatency(ctx context.Context, got metricValu
 		return fmt.Errorf("waiting for a row that all stores read: %w", err)
 	}
 	got[manyFirstShared] = milliseconds(time.Since(committed))
-	got[manySharedEdit], err = f.medianLatency(ctx, shared, func(text string) error {
+	got[manySharedEdit], err = f.measureMedianLatency(ctx, shared, func(text string) error {
 		return f.awaitTextInAllStores(ctx, 1, "user "+text)
 	})
 	if err != nil {
 		return fmt.Errorf("editing a row that all stores read: %w", err)
 	}
-	got[manyWait], err = f.medianLatency(ctx, "UPDATE t0 SET title = '%s' WHERE id = 1", func(string) error { return f.awaitStoreCaughtUp(ctx, 0) })
+	got[manyWait], err = f.measureMedianLatency(ctx, "UPDATE t0 SET title = '%s' WHERE id = 1", func(string) error { return f.awaitStoreCaughtUp(ctx, 0) })
 	return err
 }
 

@@ -81,7 +81,7 @@ func (f *manyStores) withLoadedStores(ctx context.Context, measure func(*manySto
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, f.process.SignalAndWait(syscall.SIGKILL)) }()
-	if err := f.awaitLoaded(ctx); err != nil {
+	if err := f.awaitInitialLoad(ctx); err != nil {
 		return nil, fmt.Errorf("loading the stores: %w", err)
 	}
 	got := metricValues{loadTime: time.Since(f.began).Seconds()}
@@ -146,9 +146,9 @@ func (f *manyStores) startNode(ctx context.Context) error {
 	return err
 }
 
-// awaitLoaded waits for the initial load of all stores: until each store's index alias exists, and
-// the indexes have the expected number of documents.
-func (f *manyStores) awaitLoaded(ctx context.Context) error {
+// awaitInitialLoad waits for the initial load of all stores: until each store's index alias exists,
+// and the indexes have the expected number of documents.
+func (f *manyStores) awaitInitialLoad(ctx context.Context) error {
 	all := index{f.engineURL, f.name + "-*x"}
 	err := pollUntilDone(ctx, f.indexer, 100*time.Millisecond, func() (bool, error) {
 		aliases, err := index{f.engineURL, "_cat"}.sendRequest(ctx, http.MethodGet, "/aliases/"+all.name+"?h=alias", nil)

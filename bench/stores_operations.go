@@ -61,9 +61,10 @@ func (s *shop) measureIdleCPU(ctx context.Context, p *indexer, f metricValues) e
 	return err
 }
 
-// medianLatency runs a statement 21 times, each time with a new text in place of its %s. After each
-// run it calls await, which waits for that change. It returns the median wait in milliseconds.
-func (s *shop) medianLatency(ctx context.Context, statement string, await func(text string) error) (float64, error) {
+// measureMedianLatency runs a statement 21 times, each time with a new text in place of its %s.
+// After each run it calls await, which waits for that change. It returns the median wait in
+// milliseconds.
+func (s *shop) measureMedianLatency(ctx context.Context, statement string, await func(text string) error) (float64, error) {
 	var took []time.Duration
 	for n := range 21 {
 		text := fmt.Sprintf("text-%d.", n)
@@ -90,7 +91,7 @@ func (p *indexer) sendStoreCommand(ctx context.Context, action string) error {
 }
 
 func (s *shop) measureStoreWaitCommand(ctx context.Context, p *indexer, f metricValues) (err error) {
-	f[waitP50], err = s.medianLatency(ctx, "UPDATE products SET name = '%s' WHERE id = 1", func(string) error { return p.sendStoreCommand(ctx, "wait") })
+	f[waitP50], err = s.measureMedianLatency(ctx, "UPDATE products SET name = '%s' WHERE id = 1", func(string) error { return p.sendStoreCommand(ctx, "wait") })
 	return err
 }
 
@@ -98,7 +99,7 @@ func (s *shop) measureSmallCategoryRename(ctx context.Context, p *indexer, f met
 	if err := s.exec(ctx, "INSERT INTO categories VALUES (101, 'small'); UPDATE products SET category_id = 101 WHERE id <= 10"); err != nil {
 		return fmt.Errorf("making a small category: %w", err)
 	}
-	f[parentP50], err = s.medianLatency(ctx, "UPDATE categories SET name = '%s' WHERE id = 101", func(text string) (err error) {
+	f[parentP50], err = s.measureMedianLatency(ctx, "UPDATE categories SET name = '%s' WHERE id = 101", func(text string) (err error) {
 		for id := 1; id <= 10 && err == nil; id++ {
 			err = s.awaitDocumentContains(ctx, p, id, text)
 		}
@@ -219,9 +220,9 @@ type engineWork struct {
 	cpu    time.Duration
 }
 
-// engineWorkAfterPause pauses, waits for the store to catch up, and returns the search
+// sleepThenReadEngineWork pauses, waits for the store to catch up, and returns the search
 // engine's cumulative work.
-func (s *shop) engineWorkAfterPause(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
+func (s *shop) sleepThenReadEngineWork(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
 	if err := errors.Join(sleep(ctx, pause), p.sendStoreCommand(ctx, "wait")); err != nil {
 		return engineWork{}, err
 	}
@@ -235,7 +236,7 @@ func (s *shop) engineWorkAfterPause(ctx context.Context, p *indexer, pause time.
 // after a delay, and the engine's work is measured for both.
 func (s *shop) measureRedeliveryCost(ctx context.Context, p *indexer, f metricValues) error {
 	// The pause lets OpenSearch merge the segments of the initial load.
-	before, err := s.engineWorkAfterPause(ctx, p, shortDelay/2)
+	before, err := s.sleepThenReadEngineWork(ctx, p, shortDelay/2)
 	if err != nil {
 		return err
 	}
@@ -246,22 +247,22 @@ func (s *shop) measureRedeliveryCost(ctx context.Context, p *indexer, f metricVa
 	committed := time.Now()
 	// Wait for the segment merges and garbage collection that follow the writes. Otherwise their
 	// cost would be attributed to the second delivery of the messages instead of the first.
-	first, err := s.engineWorkAfterPause(ctx, p, shortDelay-time.Second)
+	first, err := s.sleepThenReadEngineWork(ctx, p, shortDelay-time.Second)
 	if err != nil {
 		return err
 	}
-	both, err := s.engineWorkAfterPause(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
+	both, err := s.sleepThenReadEngineWork(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
 	f[writesPerChange] = float64(both.writes-before.writes) / float64(changed)
 	f[delayCost] = float64(both.cpu-first.cpu) / float64(first.cpu-before.cpu)
 	return err
 }
 
 func (s *shop) measureUnusedColumnUpdate(ctx context.Context, p *indexer, f metricValues) error {
-	before, err := s.engineWorkAfterPause(ctx, p, 0)
+	before, err := s.sleepThenReadEngineWork(ctx, p, 0)
 	if err = errors.Join(err, s.exec(ctx, "UPDATE categories SET visits = visits + 1")); err != nil {
 		return fmt.Errorf("changing an unread column: %w", err)
 	}
-	after, err := s.engineWorkAfterPause(ctx, p, 0)
+	after, err := s.sleepThenReadEngineWork(ctx, p, 0)
 	f[unreadWrites] = float64(after.writes - before.writes)
 	return err
 }

@@ -296,7 +296,7 @@ func joinBrokerAddressTokens(tokens token.Tokens) token.Tokens {
 		case token.SequenceEndType, token.MappingEndType:
 			open = open[:max(0, len(open)-1)]
 		default:
-			if len(open) > 0 && open[len(open)-1] && i+2 < len(tokens) && areTokensJoinedByBareColon(tk, tokens[i+1], tokens[i+2]) {
+			if len(open) > 0 && open[len(open)-1] && i+2 < len(tokens) && isColonWithoutSpaces(tk, tokens[i+1], tokens[i+2]) {
 				value := tokens[i+2]
 				tk = token.String(tk.Value+":"+value.Value, tk.Origin+":"+value.Origin, tk.Position)
 				i += 2
@@ -325,9 +325,9 @@ func lastMappingKey(tokens token.Tokens) string {
 	return ""
 }
 
-// areTokensJoinedByBareColon reports whether the tokens are plain text, a colon and plain text
+// isColonWithoutSpaces reports whether the tokens are plain text, a colon and plain text
 // without a blank between them.
-func areTokensJoinedByBareColon(before, colon, after *token.Token) bool {
+func isColonWithoutSpaces(before, colon, after *token.Token) bool {
 	return colon.Type == token.MappingValueType &&
 		before.Indicator == token.NotIndicator && after.Indicator == token.NotIndicator &&
 		before.Position.Line == colon.Position.Line && colon.Position.Line == after.Position.Line &&

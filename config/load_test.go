@@ -440,7 +440,7 @@ func TestParse_AcceptsAnyNumberOfNodes(t *testing.T) {
 	}
 }
 
-func TestLoad_NamesUnreadableFile(t *testing.T) {
+func TestLoad_ErrorIncludesPathOfUnreadableFile(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "kafkasync.yaml")
 	if _, err := config.Load(missing); err == nil || !strings.Contains(err.Error(), missing) {
 		t.Errorf("no file: got %v, want its path", err)
@@ -516,7 +516,7 @@ pipelines:
 }
 
 // The file is valid once all of its references are expanded.
-func TestLoadPart_UnsetEnvVarsInUnneededKeysCauseNoErrors(t *testing.T) {
+func TestLoadPart_ReportsNoConflictsBetweenOmittedValues(t *testing.T) {
 	const text = `
 kafka: {brokers: ["127.0.0.1:9092"], topics: {config: {cleanup.policy: compact}}}
 pipelines:

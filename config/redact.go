@@ -107,14 +107,14 @@ func (s *redactor) visitToken(before, tk, after *token.Token) {
 	switch {
 	case tk.Type == token.InvalidType:
 	case tk.Type == token.MappingKeyType: // "? key", which is not supported
-		s.hideValue(tk)
+		s.hideValueAfter(tk)
 	case after != nil && after.Type == token.MappingValueType:
 		if isMappingKey(before, tk) {
 			s.visitKey(tk)
 		} else {
-			s.hideValue(tk)
+			s.hideValueAfter(tk)
 		}
-	case s.subtree != nil && s.subtree.class == classSecret && !isColonAfterSubtreeRootKey(s.subtree, before, tk):
+	case s.subtree != nil && s.subtree.class == classSecret && !isColonOfSubtreeKey(s.subtree, before, tk):
 		if isEnvOrFileReference(tk.Value) {
 			s.unredactToken(tk)
 		}
@@ -131,7 +131,7 @@ func (s *redactor) trackNesting(tk *token.Token) {
 	if tk.Type == token.MappingEndType || tk.Type == token.SequenceEndType {
 		s.depth--
 	}
-	if s.subtree != nil && s.tokenEndsSubtree(tk) {
+	if s.subtree != nil && s.isPastSubtree(tk) {
 		s.subtree, s.lastKeyClass = nil, classSecret
 	}
 	if tk.Type == token.MappingStartType || tk.Type == token.SequenceStartType {
@@ -139,7 +139,7 @@ func (s *redactor) trackNesting(tk *token.Token) {
 	}
 }
 
-func (s *redactor) tokenEndsSubtree(tk *token.Token) bool {
+func (s *redactor) isPastSubtree(tk *token.Token) bool {
 	if s.subtree.depth > 0 {
 		return s.depth < s.subtree.depth || tk.Type == token.CollectEntryType && s.depth == s.subtree.depth
 	}
@@ -167,9 +167,9 @@ func (s *redactor) visitKey(tk *token.Token) {
 	}
 }
 
-// hideValue marks the value after tk as secret, so that error messages do not quote it. It is
+// hideValueAfter marks the value after tk as secret, so that error messages do not quote it. It is
 // called when tk cannot be identified as a config key, so the value could be a password.
-func (s *redactor) hideValue(tk *token.Token) {
+func (s *redactor) hideValueAfter(tk *token.Token) {
 	if s.subtree == nil || s.subtree.class != classSecret {
 		s.subtree = &keySubtree{classSecret, tk.Position.Line, tk.Position.Column, s.depth}
 	}
@@ -220,7 +220,7 @@ func isMappingKey(before, tk *token.Token) bool {
 	}
 }
 
-func isColonAfterSubtreeRootKey(s *keySubtree, before, tk *token.Token) bool {
+func isColonOfSubtreeKey(s *keySubtree, before, tk *token.Token) bool {
 	return tk.Type == token.MappingValueType && before != nil &&
 		before.Position.Line == s.line && before.Position.Column == s.column
 }

@@ -43,8 +43,8 @@ func (r *reader) readRegistry(o *yamlMapping, c *schema.Config) {
 func (r *reader) readKeyAndValueFormats(o *yamlMapping, one *parsedRule) {
 	rule := &one.rule
 	r.readKeyFormat(o, rule)
-	rule.Format.Bare = o.readTwoValueEnumAsBool("schema_id", "prefix", "none")
-	rule.Format.Nullable = o.readTwoValueEnumAsBool("avro_unions", "text_fallback", "nullable")
+	rule.Format.Bare = o.readBinaryChoice("schema_id", "prefix", "none")
+	rule.Format.Nullable = o.readBinaryChoice("avro_unions", "text_fallback", "nullable")
 	rule.Format.Subject = o.readEnum("subject", route.SubjectTopic, route.SubjectRecord, route.SubjectTopicRecord)
 	name := o.readEnum("format", "json", route.Avro, route.Protobuf, route.JSONSchema)
 	at := func(key string) *token.Token { return o.fields[key].key }
@@ -67,7 +67,7 @@ func (r *reader) readKeyAndValueFormats(o *yamlMapping, one *parsedRule) {
 		r.reportProblem(at("format"), fmt.Sprintf("format %s needs a schema registry", name), "add a top-level key registry: {url: https://registry:8081}")
 	}
 	if rule.Format.Bare {
-		r.validateRuleWithoutSchemaID(o, rule)
+		r.checkSchemaIDNoneRule(o, rule)
 		return
 	}
 	// Consumers of Avro and Protobuf take the row id from the message key, so the key must contain
@@ -86,10 +86,10 @@ func (r *reader) readKeyAndValueFormats(o *yamlMapping, one *parsedRule) {
 	}
 }
 
-// validateRuleWithoutSchemaID checks that a table rule with `schema_id: none` uses Avro, has a
+// checkSchemaIDNoneRule checks that a table rule with `schema_id: none` uses Avro, has a
 // key_format such as "products#{id}", and has no subject setting. The rule's messages carry no
 // schema ID, so consumers take the text before the # in the message key as the registry subject.
-func (r *reader) validateRuleWithoutSchemaID(o *yamlMapping, rule *route.Rule) {
+func (r *reader) checkSchemaIDNoneRule(o *yamlMapping, rule *route.Rule) {
 	at := o.fields["schema_id"].key
 	event, _, found := strings.Cut(rule.KeyFormat, "#")
 	_, hasColumn := route.ColumnsInKeyTemplate(event)

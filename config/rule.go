@@ -86,7 +86,7 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 		one.rule.Payload = r.readPayloadColumns(f)
 	}
 	r.readKeyAndValueFormats(o, &one)
-	if o.readTwoValueEnumAsBool("truncate", "send", "skip") {
+	if o.readBinaryChoice("truncate", "send", "skip") {
 		one.rule.Truncate = route.SkipTruncate
 	}
 	one.rule.Refresh, _ = o.readDuration("refresh", minRefresh, maxRefresh, "write a duration from 1m to 366d, such as 7d, "+

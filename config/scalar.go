@@ -143,9 +143,9 @@ func (o *yamlMapping) readBool(key string) (value, ok bool) {
 	return false, false
 }
 
-// readTwoValueEnumAsBool reports whether a key that allows exactly two values is set to alternative
+// readBinaryChoice reports whether a key that allows exactly two values is set to alternative
 // rather than defaultValue. Any third value is reported as a config error.
-func (o *yamlMapping) readTwoValueEnumAsBool(key, defaultValue, alternative string) bool {
+func (o *yamlMapping) readBinaryChoice(key, defaultValue, alternative string) bool {
 	t, ok := o.readString(key)
 	word := strings.ToLower(t.value)
 	if ok && word != defaultValue && word != alternative {

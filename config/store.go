@@ -100,7 +100,7 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 			}
 			names[t.value] = true
 		}
-		one.Pipeline = r.readPipelineNameOfStore(s, c)
+		one.Pipeline = r.readStorePipelineName(s, c)
 		s.requireKey("table", "name the table, such as table: public.products; the store has one document per row of that table")
 		if t, ok := s.readString("table"); ok {
 			one.Table = t.value
@@ -153,8 +153,8 @@ func parsePercentage(text string) float64 {
 	return 0
 }
 
-// readPipelineNameOfStore returns the name of the pipeline that publishes the store's table.
-func (r *reader) readPipelineNameOfStore(s *yamlMapping, c *Config) string {
+// readStorePipelineName returns the name of the pipeline that publishes the store's table.
+func (r *reader) readStorePipelineName(s *yamlMapping, c *Config) string {
 	var names []string
 	for _, p := range c.Pipelines {
 		names = append(names, p.Name)

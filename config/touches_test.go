@@ -6,7 +6,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 )
 
-func TestParse_ReadsTablesToRepublishWhenRowChanges(t *testing.T) {
+func TestParse_ReadsFanOutRules(t *testing.T) {
 	c := mustParse(t, `kafka: {brokers: ["127.0.0.1:9092"]}
 pipelines:
   - name: shop
@@ -29,7 +29,7 @@ pipelines:
 	expect(t, "SQL", p.Encoding.MySQL, true)
 }
 
-func TestParse_AcceptsQuotedNameOfTableToRepublish(t *testing.T) {
+func TestParse_AcceptsQuotedTableNameInFanOutRule(t *testing.T) {
 	c := mustParse(t, `kafka: {brokers: ["127.0.0.1:9092"]}
 pipelines:
   - name: shop

@@ -132,7 +132,7 @@ func (c *Consumer) Run(ctx context.Context, h Handler) error {
 	c.missing, c.running = nil, newRunningHandlers()
 	ctx = context.WithValue(ctx, staleRowWarnerKey{}, &staleRowWarner{log: c.log})
 	err := c.consumeAndRejoinOnError(ctx, h)
-	return errors.Join(err, c.running.closeAndCheckAllReturned())
+	return errors.Join(err, c.running.stopTracking())
 }
 
 // consumeAndRejoinOnError keeps rejoining the group until ctx ends or a permanent error occurs.

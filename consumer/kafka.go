@@ -74,7 +74,7 @@ func (k *kafkaBroker) diagnoseTimeout(ctx context.Context, err error) error {
 	if !rdkafka.IsUnreachable(err) {
 		return err
 	}
-	client, failed := k.cfg.openClient()
+	client, failed := k.cfg.openNonMemberClient()
 	if failed != nil {
 		return failed
 	}

@@ -127,7 +127,7 @@ func TestRun_SlowHandlerDoesNotBlockHeartbeats(t *testing.T) {
 	}
 }
 
-func TestRevoke_FinishesBatchFirst(t *testing.T) {
+func TestRevoke_WaitsForRunningHandler(t *testing.T) {
 	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 1)
 	s.publish(t, 1, 0, 1)

@@ -249,15 +249,15 @@ func (c Config) newOffsetClient() (*offsetClient, error) {
 		admin := c.pooledAdminClient()
 		return &offsetClient{Offsets: &rdkafka.Offsets{Admin: admin, Consumer: admin}, cfg: c}, nil
 	}
-	client, err := c.openClient()
+	client, err := c.openNonMemberClient()
 	if err != nil {
 		return nil, err
 	}
 	return &offsetClient{Offsets: client.Offsets, cfg: c, client: client}, nil
 }
 
-// openClient opens a consumer for the group c.Name that does not join the group.
-func (c Config) openClient() (*group.Kafka, error) {
+// openNonMemberClient opens a consumer for the group c.Name that does not join the group.
+func (c Config) openNonMemberClient() (*group.Kafka, error) {
 	admin, err := c.openAdmin()
 	if err != nil {
 		return nil, err

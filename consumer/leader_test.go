@@ -17,7 +17,7 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 	s, cluster := newKfakeFixture(t, 2)
 	s.publish(t, 0, 0, 3)
 	s.publish(t, 1, 0, 3)
-	lead := devfake.RemoveLeaders(t, cluster, s.topic, 0)
+	lead := devfake.MakePartitionsLeaderless(t, cluster, s.topic, 0)
 	var r recorder
 	c := run(t, s.config(), &r)
 	eventually(t, "the partition with a leader is read", func() bool { return slices.Equal(r.offsets(1), upTo(3)) })

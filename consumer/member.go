@@ -116,7 +116,7 @@ func (m *groupMember) run(ctx context.Context) error {
 // runEventLoopIteration does the work that is due, then waits for the next event of the group and
 // handles it.
 func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
-	if err := m.drainWorkerAndPollResults(ctx); err != nil {
+	if err := m.handleWorkerExitsAndOffsetPolls(ctx); err != nil {
 		return err
 	}
 	limit, err := m.startWorkers(ctx)
@@ -133,9 +133,9 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	return m.reportKafkaError(ctx, kafkaErr)
 }
 
-// drainWorkerAndPollResults processes the workers that have exited, and the result of the
+// handleWorkerExitsAndOffsetPolls processes the workers that have exited, and the result of the
 // last offset poll.
-func (m *groupMember) drainWorkerAndPollResults(ctx context.Context) error {
+func (m *groupMember) handleWorkerExitsAndOffsetPolls(ctx context.Context) error {
 	for {
 		select {
 		case p := <-m.workerExits:
@@ -164,7 +164,7 @@ func (m *groupMember) handleWorkerExit(ctx context.Context, p *partition) error 
 	if p.gap == nil {
 		return nil
 	}
-	return m.finishOnGap(ctx, p)
+	return m.handleOnGapResult(ctx, p)
 }
 
 // startWorkers starts a worker for each idle partition that has records, and restarts the
@@ -179,7 +179,7 @@ func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration,
 		}
 		if p.gap != nil {
 			limit = min(limit, commitEvery)
-			m.startOnGap(ctx, p)
+			m.callOnGapAsync(ctx, p)
 			continue
 		}
 		b := p.nextBatch()
@@ -372,8 +372,8 @@ func newRunningHandlers() *runningHandlers {
 	return &runningHandlers{workerExits: make(chan *partition, 16), runReturned: make(chan struct{}), lingering: map[rdkafka.PartitionKey]*partition{}}
 }
 
-// closeAndCheckAllReturned stops tracking the handlers, and returns ErrDrain if one still runs.
-func (h *runningHandlers) closeAndCheckAllReturned() error {
+// stopTracking stops tracking the handlers, and returns ErrDrain if one still runs.
+func (h *runningHandlers) stopTracking() error {
 	for more := true; more; {
 		select {
 		case p := <-h.workerExits:

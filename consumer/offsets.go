@@ -63,10 +63,10 @@ func (c Config) loadOffset(ctx context.Context, at rdkafka.PartitionKey) (Stored
 	return stored, nil
 }
 
-// applyOffsetFromAppDatabase calls Config.LoadOffset to read a partition's offset from the
+// applyStoredOffset calls Config.LoadOffset to read a partition's offset from the
 // application's database. If there is one, it returns a copy of the partition in which that offset
 // replaces the one committed to Kafka.
-func (m *groupMember) applyOffsetFromAppDatabase(ctx context.Context, f *group.Partition) (*group.Partition, StoredOffset, error) {
+func (m *groupMember) applyStoredOffset(ctx context.Context, f *group.Partition) (*group.Partition, StoredOffset, error) {
 	if m.cfg.LoadOffset == nil {
 		return f, StoredOffset{}, nil
 	}

@@ -59,11 +59,11 @@ func (m *groupMember) applyOffsetPoll(s offsetPoll) error {
 	if s.lost != nil {
 		return &rejoinError{s.lost}
 	}
-	if err := m.status.lastErrorIfOlderThan(s.began); err != nil && m.canClearErrorAfterOffsetPoll(s, err) {
+	if err := m.status.errorSetBefore(s.began); err != nil && m.canClearErrorAfterOffsetPoll(s, err) {
 		m.status.setError(nil)
 	}
 	if s.recommit {
-		m.RecommitAll()
+		m.ScheduleFullCommit()
 	}
 	for i := range s.partitions {
 		f := &s.partitions[i]

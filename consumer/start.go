@@ -122,10 +122,10 @@ func detectGap(p *group.Partition) *Gap {
 // retention deleted the messages.
 func (g *Gap) triggersBackfill() bool { return g.From == g.To }
 
-// messagesExpiredError returns Run's error for messages that were deleted before they were read.
-// The suggested command resets all partitions, because usually all of them have a gap. found holds
-// every partition of the topics.
-func (c Config) messagesExpiredError(g *Gap, found []group.Partition) error {
+// unreadMessagesDeletedError returns Run's error for messages that were deleted before they were
+// read. The suggested command resets all partitions, because usually all of them have a gap. found
+// holds every partition of the topics.
+func (c Config) unreadMessagesDeletedError(g *Gap, found []group.Partition) error {
 	var lost int64
 	var topics []string
 	for i := range found {
@@ -155,12 +155,12 @@ type lastRead struct {
 	onGapCalledAt time.Time // when OnGap was called for the last accepted gap; zero if none
 }
 
-// rewindTimeAfterLogTruncation returns the timestamp from which a partition must be reread, or zero
+// timestampToRereadFrom returns the timestamp from which a partition must be reread, or zero
 // if reading can resume at the committed offset. After a log truncation (an unclean election),
 // librdkafka reports that the next offset is out of range. By the time the partition is reopened,
 // the log may have grown past that offset again. Resuming at that offset would then skip the new
 // records before it (KIP-320).
-func (l *lastRead) rewindTimeAfterLogTruncation(f *group.Partition) time.Time {
+func (l *lastRead) timestampToRereadFrom(f *group.Partition) time.Time {
 	// Do not rewind if the committed offset is beyond the point where this process stopped: another
 	// process has read the partition in the meantime.
 	if !l.outOfRange || l.newest.IsZero() || f.Committed > l.offset {
@@ -172,7 +172,7 @@ func (l *lastRead) rewindTimeAfterLogTruncation(f *group.Partition) time.Time {
 // chooseStartOffsets decides where each partition is read from. It is the callback
 // group.AssignmentConfig.Begin.
 func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Partition, all []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
-	if err := group.CheckPrefetchBuffersSuffice(m.group, len(m.Partitions)+len(found)); err != nil {
+	if err := group.CheckPartitionGrowth(m.group, len(m.Partitions)+len(found)); err != nil {
 		return nil, nil, err
 	}
 	known, counts := commitMetadataByTopic(all), map[string]int64{}
@@ -180,14 +180,14 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 		counts[all[i].Topic]++
 	}
 	for _, f := range found {
-		f, stored, err := m.applyOffsetFromAppDatabase(ctx, f)
+		f, stored, err := m.applyStoredOffset(ctx, f)
 		if err != nil {
 			return nil, nil, err
 		}
 		b := choosePartitionStartPoint(f, known, counts[f.Topic], m.cfg.Start, time.Now())
 		last := m.lastRead[f.Key()]
 		if b.gap == nil && f.Committed >= 0 {
-			b.since = last.rewindTimeAfterLogTruncation(f)
+			b.since = last.timestampToRereadFrom(f)
 		}
 		// The topic did not exist when Run started, so all of its messages are new.
 		if f.Committed < 0 && m.cfg.Start.latest && m.missing[f.Topic] {
@@ -226,7 +226,7 @@ func (m *groupMember) applyGapPolicy(ctx context.Context, f *group.Partition, al
 	case m.cfg.LoadOffset != nil && b.gap.Cause != errRecreated.Error():
 		return m.cfg.storedOffsetOutOfRangeError(b.gap)
 	case !b.gap.triggersBackfill():
-		return m.cfg.messagesExpiredError(b.gap, all)
+		return m.cfg.unreadMessagesDeletedError(b.gap, all)
 	default:
 		m.log.WarnContext(ctx, "unread messages were lost, and kafkasync resends all rows automatically; resuming at the oldest available message",
 			"topic", f.Topic, "partition", f.Number, "from", b.gap.From, "at", b.offset, "cause", b.gap.Cause)
@@ -255,10 +255,10 @@ func (m *groupMember) resolveStartTime(ctx context.Context, f *group.Partition, 
 	return nil
 }
 
-// startOnGap calls Config.OnGap in a goroutine, unless another such call is still
+// callOnGapAsync calls Config.OnGap in a goroutine, unless another such call is still
 // running. Only the partition that lost messages is paused during the call. OnGap can therefore do
 // slow work, such as reloading the application's data.
-func (m *groupMember) startOnGap(ctx context.Context, p *partition) {
+func (m *groupMember) callOnGapAsync(ctx context.Context, p *partition) {
 	all := slices.AppendSeq(slices.Collect(maps.Values(m.Partitions)), maps.Values(m.lingering))
 	if slices.ContainsFunc(all, func(p *partition) bool { return p.busy && p.gap != nil }) {
 		return
@@ -274,9 +274,9 @@ func (m *groupMember) startOnGap(ctx context.Context, p *partition) {
 	})
 }
 
-// finishOnGap resumes a partition if Config.OnGap accepted the loss of its unread
+// handleOnGapResult resumes a partition if Config.OnGap accepted the loss of its unread
 // messages, and returns OnGap's error otherwise.
-func (m *groupMember) finishOnGap(ctx context.Context, p *partition) error {
+func (m *groupMember) handleOnGapResult(ctx context.Context, p *partition) error {
 	if p.gapErr != nil {
 		return &onGapError{p.gapErr}
 	}

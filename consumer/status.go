@@ -72,8 +72,8 @@ func (s *status) setError(err error) {
 	s.err, s.errAt = rdkafka.MoreInformativeError(s.err, err), time.Now()
 }
 
-// lastErrorIfOlderThan returns the error shown in Status, or nil if that error was set after t.
-func (s *status) lastErrorIfOlderThan(t time.Time) error {
+// errorSetBefore returns the error shown in Status, or nil if that error was set after t.
+func (s *status) errorSetBefore(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.errAt.After(t) {

@@ -161,7 +161,7 @@ func TestSync_DeletesStaleRowsEvenIfLastBackfillMessageIsDeduplicated(t *testing
 	}
 }
 
-func TestMutation_DetectsDeduplicationThatLosesTheEndOfABackfill(t *testing.T) {
+func TestPlantedBug_DetectsDeduplicationThatLosesEndOfBackfill(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	patch.AssertTestsFail(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestSync_DeletesStaleRowsEvenIfLastBackfillMessageIsDeduplicated")
 }

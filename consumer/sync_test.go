@@ -165,7 +165,7 @@ func TestSync_ReportsUnusableMessagesInsteadOfSkippingThem(t *testing.T) {
 
 // The primary key has a case-insensitive collation, as is the default in MySQL. An update has
 // changed Bob to bob.
-func TestSync_AfterKeyChangesCaseOnlyDeleteOrBackfillRemovesOldKeyFromStore(t *testing.T) {
+func TestSync_KeepsOldSpellingOfKeyUntilDeleteOrBackfill(t *testing.T) {
 	for _, tt := range []struct {
 		message kafkasync.Message
 		want    string

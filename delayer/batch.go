@@ -66,7 +66,7 @@ func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 // addressed to a single consumer (Message.For) is not deduplicated. Other consumers skip such a
 // message, so it must not replace one that they need.
 func (b *batch) add(msg *waitingMessage, at dueTimestamp) bool {
-	size := sizeOf(&msg.Message)
+	size := messageWireSize(&msg.Message)
 	b.full = b.full || b.hasProbe && b.probe || len(b.messages) > 0 && b.size+size > batchBytes
 	if b.full {
 		return false
@@ -90,7 +90,7 @@ func (b *batch) add(msg *waitingMessage, at dueTimestamp) bool {
 	return true
 }
 
-func sizeOf(m *kafkasync.Message) int {
+func messageWireSize(m *kafkasync.Message) int {
 	size := headerOverheadBytes + len(m.Key) + len(m.Value) + len(m.Pipeline) + len(m.Table) + len(m.Pos)
 	for i := range m.Extra {
 		size += len(m.Extra[i].Key) + len(m.Extra[i].Value)

@@ -157,7 +157,7 @@ func TestPartition_CommitOffsetAdvancesOnlyAfterResendIsAcknowledged(t *testing.
 		if len(b.messages) == 0 || p.position.Offset != step.flying {
 			t.Errorf("at %d: got %d messages in flight, the place %d, want %d", step.now, len(b.messages), p.position.Offset, step.flying)
 		}
-		if free := p.releaseAckedBuffers(); len(free) != step.free || p.position.Offset != step.landed {
+		if free := p.releaseAckedChunks(); len(free) != step.free || p.position.Offset != step.landed {
 			t.Errorf("at %d: got %d chunks free, the place %d, want %d, %d", step.now, len(free), p.position.Offset, step.free, step.landed)
 		}
 	}

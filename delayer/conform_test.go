@@ -61,7 +61,7 @@ func TestGroupClient_InMemoryFakePassesConformanceSuite(t *testing.T) {
 					return x
 				},
 			})
-			for _, wrong := range m.ClientAPIMisuses() {
+			for _, wrong := range m.APIViolations() {
 				t.Error(wrong)
 			}
 		})
@@ -118,7 +118,7 @@ func kafkaHarness(t *testing.T, brokers string, name func() string) harness {
 				offsets := rdkafka.Offsets{Admin: admin}
 				found, err := offsets.ListPartitions(t.Context(), []string{topic})
 				if err == nil {
-					err = offsets.FetchStartAndEnd(t.Context(), found)
+					err = offsets.FetchStartAndEndOffsets(t.Context(), found)
 				}
 				if err != nil || len(found) != 2 {
 					return fmt.Sprintf("got %v, error %v, want the offsets of two partitions", found, err)
@@ -252,7 +252,7 @@ func (x *testMember) turn(limit time.Duration) any {
 	switch e := event.(type) {
 	case rdkafka.Assigned:
 		for i := range e.Places {
-			if found := x.offsetPoll(e.Places[i].Partition); found.Committed >= 0 {
+			if found := x.fetchPartitionOffsets(e.Places[i].Partition); found.Committed >= 0 {
 				e.Places[i].Offset = found.Committed
 			} else {
 				e.Places[i].Offset = found.Begin
@@ -292,7 +292,7 @@ func (x *testMember) unassign(places []rdkafka.Position) {
 	}
 }
 
-func (x *testMember) offsetPoll(partition int32) group.Partition {
+func (x *testMember) fetchPartitionOffsets(partition int32) group.Partition {
 	x.t.Helper()
 	found, err := x.FetchOffsets(x.t.Context(), []string{x.topic})
 	if err != nil {
@@ -338,7 +338,7 @@ func committedOffsets(t *testing.T, h harness) {
 	h.write(t, topic, 1, 3)
 	x := enroll(t, h, topic)
 	x.all()
-	if p := x.offsetPoll(1); p.Committed != -1 || p.Note != "" {
+	if p := x.fetchPartitionOffsets(1); p.Committed != -1 || p.Note != "" {
 		t.Errorf("got %d and %q, want nothing committed", p.Committed, p.Note)
 	}
 	for offset := int64(1); offset <= 2; offset++ {
@@ -346,11 +346,11 @@ func committedOffsets(t *testing.T, h harness) {
 		if err := x.Commit([]rdkafka.Position{{Topic: topic, Partition: 1, Offset: offset, Metadata: text}}, true); err != nil {
 			t.Fatal(err)
 		}
-		if p := x.offsetPoll(1); p.Committed != offset || p.Note != text {
+		if p := x.fetchPartitionOffsets(1); p.Committed != offset || p.Note != text {
 			t.Errorf("got %d and %q, want %d and %q", p.Committed, p.Note, offset, text)
 		}
 	}
-	if p := x.offsetPoll(0); p.Committed != -1 {
+	if p := x.fetchPartitionOffsets(0); p.Committed != -1 {
 		t.Errorf("got %d committed of the other partition, want nothing", p.Committed)
 	}
 }
@@ -365,7 +365,7 @@ func committedLater(t *testing.T, h harness) {
 	}
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
 		if e, ok := x.turn(time.Second).(rdkafka.Committed); ok {
-			if p := x.offsetPoll(0); e.Err != nil || p.Committed != 2 {
+			if p := x.fetchPartitionOffsets(0); e.Err != nil || p.Committed != 2 {
 				t.Errorf("got %v and %d committed, want 2", e.Err, p.Committed)
 			}
 			return
@@ -387,7 +387,7 @@ func refusedCommit(t *testing.T, h harness) {
 	if err := silent.Commit([]rdkafka.Position{{Topic: topic, Offset: 1}}, true); err == nil {
 		t.Error("the commit of a member that was silent for too long succeeded")
 	}
-	if p := other.offsetPoll(0); p.Committed != 2 {
+	if p := other.fetchPartitionOffsets(0); p.Committed != 2 {
 		t.Errorf("got %d committed, want 2", p.Committed)
 	}
 	// Before the member gets the event for a lost partition, it may get one for the other
@@ -437,7 +437,7 @@ func moves(t *testing.T, h harness) {
 	}
 	for p := range one.feeds {
 		h.write(t, topic, p, 1) // with the value of the first message
-		if got := one.offsetPoll(p).End; got != 7 {
+		if got := one.fetchPartitionOffsets(p).End; got != 7 {
 			t.Errorf("got the end %d, want 7", got)
 		}
 		if err := one.Commit([]rdkafka.Position{{Topic: topic, Partition: p, Offset: 5}}, true); err != nil {
@@ -507,7 +507,7 @@ func deletedOffset(t *testing.T, h harness) {
 	x.all()
 	h.purge(t, topic, 0, 3)
 	outOfRange(t, x, 1)
-	if p := x.offsetPoll(0); p.Begin != 3 || p.End != 5 {
+	if p := x.fetchPartitionOffsets(0); p.Begin != 3 || p.End != 5 {
 		t.Errorf("got %d to %d, want 3 to 5", p.Begin, p.End)
 	}
 }

@@ -216,7 +216,7 @@ func TestClockSkew_FollowsBrokerClockSetBack(t *testing.T) {
 }
 
 // Neither a future timestamp nor an undecodable record delays the messages after it.
-func TestRun_InvalidRecordsDoNotBlock(t *testing.T) {
+func TestRun_InvalidRecordsDoNotBlockLaterMessages(t *testing.T) {
 	const delay = 5 * time.Minute
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.CreateTopic("products", 1, true)
@@ -287,7 +287,7 @@ func TestRun_LargeBacklogInOnePartitionDoesNotDelayOthers(t *testing.T) {
 	})
 }
 
-func TestRun_BoundsHeldMemory(t *testing.T) {
+func TestRun_LimitsMemoryOfBufferedMessages(t *testing.T) {
 	const delay = 10 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 40, delay)
@@ -416,7 +416,7 @@ func TestRun_LargeMessagesDoNotStarveOthers(t *testing.T) {
 	})
 }
 
-func TestRun_DrainsBacklogAtAcknowledgementRate(t *testing.T) {
+func TestRun_DrainsBacklogWithoutPausingBetweenBatches(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)

@@ -552,7 +552,7 @@ func TestKafka_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 		all := short.readFrom(t, from)
 		for _, s := range []*kafkaFixture{short, long} {
 			v := judge(all, s.delay)
-			offsetResetReport(t, v)
+			reportVerdict(t, v)
 			if v.instants != 300 {
 				t.Errorf("got %d messages with a delay of %s, want 300", v.instants, s.delay)
 			}

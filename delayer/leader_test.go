@@ -109,14 +109,14 @@ func TestLeaderless_PartitionCanBeAssigned(t *testing.T) {
 	t.Cleanup(cluster.Close)
 	h := kafkaHarness(t, strings.Join(cluster.ListenAddrs(), ","), nil)
 	h.write(t, "products", 1, 3)
-	lead := devfake.RemoveLeaders(t, cluster, "products", 1)
+	lead := devfake.MakePartitionsLeaderless(t, cluster, "products", 1)
 	x := enroll(t, h, "products")
 	x.all()
-	if first, second := x.offsetPoll(0), x.offsetPoll(1); first.Leaderless || !second.Leaderless {
+	if first, second := x.fetchPartitionOffsets(0), x.fetchPartitionOffsets(1); first.Leaderless || !second.Leaderless {
 		t.Errorf("got %+v and %+v, want the second one without a leader", first, second)
 	}
 	lead()
-	if found := x.offsetPoll(1); found.Leaderless || found.End != 3 {
+	if found := x.fetchPartitionOffsets(1); found.Leaderless || found.End != 3 {
 		t.Errorf("got %+v once there is a leader, want the end 3", found)
 	}
 	again := []rdkafka.Position{{Topic: "products", Partition: 1}}

@@ -229,8 +229,8 @@ func (v *verdict) punctual() float64 {
 	return 100 * float64(in) / float64(max(1, len(v.late)))
 }
 
-// offsetResetReport fails the test if there are problems, and logs the numbers.
-func offsetResetReport(t testing.TB, v *verdict) {
+// reportVerdict fails the test if there are problems, and logs the numbers.
+func reportVerdict(t testing.TB, v *verdict) {
 	t.Helper()
 	t.Logf("delay %s: %d messages, %d delay messages, %d collapsed, %d came again (first up to %s before the process was lost), %d due while nobody saw to them; "+
 		"late: 50%% %s, 95%% %s, 99%% %s, 99.9%% %s, most %s; %.3f%% within %s",
@@ -474,7 +474,7 @@ func (s *kafkaFixture) monotonic(t testing.TB) (verdict func()) {
 }
 
 // The acceptance test of the delayer. With E2E_SOAK=1 it takes five minutes, with a delay of 10 s.
-func TestUnderLoad_ResendsOnTimeDespiteLostProcesses(t *testing.T) {
+func TestUnderLoad_ResendsOnTimeDespiteProcessFailures(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	delay, calm, least := 3*time.Second, time.Duration(0), 95.0
 	soak := os.Getenv("E2E_SOAK") != ""
@@ -521,7 +521,7 @@ func TestUnderLoad_ResendsOnTimeDespiteLostProcesses(t *testing.T) {
 	}
 
 	v := judge(s.read(t), delay, outages...)
-	offsetResetReport(t, v)
+	reportVerdict(t, v)
 	if v.punctual() < least {
 		t.Errorf("got %.3f%% of the messages re-sent within %s of being due, want %.0f%%", v.punctual(), onTime, least)
 	}

@@ -178,7 +178,7 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 		}
 		if at, left := p.nextDueTime(m.delay, now); left > 0 {
 			pause = min(pause, time.Duration(left)*time.Millisecond)
-		} else if at != 0 && m.confirmMembership() {
+		} else if at != 0 && m.checkMembershipOrScheduleCommit() {
 			b.addDueMessages(p, m.delay, now)
 		}
 		if b.full { // start the next batch with the partitions that were not reached
@@ -243,7 +243,7 @@ func (m *groupMember) handleBatchAck(b *batch) {
 	m.inFlight, m.brokerClockProbed = false, m.brokerClockProbed || b.hasProbe
 	m.status.countAcked(b, now)
 	for _, p := range b.partitions {
-		for _, c := range p.releaseAckedBuffers() {
+		for _, c := range p.releaseAckedChunks() {
 			m.recycleChunk(c)
 		}
 	}

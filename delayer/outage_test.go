@@ -66,7 +66,7 @@ func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
 		})
 	}
 	v := judge(s.read(t), s.delay, outages...)
-	offsetResetReport(t, v)
+	reportVerdict(t, v)
 	if v.instants != 1010 {
 		t.Errorf("got %d messages, want 1010", v.instants)
 	}
@@ -118,7 +118,7 @@ func missing(v *verdict) (n int) {
 	return n
 }
 
-func TestDelayer_CountsRecordsAsLostIfKafkaDeletesThemBeforeRedelivery(t *testing.T) {
+func TestDelayer_CountsRecordsDeletedWhileStoppedAsLost(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	pair := s.locate(t)
@@ -132,7 +132,7 @@ func TestDelayer_CountsRecordsAsLostIfKafkaDeletesThemBeforeRedelivery(t *testin
 	r = s.run(t, pair)
 	s.drained(t)
 	v := judge(s.read(t), s.delay) // of the records that are left
-	offsetResetReport(t, v)
+	reportVerdict(t, v)
 	if v.instants != 20 {
 		t.Errorf("got %d messages on the topic, want the 20 that were not deleted", v.instants)
 	}
@@ -158,7 +158,7 @@ func says(log *syncBuffer, wanted ...string) string {
 	return fmt.Sprintf("the log has no line with %q:\n%s", wanted, log)
 }
 
-func TestDelayer_CountsRecordsAsLostIfKafkaDeletesThemBeforeResend(t *testing.T) {
+func TestDelayer_CountsRecordsDeletedWhileRunningAsLost(t *testing.T) {
 	t.Parallel()
 	const messages, left = 60_000, 5_000 // many more than are fetched ahead
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)

@@ -129,9 +129,9 @@ func (p *partition) stopResendingMessages() (hasMessagesInFlight bool) {
 	return p.inFlight
 }
 
-// releaseAckedBuffers records that Kafka has acknowledged the partition's in-flight messages, and
+// releaseAckedChunks records that Kafka has acknowledged the partition's in-flight messages, and
 // returns the chunks that can now be reused.
-func (p *partition) releaseAckedBuffers() (free []*messageChunk) {
+func (p *partition) releaseAckedChunks() (free []*messageChunk) {
 	p.inFlight = false
 	for len(p.chunks) > 0 && p.batched >= len(p.chunks[0].messages) {
 		p.batched -= len(p.chunks[0].messages)

@@ -92,7 +92,7 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 			backlogs[topic] = b
 		}
 	}
-	unclaimed := s.findLaggingUnassignedPartitions(ctx, partitions)
+	unclaimed := s.findStalledPartitions(ctx, partitions)
 	s.ends = ends
 	s.status.setPollResult(backlogs, s.cfg.leaderlessFault(partitions))
 	select {
@@ -138,9 +138,9 @@ type progress struct {
 	polls     int // consecutive polls with pending records and an unchanged commit
 }
 
-// findLaggingUnassignedPartitions returns the partitions whose commits have made no progress for
+// findStalledPartitions returns the partitions whose commits have made no progress for
 // stallPolls polls, except those that are assigned to another member.
-func (s *offsetPoller) findLaggingUnassignedPartitions(ctx context.Context, partitions []group.Partition) []rdkafka.Position {
+func (s *offsetPoller) findStalledPartitions(ctx context.Context, partitions []group.Partition) []rdkafka.Position {
 	now := s.cfg.Clock.readNodeAndBrokerTime().broker
 	found := make(map[rdkafka.PartitionKey]progress, len(partitions))
 	var stalled []rdkafka.Position

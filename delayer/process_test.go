@@ -281,7 +281,7 @@ func TestKilledProcess_UncommittedMessagesAreRepeated(t *testing.T) {
 	b := s.process(t, spec{Name: "b"}, pair)
 	s.drained(t)
 	v := judge(s.read(t), s.delay, lost)
-	offsetResetReport(t, v)
+	reportVerdict(t, v)
 	if before < 2 || uncommitted < before-1 {
 		t.Errorf("got %d delay messages of the killed process, of which %d are behind what it has committed, want it killed before it committed", before, uncommitted)
 	}
@@ -293,7 +293,7 @@ func TestKilledProcess_UncommittedMessagesAreRepeated(t *testing.T) {
 	}
 }
 
-func TestKilledProcess_SuccessorKeepsDueTimes(t *testing.T) {
+func TestKilledProcess_NewOwnerDoesNotRestartDelay(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 3, sessionTimeout+5*time.Second)
 	pair := s.locate(t)
@@ -309,7 +309,7 @@ func TestKilledProcess_SuccessorKeepsDueTimes(t *testing.T) {
 	s.process(t, spec{Name: "b"}, pair)
 	s.drained(t)
 	v := judge(s.read(t), s.delay)
-	offsetResetReport(t, v)
+	reportVerdict(t, v)
 	if v.instants != 300 || v.repeats != 0 {
 		t.Errorf("got %d messages and %d delay messages again, want 300, and each re-sent once", v.instants, v.repeats)
 	}
@@ -337,7 +337,7 @@ func TestDelayer_FreezingAProcessDuplicatesOnlyItsInFlightBatch(t *testing.T) {
 	s.drained(t)
 	back()
 	v := judge(s.read(t), s.delay, lost)
-	offsetResetReport(t, v)
+	reportVerdict(t, v)
 	if v.repeats == 0 {
 		t.Error("got no delay message again, want the batch that was in flight, or the test has shown nothing")
 	}
@@ -378,7 +378,7 @@ func handOver(t *testing.T, s *kafkaFixture, a *process) (slow string) {
 	}
 	l.end(t)
 	s.drained(t)
-	offsetResetReport(t, judge(s.readFrom(t, from), s.delay, outages...))
+	reportVerdict(t, judge(s.readFrom(t, from), s.delay, outages...))
 	return slow
 }
 

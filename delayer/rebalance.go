@@ -16,7 +16,7 @@ import (
 func (m *groupMember) subscribe() (changed <-chan struct{}, err error) {
 	pairs, changed := m.cfg.Pairs()
 	m.pairs = topicsWithDelay(pairs, m.cfg.Delay)
-	if err := group.CheckPrefetchBuffersSuffice(m.group, countPartitions(m.pairs)); err != nil {
+	if err := group.CheckPartitionGrowth(m.group, countPartitions(m.pairs)); err != nil {
 		return nil, err
 	}
 	topics := slices.Sorted(maps.Keys(m.pairs))
@@ -122,10 +122,10 @@ func (m *groupMember) hasDueMessage(now clockReading) bool {
 	return false
 }
 
-// confirmMembership is like isMembershipConfirmed, but also schedules a commit if the result is
-// false. Kafka rejects commits from an older generation of the consumer group. That keeps a paused
-// process from publishing for partitions that have since been reassigned.
-func (m *groupMember) confirmMembership() bool {
+// checkMembershipOrScheduleCommit is like isMembershipConfirmed, but also schedules a commit if the
+// result is false. Kafka rejects commits from an older generation of the consumer group. That keeps
+// a paused process from publishing for partitions that have since been reassigned.
+func (m *groupMember) checkMembershipOrScheduleCommit() bool {
 	if m.isMembershipConfirmed() {
 		return true
 	}

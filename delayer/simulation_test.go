@@ -38,7 +38,7 @@ func simulate(t *testing.T, tell func(t *testing.T, w *simulation)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &simulation{memory: newMemory(), t: t, logs: &lines{}, changes: make(chan struct{})}
 		t.Cleanup(func() {
-			for _, wrong := range w.ClientAPIMisuses() {
+			for _, wrong := range w.APIViolations() {
 				t.Error(wrong)
 			}
 		})

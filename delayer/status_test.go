@@ -9,7 +9,7 @@ import (
 )
 
 // During a Kafka outage, offset polls fail and no message is resent, so Overdue grows.
-func TestStatus_LatenessOfNextMessageGrowsDuringKafkaOutage(t *testing.T) {
+func TestStatus_OverdueTimeGrowsDuringKafkaOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStatus(slog.New(slog.DiscardHandler))
 		overdue := func(want ...time.Duration) {

@@ -35,7 +35,7 @@ type sourceDB struct {
 
 func newPostgresDB(t *testing.T) *sourceDB {
 	server := devtest.Postgres(t)
-	url := devtest.DatabaseOn(t, server)
+	url := devtest.DatabaseOnPostgres(t, server)
 	name := "mirror" + strconv.Itoa(int(sites.Add(1)))
 	db := &pgClient{url: url}
 	return &sourceDB{

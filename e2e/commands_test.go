@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
-func TestRecover_AdoptsSlotOrStartsAnewAfterDataDirIsLost(t *testing.T) {
+func TestRecover_AdoptsOrReplacesSlotAfterDataDirLoss(t *testing.T) {
 	t.Parallel()
 	forget := func(s *scenario) {
 		s.end()
@@ -66,7 +66,7 @@ func (s *scenario) startForeignReader(fsync string) process {
 	return r
 }
 
-func TestSlot_ForeignReaderIsNotTerminated(t *testing.T) {
+func TestSlot_OtherClientUsingSlotIsNotTerminated(t *testing.T) {
 	t.Parallel()
 	t.Run("and waited for", func(t *testing.T) {
 		s := newScenario(t, devtest.Postgres(t), "waited_for")

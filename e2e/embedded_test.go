@@ -153,7 +153,7 @@ func TestEmbeddedBroker_StoresStayInSyncAfterNodeKillsAndMigrationToKafka(t *tes
 	w.restart()
 	w.site.awaitStores(t, "that the deletes are withheld", func(stores []api.Store) bool {
 		return len(stores) == 3 && !slices.ContainsFunc(stores, func(s api.Store) bool {
-			held := strings.Contains(fmt.Sprint(health.ProblemsOfStore(&s)), "not deleted yet")
+			held := strings.Contains(fmt.Sprint(health.SingleStoreProblems(&s)), "not deleted yet")
 			return held != (s.Name != "cache") || s.Name != "app" && s.State != api.StoreFollowing
 		})
 	})
@@ -230,7 +230,7 @@ func TestEmbeddedBroker_StoresSurviveFullDisk(t *testing.T) {
 	w.site.awaitFollowing(t)
 }
 
-func TestEmbeddedBroker_StoresSurviveOutageBeyondRetention(t *testing.T) {
+func TestEmbeddedBroker_StoresCatchUpAfterMessagesExpire(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	w := newEmbeddedFixture(t, alwaysHurried)

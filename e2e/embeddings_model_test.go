@@ -29,7 +29,7 @@ const catalogSchema = `
 // The test follows the manual, from init to a search, with llama.cpp and pgvector.
 func TestEmbeddings_SearchByMeaningWithRealModel(t *testing.T) {
 	tier.Set(t, tier.Model)
-	url, address := devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, devstack.PostgresWithVectors)), devtest.FreeAddress(t)
+	url, address := devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, devstack.PostgresWithVectors)), devtest.FreeAddress(t)
 	server, err := devstack.LlamaCommand(context.WithoutCancel(t.Context()), os.Stderr, address)
 	must(t, err)
 	launch(t, "llama-server", server)

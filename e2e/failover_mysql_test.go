@@ -230,6 +230,6 @@ func (w *mysqlPair) lacks(t *testing.T) func(pos string) bool {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return len(has.GTIDsNeverInBinlog(one)) > 0
+		return len(has.UnknownGTIDs(one)) > 0
 	}
 }

@@ -22,7 +22,7 @@ type rds struct {
 
 func postgresOnRDS(t *testing.T, account *devaws.Account) rds {
 	server := devtest.Postgres(t)
-	direct := devtest.DatabaseOn(t, server)
+	direct := devtest.DatabaseOnPostgres(t, server)
 	url := strings.Replace(direct, server.Addr(), account.StartRDSPostgresProxy(t, server.Addr()), 1) + "?sslmode=require"
 	return rds{"postgres", url, "public.products", func(sql string) { execute(t, direct, sql) }}
 }

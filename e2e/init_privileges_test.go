@@ -42,7 +42,7 @@ func unprivilegedOnPostgres(t *testing.T) unprivileged {
 	return unprivileged{strings.Replace(url, "//postgres@", "//"+role+"@", 1), func(sql string) { execute(t, url, sql) }}
 }
 
-func TestInit_NeedsDatabaseAdministratorOnlyOnce(t *testing.T) {
+func TestInit_PrintsAllAdministratorSQLOnFirstRun(t *testing.T) {
 	t.Parallel()
 	const mysqlQuery = "SELECT p.id, p.title, p.token, (SELECT sum(n) FROM parts WHERE page = p.id) AS total FROM pages p"
 	for name, tt := range map[string]struct {

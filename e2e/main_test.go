@@ -107,7 +107,7 @@ func binary(t testing.TB, f flavour) string {
 	}
 	args := []string{"build", "-ldflags=-s -w", "-o", path, fmt.Sprintf("-race=%t", f.race)}
 	if f.patches != "" {
-		args = append(args, patch.GoBuildOverlayFlag(t, strings.Fields(f.patches)...))
+		args = append(args, patch.WriteBuildOverlay(t, strings.Fields(f.patches)...))
 	}
 	cmd := exec.CommandContext(t.Context(), "go", append(args, "github.com/kafkasync/kafkasync/cmd/kafkasync")...)
 	if out, err := cmd.CombinedOutput(); err != nil {

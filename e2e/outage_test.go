@@ -31,7 +31,7 @@ func TestOutage_OfKafkaOrPostgresLosesNothing(t *testing.T) {
 
 // This binary has a planted bug: it confirms changes before they are published. If that went
 // unnoticed, the test above would prove nothing.
-func TestOutage_DetectsInjectedBugThatConfirmsEarly(t *testing.T) {
+func TestPlantedBug_ConfirmingUnpublishedChangesIsDetected(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	newOutage(t).confirmingTooEarly(t)

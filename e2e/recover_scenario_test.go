@@ -50,7 +50,7 @@ const (
 
 func newScenario(t *testing.T, server *devstack.Postgres, name string) *scenario {
 	t.Helper()
-	return newScenarioAt(t, server, name, devtest.DatabaseOn(t, server))
+	return newScenarioAt(t, server, name, devtest.DatabaseOnPostgres(t, server))
 }
 
 // newScenarioAt is newScenario for an existing database.

@@ -18,7 +18,7 @@ import (
 func TestRedstream_ConsumersReceiveEveryID(t *testing.T) {
 	t.Parallel()
 	const stream, offset = "shop:redstream:stream:products", "shop:redstream:offset:products:indexer"
-	database, server := devtest.DatabaseOn(t, devtest.Postgres(t)), devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
+	database, server := devtest.DatabaseOnPostgres(t, devtest.Postgres(t)), devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
 	client := goredis.NewClient(&goredis.Options{Addr: server.Addr()})
 	t.Cleanup(func() { noError(t, client.Close()) })
 	execute(t, database, "CREATE TABLE products (id BIGINT PRIMARY KEY); INSERT INTO products VALUES (1), (2), (3)")

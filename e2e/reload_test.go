@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
-func TestReload_AppliesChangesOfStores(t *testing.T) {
+func TestReload_AppliesStoreConfigChanges(t *testing.T) {
 	t.Parallel()
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY, name text)", "INSERT INTO products VALUES (1, 'teapot')")

@@ -56,7 +56,7 @@ func storeMigrations() map[string]storeMigration {
 	}
 }
 
-func TestStore_FollowsMigrations(t *testing.T) {
+func TestStore_StaysInSyncAcrossSchemaMigrations(t *testing.T) {
 	t.Parallel()
 	for kind, start := range sourceDBs() {
 		t.Run(kind, func(t *testing.T) {

@@ -118,7 +118,7 @@ func (s *tableFixture) awaitError(parts ...string) {
 	s.t.Helper()
 	s.awaitStores(s.t, fmt.Sprint(parts), func(all []api.Store) bool {
 		return slices.ContainsFunc(all, func(one api.Store) bool {
-			return contains("", fmt.Sprint(health.ProblemsOfStore(&one)), parts...) == ""
+			return contains("", fmt.Sprint(health.SingleStoreProblems(&one)), parts...) == ""
 		})
 	})
 }
@@ -126,7 +126,7 @@ func (s *tableFixture) awaitError(parts ...string) {
 func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 	t.Parallel()
 	server := devtest.Postgres(t)
-	s := &tableFixture{t: t, database: devtest.DatabaseOn(t, server), query: shopQuery}
+	s := &tableFixture{t: t, database: devtest.DatabaseOnPostgres(t, server), query: shopQuery}
 	s.site = &site{binary: binary(t, raced), dir: t.TempDir(), http: devtest.FreeAddress(t)}
 	s.file = filepath.Join(s.dir, "kafkasync.yaml")
 	execute(t, s.database, shopSchema)

@@ -103,7 +103,7 @@ func TestStore_FollowsMaterializedViewAndBlocksMassDelete(t *testing.T) {
 	has(1, `{"id":1,"stock":5}`)
 }
 
-func TestStore_BlocksNewQueryWithFarFewerRowsOnRedisAndHTTPTargets(t *testing.T) {
+func TestStore_QueryChangeCannotMassDeleteFromRedisOrHTTPTarget(t *testing.T) {
 	tier.Set(t, tier.Soak) // in simulated time: TestStore_NewQueryThatDropsMostDocumentsWaitsForOperatorApproval
 	t.Parallel()
 	db := newPostgresDB(t)
@@ -181,7 +181,7 @@ func TestWaitEndpoint_ReturnsOnlyOnceCommittedChangesAreSearchable(t *testing.T)
 	}
 }
 
-func TestStore_SingleRowEditIsAppliedBeforeEarlierBulkUpdateEnds(t *testing.T) {
+func TestStore_SingleRowEditOvertakesBulkUpdate(t *testing.T) {
 	t.Parallel()
 	const rows = 60_000
 	db := newPostgresDB(t)

@@ -54,7 +54,7 @@ type searchFixture struct {
 }
 
 func newSearchFixture(t *testing.T) *searchFixture {
-	s := &searchFixture{t: t, database: devtest.DatabaseOn(t, devtest.Postgres(t)), topic: devtest.Topic(t)}
+	s := &searchFixture{t: t, database: devtest.DatabaseOnPostgres(t, devtest.Postgres(t)), topic: devtest.Topic(t)}
 	s.search = searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(s.topic)}
 	execute(t, s.database, shopSchema)
 	s.site = newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 3}", devtest.Kafka(t).Brokers()),
@@ -97,7 +97,7 @@ func (s *searchFixture) run(query string) {
 func (s *searchFixture) awaitStatusText(parts ...string) {
 	s.t.Helper()
 	s.awaitStores(s.t, fmt.Sprint(parts), func(stores []api.Store) bool {
-		return len(stores) == 1 && contains("", fmt.Sprint(stores[0].State, health.ProblemsOfStore(&stores[0]), health.ProgressLinesOfStore(&stores[0])), parts...) == ""
+		return len(stores) == 1 && contains("", fmt.Sprint(stores[0].State, health.SingleStoreProblems(&stores[0]), health.ProgressLinesOfStore(&stores[0])), parts...) == ""
 	})
 }
 

@@ -78,7 +78,7 @@ func (f *clusterFormation) checkPeerConflicts(found pollResult, now time.Time, t
 	if !isMember(known.members, f.self.id) {
 		return foreignClusterFault(Peer{ID: f.self.id, Address: f.address}, known.id)
 	}
-	return checkMajorityLost(known.members, append(nodeInfos(found), f.self))
+	return requireMajorityHasData(known.members, append(nodeInfos(found), f.self))
 }
 
 // describeWaitReason describes for the operator what the node waits for.

@@ -60,7 +60,7 @@ func newDiscovery(n *Node, s *storage) *discovery {
 //
 // Only the first node bootstraps, so two partitioned nodes cannot form two clusters. It first
 // checks that all other nodes are empty, so that it does not form a second cluster after losing its
-// data directory (see detectExistingCluster if the config file lists no other node).
+// data directory (see checkNoExistingCluster if the config file lists no other node).
 //
 // The first node starts as the only voter. The initial configuration lists the others as nonvoters,
 // with the data directory IDs that they reported. They are promoted one by one.
@@ -68,14 +68,14 @@ func newDiscovery(n *Node, s *storage) *discovery {
 // A crash is safe at any point. Before the first log entry is stored, the node simply starts over;
 // afterwards, it resumes from its directory. If that directory is lost too, a new cluster forms
 // only if all other nodes are still empty. Otherwise some of their entries may have been
-// acknowledged: see checkMajorityLost.
+// acknowledged: see requireMajorityHasData.
 func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, error) {
 	self := raft.Server{ID: serverID(s.cfg.ID, s.storage.incarnation), Address: serverAddress(s.address, s.storage.incarnation)}
 	if len(s.cfg.Peers) == 0 {
 		return raft.Configuration{Servers: []raft.Server{self}}, nil
 	}
 	if len(s.cfg.Peers) == 1 {
-		if err := s.detectExistingCluster(ctx); err != nil {
+		if err := s.checkNoExistingCluster(ctx); err != nil {
 			return raft.Configuration{}, err
 		}
 	}
@@ -117,18 +117,18 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 	}
 }
 
-// detectExistingCluster waits briefly, and fails if a member of an existing cluster dials this
+// checkNoExistingCluster waits briefly, and fails if a member of an existing cluster dials this
 // node. It is for an empty node whose config file lists no other node. Nodes may have been added
 // since the file was written, so their connections are the only sign that a cluster exists.
 // Bootstrapping a second cluster would run the same pipelines twice.
-func (s *discovery) detectExistingCluster(ctx context.Context) error {
+func (s *discovery) checkNoExistingCluster(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case err := <-s.fatal:
 		return err
 	case member := <-s.staleCallers:
-		return unknownClusterDialedFault(member)
+		return dialedByUnknownClusterFault(member)
 	case <-time.After(bootstrapWaitTimeouts * s.cfg.ElectionTimeout):
 		return nil
 	}
@@ -209,7 +209,7 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 	for _, r := range found.replies {
 		s.seen[r.asked] = r.nodeInfo
 	}
-	if err := checkMajorityLost(members, slices.Collect(maps.Values(s.seen))); err != nil {
+	if err := requireMajorityHasData(members, slices.Collect(maps.Values(s.seen))); err != nil {
 		// Keep running, so that this node's data is preserved and its status shows the error.
 		s.setWaiting(err)
 		return nil

@@ -22,7 +22,7 @@ func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx conte
 	if pipeline == "" {
 		return errors.New("acquiring a pipeline's lease: the pipeline has no name")
 	}
-	leave, err := n.registerHoldLeaseCall(pipeline)
+	leave, err := n.claimPipeline(pipeline)
 	if err != nil {
 		return fmt.Errorf("acquiring the lease of pipeline %q: %w", pipeline, err)
 	}
@@ -51,9 +51,9 @@ func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx conte
 	}
 }
 
-// registerHoldLeaseCall registers a HoldLease call for a pipeline, or fails if there is one
+// claimPipeline registers a HoldLease call for a pipeline, or fails if there is one
 // already.
-func (n *Node) registerHoldLeaseCall(pipeline string) (leave func(), err error) {
+func (n *Node) claimPipeline(pipeline string) (leave func(), err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.phase >= closing {

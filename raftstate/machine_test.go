@@ -77,7 +77,7 @@ func TestMachine_LaterCommandsDoNotMutateReturnedTopicList(t *testing.T) {
 	}
 }
 
-func TestMachine_NotifiesOnlyWhenDelayedTopicsChange(t *testing.T) {
+func TestStateMachine_NotifiesOnlyWhenRedeliveryTopicsChange(t *testing.T) {
 	m := newStateMachine()
 	steps := []struct {
 		what    string

@@ -64,7 +64,7 @@ func (s *stream) sendRaftHandshake(conn net.Conn, incarnation string, deadline t
 	h := raftHandshake{cluster: cluster, incarnation: incarnation, from: string(member)}
 	err := conn.SetDeadline(deadline)
 	if err == nil {
-		_, err = conn.Write(putFrame([]byte{forRaft, wireVersion}, h.encode()))
+		_, err = conn.Write(appendFrame([]byte{forRaft, wireVersion}, h.encode()))
 	}
 	if err == nil {
 		err = conn.SetDeadline(time.Time{})
@@ -126,8 +126,8 @@ func decodeRaftHandshake(data []byte) (raftHandshake, error) {
 	return h, r.CheckFullyDecoded()
 }
 
-// putFrame appends a frame.
-func putFrame(b, payload []byte) []byte {
+// appendFrame appends a frame.
+func appendFrame(b, payload []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(b, uint32(len(payload))), payload...)
 }
 

@@ -143,7 +143,7 @@ func (n *Node) servePeerConn(ctx context.Context, conn net.Conn) {
 	if len(out) > maxFrame {
 		out = encodeAnswer(nil, fmt.Errorf("the response has %d bytes, but the maximum is %d", len(out), maxFrame))
 	}
-	if _, err := conn.Write(putFrame(nil, out)); err != nil {
+	if _, err := conn.Write(appendFrame(nil, out)); err != nil {
 		n.cfg.Logger.Debug("responding to a node failed", "err", err)
 	}
 }

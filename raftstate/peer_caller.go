@@ -48,7 +48,7 @@ func (c *peerClient) call(ctx context.Context, address string, kind requestKind,
 	defer unhook()
 	deadline, _ := ctx.Deadline()
 	q := request{kind: kind, cluster: c.cluster(), wait: max(time.Until(deadline), time.Millisecond), body: body}
-	_, err = conn.Write(putFrame([]byte{forPeer, wireVersion}, q.encode()))
+	_, err = conn.Write(appendFrame([]byte{forPeer, wireVersion}, q.encode()))
 	var data []byte
 	if err == nil {
 		data, err = readFrame(conn, maxFrame)

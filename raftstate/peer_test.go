@@ -27,8 +27,8 @@ func TestPeerProtocol_EncodingIsStable(t *testing.T) {
 		got  []byte
 		want string
 	}{
-		{"hello", putFrame([]byte{forRaft, wireVersion}, raftHandshake{cluster: "C", incarnation: "1f", from: "b#2f"}.encode()), "520100000013" + "0000000143" + "000000023166" + "0000000462233266"},
-		{"request", putFrame([]byte{forPeer, wireVersion}, request{kind: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.encode()), "50010000000f" + "08" + "0000000143" + "00000000000003e8" + "3f"},
+		{"hello", appendFrame([]byte{forRaft, wireVersion}, raftHandshake{cluster: "C", incarnation: "1f", from: "b#2f"}.encode()), "520100000013" + "0000000143" + "000000023166" + "0000000462233266"},
+		{"request", appendFrame([]byte{forPeer, wireVersion}, request{kind: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.encode()), "50010000000f" + "08" + "0000000143" + "00000000000003e8" + "3f"},
 		{"who", w.encode(), "0000000161" + "000000023166" + "0000000143" + "00" + "01" + "0000000461233166" + "0000000000000009" + "0000000000000008" +
 			"0000000000000001" + "0000000161" + "00000003683a31" +
 			"0000000000000002" + "0000000461233166" + "00000006683a31233166" + "01" + "0000000462233266" + "00000006693a31233266" + "00"},
@@ -61,7 +61,7 @@ func TestPeerProtocol_EncodingIsStable(t *testing.T) {
 }
 
 func TestReadFrame_EnforcesLimit(t *testing.T) {
-	frame := putFrame(nil, []byte("12345"))
+	frame := appendFrame(nil, []byte("12345"))
 	if got, err := readFrame(bytes.NewReader(frame), 5); string(got) != "12345" || err != nil {
 		t.Errorf("got %q, %v, want the frame", got, err)
 	}

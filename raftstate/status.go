@@ -152,11 +152,11 @@ func roleName(s raft.RaftState) string {
 // have their data to elect a leader.
 const leaderlessTimeouts = 6
 
-// checkMajorityLost returns a Fault if so many voters have restarted with an empty data directory
-// that the rest are not a majority. The rest must not continue, because they may lack acknowledged
-// entries and could not detect that. It returns nil if no voters are known, as on a node that has
-// joined but has not received an entry yet.
-func checkMajorityLost(members []raft.Server, nodes []nodeInfo) error {
+// requireMajorityHasData returns a Fault if so many voters have restarted with an empty data
+// directory that the rest are not a majority. The rest must not continue, because they may lack
+// acknowledged entries and could not detect that. It returns nil if no voters are known, as on a
+// node that has joined but has not received an entry yet.
+func requireMajorityHasData(members []raft.Server, nodes []nodeInfo) error {
 	voters, gone := 0, []string(nil)
 	for _, m := range members {
 		if m.Suffrage != raft.Voter {
@@ -209,9 +209,9 @@ func foreignClusterFault(node Peer, memberID string) error {
 	}
 }
 
-// unknownClusterDialedFault returns the Fault for a node that has no data and no peers in its
+// dialedByUnknownClusterFault returns the Fault for a node that has no data and no peers in its
 // config file, but was dialed by a member of an existing cluster.
-func unknownClusterDialedFault(caller string) error {
+func dialedByUnknownClusterFault(caller string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("node %q treats this node as a member of its cluster, but this node's data directory is empty and its config file "+

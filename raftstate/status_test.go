@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-func TestCheckMajorityLost_FailsOnlyIfMostVotersLostTheirData(t *testing.T) {
+func TestRequireMajorityHasData_FailsOnlyIfMostVotersLostTheirData(t *testing.T) {
 	voters := []raft.Server{{ID: "a#old"}, {ID: "b#old"}, {ID: "c#old"}}
 	c := nodeInfo{id: "c", incarnation: "old", lastIndex: 9}
 	lostA, lostB := nodeInfo{id: "a", incarnation: "new", empty: true}, nodeInfo{id: "b", incarnation: "new", empty: true}
@@ -24,7 +24,7 @@ func TestCheckMajorityLost_FailsOnlyIfMostVotersLostTheirData(t *testing.T) {
 		"a second process has an empty folder":     {voters, []nodeInfo{lostA, lostB, {id: "b", incarnation: "old", lastIndex: 9}, c}, ""},
 		"one was let in and has received no entry": {nil, []nodeInfo{lostA, c}, ""},
 	} {
-		err := checkMajorityLost(tt.members, tt.nodes)
+		err := requireMajorityHasData(tt.members, tt.nodes)
 		switch {
 		case tt.want == "" && err != nil:
 			t.Errorf("%s: got %v, want none", name, err)

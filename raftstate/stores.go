@@ -60,9 +60,9 @@ func (n *Node) UpdateIndexOwnershipValue(ctx context.Context, key string, change
 	return nil
 }
 
-// Topics returns the acknowledged Kafka offsets that Lease.SaveTopicOffsets stored last for a
+// TopicOffsets returns the acknowledged Kafka offsets that Lease.SaveTopicOffsets stored last for a
 // pipeline, as far as this node has applied the log.
-func (n *Node) Topics(pipeline string) []string {
+func (n *Node) TopicOffsets(pipeline string) []string {
 	return bucketValue(n.machine, state.TopicOffsetsBucket(), pipeline)
 }
 

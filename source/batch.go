@@ -37,8 +37,8 @@ func (b *Batch) Reset() {
 // Size returns the approximate size of the batch's changes in bytes.
 func (b *Batch) Size() int { return b.size }
 
-// Row returns n zero values, which are valid until Reset.
-func (b *Batch) Row(n int) []Value {
+// AllocRow returns n zero values, which are valid until Reset.
+func (b *Batch) AllocRow(n int) []Value {
 	if len(b.values)+n > cap(b.values) {
 		// The old array is not copied. Rows returned earlier still point into it and stay valid.
 		b.values = make([]Value, 0, max(n, 2*cap(b.values), minArenaBytes/32))

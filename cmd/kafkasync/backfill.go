@@ -18,7 +18,7 @@ import (
 )
 
 func newBackfillCmd() *cobra.Command {
-	return parentCommand("backfill", "Publish existing rows (snapshot): start, list, pause, resume, cancel", "",
+	return newParentCmd("backfill", "Publish existing rows (snapshot): start, list, pause, resume, cancel", "",
 		`  kafkasync backfill start shop --table public.products --watch
   kafkasync backfill list`,
 		newBackfillStartCmd(), newBackfillListCmd(),
@@ -90,7 +90,7 @@ func newBackfillListCmd() *cobra.Command {
 		Short:   "List backfills and their progress",
 		Example: "  kafkasync backfill list\n  kafkasync backfill list --json",
 		Args:    cobra.NoArgs,
-		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
+		RunE: r.withNodeClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
 			if follow {
 				return watchBackfills(cmd.Context(), node, cmd.OutOrStdout(), r.asJSON, nil)
 			}

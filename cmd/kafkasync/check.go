@@ -54,7 +54,7 @@ If the config file lists several nodes, --node selects the node for this machine
 				return fmt.Errorf("the check was interrupted: %w", context.Cause(cmd.Context()))
 			}
 			if !asJSON && !all && isTerminal(cmd.OutOrStdout()) {
-				return summarizeFindings(cmd.OutOrStdout(), findings)
+				return writeFindingsSummary(cmd.OutOrStdout(), findings)
 			}
 			return reportFindings(cmd.OutOrStdout(), findings, asJSON)
 		},
@@ -84,16 +84,17 @@ func reportFindings(w io.Writer, findings []setup.Finding, asJSON bool) error {
 	sortFindings(findings, asJSON)
 	if asJSON {
 		// An empty list must be printed as [], not as null.
-		return errorForFindings(findings, writeJSON(w, append([]setup.Finding{}, findings...)))
+		return exitErrorForFindings(findings, writeJSON(w, append([]setup.Finding{}, findings...)))
 	}
 	var text strings.Builder
 	appendFindings(&text, findings)
 	_, err := fmt.Fprintf(w, "%s\n%s\n", &text, formatFindingTotals(findings))
-	return errorForFindings(findings, err)
+	return exitErrorForFindings(findings, err)
 }
 
-// summarizeFindings is reportFindings for a terminal: errors first, and passed checks as a count.
-func summarizeFindings(w io.Writer, findings []setup.Finding) error {
+// writeFindingsSummary is reportFindings for a terminal: errors first, and passed checks as a
+// count.
+func writeFindingsSummary(w io.Writer, findings []setup.Finding) error {
 	sortFindings(findings, true)
 	attention := slices.DeleteFunc(slices.Clone(findings), func(f setup.Finding) bool { return severityForDisplay(&f) == kafkasync.SeverityOK })
 	var text strings.Builder
@@ -102,7 +103,7 @@ func summarizeFindings(w io.Writer, findings []setup.Finding) error {
 		text.WriteString("\n")
 	}
 	_, err := fmt.Fprintf(w, "%s%s ('kafkasync check --all' lists the passed checks)\n", &text, formatFindingTotals(findings))
-	return errorForFindings(findings, err)
+	return exitErrorForFindings(findings, err)
 }
 
 func sortFindings(findings []setup.Finding, errorsFirst bool) {
@@ -115,9 +116,9 @@ func sortFindings(findings []setup.Finding, errorsFirst bool) {
 	})
 }
 
-// errorForFindings returns err if it is not nil. Otherwise it returns errReported if any finding is
-// an error, so that 'kafkasync check' fails.
-func errorForFindings(findings []setup.Finding, err error) error {
+// exitErrorForFindings returns err if it is not nil. Otherwise it returns errReported if any
+// finding is an error, so that 'kafkasync check' fails.
+func exitErrorForFindings(findings []setup.Finding, err error) error {
 	if err == nil && countFindings(findings, kafkasync.SeverityError) > 0 {
 		return errReported
 	}

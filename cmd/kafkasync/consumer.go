@@ -26,7 +26,7 @@ import (
 const groupTimeout = 30 * time.Second
 
 func newConsumerCmd() *cobra.Command {
-	return parentCommand("consumer", "Show a consumer's lag, reset its offsets, or resend its rows", "",
+	return newParentCmd("consumer", "Show a consumer's lag, reset its offsets, or resend its rows", "",
 		"  kafkasync consumer lag indexer\n  kafkasync consumer reset indexer --to earliest", newConsumerLagCmd(), newConsumerResetCmd(), newConsumerRebuildCmd())
 }
 

@@ -26,7 +26,7 @@ func TestConsumerCommand_ShowsLagAndResetsOffsets(t *testing.T) {
 		t.Fatalf("starting a Kafka: %v", err)
 	}
 	t.Cleanup(cluster.Close)
-	devfake.RemoveLeaders(t, cluster, "other", 0) // which the consumer does not read
+	devfake.MakePartitionsLeaderless(t, cluster, "other", 0) // which the consumer does not read
 	broker := cluster.ListenAddrs()[0]
 	if got := command(t.Context(), "consumer", "lag", "indexer", "--brokers", broker); got.exit != 1 || !strings.Contains(got.stderr, "the consumer group indexer has no committed offsets") {
 		t.Errorf("a consumer that nobody knows: got %+v, want a failure that says so", got)
@@ -74,7 +74,7 @@ func TestConsumerCommand_ShowsLagAndResetsOffsets(t *testing.T) {
 	if got.exit != 0 || !strings.Contains(got.stdout, "Total lag: 0 messages") {
 		t.Errorf("to a time that is to come: got %+v, want nothing behind", got)
 	}
-	devfake.RemoveLeaders(t, cluster, "products", 0)
+	devfake.MakePartitionsLeaderless(t, cluster, "products", 0)
 	got = command(t.Context(), "consumer", "lag", "indexer", "--brokers", broker)
 	if want := "products  0          6     no leader  not known\n\nTotal lag: at least 0 messages; the lag is unknown in 1 partition without a leader.\n"; got.exit != 1 || !strings.HasSuffix(got.stdout, want) {
 		t.Errorf("without a leader: got %+v, want exit status 1 and\n%s", got, want)

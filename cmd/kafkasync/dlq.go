@@ -15,7 +15,7 @@ import (
 )
 
 func newDLQCmd() *cobra.Command {
-	return parentCommand("dlq", "List and redrive dead letters", "",
+	return newParentCmd("dlq", "List and redrive dead letters", "",
 		"  kafkasync dlq list products-dead\n  kafkasync dlq redrive products-dead --consumer indexer --yes", newDLQListCmd(), newDLQRedriveCmd())
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 func newMemberCmd() *cobra.Command {
-	return parentCommand("member", "List, add or remove cluster nodes, or transfer leadership",
+	return newParentCmd("member", "List, add or remove cluster nodes, or transfer leadership",
 		"cluster.nodes in the config file lists the initial nodes. After the first start, only\nthese commands change the membership.",
 		"  kafkasync member list\n"+
 			"  kafkasync member add d 10.0.0.4:7400\n"+
@@ -33,7 +33,7 @@ role "awaited" was added but has not joined yet.`,
 		Example: `  kafkasync member list
   kafkasync member list --json | jq -r '.[] | select(.reachable | not) | .id'`,
 		Args: cobra.NoArgs,
-		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
+		RunE: r.withNodeClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
 			answer, err := node.Status(cmd.Context())
 			if err != nil {
 				return err
@@ -126,6 +126,6 @@ leadership automatically.`,
 func appendNodeError(text *strings.Builder, n api.Node) {
 	if n.Error != "" {
 		fmt.Fprintf(text, "\nnode %s\n", n.ID)
-		appendError(text, n.LastError)
+		appendLastError(text, n.LastError)
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 func newPipelineCmd() *cobra.Command {
-	return parentCommand("pipeline", "Pause, resume or drop a pipeline", "",
+	return newParentCmd("pipeline", "Pause, resume or drop a pipeline", "",
 		"  kafkasync pipeline pause shop\n  kafkasync pipeline drop shop",
 		newPipelineActionCmd("pause", "Pause a pipeline for maintenance", pauseText, api.Pause{}),
 		newPipelineActionCmd("resume", "Resume a paused or stopped pipeline from its saved position", "", api.Resume{}),
@@ -65,7 +65,7 @@ rename. kafkasync then looks for its slot on the other pipelines' database serve
 }
 
 func newTableCmd() *cobra.Command {
-	return parentCommand("table", "Forget a table that is no longer captured", "",
+	return newParentCmd("table", "Forget a table that is no longer captured", "",
 		"  kafkasync table forget shop public.products", newTableForgetCmd())
 }
 
@@ -88,7 +88,7 @@ the SQL that removes the table from the publication.`,
 }
 
 func newGapCmd() *cobra.Command {
-	return parentCommand("gap", "Close a table's gaps (missed changes) manually", "", "  kafkasync gap close shop public.products", newGapCloseCmd())
+	return newParentCmd("gap", "Close a table's gaps (missed changes) manually", "", "  kafkasync gap close shop public.products", newGapCloseCmd())
 }
 
 func newGapCloseCmd() *cobra.Command {
@@ -107,7 +107,7 @@ command if you have repaired the gap without a backfill. The command publishes n
 }
 
 func newPositionCmd() *cobra.Command {
-	return parentCommand("position", "Show or move the position from which a pipeline reads",
+	return newParentCmd("position", "Show or move the position from which a pipeline reads",
 		"The position is a location in the WAL or binlog. Everything committed before it has\n"+
 			"been published. After a restart or a failover, the pipeline resumes at this position.",
 		"  kafkasync position show shop\n"+
@@ -122,7 +122,7 @@ func newPositionShowCmd() *cobra.Command {
 		Example: `  kafkasync position show shop
   kafkasync position show shop --json | jq -r .position`,
 		Args: requireArgs("PIPELINE"),
-		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, args []string, node *client.Client) error {
+		RunE: r.withNodeClient(func(cmd *cobra.Command, args []string, node *client.Client) error {
 			answer, err := node.Status(cmd.Context())
 			if err != nil {
 				return err

@@ -31,8 +31,8 @@ func (r *nodeClientFlags) newClient(cmd *cobra.Command, keys ...string) (*client
 	return newNodeClient(cmd, r.file, r.address, keys...)
 }
 
-// runEWithNodeClient returns a cobra RunE function that creates a node client and passes it to run.
-func (r *nodeClientFlags) runEWithNodeClient(run func(*cobra.Command, []string, *client.Client) error, keys ...string) func(*cobra.Command, []string) error {
+// withNodeClient returns a cobra RunE function that creates a node client and passes it to run.
+func (r *nodeClientFlags) withNodeClient(run func(*cobra.Command, []string, *client.Client) error, keys ...string) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		node, err := r.newClient(cmd, keys...)
 		if err != nil {
@@ -125,7 +125,7 @@ func pipelineAPIPath(name, action string) string {
 func writeResult(w io.Writer, r api.Result) error {
 	var text strings.Builder
 	text.WriteString(wrapText(r.Text, 80) + "\n")
-	appendSection(&text, gapTableRows(r.Gaps))
+	appendTableIfNotEmpty(&text, gapTableRows(r.Gaps))
 	if len(r.Left) > 0 {
 		text.WriteString("\nRun these statements as a user with the required privileges (on the source database, " +
 			"unless a comment says otherwise):\n")
@@ -172,8 +172,8 @@ func requireArgs(names ...string) cobra.PositionalArgs {
 	}
 }
 
-// parentCommand returns a command that only has subcommands.
-func parentCommand(use, short, long, example string, members ...*cobra.Command) *cobra.Command {
+// newParentCmd returns a command that only has subcommands.
+func newParentCmd(use, short, long, example string, members ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, Short: short, Long: long, Example: example,
 		RunE: func(cmd *cobra.Command, args []string) error {

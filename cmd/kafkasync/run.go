@@ -96,7 +96,7 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 	withBroker := func(ctx context.Context) error { return withEmbeddedBroker(ctx, cfg, log, p.run) }
 	switch {
 	case r.ephemeral:
-		return runEphemeral(cmd.Context(), p, withBroker)
+		return withTempDataDir(cmd.Context(), p, withBroker)
 	case cfg.Embedded:
 		return withBroker(cmd.Context())
 	}

@@ -32,7 +32,7 @@ func newEphemeralDir(cfg *config.Config) (string, error) {
 	}
 	left, _ := filepath.Glob(filepath.Join(os.TempDir(), ephemeralDirPattern))
 	for _, dir := range left {
-		if embedded.WasKilled(dir) {
+		if embedded.HadUncleanShutdown(dir) {
 			_ = os.RemoveAll(dir) // the next start tries again
 		}
 	}
@@ -76,9 +76,9 @@ func ephemeralSlotName(p *config.Pipeline) string {
 	return fmt.Sprintf("kafkasync_ephemeral_%x", sum[:6])
 }
 
-// runEphemeral sets up 'kafkasync run --ephemeral' and calls run. The node gets a temporary data
+// withTempDataDir sets up 'kafkasync run --ephemeral' and calls run. The node gets a temporary data
 // directory, which is deleted afterwards, and shares no state with a normal run.
-func runEphemeral(ctx context.Context, p *nodeProcess, run func(context.Context) error) error {
+func withTempDataDir(ctx context.Context, p *nodeProcess, run func(context.Context) error) error {
 	dir, err := newEphemeralDir(p.cfg)
 	if err != nil {
 		return err

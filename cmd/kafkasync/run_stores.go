@@ -51,7 +51,7 @@ func (c *storesSupervisor) run(ctx context.Context, hasStores bool) {
 	attempts := wait.Attempts{}
 	for ctx.Err() == nil {
 		began := time.Now()
-		err := c.runProcessUntilExit(ctx, program)
+		err := c.runChildRetryingOnSIGHUP(ctx, program)
 		if ctx.Err() == nil {
 			c.log.ErrorContext(ctx, "the store process exited; restarting it", "err", err)
 		}
@@ -60,10 +60,10 @@ func (c *storesSupervisor) run(ctx context.Context, hasStores bool) {
 	}
 }
 
-// runProcessUntilExit runs the child process 'kafkasync stores' and returns its exit error. If
+// runChildRetryingOnSIGHUP runs the child process 'kafkasync stores' and returns its exit error. If
 // SIGHUP killed the child, it starts a new one instead. That happens when a config reload arrives
 // before the child has installed its signal handler. The new child reads the new config file.
-func (c *storesSupervisor) runProcessUntilExit(ctx context.Context, program string) error {
+func (c *storesSupervisor) runChildRetryingOnSIGHUP(ctx context.Context, program string) error {
 	for {
 		err := c.runChildForwardingReloads(ctx, program)
 		exit, ok := errors.AsType[*exec.ExitError](err)

@@ -16,7 +16,7 @@ func TestSupervisor_RestartsChildProcessKilledBySIGHUPDuringStartup(t *testing.T
 	}
 	c := &storesSupervisor{stderr: io.Discard, reloads: make(chan struct{}, 1)}
 	c.reload()
-	if err := c.runProcessUntilExit(t.Context(), program); err == nil || err.Error() != "exit status 7" {
+	if err := c.runChildRetryingOnSIGHUP(t.Context(), program); err == nil || err.Error() != "exit status 7" {
 		t.Errorf("got %v, want the script's own exit status", err)
 	}
 }

@@ -51,7 +51,7 @@ func TestConfigFile_MissingFileFails(t *testing.T) {
 	}
 }
 
-func TestConfigFile_FallsBackToInstalledFile(t *testing.T) {
+func TestConfigFile_FallsBackToSystemWideFile(t *testing.T) {
 	t.Chdir(t.TempDir())
 	installed := configFile(t)
 	if got, err := main.FirstFile("kafkasync.yaml", installed); err != nil || got != installed {

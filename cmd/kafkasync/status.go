@@ -34,7 +34,7 @@ With --json --watch, each poll prints one line.`,
   kafkasync status --address 10.0.0.2:7480
   kafkasync status --json | jq '.pipelines[] | {name, state, lag_seconds}'`,
 		Args: cobra.NoArgs,
-		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
+		RunE: r.withNodeClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
 			s := statusPrinter{out: cmd.OutOrStdout(), asJSON: r.asJSON, follow: follow}
 			if follow {
 				return watchStatus(cmd.Context(), node, s)

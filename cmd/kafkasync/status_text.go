@@ -21,19 +21,19 @@ func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	var text strings.Builder
 	appendHealthSummary(&text, health.Evaluate(&s, now))
 	appendUnappliedConfigEdits(&text, s.Cluster)
-	appendSection(&text, pipelineTableRows(&s))
+	appendTableIfNotEmpty(&text, pipelineTableRows(&s))
 	for i := range s.Pipelines {
-		appendPipeline(&text, &s, &s.Pipelines[i], now)
+		appendPipelineDetails(&text, &s, &s.Pipelines[i], now)
 	}
 	appendStores(&text, s.Stores)
-	appendSection(&text, consumerTableRows(&s))
+	appendTableIfNotEmpty(&text, consumerTableRows(&s))
 	if len(s.Consumers) == 0 && !s.ConsumersKnown {
 		text.WriteString("\nconsumers: unknown until the leader has read the consumer groups from Kafka\n")
 	}
 	appendRedeliveryStatusTable(&text, s.Delays, now)
-	appendSection(&text, backfillTableRows(activeBackfills(s.Backfills), now))
-	appendSection(&text, gapTableRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.IsInitialSnapshot() || g.ShouldListAsProblem() })))
-	appendSection(&text, repairBackfillTableRows(s.Repairs))
+	appendTableIfNotEmpty(&text, backfillTableRows(activeBackfills(s.Backfills), now))
+	appendTableIfNotEmpty(&text, gapTableRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.IsInitialSnapshot() || g.ShouldListAsProblem() })))
+	appendTableIfNotEmpty(&text, repairBackfillTableRows(s.Repairs))
 	appendCluster(&text, s.Cluster)
 	_, err := io.WriteString(w, text.String())
 	return err
@@ -75,8 +75,8 @@ func appendProblem(text *strings.Builder, p *health.Problem) {
 	text.WriteString(strings.Join(append(lines, riskAndFixLines(p.Risk, p.Fix)...), "\n  ") + "\n")
 }
 
-// appendSection prints an empty line and a table, unless the table has only its header row.
-func appendSection(text *strings.Builder, rows [][]string) {
+// appendTableIfNotEmpty prints an empty line and a table, unless the table has only its header row.
+func appendTableIfNotEmpty(text *strings.Builder, rows [][]string) {
 	if len(rows) > 1 {
 		text.WriteByte('\n')
 		appendTable(text, rows)
@@ -92,14 +92,14 @@ func appendCluster(text *strings.Builder, c api.Cluster) {
 	}
 	name := "cluster " + cmp.Or(c.ID, "(no id assigned yet)")
 	if !c.Troubled() {
-		name, rows = human.PluralizeWithoutCommas(len(c.Nodes), "node"), withoutColumns(rows, "BEHIND")
+		name, rows = human.PluralizeWithoutCommas(len(c.Nodes), "node"), deleteColumns(rows, "BEHIND")
 	}
 	fmt.Fprintf(text, "\n%s, %s\n", name, clusterSummary(c))
-	appendSection(text, rows)
+	appendTableIfNotEmpty(text, rows)
 }
 
-// withoutColumns removes the columns with the given headings from rows, in place.
-func withoutColumns(rows [][]string, headings ...string) [][]string {
+// deleteColumns removes the columns with the given headings from rows, in place.
+func deleteColumns(rows [][]string, headings ...string) [][]string {
 	for _, heading := range headings {
 		at := slices.Index(rows[0], heading)
 		for i := range rows {
@@ -148,13 +148,13 @@ func pipelineTableRows(s *api.Status) [][]string {
 		})
 	}
 	if !slices.ContainsFunc(s.Pipelines, func(p api.Pipeline) bool { return p.State != "streaming" }) {
-		return withoutColumns(rows, "EPOCH", "POSITION")
+		return deleteColumns(rows, "EPOCH", "POSITION")
 	}
 	return rows
 }
 
-// appendPipeline prints the details of a pipeline that do not fit into its row.
-func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now time.Time) {
+// appendPipelineDetails prints the details of a pipeline that do not fit into its row.
+func appendPipelineDetails(text *strings.Builder, s *api.Status, p *api.Pipeline, now time.Time) {
 	fmt.Fprintf(text, "\n%s\n  tables: %s\n", p.Name, cmp.Or(human.AbridgedList(p.Tables, maxListedTables), "none yet"))
 	if p.MessagesPerSecond != nil {
 		fmt.Fprintf(text, "  published: %s\n", human.PerSecond(*p.MessagesPerSecond))
@@ -178,8 +178,8 @@ func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now t
 	}
 }
 
-// appendError prints a component's last error, with its risk and fix.
-func appendError(text *strings.Builder, t api.LastError) {
+// appendLastError prints a component's last error, with its risk and fix.
+func appendLastError(text *strings.Builder, t api.LastError) {
 	fault := t.AsFault()
 	lines := append([]string{human.Indent("  ", withLabel("error", fault.What))}, riskAndFixLines(fault.Risk, fault.Fix)...)
 	fmt.Fprintf(text, "  %s\n", strings.Join(lines, "\n  "))
@@ -195,7 +195,7 @@ func appendRedeliveryStatusTable(text *strings.Builder, all []api.Delay, now tim
 	for _, sum := range health.SummarizeRedeliveriesByDelay(all) {
 		shown = append(shown, sum.Worst()...)
 	}
-	appendSection(text, redeliveryStatusTableRows(shown, now))
+	appendTableIfNotEmpty(text, redeliveryStatusTableRows(shown, now))
 }
 
 func redeliveryStatusTableRows(delays []api.Delay, now time.Time) [][]string {

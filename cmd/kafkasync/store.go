@@ -24,7 +24,7 @@ func newStoreCmd() *cobra.Command {
 		return &cobra.Command{Use: do + " STORE", Short: short, Long: long, Example: "  kafkasync store " + do + " search", Args: requireArgs("STORE")}
 	}
 	plain := func(cmd *cobra.Command) *cobra.Command {
-		cmd.PostRun = warnOfUnappliedConfigEdits
+		cmd.PostRun = warnIfConfigNotApplied
 		return asAdminAPICommand(cmd, (*nodeClientFlags).completeStoreNames, func(args []string) (string, any) { return storeAPIPath(args[0], cmd.Name()), api.ManageStore{} })
 	}
 	destructive := func(cmd *cobra.Command) *cobra.Command {
@@ -32,7 +32,7 @@ func newStoreCmd() *cobra.Command {
 			return storeAPIPath(args[0], cmd.Name()), api.ManageStore{DryRun: dry}
 		})
 	}
-	return parentCommand("store", "Manage stores: list, wait, verify, rebuild, retry, adopt, drop", "",
+	return newParentCmd("store", "Manage stores: list, wait, verify, rebuild, retry, adopt, drop", "",
 		`  kafkasync store list
   kafkasync store verify search`,
 		newStoreListCmd(), newStoreWaitCmd(), newStoreVerifyCmd(),
@@ -52,9 +52,9 @@ that belongs to another program or another kafkasync installation.`)),
 		destructive(subcommand("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
 }
 
-// warnOfUnappliedConfigEdits prints a warning if a node's config file has changes that are not in
+// warnIfConfigNotApplied prints a warning if a node's config file has changes that are not in
 // effect, because the command has just used the node's older, running config.
-func warnOfUnappliedConfigEdits(cmd *cobra.Command, _ []string) {
+func warnIfConfigNotApplied(cmd *cobra.Command, _ []string) {
 	node, err := newNodeClient(cmd, cmd.Flag("config").Value.String(), cmd.Flag("address").Value.String())
 	if err != nil {
 		return
@@ -89,7 +89,7 @@ func newStoreListCmd() *cobra.Command {
 		Short:   "List stores with their document count, lag and rejected documents",
 		Example: "  kafkasync store list\n  kafkasync store list --json | jq '.[].refused'",
 		Args:    cobra.NoArgs,
-		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
+		RunE: r.withNodeClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
 			status, err := node.LeaderStatus(cmd.Context())
 			if err != nil {
 				return err
@@ -100,7 +100,7 @@ func newStoreListCmd() *cobra.Command {
 			escapeNewlines(&status)
 			var text strings.Builder
 			appendStores(&text, status.Stores)
-			for _, p := range health.StoreProblems(status.Stores) {
+			for _, p := range health.MergedStoreProblems(status.Stores) {
 				text.WriteByte('\n')
 				appendProblem(&text, &p)
 			}
@@ -124,7 +124,7 @@ func appendStores(text *strings.Builder, stores []api.Store) {
 		s := &stores[i]
 		rows = append(rows, []string{s.Name, s.Table, s.State, s.DocumentsText(), human.Seconds(s.BehindSeconds), strconv.Itoa(s.Processes)})
 	}
-	appendSection(text, rows)
+	appendTableIfNotEmpty(text, rows)
 	for i := range stores {
 		s := &stores[i]
 		var lines []string
@@ -156,7 +156,7 @@ The comparison continues if this command is interrupted; 'kafkasync store list' 
 the result. kafkasync also verifies and repairs each store once a week, at a low rate.`,
 		Example: "  kafkasync store verify search\n  kafkasync store verify search --repair",
 		Args:    requireArgs("STORE"),
-		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, args []string, node *client.Client) error {
+		RunE: r.withNodeClient(func(cmd *cobra.Command, args []string, node *client.Client) error {
 			result, err := node.Execute(cmd.Context(), storeAPIPath(args[0], "verify"), request)
 			if err != nil {
 				return err
@@ -193,7 +193,7 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 		case status.Stores[at].Error != "":
 			escapeNewlines(&status)
 			var text strings.Builder
-			appendProblem(&text, new(health.StoreErrorProblem(&status.Stores[at])))
+			appendProblem(&text, new(health.ProblemFromStoreError(&status.Stores[at])))
 			now = strings.TrimSuffix(text.String(), "\n")
 		case isTerminal(progress):
 			now = human.Pluralize(int(status.Stores[at].Verification.Checked), "document") + " compared"

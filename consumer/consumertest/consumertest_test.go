@@ -273,7 +273,7 @@ func TestLostMessages_SuggestedCommandResetsAllPartitions(t *testing.T) {
 }
 
 // OnGap may refresh the store before it returns.
-func TestConsumer_SlowHandlingOfLostMessagesDoesNotBlockOtherPartitions(t *testing.T) {
+func TestOnGap_SlowCallDoesNotBlockOtherPartitions(t *testing.T) {
 	asked := 0
 	cfg := config()
 	cfg.OnGap = func(context.Context, consumer.Gap) error {

@@ -210,7 +210,7 @@ func TestAppManagedOffset_ConsumerFailsIfOffsetIsOutOfRange(t *testing.T) {
 
 // A former owner stores an offset after the new owner has fetched the partition's end offset, but
 // before it loads the stored offset.
-func TestAppManagedOffset_IsAcceptedIfPartitionGrewWhileItWasLoaded(t *testing.T) {
+func TestLoadOffset_AcceptsOffsetBeyondOutdatedEndOffset(t *testing.T) {
 	l, loading := &ledger{}, time.Second
 	cfg := l.config()
 	load := cfg.LoadOffset

@@ -238,7 +238,7 @@ func TestRejoin_WaitsForPreviousHandler(t *testing.T) {
 
 // A broker truncates a partition. Before the consumer chooses where to resume, the partition grows
 // past its offset again.
-func TestLogTruncation_RereadsReusedOffsets(t *testing.T) {
+func TestLogTruncation_DeliversNewMessagesAtReusedOffsets(t *testing.T) {
 	var got []int64
 	h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 		if batch[0].Partition == 0 {

@@ -52,7 +52,7 @@ func (c *collector) Describe(to chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(to chan<- prometheus.Metric) {
 	s := c.status()
-	to <- prometheus.MustNewConstMetric(c.up, prometheus.GaugeValue, boolValue(s.Err == nil))
+	to <- prometheus.MustNewConstMetric(c.up, prometheus.GaugeValue, boolToFloat(s.Err == nil))
 	to <- prometheus.MustNewConstMetric(c.deadLetters, prometheus.CounterValue, float64(s.Buried))
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
@@ -66,11 +66,11 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 		}
 		gauge(c.failing, failing)
 		gauge(c.attempts, float64(p.Attempts))
-		gauge(c.stuck, boolValue(p.Stuck))
+		gauge(c.stuck, boolToFloat(p.Stuck))
 	}
 }
 
-func boolValue(is bool) float64 {
+func boolToFloat(is bool) float64 {
 	if is {
 		return 1
 	}

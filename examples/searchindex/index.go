@@ -31,7 +31,7 @@ type document struct {
 func openIndex(path string) (*index, error) {
 	opened, err := bleve.Open(path)
 	if errors.Is(err, bleve.ErrorIndexPathDoesNotExist) {
-		opened, err = bleve.New(path, fields())
+		opened, err = bleve.New(path, newIndexMapping())
 	}
 	if err != nil {
 		return nil, fmt.Errorf("opening the index %q: %w", path, err)
@@ -39,7 +39,7 @@ func openIndex(path string) (*index, error) {
 	return &index{bleve: opened}, nil
 }
 
-func fields() mapping.IndexMapping {
+func newIndexMapping() mapping.IndexMapping {
 	price := bleve.NewTextFieldMapping()
 	price.Analyzer = keyword.Name // index the whole value, without tokenizing
 	price.IncludeInAll = false

@@ -10,10 +10,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// catchUpForWaitCommand serves a 'store wait' request. It waits until the live index reflects the
+// serveCatchUpRequest serves a 'store wait' request. It waits until the live index reflects the
 // messages now in the topic, and makes the documents searchable. It then acknowledges the request
 // (record.Answer.CatchUp) to the leader.
-func (gen *generation) catchUpForWaitCommand(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+func (gen *generation) serveCatchUpRequest(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known != answer.Record.Served || answer.CatchUp == 0 || answer.CatchUp == gen.store.caughtUp.Load() {
 		return nil
 	}

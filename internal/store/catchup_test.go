@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-func TestPartitionProgress_DetectsLagAndPartitionsOfOtherProcesses(t *testing.T) {
+func TestCompareWithEndOffsets_DetectsLagAndUnownedPartitions(t *testing.T) {
 	for name, tt := range map[string]struct {
 		goal            rdkafka.PartitionOffsets
 		own             []consumer.PartitionStatus

@@ -99,7 +99,7 @@ func (gen *generation) backgroundTasks() []task {
 		{"analyze", afterReport, false, []step{gen.refreshDependencies, gen.replaceBrokenQuery}},
 		{"reconcile", afterReport, false, []step{gen.reconcileTargetWithQuery}},
 		{"verify", afterReport, false, []step{gen.verifyTargetAgainstQuery}},
-		{"catch up", afterReport, false, []step{gen.drainTopicForShutdown, gen.catchUpForWaitCommand}},
+		{"catch up", afterReport, false, []step{gen.drainTopicForShutdown, gen.serveCatchUpRequest}},
 	}
 	if gen.target.Queue != nil {
 		tasks = append(tasks, task{"trim", time.Second, true, []step{gen.trimConsumedQueueEntries}})

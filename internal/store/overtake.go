@@ -110,7 +110,7 @@ func (e *smallTxnQueues) markLagging() (isNewBacklog bool) {
 	return isNewBacklog
 }
 
-func (e *smallTxnQueues) consumerLaggedRecently() bool {
+func (e *smallTxnQueues) hasLaggedRecently() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return time.Since(e.behindAt) < tailDuration
@@ -119,7 +119,7 @@ func (e *smallTxnQueues) consumerLaggedRecently() bool {
 // tailSmallTxnsWhileLagging reads the newest messages while the consumer lags, so that small
 // transactions can be written ahead of the backlog.
 func (gen *generation) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
-	if !gen.smallTxns.consumerLaggedRecently() {
+	if !gen.smallTxns.hasLaggedRecently() {
 		return nil
 	}
 	var watcher sync.WaitGroup
@@ -127,7 +127,7 @@ func (gen *generation) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watcher.Go(func() {
-		for wait.For(ctx, time.Second) && gen.smallTxns.consumerLaggedRecently() {
+		for wait.For(ctx, time.Second) && gen.smallTxns.hasLaggedRecently() {
 		}
 		cancel()
 	})
@@ -164,7 +164,7 @@ func (gen *generation) isReadByApplications() bool {
 func (gen *generation) startPrioritizingSmallTxns(ctx context.Context, batch []kafkasync.Message, beingWritten []Document) (stop func()) {
 	// Shortly after a large batch, a medium-sized one also counts as lag: it may be the tail of a
 	// bulk change, and competes with other partitions' large batches for a writer slot.
-	behind := isBacklog(batch) || len(batch) > smallTxnMessages && gen.smallTxns.consumerLaggedRecently()
+	behind := isBacklog(batch) || len(batch) > smallTxnMessages && gen.smallTxns.hasLaggedRecently()
 	if !behind || !gen.isReadByApplications() {
 		return func() {}
 	}

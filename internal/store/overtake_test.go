@@ -117,7 +117,7 @@ func TestConsumerLag_SmallTransactionIsIndexedWhileBulkBatchWaitsForWriter(t *te
 
 // A target without versions keeps the write that arrives last, so two loads of one document must
 // not overlap.
-func TestPriorityQueue_ChangeAndBacklogNeverReadSameRowFromDatabaseConcurrently(t *testing.T) {
+func TestPriorityQueue_NeverLoadsOneRowConcurrently(t *testing.T) {
 	for name, editAfter := range map[string]time.Duration{"the edit is first": 0, "the batch is first": 2 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {

@@ -75,7 +75,7 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 	}
 }
 
-func TestCreateIndex_StillRefusesAnotherClustersTargetAfterItIsEmptied(t *testing.T) {
+func TestCreateIndex_OwnerConflictPersistsAfterTargetIsEmptied(t *testing.T) {
 	gen, target, answer := plannedGeneration(IndexOwnership{"1", Owner{Installation: "theirs"}, true})
 	first := gen.createIndexIfTargetIsOurs(t.Context(), answer)
 	target.claims = nil
@@ -84,11 +84,11 @@ func TestCreateIndex_StillRefusesAnotherClustersTargetAfterItIsEmptied(t *testin
 	}
 }
 
-func TestCreateIndex_FailsToTakeOverTargetIfOtherOwnerHasNewerIndex(t *testing.T) {
+func TestCreateIndex_TakeoverOfNewerGenerationForcesReindex(t *testing.T) {
 	gen, _, answer := plannedGeneration(IndexOwnership{"6", Owner{Installation: "theirs"}, true})
 	gen.def.InPlace, answer.TakeOver = true, true
 	if err := gen.createIndexIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrDataLost) {
-		t.Errorf("got %v, want ErrLost", err)
+		t.Errorf("got %v, want ErrDataLost", err)
 	}
 }
 

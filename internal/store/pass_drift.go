@@ -68,7 +68,7 @@ func (p *reconciliation) findDriftedDocuments(ctx context.Context) (found drift,
 	now, err := p.readVersions(ctx, found.documents)
 	maps.DeleteFunc(found.documents, func(id string, _ comparison) bool { return now[id] != versions[id] })
 	if err == nil {
-		found.fields, err = p.differingFields(ctx, exampleIDs(found.documents))
+		found.fields, err = p.findDifferingFields(ctx, exampleIDs(found.documents))
 	}
 	return found, err
 }
@@ -114,9 +114,9 @@ func (p *reconciliation) readDocuments(ctx context.Context, ids []string, each f
 	return nil
 }
 
-// differingFields reads the given documents from both the target and the query, and returns the
+// findDifferingFields reads the given documents from both the target and the query, and returns the
 // names of the fields that differ.
-func (p *reconciliation) differingFields(ctx context.Context, ids []string) (fields []string, err error) {
+func (p *reconciliation) findDifferingFields(ctx context.Context, ids []string) (fields []string, err error) {
 	stored := map[string][]byte{}
 	if err := p.readDocuments(ctx, ids, func(d Document) { stored[d.ID] = d.Body }); err != nil {
 		return nil, err
@@ -175,16 +175,16 @@ func (p *reconciliation) recordDrift(ctx context.Context, found drift) error {
 		total.Repaired = total.Found
 	}
 	examples := exampleIDs(found.documents)
-	total.Examples, total.Fields, p.drift = distinctExamples(total.Examples, examples), distinctExamples(total.Fields, found.fields), total
+	total.Examples, total.Fields, p.drift = mergeExamples(total.Examples, examples), mergeExamples(total.Fields, found.fields), total
 	p.generation.store.cfg.Logger.WarnContext(ctx, "a background pass has found stale documents that no change explains (drift)",
-		"documents", n, "unrepaired", unrepaired, "ids", distinctExamples(examples), "fields", distinctExamples(found.fields))
+		"documents", n, "unrepaired", unrepaired, "ids", mergeExamples(examples), "fields", mergeExamples(found.fields))
 	p.savedAt = time.Time{}
 	return nil
 }
 
-// distinctExamples returns up to maxExamples distinct strings, sorted and cut to maxReasonBytes
+// mergeExamples returns up to maxExamples distinct strings, sorted and cut to maxReasonBytes
 // bytes.
-func distinctExamples(lists ...[]string) []string {
+func mergeExamples(lists ...[]string) []string {
 	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 	all = all[:min(len(all), maxExamples)]
 	for i := range all {

@@ -80,7 +80,7 @@ func (p *reconciliation) recountDocumentsInTarget(ctx context.Context) error {
 
 // repair loads the documents again, and writes those that still differ from the target. If this
 // load also differs from the table scan's load, then either the row has changed or the query is
-// nondeterministic. repairDocsChangedSinceScan tells the two cases apart with a third load.
+// nondeterministic. repairChangingDocuments tells the two cases apart with a third load.
 func (p *reconciliation) repair(ctx context.Context, docs []Document) error {
 	var changed []Document // their bodies are kept only up to maxBytes
 	size := 0
@@ -108,13 +108,13 @@ func (p *reconciliation) repair(ctx context.Context, docs []Document) error {
 	if err != nil {
 		return err
 	}
-	return p.repairDocsChangedSinceScan(ctx, changed)
+	return p.repairChangingDocuments(ctx, changed)
 }
 
-// repairDocsChangedSinceScan loads and writes the documents whose content changed between the table
+// repairChangingDocuments loads and writes the documents whose content changed between the table
 // scan and the reload by repair. A document whose content changes again in this third load is
 // nondeterministic, as with now(), and is written only if ReconciliationRun.Rewrite is set.
-func (p *reconciliation) repairDocsChangedSinceScan(ctx context.Context, changed []Document) error {
+func (p *reconciliation) repairChangingDocuments(ctx context.Context, changed []Document) error {
 	bodies, stored := make(map[string][]byte, len(changed)), make(map[string]documentState, len(changed))
 	for i := range changed {
 		d := &changed[i]

@@ -108,7 +108,7 @@ func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) e
 	// idChecksums). A fast scan computes the target's checksums now, in parallel. A throttled scan
 	// does so at its end, because rows inserted during its long run would make the checksums
 	// differ, which costs extra queries.
-	if s.pacer().atFullSpeed() && s.targetSums == nil {
+	if s.pacer().isAtFullSpeed() && s.targetSums == nil {
 		// An error can be ignored: s.targetSums stays nil, so findOrphanedDocuments computes the
 		// checksums later.
 		helpers.Go(func() { s.targetSums, _ = s.checksumTargetIDs(ctx) })
@@ -284,7 +284,7 @@ func (s *scan) compareAgain(ctx context.Context, suspects map[string]comparison)
 	now := make(map[string]comparison, len(suspects))
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(suspects)), maxKeys) {
 		err := s.runRecheckQuery(ctx, func() (int, error) {
-			pairs, err := s.generation.loadQueryAndTargetHashes(ctx, ids)
+			pairs, err := s.generation.compareQueryWithTarget(ctx, ids)
 			maps.Copy(now, pairs)
 			return len(ids), err
 		})

@@ -138,8 +138,8 @@ func newScanPacer(timeFraction float64) *pacer {
 // newRatePacer returns a pacer that limits only the rows per second.
 func newRatePacer(rows int) *pacer { return &pacer{budget: newScanTimeBudget(1), rate: rows} }
 
-// atFullSpeed reports whether the scan's queries follow each other without a noticeable pause.
-func (p *pacer) atFullSpeed() bool {
+// isAtFullSpeed reports whether the scan's queries follow each other without a noticeable pause.
+func (p *pacer) isAtFullSpeed() bool {
 	return p.burst >= waitBurst || p.budget.share == 1 && (p.rate == 0 || p.rate >= requestedRate)
 }
 

@@ -62,7 +62,7 @@ func TestTimeBudget_DoesNotCountOutageAsScanTime(t *testing.T) {
 	})
 }
 
-func TestScanThrottle_AllowsShortBurstThenHalfSpeedWhileUserIsWaiting(t *testing.T) {
+func TestTimeBudget_StoreWaitGetsBurstThenHalfSpeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, began := NewBudgets(0).waits, time.Now()
 		for n := 1; n <= 600; n++ {

@@ -52,7 +52,7 @@ func (gen *generation) readTargetHashes(ctx context.Context, pairs map[string]co
 			want[id] = p.want.hash
 		}
 	}
-	equal, err := gen.findUnchangedDocuments(ctx, want)
+	equal, err := gen.findDocsWithMatchingHash(ctx, want)
 	if err != nil {
 		return err
 	}
@@ -74,12 +74,12 @@ func (gen *generation) readTargetHashes(ctx context.Context, pairs map[string]co
 	return err
 }
 
-// findUnchangedDocuments returns the documents that had their expected hash (want, by ID) at
+// findDocsWithMatchingHash returns the documents that had their expected hash (want, by ID) at
 // the target's last refresh. It is cheap but may miss some, so the caller must look up the others.
 //
 // The target returns hashes without IDs. A hash identifies its document, because the body contains
 // the key. If two documents have the same hash nevertheless, both are omitted.
-func (gen *generation) findUnchangedDocuments(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
+func (gen *generation) findDocsWithMatchingHash(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
 	equal := make(map[string]Stored, len(want))
 	lister, ok := gen.target.Reader.(HashLister)
 	if !ok {
@@ -101,10 +101,10 @@ func (gen *generation) findUnchangedDocuments(ctx context.Context, want map[stri
 	return equal, err
 }
 
-// loadQueryAndTargetHashes returns two hashes for each document: that of the query's result, and
+// compareQueryWithTarget returns two hashes for each document: that of the query's result, and
 // that of the copy in the target. The target's hashes reflect every write that the target has
 // acknowledged, even before an index refresh.
-func (gen *generation) loadQueryAndTargetHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
+func (gen *generation) compareQueryWithTarget(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
 	return pairs, gen.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
 		stored, err := gen.readTargetStates(ctx, idsOf(loaded))

@@ -143,7 +143,7 @@ func TestReplica_OutageDelaysOnlyBackgroundScans(t *testing.T) {
 	})
 }
 
-func TestReplica_IsBlamedForInvalidQueryOnlyIfQueryWorksOnPrimary(t *testing.T) {
+func TestReplica_NoWarningIfQueryAlsoFailsOnPrimary(t *testing.T) {
 	for _, worksOnPrimary := range []bool{false, true} {
 		withReplica(t, 10, func(t *testing.T, r *replicaFixture) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

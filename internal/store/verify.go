@@ -173,7 +173,7 @@ func (v *verifier) repair(ctx context.Context, ids []string) error {
 	if err := v.rewriteDocuments(ctx, ids); err != nil {
 		return err
 	}
-	now, err := v.loadQueryAndTargetHashes(ctx, ids)
+	now, err := v.compareQueryWithTarget(ctx, ids)
 	for _, p := range now {
 		if p.want == p.got {
 			v.result.Repaired++

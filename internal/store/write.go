@@ -105,7 +105,7 @@ func (gen *generation) applyBatch(ctx context.Context, batch []kafkasync.Message
 	if err := gen.documents.AwaitVisible(ctx, w.commits); err != nil {
 		return err
 	}
-	if err := gen.loadAndWriteBatchDocuments(ctx, batch, w.docs); err != nil {
+	if err := gen.loadAndWriteBatch(ctx, batch, w.docs); err != nil {
 		return err
 	}
 	if w.truncate > 0 { // the documents of later messages have higher versions, and survive
@@ -122,13 +122,13 @@ func (gen *generation) applyBatch(ctx context.Context, batch []kafkasync.Message
 	return nil
 }
 
-// loadAndWriteBatchDocuments loads docs, the documents that the batch's messages refer to, and
+// loadAndWriteBatch loads docs, the documents that the batch's messages refer to, and
 // writes them to the target.
 //
 // A large batch spends most of its time waiting for a writer slot. During that wait, newer small
 // transactions may overtake the batch. Once the batch has its slot, small transactions may write
 // only documents that are not in the batch.
-func (gen *generation) loadAndWriteBatchDocuments(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
+func (gen *generation) loadAndWriteBatch(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
 	if len(docs) == 0 {
 		return nil
 	}

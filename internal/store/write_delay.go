@@ -40,7 +40,7 @@ func (gen *generation) dropRedundantWrites(ctx context.Context, docs []Document)
 	if len(candidates) == 0 {
 		return docs, nil
 	}
-	stored, err := gen.findUnchangedDocuments(ctx, candidates)
+	stored, err := gen.findDocsWithMatchingHash(ctx, candidates)
 	if err != nil {
 		return nil, err
 	}

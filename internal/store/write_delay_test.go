@@ -67,6 +67,6 @@ func TestRedelivery_RaisesDocumentVersionSoThatLateStaleWriteIsIgnored(t *testin
 	}
 }
 
-func TestInjectedBug_TestsFailIfDuplicateCheckIgnoresDocumentVersion(t *testing.T) {
+func TestPlantedBug_TestsFailIfDuplicateCheckIgnoresDocumentVersion(t *testing.T) {
 	patch.AssertTestsFail(t, "testdata/skip_by_hash_alone.patch", []string{"."}, "TestRedelivery_RaisesDocumentVersionSoThatLateStaleWriteIsIgnored")
 }

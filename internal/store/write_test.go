@@ -196,7 +196,7 @@ func TestHandleMessages_RecordsRejectedDocumentAndContinues(t *testing.T) {
 }
 
 // The offset of a message is committed once Handle has returned nil.
-func TestHandleMessages_FailsIfBackfillEndOrRejectedDocumentCannotBeSavedInRaft(t *testing.T) {
+func TestHandleMessages_FailsIfLeaderCannotRecordResult(t *testing.T) {
 	sweep := message("1", 'r', 30)
 	sweep.Sweep = 20
 	for name, m := range map[string]kafkasync.Message{"a refusal": message("2", 'u', 10), "a sweep": sweep} {
@@ -347,7 +347,7 @@ func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 	s.requireDocuments(t, `1={"name":"one"}@20`)
 }
 
-func TestReconcile_ReadsRowsOnlyOnceTriggeringTransactionIsVisibleToQueries(t *testing.T) {
+func TestReconcile_WaitsUntilTriggeringTransactionIsVisible(t *testing.T) {
 	s := newWriteFixture(nil)
 	s.record.Next.Passes.Current = &record.ReconciliationRun{Request: record.Request{Pos: "0/1", Xid: 7}}
 	s.handle(t, message("1", 'r', 1))
@@ -356,7 +356,7 @@ func TestReconcile_ReadsRowsOnlyOnceTriggeringTransactionIsVisibleToQueries(t *t
 	}
 }
 
-func TestStaleDocumentPurge_IsPostponedDuringReconcileUnlessRecoveringLostMessages(t *testing.T) {
+func TestPurgeStale_WaitsForReconcileExceptAfterBrokerRestart(t *testing.T) {
 	for resending, want := range map[bool]int64{false: 0, true: 5} {
 		s := newWriteFixture(nil)
 		s.generation.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }

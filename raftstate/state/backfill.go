@@ -47,7 +47,7 @@ func (SaveBackfill) commandKind() kind { return kindBackfill }
 
 func (c SaveBackfill) appendEncodedFields(b []byte) []byte {
 	b = codec.PutUint(codec.PutUint(codec.PutString(b, c.Pipeline), c.ID), c.Revision)
-	return putGaps(codec.PutString(b, c.Data), c.Closed)
+	return appendEncodedGaps(codec.PutString(b, c.Data), c.Closed)
 }
 
 func (s *State) applySaveBackfill(c SaveBackfill) (PipelineState, error) {
@@ -95,7 +95,7 @@ func (r *PipelineState) removeRepairedGaps(closed []source.Gap) {
 	r.gaps = open
 }
 
-func putBackfills(b []byte, backfills []Backfill) []byte {
+func appendBackfills(b []byte, backfills []Backfill) []byte {
 	b = codec.PutUint(b, uint64(len(backfills)))
 	for _, f := range backfills {
 		b = codec.PutString(codec.PutUint(codec.PutUint(b, f.ID), f.Revision), f.Data)

@@ -158,7 +158,7 @@ func (c MarkDatabaseSetupStarted) appendEncodedFields(b []byte) []byte {
 }
 
 func (c SetCapturedTables) appendEncodedFields(b []byte) []byte {
-	return putGaps(putCapturedTables(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Covered), c.Gaps)
+	return appendEncodedGaps(appendCapturedTables(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Covered), c.Gaps)
 }
 
 func (c SkipChanges) appendEncodedFields(b []byte) []byte {
@@ -170,11 +170,11 @@ func (c DropPipeline) appendEncodedFields(b []byte) []byte {
 }
 
 func (c RegisterTopicForRedelivery) appendEncodedFields(b []byte) []byte {
-	return putRedeliveryTopic(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Pair)
+	return appendRedeliveryTopic(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Pair)
 }
 
 func (c SetRedeliveryRules) appendEncodedFields(b []byte) []byte {
-	return putRedeliveryRules(codec.PutString(b, c.Member), c.DelayRules)
+	return appendRedeliveryRules(codec.PutString(b, c.Member), c.DelayRules)
 }
 
 func (c UnregisterTopicForRedelivery) appendEncodedFields(b []byte) []byte {

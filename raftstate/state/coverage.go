@@ -149,7 +149,7 @@ func (r *PipelineState) gapsWithUnknownEnd() []source.Gap {
 	return open
 }
 
-func putCapturedTables(b []byte, covered []source.Coverage) []byte {
+func appendCapturedTables(b []byte, covered []source.Coverage) []byte {
 	b = codec.PutUint(b, uint64(len(covered)))
 	for _, c := range covered {
 		b = codec.PutString(codec.PutString(b, c.Table), c.ID)
@@ -168,7 +168,7 @@ func (r *commandReader) readCapturedTables() []source.Coverage {
 	return covered
 }
 
-func putGaps(b []byte, gaps []source.Gap) []byte {
+func appendEncodedGaps(b []byte, gaps []source.Gap) []byte {
 	b = codec.PutUint(b, uint64(len(gaps)))
 	for _, g := range gaps {
 		b = codec.PutString(codec.PutString(b, g.Table), string(g.From))
@@ -187,7 +187,7 @@ func (r *commandReader) readGaps() []source.Gap {
 	return gaps
 }
 
-func encodeSkippedWALRange(b []byte, l *skippedWALRange) []byte {
+func appendSkippedWALRange(b []byte, l *skippedWALRange) []byte {
 	if l == nil {
 		return codec.PutBool(b, false)
 	}

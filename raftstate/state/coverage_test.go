@@ -17,7 +17,7 @@ func gap(table, from, to string) source.Gap {
 	return source.Gap{Table: table, From: source.Position(from), To: source.Position(to), Cause: "why"}
 }
 
-func TestAddMissedChangeRanges_AppendsAndDropsRedundantRanges(t *testing.T) {
+func TestAddGaps_AppendsNewGapsAndDropsRedundantOnes(t *testing.T) {
 	tests := []struct {
 		name string
 		have []source.Gap
@@ -50,7 +50,7 @@ func TestAddMissedChangeRanges_AppendsAndDropsRedundantRanges(t *testing.T) {
 	}
 }
 
-func TestAddMissedChangeRanges_MergesOldestRangesAboveLimit(t *testing.T) {
+func TestAddGaps_MergesOldestGapsAboveLimit(t *testing.T) {
 	gaps := []source.Gap{gap("u", "1", "2")}
 	for i := range maxGaps + 3 {
 		gaps = addGaps(gaps, gap("t", fmt.Sprint(2*i), fmt.Sprint(2*i+1)))
@@ -91,7 +91,7 @@ func insertGap(gaps []source.Gap, g source.Gap) []source.Gap {
 	return gaps
 }
 
-func TestAddMissedChangeRanges_MatchesAlgorithmOfEarlierReleases(t *testing.T) {
+func TestAddGaps_MatchesAlgorithmOfEarlierReleases(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
 		var is, was []source.Gap
@@ -189,7 +189,7 @@ func TestSkipChanges_RecordsMissedChangesPerCapturedTable(t *testing.T) {
 	}
 }
 
-func TestSkipChanges_BeforeFirstCheckpointMarksWholeTableAsMissed(t *testing.T) {
+func TestSkipChanges_RecordsGapFromTableStartIfNoCheckpointExists(t *testing.T) {
 	s := New()
 	mustApply(t, &s, GrantLease{"shop", "a", 100})
 	mustApply(t, &s, SkipChanges{"shop", 1, "", "adopted"})

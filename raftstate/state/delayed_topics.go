@@ -124,7 +124,7 @@ func compareByTopicThenDelay(a, b kafkasync.Pair) int {
 	return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Delay, b.Delay))
 }
 
-func putRedeliveryTopic(b []byte, p kafkasync.Pair) []byte {
+func appendRedeliveryTopic(b []byte, p kafkasync.Pair) []byte {
 	b = codec.PutString(codec.PutInt(codec.PutString(b, p.Topic), int64(p.Delay)), p.ID)
 	b = codec.PutUint(b, uint64(len(p.Ends)))
 	for _, end := range p.Ends {
@@ -141,10 +141,10 @@ func (r *commandReader) readRedeliveryTopic() kafkasync.Pair {
 	return p
 }
 
-func putRedeliveryTopics(b []byte, pairs []kafkasync.Pair) []byte {
+func appendRedeliveryTopics(b []byte, pairs []kafkasync.Pair) []byte {
 	b = codec.PutUint(b, uint64(len(pairs)))
 	for _, p := range pairs {
-		b = putRedeliveryTopic(b, p)
+		b = appendRedeliveryTopic(b, p)
 	}
 	return b
 }
@@ -161,7 +161,7 @@ func (r *commandReader) readRedeliveryTopics() []kafkasync.Pair {
 	return pairs
 }
 
-func putRedeliveryRules(b []byte, delayRules []RedeliveryRule) []byte {
+func appendRedeliveryRules(b []byte, delayRules []RedeliveryRule) []byte {
 	b = codec.PutUint(b, uint64(len(delayRules)))
 	for _, n := range delayRules {
 		b = codec.PutInt(codec.PutString(b, n.Topics), int64(n.Delay))
@@ -177,10 +177,10 @@ func (r *commandReader) readRedeliveryRules() []RedeliveryRule {
 	return delayRules
 }
 
-func encodeRedeliveryRulesMap(b []byte, byMember map[string][]RedeliveryRule) []byte {
+func appendRedeliveryRulesMap(b []byte, byMember map[string][]RedeliveryRule) []byte {
 	b = codec.PutUint(b, uint64(len(byMember)))
 	for _, member := range slices.Sorted(maps.Keys(byMember)) {
-		b = putRedeliveryRules(codec.PutString(b, member), byMember[member])
+		b = appendRedeliveryRules(codec.PutString(b, member), byMember[member])
 	}
 	return b
 }

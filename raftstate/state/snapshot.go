@@ -32,13 +32,13 @@ func EncodeSnapshot(s State) []byte {
 		b = codec.PutString(b, string(r.Position))
 		b = codec.PutInt(b, r.Ceiling)
 		b = codec.PutBool(b, r.Declared)
-		b = putGaps(putCapturedTables(b, r.Covered), r.gaps)
-		b = codec.PutString(encodeSkippedWALRange(b, r.skipped), string(r.Intact))
+		b = appendEncodedGaps(appendCapturedTables(b, r.Covered), r.gaps)
+		b = codec.PutString(appendSkippedWALRange(b, r.skipped), string(r.Intact))
 		if version > 3 {
-			b = putBackfills(b, r.Backfills)
+			b = appendBackfills(b, r.Backfills)
 		}
 	}
-	b = encodeRedeliveryRulesMap(putRedeliveryTopics(codec.PutUint(b, s.revision), s.redeliveryTopics), s.rulesByMember)
+	b = appendRedeliveryRulesMap(appendRedeliveryTopics(codec.PutUint(b, s.revision), s.redeliveryTopics), s.rulesByMember)
 	if version > 3 {
 		b = codec.PutUint(b, s.lastBackfill)
 	}

@@ -27,7 +27,7 @@ func TestGrantLease_IncrementsEpochPerPipeline(t *testing.T) {
 	}
 }
 
-func TestGrantLease_SequenceNumbersStartAtMaxOfLastReservedAndCurrentTime(t *testing.T) {
+func TestGrantLease_NeverLowersSequenceNumbers(t *testing.T) {
 	tests := []struct {
 		name           string
 		raised, micros int64

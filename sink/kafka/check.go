@@ -72,7 +72,7 @@ func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Findin
 	}
 	return brokers, []kafkasync.Finding{{
 		ID: "K01", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("Kafka at %s responds: %s", s.cfg.brokers(), human.PluralizeWithoutCommas(brokers, "broker")),
+		What: fmt.Sprintf("Kafka at %s responds: %s", s.cfg.bootstrapServers(), human.PluralizeWithoutCommas(brokers, "broker")),
 	}}
 }
 
@@ -114,7 +114,7 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 	if what, why := findMissingACL(described.AuthorizedOperations, t); what != "" {
 		return []kafkasync.Finding{{
 			ID: "K02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("Kafka does not allow kafkasync to %s the topic %s", what, t.Name),
-			Why: why, Fix: s.grantTopicACLsCommand(t.Name),
+			Why: why, Fix: s.formatGrantTopicACLsCommand(t.Name),
 		}}
 	}
 	findings := []kafkasync.Finding{{
@@ -127,7 +127,7 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 			ID: "K03", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the settings of the topic %s cannot be read: %s", t.Name, err),
 			Why:  "the topic's durability and retention settings cannot be checked",
-			Fix:  s.cfg.grantACLCommand("--topic " + t.Name + " --operation DescribeConfigs"),
+			Fix:  s.cfg.formatGrantACLCommand("--topic " + t.Name + " --operation DescribeConfigs"),
 		})
 	}
 	findings = append(findings, s.checkUncleanElection(t, settings)...)

@@ -32,7 +32,7 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, human.PluralizeWithoutCommas(replicas, "replica")),
 			"Kafka before 3.7 rejects all messages for the topic; with later versions, "+
 				"publishing is blocked whenever a broker with one of the replicas is down",
-			s.alterTopicCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", max(1, replicas-1))))
+			s.formatAlterTopicCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", max(1, replicas-1))))
 	case replicas == 1 && brokers == 1:
 		return warn(fmt.Sprintf("the topic %s has a single replica, on the cluster's only broker", t.Name),
 			"the topic's messages are lost if that broker's disk fails", "run three brokers in production")
@@ -42,10 +42,10 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 			"raise the topic's replication factor with kafka-reassign-partitions.sh, and set kafka.topics.replication: 3 for new topics")
 	case inSync < 2:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d", t.Name, inSync),
-			"a message may be acknowledged by a single broker, and lost if that broker fails", s.alterTopicCommand(t.Name, "min.insync.replicas=2"))
+			"a message may be acknowledged by a single broker, and lost if that broker fails", s.formatAlterTopicCommand(t.Name, "min.insync.replicas=2"))
 	case inSync == replicas:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, human.PluralizeWithoutCommas(replicas, "replica")),
-			"publishing is blocked whenever a broker with one of the replicas is down", s.alterTopicCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", replicas-1)))
+			"publishing is blocked whenever a broker with one of the replicas is down", s.formatAlterTopicCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", replicas-1)))
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (s *Sink) checkUncleanElection(t Topic, settings map[string]string) []kafka
 		ID: "K03", Severity: kafkasync.SeverityWarning,
 		What: fmt.Sprintf("the topic %s has %s=true", t.Name, unclean),
 		Why:  "if an out-of-sync replica becomes the leader of a partition, acknowledged messages are lost, and the whole table must be resent",
-		Fix:  s.alterTopicCommand(t.Name, unclean+"=false"),
+		Fix:  s.formatAlterTopicCommand(t.Name, unclean+"=false"),
 	}}
 }
 
@@ -93,15 +93,15 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 		found.Severity = kafkasync.SeverityError
 		found.What = fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends delay messages to it", t.Name, policy)
 		found.Why = "compaction can remove a message before its delay message is sent, and a delay message can bring a deleted key back"
-		found.Fix = "set delay: 0 in the table rule, or run: " + s.alterTopicCommand(t.Name, "cleanup.policy=delete")
+		found.Fix = "set delay: 0 in the table rule, or run: " + s.formatAlterTopicCommand(t.Name, "cleanup.policy=delete")
 	case t.Tombstones && !compacted:
 		found.What = fmt.Sprintf("a table rule sends tombstones to the topic %s, which is not compacted (cleanup.policy=%s)", t.Name, policy)
 		found.Why = "only compaction removes the records of a deleted key; without it, a tombstone is just an extra record for each delete"
-		found.Fix = "set tombstones: false in the table rule, or run: " + s.alterTopicCommand(t.Name, "cleanup.policy=compact")
+		found.Fix = "set tombstones: false in the table rule, or run: " + s.formatAlterTopicCommand(t.Name, "cleanup.policy=compact")
 	case policy == "compact" && !t.Tombstones:
 		found.What = fmt.Sprintf("the topic %s is compacted, but no table rule sends tombstones to it", t.Name)
 		found.Why = "the last message of each deleted row is retained forever"
-		found.Fix = "set tombstones: true in the table rule, or run: " + s.alterTopicCommand(t.Name, "cleanup.policy=delete")
+		found.Fix = "set tombstones: true in the table rule, or run: " + s.formatAlterTopicCommand(t.Name, "cleanup.policy=delete")
 	default:
 		return all
 	}
@@ -119,7 +119,7 @@ func (s *Sink) checkTimestampType(t Topic, settings map[string]string) []kafkasy
 		What: fmt.Sprintf("the topic %s has %s=%s", t.Name, timestampType, settings[timestampType]),
 		Why: "the delay is counted from the record's timestamp, which the producing node sets. If that node's clock is behind, " +
 			"the delay message is sent too early. If the clock is ahead, the delay message is sent too late",
-		Fix: s.alterTopicCommand(t.Name, timestampType+"=LogAppendTime"),
+		Fix: s.formatAlterTopicCommand(t.Name, timestampType+"=LogAppendTime"),
 	}}
 }
 
@@ -156,11 +156,11 @@ func (s *Sink) checkMaxMessageSize(t Topic, settings map[string]string) []kafkas
 		ID: "K08", Severity: kafkasync.SeverityError,
 		What: fmt.Sprintf("the topic %s accepts batches up to %d bytes, but kafkasync sends batches up to %d bytes", t.Name, limit, batch),
 		Why:  "the pipeline would stop as soon as a large transaction fills a batch beyond the topic's limit",
-		Fix:  fmt.Sprintf("set batch.size: %d under kafka.config, or run: %s", limit, s.alterTopicCommand(t.Name, "max.message.bytes=1048588")),
+		Fix:  fmt.Sprintf("set batch.size: %d under kafka.config, or run: %s", limit, s.formatAlterTopicCommand(t.Name, "max.message.bytes=1048588")),
 	}}
 }
 
-func (s *Sink) alterTopicCommand(name, setting string) string {
+func (s *Sink) formatAlterTopicCommand(name, setting string) string {
 	return fmt.Sprintf("%s --alter --topic %s --add-config %s", s.cfg.kafkaCLICommand("kafka-configs.sh"), name, setting)
 }
 
@@ -200,7 +200,7 @@ func (s *Sink) checkRetentionTime(t Topic, settings map[string]string) *kafkasyn
 		ID: "K05", Severity: kafkasync.SeverityWarning,
 		What: fmt.Sprintf("the topic %s retains messages for only %s, and its delay messages are sent after %s", t.Name, retention, t.Delay),
 		Why:  fmt.Sprintf("delay messages are lost if kafkasync is down for more than %s", retention-t.Delay),
-		Fix:  s.alterTopicCommand(t.Name, fmt.Sprintf("%s=%d", retentionTime, (t.Delay+retentionMargin).Milliseconds())),
+		Fix:  s.formatAlterTopicCommand(t.Name, fmt.Sprintf("%s=%d", retentionTime, (t.Delay+retentionMargin).Milliseconds())),
 	}
 	if retention <= t.Delay {
 		found.Severity = kafkasync.SeverityError
@@ -220,7 +220,7 @@ func (s *Sink) checkRetentionBytes(ctx context.Context, t Topic, described ck.To
 	found := &kafkasync.Finding{
 		ID: "K05", Severity: kafkasync.SeverityError,
 		What: fmt.Sprintf("the topic %s has a size limit (%s=%d)", t.Name, retentionBytes, limit),
-		Fix:  s.alterTopicCommand(t.Name, retentionBytes+"=-1"),
+		Fix:  s.formatAlterTopicCommand(t.Name, retentionBytes+"=-1"),
 	}
 	if limit < DefaultInFlight {
 		found.Why = fmt.Sprintf("a bulk update can publish %d bytes in one burst, which exceeds the topic's size limit. "+

@@ -69,7 +69,7 @@ func largestPartitions(ctx context.Context, cfg Config, topics []string) []rdkaf
 	defer rdkafka.CloseWithTimeout(admin.Close)
 	brokers := rdkafka.Offsets{Admin: admin, KeepLeaderless: true}
 	partitions, err := brokers.ListPartitions(ctx, topics)
-	if err != nil || brokers.FetchStartAndEnd(ctx, partitions) != nil {
+	if err != nil || brokers.FetchStartAndEndOffsets(ctx, partitions) != nil {
 		return nil
 	}
 	found := map[string]rdkafka.PartitionOffsets{}
@@ -90,7 +90,7 @@ func pipelinesOfLastRecords(ctx context.Context, cfg Config, partitions []rdkafk
 	properties := rdkafka.DefaultProperties("kafkasync")
 	maps.Copy(properties, cfg.Properties)
 	maps.Copy(properties, map[string]string{
-		"bootstrap.servers": cfg.brokers(), "group.id": "kafkasync", // it joins no group
+		"bootstrap.servers": cfg.bootstrapServers(), "group.id": "kafkasync", // it joins no group
 		"partition.assignment.strategy": "cooperative-sticky", "enable.auto.commit": "false", "auto.offset.reset": "error",
 		"enable.partition.eof": "true", "isolation.level": "read_uncommitted", "fetch.wait.max.ms": "20",
 		"fetch.max.bytes": "1048576", "message.max.bytes": "1000000", "queued.min.messages": strconv.Itoa(recordsToSample),

@@ -106,15 +106,15 @@ func (c Config) openAdmin() (*rdkafka.Admin, error) {
 	return rdkafka.NewAdmin("kafkasync", c.Brokers, c.Properties, c.Token)
 }
 
-func (c Config) brokers() string { return strings.Join(c.Brokers, ",") }
+func (c Config) bootstrapServers() string { return strings.Join(c.Brokers, ",") }
 
 // kafkaCLICommand returns the start of a command line for one of Kafka's tools.
 func (c Config) kafkaCLICommand(tool string) string {
 	return rdkafka.CLICommandPrefix(tool, c.Brokers, c.Properties)
 }
 
-// grantACLCommand returns the command that grants ACLs to kafkasync's principal.
-func (c Config) grantACLCommand(rights string) string {
+// formatGrantACLCommand returns the command that grants ACLs to kafkasync's principal.
+func (c Config) formatGrantACLCommand(rights string) string {
 	return rdkafka.GrantACLCommand(c.Brokers, c.Properties, rights)
 }
 
@@ -137,7 +137,7 @@ func (c Config) producerProperties(inFlight int64) map[string]string {
 	}
 	maps.Copy(m, c.Properties)
 	maps.Copy(m, map[string]string{
-		"bootstrap.servers":        c.brokers(),
+		"bootstrap.servers":        c.bootstrapServers(),
 		"acks":                     "all",
 		"enable.idempotence":       "true",
 		"message.timeout.ms":       "0", // never give up

@@ -119,9 +119,9 @@ func (s *Sink) tryCreate(ctx context.Context, spec ck.TopicSpecification, dryRun
 	return nil
 }
 
-// createTopicCommand returns the command with which an operator can create the topic as kafkasync
-// would.
-func (s *Sink) createTopicCommand(name string) string {
+// formatCreateTopicCommand returns the command with which an operator can create the topic as
+// kafkasync would.
+func (s *Sink) formatCreateTopicCommand(name string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s --create --topic %s --partitions %d", s.cfg.kafkaCLICommand("kafka-topics.sh"), name, s.cfg.partitions())
 	if r := s.cfg.replicationFactor(); r > 0 {

@@ -35,7 +35,7 @@ func topicOverrides(t *testing.T, topic string) map[string]string {
 	return settings
 }
 
-func TestCreate_UsesConfiguredSettings(t *testing.T) {
+func TestCreateTopic_UsesConfiguredSettings(t *testing.T) {
 	const delay = 5 * time.Minute
 	tests := []struct {
 		name  string
@@ -183,7 +183,7 @@ func TestCreateTopic_RetriesWithoutDefaultsThatBrokerRejects(t *testing.T) {
 	}
 }
 
-func TestCreate_NeverOmitsConfiguredSettings(t *testing.T) {
+func TestCreateTopic_NeverOmitsConfiguredSettings(t *testing.T) {
 	const policy = 44
 	for _, setting := range []string{"message.timestamp.type=LogAppendTime", "retention.ms=86400000"} {
 		t.Run(setting, func(t *testing.T) {

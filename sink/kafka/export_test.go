@@ -47,7 +47,7 @@ func (s *Sink) Held() int64 { return s.window.held.Load() }
 func Write(log *slog.Logger, lines []ck.LogEvent) {
 	j := logForwarder{log: log}
 	for _, line := range lines {
-		j.add(line)
+		j.forward(line)
 	}
 }
 

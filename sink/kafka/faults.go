@@ -34,7 +34,7 @@ func (s *Sink) fatalProducerFault(err error) error {
 	if rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed, ck.ErrTopicAuthorizationFailed) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "Kafka does not allow kafkasync to use an idempotent producer", Err: err,
-			Fix: "grant the Write ACL on the topics; brokers before 2.8 also require: " + s.cfg.grantACLCommand("--cluster --operation IdempotentWrite"),
+			Fix: "grant the Write ACL on the topics; brokers before 2.8 also require: " + s.cfg.formatGrantACLCommand("--cluster --operation IdempotentWrite"),
 		}
 	}
 	return &kafkasync.Fault{Class: kafkasync.Retry, What: "the idempotent producer failed and is being replaced", Err: err}
@@ -85,7 +85,7 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 			Class: kafkasync.Wait, Err: err,
 			What: fmt.Sprintf("the topic %s rejects messages, because the clock of this node is too far from the brokers' clock", refused.topic),
 			Fix: "synchronize the clock of this node, or let the brokers set " +
-				"the timestamps: " + s.alterTopicCommand(refused.topic, timestampType+"=LogAppendTime"),
+				"the timestamps: " + s.formatAlterTopicCommand(refused.topic, timestampType+"=LogAppendTime"),
 		}
 	default:
 		return s.explainTopicError(refused.topic, err)
@@ -114,7 +114,7 @@ func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
 		Risk: "all later changes wait behind this message, and are lost if the database discards their WAL or binlog",
 		Fix: fmt.Sprintf("remove the large column from the table rule's payload, or raise both message.max.bytes (under kafka.config) and the "+
 			"topic's limit: %s (the topic's limit must be at least batch.size, which defaults to 1000000)",
-			s.alterTopicCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))),
+			s.formatAlterTopicCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))),
 		Err: err,
 	}
 }
@@ -142,7 +142,7 @@ func (s *Sink) invalidRecordFault(topic string, err error, msgs []kafkasync.Mess
 func (s *Sink) topicDeletedFault(name string, err error) error {
 	fix := "no action is needed: the pipeline restarts and creates the topic"
 	if !s.cfg.Topics.Create {
-		fix = s.createTopicCommand(name)
+		fix = s.formatCreateTopicCommand(name)
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
@@ -158,7 +158,7 @@ func (s *Sink) missingTopicFault(name string, err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("the topic %s does not exist, and kafka.topics.create is false", name),
-		Fix:   s.createTopicCommand(name),
+		Fix:   s.formatCreateTopicCommand(name),
 		Err:   err,
 	}
 }
@@ -175,10 +175,10 @@ func (s *Sink) explainTopicError(name string, err error) error {
 	switch e.Code() {
 	case ck.ErrTopicAuthorizationFailed, ck.ErrClusterAuthorizationFailed, ck.ErrPolicyViolation:
 		fault.What = fmt.Sprintf("Kafka does not allow kafkasync to use the topic %s", name)
-		fault.Fix = s.grantTopicACLsCommand(name)
+		fault.Fix = s.formatGrantTopicACLsCommand(name)
 		if e.Code() == ck.ErrPolicyViolation {
 			fault.What = fmt.Sprintf("a broker policy forbids creating the topic %s with the settings that kafkasync uses", name)
-			fault.Fix = s.createTopicCommand(name)
+			fault.Fix = s.formatCreateTopicCommand(name)
 		}
 	case ck.ErrInvalidReplicationFactor:
 		fault.What = fmt.Sprintf("the topic %s cannot be created with %s", name, human.PluralizeWithoutCommas(s.cfg.replicationFactor(), "replica"))
@@ -214,7 +214,7 @@ func (s *Sink) noResponseFault(silent time.Duration) error {
 		return client.UnreachableFault(err)
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka at %s has not acknowledged any message for %s", s.cfg.brokers(), silent.Round(time.Second)), Err: err,
+		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka at %s has not acknowledged any message for %s", s.cfg.bootstrapServers(), silent.Round(time.Second)), Err: err,
 		Fix: "check that each partition has a leader and enough in-sync replicas (min.insync.replicas): " +
 			s.cfg.kafkaCLICommand("kafka-topics.sh") + " --describe --under-min-isr-partitions",
 	}
@@ -223,9 +223,9 @@ func (s *Sink) noResponseFault(silent time.Duration) error {
 // adviceForTruncateOnCompactedTopic returns the advice for an operator whose compacted topic cannot
 // take TRUNCATE messages.
 func (s *Sink) adviceForTruncateOnCompactedTopic(topic string) string {
-	return "set truncate: skip in the table rule, or run: " + s.alterTopicCommand(topic, cleanupPolicy+"=delete")
+	return "set truncate: skip in the table rule, or run: " + s.formatAlterTopicCommand(topic, cleanupPolicy+"=delete")
 }
 
-func (s *Sink) grantTopicACLsCommand(name string) string {
-	return s.cfg.grantACLCommand("--topic " + name + " --operation Describe --operation Write --operation Create --operation Read")
+func (s *Sink) formatGrantTopicACLsCommand(name string) string {
+	return s.cfg.formatGrantACLCommand("--topic " + name + " --operation Describe --operation Write --operation Create --operation Read")
 }

@@ -66,7 +66,7 @@ func (g *Groups) open() error {
 	}
 	properties := rdkafka.DefaultProperties("kafkasync")
 	maps.Copy(properties, g.cfg.Properties)
-	properties["bootstrap.servers"], properties["group.id"] = g.cfg.brokers(), "kafkasync"
+	properties["bootstrap.servers"], properties["group.id"] = g.cfg.bootstrapServers(), "kafkasync"
 	groups, err := rdkafka.NewGroupAdmin(properties, g.cfg.Token)
 	if err != nil {
 		return err
@@ -180,7 +180,7 @@ func (g *Groups) computeLags(ctx context.Context, groups []rdkafka.GroupListing,
 	if err != nil || len(partitions) == 0 {
 		return nil, err
 	}
-	if err := offsets.FetchStartAndEnd(ctx, partitions); err != nil {
+	if err := offsets.FetchStartAndEndOffsets(ctx, partitions); err != nil {
 		return nil, err
 	}
 	for i := range partitions {

@@ -90,7 +90,7 @@ func TestConsumerGroups_AreListedEvenIfPartitionHasNoLeader(t *testing.T) {
 		if err != nil || len(got) != 1 || got[0].Topics[0].Behind != 1 { // nobody can have written to it since
 			t.Errorf("%s: got %+v, %v, want a group that is one message behind", when, got, err)
 		}
-		devfake.RemoveLeaders(t, cluster, "products", 0, 1)
+		devfake.MakePartitionsLeaderless(t, cluster, "products", 0, 1)
 	}
 }
 

@@ -43,9 +43,9 @@ func TestIAM_SinkKeepsPublishingAfterCredentialsRotate(t *testing.T) {
 		}
 	}
 	use()
-	first := account.CountAccessKeysUsed()
+	first := account.UsedAccessKeyCount()
 	<-time.After(lifetime)
-	for until := time.Now().Add(time.Minute); account.CountAccessKeysUsed() == first; use() {
+	for until := time.Now().Add(time.Minute); account.UsedAccessKeyCount() == first; use() {
 		if time.Now().After(until) {
 			t.Fatalf("no client has logged in with new credentials; refused: %v", account.SignatureErrors())
 		}

@@ -162,7 +162,7 @@ func TestPublish_NewSinkRecoversFromFatalError(t *testing.T) {
 	}
 }
 
-func TestPublish_OversizedMessageStopsWithoutLeakingContent(t *testing.T) {
+func TestPublish_OversizedMessageFailsWithoutLeakingContent(t *testing.T) {
 	random := make([]byte, 700_000) // does not compress
 	for i := range random {
 		random[i] = byte('a' + rand.IntN(26))

@@ -172,7 +172,7 @@ func (s *Sink) publishInParallel(ctx context.Context, l *parallelProducers, part
 		}
 		s.batch.producer = producer
 		for _, m := range p.messages {
-			if err := s.send(ctx, topic, number, m); err != nil {
+			if err := s.enqueueRecord(ctx, topic, number, m); err != nil {
 				return err
 			}
 		}
@@ -180,7 +180,7 @@ func (s *Sink) publishInParallel(ctx context.Context, l *parallelProducers, part
 			return err
 		}
 	}
-	return s.awaitInFlightBelow(ctx, 0)
+	return s.awaitInFlightAtMost(ctx, 0)
 }
 
 // close frees the producers. The Sink's in-flight window must be closed first, which stops the

@@ -16,7 +16,7 @@ import (
 
 func TestPublish_LeaderlessPartitionBlocksOnlyItsRecords(t *testing.T) {
 	cluster, cfg := fake(t, kfake.SeedTopics(2, "products"))
-	lead := devfake.RemoveLeaders(t, cluster, "products", 1)
+	lead := devfake.MakePartitionsLeaderless(t, cluster, "products", 1)
 	notified, done := make(chan error, 100), make(chan error, 1)
 	s := open(t, cfg, kafka.Options{Notify: func(err error) { notified <- err }})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -51,7 +51,7 @@ func TestPublish_LeaderlessPartitionBlocksOnlyItsRecords(t *testing.T) {
 
 // While librdkafka does not know the partitions, the first record is counted for another partition
 // than the one that it goes to.
-func TestPublish_SucceedsIfRecordGoesToPartitionUnknownToSink(t *testing.T) {
+func TestPublish_SucceedsWhilePartitionCountIsUnknown(t *testing.T) {
 	_, cfg := fake(t, kfake.SeedTopics(4, "products"))
 	s := open(t, cfg, kafka.Options{})
 	s.Forget(t, "products")

@@ -32,7 +32,7 @@ func pollProducerEvents(p *rdkafka.Producer, w *inFlightWindow, log *slog.Logger
 		case ck.Error:
 			recordProducerError(w, e)
 		case ck.LogEvent:
-			forwarder.add(e)
+			forwarder.forward(e)
 		}
 	}
 }
@@ -78,9 +78,9 @@ type logForwarder struct {
 	pidFirst, pidLatest time.Time
 }
 
-// add logs one line. librdkafka's errors become warnings, because those that need an operator are
-// returned by Publish or passed to Notify.
-func (j *logForwarder) add(line ck.LogEvent) {
+// forward logs one line. librdkafka's errors become warnings, because those that need an operator
+// are returned by Publish or passed to Notify.
+func (j *logForwarder) forward(line ck.LogEvent) {
 	const message = "librdkafka"
 	args := []any{"tag", line.Tag, "text", line.Message}
 	switch {

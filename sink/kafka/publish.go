@@ -66,7 +66,7 @@ func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 		if m.Op == kafkasync.Truncated {
 			err = s.sendToAllPartitions(ctx, topic, m)
 		} else {
-			err = s.send(ctx, topic, rdkafka.PartitionByKey, m)
+			err = s.enqueueRecord(ctx, topic, rdkafka.PartitionByKey, m)
 		}
 		if err != nil {
 			return err
@@ -75,7 +75,7 @@ func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 	if err := s.produceBatch(ctx); err != nil {
 		return err
 	}
-	return s.awaitInFlightBelow(ctx, 0)
+	return s.awaitInFlightAtMost(ctx, 0)
 }
 
 // sendToAllPartitions sends m, the message for a table's TRUNCATE, to every partition of the topic.
@@ -93,16 +93,16 @@ func (s *Sink) sendToAllPartitions(ctx context.Context, topic *rdkafka.Topic, m 
 		return err
 	}
 	for p := range partitions {
-		if err := s.send(ctx, topic, p, m); err != nil {
+		if err := s.enqueueRecord(ctx, topic, p, m); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// send adds one record to the batch. If the record would exceed the limit on in-flight bytes, send
-// first waits for acknowledgements.
-func (s *Sink) send(ctx context.Context, topic *rdkafka.Topic, partition int32, m *kafkasync.Message) error {
+// enqueueRecord adds one record to the batch. If the record would exceed the limit on in-flight
+// bytes, send first waits for acknowledgements.
+func (s *Sink) enqueueRecord(ctx context.Context, topic *rdkafka.Topic, partition int32, m *kafkasync.Message) error {
 	charge := inFlightBytes(m)
 	if held := s.window.held.Load() + s.batch.memoryBytes; held > 0 && held+charge > s.maxInFlightBytes {
 		if err := s.produceBatch(ctx); err != nil {
@@ -110,7 +110,7 @@ func (s *Sink) send(ctx context.Context, topic *rdkafka.Topic, partition int32, 
 		}
 		// Wait until half of the in-flight limit is free, to avoid waking at every delivery report
 		// to send one record. A record larger than the limit waits until nothing is in flight.
-		if err := s.awaitInFlightBelow(ctx, max(0, min(s.maxInFlightBytes/2, s.maxInFlightBytes-charge))); err != nil {
+		if err := s.awaitInFlightAtMost(ctx, max(0, min(s.maxInFlightBytes/2, s.maxInFlightBytes-charge))); err != nil {
 			return err
 		}
 	}
@@ -135,7 +135,7 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		s.window.held.Add(b.memoryBytes)
 		n, err := b.producer.Produce(&b.records, taken)
 		taken += n
-		b.memoryBytes = b.records.MemoryBytesFromIndex(taken)
+		b.memoryBytes = b.records.MemoryBytesFrom(taken)
 		held := s.window.held.Add(-b.memoryBytes)
 		if err == nil {
 			return nil
@@ -144,7 +144,7 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 			if held == 0 { // no acknowledgement is pending that the record could wait for
 				b.producer.UnblockAllPartitions()
 			}
-			if err := s.awaitInFlightBelow(ctx, max(0, held-1)); err != nil {
+			if err := s.awaitInFlightAtMost(ctx, max(0, held-1)); err != nil {
 				return err
 			}
 			continue
@@ -155,16 +155,16 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		}
 		// librdkafka's queue is full (Config.producerProperties sets its size). Wait until Kafka
 		// has acknowledged half of the bytes in flight, and then try again.
-		if err := s.awaitInFlightBelow(ctx, held/2); err != nil {
+		if err := s.awaitInFlightAtMost(ctx, held/2); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// awaitInFlightBelow blocks until at most maxBytes are in flight, or publishing fails. It flushes
+// awaitInFlightAtMost blocks until at most maxBytes are in flight, or publishing fails. It flushes
 // the records that librdkafka holds back for linger.ms, because no more are added during the wait.
-func (s *Sink) awaitInFlightBelow(ctx context.Context, maxBytes int64) error {
+func (s *Sink) awaitInFlightAtMost(ctx context.Context, maxBytes int64) error {
 	w := s.window
 	for {
 		// Load the counter of in-flight bytes first, and check for a failure second. A delivery

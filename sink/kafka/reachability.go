@@ -78,7 +78,7 @@ func (s *Sink) contactAllBrokers(ctx context.Context, limit time.Duration) (brok
 	slices.Sort(silent)
 	return len(cluster.Brokers), &kafkasync.Fault{
 		Class: kafkasync.Wait, Unreachable: true,
-		What: fmt.Sprintf("Kafka at %s is partly unreachable: no response from %s", s.cfg.brokers(), strings.Join(silent, ", ")),
+		What: fmt.Sprintf("Kafka at %s is partly unreachable: no response from %s", s.cfg.bootstrapServers(), strings.Join(silent, ", ")),
 		Fix:  "allow the connection through the firewall, or correct advertised.listeners on the unreachable brokers",
 	}
 }

@@ -155,7 +155,7 @@ func (l *Loader[C]) withPooledConn(ctx context.Context, do func(context.Context,
 		}
 	}
 	k = &pooledConn[C]{checked: checkpoint, statements: map[source.Query]prepared{}}
-	err = withTimeout(ctx, func(ctx context.Context) (err error) {
+	err = runWithResponseTimeout(ctx, func(ctx context.Context) (err error) {
 		k.conn, err = l.db.Connect(ctx, checkpoint)
 		return err
 	})
@@ -188,7 +188,7 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 			k.close()
 		}
 	}()
-	err := withTimeout(ctx, func(ctx context.Context) error {
+	err := runWithResponseTimeout(ctx, func(ctx context.Context) error {
 		if checkpoint != k.checked {
 			if belongs, err := k.conn.IsPrimaryFor(ctx, checkpoint); err != nil || !belongs {
 				return errors.Join(errServerChanged, err)
@@ -205,8 +205,8 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 	return err
 }
 
-// withTimeout calls do with a context that expires after responseTimeout.
-func withTimeout(ctx context.Context, do func(context.Context) error) error {
+// runWithResponseTimeout calls do with a context that expires after responseTimeout.
+func runWithResponseTimeout(ctx context.Context, do func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, responseTimeout, errNoResponse)
 	defer cancel()
 	err := do(ctx)

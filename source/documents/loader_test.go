@@ -166,7 +166,7 @@ func TestLoader_CloseLetsConnectionsInUseFinish(t *testing.T) {
 	}
 }
 
-func TestAwaitVisible_AfterOneTimeoutGivesUpAtOnceOnOlderMissingCommits(t *testing.T) {
+func TestAwaitVisible_WaitsOnlyOnceForCommitsLostInFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := (&fakeDatabase{answer: func(all []source.Commit) Visibility { return Visibility{Lacked: all} }}).loader(t)
 		failover := time.Now()

@@ -192,7 +192,7 @@ func TestReaderOnReplica_DoesNotWaitForWALThatPrimaryHasNotFlushed(t *testing.T)
 	}
 }
 
-func TestOnReplica_RecoveryConflictDoesNotMarkDocumentsRejected(t *testing.T) {
+func TestReaderOnReplica_RecoveryConflictRejectsNoDocuments(t *testing.T) {
 	t.Parallel()
 	p := newReplicaPair(t, pg, nil)
 	server, _ := p.replica()
@@ -224,7 +224,7 @@ func TestReadReplica_ServesDocumentsEvenIfItsOwnBinlogIsDisabled(t *testing.T) {
 	wantDocuments(t, onReplica(t, d), "1", `{"id":1,"v":"new","binlog":0}`)
 }
 
-func TestOnReplica_RefusesStandbyOnAnotherTimeline(t *testing.T) {
+func TestReaderOnReplica_RefusesStandbyOnAnotherTimeline(t *testing.T) {
 	t.Parallel()
 	p := newReplicaPair(t, pg, nil)
 	p.run(t, "CREATE ROLE reader LOGIN", "GRANT SELECT ON t TO reader")

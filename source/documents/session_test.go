@@ -29,7 +29,7 @@ func TestLoad_DoesNotTruncateNestedStringAggregates(t *testing.T) {
 	})
 }
 
-func TestColumns_ReturnsResultTypes(t *testing.T) {
+func TestResultColumns_ReturnsNamesAndTypes(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id bigint PRIMARY KEY, price decimal(8, 2), whole decimal(30, 0), weight double precision, code varchar(9), "+
 			"day date, data json, seen "+db.either("timestamptz", "timestamp NULL")+")")
@@ -134,7 +134,7 @@ func TestLoad_AcceptsQueryWithSelectModifierSuchAsSQLNoCache(t *testing.T) {
 	})
 }
 
-func TestLoad_StringAggregateOverNullsStaysNullWhenLoadingOneDocument(t *testing.T) {
+func TestLoad_StringAggregateOfOnlyNullsIsNull(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE people (id int PRIMARY KEY, nick varchar(9))",
 			"INSERT INTO people VALUES (1, 'x'), (2, NULL), (3, 'y')",

@@ -76,8 +76,8 @@ func Classify(err error, doing string, explain func(error) (*kafkasync.Fault, er
 	return fault
 }
 
-// NewWaitClassFault returns a Fault of class Wait: the pipeline retries until the cause is removed.
-func NewWaitClassFault(what, fix string) *kafkasync.Fault {
+// NewRetryableFault returns a Fault of class Wait: the pipeline retries until the cause is removed.
+func NewRetryableFault(what, fix string) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
 }
 

@@ -18,7 +18,7 @@ func TestClassify_ConvertsKnownErrorToFault(t *testing.T) {
 		}
 		return nil, err
 	}
-	kept := faults.NewWaitClassFault("the disk is full", "free space")
+	kept := faults.NewRetryableFault("the disk is full", "free space")
 	for name, tt := range map[string]struct {
 		err   error
 		want  string
@@ -39,7 +39,7 @@ func TestClassify_ConvertsKnownErrorToFault(t *testing.T) {
 }
 
 func TestWithPipelineName_ReplacesPlaceholderInSuggestedRemedy(t *testing.T) {
-	fault := faults.NewWaitClassFault("gone", "kafkasync recover "+faults.Pipeline)
+	fault := faults.NewRetryableFault("gone", "kafkasync recover "+faults.Pipeline)
 	if err := faults.WithPipelineName(fault, ""); !errors.Is(err, fault) || fault.Fix != "kafkasync recover PIPELINE" {
 		t.Errorf("got %v, want the placeholder for an unknown name", err)
 	}

@@ -90,7 +90,7 @@ func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, schema, table
 		return info, &transactionEnd{at: at}, err
 	}
 	file, offset, err := c.binlogEnd(ctx, false)
-	if isDenied(err) {
+	if isMissingPrivilege(err) {
 		return info, nil, nil
 	}
 	return info, &transactionEnd{file: file, offset: offset}, err
@@ -160,7 +160,7 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 // table, in which case the catalog hides the other columns. The server denies SHOW CREATE TABLE to
 // exactly these users.
 func (c *session) requireTableLevelPrivilege(ctx context.Context, schema, table string) error {
-	if _, err := execSQL(ctx, c.conn, "reading a table definition", "SHOW CREATE TABLE "+quoteName(schema)+"."+quoteName(table)); isDenied(err) {
+	if _, err := execSQL(ctx, c.conn, "reading a table definition", "SHOW CREATE TABLE "+quoteName(schema)+"."+quoteName(table)); isMissingPrivilege(err) {
 		return hiddenColumnsFault(schema, table, c.server.user)
 	}
 	return nil
@@ -180,7 +180,7 @@ func (l binlogServer) findEmptyTables(ctx context.Context, tables []string) (fou
 // firstUnreadableTable returns the first table that the user may not read, or "" if there is none.
 func (l binlogServer) firstUnreadableTable(ctx context.Context, tables []string) (found string, err error) {
 	err = l.probeTablesForRows(ctx, tables, 0, func(table string, _ int, err error) {
-		if found == "" && isDenied(err) {
+		if found == "" && isMissingPrivilege(err) {
 			found = table
 		}
 	})
@@ -231,7 +231,7 @@ func (q *catalogClient) whyMayChangeOtherTables(ctx context.Context, table strin
 	if err != nil {
 		return "", err
 	}
-	in, is := quoteText(schema), quoteText(name)
+	in, is := quoteStringLiteral(schema), quoteStringLiteral(name)
 	operation := "checking which other tables a change of " + table + " affects"
 	rows, err := c.queryStrings(ctx, operation, fmt.Sprintf(`SELECT TABLE_TYPE,
 		(SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s AND EVENT_OBJECT_TABLE = %[2]s),
@@ -272,7 +272,7 @@ func (q *catalogClient) whyMayChangeOtherTables(ctx context.Context, table strin
 // clause adds a binary comparison.
 func catalogWhereClause(schema, table string) string {
 	return fmt.Sprintf(" WHERE TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s AND CAST(TABLE_SCHEMA AS BINARY) = CAST(%[1]s AS BINARY) AND CAST(TABLE_NAME AS BINARY) = CAST(%[2]s AS BINARY)",
-		quoteText(schema), quoteText(table))
+		quoteStringLiteral(schema), quoteStringLiteral(table))
 }
 
 // SystemSchemas returns the server's system databases. A rule captures their tables only if it
@@ -297,8 +297,8 @@ func (s *Source) listCapturedTables(ctx context.Context, c *session) ([]string, 
 	return names, nil
 }
 
-// quoteText quotes a string literal so that it means the same under every sql_mode.
-func quoteText(text string) string {
+// quoteStringLiteral quotes a string literal so that it means the same under every sql_mode.
+func quoteStringLiteral(text string) string {
 	if strings.ContainsAny(text, `'"\`) || !utf8.ValidString(text) {
 		return fmt.Sprintf("CONVERT(0x%x USING utf8mb4)", text)
 	}

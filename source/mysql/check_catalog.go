@@ -147,7 +147,7 @@ func (c *checker) readForeignKeys(ctx context.Context) error {
 	for i := range c.captured {
 		t := &c.captured[i]
 		rows, err := queryStrings(ctx, c.conn, "reading the foreign keys of "+t.fullName(), "SHOW CREATE TABLE "+t.quotedName())
-		if t.columnGrantsOnly = isDenied(err); t.columnGrantsOnly {
+		if t.columnGrantsOnly = isMissingPrivilege(err); t.columnGrantsOnly {
 			continue
 		}
 		if err != nil {

@@ -61,7 +61,7 @@ func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 	if err != nil {
 		return ""
 	}
-	server, err := c.source.connectToServerWithPosition(ctx, at)
+	server, err := c.source.connectForResume(ctx, at)
 	if err != nil {
 		c.resumeErr = err // reported by checkCheckpoint
 		return ""

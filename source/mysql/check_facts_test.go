@@ -61,7 +61,7 @@ func TestShowReplicaStatus_UsesSyntaxOfServerVersion(t *testing.T) {
 		{"9.7.4", false, "SHOW REPLICA STATUS", "SHOW REPLICAS"},
 		{"10.6.1", true, "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"},
 	} {
-		if status, readers := showReplicaStatements(tt.mariaDB, serverFacts{version: tt.version}); status != tt.status || readers != tt.readers {
+		if status, readers := replicationStatusQueries(tt.mariaDB, serverFacts{version: tt.version}); status != tt.status || readers != tt.readers {
 			t.Errorf("%s: got %q and %q, want %q and %q", tt.version, status, readers, tt.status, tt.readers)
 		}
 	}

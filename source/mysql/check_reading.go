@@ -29,19 +29,19 @@ func (c *checker) checkExcessPrivileges(ctx context.Context) {
 	})
 	if all {
 		c.Hintf("M32", "the user's password is in the config file, and gives access to the whole server",
-			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.source.grantReplicationAdvice("'kafkasync'@'%'").Text+" "+c.grantSelectAdvice("'kafkasync'@'%'").Text, "user %s has all privileges, "+
+			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.source.adviceToGrantReplication("'kafkasync'@'%'").Text+" "+c.adviceToGrantSelect("'kafkasync'@'%'").Text, "user %s has all privileges, "+
 				"which is more than kafkasync needs", c.server.user)
 	}
 	c.Okf("M32", "user %s does not have all privileges", c.server.user)
 }
 
-// grantReplicationAdvice returns the statement that lets a user read the binlog.
-func (s *Source) grantReplicationAdvice(user string) faults.Fix {
+// adviceToGrantReplication returns the statement that lets a user read the binlog.
+func (s *Source) adviceToGrantReplication(user string) faults.Fix {
 	return faults.SQLFix("GRANT REPLICATION SLAVE, "+s.binlogStatusPrivilege()+" ON *.* TO "+user+";", "")
 }
 
-// grantSelectAdvice returns the narrowest statements that let a user read what the rules capture.
-func (c *checker) grantSelectAdvice(user string) faults.Fix {
+// adviceToGrantSelect returns the narrowest statements that let a user read what the rules capture.
+func (c *checker) adviceToGrantSelect(user string) faults.Fix {
 	wanted := [][2]string{{}}
 	if rules, ok := c.sel.(interface{ CapturedTableNames() [][2]string }); ok {
 		wanted = rules.CapturedTableNames()
@@ -54,7 +54,7 @@ func (c *checker) grantSelectAdvice(user string) faults.Fix {
 		case table == "":
 			grants = append(grants, "GRANT SELECT ON "+quoteName(schema)+".* TO "+user+";")
 		default:
-			grants = append(grants, grantSelectSQL(schema, table, user))
+			grants = append(grants, buildGrantSelectSQL(schema, table, user))
 		}
 	}
 	slices.Sort(grants)
@@ -82,8 +82,8 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 		_, err = session.binlogFiles(ctx)
 	}
 	switch {
-	case isDenied(err):
-		c.ErrorWithSQLFixf("M19", "the current binlog position cannot be queried", c.source.grantReplicationAdvice(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.binlogStatusPrivilege())
+	case isMissingPrivilege(err):
+		c.ErrorWithSQLFixf("M19", "the current binlog position cannot be queried", c.source.adviceToGrantReplication(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.binlogStatusPrivilege())
 		return
 	case err != nil:
 		c.reportFailure("M18", err)
@@ -97,8 +97,8 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 	limit, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	switch err := c.source.validateSeek(limit, from); {
-	case isDenied(err):
-		c.ErrorWithSQLFixf("M19", "the server sends its binlog only to users with this privilege", c.source.grantReplicationAdvice(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
+	case isMissingPrivilege(err):
+		c.ErrorWithSQLFixf("M19", "the server sends its binlog only to users with this privilege", c.source.adviceToGrantReplication(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
 	case err != nil:
 		c.reportFailure("M18", err)
 	}
@@ -246,7 +246,7 @@ func (c *checker) checkCompressionAndXAUse(ctx context.Context) {
 			"transactions are compressed in the binlog")
 	}
 	c.Okf("M25", "binlog_transaction_compression is not enabled")
-	if used, err := statusVariable(ctx, c.conn, "Com_xa_prepare"); err != nil {
+	if used, err := queryStatusVariable(ctx, c.conn, "Com_xa_prepare"); err != nil {
 		c.reportFailure("M31", err)
 	} else if used != "0" {
 		c.Warnf("M31", "kafkasync holds the changes of an XA transaction in memory until XA COMMIT. "+
@@ -257,8 +257,8 @@ func (c *checker) checkCompressionAndXAUse(ctx context.Context) {
 	c.Okf("M31", "no XA transaction was prepared since the server started")
 }
 
-// statusVariable returns a global status variable, or "0" if the server does not have it.
-func statusVariable(ctx context.Context, conn *client.Conn, name string) (string, error) {
+// queryStatusVariable returns a global status variable, or "0" if the server does not have it.
+func queryStatusVariable(ctx context.Context, conn *client.Conn, name string) (string, error) {
 	rows, err := queryStrings(ctx, conn, "reading the status variable "+name, "SHOW GLOBAL STATUS LIKE '"+name+"'")
 	if err != nil || len(rows) == 0 {
 		return "0", err

@@ -13,14 +13,14 @@ import (
 
 // checkReplica checks that the server, if it is a replica, logs the changes of its primary.
 func (c *checker) checkReplica(ctx context.Context) {
-	status, _ := showReplicaStatements(c.mariaDB(), c.server)
+	status, _ := replicationStatusQueries(c.mariaDB(), c.server)
 	rows, err := queryStrings(ctx, c.conn, "checking whether the server is a replica", status)
-	replica := len(rows) > 0 || isDenied(err) && c.server.variables["gtid_slave_pos"] != ""
+	replica := len(rows) > 0 || isMissingPrivilege(err) && c.server.variables["gtid_slave_pos"] != ""
 	if replica {
 		c.checkReplicaSettings(c.server)
 	}
 	switch {
-	case isDenied(err):
+	case isMissingPrivilege(err):
 		c.Hintf("M11", "if the server is a replica that does not log replicated changes, those changes are not published",
 			"GRANT "+c.replicaStatusPrivilege()+" ON *.* TO "+c.server.user+";",
 			"the user lacks the privilege to check whether the server is a replica")
@@ -32,14 +32,14 @@ func (c *checker) checkReplica(ctx context.Context) {
 	if name := c.server.disabledReplicaLoggingVariable(); name != "" && len(c.source.address.hosts) > 1 && !c.server.isEnabled("wsrep_on") && !replica {
 		c.Warnf("M11", "while the server is a replica, its binlog omits the replicated changes. "+
 			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
-			c.server.setAndRestartAdvice(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.displayName(), name)
+			c.server.adviceToSetAndRestart(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.displayName(), name)
 	}
 }
 
-// showReplicaStatements returns the statements that show a server's replication status and its
+// replicationStatusQueries returns the statements that show a server's replication status and its
 // binlog readers. MySQL 8.0.22 introduced SHOW REPLICA STATUS and SHOW REPLICAS; MySQL 8.4 removed
 // the older statements.
-func showReplicaStatements(mariaDB bool, f serverFacts) (status, readers string) {
+func replicationStatusQueries(mariaDB bool, f serverFacts) (status, readers string) {
 	switch {
 	case mariaDB:
 		// Without ALL, named (multi-source) connections are omitted.
@@ -69,7 +69,7 @@ func (f serverFacts) disabledReplicaLoggingVariable() string {
 func (c *checker) checkReplicaSettings(f serverFacts) {
 	if name := f.disabledReplicaLoggingVariable(); name != "" {
 		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published",
-			c.withPipelineName(f.setAndRestartAdvice(name+"=ON")+", or read from the primary"+backfillHint),
+			c.withPipelineName(f.adviceToSetAndRestart(name+"=ON")+", or read from the primary"+backfillHint),
 			"%s is a replica, and does not log replicated changes: %s is OFF", f.displayName(), name)
 	}
 	c.Okf("M11", "the server is a replica, and logs replicated changes")
@@ -78,7 +78,7 @@ func (c *checker) checkReplicaSettings(f serverFacts) {
 	order, _ := f.firstExistingVariable("replica_preserve_commit_order", "slave_preserve_commit_order")
 	if order != "" && err == nil && n > 1 && !f.isEnabled(order) {
 		c.Hintf("M12", "transactions that change different rows may be published out of commit order; changes to the same row stay in order",
-			f.setVariablesAdvice("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text,
+			f.adviceToSetVariables("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text,
 			"%s applies transactions in parallel (%s=%d) and does not preserve their commit order", f.displayName(), workers, n)
 	}
 	c.Okf("M12", "the server does not reorder replicated commits")
@@ -91,13 +91,13 @@ func (c *checker) checkGaleraNode(f serverFacts) {
 		return
 	}
 	if !f.isEnabled("log_slave_updates") {
-		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.withPipelineName(editOptionFileAdvice("log_slave_updates=ON")+backfillHint),
+		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.withPipelineName(adviceToEditOptionFile("log_slave_updates=ON")+backfillHint),
 			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.displayName())
 	}
 	if !f.isEnabled("wsrep_gtid_mode") {
 		c.Warnf("R08", "each server of the cluster numbers transactions differently. After a failover, "+
 			"the pipeline cannot find its stored position, and stops",
-			editOptionFileAdvice("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
+			adviceToEditOptionFile("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
 			"%s is a member of a Galera cluster, and wsrep_gtid_mode is OFF", f.displayName())
 	}
 	c.Okf("R08", "the server logs all writes of its Galera cluster, with the cluster's GTIDs")
@@ -124,7 +124,7 @@ func (c *checker) checkSemiSync(f serverFacts) {
 		return
 	}
 	if f.isEnabled(enabled) && !f.variableIs(point, "AFTER_SYNC") {
-		c.Warnf("M33", why, f.setVariablesAdvice("", point+" = 'AFTER_SYNC'").Text,
+		c.Warnf("M33", why, f.adviceToSetVariables("", point+" = 'AFTER_SYNC'").Text,
 			"%s commits each transaction before a replica has acknowledged it: %s is %s", f.displayName(), point, waits)
 	}
 	if !f.isEnabled(enabled) && !f.standby {
@@ -134,8 +134,8 @@ func (c *checker) checkSemiSync(f serverFacts) {
 	c.Okf("M33", "a transaction commits only after a replica has received it")
 }
 
-// isDenied reports whether err is caused by a missing privilege.
-func isDenied(err error) bool {
+// isMissingPrivilege reports whether err is caused by a missing privilege.
+func isMissingPrivilege(err error) bool {
 	var serverErr *mysql.MyError
 	return errors.As(err, &serverErr) && slices.Contains([]uint16{mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR}, serverErr.Code)
 }
@@ -157,10 +157,10 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 		c.Errorf("M10", why, fix, "the pipeline and the database server both use the server_id %s",
 			c.server.variables["server_id"])
 	}
-	_, readers := showReplicaStatements(c.mariaDB(), c.server)
+	_, readers := replicationStatusQueries(c.mariaDB(), c.server)
 	rows, err := queryStrings(ctx, c.conn, "listing the binlog readers", readers)
 	switch {
-	case isDenied(err):
+	case isMissingPrivilege(err):
 		c.Okf("M10", "the pipeline's server_id differs from the server's; other binlog readers were not checked, "+
 			"because the user lacks the privilege to list them")
 		return

@@ -14,26 +14,26 @@ import (
 func (c *checker) checkBinlogSettings(f serverFacts) {
 	of := f.displayName()
 	if !f.variableIs("log_bin", "ON", "1") {
-		c.Errorf("M03", "there is no binlog to read", f.enableBinlogAdvice(), "%s writes no binary log", of)
+		c.Errorf("M03", "there is no binlog to read", f.adviceToEnableBinlog(), "%s writes no binary log", of)
 		return // the other binlog settings are irrelevant
 	}
 	c.Okf("M03", "the server writes a binary log")
 	if format := f.variables["binlog_format"]; !f.variableIs("binlog_format", "ROW", "") && format != "" {
 		c.ErrorWithSQLFixf("M04", "the binlog contains SQL statements instead of row changes. Each such statement either causes "+
 			"the whole table to be resent or stops the pipeline",
-			f.setVariablesAdvice("then reconnect all clients, because open sessions keep the old value", "binlog_format = 'ROW'"),
+			f.adviceToSetVariables("then reconnect all clients, because open sessions keep the old value", "binlog_format = 'ROW'"),
 			"binlog_format of %s is %s", of, format)
 	}
 	c.Okf("M04", "the binlog is in row format")
 	if image := f.variables["binlog_row_metadata"]; !f.variableIs("binlog_row_metadata", "FULL") {
 		c.WarnWithSQLFixf(c.byFlavour("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
 			"Changes that are still unread when an ALTER TABLE runs are recorded as a gap (missed changes)",
-			f.setVariablesAdvice("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
+			f.adviceToSetVariables("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
 	}
 	c.Okf(c.byFlavour("M06", "R02"), "the binlog includes column names")
 	if f.variableIs("server_id", "0") {
 		c.Errorf("M09", "a server with server_id 0 refuses to send its binlog",
-			f.setVariablesAdvice("instead of 1, you can use any positive number that no other server uses", "server_id = 1").Text, "server_id of %s is 0", of)
+			f.adviceToSetVariables("instead of 1, you can use any positive number that no other server uses", "server_id = 1").Text, "server_id of %s is 0", of)
 	}
 	c.Okf("M09", "the server has a server_id")
 	flush := "sync_binlog"
@@ -42,7 +42,7 @@ func (c *checker) checkBinlogSettings(f serverFacts) {
 	}
 	if !f.variableIs(flush, "1") {
 		c.Hintf("M35", "if the server's machine crashes, the binlog may lose transactions that were already published. In that case, "+
-			"all tables are resent or the pipeline stops", f.setVariablesAdvice("with this setting, each commit waits for a disk sync", flush+" = 1").Text,
+			"all tables are resent or the pipeline stops", f.adviceToSetVariables("with this setting, each commit waits for a disk sync", flush+" = 1").Text,
 			"%s does not sync its binlog to disk at each commit: %s is %s", of, flush, f.variables[flush])
 	}
 	c.Okf("M35", "the binlog is synced to disk at each commit")
@@ -71,7 +71,7 @@ func (c *checker) checkGTIDSettings(f serverFacts) {
 	if c.mariaDB() {
 		if !f.isEnabled("gtid_strict_mode") {
 			c.Warnf("R03", "two servers may use the same GTID sequence number, so after a failover the pipeline may resume at the wrong position",
-				f.setVariablesAdvice("", "gtid_strict_mode = ON").Text, "gtid_strict_mode of %s is OFF", f.displayName())
+				f.adviceToSetVariables("", "gtid_strict_mode = ON").Text, "gtid_strict_mode of %s is OFF", f.displayName())
 		}
 		c.Okf("R03", "GTID sequence numbers only increase")
 		return
@@ -80,7 +80,7 @@ func (c *checker) checkGTIDSettings(f serverFacts) {
 		c.Okf("M08", "every transaction has a GTID")
 		return
 	}
-	fix := f.enableGTIDsAdvice("raise gtid_mode one step at a time on all servers. A pipeline that has already run stops after this change; " +
+	fix := f.adviceToEnableGTIDs("raise gtid_mode one step at a time on all servers. A pipeline that has already run stops after this change; " +
 		"resume it with kafkasync recover PIPELINE --new-slot")
 	if len(c.source.address.hosts) > 1 {
 		c.ErrorWithSQLFixf("M08", why, fix, "gtid_mode of %s is %s", f.displayName(), f.variables["gtid_mode"])

@@ -34,10 +34,10 @@ func (c *checker) checkTableRules() {
 	case len(c.captured) > 0:
 		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
 	case len(c.tables) == 0:
-		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", c.grantSelectAdvice(c.server.user), "no table is visible to user %s: "+
+		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", c.adviceToGrantSelect(c.server.user), "no table is visible to user %s: "+
 			"either no table exists, or the user lacks the privilege SELECT", c.server.user)
 	case !c.HasProblem("T01", "M20"): // these findings would have the same cause
-		fix := c.grantSelectAdvice(c.server.user)
+		fix := c.adviceToGrantSelect(c.server.user)
 		fix.Text = "correct tables[].match in the config file, create the tables, or grant access to them:\n" + fix.Text
 		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", fix, "no rule matches any table that is visible to user %s", c.server.user)
 	}
@@ -55,7 +55,7 @@ func (c *checker) reportUnmatchedRule(name string, all []string) {
 		return
 	}
 	schema, table := source.SplitName(name)
-	fix := faults.SQLFix(grantSelectSQL(schema, table, c.server.user), " -- if the table does not exist, create it, or remove the rule from the config file")
+	fix := faults.SQLFix(buildGrantSelectSQL(schema, table, c.server.user), " -- if the table does not exist, create it, or remove the rule from the config file")
 	if misspelled := findings.MissingTableAdvice(name, all, ""); misspelled != "" {
 		fix = faults.Fix{Text: misspelled}
 	}
@@ -86,7 +86,7 @@ func (c *checker) checkTables() {
 		if t.columnGrantsOnly && !c.server.variableIs("binlog_row_metadata", "FULL") {
 			c.WarnWithSQLFixf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
 				"The table is skipped unless the user has privileges on all of its columns",
-				faults.SQLFix(grantSelectSQL(t.schema, t.name, c.server.user), ""),
+				faults.SQLFix(buildGrantSelectSQL(t.schema, t.name, c.server.user), ""),
 				"user %s has only column-level privileges on %s", c.server.user, t.fullName())
 		}
 		c.checkColumns(t)
@@ -133,7 +133,7 @@ func (c *checker) reportRuleError(t *checkedTable, err error) {
 		fault := hiddenColumnsFault(t.schema, t.name, c.server.user)
 		what, fix = fault.What, fault.Fix
 	case keyless:
-		fix = addPrimaryKeyAdvice(t)
+		fix = adviceToAddPrimaryKey(t)
 	case fix == "":
 		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.fullName(), strings.Join(t.columnNames(), ", "))
 	}
@@ -149,8 +149,8 @@ func (c *checker) consequenceOfUnpublishableTable(t *checkedTable, fixableInConf
 	return "the table is skipped: its changes are not published"
 }
 
-// addPrimaryKeyAdvice returns the statement that gives a table a primary key.
-func addPrimaryKeyAdvice(t *checkedTable) string {
+// adviceToAddPrimaryKey returns the statement that gives a table a primary key.
+func adviceToAddPrimaryKey(t *checkedTable) string {
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- this rewrites the table. "+
 		"Alternatively, in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true",
 		t.quotedName(), quoteName(unusedColumnName(t.columnNames())))
@@ -261,7 +261,7 @@ func (c *checker) checkCascades() {
 		}
 		if t.columnGrantsOnly {
 			c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
-				grantSelectSQL(t.schema, t.name, c.server.user),
+				buildGrantSelectSQL(t.schema, t.name, c.server.user),
 				"user %s lacks the privileges to list the foreign keys of %s", c.server.user, t.fullName())
 		}
 		for _, link := range t.cascades {
@@ -280,7 +280,7 @@ func (c *checker) checkCascades() {
 func (c *checker) checkRowImages() {
 	image := c.server.variables["binlog_row_image"]
 	partial := c.server.variables["binlog_row_value_options"] != ""
-	full := c.server.setVariablesAdvice("", "binlog_row_image = 'FULL'")
+	full := c.server.adviceToSetVariables("", "binlog_row_image = 'FULL'")
 	for i := range c.captured {
 		t := &c.captured[i]
 		wanted, err := c.sel.WantedColumns(t.fullName(), t.columnNames(), t.primary)
@@ -329,7 +329,7 @@ func (c *checker) checkRowImages() {
 		}
 		if partial && len(json) > 0 {
 			c.Errorf("M07", "a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
-				c.server.setVariablesAdvice("", "binlog_row_value_options = ''").Text, "the "+
+				c.server.adviceToSetVariables("", "binlog_row_value_options = ''").Text, "the "+
 					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
 				strings.Join(json, ", "), t.fullName(), c.server.variables["binlog_row_value_options"])
 		}

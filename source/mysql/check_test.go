@@ -432,7 +432,7 @@ func TestCheck_DoesNotBlockOnLockedTable(t *testing.T) {
 	})
 }
 
-func TestCheck_AcceptsUnloggedOnDeleteCascadeIfTableIsResentPeriodically(t *testing.T) {
+func TestCheck_AcceptsOnDeleteCascadeIfTableHasPeriodicBackfill(t *testing.T) {
 	p := newCheckTarget(t, devtest.MariaDB(t))
 	p.do(t, "CREATE TABLE parts (id INT PRIMARY KEY, product BIGINT, FOREIGN KEY (product) REFERENCES products (id) ON DELETE CASCADE)")
 	p.rules.payload[p.table("parts")] = nil

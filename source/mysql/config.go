@@ -139,7 +139,7 @@ func parseURL(text string) (*address, error) {
 		to.hosts = append(to.hosts, h)
 	}
 	_, query, _ := strings.Cut(tail, "?")
-	settings, err := parseQuery(query)
+	settings, err := parseURLQuery(query)
 	if err != nil {
 		return nil, err
 	}
@@ -178,8 +178,8 @@ func parseHost(text string) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// parseQuery parses the URL's query string. Each parameter may appear once.
-func parseQuery(query string) (map[string]string, error) {
+// parseURLQuery parses the URL's query string. Each parameter may appear once.
+func parseURLQuery(query string) (map[string]string, error) {
 	known := []string{"tls", "ssl-ca", "ssl-cert", "ssl-key"}
 	values, err := url.ParseQuery(query)
 	if err != nil {

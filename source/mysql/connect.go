@@ -136,7 +136,7 @@ func (s *Source) authenticate(ctx context.Context, host string) (conn *client.Co
 		conn, err = s.dial(ctx, host, secure, leaveConnUnwrapped)
 	}
 	if err != nil {
-		return nil, nil, s.connectFault(err, host)
+		return nil, nil, s.classifyConnectError(err, host)
 	}
 	if _, err := execSQL(ctx, conn, "preparing a connection", "SET "+sessionSettings); err != nil {
 		_ = conn.Close()

@@ -243,7 +243,7 @@ func TestMissedChanges_AreRecordedAtMostOncePerSecondAndBeforeCheckpoint(t *test
 	})
 }
 
-func TestSuite_FailsIfCodeIsPatchedToCheckpointBeforeSavingMissedChanges(t *testing.T) {
+func TestPlantedBug_CheckpointBeforeSavingGapsIsDetected(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	devtest.InstallComponents(t, devstack.ComponentMySQL)
 	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestMissedChanges_AreRecordedAtMostOncePerSecondAndBeforeCheckpoint")

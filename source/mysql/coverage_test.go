@@ -49,7 +49,7 @@ func (p *streamReader) wantGaps(t *testing.T, want ...string) {
 	}
 }
 
-func TestCapture_OfNewTableStartsAtItsCreateTable(t *testing.T) {
+func TestCapture_StartsAtCreateTableForNewTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		wanted := columns{"t": nil, "made": nil, "later": nil}
@@ -411,7 +411,7 @@ func TestStream_ReadsSchemaChangesWithoutQueryingCatalog(t *testing.T) {
 }
 
 // Thousands of tables may be omitted.
-func TestCatalogClient_UsesOneConnectionPerStatement(t *testing.T) {
+func TestCatalogClient_SharesOneConnectionPerBinlogEvent(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE VIEW v AS SELECT 1")
 		wanted := columns{"t": nil}

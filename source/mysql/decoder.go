@@ -298,12 +298,12 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change to this row",
-			Fix: setVariableAdvice("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
+			Fix: adviceToSetVariable("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
 				"temporarily remove the column from payload: in the table's rule, or run " + fixNewSlot,
 		}
 	case callbackErr == nil && d.fromCatalog:
 		dec.rowsAlreadyBatched = 0
-		dec.tables.skipRowsOfStaleDefinition(d, err)
+		dec.tables.markDefinitionStale(d, err)
 		return dec.stopPublishingTable(ctx, d.name, d.skipErr)
 	}
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
@@ -347,7 +347,7 @@ func missingKeyFault(table, column string) *kafkasync.Fault {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
 			column, table),
 		Risk: "the change to this row",
-		Fix: setVariableAdvice("binlog_row_image = 'FULL'") + ". To get past the changes that are already in the binlog, " +
+		Fix: adviceToSetVariable("binlog_row_image = 'FULL'") + ". To get past the changes that are already in the binlog, " +
 			"temporarily remove the column from key: and payload: in the table's rule, or run " + fixNewSlot,
 	}
 }
@@ -357,7 +357,7 @@ func copyRow(b *source.Batch, row []source.Value) []source.Value {
 	if row == nil {
 		return nil
 	}
-	copied := b.Row(len(row))
+	copied := b.AllocRow(len(row))
 	for i := range row {
 		copied[i].Kind = row[i].Kind
 		if len(row[i].Bytes) > 0 {

@@ -220,7 +220,7 @@ func (dec *decoder) requestBackfillIfKeyChanged(ctx context.Context, table strin
 	if formerKey == nil {
 		return nil
 	}
-	if changed, err := dec.tables.newPrimaryKeyChangesIDs(ctx, table, formerKey, reusedNames); err != nil || !changed {
+	if changed, err := dec.tables.didPrimaryKeyChangeIDs(ctx, table, formerKey, reusedNames); err != nil || !changed {
 		return err
 	}
 	return dec.coverage.requestBackfillForNewPrimaryKey(ctx, table, dec.at)
@@ -327,7 +327,7 @@ func (dec *decoder) addTruncate(ctx context.Context, b *source.Batch, name strin
 			dec.log.WarnContext(ctx, "a table was truncated and later dropped: the truncate is not published", "table", name)
 			return nil
 		}
-		d, err := dec.tables.currentDefinition(info, name)
+		d, err := dec.tables.buildDefinitionFromCatalog(info, name)
 		if dec.tables.shouldSkipTable(name, err) {
 			return dec.stopPublishingTable(ctx, name, err)
 		}

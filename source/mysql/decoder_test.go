@@ -73,7 +73,7 @@ func TestDecoder_StopsOnUnknownEvent(t *testing.T) {
 }
 
 // A backfill resends the tables that such an event may affect.
-func TestDecoder_SkipsUnknownEventAndRecordsMissedChanges(t *testing.T) {
+func TestDecoder_RecordsGapForUnknownEventIfSkippingIsEnabled(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		kind  replication.EventType
@@ -328,7 +328,7 @@ func TestBinlogFault_ClassifiesError1236(t *testing.T) {
 	}
 }
 
-func TestIsReadOnly_AcceptsBooleansAndWords(t *testing.T) {
+func TestIsReadOnly_ParsesBooleanAndEnumValues(t *testing.T) {
 	for value, want := range map[string]bool{
 		"0": false, "OFF": false, "": false, "1": true, "ON": true, "NO_LOCK": true, "NO_LOCK_NO_ADMIN": true,
 	} {

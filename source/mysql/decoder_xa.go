@@ -93,7 +93,7 @@ func (dec *decoder) bufferXAEvent(e *events.Event) error {
 		return branch.tooLarge
 	}
 	if branch.tooLarge != nil {
-		dec.prepared.free(branch)
+		dec.prepared.freeBufferedEvents(branch)
 	}
 	return nil
 }
@@ -116,12 +116,12 @@ func (p *preparedXA) buffer(xid string, e *events.Event) error {
 
 func (p *preparedXA) drop(xid string) {
 	if b, ok := p.byXID[xid]; ok {
-		p.free(b)
+		p.freeBufferedEvents(b)
 		delete(p.byXID, xid)
 	}
 }
 
-func (p *preparedXA) free(b *xaBranch) {
+func (p *preparedXA) freeBufferedEvents(b *xaBranch) {
 	for i := range b.events {
 		p.bytes -= len(b.events[i].Raw)
 	}

@@ -55,7 +55,7 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 		return err
 	}
 	if !belongs {
-		return faults.NewWaitClassFault(fmt.Sprintf("the server at %s lacks transactions that were published, "+
+		return faults.NewRetryableFault(fmt.Sprintf("the server at %s lacks transactions that were published, "+
 			"so it is not the server whose binlog is being read", c.session.server.host),
 			fmt.Sprintf("if a failover is in progress, wait for it to finish; otherwise add the primary to source.%s.url", c.source.cfg.Flavour))
 	}
@@ -199,7 +199,7 @@ func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *session) (
 		return a, err
 	}
 	for _, commit := range w.commits {
-		if id, err := gtid.ParseMariaPosition(commit.Pos); err == nil && len(history.GTIDsNeverInBinlog(id)) > 0 && !replicated.Reached(id) {
+		if id, err := gtid.ParseMariaPosition(commit.Pos); err == nil && len(history.UnknownGTIDs(id)) > 0 && !replicated.Reached(id) {
 			a.Lacked = append(a.Lacked, commit)
 		}
 	}

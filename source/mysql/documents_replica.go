@@ -42,7 +42,7 @@ func (s *Source) readReplicaCallbacks() *documents.Replica[*documentConn] {
 // queried. It implements documents.Replica.Mark.
 func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, error) {
 	if !c.session.server.gtid {
-		return "", faults.NewWaitClassFault("the primary assigns no GTIDs, so a replica's position cannot be checked", "set gtid_mode to ON, or remove read_url")
+		return "", faults.NewRetryableFault("the primary assigns no GTIDs, so a replica's position cannot be checked", "set gtid_mode to ON, or remove read_url")
 	}
 	at, err := c.session.currentPosition(ctx, c.source.mariaDB())
 	return at.encode(), err

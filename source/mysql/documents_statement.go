@@ -51,14 +51,14 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	if s.key, err = c.source.selector.WantedColumns(q.Table, names, primary); err != nil {
 		return nil, invalidTableRuleFault(q.Table, err)
 	}
-	if err := s.prepare(ctx, quoteName(facts.schema)+"."+quoteName(facts.name)); err != nil {
+	if err := s.resolveResultColumns(ctx, quoteName(facts.schema)+"."+quoteName(facts.name)); err != nil {
 		return nil, s.classifyError(err)
 	}
 	return s, nil
 }
 
-// prepare determines the query's result columns.
-func (s *documentStatement) prepare(ctx context.Context, table string) error {
+// resolveResultColumns determines the query's result columns.
+func (s *documentStatement) resolveResultColumns(ctx context.Context, table string) error {
 	keysSQL := "SELECT " + strings.Join(quoteNames(s.key), ", ") + " FROM " + table
 	own, err := s.resultColumns(ctx, keysSQL)
 	if err != nil {
@@ -66,7 +66,7 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	}
 	q := s.spec
 	if q.SQL == "" {
-		if q.SQL, err = s.selectWholeRowSQL(ctx, table); err != nil {
+		if q.SQL, err = s.wholeRowQuerySQL(ctx, table); err != nil {
 			return err
 		}
 	}
@@ -107,10 +107,10 @@ func isSameTableColumn(a, b *mysql.Field) bool {
 // keys that exist in its main table.
 func (s *documentStatement) MainTableFilter() documents.MainTableFilter { return s.scope }
 
-// selectWholeRowSQL returns the default query, which selects the whole row. SELECT * omits
+// wholeRowQuerySQL returns the default query, which selects the whole row. SELECT * omits
 // invisible columns, such as MySQL's generated primary key, so invisible key columns are listed
 // explicitly.
-func (s *documentStatement) selectWholeRowSQL(ctx context.Context, table string) (string, error) {
+func (s *documentStatement) wholeRowQuerySQL(ctx context.Context, table string) (string, error) {
 	visible, err := s.resultColumns(ctx, "SELECT * FROM "+table)
 	hidden := slices.DeleteFunc(slices.Clone(s.key), func(name string) bool { return slices.Contains(fieldNames(visible), name) })
 	return "SELECT " + strings.Join(append([]string{"*"}, quoteNames(hidden)...), ", ") + " FROM " + table, err

@@ -62,7 +62,7 @@ func (s *Source) startDump(ctx context.Context, from server, at position) (*dump
 // now resolves to a different server than the one that was examined.
 func (s *Source) requestDump(ctx context.Context, d *dump, from server, at position) (err error) {
 	if d.conn, err = s.dial(ctx, from.host, from.tlsConfig, d.binlogConn.withReadTimeout); err != nil {
-		return s.connectFault(err, from.host)
+		return s.classifyConnectError(err, from.host)
 	}
 	is, err := s.identifyServer(ctx, d.conn, from.host)
 	if err != nil {
@@ -77,7 +77,7 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from server, at posit
 			return err
 		}
 	}
-	if err := d.sendCommand(registerReplicaCommand(s.cfg.ServerID, s.application)); err != nil {
+	if err := d.sendCommand(buildRegisterReplicaCommand(s.cfg.ServerID, s.application)); err != nil {
 		return fmt.Errorf("%s: %w", operation, err)
 	}
 	if _, err := d.conn.ReadOKPacket(); err != nil {
@@ -85,7 +85,7 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from server, at posit
 	}
 	// Raise the timeout before sending the command, because the response may take that long.
 	d.binlogConn.timeout.Store(int64(seekTimeout))
-	command, err := dumpCommand(s.cfg.ServerID, at)
+	command, err := buildBinlogDumpCommand(s.cfg.ServerID, at)
 	if err == nil {
 		err = d.sendCommand(command)
 	}
@@ -107,7 +107,7 @@ func (s *Source) binlogDumpSessionSettings(at position) []string {
 	if at.kind == kindMariaDB {
 		// Capability 4 announces GTID support. In strict mode, the server rejects a position from
 		// which its own history has diverged.
-		settings = append(settings, "@mariadb_slave_capability = 4", "@slave_gtid_strict_mode = 1", "@slave_connect_state = "+quoteText(at.maria.String()))
+		settings = append(settings, "@mariadb_slave_capability = 4", "@slave_gtid_strict_mode = 1", "@slave_connect_state = "+quoteStringLiteral(at.maria.String()))
 	}
 	return settings
 }
@@ -127,9 +127,9 @@ func reportedReplicaHostName(application string) string {
 	return strings.ToValidUTF8(application[:min(len(application), maxBytes)], "")
 }
 
-// registerReplicaCommand returns the COM_REGISTER_SLAVE command, which adds the reader to the
+// buildRegisterReplicaCommand returns the COM_REGISTER_SLAVE command, which adds the reader to the
 // server's list of replicas.
-func registerReplicaCommand(serverID uint32, application string) []byte {
+func buildRegisterReplicaCommand(serverID uint32, application string) []byte {
 	name := reportedReplicaHostName(application)
 	b := append([]byte{mysql.COM_REGISTER_SLAVE}, binary.LittleEndian.AppendUint32(nil, serverID)...)
 	b = append(append(b, byte(len(name))), name...)
@@ -137,9 +137,9 @@ func registerReplicaCommand(serverID uint32, application string) []byte {
 	return append(b, make([]byte, 1+1+2+4+4)...)
 }
 
-// dumpCommand returns the command that requests the binlog after a position. MariaDB receives the
-// position through binlogDumpSessionSettings instead.
-func dumpCommand(serverID uint32, at position) ([]byte, error) {
+// buildBinlogDumpCommand returns the command that requests the binlog after a position. MariaDB
+// receives the position through binlogDumpSessionSettings instead.
+func buildBinlogDumpCommand(serverID uint32, at position) ([]byte, error) {
 	le := binary.LittleEndian
 	if at.kind == kindMySQL {
 		set, err := mysql.ParseMysqlGTIDSet(at.set.String())
@@ -196,7 +196,7 @@ func (s *Source) classifyBinlogDumpError(d *dump, from server, err error) error 
 	}
 	var serverErr *mysql.MyError
 	if errors.As(err, &serverErr) && slices.Contains([]uint16{mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR}, serverErr.Code) {
-		fault := s.grantReplicationAdvice(from.user).ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.address.user, from.host))
+		fault := s.adviceToGrantReplication(from.user).ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.address.user, from.host))
 		fault.Err = serverErr
 		return fault
 	}

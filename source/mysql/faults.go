@@ -24,25 +24,25 @@ const (
 	fixNewSlot  = faults.NewSlot
 	fixNoBinlog = "start the server with log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL; " + hostedServerHint
 	// fixGTIDs tells the operator of a running pipeline how to enable GTIDs. `kafkasync check` uses
-	// serverFacts.enableGTIDsAdvice instead, which knows the hosting provider.
+	// serverFacts.adviceToEnableGTIDs instead, which knows the hosting provider.
 	fixGTIDs = "SET PERSIST enforce_gtid_consistency = ON; SET PERSIST gtid_mode = OFF_PERMISSIVE; " +
 		"SET PERSIST gtid_mode = ON_PERMISSIVE; SET PERSIST gtid_mode = ON /* " + hostedServerHint + " */;"
 )
 
-// setVariableAdvice returns the advice to set a server variable. The advice is generic, because a
+// adviceToSetVariable returns the advice to set a server variable. The advice is generic, because a
 // running pipeline does not know the hosting provider.
-func setVariableAdvice(setting string) string {
+func adviceToSetVariable(setting string) string {
 	return "SET PERSIST " + setting + " (on MariaDB, use SET GLOBAL and also edit the server's option file; " + hostedServerHint + ")"
 }
 
-// grantSelectSQL returns the statement that lets a user read a table.
-func grantSelectSQL(schema, table, user string) string {
+// buildGrantSelectSQL returns the statement that lets a user read a table.
+func buildGrantSelectSQL(schema, table, user string) string {
 	return fmt.Sprintf("GRANT SELECT ON %s.%s TO %s;", quoteName(schema), quoteName(table), user)
 }
 
 // hiddenColumnsFault returns the fault for a table whose required columns are hidden from the user.
 func hiddenColumnsFault(schema, table, user string) *kafkasync.Fault {
-	return faults.SQLFix(grantSelectSQL(schema, table, user), " -- or grant SELECT on each column that the primary key and the rule use").
+	return faults.SQLFix(buildGrantSelectSQL(schema, table, user), " -- or grant SELECT on each column that the primary key and the rule use").
 		ToRetryableFault(fmt.Sprintf("user %s has only column-level privileges on %s, "+
 			"which do not include all columns that the primary key and the table rule use", user, source.FullName(schema, table)))
 }
@@ -77,19 +77,19 @@ func serverErrorFault(serverErr *mysql.MyError) *kafkasync.Fault {
 		fault, _ := faultForBinlogReadError(serverErr.Message)
 		return fault
 	case mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR:
-		return faults.NewWaitClassFault("the user lacks a privilege", faults.Check)
+		return faults.NewRetryableFault("the user lacks a privilege", faults.Check)
 	case mysql.ER_MUST_CHANGE_PASSWORD, erPasswordExpired:
 		// MariaDB accepts the connection, but rejects its statements.
-		return faults.NewWaitClassFault("the user's password has expired",
+		return faults.NewRetryableFault("the user's password has expired",
 			"ALTER USER ... IDENTIFIED BY '...' PASSWORD EXPIRE NEVER; -- if the password changes, update it in the config file and restart the node")
 	case mysql.ER_NO_BINARY_LOGGING:
-		return faults.NewWaitClassFault("the server writes no binary log", fixNoBinlog)
+		return faults.NewRetryableFault("the server writes no binary log", fixNoBinlog)
 	case mysql.ER_SERVER_SHUTDOWN:
 		return &kafkasync.Fault{What: "the server is shutting down"}
 	case mysql.ER_QUERY_INTERRUPTED, erConnectionKilled:
 		return &kafkasync.Fault{What: "an administrator, or another reader with the pipeline's server_id, has killed the connection"}
 	case mysql.ER_CON_COUNT_ERROR, mysql.ER_TOO_MANY_USER_CONNECTIONS:
-		return faults.NewWaitClassFault("the server has reached its connection limit", "close unused connections, or raise max_connections")
+		return faults.NewRetryableFault("the server has reached its connection limit", "close unused connections, or raise max_connections")
 	}
 	return nil
 }
@@ -118,12 +118,12 @@ func faultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
 		fault.SQL = fixGTIDs
 		return fault, false
 	case has("same server_uuid/server_id", "same server_uuid", "same server_id"):
-		return faults.NewWaitClassFault("another binlog reader uses the pipeline's server_id",
+		return faults.NewRetryableFault("another binlog reader uses the pipeline's server_id",
 			"if a kafkasync node was just replaced, no action is needed; otherwise set server_id to a number that no server or other binlog reader uses"), false
 	case has("Binary log is not open"):
-		return faults.NewWaitClassFault("the server writes no binary log", fixNoBinlog), false
+		return faults.NewRetryableFault("the server writes no binary log", fixNoBinlog), false
 	case has("max_allowed_packet"):
-		return faults.NewWaitClassFault("a binlog event is larger than the server's max_allowed_packet", setVariableAdvice("max_allowed_packet = 1073741824")), false
+		return faults.NewRetryableFault("a binlog event is larger than the server's max_allowed_packet", adviceToSetVariable("max_allowed_packet = 1073741824")), false
 	case has("bogus data", "truncated in the middle", "checksum", "crc check", "corrupt"):
 		return stop("the server cannot read its own binlog", "the changes in the damaged file", fixNewSlot), true
 	}
@@ -163,8 +163,9 @@ func serverMismatchFault(host, why string) *kafkasync.Fault {
 	}
 }
 
-// connectFault returns the error for a failed connection attempt, as a Fault if the cause is known.
-func (s *Source) connectFault(err error, host string) error {
+// classifyConnectError returns the error for a failed connection attempt, as a Fault if the cause
+// is known.
+func (s *Source) classifyConnectError(err error, host string) error {
 	return faults.Classify(err, "connecting to "+host, func(err error) (*kafkasync.Fault, error) {
 		for _, find := range []func(error) *kafkasync.Fault{s.authFault, s.tlsFault, s.networkFault} {
 			if fault := find(err); fault != nil {
@@ -177,7 +178,7 @@ func (s *Source) connectFault(err error, host string) error {
 
 func (s *Source) authFault(err error) *kafkasync.Fault {
 	if method := unknownMethod.FindStringSubmatch(err.Error()); method != nil {
-		return faults.NewWaitClassFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", s.address.user, method[1]), s.switchAuthPluginAdvice())
+		return faults.NewRetryableFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", s.address.user, method[1]), s.adviceToSwitchAuthPlugin())
 	}
 	var serverErr *mysql.MyError
 	if !errors.As(err, &serverErr) {
@@ -186,23 +187,23 @@ func (s *Source) authFault(err error) *kafkasync.Fault {
 	switch serverErr.Code {
 	case mysql.ER_ACCESS_DENIED_ERROR, erAccessDeniedNoPassword:
 		if s.address.iam != nil {
-			return faults.NewWaitClassFault("the server rejects the IAM token of user "+s.address.user,
+			return faults.NewRetryableFault("the server rejects the IAM token of user "+s.address.user,
 				"ALTER USER "+quoteForDisplay(s.address.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
 					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
 		}
-		return faults.NewWaitClassFault(fmt.Sprintf("the server rejects user %s or the password", s.address.user),
+		return faults.NewRetryableFault(fmt.Sprintf("the server rejects user %s or the password", s.address.user),
 			fmt.Sprintf("set source.%s.password to the user's password, and restart the node; "+
 				"if the user does not exist, create it as described in docs/mysql.md", s.cfg.Flavour))
 	case erLocked, erLockedMariaDB, erBlocked:
-		return faults.NewWaitClassFault(fmt.Sprintf("the account of user %s is locked", s.address.user),
+		return faults.NewRetryableFault(fmt.Sprintf("the account of user %s is locked", s.address.user),
 			"ALTER USER "+quoteForDisplay(s.address.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
 	case mysql.ER_HOST_NOT_PRIVILEGED:
-		return faults.NewWaitClassFault("the server has no user account that is allowed to connect from this host",
+		return faults.NewRetryableFault("the server has no user account that is allowed to connect from this host",
 			"CREATE USER '"+s.address.user+"'@'%' IDENTIFIED BY '...';")
 	case mysql.ER_HOST_IS_BLOCKED:
-		return faults.NewWaitClassFault("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS on the server (on MySQL 8.4 or later: TRUNCATE performance_schema.host_cache)")
+		return faults.NewRetryableFault("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS on the server (on MySQL 8.4 or later: TRUNCATE performance_schema.host_cache)")
 	case erSecureTransportRequired:
-		return faults.NewWaitClassFault("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, s.cfg.Flavour))
+		return faults.NewRetryableFault("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, s.cfg.Flavour))
 	}
 	return nil
 }
@@ -210,9 +211,9 @@ func (s *Source) authFault(err error) *kafkasync.Fault {
 // unknownMethod matches the library's error for an authentication plugin that it does not know.
 var unknownMethod = regexp.MustCompile(`auth plugin (?:name )?'([^']*)'`)
 
-// switchAuthPluginAdvice returns the statement that switches the user to a supported authentication
-// plugin.
-func (s *Source) switchAuthPluginAdvice() string {
+// adviceToSwitchAuthPlugin returns the statement that switches the user to a supported
+// authentication plugin.
+func (s *Source) adviceToSwitchAuthPlugin() string {
 	user := quoteForDisplay(s.address.user) + "@'%'"
 	if s.mariaDB() {
 		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); " +
@@ -241,19 +242,19 @@ func (s *Source) tlsFault(err error) *kafkasync.Fault {
 	url := fmt.Sprintf("source.%s.url", s.cfg.Flavour)
 	switch {
 	case errors.As(err, &host):
-		return faults.NewWaitClassFault("the server's certificate is not valid for the host "+host.Host,
+		return faults.NewRetryableFault("the server's certificate is not valid for the host "+host.Host,
 			"use a name from the certificate as the host in "+url+", or give the server a certificate for this host; or set tls=verify-ca, which does not check the name")
 	case errors.As(err, &unknown):
-		return faults.NewWaitClassFault("the server's certificate is not signed by a trusted CA",
+		return faults.NewRetryableFault("the server's certificate is not signed by a trusted CA",
 			"set ssl-ca in "+url+" to the certificate file of the CA that signed the server's certificate")
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return faults.NewWaitClassFault("the server's certificate has expired, or is not valid yet", "renew the certificate on the server, or correct the clock of this machine")
+		return faults.NewRetryableFault("the server's certificate has expired, or is not valid yet", "renew the certificate on the server, or correct the clock of this machine")
 	case errors.As(err, &network) && network.Op == "remote error" && strings.Contains(network.Error(), "certificate"):
-		return faults.NewWaitClassFault("the server rejects the client certificate of kafkasync", "set ssl-cert and ssl-key in "+url+" to a certificate signed by a CA that the server trusts")
+		return faults.NewRetryableFault("the server rejects the client certificate of kafkasync", "set ssl-cert and ssl-key in "+url+" to a certificate signed by a CA that the server trusts")
 	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &network) && network.Op == "remote error":
-		return faults.NewWaitClassFault("the server's TLS configuration does not match the TLS settings in the URL", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
+		return faults.NewRetryableFault("the server's TLS configuration does not match the TLS settings in the URL", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
 	case isTLSUnsupported(err):
-		return faults.NewWaitClassFault("the server does not accept TLS",
+		return faults.NewRetryableFault("the server does not accept TLS",
 			"give the server a certificate (ssl_cert, ssl_key); or, on a trusted network, set tls=disabled in "+url)
 	}
 	return nil

@@ -230,7 +230,7 @@ func TestStream_PublishesChangesAfterPipelineSwitchesFromPostgresToMySQL(t *test
 	})
 }
 
-func TestStream_StopsOnStatementFormat(t *testing.T) {
+func TestStream_StopsOnDMLLoggedAsStatement(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		for _, statement := range []string{
 			"INSERT INTO t VALUES (2)", "UPDATE t SET id = 3 WHERE id = 1", "DELETE FROM t WHERE id = 1", "REPLACE INTO `t` VALUES (1)", "DELETE a FROM t AS a JOIN other",

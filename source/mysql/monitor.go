@@ -282,7 +282,7 @@ func (m *monitor) watchTables(ctx context.Context) {
 			m.log.WarnContext(ctx, "the tables of the database cannot be listed; retrying", "err", err)
 			lastWarning = err.Error()
 		}
-		rest = min(max(listInterval, listings.PauseAfterRun(time.Since(began))), maxListInterval)
+		rest = min(max(listInterval, listings.NextPause(time.Since(began))), maxListInterval)
 	}
 }
 
@@ -316,7 +316,7 @@ func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error)
 	}
 	m.semiSync.setWaitsForReplica(r.semiSync)
 	switch {
-	case r.binlogReceivesNoChanges():
+	case r.isReadOnlyAndUnlogged():
 		return r, m.endStreamWithFault(unloggedChangesFault(c.server.host, r.disabledLogVariable))
 	case r.readOnly && len(m.server.source.address.hosts) > 1:
 		return r, m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the server at %s no longer accepts writes", c.server.host)})

@@ -35,7 +35,7 @@ func (s *Source) parseCheckpoint(from source.Position) (position, error) {
 
 func (s *Source) open(ctx context.Context, at position, memory source.PipelineState) (*stream, error) {
 	at.readFromServer = savedFilePosition(memory).server
-	c, err := s.connectToServerWithPosition(ctx, at)
+	c, err := s.connectForResume(ctx, at)
 	checkpoint := at
 	if err = s.catchUp.makeRetryableWhileCatchingUp(err); err != nil {
 		if c, at, err = s.skipLostTransactions(ctx, err, at, memory); err != nil {
@@ -47,7 +47,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.PipelineSt
 	if err != nil {
 		return nil, err
 	}
-	if r.binlogReceivesNoChanges() {
+	if r.isReadOnlyAndUnlogged() {
 		return nil, unloggedChangesFault(c.server.host, r.disabledLogVariable)
 	}
 	if err := s.detectBinlogTruncation(ctx, c, memory, at); err != nil {
@@ -57,7 +57,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.PipelineSt
 	if err != nil {
 		return nil, err
 	}
-	after, err := c.addGTIDsMissingFromBinlog(ctx, r, at)
+	after, err := c.positionWithUnloggedGTIDs(ctx, r, at)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err != nil {
 		return "", err
 	}
-	if r.binlogReceivesNoChanges() {
+	if r.isReadOnlyAndUnlogged() {
 		return "", unloggedChangesFault(c.server.host, r.disabledLogVariable)
 	}
 	// Read the position before listing the tables, so that all rows of a table created in between
@@ -143,7 +143,7 @@ func (s *Source) skipUnpublishableTables(ctx context.Context, c *session, covere
 		if info == nil || covered[i].Until != "" {
 			continue
 		}
-		if _, err := t.currentDefinition(info, covered[i].Table); t.shouldSkipTable(covered[i].Table, err) {
+		if _, err := t.buildDefinitionFromCatalog(info, covered[i].Table); t.shouldSkipTable(covered[i].Table, err) {
 			s.skipped.setReasonAndLogIfNew(ctx, s.log, covered[i].Table, err)
 			covered[i].Until = at
 		}

@@ -50,9 +50,9 @@ func (p hostingProvider) whereToSetServerVariables() string {
 	}[p]
 }
 
-// setVariablesAdvice returns the advice for setting variables persistently. Each setting is "name =
-// value". remark may be "".
-func (f serverFacts) setVariablesAdvice(remark string, settings ...string) faults.Fix {
+// adviceToSetVariables returns the advice for setting variables persistently. Each setting is "name
+// = value". remark may be "".
+func (f serverFacts) adviceToSetVariables(remark string, settings ...string) faults.Fix {
 	if remark != "" {
 		remark += "; "
 	}
@@ -67,41 +67,41 @@ func (f serverFacts) setVariablesAdvice(remark string, settings ...string) fault
 	return faults.SQLFix(verb+strings.Join(settings, "; "+verb)+";", " -- "+remark+hostedServerHint)
 }
 
-// setAndRestartAdvice returns the advice for setting variables that cannot be changed while the
+// adviceToSetAndRestart returns the advice for setting variables that cannot be changed while the
 // server runs.
-func (f serverFacts) setAndRestartAdvice(settings string) string {
+func (f serverFacts) adviceToSetAndRestart(settings string) string {
 	if where := f.detectProvider().whereToSetServerVariables(); where != "" {
 		return fmt.Sprintf("in %s, set %s, then restart the server", where, settings)
 	}
-	return editOptionFileAdvice(settings)
+	return adviceToEditOptionFile(settings)
 }
 
-// editOptionFileAdvice is setAndRestartAdvice for a server whose provider is unknown.
-func editOptionFileAdvice(settings string) string {
+// adviceToEditOptionFile is adviceToSetAndRestart for a server whose provider is unknown.
+func adviceToEditOptionFile(settings string) string {
 	return fmt.Sprintf("add %s to the server's option file, under [mysqld], and restart the server (%s)", settings, hostedServerHint)
 }
 
-// enableBinlogAdvice returns the advice for enabling the binlog. No provider lets customers set
+// adviceToEnableBinlog returns the advice for enabling the binlog. No provider lets customers set
 // log_bin.
-func (f serverFacts) enableBinlogAdvice() string {
+func (f serverFacts) adviceToEnableBinlog() string {
 	switch f.detectProvider() {
 	case rds:
 		return "enable automated backups on RDS: set the backup retention period above 0"
 	case aurora:
-		return f.setAndRestartAdvice("binlog_format=ROW")
+		return f.adviceToSetAndRestart("binlog_format=ROW")
 	case cloudSQL:
 		return "enable point-in-time recovery: gcloud sql instances patch INSTANCE --enable-bin-log"
 	default:
-		return editOptionFileAdvice("log_bin=binlog and server_id=1")
+		return adviceToEditOptionFile("log_bin=binlog and server_id=1")
 	}
 }
 
-// enableGTIDsAdvice returns the fix that enables GTIDs on MySQL. gtid_mode can change only one step
-// at a time.
-func (f serverFacts) enableGTIDsAdvice(remark string) faults.Fix {
+// adviceToEnableGTIDs returns the fix that enables GTIDs on MySQL. gtid_mode can change only one
+// step at a time.
+func (f serverFacts) adviceToEnableGTIDs(remark string) faults.Fix {
 	mode := "gtid_mode"
 	if p := f.detectProvider(); p == rds || p == aurora {
 		mode = "gtid-mode" // as their parameter groups spell it
 	}
-	return f.setVariablesAdvice(remark, "enforce_gtid_consistency = ON", mode+" = OFF_PERMISSIVE", mode+" = ON_PERMISSIVE", mode+" = ON")
+	return f.adviceToSetVariables(remark, "enforce_gtid_consistency = ON", mode+" = OFF_PERMISSIVE", mode+" = ON_PERMISSIVE", mode+" = ON")
 }

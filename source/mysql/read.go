@@ -191,7 +191,7 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 		if after != "" {
 			after = "(" + after + ") AND "
 		}
-		if err = r.fetchRows(ctx, p, p.pageSQLFrom(p.nameForFilteredRead, "SELECT "+list, page.Limit, after+"("+page.Where+"\n)"), b, &progress); err != nil {
+		if err = r.fetchRows(ctx, p, p.pageSQLWithTableRef(p.nameForFilteredRead, "SELECT "+list, page.Limit, after+"("+page.Where+"\n)"), b, &progress); err != nil {
 			return progress, r.classifyPageReadError(ctx, p, page, err)
 		}
 		if progress.Read > 0 {
@@ -282,7 +282,7 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 // user.
 func (r *reader) invisibleTableFault(table string) error {
 	schema, name := source.SplitName(table)
-	return faults.SQLFix(grantSelectSQL(schema, name, r.session.server.user), " -- if the table exists").
+	return faults.SQLFix(buildGrantSelectSQL(schema, name, r.session.server.user), " -- if the table exists").
 		ToRetryableFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.source.address.user))
 }
 
@@ -306,7 +306,7 @@ func noUsableIndexFault(table, name string, columns, key []string) error {
 			"otherwise %s, which rewrites the table",
 			name, strings.Join(quoteNames(key), ", "), numbers)
 	}
-	return faults.NewWaitClassFault(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+
+	return faults.NewRetryableFault(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+
 		"columns (prefix indexes do not count)", table), fix)
 }
 

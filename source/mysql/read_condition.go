@@ -85,7 +85,7 @@ func (r *reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError)
 	if named := qualified.FindStringSubmatch(page.Where); named != nil {
 		schema = strings.Trim(named[1], "`")
 	}
-	fault.SQL = grantSelectSQL(schema, refused[1], r.session.server.user)
+	fault.SQL = buildGrantSelectSQL(schema, refused[1], r.session.server.user)
 	fault.Fix = fault.SQL
 	return fault
 }

@@ -41,7 +41,7 @@ func (k *keyPart) chooseLiteralFormat(f *mysql.Field) {
 	}
 }
 
-func quoteLiteral(text string) (string, error) { return quoteText(text), nil }
+func quoteLiteral(text string) (string, error) { return quoteStringLiteral(text), nil }
 
 func validateNumericLiteral(text string) (string, error) {
 	if text == "" || strings.Trim(text, "0123456789+-.e") != "" {
@@ -115,7 +115,7 @@ func (k *keyPart) comparisonSQL(sign, value string) string {
 	var words, found []string
 	for i, word := range k.elements {
 		if fits(i + 1) {
-			words = append(words, quoteText(word))
+			words = append(words, quoteStringLiteral(word))
 		}
 	}
 	if len(words) > 0 {

@@ -238,11 +238,11 @@ func (r *reader) queryTableFacts(ctx context.Context, operation string, f *table
 // pageSQL returns the statement that reads up to limit rows in key order. after is the condition
 // for the start of the page.
 func (p *readPlan) pageSQL(selects string, limit int, after string) string {
-	return p.pageSQLFrom(p.nameWithForceIndex, selects, limit, after)
+	return p.pageSQLWithTableRef(p.nameWithForceIndex, selects, limit, after)
 }
 
-// pageSQLFrom is like pageSQL, with an explicit table reference.
-func (p *readPlan) pageSQLFrom(table, selects string, limit int, after string) string {
+// pageSQLWithTableRef is like pageSQL, with an explicit table reference.
+func (p *readPlan) pageSQLWithTableRef(table, selects string, limit int, after string) string {
 	if after != "" {
 		after = " WHERE " + after
 	}

@@ -37,7 +37,7 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 }
 
 func (s *Source) validateSeek(ctx context.Context, at position) error {
-	c, err := s.connectToServerWithPosition(ctx, at)
+	c, err := s.connectForResume(ctx, at)
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 			return kept, s.withPipelineName(err)
 		}
 	}
-	c, err := s.connectToServerWithPosition(ctx, at)
+	c, err := s.connectForResume(ctx, at)
 	if err := s.catchUp.makeRetryableWhileCatchingUp(err); err != nil {
 		return kept, s.withPipelineName(err)
 	}

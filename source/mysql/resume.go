@@ -124,7 +124,7 @@ func transactionsNotInBinlogFault(host, setting string) *kafkasync.Fault {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
 			"so the pipeline cannot read them: %s is OFF", host, setting),
 		Risk: "the changes made by the transactions that are missing from the binlog",
-		Fix: "point the source URL at a server that has these transactions in its binlog; or " + editOptionFileAdvice(setting+"=ON") +
+		Fix: "point the source URL at a server that has these transactions in its binlog; or " + adviceToEditOptionFile(setting+"=ON") +
 			", and then run " + fixNewSlot,
 	}
 }
@@ -162,7 +162,7 @@ func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids 
 	// backup or when replicated changes are not logged. If gtid_slave_pos is further ahead, the
 	// GTID is missing: the pipeline needs the transactions in between, and the binlog lacks them.
 	unlogged := rows[0][2] == "0"
-	return slices.DeleteFunc(history.GTIDsNeverInBinlog(at), func(id gtid.MariaID) bool {
+	return slices.DeleteFunc(history.UnknownGTIDs(at), func(id gtid.MariaID) bool {
 		return (unlogged || !history.HasDomain(id.Domain)) && replicated.IsNewestInDomain(id)
 	}), history, replicated, nil
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// connectToServerWithPosition connects to the server whose binlog can be read from a position,
+// connectForResume connects to the server whose binlog can be read from a position,
 // usually the first writable one. The exception is a restarted old primary: it is writable unless
 // its option file sets read_only, but lacks the transactions read since the failover.
-func (s *Source) connectToServerWithPosition(ctx context.Context, at position) (*session, error) {
+func (s *Source) connectForResume(ctx context.Context, at position) (*session, error) {
 	c, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -163,7 +163,7 @@ func (s *Source) skipLostTransactions(ctx context.Context, err error, at positio
 	if !s.skipUnreadable || !errors.As(err, &behind) || kafkasync.ClassOf(err) != kafkasync.Stop || behind.positionWithoutMissing.kind == "" {
 		return nil, at, err
 	}
-	c, connectErr := s.connectToServerWithPosition(ctx, behind.positionWithoutMissing)
+	c, connectErr := s.connectForResume(ctx, behind.positionWithoutMissing)
 	if connectErr != nil {
 		return nil, at, connectErr
 	}

@@ -88,7 +88,7 @@ func (s *Source) detectBinlogTruncation(ctx context.Context, c *session, memory 
 		return err
 	}
 	files, err := c.binlogFiles(ctx)
-	if isDenied(err) {
+	if isMissingPrivilege(err) {
 		return nil
 	}
 	if err != nil || read.describeTruncation(files) == "" {
@@ -125,7 +125,7 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, earlier source.Position
 		return "", err
 	}
 	if err := s.verifyBinlogReadableFrom(ctx, c, end); source.IsLostLog(err) {
-		return "", faults.NewWaitClassFault("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
+		return "", faults.NewRetryableFault("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
 	} else if err != nil {
 		return "", err
 	}

@@ -22,7 +22,7 @@ const (
 
 // checkRetention checks how long the server keeps its binlog.
 func (c *checker) checkRetention(f serverFacts) {
-	c.checkPurgeNeedsReplicas(f)
+	c.hintIfBinlogMayNeverBePurged(f)
 	if f.rds.detected {
 		c.checkRDSRetention(f)
 		return
@@ -39,9 +39,9 @@ func (c *checker) checkRetention(f serverFacts) {
 		// non-zero.
 		settings = []string{"expire_logs_days = 0", settings[0]}
 	}
-	fix := f.setVariablesAdvice("this keeps 7 days of binlog; make sure that the disk has room for it", settings...).Text
+	fix := f.adviceToSetVariables("this keeps 7 days of binlog; make sure that the disk has room for it", settings...).Text
 	limit := f.binlogSizeLimit()
-	more := f.setVariablesAdvice("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0").Text
+	more := f.adviceToSetVariables("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0").Text
 	early := f.oldestBinlogAge > 0 && f.oldestBinlogAge < min(cmp.Or(kept, goodRetention), goodRetention)
 	switch {
 	case f.purgesBinlogImmediately():
@@ -65,11 +65,11 @@ func (c *checker) checkRetention(f serverFacts) {
 	}
 }
 
-// checkPurgeNeedsReplicas adds a hint if the server may never purge its binlog.
-func (c *checker) checkPurgeNeedsReplicas(f serverFacts) {
+// hintIfBinlogMayNeverBePurged adds a hint if the server may never purge its binlog.
+func (c *checker) hintIfBinlogMayNeverBePurged(f serverFacts) {
 	if f.needsConnectedReplicasToPurge() {
 		c.Hintf("M36", "if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
-			f.setVariablesAdvice("", "slave_connections_needed_for_purge = 0").Text,
+			f.adviceToSetVariables("", "slave_connections_needed_for_purge = 0").Text,
 			"%s does not purge binlog files while too few replicas are connected: slave_connections_needed_for_purge is %s",
 			f.displayName(), f.variables["slave_connections_needed_for_purge"])
 	}
@@ -116,7 +116,7 @@ func queryRDSRetention(ctx context.Context, conn *client.Conn, dataDir string) r
 	switch {
 	case err == nil && len(rows) == 1:
 		return rdsRetention{detected: true, hours: rows[0][0]}
-	case isDenied(err) && strings.Contains(dataDir, rdsDataDir):
+	case isMissingPrivilege(err) && strings.Contains(dataDir, rdsDataDir):
 		return rdsRetention{detected: true, hidden: true}
 	}
 	return rdsRetention{}
@@ -225,7 +225,7 @@ func (s *Source) oldestBinlogAge(ctx context.Context, conn *client.Conn, host st
 	if err != nil {
 		return 0, err
 	}
-	uptime, err := statusVariable(ctx, conn, "Uptime")
+	uptime, err := queryStatusVariable(ctx, conn, "Uptime")
 	if err != nil {
 		return 0, err
 	}

@@ -205,7 +205,7 @@ func (c *session) queryRole(ctx context.Context, mariaDB bool) (r role, err erro
 	case mariaDB:
 		r.appliesUnlogged, err = c.isRunningMariaDBReplica(ctx)
 	default:
-		if r.appliesUnlogged, err = c.isRunningMySQLReplica(ctx); isDenied(err) {
+		if r.appliesUnlogged, err = c.isRunningMySQLReplica(ctx); isMissingPrivilege(err) {
 			// Without the privilege to read the replica status, assume that the server applies no
 			// unlogged replicated changes.
 			r.disabledLogVariable, err = "", nil
@@ -216,7 +216,7 @@ func (c *session) queryRole(ctx context.Context, mariaDB bool) (r role, err erro
 
 // isRunningMySQLReplica reports whether MySQL's replica SQL thread is running.
 func (c *session) isRunningMySQLReplica(ctx context.Context) (bool, error) {
-	statement, _ := showReplicaStatements(false, serverFacts{version: c.server.version})
+	statement, _ := replicationStatusQueries(false, serverFacts{version: c.server.version})
 	result, err := execSQL(ctx, c.conn, "checking whether the server is a replica", statement)
 	if err != nil || result.Resultset == nil {
 		return false, err
@@ -247,9 +247,9 @@ func statusShowsReplication(variable, value string) bool {
 	return err == nil && (n > 1 || n == 1 && variable == "Slaves_running")
 }
 
-// binlogReceivesNoChanges reports whether the binlog can receive no changes: the server is
+// isReadOnlyAndUnlogged reports whether the binlog can receive no changes: the server is
 // read-only, and does not log replicated changes.
-func (r role) binlogReceivesNoChanges() bool { return r.appliesUnlogged && r.readOnly }
+func (r role) isReadOnlyAndUnlogged() bool { return r.appliesUnlogged && r.readOnly }
 
 // unloggedChangesFault returns the fault for a server that applies replicated changes without
 // logging them.
@@ -257,7 +257,7 @@ func unloggedChangesFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s replicates changes from other servers but does not write them to "+
 			"its binlog: %s is OFF", host, setting),
-		Risk: "the replicated changes", Fix: editOptionFileAdvice(setting+"=ON") + ", or read from the primary" + backfillHint,
+		Risk: "the replicated changes", Fix: adviceToEditOptionFile(setting+"=ON") + ", or read from the primary" + backfillHint,
 	}
 }
 
@@ -289,10 +289,10 @@ func (c *session) werePurgedGTIDsNeverLogged(ctx context.Context, at position, p
 	return r.disabledLogVariable != "", err
 }
 
-// addGTIDsMissingFromBinlog returns the position for the binlog dump request: at, plus the
+// positionWithUnloggedGTIDs returns the position for the binlog dump request: at, plus the
 // transactions that MySQL applied without logging them. The server would refuse a request without
 // their GTIDs. The stream adds them to the checkpoint later.
-func (c *session) addGTIDsMissingFromBinlog(ctx context.Context, r role, at position) (position, error) {
+func (c *session) positionWithUnloggedGTIDs(ctx context.Context, r role, at position) (position, error) {
 	if r.disabledLogVariable == "" || at.kind != kindMySQL {
 		return at, nil
 	}

@@ -299,7 +299,7 @@ func TestStream_StaysConnectedWhenIdleWithoutGTIDs(t *testing.T) {
 	p.wantGaps(t, "later")
 }
 
-func TestFailover_ReadsWritableServer(t *testing.T) {
+func TestFailover_StreamsFromWritableServer(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		replica, err := primary.StartReplica(t.Context(), devstack.MySQLConfig{})

@@ -312,7 +312,7 @@ func TestStream_PublishesEveryKindOfChange(t *testing.T) {
 	}
 }
 
-func TestStream_PublishesMySQLCascades(t *testing.T) {
+func TestStream_PublishesCascadedDeletesOnMySQL(t *testing.T) {
 	db := newDatabase(t, devtest.MySQL(t), "CREATE TABLE parent (id int PRIMARY KEY)",
 		"CREATE TABLE child (id int PRIMARY KEY, parent int, FOREIGN KEY (parent) REFERENCES parent (id) ON DELETE CASCADE)",
 		"INSERT INTO parent VALUES (1)", "INSERT INTO child VALUES (10, 1), (11, 1)")

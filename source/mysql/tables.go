@@ -178,7 +178,7 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	}
 	rekeyed := false
 	if former := t.published[name]; former != nil && !slices.Equal(former.PrimaryKey, d.table.PrimaryKey) {
-		if rekeyed, err = t.newUniqueKeyChangesIDs(ctx, name, former.PrimaryKey); err != nil {
+		if rekeyed, err = t.didUniqueKeyChangeIDs(ctx, name, former.PrimaryKey); err != nil {
 			return nil, err
 		}
 	}
@@ -267,12 +267,12 @@ func (t *tableCache) checkPublishable(ctx context.Context, name string) error {
 	if info == nil {
 		return unknownColumnsFault(name, "the table no longer exists")
 	}
-	_, err = t.currentDefinition(info, name)
+	_, err = t.buildDefinitionFromCatalog(info, name)
 	return err
 }
 
-// currentDefinition builds a definition from the catalog's current description of a table.
-func (t *tableCache) currentDefinition(info *rows.TableInfo, name string) (*tableDefinition, error) {
+// buildDefinitionFromCatalog builds a definition from the catalog's current description of a table.
+func (t *tableCache) buildDefinitionFromCatalog(info *rows.TableInfo, name string) (*tableDefinition, error) {
 	d, _, err := t.selectColumns(info, name, func() (source.Definition, error) { return info.Definition(), nil })
 	if err != nil && info.Partial != nil {
 		return nil, &unpublishableError{err: info.Partial}

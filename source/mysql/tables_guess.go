@@ -110,15 +110,15 @@ func unknownColumnsFault(table, why string) error {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not fully describe the columns of %s, "+
 			"and the current table definition cannot be used instead: %s", table, why),
 		Risk: "the changes of " + table + " that were written before the table was altered",
-		Fix: setVariableAdvice("binlog_row_metadata = 'FULL'") + ". This setting prevents the problem from recurring. " +
+		Fix: adviceToSetVariable("binlog_row_metadata = 'FULL'") + ". This setting prevents the problem from recurring. " +
 			"The table's rows are resent automatically, unless backfills are disabled",
 	}}
 }
 
-// skipRowsOfStaleDefinition marks a cached table definition as unusable, so that the decoder skips
+// markDefinitionStale marks a cached table definition as unusable, so that the decoder skips
 // the rows that refer to it. It is called when rows do not fit the definition from the catalog,
 // because the table was altered after they were written.
-func (t *tableCache) skipRowsOfStaleDefinition(d *tableDefinition, why error) {
+func (t *tableCache) markDefinitionStale(d *tableDefinition, why error) {
 	name := d.table.Name
 	delete(t.published, name)
 	*d = tableDefinition{name: name, skipErr: unknownColumnsFault(name, why.Error())}

@@ -20,13 +20,13 @@ func containsAny(columns, others []string) bool {
 	})
 }
 
-// newPrimaryKeyChangesIDs reports whether the table's Kafka messages contain different columns now
+// didPrimaryKeyChangeIDs reports whether the table's Kafka messages contain different columns now
 // that its primary key was replaced. It returns true if the table is missing from the catalog. It
 // records the new key for the next comparison.
 //
 // reusedNames lists the column names that now refer to a different column, as after dropping a
 // column and adding one of the same name. A key with such a column counts as a new key.
-func (t *tableCache) newPrimaryKeyChangesIDs(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
+func (t *tableCache) didPrimaryKeyChangeIDs(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil || info == nil {
@@ -35,11 +35,11 @@ func (t *tableCache) newPrimaryKeyChangesIDs(ctx context.Context, name string, f
 	return t.messageIDColumnsChanged(info, name, formerKey, reusedNames), nil
 }
 
-// newUniqueKeyChangesIDs reports whether different columns now identify a table's rows in
+// didUniqueKeyChangeIDs reports whether different columns now identify a table's rows in
 // Kafka messages. It is called when the key's column names change although no statement replaced
 // the primary key. With a primary key, a column was merely renamed, and the result is false.
 // Without one, a different unique index may now serve as the key.
-func (t *tableCache) newUniqueKeyChangesIDs(ctx context.Context, name string, formerKey []string) (bool, error) {
+func (t *tableCache) didUniqueKeyChangeIDs(ctx context.Context, name string, formerKey []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil || info == nil || !info.Substitute {
@@ -50,7 +50,7 @@ func (t *tableCache) newUniqueKeyChangesIDs(ctx context.Context, name string, fo
 
 func (t *tableCache) messageIDColumnsChanged(info *rows.TableInfo, name string, formerKey, reusedNames []string) bool {
 	delete(t.published, name)
-	if d, err := t.currentDefinition(info, name); err == nil {
+	if d, err := t.buildDefinitionFromCatalog(info, name); err == nil {
 		t.published[name] = d.table
 	}
 	now := info.Definition()

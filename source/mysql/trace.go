@@ -51,7 +51,7 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 			switch {
 			case root != nil && root.View != "":
 				return trace.TableIsViewFault(root)
-			case root == nil && unknown == nil, isDenied(err), hasErrorCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
+			case root == nil && unknown == nil, isMissingPrivilege(err), hasErrorCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
 				return cmp.Or(catalog.missingGrantsFault(ctx, q), err)
 			}
 			return err

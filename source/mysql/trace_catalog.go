@@ -34,7 +34,7 @@ func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*t
 		return nil, err
 	}
 	if !server.variableIs("binlog_row_image", "FULL", "FULL_NODUP") {
-		c.imageFix = server.setVariablesAdvice("", "binlog_row_image = 'FULL'")
+		c.imageFix = server.adviceToSetVariables("", "binlog_row_image = 'FULL'")
 	}
 	c.unloggedCascades = c.mariaDB || !server.versionAtLeast(cascadesLoggedMajor, cascadesLoggedMinor) || server.isEnabled("innodb_native_foreign_keys")
 	rows, err := c.session.queryStrings(ctx, tracing, "SELECT @@session.sql_mode, @@lower_case_table_names")
@@ -213,7 +213,7 @@ func (c *traceCatalog) loadCascadingForeignKeys(ctx context.Context, r *trace.Re
 		return nil
 	}
 	rows, err := c.session.queryStrings(ctx, tracing, "SHOW CREATE TABLE "+r.SQL)
-	if isDenied(err) { // the user has privileges only on columns
+	if isMissingPrivilege(err) { // the user has privileges only on columns
 		r.Cascades = []trace.Cascade{{Parent: "an unknown table", Deletes: true}}
 		return nil
 	} else if err != nil {
@@ -251,7 +251,7 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 		return trace.Function{Aggregate: true}, nil
 	}
 	rows, err := c.session.queryStrings(ctx, tracing, "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION' AND "+
-		"LOWER(ROUTINE_NAME) = "+quoteText(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
+		"LOWER(ROUTINE_NAME) = "+quoteStringLiteral(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
 	// If the catalog has no function of this name and the name is quoted, assume that the function
 	// is volatile. A view's definition quotes the names of stored functions, and may call one that
 	// the user cannot see.

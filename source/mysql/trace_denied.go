@@ -29,9 +29,9 @@ func (c *traceCatalog) missingGrantsFault(ctx context.Context, q source.Query) e
 		}
 		refusal.Tables = append(refusal.Tables, source.FullName(schema, name))
 		_, err := c.session.queryStrings(ctx, tracing, "SELECT * FROM "+quoteName(schema)+"."+quoteName(name)+" LIMIT 0")
-		if serverErr, ok := errors.AsType[*mysql.MyError](err); ok && (isDenied(err) || serverErr.Code == mysql.ER_COLUMNACCESS_DENIED_ERROR) {
+		if serverErr, ok := errors.AsType[*mysql.MyError](err); ok && (isMissingPrivilege(err) || serverErr.Code == mysql.ER_COLUMNACCESS_DENIED_ERROR) {
 			refusal.Err = cmp.Or(refusal.Err, error(serverMessage{serverErr}))
-			grants = append(grants, grantSelectSQL(schema, name, user))
+			grants = append(grants, buildGrantSelectSQL(schema, name, user))
 		}
 	}
 	if len(grants) == 0 {

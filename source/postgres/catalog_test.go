@@ -38,7 +38,7 @@ func connTo(t *testing.T, url string, schema ...string) *pgx.Conn {
 
 func all(string) bool { return true }
 
-func TestListTables_ReturnsTablesRulesCanMatch(t *testing.T) {
+func TestListTables_OmitsViewsAndTemporaryTables(t *testing.T) {
 	conn := catalogConn(t,
 		`CREATE SCHEMA "my shop"`,
 		`CREATE TABLE "my shop"."Order.Lines" (line int, "order" uuid, gone int, sum int GENERATED ALWAYS AS (line * 2) STORED, note varchar(20) NOT NULL, PRIMARY KEY ("order", line))`,
@@ -254,7 +254,7 @@ func TestRequireVersion_RejectsUnsupportedServer(t *testing.T) {
 	}
 }
 
-func TestCapturedTableID_TableOIDIsParsedDespiteOddKeyColumnNames(t *testing.T) {
+func TestCapturedTableID_ParsesOIDIfKeyNamesContainDelimiters(t *testing.T) {
 	for _, key := range [][]string{{"id"}, {"a.7@", "[b]"}} {
 		id, err := encodeCapturedTableID(publicationMembershipID('t', 16390, 16385, "742"), key)
 		if err != nil {
@@ -272,7 +272,7 @@ func TestCapturedTableID_TableOIDIsParsedDespiteOddKeyColumnNames(t *testing.T) 
 // Postgres 18 rejects UPDATE and DELETE if the replica identity contains a generated column that
 // the publication does not send.
 func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
-	conn, err := pgx.Connect(t.Context(), devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, "18")))
+	conn, err := pgx.Connect(t.Context(), devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, "18")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -319,7 +319,7 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.markSentGeneratedColumns(found)
+			p.clearUnsentFlags(found)
 			for i := range found {
 				// Compare with the result of an UPDATE by the application.
 				refused := run("UPDATE " + found[i].quotedName() + " SET id = id")

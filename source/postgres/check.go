@@ -86,7 +86,7 @@ func (c *checker) run(ctx context.Context) {
 	c.checkSelectPrivilege(ctx, conn)
 	c.checkKeyOrderIndex()
 	c.checkPublication()
-	c.hintAtTableOwnership(ctx, conn)
+	c.hintIfCannotPublishNewTables(ctx, conn)
 	c.checkSlot()
 	c.checkPipelineCanResume(ctx, conn)
 	c.checkFailover(ctx, conn)
@@ -116,7 +116,7 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 		c.reportFailure("P07", err)
 		return false
 	}
-	c.pub.markSentGeneratedColumns(c.tables) // before the tables are copied to c.captured
+	c.pub.clearUnsentFlags(c.tables) // before the tables are copied to c.captured
 	for _, t := range c.tables {
 		if c.sel.Captures(t.Name) {
 			c.captured = append(c.captured, t)

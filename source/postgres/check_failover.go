@@ -32,7 +32,7 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	if c.server.Version < 170000 {
 		c.checkSlotCopiesOnStandbys(standbys)
 		if len(standbys) == 0 {
-			c.hintAtUnlistedStandbys(ctx, conn)
+			c.hintIfStandbysMayLackSlot(ctx, conn)
 		}
 		return
 	}
@@ -257,11 +257,11 @@ const (
 const hasStandbySQL = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary)
 	OR EXISTS (SELECT FROM pg_stat_replication JOIN pg_stat_activity a USING (pid) WHERE a.datid IS NULL)`
 
-// hintAtUnlistedStandbys points out that a server before Postgres 17 does not copy the slot to its
-// standbys. This matters even if source.postgres.url lists no standby, because its host name may
-// point to one after a failover. It is only a hint, because an external tool may copy the slot,
+// hintIfStandbysMayLackSlot points out that a server before Postgres 17 does not copy the slot to
+// its standbys. This matters even if source.postgres.url lists no standby, because its host name
+// may point to one after a failover. It is only a hint, because an external tool may copy the slot,
 // which the primary cannot see.
-func (c *checker) hintAtUnlistedStandbys(ctx context.Context, conn *pgx.Conn) {
+func (c *checker) hintIfStandbysMayLackSlot(ctx context.Context, conn *pgx.Conn) {
 	var followed bool
 	if err := conn.QueryRow(ctx, hasStandbySQL).Scan(&followed); err != nil {
 		c.reportFailure("P23", classifyError(err, "looking for standbys"))

@@ -74,7 +74,7 @@ func (s *serverFacts) requireVersion() *kafkasync.Fault {
 	if s.Version >= 140000 && strings.HasPrefix(s.VersionText, "PostgreSQL") {
 		return nil
 	}
-	return faults.NewWaitClassFault("the server is "+s.VersionText+", but kafkasync requires Postgres 14 or later",
+	return faults.NewRetryableFault("the server is "+s.VersionText+", but kafkasync requires Postgres 14 or later",
 		"upgrade the server to Postgres 14 or later")
 }
 
@@ -92,10 +92,10 @@ func (s *serverFacts) requireLogicalWAL() *kafkasync.Fault {
 func (s *serverFacts) requireFreeSlotAndSender(slot *slotState) *kafkasync.Fault {
 	switch {
 	case slot == nil && s.Slots >= s.MaxSlots:
-		return faults.NewWaitClassFault(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
+		return faults.NewRetryableFault(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
 			s.adviseSettingChange(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}).Text)
 	case s.Senders >= s.MaxSenders:
-		return faults.NewWaitClassFault(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
+		return faults.NewRetryableFault(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
 			s.adviseSettingChange(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}).Text)
 	}
 	return nil
@@ -105,7 +105,7 @@ func rejectStandby(recovery bool) *kafkasync.Fault {
 	if !recovery {
 		return nil
 	}
-	return faults.NewWaitClassFault("the server is a standby, but kafkasync needs the primary for its publication, slot and heartbeat", fixStandby)
+	return faults.NewRetryableFault("the server is a standby, but kafkasync needs the primary for its publication, slot and heartbeat", fixStandby)
 }
 
 const (

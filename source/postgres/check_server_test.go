@@ -214,7 +214,7 @@ func TestCheck_DetectsPooler(t *testing.T) {
 	p.requireNoProblems(t)
 }
 
-func TestCheck_HintsAtSuperuser(t *testing.T) {
+func TestCheck_GivesHintIfRoleIsSuperuser(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	role := func() kafkasync.Finding {
 		t.Helper()

@@ -188,7 +188,7 @@ func TestCheck_WarnsBeforeSlotIsInvalidated(t *testing.T) {
 	}
 }
 
-func TestCheck_ReportsOtherSlotReader(t *testing.T) {
+func TestCheck_ReportsSlotInUseByAnotherClient(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
 		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))

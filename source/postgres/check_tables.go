@@ -57,16 +57,16 @@ func (c *checker) checkTables() {
 		c.checkKeyNotNull(t)
 		c.checkFanOutColumnsHaveOldValues(t)
 		c.checkIgnoredColumnsHaveOldValues(t)
-		c.checkWatchedColumnsHaveOldValues(t)
+		c.checkOldRowForTouchesChanged(t)
 		c.checkPartitionedTableHasKey(t)
 	}
 	for i := range c.tables {
 		// The publication may contain tables that no table rule captures.
 		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.hasUsableReplicaIdentity() {
-			c.reportFaultIfAny("P11", c.withTableRisk(t, c.source.publicationBreaksDMLFault(c.pub, t)))
+			c.reportFaultIfAny("P11", c.withTableRisk(t, c.source.failingDMLFault(c.pub, t)))
 		}
 	}
-	c.hintAtPostgres18Upgrade()
+	c.hintIfPostgres18BreaksDML()
 	c.Okf("T03", "the tables have the columns that the rules require")
 	c.Okf("P11", "the tables have a replica identity")
 	c.Okf("P12", "each table's replica identity includes its key columns")
@@ -102,9 +102,9 @@ func (c *checker) checkForeignPartitions(t *table) {
 	}
 }
 
-// hintAtPostgres18Upgrade names the tables whose UPDATE and DELETE will fail once the server is
+// hintIfPostgres18BreaksDML names the tables whose UPDATE and DELETE will fail once the server is
 // upgraded to 18: see relation.Unsent.
-func (c *checker) hintAtPostgres18Upgrade() {
+func (c *checker) hintIfPostgres18BreaksDML() {
 	var names []string
 	for i := range c.tables {
 		t := &c.tables[i]
@@ -178,9 +178,9 @@ func (c *checker) checkIgnoredColumnsHaveOldValues(t *table) {
 	}
 }
 
-// checkWatchedColumnsHaveOldValues checks that the WAL contains the full old row. The
+// checkOldRowForTouchesChanged checks that the WAL contains the full old row. The
 // touches[].changed setting needs that row to fan out only when certain columns change.
-func (c *checker) checkWatchedColumnsHaveOldValues(t *table) {
+func (c *checker) checkOldRowForTouchesChanged(t *table) {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok || len(rules.ColumnsNeedingOldValue(t.Name)) == 0 {
 		return
@@ -316,9 +316,9 @@ func (c *checker) checkPublication() {
 // ownersSQL returns the owners of tables, and whether they are superusers.
 const ownersSQL = `SELECT DISTINCT r.rolname::text, r.rolsuper FROM pg_class c JOIN pg_roles r ON r.oid = c.relowner WHERE c.oid = ANY($1::oid[]) ORDER BY 1`
 
-// hintAtTableOwnership gives a hint if the role will be unable to add future tables to the
+// hintIfCannotPublishNewTables gives a hint if the role will be unable to add future tables to the
 // publication. It never advises membership in a superuser role, which would grant superuser access.
-func (c *checker) hintAtTableOwnership(ctx context.Context, conn *pgx.Conn) {
+func (c *checker) hintIfCannotPublishNewTables(ctx context.Context, conn *pgx.Conn) {
 	p, role := c.pub, quoteName(c.server.Role)
 	if p == nil || p.AllTables || len(p.Schemas) > 0 || p.canAddTables(c.captured) {
 		return

@@ -13,7 +13,7 @@ import (
 // database18 is sharedDatabase on a server of version 18.
 func database18(t *testing.T) string {
 	t.Helper()
-	url := devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, "18"))
+	url := devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, "18"))
 	query(t, url, "ALTER SYSTEM SET max_slot_wal_keep_size = '"+slotLimit+"'")
 	query(t, url, "SELECT pg_reload_conf()")
 	eventually(t, func() bool { return query(t, url, "SHOW max_slot_wal_keep_size") == slotLimit })
@@ -166,7 +166,7 @@ func TestCheck_ReportsEachTableMisconfigurationOnlyOnce(t *testing.T) {
 	}
 }
 
-func TestCheck_ExplainsMissingKeyDifferentlyOnceTableIsInPublication(t *testing.T) {
+func TestCheck_RiskOfMissingKeyDependsOnWhetherTableIsPublished(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	why := func(what, want string) {
 		t.Helper()

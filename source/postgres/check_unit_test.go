@@ -29,7 +29,7 @@ func TestTimeToSlotInvalidation_IsEstimatedOnlyIfWALRateIsKnown(t *testing.T) {
 	}
 }
 
-func TestCheck_TellsAbandonedSlotOnStandbyFromSynchronizedCopy(t *testing.T) {
+func TestCheck_DistinguishesAbandonedStandbySlotFromSyncedCopy(t *testing.T) {
 	const gb = 1 << 30
 	for name, c := range map[string]struct {
 		version int
@@ -92,7 +92,7 @@ func TestCheck_AdvisesConfiguringSynchronizedStandbySlotsOnEachPatroniMember(t *
 }
 
 // This is a unit test because no server that old is available.
-func TestCheck_WarnsOfPartitionedTableWithoutPrimaryKeyOnOldPostgres14(t *testing.T) {
+func TestCheck_WarnsOfKeylessPartitionedTableOnEarlyPostgres14(t *testing.T) {
 	key := []index{{Primary: true, Usable: true, Columns: []string{"id"}}}
 	for _, c := range []struct {
 		version int

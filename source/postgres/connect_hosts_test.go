@@ -35,7 +35,7 @@ func silentHost(t *testing.T) string {
 func primaryAndStandby(t *testing.T) (db *database, primary, standby *devstack.Postgres) {
 	t.Helper()
 	primary = ownServer(t, nil).Postgres
-	db = connectTo(t, devtest.DatabaseOn(t, primary), "CREATE TABLE t (id int PRIMARY KEY)")
+	db = connectTo(t, devtest.DatabaseOnPostgres(t, primary), "CREATE TABLE t (id int PRIMARY KEY)")
 	standby, err := primary.StartStandby(t.Context(), devstack.PostgresConfig{})
 	if err != nil {
 		t.Fatal(err)
@@ -128,7 +128,7 @@ func (r *reopeningStream) Next(ctx context.Context, b *source.Batch) error {
 	})
 }
 
-func TestConnect_ReadsOnlyPrimaryOfSeveralHosts(t *testing.T) {
+func TestConnect_ChoosesPrimaryAmongSeveralHosts(t *testing.T) {
 	t.Parallel()
 	db, primary, standby := primaryAndStandby(t)
 	direct := db.url
@@ -200,7 +200,7 @@ func withoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postg
 // because it waits for Kafka.
 func TestStream_SlowReadOfLargeTransactionSurvivesDatabaseWideTimeouts(t *testing.T) {
 	const limit, rows = 500 * time.Millisecond, 60_000
-	db := connectTo(t, devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, newest)), "CREATE TABLE t (id int PRIMARY KEY, pad text)")
+	db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, newest)), "CREATE TABLE t (id int PRIMARY KEY, pad text)")
 	name := quoted(db.conn.Config().Database)
 	for _, setting := range []string{
 		"transaction_timeout", "idle_session_timeout", "statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout", "tcp_user_timeout",
@@ -268,7 +268,7 @@ func TestPgUpgrade_StreamStopsUntilOperatorAdoptsSlotOnNewServer(t *testing.T) {
 	wanted := columns{"public.t": nil}
 	before := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	_, memory, from := before.prepared(t, wanted)
-	db := connectTo(t, devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, newest)), "CREATE TABLE t (id int PRIMARY KEY)")
+	db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, newest)), "CREATE TABLE t (id int PRIMARY KEY)")
 	s, _, _ := db.prepared(t, wanted)
 	db.run(t, "INSERT INTO t VALUES (1)")
 

@@ -125,7 +125,7 @@ func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn
 		return nil, err
 	}
 	compared, shape := inv.entries, inv.schemaHash
-	published, err := ct.publishTables(ctx, conn, &inv, found)
+	published, err := ct.ensureTablesInPublication(ctx, conn, &inv, found)
 	if err != nil {
 		return nil, err
 	}
@@ -139,9 +139,9 @@ func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn
 	return published, nil
 }
 
-// publishTables adds the missing tables to the publication. It returns the tables whose
+// ensureTablesInPublication adds the missing tables to the publication. It returns the tables whose
 // changes the server sends from then on.
-func (ct *captureTracker) publishTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []table) ([]table, error) {
+func (ct *captureTracker) ensureTablesInPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []table) ([]table, error) {
 	if err := ct.storePrimaryKeys(ctx, conn, found); err != nil {
 		return nil, err
 	}
@@ -208,11 +208,11 @@ func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Con
 	if err := ct.syncCapturedTables(ctx, conn, inv); err != nil {
 		return err
 	}
-	// Take the snapshot before calling publishTables, which may read the catalog again. That second
-	// read may see newer DDL, which this poll has not handled. The next poll must still detect such
-	// DDL as a change.
+	// Take the snapshot before calling ensureTablesInPublication, which may read the catalog again.
+	// That second read may see newer DDL, which this poll has not handled. The next poll must still
+	// detect such DDL as a change.
 	compared, shape := inv.entries, inv.schemaHash
-	if _, err := ct.publishTables(ctx, conn, inv, found); err != nil {
+	if _, err := ct.ensureTablesInPublication(ctx, conn, inv, found); err != nil {
 		return err
 	}
 	ct.comparedTables, ct.schemaHash = compared, shape

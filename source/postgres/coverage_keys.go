@@ -132,7 +132,7 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 			return err
 		}
 		if ct.source.keys.keyColumnsChanged(t, old, keys[t.OID]) && ct.source.keyChangeAltersMessages(t, old) {
-			if gaps, err = ct.appendGapUnlessEmpty(ctx, conn, gaps, *c, causeKeyChanged); err != nil {
+			if gaps, err = ct.appendGapUnlessTableEmpty(ctx, conn, gaps, *c, causeKeyChanged); err != nil {
 				return err
 			}
 		}
@@ -146,10 +146,10 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 	return nil
 }
 
-// appendGapUnlessEmpty appends a gap for a table whose rows or keys were changed by
+// appendGapUnlessTableEmpty appends a gap for a table whose rows or keys were changed by
 // DDL, which writes no row changes to the WAL. An empty table needs no gap, because the WAL did
 // report the deletion of any rows that it had.
-func (ct *captureTracker) appendGapUnlessEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+func (ct *captureTracker) appendGapUnlessTableEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	if c.Until != "" {
 		return gaps, nil // its capture is interrupted, so it is resent anyway when capture resumes
 	}

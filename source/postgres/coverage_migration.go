@@ -317,7 +317,7 @@ func (ct *captureTracker) recordGapsForRewrites(ctx context.Context, conn *pgx.C
 		var err error
 		switch table := parseOIDFromCapturedTableID(c.ID); {
 		case rewritten[table]:
-			gaps, err = ct.appendGapUnlessEmpty(ctx, conn, gaps, c, causeRewritten)
+			gaps, err = ct.appendGapUnlessTableEmpty(ctx, conn, gaps, c, causeRewritten)
 		case truncated[table] && c.Until == "":
 			// Record a gap even if the table is now empty, because consumers still hold its rows.
 			gaps, err = ct.appendGapToEndOfWAL(ctx, conn, gaps, c, causeTruncated)

@@ -233,7 +233,7 @@ func TestRenamedColumn_ErrorAboutOutdatedConfigListsCurrentColumnNames(t *testin
 }
 
 // A deployment drops tables while no stream is open. Their last changes are still in the WAL.
-func TestDroppedTable_ItsRemainingChangesInWALAreStillDelivered(t *testing.T) {
+func TestStream_DeliversRemainingChangesOfDroppedTable(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)",
 		"CREATE TABLE pair (line int, tenant text, PRIMARY KEY (tenant, line))",
 		"CREATE TABLE whole (id int PRIMARY KEY, n int)", "ALTER TABLE whole REPLICA IDENTITY FULL")

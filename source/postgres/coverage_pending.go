@@ -89,13 +89,13 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 	if err := ct.addToCapturedTableList(ctx, covered, ready, empty, ct.lsnToPosition(end)); err != nil {
 		return err
 	}
-	return ct.recordGapsAtCaptureStart(ctx, conn, ready)
+	return ct.recordGapsIfRowsWereSkipped(ctx, conn, ready)
 }
 
-// recordGapsAtCaptureStart records missed changes if the decoder skipped rows of a table
+// recordGapsIfRowsWereSkipped records missed changes if the decoder skipped rows of a table
 // just while its capture was starting. That happens if the table loses its primary key at that
 // moment.
-func (ct *captureTracker) recordGapsAtCaptureStart(ctx context.Context, conn *pgx.Conn, newTables []inventoryEntry) error {
+func (ct *captureTracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn *pgx.Conn, newTables []inventoryEntry) error {
 	ct.skipped.invalidateSkipDecisions()
 	newTables = slices.DeleteFunc(newTables, func(e inventoryEntry) bool { return !ct.skipped.takeRowsSkippedFlag(e.OID) })
 	if len(newTables) == 0 {
@@ -280,7 +280,7 @@ func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []
 // transactions with a lower one. Otherwise newXID is 0.
 func (ct *captureTracker) queryOldestAndBarrierXIDs(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
 	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return ct.awaitingCapture[e.Membership] == nil }) {
-		return readOldestXIDAndAllocateNew(ctx, conn)
+		return queryOldestAndNewXID(ctx, conn)
 	}
 	oldest, err = oldestOpenXID(ctx, conn)
 	return oldest, 0, err
@@ -293,10 +293,10 @@ func oldestOpenXID(ctx context.Context, conn *pgx.Conn) (oldest int64, err error
 	return oldest, classifyError(err, "checking for open transactions")
 }
 
-// readOldestXIDAndAllocateNew returns the oldest open transaction's ID, and allocates an ID higher
+// queryOldestAndNewXID returns the oldest open transaction's ID, and allocates an ID higher
 // than all earlier ones. pg_snapshot_xmax is no substitute, because open transactions can have that
 // ID or higher ones. Each call writes a small WAL record, so use it sparingly.
-func readOldestXIDAndAllocateNew(ctx context.Context, conn *pgx.Conn) (oldestOpen, allocated int64, err error) {
+func queryOldestAndNewXID(ctx context.Context, conn *pgx.Conn) (oldestOpen, allocated int64, err error) {
 	err = conn.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).Scan(&oldestOpen, &allocated)
 	return oldestOpen, allocated, classifyError(err, "allocating a transaction id")
 }

@@ -22,8 +22,8 @@ func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, 
 		case e == nil:
 		case e.Published && covered[e.Membership]:
 			// The table is already captured. If it has lost its replica identity, the application's
-			// updates are failing, which only the table's owner can fix. publishTables reports
-			// other problems.
+			// updates are failing, which only the table's owner can fix. ensureTablesInPublication
+			// reports other problems.
 			err = ct.source.requirePublishable(inv.publication, t)
 		case e.Published:
 			ct.uncapturable[t.Name], fit[t.OID] = err != nil, err == nil

@@ -133,7 +133,7 @@ func (o *skippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *p
 	if err != nil {
 		return false, err
 	}
-	p.markSentGeneratedColumns(found)
+	p.clearUnsentFlags(found)
 	why := o.source.uncapturableTables(p, append(namesOfTablesOwningTopics(o.memory.CapturedTables(), func(other string) bool { return exist[other] }), others...), found)[name]
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }

@@ -130,7 +130,7 @@ func TestCoverageTracker_UnpublishesTableWithKeylessPartition(t *testing.T) {
 
 // Migrations fill a new table and give it the name of the old one. The WAL does not hold the rows
 // of the new table under that name.
-func TestRename_ReplacingCapturedTableWithAnotherRecordsMissedChanges(t *testing.T) {
+func TestRename_RecordsGapIfAnotherTableTakesCapturedName(t *testing.T) {
 	all := columnsOf{"public.t": nil, "public.old": nil, "public.fresh": nil}
 	for _, c := range []struct {
 		name    string
@@ -268,7 +268,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 		// This policy fails outside the application.
 		"CREATE POLICY of_one_tenant ON guarded USING (current_setting('app.tenant_id')::int = id)",
 		"CREATE TABLE hidden (id int PRIMARY KEY, v int)", "INSERT INTO hidden VALUES (1, 1)", "ALTER TABLE hidden ENABLE ROW LEVEL SECURITY")
-	_, own, err := readOldestXIDAndAllocateNew(t.Context(), ct.conn)
+	_, own, err := queryOldestAndNewXID(t.Context(), ct.conn)
 	if err != nil {
 		t.Fatal(err)
 	}

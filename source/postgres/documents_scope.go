@@ -36,7 +36,7 @@ func (s *documentStatement) resolveChildTableScope(ctx context.Context, t *table
 	if err != nil || len(children) == 0 {
 		return err
 	}
-	plan, err := (&traceCatalog{conn: s.c.conn}).explainTableAccesses(ctx, s.executeWithEmptyKeysSQL())
+	plan, err := (&traceCatalog{conn: s.c.conn}).explainTableAccesses(ctx, s.buildEmptyKeysExecuteSQL())
 	s.scope.Children = slices.ContainsFunc(plan, func(a trace.Access) bool { return slices.Contains(children, a.Table) })
 	if list, ok := strings.CutSuffix(s.scope.KeysSQL, t.quotedName()); ok && !s.scope.Children {
 		s.scope.KeysSQL = list + "ONLY " + t.quotedName()
@@ -44,8 +44,8 @@ func (s *documentStatement) resolveChildTableScope(ctx context.Context, t *table
 	return err
 }
 
-// executeWithEmptyKeysSQL returns an EXECUTE of the prepared statement with empty key arrays, for
+// buildEmptyKeysExecuteSQL returns an EXECUTE of the prepared statement with empty key arrays, for
 // EXPLAIN.
-func (s *documentStatement) executeWithEmptyKeysSQL() string {
+func (s *documentStatement) buildEmptyKeysExecuteSQL() string {
 	return "EXECUTE " + s.name + "('{}'" + strings.Repeat(", '{}'", len(s.key)-1) + ")"
 }

@@ -50,20 +50,20 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	case "08P01":
 		if strings.Contains(pg.Message, "startup parameter") {
 			// Postgres accepts all our startup parameters, so this error comes from a pooler.
-			return faults.NewWaitClassFault("the URL points to a connection pooler, not to Postgres itself", fixPooler)
+			return faults.NewRetryableFault("the URL points to a connection pooler, not to Postgres itself", fixPooler)
 		}
 	case "28P01":
 		fix := "set source.postgres.password to the role's password and restart kafkasync, or ALTER ROLE " + role + " PASSWORD '...';"
 		if cfg.Password == "" {
-			return faults.NewWaitClassFault(fmt.Sprintf("the server requires a password for role %s, but none is configured", cfg.User), fix)
+			return faults.NewRetryableFault(fmt.Sprintf("the server requires a password for role %s, but none is configured", cfg.User), fix)
 		}
 		// The server does not tell the client whether the password is wrong or expired.
-		return faults.NewWaitClassFault(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
+		return faults.NewRetryableFault(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
 			fix+" -- if it has expired: "+noPasswordExpirySQL(cfg.User))
 	case "28000":
 		return authorizationFault(pg, cfg)
 	case "3D000":
-		return faults.NewWaitClassFault(fmt.Sprintf("there is no database %s", cfg.Database), "correct the database name in source.postgres.url")
+		return faults.NewRetryableFault(fmt.Sprintf("there is no database %s", cfg.Database), "correct the database name in source.postgres.url")
 	case "42501":
 		if strings.Contains(pg.Detail, "CONNECT") {
 			return faults.SQLFix(fmt.Sprintf("GRANT CONNECT ON DATABASE %s TO %s;", pgx.Identifier{cfg.Database}.Sanitize(), role), "").
@@ -237,24 +237,24 @@ func tlsFault(err error) *kafkasync.Fault {
 	)
 	switch {
 	case errors.As(err, &host):
-		return faults.NewWaitClassFault(fmt.Sprintf("the server's certificate is not valid for the host %s; it is valid for %s",
+		return faults.NewRetryableFault(fmt.Sprintf("the server's certificate is not valid for the host %s; it is valid for %s",
 			host.Host, certificateHostNames(host.Certificate)),
 			"use a name from the certificate as the host in source.postgres.url, or give the server a certificate for this host; "+
 				"or set sslmode=verify-ca, which skips the host name check")
 	case errors.As(err, &unknown):
-		return faults.NewWaitClassFault("the server's certificate is not signed by a trusted CA",
+		return faults.NewRetryableFault("the server's certificate is not signed by a trusted CA",
 			"set sslrootcert in source.postgres.url to the certificate file of the CA that signed the server's certificate")
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return faults.NewWaitClassFault("the server's certificate has expired, or is not valid yet",
+		return faults.NewRetryableFault("the server's certificate has expired, or is not valid yet",
 			"renew the server's certificate (ssl_cert_file) and run SELECT pg_reload_conf(); or correct the clock of this machine")
 	case errors.As(err, &network) && network.Op == "remote error" && strings.Contains(network.Error(), "certificate"):
-		return faults.NewWaitClassFault("the server rejects the client certificate of kafkasync",
+		return faults.NewRetryableFault("the server rejects the client certificate of kafkasync",
 			"set sslcert and sslkey in source.postgres.url to a certificate that is signed by a CA in the server's ssl_ca_file and has not expired")
 	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &header), network != nil && network.Op == "remote error":
-		return faults.NewWaitClassFault("the TLS handshake with the server failed",
+		return faults.NewRetryableFault("the TLS handshake with the server failed",
 			"correct sslmode, sslrootcert, sslcert and sslkey in source.postgres.url, or the server's certificate")
 	case strings.Contains(err.Error(), "channel binding required"): // pgx has no error type
-		return faults.NewWaitClassFault("the URL requires channel binding, but the server did not use it",
+		return faults.NewRetryableFault("the URL requires channel binding, but the server did not use it",
 			"set sslmode=verify-full and store the role's password as scram-sha-256; or remove channel_binding=require from source.postgres.url")
 	}
 	return nil

@@ -100,12 +100,12 @@ func adviseMissingPrimaryKey(sel source.Selector, t *table) string {
 	if _, with := sel.WantedColumns(t.Name, all, all[:1]); with != nil || without == nil {
 		return ""
 	}
-	return addPrimaryKeyFix(t, all)
+	return addPrimaryKeySQL(t, all)
 }
 
-// addPrimaryKeyFix returns the statement that gives a table a primary key: over the columns of a
+// addPrimaryKeySQL returns the statement that gives a table a primary key: over the columns of a
 // unique index if there is a suitable one, else over a new column.
-func addPrimaryKeyFix(t *table, all []string) string {
+func addPrimaryKeySQL(t *table, all []string) string {
 	for _, x := range t.Indexes {
 		if x.Usable && x.NotNull {
 			quoted := make([]string, len(x.Columns))

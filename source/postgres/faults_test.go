@@ -238,7 +238,7 @@ func TestClassify_IsIdempotent(t *testing.T) {
 	}
 }
 
-func TestURLFault_NeverPrintsURL(t *testing.T) {
+func TestClassify_InvalidURLErrorOmitsPassword(t *testing.T) {
 	_, parseErr := pgconn.ParseConfig("postgres://cdc:top@secret@db:port/x?sslmode=never")
 	if parseErr == nil {
 		t.Fatal("the URL was read")

@@ -208,7 +208,7 @@ func (s *Source) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn
 	if err != nil {
 		return nil, err
 	}
-	p.markSentGeneratedColumns(found)
+	p.clearUnsentFlags(found)
 	exists := func(name string) bool { return slices.ContainsFunc(all, func(t table) bool { return t.Name == name }) }
 	uncoverable := s.uncapturableTables(p, namesOfTablesOwningTopics(covered, exists), found)
 	fit := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return uncoverable[t.Name] != nil })
@@ -221,7 +221,7 @@ func (s *Source) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn
 }
 
 func (s *Source) noMatchingTablesFault() error {
-	return faults.NewWaitClassFault(fmt.Sprintf("no table of database %s matches a rule in the config file", s.conn.Database),
+	return faults.NewRetryableFault(fmt.Sprintf("no table of database %s matches a rule in the config file", s.conn.Database),
 		"correct pipelines[].tables[].match, or create the table")
 }
 
@@ -237,19 +237,19 @@ func (s *Source) findMissingConfiguredTables(ctx context.Context, conn *pgx.Conn
 		partition := slices.IndexFunc(all, func(t table) bool {
 			return slices.ContainsFunc(t.Leaves, func(h relation) bool { return h.Name == name })
 		})
-		kind, err := relationKind(ctx, conn, name)
+		kind, err := nonTableRelationKind(ctx, conn, name)
 		switch {
 		case err != nil:
 			return nil, err
 		case partition >= 0:
-			found = append(found, problem{"T01", faults.NewWaitClassFault(fmt.Sprintf("%s is a partition of %s, "+
+			found = append(found, problem{"T01", faults.NewRetryableFault(fmt.Sprintf("%s is a partition of %s, "+
 				"but a rule must match the parent table", name, names[partition]),
 				"change the rule to match: "+names[partition])})
 		case kind != "":
-			found = append(found, problem{"P14", faults.NewWaitClassFault(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
+			found = append(found, problem{"P14", faults.NewRetryableFault(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
 				"capture the underlying tables instead, or remove the rule from the config file")})
 		default:
-			found = append(found, problem{"T01", faults.NewWaitClassFault(fmt.Sprintf("there is no table %s in database %s", name, s.conn.Database),
+			found = append(found, problem{"T01", faults.NewRetryableFault(fmt.Sprintf("there is no table %s in database %s", name, s.conn.Database),
 				findings.MissingTableAdvice(name, names, fmt.Sprintf("create %s, or remove the rule from the config file", name)))})
 		}
 	}
@@ -261,8 +261,9 @@ const relationKindSQL = `SELECT coalesce((SELECT CASE c.relkind WHEN 'v' THEN 'a
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE n.nspname = $1 AND c.relname = $2 LIMIT 1), '')`
 
-// relationKind returns the kind of the relation with that name if it is not a table, else "".
-func relationKind(ctx context.Context, conn *pgx.Conn, name string) (string, error) {
+// nonTableRelationKind returns the kind of the relation with that name if it is not a table, else
+// "".
+func nonTableRelationKind(ctx context.Context, conn *pgx.Conn, name string) (string, error) {
 	var kind string
 	schema, short := source.SplitName(name)
 	err := conn.QueryRow(ctx, relationKindSQL, schema, short).Scan(&kind)
@@ -299,7 +300,7 @@ func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState,
 			Fix:   "wait for the open transactions to end, or terminate them (see pg_stat_activity and pg_prepared_xacts)",
 		}
 	}
-	at, err := s.identifyServer(ctx)
+	at, err := s.connectAndIdentifySystem(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -351,8 +352,8 @@ func (s *Source) connectReplication(ctx context.Context, w *messageReader, appli
 	return conn, nil
 }
 
-// identifyServer calls identifySystem on a temporary replication connection.
-func (s *Source) identifyServer(ctx context.Context) (walPosition, error) {
+// connectAndIdentifySystem calls identifySystem on a temporary replication connection.
+func (s *Source) connectAndIdentifySystem(ctx context.Context) (walPosition, error) {
 	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
 	if err != nil {
 		return walPosition{}, err

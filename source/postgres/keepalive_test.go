@@ -135,7 +135,7 @@ func TestKeepalive_DoesNotAdvanceStreamPositionInsideTransaction(t *testing.T) {
 
 // Some Postgres releases cannot decode every in-progress transaction: they fail to find the table
 // for rows between two schema changes.
-func TestUncommittedTransaction_ServerErrorTurnsOffPgoutputStreamingOption(t *testing.T) {
+func TestStreaming_IsDisabledAfterErrorInUncommittedTransaction(t *testing.T) {
 	s := newFakeWalsender(t)
 	const end = 0x2000
 	// What the server has written so far may belong to the transaction.
@@ -149,8 +149,8 @@ func TestUncommittedTransaction_ServerErrorTurnsOffPgoutputStreamingOption(t *te
 	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(fmt.Sprint(err), "an in-progress transaction") || !strings.Contains(err.Error(), "could not map filenumber") {
 		t.Errorf("got %v, want another attempt after the end of the transaction", err)
 	}
-	// Below this LSN, streamingOptions returns without querying the server.
-	if options, err := s.stream.source.streamingOptions(t.Context(), nil, end-1); len(options) > 0 || err != nil {
+	// Below this LSN, prepareStreamingOptions returns without querying the server.
+	if options, err := s.stream.source.prepareStreamingOptions(t.Context(), nil, end-1); len(options) > 0 || err != nil {
 		t.Errorf("got the options %q and %v for the next run, want no streaming", options, err)
 	}
 }

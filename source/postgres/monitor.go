@@ -113,7 +113,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			}
 			// The slower the catalog is to read, the longer the pause before the next poll. Time
 			// spent waiting for a lock to change the publication does not lengthen the pause.
-			refreshAt = time.Now().Add(max(catalogPollInterval, refreshes.PauseAfterRun(m.tracker.refreshTook)))
+			refreshAt = time.Now().Add(max(catalogPollInterval, refreshes.NextPause(m.tracker.refreshTook)))
 		}
 		if time.Since(slotCheckedAt) >= slotCheckInterval {
 			if err := m.slot.check(ctx, conn); err != nil {
@@ -121,7 +121,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			}
 			slotCheckedAt = time.Now()
 		}
-		if err := m.readEndOfWAL(ctx, conn); err != nil {
+		if err := m.refreshEndOfWAL(ctx, conn); err != nil {
 			return err
 		}
 		m.updateCaughtUpTime(at())
@@ -165,8 +165,8 @@ func (m *monitor) abortUnlessRetryable(ctx context.Context, err error) error {
 	return err
 }
 
-// readEndOfWAL queries the end of the server's WAL, and updates walEnd and answeredAt.
-func (m *monitor) readEndOfWAL(ctx context.Context, conn *pgx.Conn) error {
+// refreshEndOfWAL queries the end of the server's WAL, and updates walEnd and answeredAt.
+func (m *monitor) refreshEndOfWAL(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	head, err := queryLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_lsn()")

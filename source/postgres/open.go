@@ -97,7 +97,7 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err != nil {
 		return nil, err
 	}
-	streaming, err := s.streamingOptions(ctx, replication, start.lsn)
+	streaming, err := s.prepareStreamingOptions(ctx, replication, start.lsn)
 	if err != nil {
 		return nil, err
 	}

@@ -139,9 +139,9 @@ func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]b
 // is decoded only after the commit, which adds up to a second of latency with the default of 64 MB.
 const lowerDecodingWorkMemSQL = `SELECT set_config(name, '16MB', false) FROM pg_settings WHERE name = 'logical_decoding_work_mem' AND source = 'default'`
 
-// streamingOptions enables streaming of in-progress transactions on a connection that starts at
-// start, and returns the pgoutput options for it. It returns nil while streaming is disabled.
-func (s *Source) streamingOptions(ctx context.Context, conn *pgconn.PgConn, start pglogrepl.LSN) ([]string, error) {
+// prepareStreamingOptions enables streaming of in-progress transactions on a connection that starts
+// at start, and returns the pgoutput options for it. It returns nil while streaming is disabled.
+func (s *Source) prepareStreamingOptions(ctx context.Context, conn *pgconn.PgConn, start pglogrepl.LSN) ([]string, error) {
 	if uint64(start) < s.streamingOffUntil.Load() {
 		return nil, nil
 	}

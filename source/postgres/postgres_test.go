@@ -117,7 +117,7 @@ func runConformance(t *testing.T, server *devstack.Postgres, parameters string) 
 	t.Helper()
 	sourcetest.Run(t, sourcetest.Harness{
 		New: func(t *testing.T) sourcetest.Database {
-			return connectTo(t, devtest.DatabaseOn(t, server)+parameters, sourcetest.CreateTableStatements()...)
+			return connectTo(t, devtest.DatabaseOnPostgres(t, server)+parameters, sourcetest.CreateTableStatements()...)
 		},
 		Prefix:     "public.",
 		MaxChanges: source.MaxBatchChanges,

@@ -174,7 +174,7 @@ func (s *Source) createPublicationIfAllowed(ctx context.Context, conn *pgx.Conn,
 	if err := firstFault(s.requireCreatePrivilege(creates, found)); err != nil {
 		return err
 	}
-	return execEachPublicationDDL(ctx, conn, createPublicationSQL(s.cfg.Publication, found))
+	return execPublicationDDLStatements(ctx, conn, createPublicationSQL(s.cfg.Publication, found))
 }
 
 // requireCreatePrivilege returns a Fault if the role cannot create a publication for these tables.
@@ -212,7 +212,7 @@ func extendPublication(ctx context.Context, conn *pgx.Conn, p *publication, miss
 	if err := firstFault(p.requireCanAddTables(missing)); err != nil {
 		return err
 	}
-	return execEachPublicationDDL(ctx, conn, addTablesSQL(p.Name, missing))
+	return execPublicationDDLStatements(ctx, conn, addTablesSQL(p.Name, missing))
 }
 
 // requireCanAddTables returns a Fault if the role cannot add the tables to the publication.
@@ -332,9 +332,9 @@ func joinStatements(statements []string) string { return strings.Join(statements
 // yields.
 const publicationLockTimeout = 2 * time.Second
 
-// execEachPublicationDDL runs statements that change the publication, each in a transaction of its
-// own. If a statement fails, the pipeline's next run adds the remaining tables.
-func execEachPublicationDDL(ctx context.Context, conn *pgx.Conn, statements []string) error {
+// execPublicationDDLStatements runs statements that change the publication, each in a transaction
+// of its own. If a statement fails, the pipeline's next run adds the remaining tables.
+func execPublicationDDLStatements(ctx context.Context, conn *pgx.Conn, statements []string) error {
 	for _, statement := range statements {
 		if err := execPublicationDDL(ctx, conn, statement); err != nil {
 			return err

@@ -151,7 +151,7 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 // it, for example because the rule names a missing column. keyFix, if not "", is the statement that
 // adds a missing primary key, and replaces any other suggested remedy.
 func invalidTableRuleFault(t *table, err error, keyFix string) *kafkasync.Fault {
-	fault := faults.NewWaitClassFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
+	fault := faults.NewRetryableFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		fault.What, fault.Fix = known.What, cmp.Or(known.Fix, fault.Fix)
 	}
@@ -223,19 +223,19 @@ func (p *publication) omittedColumns(t *table, columns []string) []string {
 	return hidden
 }
 
-// markSentGeneratedColumns clears the Unsent flag of each table and partition if the
+// clearUnsentFlags clears the Unsent flag of each table and partition if the
 // publication does send the generated columns of its replica identity. p may be nil.
-func (p *publication) markSentGeneratedColumns(found []table) {
+func (p *publication) clearUnsentFlags(found []table) {
 	for i := range found {
 		t := &found[i]
-		p.markSentGeneratedColumn(t.OID, &t.relation)
+		p.clearUnsentFlag(t.OID, &t.relation)
 		for j := range t.Leaves {
-			p.markSentGeneratedColumn(t.OID, &t.Leaves[j])
+			p.clearUnsentFlag(t.OID, &t.Leaves[j])
 		}
 	}
 }
 
-func (p *publication) markSentGeneratedColumn(rootTableOID uint32, h *relation) {
+func (p *publication) clearUnsentFlag(rootTableOID uint32, h *relation) {
 	if p == nil {
 		return
 	}
@@ -273,7 +273,7 @@ func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv
 	}
 	clear(ct.problems)
 	if p := inv.publication; p != nil {
-		p.markSentGeneratedColumns(all)
+		p.clearUnsentFlags(all)
 		if failing := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.hasUsableReplicaIdentity() || !p.includesTable(&t) }); len(failing) > 0 {
 			if err := ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing); err != nil {
 				return nil, err
@@ -299,7 +299,7 @@ func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint s
 	}
 	ctx, cancel := context.WithTimeout(ctx, catalogPollTimeout)
 	defer cancel()
-	if now, err := s.identifyServer(ctx); err != nil || now.system != at.system {
+	if now, err := s.connectAndIdentifySystem(ctx); err != nil || now.system != at.system {
 		return err
 	}
 	conn, err := s.connectPrimary(ctx)
@@ -369,14 +369,14 @@ func (s *Source) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Con
 	// publication, or if another role owns the publication and we do not capture the table. In the
 	// last case, the table may be there for another subscriber.
 	if !p.canRemoveTableIndividually(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
-		return s.publicationBreaksDMLFault(p, t)
+		return s.failingDMLFault(p, t)
 	}
 	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.quotedName()))
 }
 
-// publicationBreaksDMLFault returns the Fault for a table whose UPDATE and DELETE fail because it
+// failingDMLFault returns the Fault for a table whose UPDATE and DELETE fail because it
 // is published.
-func (s *Source) publicationBreaksDMLFault(p *publication, t *table) *kafkasync.Fault {
+func (s *Source) failingDMLFault(p *publication, t *table) *kafkasync.Fault {
 	h := t.relationWithBadIdentity()
 	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.quotedName()) + " -- run this as a superuser, or as the owner of the publication"}
 	if !p.canRemoveTableIndividually(t) {

@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestUnpublish_StatementRemovesTableFromPublication(t *testing.T) {
+func TestUnpublishTableSQL_RemovesOnlyThatTable(t *testing.T) {
 	db := newDatabase(t, `CREATE SCHEMA "My Shop"`, `CREATE TABLE "My Shop"."or""d.ers" (id int PRIMARY KEY)`, "CREATE TABLE kept (id int PRIMARY KEY)")
 	name := `"` + db.conn.Config().Database + `"`
 	db.run(t, `CREATE PUBLICATION `+name+` FOR TABLE "My Shop"."or""d.ers", kept`)

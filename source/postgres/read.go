@@ -77,7 +77,7 @@ func (p *pageReader) Close() error {
 // have higher IDs.
 func (p *pageReader) AwaitOpenTransactions(ctx context.Context) error {
 	const step, maxPause = 10 * time.Millisecond, time.Second
-	oldest, own, err := readOldestXIDAndAllocateNew(ctx, p.conn)
+	oldest, own, err := queryOldestAndNewXID(ctx, p.conn)
 	for pause := step; err == nil && oldest <= own; pause = min(2*pause, maxPause) {
 		if !wait.For(ctx, pause) {
 			return context.Cause(ctx)
@@ -101,7 +101,7 @@ func (p *pageReader) Next(ctx context.Context, page source.Page, b *source.Batch
 
 func (p *pageReader) readPage(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	b.Reset()
-	plan, err := p.cachedPlan(ctx, page.Table)
+	plan, err := p.getOrBuildPlan(ctx, page.Table)
 	if err != nil {
 		return source.Progress{}, err
 	}
@@ -141,11 +141,11 @@ func (p *pageReader) readPage(ctx context.Context, page source.Page, b *source.B
 // BuildRowWithZeroKey implements source.Reader.
 func (p *pageReader) BuildRowWithZeroKey(ctx context.Context, table string, b *source.Batch) error {
 	b.Reset()
-	plan, err := p.cachedPlan(ctx, table)
+	plan, err := p.getOrBuildPlan(ctx, table)
 	if err != nil {
 		return err
 	}
-	sql, err := plan.sampleRowSQL(ctx, p.conn, p.source.selector.Key(table, plan.table.PrimaryKey))
+	sql, err := plan.dummyRowSQL(ctx, p.conn, p.source.selector.Key(table, plan.table.PrimaryKey))
 	if err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ func (q *pagePlan) scanRows(rows *pgconn.ResultReader, b *source.Batch, read tim
 		if string(values[0]) != "t" {
 			continue
 		}
-		row := b.Row(len(q.wanted))
+		row := b.AllocRow(len(q.wanted))
 		for i, decode := range decoders {
 			if values[1+i] == nil {
 				row[i].Kind = source.Null

@@ -13,7 +13,7 @@ var _ source.EndReader = (*pageReader)(nil)
 // WhereUpToCurrentLastRow implements source.EndReader. It returns a WHERE condition that excludes
 // rows after the table's current last key.
 func (p *pageReader) WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error) {
-	plan, err := p.cachedPlan(ctx, table)
+	plan, err := p.getOrBuildPlan(ctx, table)
 	if err != nil {
 		return "", "", err
 	}

@@ -19,17 +19,18 @@ func (t *table) paginationColumns(key []string) []string {
 	if order := t.columnOrderOfUniqueIndex(key); order != nil || t.Kind != 'p' || len(key) == 0 {
 		return order
 	}
-	return t.sharedPartitionIndex(key)
+	return t.commonPartitionIndexColumns(key)
 }
 
-// sharedPartitionIndex returns the columns of a unique index that every partition has, or nil. The
-// server can then read the whole table in that order by merging the scans of these indexes.
+// commonPartitionIndexColumns returns the columns of a unique index that every partition has, or
+// nil. The server can then read the whole table in that order by merging the scans of these
+// indexes.
 //
 // Each index is unique only within its partition, so two rows of the table can be equal in these
 // columns. If a page ends between them, the next page skips the second row. The columns must
 // therefore include the Kafka message key, so that the skipped row has the same key as the sent
 // one.
-func (t *table) sharedPartitionIndex(key []string) []string {
+func (t *table) commonPartitionIndexColumns(key []string) []string {
 	heaps := t.leafPartitionsOrSelf()
 	if len(heaps) == 0 {
 		return key
@@ -58,7 +59,7 @@ func (t *table) noUsableIndexFault(key []string) *kafkasync.Fault {
 	what := fmt.Sprintf("the rows of %s cannot be read page by page: the table's key (%s) "+
 		"must be NOT NULL and have a unique index", t.Name, strings.Join(key, ", "))
 	if len(key) == 0 {
-		return faults.NewWaitClassFault(what, "add a primary key")
+		return faults.NewRetryableFault(what, "add a primary key")
 	}
 	var fixes []string
 	for i := range t.Columns {
@@ -82,7 +83,7 @@ func (t *table) noUsableIndexFault(key []string) *kafkasync.Fault {
 	if t.Kind == 'p' && len(unindexed) > 0 {
 		fix += " -- each partition needs this index, including partitions created later"
 	}
-	return faults.NewWaitClassFault(what, fix)
+	return faults.NewRetryableFault(what, fix)
 }
 
 // enforceNotNullSQL returns the statement that enforces NOT NULL on the column.

@@ -37,8 +37,8 @@ type pagePlan struct {
 	unreadable *kafkasync.Fault // nil if the role may read the table
 }
 
-// cachedPlan returns the cached plan for a table, or builds a new one.
-func (p *pageReader) cachedPlan(ctx context.Context, name string) (*pagePlan, error) {
+// getOrBuildPlan returns the cached plan for a table, or builds a new one.
+func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, error) {
 	if p.plan != nil && p.plan.table.Name == name && time.Since(p.plan.createdAt) < planTTL {
 		return p.plan, nil
 	}
@@ -195,9 +195,9 @@ const dummyValueTypesSQL = `WITH RECURSIVE base (n, oid) AS (
 			(SELECT '(' || repeat(',', count(*)::int - 1) || ')' FROM pg_attribute a WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped HAVING count(*) > 0), '')
 	FROM base b JOIN pg_type t ON t.oid = b.oid WHERE t.typtype <> 'd' ORDER BY b.n`
 
-// sampleRowSQL returns a statement that selects a row of placeholder values, with the same columns
+// dummyRowSQL returns a statement that selects a row of placeholder values, with the same columns
 // as a page query. Columns outside key (the message key) and the primary key are NULL.
-func (q *pagePlan) sampleRowSQL(ctx context.Context, conn *pgx.Conn, key []string) (string, error) {
+func (q *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string) (string, error) {
 	rows, err := conn.Query(ctx, dummyValueTypesSQL, q.types)
 	if err != nil {
 		return "", classifyError(err, "reading the column types")

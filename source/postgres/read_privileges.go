@@ -76,11 +76,11 @@ func unreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 	if err != nil || len(found) == 0 {
 		return nil, classifyError(err, "checking which tables the role can read")
 	}
-	return privilegesFault(conn.Config().User, all, found), nil
+	return missingPrivilegesFault(conn.Config().User, all, found), nil
 }
 
-// privilegesFault returns a Fault whose fix grants all missing privileges at once.
-func privilegesFault(role string, all []table, found []missingPrivilege) *kafkasync.Fault {
+// missingPrivilegesFault returns a Fault whose fix grants all missing privileges at once.
+func missingPrivilegesFault(role string, all []table, found []missingPrivilege) *kafkasync.Fault {
 	of := map[uint32][]missingPrivilege{}
 	for _, l := range found {
 		of[l.Table] = append(of[l.Table], l)

@@ -59,7 +59,7 @@ func ids(rows []source.Change) string {
 }
 
 // A URL with several servers sets target_session_attrs=read-write (see docs/postgres.md).
-func TestReader_WorksWithReadWriteSessionAttrs(t *testing.T) {
+func TestReader_IsReadOnlyEvenIfURLAsksForReadWrite(t *testing.T) {
 	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE SEQUENCE s")
 	r.cfg.URL += "?target_session_attrs=read-write"
 	reader := openPages(t, r.source(t, columnsOf{"public.t": {"id"}}))
@@ -154,7 +154,7 @@ func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, category int)`, `INSERT INTO items SELECT n, CASE WHEN n > 18000 THEN 7 ELSE n % 7 END FROM generate_series(1, 20000) n`,
 		`CREATE INDEX by_category ON items (category)`, `ANALYZE items`)
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}})).(*pageReader)
-	plan, err := reader.cachedPlan(t.Context(), "public.items")
+	plan, err := reader.getOrBuildPlan(t.Context(), "public.items")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -274,7 +274,7 @@ func TestReader_AdvisesRaisingMaxLocksWhenPostgresRunsOutOfLocks(t *testing.T) {
 	}
 }
 
-func TestReader_ErrorForRowThatServerCannotSendNamesTable(t *testing.T) {
+func TestReader_NamesTableOfUnsendableRow(t *testing.T) {
 	r := newDualFormatReader(t)
 	name := r.cfg.Slot + "_ascii"
 	r.run(t, "CREATE DATABASE "+quoteName(name)+" ENCODING 'SQL_ASCII' TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C'")

@@ -63,7 +63,7 @@ func (s *Source) inspectServerAndSlot(ctx context.Context) (walPosition, *slotSt
 	if err != nil {
 		return walPosition{}, nil, err
 	}
-	server, err := s.identifyServer(ctx)
+	server, err := s.connectAndIdentifySystem(ctx)
 	return server, slot, err
 }
 

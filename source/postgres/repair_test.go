@@ -166,7 +166,7 @@ func TestFirstStart_AdoptsExistingSlotOnlyAfterInterruptedSetup(t *testing.T) {
 
 // A table may have been added to the publication after the slot's confirmed position. Decoding
 // leaves out the changes that were written before that.
-func TestAdoptSlot_ReportsMissedChangesIfTableJoinedPublicationAfterSlotPosition(t *testing.T) {
+func TestAdoptSlot_RecordsGapForTablePublishedAfterSlotPosition(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	db.prepared(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1)", "INSERT INTO late VALUES (1)")
@@ -227,7 +227,7 @@ func TestDropServerObjects_ReportsWhatRoleCannotDrop(t *testing.T) {
 
 // After the loss of a slot, the gap of a covered table begins where reading ended. A table that was
 // never covered has a gap from its beginning.
-func TestSlotLoss_NewlyConfiguredTableHasAllEarlierChangesRecordedAsMissed(t *testing.T) {
+func TestSlotLoss_GapOfNewTableCoversItsWholeHistory(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	_, memory, _ := db.prepared(t, wanted)

@@ -177,7 +177,7 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 	defer s.received.Store(-1)
 	var g source.BatchLinger
 	for {
-		if err := s.decodeBuffered(ctx, r.batch); err != nil {
+		if err := s.decodeReceivedMessages(ctx, r.batch); err != nil {
 			return err
 		}
 		if s.pendingErr != nil || g.IsBatchReady(r.batch, time.Now()) {
@@ -272,8 +272,8 @@ func (s *stream) timeSinceLastMessage() time.Duration {
 	return time.Since(s.opened) - time.Duration(received)
 }
 
-// decodeBuffered decodes the messages that have already arrived, until the batch is full.
-func (s *stream) decodeBuffered(ctx context.Context, b *source.Batch) error {
+// decodeReceivedMessages decodes the messages that have already arrived, until the batch is full.
+func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) error {
 	var failed error
 	for failed == nil && len(b.Changes) < source.MaxBatchChanges && b.Size() < source.MaxBatchBytes {
 		whole := len(b.Changes)

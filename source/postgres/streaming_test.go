@@ -42,7 +42,7 @@ func TestStreaming_InProgressTransactionYieldsSameChangesAsAfterCommit(t *testin
 	}{{devtest.DefaultPostgresVersion(), streamEarly, true}, {newest, streamAtOnce, false}} {
 		version, setting := c.version, c.setting
 		t.Run("on "+cmp.Or(version, "what Debian has"), func(t *testing.T) {
-			db := connectTo(t, devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, version)), workSchema()...)
+			db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, version)), workSchema()...)
 			ordinary, streamed := db.follow(t, "ordinary", "logical_decoding_work_mem=1GB"), db.follow(t, "streamed", setting)
 			seed := rand.Uint64()
 			t.Logf("the seed is %d", seed)

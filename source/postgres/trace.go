@@ -89,7 +89,7 @@ func (s *Source) explainPrepareError(ctx context.Context, catalog *traceCatalog,
 const preferIndexesSQL = "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off"
 
 func (c *traceCatalog) analyzeQueryDependencies(ctx context.Context, s *documentStatement) (*source.Trace, error) {
-	plan, err := c.explainTableAccesses(ctx, s.executeWithEmptyKeysSQL())
+	plan, err := c.explainTableAccesses(ctx, s.buildEmptyKeysExecuteSQL())
 	if err != nil {
 		return nil, err
 	}
@@ -258,7 +258,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 		decoders = append(decoders, pgoutput.TextDecoder(f.DataTypeOID))
 	}
 	for _, row := range result.Rows {
-		key := values.Row(len(row) - 1)
+		key := values.AllocRow(len(row) - 1)
 		for i := range key {
 			if key[i].Kind = source.Null; row[i+1] != nil {
 				if key[i], err = decoders[i+1](&values, row[i+1]); err != nil {

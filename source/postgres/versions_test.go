@@ -23,10 +23,10 @@ func TestSource_ConformanceOnNewestPostgres(t *testing.T) {
 
 // Postgres 17 and earlier return an error if the publication did not exist when a change was
 // written. Later versions skip the change with a warning.
-func TestStream_StopsAtChangeOlderThanPublication(t *testing.T) {
+func TestStream_StopsAtChangeWrittenBeforePublicationExisted(t *testing.T) {
 	for _, version := range []string{devtest.DefaultPostgresVersion(), newest} {
 		t.Run("on "+cmp.Or(version, "what Debian has"), func(t *testing.T) {
-			db := connectTo(t, devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, version)), "CREATE TABLE t (id int PRIMARY KEY)")
+			db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, version)), "CREATE TABLE t (id int PRIMARY KEY)")
 			// The warning must arrive even if client_min_messages is set for the database.
 			db.run(t, "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET client_min_messages = error', current_database()); END $$")
 			wanted := columns{"public.t": nil}

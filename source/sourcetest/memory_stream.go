@@ -88,7 +88,7 @@ func (c *change) toSourceChange(b *source.Batch, t *transaction, number int) sou
 
 // keyOnlyRow returns a row with only its key set.
 func keyOnlyRow(b *source.Batch, table *source.Table, key []int64) []source.Value {
-	row := b.Row(len(table.Columns))
+	row := b.AllocRow(len(table.Columns))
 	var digits [20]byte
 	for i, k := range key {
 		kind := source.BigInt

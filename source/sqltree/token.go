@@ -123,7 +123,7 @@ func (l *lexer) skipSpaceAndComments(g *Token) error {
 		case l.MySQL && (strings.HasPrefix(rest, "/*!") || strings.HasPrefix(rest, "/*M!")):
 			return errors.New("unsupported executable comment")
 		case strings.HasPrefix(rest, "/*"):
-			end := l.commentEnd(rest)
+			end := l.blockCommentLen(rest)
 			if end < 0 {
 				return errors.New("unterminated comment")
 			}
@@ -140,9 +140,9 @@ func (l *lexer) startsLineComment(rest string) bool {
 	return l.MySQL && rest[0] == '#' || strings.HasPrefix(rest, "--") && (!l.MySQL || len(rest) == 2 || rest[2] <= ' ')
 }
 
-// commentEnd returns the length of the comment at the start of text, or -1 if it is unterminated.
-// Comments nest only on Postgres.
-func (l *lexer) commentEnd(text string) int {
+// blockCommentLen returns the length of the comment at the start of text, or -1 if it is
+// unterminated. Comments nest only on Postgres.
+func (l *lexer) blockCommentLen(text string) int {
 	depth := 1
 	for i := 2; i+1 < len(text); i++ {
 		switch {

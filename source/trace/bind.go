@@ -100,7 +100,7 @@ func (b *binder) resolveNamesInQuery(q *query, s *scope, parsed *sqltree.Query) 
 	}
 	var order []expr
 	for _, entry := range parsed.OrderBy {
-		e := opaquePlaceholderFor(b.bindExpr(s, entry))
+		e := wrapAsOpaque(b.bindExpr(s, entry))
 		if at := b.findSelectListPosition(q.names, nil, entry); at >= 0 {
 			e = asOrdinalReference(at, entry)
 		}
@@ -280,7 +280,7 @@ func (b *blockBinder) bindExprList(entries [][]sqltree.Token, inputs []field) (w
 		}
 		e := b.bindExpr(b.scope, entry)
 		if len(entry) == 1 && len(entry[0].Path) == 1 && inputs == nil && slices.Contains(b.names, "") {
-			e = opaquePlaceholderFor(e) // may name an output column that has no alias
+			e = wrapAsOpaque(e) // may name an output column that has no alias
 		}
 		written, values = append(written, e), append(values, e)
 	}

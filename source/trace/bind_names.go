@@ -117,7 +117,7 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 		}
 		if value := b.findField(s.fields, name); value != nil {
 			if aliased || len(open) > 0 {
-				return opaquePlaceholderFor(value)
+				return wrapAsOpaque(value)
 			}
 			return value
 		}
@@ -138,7 +138,7 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 	case len(open) == 1 && !aliased && open[0].item != nil && open[0].item.call != nil:
 		return columnExpr(columnRef{item: open[0].item, name: name})
 	case len(open) > 0 || aliased:
-		return opaquePlaceholderFor(nil)
+		return wrapAsOpaque(nil)
 	}
 	return nil
 }
@@ -155,9 +155,9 @@ func (b *binder) isKnownColumn(s *scope, name string) bool {
 	return s != nil && (b.findField(s.fields, name) != nil || b.isKnownColumn(s.parent, name))
 }
 
-// opaquePlaceholderFor wraps an expression to mark that it must never be copied into generated SQL.
+// wrapAsOpaque wraps an expression to mark that it must never be copied into generated SQL.
 // The expression's columns still count as read by the query.
-func opaquePlaceholderFor(value expr) expr {
+func wrapAsOpaque(value expr) expr {
 	n := parenthesize(value)
 	n.opaque = true
 	return expr{n, keywordNode("?")} // the second node stops stripParens from removing the first
@@ -174,7 +174,7 @@ func wholeRowExpr(table *tableName) expr {
 	for _, f := range table.fields {
 		values = append(values, f.value...)
 	}
-	return opaquePlaceholderFor(values)
+	return wrapAsOpaque(values)
 }
 
 // bindExpr resolves the names and subqueries of an expression, and marks its columns as read.
@@ -215,7 +215,7 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 		case after.IsParenGroup():
 			b.setFunctionFlagsFromCatalog(&n)
 		case before.Is(".") && !b.MySQL: // (p).f is a field, or a call of f(p)
-			n.opaque = !b.tableHasColumn(s, tokenAt(tokens, i-2), t) && b.markQueryIfCallIsVolatile(t)
+			n.opaque = !b.selectsColumnOfTable(s, tokenAt(tokens, i-2), t) && b.markQueryIfCallIsVolatile(t)
 		case t.Is("null") && before.Is("is", "<=>") && i > 1:
 			n.opaque = e[i-2 : i-1].isMySQLNotNullDateColumn()
 		default:
@@ -228,9 +228,9 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 	return e
 }
 
-// tableHasColumn reports whether `(p).f` selects a column: p is a table, and f is one of its
+// selectsColumnOfTable reports whether `(p).f` selects a column: p is a table, and f is one of its
 // columns. row is the token p, with or without parentheses, and name is the token f.
-func (b *binder) tableHasColumn(s *scope, row, name *sqltree.Token) bool {
+func (b *binder) selectsColumnOfTable(s *scope, row, name *sqltree.Token) bool {
 	if len(row.Inner) == 1 {
 		row = &row.Inner[0]
 	}

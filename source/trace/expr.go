@@ -270,9 +270,9 @@ func (e expr) forEachSideOfEquality(do func(side, other expr)) {
 	}
 }
 
-// asAnyOperatorArgument returns x and true if the expression is `ANY (x)` or `SOME (x)`. For any
+// unwrapAnyOrSome returns x and true if the expression is `ANY (x)` or `SOME (x)`. For any
 // other expression it returns false.
-func (e expr) asAnyOperatorArgument() (*node, bool) {
+func (e expr) unwrapAnyOrSome() (*node, bool) {
 	if len(e) == 2 && e[0].Is("any", "some") {
 		return &e[1], true
 	}
@@ -317,7 +317,7 @@ func (e expr) asSemiJoin() (sub *fromItem, equals []expr) {
 	}
 	e.forEachSideOfEquality(func(side, other expr) {
 		if side = side.stripParens(); len(side) == 1 && side[0].sub != nil && other.canInlineIntoOuterQuery() && len(side[0].sub.query.names) == len(other.splitRowConstructor()) {
-			if _, quantified := other.asAnyOperatorArgument(); !quantified {
+			if _, quantified := other.unwrapAnyOrSome(); !quantified {
 				sub, equals = side[0].sub, other.splitRowConstructor()
 			}
 		}

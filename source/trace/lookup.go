@@ -27,7 +27,7 @@ func (a *analysis) generatedColumnExpr(it *fromItem, column int) expr {
 	tokens, err := sqltree.Lex(text, a.Syntax)
 	if err != nil || it.relation.Columns[column].Overridden {
 		it.readsAll = true
-		return opaquePlaceholderFor(nil)
+		return wrapAsOpaque(nil)
 	}
 	return a.resolveNamesInTokens(&scope{namespace: namespace{fields: relationFields(it, it.relation)}}, tokens, nil)
 }
@@ -67,9 +67,9 @@ func unionColumnsRead(a, b source.Reads) source.Reads {
 	return source.Reads{Columns: slices.Compact(slices.Sorted(slices.Values(slices.Concat(a.Columns, b.Columns))))}
 }
 
-// findJoinsToDocumentKey returns the joins that lead from a table's changed rows to the document
+// findJoinPathsUsingColumns returns the joins that lead from a table's changed rows to the document
 // key. They use only those columns of the changed rows for which canUseColumn returns true.
-func (a *analysis) findJoinsToDocumentKey(it *fromItem, canUseColumn func(name string) bool) []*joinPath {
+func (a *analysis) findJoinPathsUsingColumns(it *fromItem, canUseColumn func(name string) bool) []*joinPath {
 	return findJoinPathsToDocumentKey(it, a.key, func(term expr, column int) bool {
 		columns := it.relation.Columns
 		return columns[column].Type != "" && !a.generatedColumnExpr(it, column).isUnsafeInGeneratedSQL() && (!columns[column].Enum || comparesText(term)) &&
@@ -125,7 +125,7 @@ func (l *lookup) countJoinConditions() (n int) {
 }
 
 func (a *analysis) buildAffectedDocumentsQuery(it *fromItem, canUseColumn func(name string) bool) *lookup {
-	l := &lookup{paths: a.findJoinsToDocumentKey(it, canUseColumn)}
+	l := &lookup{paths: a.findJoinPathsUsingColumns(it, canUseColumn)}
 	if l.paths == nil {
 		return nil
 	}

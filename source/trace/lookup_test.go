@@ -220,7 +220,7 @@ func (c *slowConn) FindAffectedDocumentKeys(_ context.Context, page trace.Page) 
 	return page.Rows, "", nil
 }
 
-func TestAffectedDocuments_TimeoutRetriesWithFewerRowsAndSecondTimeoutFails(t *testing.T) {
+func TestFind_RetriesOnceWithFewerRowsAfterTimeout(t *testing.T) {
 	t.Parallel()
 	for maxRows, want := range map[int]string{2: "33 keys, failed: false, 18 statements", 1: "0 keys, failed: true, 2 statements"} {
 		conn, keys := &slowConn{maxRows: maxRows}, 0
@@ -238,7 +238,7 @@ func TestAffectedDocuments_TimeoutRetriesWithFewerRowsAndSecondTimeoutFails(t *t
 	}
 }
 
-func TestFind_ReturnsErrLookupFailedForBadInputOrSQLButNotForLockedTable(t *testing.T) {
+func TestFind_TellsBrokenLookupFromLockedTable(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "INSERT INTO r VALUES (1, 1)")
 		l := db.onlyLookup(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
@@ -266,7 +266,7 @@ func TestFind_ReturnsErrLookupFailedForBadInputOrSQLButNotForLockedTable(t *test
 	})
 }
 
-func TestAffectedDocuments_AreQueriedUnlessChangedRowHoldsDocumentKey(t *testing.T) {
+func TestLookup_IsDirectIfChangedRowHoldsDocumentKey(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE TABLE c (id int PRIMARY KEY, small smallint, big bigint, n decimal(9,2))")
 		for on, want := range map[string]string{

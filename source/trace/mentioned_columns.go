@@ -22,7 +22,7 @@ func (a *analysis) recordColumnsNamedInQuery() {
 		a.markQueryIfColumnsAreVolatile(it)
 		for _, table := range it.tables() {
 			d := a.getOrCreateDependency(table.Name)
-			for _, c := range a.columnsWithGenerationInputs(table, a.mentioned) {
+			for _, c := range a.columnsAndTheirInputs(table, a.mentioned) {
 				if c.Generated == "" { // otherwise only the column's inputs are logged
 					d.Mentioned = append(d.Mentioned, c.Name)
 				}
@@ -41,7 +41,7 @@ func (a *analysis) markQueryIfColumnsAreVolatile(it *fromItem) {
 			read = append(read, it.relation.Columns[i].Name)
 		}
 	}
-	for _, c := range a.columnsWithGenerationInputs(it.relation, read) {
+	for _, c := range a.columnsAndTheirInputs(it.relation, read) {
 		tokens, _ := sqltree.Lex(c.Computed, a.Syntax) // on an error, use the tokens before it
 		if what := a.firstVolatileToken(tokens); what != "" {
 			a.markQueryVolatile("the query reads the generated column " + c.Name + " of " + it.relation.Name +
@@ -52,7 +52,7 @@ func (a *analysis) markQueryIfColumnsAreVolatile(it *fromItem) {
 
 func (a *analysis) firstVolatileToken(tokens []sqltree.Token) string {
 	for i := range tokens {
-		if what := a.describeIfNondeterministic(&tokens[i], tokenAt(tokens, i+1)); what != "" {
+		if what := a.nondeterminismReason(&tokens[i], tokenAt(tokens, i+1)); what != "" {
 			return what
 		}
 		if what := a.firstVolatileToken(tokens[i].Inner); what != "" {
@@ -62,9 +62,9 @@ func (a *analysis) firstVolatileToken(tokens []sqltree.Token) string {
 	return ""
 }
 
-// columnsWithGenerationInputs returns the named columns of a table. For each generated column in
+// columnsAndTheirInputs returns the named columns of a table. For each generated column in
 // the result, it also includes the columns that the generation expression mentions, recursively.
-func (a *analysis) columnsWithGenerationInputs(table *Relation, names []string) (found []*Column) {
+func (a *analysis) columnsAndTheirInputs(table *Relation, names []string) (found []*Column) {
 	add := func(is func(name string) bool) {
 		for i := range table.Columns {
 			if c := &table.Columns[i]; is(c.Name) && !slices.Contains(found, c) {

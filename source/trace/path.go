@@ -110,7 +110,7 @@ func (f *pathFinder) buildJoinToDocumentKey(unionBranches []int) *joinPath {
 		// reference an item are known by the time it is joined.
 		it := slices.MaxFunc(p.pending, func(a, b *fromItem) int { return a.seq - b.seq })
 		p.pending = slices.DeleteFunc(p.pending, func(other *fromItem) bool { return other == it })
-		p.joinItem(it)
+		p.addItemToJoin(it)
 	}
 	return p
 }
@@ -169,10 +169,10 @@ func (p *joinPath) resolveColumn(e expr) (columnRef, bool) {
 	return r, ok
 }
 
-// joinItem adds a table or subquery to the query that finds the affected documents. If the user's
-// query left-joins the item, it is left-joined here too, with its whole ON clause. But if WHERE
-// rejects the null-extended rows, an inner join is used instead.
-func (p *joinPath) joinItem(it *fromItem) {
+// addItemToJoin adds a table or subquery to the query that finds the affected documents. If the
+// user's query left-joins the item, it is left-joined here too, with its whole ON clause. But if
+// WHERE rejects the null-extended rows, an inner join is used instead.
+func (p *joinPath) addItemToJoin(it *fromItem) {
 	outer, conditions := it.staysOuterJoined() && !slices.Contains(p.changed.visibility.neverNullExtended, it), it.guards
 	if p.inlinedItems[it] {
 		outer, conditions = it.outer, it.on

@@ -287,7 +287,7 @@ func (p *sqlPrinter) impliedGINIndexConditions(term expr) (implied []expr) {
 // columns of matching types.
 func (p *joinPath) asArrayMembership(term expr) (array columnRef, element expr, ok bool) {
 	term.forEachSideOfEquality(func(side, other expr) {
-		list, quantified := side.asAnyOperatorArgument()
+		list, quantified := side.unwrapAnyOrSome()
 		if r, _ := p.resolveColumn(side); r.item != nil && len(r.item.call) > 1 && r.item.call[0].Is("unnest") && !p.outer[r.item] {
 			first := len(r.item.columns) == 0 && r.name != "ordinality" || len(r.item.columns) > 0 && r.item.columns[0].inner[0].Path[0] == r.name
 			list, quantified = &r.item.call[1], first

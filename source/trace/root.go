@@ -45,11 +45,11 @@ type documentKeySource struct {
 	merged  bool // a UNION or a FULL JOIN combines them from several tables
 }
 
-// warnIfKeysMayNotBeInMainTable returns a warning if a UNION or FULL JOIN can produce document keys
+// keysOutsideMainTableWarnings returns a warning if a UNION or FULL JOIN can produce document keys
 // that are not in the store's main table. There is no warning if the query takes all keys from a
 // single other table, as in `SELECT product_id AS id FROM prices`. Such a column is usually a
 // foreign key to the main table.
-func (a *analysis) warnIfKeysMayNotBeInMainTable(key []string) []source.Advice {
+func (a *analysis) keysOutsideMainTableWarnings(key []string) []source.Advice {
 	root := a.key.relation.Name
 	for _, name := range key {
 		at := slices.IndexFunc(a.top.names, func(other string) bool { return a.sameColumn(other, name) })

@@ -85,7 +85,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 				return nil, err
 			}
 		}
-		t.Warnings = append(a.warnIfIDsFilterChangesResult(), a.warnIfKeysMayNotBeInMainTable(in.Key)...)
+		t.Warnings = append(a.unsafeIDsFilterWarnings(), a.keysOutsideMainTableWarnings(in.Key)...)
 		a.recordColumnsNamedInQuery()
 	}
 	a.recordFullScansFromExplain(in.Plan)

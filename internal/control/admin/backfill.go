@@ -21,7 +21,7 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return api.Result{}, err
 	}
-	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -130,7 +130,7 @@ func (op *Operator) findBackfill(id uint64) (*supervisor.Pipeline, backfill.Back
 // closeGaps deletes a table's gaps (records of missed changes) after an operator
 // has handled them. A gap remains if its end position is not known yet.
 func (op *Operator) closeGaps(ctx context.Context, cmd api.CloseGap) (api.Result, error) {
-	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}

@@ -75,7 +75,7 @@ func TestCancelBackfill_ClearsTheErrorOfTheCanceledBackfill(t *testing.T) {
 	}
 }
 
-func TestCancelBackfill_OfFailedBackfillAllowsNewAutomaticRepair(t *testing.T) {
+func TestCancelFailedBackfill_AllowsNewAutomaticRepair(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	store := n.Pipelines[0].Backfills

@@ -23,7 +23,7 @@ func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raf
 			return api.Result{}, err
 		}
 	}
-	successor := op.pipelineReusingSlot(p)
+	successor := op.findPipelineReusingSlot(p)
 	if cmd.DryRun {
 		removed := "The pipeline's slot and publication will be removed if their database server is still in the " +
 			"config file. The publication is kept if another program may be using it."
@@ -64,9 +64,9 @@ func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raf
 	return result, err
 }
 
-// pipelineReusingSlot returns the configured pipeline that now uses the slot of a removed pipeline,
-// or "" if there is none.
-func (op *Operator) pipelineReusingSlot(p raftstate.Pipeline) string {
+// findPipelineReusingSlot returns the configured pipeline that now uses the slot of a removed
+// pipeline, or "" if there is none.
+func (op *Operator) findPipelineReusingSlot(p raftstate.Pipeline) string {
 	for _, m := range op.Pipelines {
 		if m.Source.UsesSlotOfRemovedPipeline(p.Name, p.Position, cluster.PipelineState(op.Peers, m.Name).Position) {
 			return m.Name
@@ -122,7 +122,7 @@ func (op *Operator) deletePipelineFromRaft(ctx context.Context, pipeline string,
 // leaves a position without a slot, which stops the pipeline, and the command can be repeated. In
 // the reverse order, a crash would leave an orphaned slot that retains WAL forever.
 func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result, error) {
-	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		for _, p := range op.Pipelines.RemovedFromConfig(op.Peers.Status().Pipelines) {
 			if p.Name == cmd.Pipeline {
@@ -153,7 +153,7 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 			if err != nil {
 				return fmt.Errorf("removing the slot and the publication of pipeline %s: %w", m.Name, err)
 			}
-			behind, err := dropOldPostgresObjectsSQL(ctx, m, l.Position())
+			behind, err := buildLeftoverCleanupSQL(ctx, m, l.Position())
 			if err != nil {
 				return err
 			}
@@ -167,11 +167,11 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 	return result, err
 }
 
-// dropOldPostgresObjectsSQL returns SQL that drops the Postgres objects left over from an earlier
+// buildLeftoverCleanupSQL returns SQL that drops the Postgres objects left over from an earlier
 // config of the pipeline. For a Postgres pipeline, that is a slot that it used before. For a
 // pipeline that no longer reads from Postgres, it is the slot and the publication. at is the
 // pipeline's position.
-func dropOldPostgresObjectsSQL(ctx context.Context, m *supervisor.Pipeline, at source.Position) ([]string, error) {
+func buildLeftoverCleanupSQL(ctx context.Context, m *supervisor.Pipeline, at source.Position) ([]string, error) {
 	if m.Slotless {
 		return database.DropSlotAndPublicationSQL(m.Name, at), nil
 	}

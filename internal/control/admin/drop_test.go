@@ -17,7 +17,7 @@ func TestDropPipeline_ReturnsSQLToDropSlotIfLastPositionWasFromPostgres(t *testi
 	}
 	// The config file has since switched the pipeline to MySQL.
 	m := supervisor.Pipeline{Name: "shop", Slotless: true}
-	if got, err := dropOldPostgresObjectsSQL(t.Context(), &m, at); err != nil || len(got) != 3 || !reflect.DeepEqual(got[:2], want) {
+	if got, err := buildLeftoverCleanupSQL(t.Context(), &m, at); err != nil || len(got) != 3 || !reflect.DeepEqual(got[:2], want) {
 		t.Errorf("got %q, %v, want %q also of a pipeline that reads another kind of database now", got, err, want)
 	}
 	if got := database.DropSlotAndPublicationSQL("shop", "3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"); got != nil {

@@ -17,7 +17,7 @@ import (
 // removeFromCapturedTables removes a table from a pipeline's list of captured tables, and deletes
 // the records of the table's missed changes.
 func (op *Operator) removeFromCapturedTables(ctx context.Context, cmd api.ForgetTable) (api.Result, error) {
-	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -28,7 +28,7 @@ func (op *Operator) removeFromCapturedTables(ctx context.Context, cmd api.Forget
 	if err := op.requireNoPeerCapturesTable(ctx, cmd); err != nil {
 		return api.Result{}, err
 	}
-	result := api.Result{Done: !cmd.DryRun, Left: unpublishTableSQL(m, cmd.Table)}
+	result := api.Result{Done: !cmd.DryRun, Left: buildUnpublishTableSQL(m, cmd.Table)}
 	if cmd.DryRun {
 		result.Text = fmt.Sprintf("Pipeline %s will remove %s from its list of captured tables, "+
 			"together with the table's gaps (missed changes). If the table is captured again later, "+
@@ -85,9 +85,9 @@ func restoreShellStrippedQuotes(table string) string {
 	return table
 }
 
-// unpublishTableSQL returns the SQL statements that remove a forgotten table from the publication.
-// The operator has to run them; the forget command does not.
-func unpublishTableSQL(m *supervisor.Pipeline, table string) []string {
+// buildUnpublishTableSQL returns the SQL statements that remove a forgotten table from the
+// publication. The operator has to run them; the forget command does not.
+func buildUnpublishTableSQL(m *supervisor.Pipeline, table string) []string {
 	if statement := m.Source.UnpublishTableSQL(table); statement != "" {
 		return []string{statement}
 	}

@@ -89,7 +89,7 @@ func (op *Operator) requireSupportOnAllNodes(ctx context.Context, cmd api.Comman
 	default:
 		return nil
 	}
-	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, pipeline)
+	m, err := op.Pipelines.Require(op.Peers, pipeline)
 	if err != nil {
 		return nil //nolint:nilerr // the leader's file may have the pipeline although this node's has not
 	}
@@ -132,9 +132,9 @@ func (op *Operator) submitToSupervisor(ctx context.Context, m *supervisor.Pipeli
 	return err
 }
 
-// newOrOpenEndedGaps returns the pipeline's gaps (missed changes) that are not listed in the before
-// argument, or that have no end position yet.
-func (op *Operator) newOrOpenEndedGaps(pipelineName string, before []source.Gap) []api.Gap {
+// listNewAndOpenEndedGaps returns the pipeline's gaps (missed changes) that are not listed in the
+// before argument, or that have no end position yet.
+func (op *Operator) listNewAndOpenEndedGaps(pipelineName string, before []source.Gap) []api.Gap {
 	var gaps []api.Gap
 	for _, g := range cluster.PipelineState(op.Peers, pipelineName).Gaps {
 		if g.To == "" || !slices.Contains(before, g) {
@@ -152,9 +152,9 @@ func positionText(p source.Position) string {
 	return string(p)
 }
 
-// formatAfterPositionPhrase returns " after <p> and", or "" if p is empty. The phrase is part of a
+// formatSkipStartPhrase returns " after <p> and", or "" if p is empty. The phrase is part of a
 // message such as "Changes after <p> and before that position are skipped".
-func formatAfterPositionPhrase(p source.Position) string {
+func formatSkipStartPhrase(p source.Position) string {
 	if p == "" {
 		return ""
 	}

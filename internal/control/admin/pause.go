@@ -25,7 +25,7 @@ func (op *Operator) resume(ctx context.Context, cmd api.Resume) (api.Result, err
 // setPaused pauses or resumes a pipeline. The command interrupts the current run, and the next run
 // reads the new state. Resuming also restarts a stopped pipeline.
 func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api.Result, error) {
-	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, name)
+	m, err := op.Pipelines.Require(op.Peers, name)
 	if err != nil {
 		return api.Result{}, err
 	}

@@ -23,7 +23,7 @@ const backfillsStartLaterText = "Once the pipeline is streaming, backfills resen
 // recoverPipeline skips changes so that a pipeline can resume. The command is refused while the
 // pipeline could still resume without loss.
 func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.Result, error) {
-	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -36,7 +36,7 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 			"to start from scratch at the current position: kafkasync recover "+m.Name+" --new-slot; or, to resume at a known position, "+
 				"use --skip-to POSITION --accept-gap")
 	}
-	cause, err := stopReasonIfRecoveryAllowed(m.Status.Snapshot(time.Now()), cmd.AcceptGap)
+	cause, err := validateRecoveryState(m.Status.Snapshot(time.Now()), cmd.AcceptGap)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -57,7 +57,7 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 		default:
 			result.Text, err = skipToPosition(ctx, m, l, source.Position(cmd.SkipTo), cause)
 		}
-		result.Gaps = op.newOrOpenEndedGaps(m.Name, before)
+		result.Gaps = op.listNewAndOpenEndedGaps(m.Name, before)
 		return err
 	})
 	return result, err
@@ -80,10 +80,10 @@ func validateRecoverFlags(cmd api.Recover) error {
 	return nil
 }
 
-// stopReasonIfRecoveryAllowed returns why a pipeline is not running, shortened for storing with the
+// validateRecoveryState returns why a pipeline is not running, shortened for storing with the
 // records of missed changes. It returns an error if there is nothing to recover. If the pipeline
 // may still resume by itself without loss, recovery is allowed only with acceptDataLoss.
-func stopReasonIfRecoveryAllowed(s pipeline.Snapshot, acceptDataLoss bool) (cause string, err error) {
+func validateRecoveryState(s pipeline.Snapshot, acceptDataLoss bool) (cause string, err error) {
 	if s.Err != nil {
 		_, fault := kafkasync.FaultOf(s.Err)
 		cause = fault.What
@@ -136,7 +136,7 @@ func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstat
 	if err := m.Source.DropSlot(ctx); err != nil {
 		return "", nil, fmt.Errorf("dropping the old replication slot: %w", err)
 	}
-	if cleanupSQL, err = dropOldPostgresObjectsSQL(ctx, m, from); err != nil {
+	if cleanupSQL, err = buildLeftoverCleanupSQL(ctx, m, from); err != nil {
 		return "", nil, err
 	}
 	if err := l.SkipChangesUpTo(ctx, "", cause); err != nil {
@@ -145,10 +145,10 @@ func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstat
 	if m.Slotless {
 		return fmt.Sprintf("Pipeline %s will start from scratch at the end of the binlog. "+
 			"Unpublished changes%s before that position are skipped. %s",
-			m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), cleanupSQL, nil
+			m.Name, formatSkipStartPhrase(from), backfillsStartLaterText), cleanupSQL, nil
 	}
 	return fmt.Sprintf("Pipeline %s starts from scratch with a new slot, once all currently open transactions have ended. "+
-		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), cleanupSQL, nil
+		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, formatSkipStartPhrase(from), backfillsStartLaterText), cleanupSQL, nil
 }
 
 // resumeFromExistingSlot makes the next run resume at the position of the existing slot. It is a
@@ -160,7 +160,7 @@ func resumeFromExistingSlot(ctx context.Context, m *supervisor.Pipeline, l *raft
 	}
 	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. "+
 		"Changes%s before that position are skipped, and recorded as a gap (missed changes). %s",
-		m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), nil
+		m.Name, formatSkipStartPhrase(from), backfillsStartLaterText), nil
 }
 
 func skipToPosition(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to source.Position, cause string) (string, error) {
@@ -177,12 +177,12 @@ func skipToPosition(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Le
 	if err := l.SkipChangesUpTo(ctx, to, cause); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, formatAfterPositionPhrase(from)), nil
+	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, formatSkipStartPhrase(from)), nil
 }
 
 // setPosition moves a pipeline backward or forward in the WAL or binlog.
 func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.Result, error) {
-	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -210,11 +210,11 @@ func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.R
 			result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes between that position and %s are published again.", m.Name, to, positionText(from))
 			return l.Commit(ctx, to)
 		}
-		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, formatAfterPositionPhrase(from))
+		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, formatSkipStartPhrase(from))
 		if err := l.SkipChangesUpTo(ctx, to, "an operator moved the pipeline's position forward"); err != nil {
 			return err
 		}
-		result.Gaps = op.newOrOpenEndedGaps(m.Name, before)
+		result.Gaps = op.listNewAndOpenEndedGaps(m.Name, before)
 		return nil
 	})
 	return result, err

@@ -93,7 +93,7 @@ type Result struct {
 	// store although the wait succeeded, such as rejected documents.
 	Except []string `json:"except,omitempty"`
 	// Answer is the leader's reply to a store process: a record.Answer for StoreHeartbeat, or a
-	// record.Bulletin for AllStoresLongPoll.
+	// record.LongPollResponse for AllStoresLongPoll.
 	Answer json.RawMessage `json:"answer,omitempty"`
 }
 

@@ -183,8 +183,8 @@ type StoreLongPoll struct {
 
 // AllStoresLongPoll is like StoreLongPoll for all stores of a process, and doubles as the process's
 // heartbeat. News holds the last revision seen for each store. The leader responds with the current
-// revisions (a record.Bulletin) once any differs, or after a second. It is not part of the public
-// API.
+// revisions (a record.LongPollResponse) once any differs, or after a second. It is not part of the
+// public API.
 type AllStoresLongPoll struct {
 	Process string           `json:"process"`
 	News    map[string]int64 `json:"news"` // by store

@@ -151,8 +151,8 @@ type snapshot struct {
 	acknowledged map[string]uint64
 }
 
-// redeliveryStatsByDelay returns the state of each delayer, the shortest delay first.
-func (d *Runner) redeliveryStatsByDelay() (found []snapshot) {
+// snapshotDelayers returns the state of each delayer, the shortest delay first.
+func (d *Runner) snapshotDelayers() (found []snapshot) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, delay := range slices.Sorted(maps.Keys(d.running)) {
@@ -165,7 +165,7 @@ func (d *Runner) redeliveryStatsByDelay() (found []snapshot) {
 
 // Status returns the state of each delayed topic for the status API.
 func (d *Runner) Status() (all []api.Delay) {
-	for _, s := range d.redeliveryStatsByDelay() {
+	for _, s := range d.snapshotDelayers() {
 		for _, c := range s.counts {
 			entry := api.Delay{
 				Topic: c.Topic, DelayMS: s.delay.Milliseconds(), Waiting: c.Waiting, Lost: int64(c.Lost), LastError: api.LastErrorOf(s.err),
@@ -183,7 +183,7 @@ func (d *Runner) Status() (all []api.Delay) {
 
 // Metrics returns the redelivery metrics for each combination of topic and delay.
 func (d *Runner) Metrics() (all []api.DelayMetrics) {
-	for _, s := range d.redeliveryStatsByDelay() {
+	for _, s := range d.snapshotDelayers() {
 		for _, c := range s.counts {
 			all = append(all, api.DelayMetrics{
 				Topic: c.Topic, Delay: s.delay, Resent: c.Resent, Collapsed: c.Collapsed, Lost: c.Lost, Late: c.Late, Waiting: c.Waiting,

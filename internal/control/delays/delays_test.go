@@ -167,7 +167,7 @@ func (w *runnerFixture) awaitStatus(topic string, delay time.Duration, what stri
 func (w *runnerFixture) awaitOnlyDelayer(delay time.Duration) {
 	w.t.Helper()
 	devtest.Eventually(w.t, 30*time.Second, func() string {
-		if left := w.delays.redeliveryStatsByDelay(); len(left) != 1 || left[0].delay != delay {
+		if left := w.delays.snapshotDelayers(); len(left) != 1 || left[0].delay != delay {
 			return fmt.Sprintf("got %+v, want the delayer of %s alone", left, delay)
 		}
 		return ""
@@ -179,7 +179,7 @@ func (w *runnerFixture) awaitSettled(p kafkasync.Pair) {
 	w.t.Helper()
 	devtest.Eventually(w.t, 30*time.Second, func() string {
 		if !w.delays.hasNoPendingMessages(p) {
-			return fmt.Sprintf("got %+v, want nothing of %+v to wait", w.delays.redeliveryStatsByDelay(), p)
+			return fmt.Sprintf("got %+v, want nothing of %+v to wait", w.delays.snapshotDelayers(), p)
 		}
 		return ""
 	})
@@ -187,7 +187,7 @@ func (w *runnerFixture) awaitSettled(p kafkasync.Pair) {
 
 func nothingWaits(d api.Delay) bool { return d.Waiting == 0 && d.NextDue == nil && d.Error == "" }
 
-func TestRunner_FinishesPendingMessagesBeforeStoppingUnconfiguredRedelivery(t *testing.T) {
+func TestRunner_DrainsRedeliveriesAfterDelayIsRemovedFromConfig(t *testing.T) {
 	w := newRunnerFixture(t)
 	w.book.set(w.pair("done", time.Second), w.pair("waits", time.Hour))
 	w.publish("done", time.Second)

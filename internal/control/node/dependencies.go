@@ -32,9 +32,9 @@ func (r storeStateOfPipeline) Generations() []dependency.Generation {
 	return r.node.stores.IndexesOfPipeline(r.pipeline)
 }
 
-// consumerQueryReadsChildTables reports whether consumerGroup belongs to a store whose query also
+// groupNeedsChildTables reports whether consumerGroup belongs to a store whose query also
 // returns the rows of child tables (Postgres table inheritance).
-func (r storeStateOfPipeline) consumerQueryReadsChildTables(consumerGroup string) bool {
+func (r storeStateOfPipeline) groupNeedsChildTables(consumerGroup string) bool {
 	return slices.ContainsFunc(r.Generations(), func(gen dependency.Generation) bool {
 		return gen.Group == consumerGroup && gen.Trace != nil && gen.Trace.Children
 	})
@@ -52,6 +52,6 @@ func (r storeStateOfPipeline) RequestReconciliation(ctx context.Context, gen *de
 // knows them.
 func (n *Node) newTableMatcher(name string, router *route.Router) func(table string) bool {
 	return func(table string) bool {
-		return router.AnyRuleMatches(table) || slices.Contains(pipeline.ParseQueryOnlyTables(n.raft.Topics(name)), table)
+		return router.AnyRuleMatches(table) || slices.Contains(pipeline.ParseQueryOnlyTables(n.raft.TopicOffsets(name)), table)
 	}
 }

@@ -86,14 +86,14 @@ func (n *Node) topicsToRedeliver() ([]kafkasync.Pair, <-chan struct{}) {
 	return pairs, changed
 }
 
-// withOldBrokerOffsetsClearedOnce wraps run so that its first call deletes the pipeline's saved
+// withStaleOffsetsCleared wraps run so that its first call deletes the pipeline's saved
 // topic offsets. The embedded broker is empty after a restart. With the old offsets, the pipeline
 // would conclude that messages were lost, and resend every table even to up-to-date stores.
-func withOldBrokerOffsetsClearedOnce(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+func withStaleOffsetsCleared(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	forgotten := false // the runs of a pipeline never overlap
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if !forgotten && len(lease.Topics()) > 0 {
-			if err := lease.SaveTopicOffsets(ctx, pipeline.KeepQueryOnlyTableEntries(lease.Topics())); err != nil {
+			if err := lease.SaveTopicOffsets(ctx, pipeline.FilterQueryOnlyEntries(lease.Topics())); err != nil {
 				return fmt.Errorf("clearing the saved topic offsets after a restart of the embedded broker: %w", err)
 			}
 		}

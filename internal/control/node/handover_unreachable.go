@@ -68,7 +68,7 @@ func (h *leadershipHandover) stepDownIfDisconnected(ctx context.Context, state r
 		if why := whyCannotTakeOver(id, r.Err, r.Answer.Lacks.Without(mine.Lacks)); why != "" {
 			return why
 		}
-		if lacks := mine.ServersSuccessorCannotReach(&r.Answer, waiting); len(lacks) > 0 {
+		if lacks := mine.ServersBlockingTransferTo(&r.Answer, waiting); len(lacks) > 0 {
 			return fmt.Sprintf("node %s cannot reach %s", id, human.List(lacks))
 		}
 		return ""

@@ -108,7 +108,7 @@ func TestHandover_PrefersNodeThatReachesServers(t *testing.T) {
 }
 
 // Runs that are slow to end must not keep leadership on a node that cannot reach the servers.
-func TestLeadershipTransfer_TriesNoOtherNodeIfItCompletesJustAfterTimeout(t *testing.T) {
+func TestHandover_AcceptsTransferThatCompletesAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newPartitionedCluster("a Kafka", "a shop")
 		f.refuses = context.DeadlineExceeded

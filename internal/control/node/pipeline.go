@@ -20,9 +20,9 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// withCurrentPublisherTracking wraps runBackfills so that other goroutines can find its publisher.
+// withPublisherTracking wraps runBackfills so that other goroutines can find its publisher.
 // current points to that publisher while runBackfills is running, and is nil otherwise.
-func withCurrentPublisherTracking(current *atomic.Pointer[pipeline.BackfillPublisher], runBackfills func(context.Context, *pipeline.BackfillPublisher) error) func(context.Context, *pipeline.BackfillPublisher) error {
+func withPublisherTracking(current *atomic.Pointer[pipeline.BackfillPublisher], runBackfills func(context.Context, *pipeline.BackfillPublisher) error) func(context.Context, *pipeline.BackfillPublisher) error {
 	return func(ctx context.Context, out *pipeline.BackfillPublisher) error {
 		current.Store(out)
 		defer current.Store(nil)
@@ -55,7 +55,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		n.delayRules = append(n.delayRules, raftstate.RedeliveryRule(one))
 	}
 	pipe, err = pipeline.New(pipeline.Config{
-		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withCurrentPublisherTracking(outlet, withPeriodicTableSchemaReload(beside, router, source, log)),
+		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withPublisherTracking(outlet, withPeriodicTableSchemaReload(beside, router, source, log)),
 		QueueTouchQuery: newFanOutBackfillEnqueuer(stored, router, wake), Dependents: tracker,
 		Topics: func(ctx context.Context) ([]string, error) {
 			if err := loadTableSchemasForFanOut(ctx, router, source); err != nil {
@@ -74,8 +74,8 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		return supervisor.Pipeline{}, err
 	}
 	formats := &schemaRegistryCache{}
-	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withFreshTableToTopicMapping(router, writers.withNewPipelineDetection(pipe.Run)))
-	run = n.withStaleOffsetsAndSlotRemoved(run, p, source, log)
+	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withTopicMappingReset(router, writers.withNewPipelineDetection(pipe.Run)))
+	run = n.withLeftoverStateCleanup(run, p, source, log)
 	supervised := supervisor.Config{
 		Name: p.Name, Raft: n.raft, Run: n.withDelayRulesSavedToRaft(run), Source: source, Status: pipe.Status(), Logger: n.log,
 		Siblings: func() supervisor.Pipelines { return n.pipelines },
@@ -90,13 +90,13 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}, nil
 }
 
-// withStaleOffsetsAndSlotRemoved wraps run to clear what the previous process left behind: the
+// withLeftoverStateCleanup wraps run to clear what the previous process left behind: the
 // saved offsets if the broker is embedded, and the replication slot under 'run --ephemeral'.
-func (n *Node) withStaleOffsetsAndSlotRemoved(
+func (n *Node) withLeftoverStateCleanup(
 	run func(context.Context, pipeline.Lease) error, p config.Pipeline, db database.Source, log *slog.Logger,
 ) func(context.Context, pipeline.Lease) error {
 	if n.cfg.Embedded {
-		run = withOldBrokerOffsetsClearedOnce(run)
+		run = withStaleOffsetsCleared(run)
 	}
 	if n.cfg.Ephemeral && database.HasSlots(n.cfg, p) {
 		slot := &ephemeralSlot{source: db, log: log}
@@ -118,9 +118,9 @@ func (n *Node) withDelayRulesSavedToRaft(run func(context.Context, pipeline.Leas
 	}
 }
 
-// withFreshTableToTopicMapping wraps run so that the router first forgets which table used which
+// withTopicMappingReset wraps run so that the router first forgets which table used which
 // topic in earlier runs, because tables may have been renamed or dropped since.
-func withFreshTableToTopicMapping(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+func withTopicMappingReset(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		router.ResetTopicReservations(func() []string { return cluster.TableNames(lease.CapturedTables()) })
 		return run(ctx, lease)

@@ -61,7 +61,7 @@ func TestRecoverCommand_IsAllowedAfterSlotLossBeforeAutomaticRecoveryStarts(t *t
 	}
 }
 
-func TestAutoRecovery_IsDisabledByRecoverManualOrBackfillOff(t *testing.T) {
+func TestAutoRecovery_CanBeDisabledInConfig(t *testing.T) {
 	for options, want := range map[string]string{
 		"recover: auto": "streaming", "backfill: gaps": "streaming", "recover: manual": "stopped", "backfill: off": "stopped",
 	} {

@@ -191,7 +191,7 @@ func TestRestart_IgnoresCleanStopMarkerIfOlderReleaseRanSince(t *testing.T) {
 	})
 }
 
-func TestMutation_RestartTestsFailIfOutdatedRecordOfCleanShutdownIsTrusted(t *testing.T) {
+func TestPlantedBug_TrustingStaleCleanStopMarkerIsDetected(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	patch.AssertTestsFail(t, "../../store/record/testdata/trust_stale_mark.patch", []string{"."},
 		"TestRestart_AfterCrashWritesOnlyChangedDocuments", "TestRestart_IgnoresCleanStopMarkerIfOlderReleaseRanSince")

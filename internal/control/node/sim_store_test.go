@@ -171,7 +171,7 @@ func (s *simStoreCluster) stopProcesses() {
 	for _, p := range s.processes {
 		p.stop()
 	}
-	for _, wrong := range s.kafka.topics.ClientAPIMisuses() {
+	for _, wrong := range s.kafka.topics.APIViolations() {
 		s.t.Error(wrong)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestStoreWait_MakesEarlierCommitsSearchable(t *testing.T) {
+func TestStoreWait_ReturnsOnceEarlierCommitsAreSearchable(t *testing.T) {
 	simulateStore(t, storeSetup{latency: 2 * time.Second, loading: true}, func(s *simStoreCluster) {
 		for round := range int64(6) { // the first one waits for the initial load
 			if round == 3 { // the process in charge no longer has all partitions
@@ -116,7 +116,7 @@ func TestStoreWait_FailsWhileMassDeleteAwaitsConfirmation(t *testing.T) {
 	})
 }
 
-func TestStoreWait_BlamesAPausedPipelineDuringTheInitialLoad(t *testing.T) {
+func TestStoreWait_ReportsPausedPipelineDuringInitialLoad(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 1, loading: true}, func(s *simStoreCluster) {
 		s.order("pipelines/shop/pause", api.Pause{})
 		if got := s.command("stores/search/wait", api.WaitForStore{}); !strings.Contains(got, "cannot catch up automatically: pipeline shop is paused") {

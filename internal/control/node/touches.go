@@ -87,7 +87,7 @@ func withPeriodicTableSchemaReload(runBackfills func(context.Context, *pipeline.
 func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.BackfillPublisher) error, error) {
 	runner, err := backfill.New(backfill.Config{
 		Pipeline: p.Name, Source: db, Router: router, Repository: store, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
-		Refresh: router.PeriodicBackfillInterval, Timing: n.deps.Timing.Backfill, Children: storeStateOfPipeline{n, p.Name}.consumerQueryReadsChildTables,
+		Refresh: router.PeriodicBackfillInterval, Timing: n.deps.Timing.Backfill, Children: storeStateOfPipeline{n, p.Name}.groupNeedsChildTables,
 		Again: func(err error) bool { return errors.Is(err, pipeline.ErrReadAgain) },
 	})
 	if err != nil {

@@ -119,14 +119,14 @@ func checkHTTPListenAddress(ctx context.Context, cfg config.HTTP, dataDirLocked 
 	switch {
 	case err == nil:
 		return kafkasync.Finding{ID: "C05", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("the HTTP address %s is free", cfg.Listen)}, false
-	case errors.Is(err, syscall.EADDRINUSE) && dataDirLocked && nodeAnswersHealthCheck(ctx, cfg):
+	case errors.Is(err, syscall.EADDRINUSE) && dataDirLocked && isNodeResponding(ctx, cfg):
 		return kafkasync.Finding{ID: "C05", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("the node is running at %s", cfg.Listen)}, true
 	default:
 		return httpAddressFinding(err), false
 	}
 }
 
-func nodeAnswersHealthCheck(ctx context.Context, cfg config.HTTP) bool {
+func isNodeResponding(ctx context.Context, cfg config.HTTP) bool {
 	c, err := client.New(cfg)
 	if err != nil {
 		return false

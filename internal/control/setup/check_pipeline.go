@@ -202,7 +202,7 @@ func gapFindings(status *api.Status, pipeline string) []Finding {
 		if len(gaps) == 0 {
 			return
 		}
-		tables, fixes := tablesAndBackfillCommands(gaps)
+		tables, fixes := formatGapTablesAndFixes(gaps)
 		found = append(found, Finding{kafkasync.Finding{ID: "C08", Severity: severity, What: what + tables, Why: why, Fix: fixes}, pipeline})
 	}
 	add(kafkasync.SeverityWarning, "changes to these tables were missed, and will not be backfilled automatically: ", "consumers lack "+
@@ -212,9 +212,9 @@ func gapFindings(status *api.Status, pipeline string) []Finding {
 	return found
 }
 
-// tablesAndBackfillCommands returns the distinct tables of the gaps, and the commands that backfill
+// formatGapTablesAndFixes returns the distinct tables of the gaps, and the commands that backfill
 // them.
-func tablesAndBackfillCommands(gaps []api.Gap) (tables, fixes string) {
+func formatGapTablesAndFixes(gaps []api.Gap) (tables, fixes string) {
 	const maxListed = 20
 	var names, commands []string
 	for _, g := range gaps {

@@ -100,7 +100,7 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial store.Document) {
 	if err := one.ValidateQuery(ctx); err != nil {
 		found = append(found, findingForQueryError(err, one.QueryAt))
-		found = append(found, warningsForQueryLackingGrants(err, one.Router, source.Query{Table: one.Table, SQL: one.Query})...)
+		found = append(found, diagnoseDeniedQuery(err, one.Router, source.Query{Table: one.Table, SQL: one.Query})...)
 	} else {
 		found = append(checkQueryDependencies(ctx, one), okFinding("S02", "the database accepts the query"))
 	}
@@ -114,10 +114,10 @@ func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 	return found, trial
 }
 
-// warningsForQueryLackingGrants analyzes a query that the database user is not yet allowed to run,
+// diagnoseDeniedQuery analyzes a query that the database user is not yet allowed to run,
 // and returns the warnings. The administrator can then run the SQL that the warnings suggest, such
 // as CREATE INDEX, together with the missing GRANTs.
-func warningsForQueryLackingGrants(err error, rules *route.Router, q source.Query) []kafkasync.Finding {
+func diagnoseDeniedQuery(err error, rules *route.Router, q source.Query) []kafkasync.Finding {
 	denied, ok := errors.AsType[*source.DeniedError](err)
 	if !ok || denied.Trace == nil {
 		return nil

@@ -18,7 +18,7 @@ var (
 	GapFindings    = gapFindings
 	Scalar         = yamlScalar
 	PipelineName   = pipelineName
-	NextCommands   = checkAndRunCommands
+	NextCommands   = formatCheckAndRunSteps
 )
 
 // StateFile exists in every directory that a node has used.

@@ -238,9 +238,9 @@ func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # type the database password; it is not in the config file\n", d.passwordEnvVar)
 	}
 	if d.store == nil {
-		text.WriteString(checkAndRunCommands(file))
+		text.WriteString(formatCheckAndRunSteps(file))
 	} else {
-		result.Problems = replaceSQLWithSeeBelowNote(problems)
+		result.Problems = replaceSQLWithReference(problems)
 		text.WriteString(d.store.nextSteps(file, problems, d.unmapped))
 	}
 	result.Next = text.String()
@@ -261,8 +261,8 @@ func errorsAndWarnings(findings []Finding) (problems []Finding) {
 	return problems
 }
 
-// checkAndRunCommands returns the shell commands that check the config file and start the node.
-func checkAndRunCommands(file string) string {
+// formatCheckAndRunSteps returns the shell commands that check the config file and start the node.
+func formatCheckAndRunSteps(file string) string {
 	switch file {
 	case LocalFile:
 		return "  kafkasync check\n  kafkasync run\n"

@@ -124,7 +124,7 @@ func TestCollectSQLToRun_OmitsRedundantTablesFromGrantStatements(t *testing.T) {
 	}
 }
 
-func TestInit_ReplacesSQLInSuggestedRemediesWithASeeBelowNote(t *testing.T) {
+func TestInit_RemediesReferToSQLListInsteadOfRepeatingIt(t *testing.T) {
 	for fix, want := range map[string]string{
 		"ALTER TABLE v REPLICA IDENTITY FULL; -- writes more WAL":        "run the SQL below -- writes more WAL",
 		"GRANT a TO cdc; GRANT b TO cdc;\nCREATE INDEX ON a (b);":        "run the SQL below",
@@ -135,7 +135,7 @@ func TestInit_ReplacesSQLInSuggestedRemediesWithASeeBelowNote(t *testing.T) {
 		const sql = "ALTER TABLE v REPLICA IDENTITY FULL; GRANT a TO cdc; GRANT b TO cdc; CREATE INDEX ON a (b); " +
 			"ALTER SYSTEM SET wal_level = logical; GRANT SELECT ON v TO cdc;"
 		problems := []Finding{{Finding: kafkasync.Finding{Fix: fix, SQL: sql}}}
-		if got := replaceSQLWithSeeBelowNote(problems)[0].Fix; got != want || problems[0].Fix != fix {
+		if got := replaceSQLWithReference(problems)[0].Fix; got != want || problems[0].Fix != fix {
 			t.Errorf("%q: got %q, want %q", fix, got, want)
 		}
 	}

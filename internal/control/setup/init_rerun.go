@@ -59,7 +59,7 @@ func (i *Init) resumeEarlierInit(ctx context.Context) (*Result, error) {
 // could not write the mapping.
 func (i *Init) storesWithoutMapping(cfg *config.Config, text []byte) (stores []*config.Store) {
 	for n := range cfg.Stores {
-		if s := &cfg.Stores[n]; newIndexMappingPath(s, i.File) != "" && commentedOutMappingPathRegexp(s).Match(text) {
+		if s := &cfg.Stores[n]; pathForNewIndexMapping(s, i.File) != "" && commentedOutMappingPathRegexp(s).Match(text) {
 			stores = append(stores, s)
 		}
 	}
@@ -110,8 +110,8 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 		}
 		if path == "" {
 			summary += fmt.Sprintf("%s already has the store %s, and was not changed\n", i.File, s.Name)
-			if newIndexMappingPath(s, i.File) != "" {
-				again = rerunInitCommand(i.File)
+			if pathForNewIndexMapping(s, i.File) != "" {
+				again = formatRerunInitStep(i.File)
 			}
 			continue
 		}
@@ -126,14 +126,14 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 	}
 	problems := errorsAndWarnings(findings)
 	return &Result{
-		Summary: summary, Heading: serverProblems, Problems: replaceSQLWithSeeBelowNote(problems),
-		Next: "Next:\n" + collectSQLToRun(problems) + again + checkAndRunCommands(i.File),
+		Summary: summary, Heading: serverProblems, Problems: replaceSQLWithReference(problems),
+		Next: "Next:\n" + collectSQLToRun(problems) + again + formatCheckAndRunSteps(i.File),
 	}, nil
 }
 
-// rerunInitCommand returns the instruction to run init again once the user has granted the missing
-// privileges.
-func rerunInitCommand(file string) string {
+// formatRerunInitStep returns the instruction to run init again once the user has granted the
+// missing privileges.
+func formatRerunInitStep(file string) string {
 	command := "kafkasync init"
 	if file != LocalFile {
 		command += " -c " + shellQuote(file)

@@ -21,14 +21,14 @@ func (d *configDraft) writeStoreIndexMapping(ctx context.Context, cfg *config.Co
 	if d.store.Settings, err = writeIndexMappingFile(ctx, cfg, &cfg.Stores[0], configFile); err != nil {
 		return err
 	}
-	d.unmapped = newIndexMappingPath(&cfg.Stores[0], configFile) != ""
+	d.unmapped = pathForNewIndexMapping(&cfg.Stores[0], configFile) != ""
 	d.Store, err = d.store.renderYAML()
 	return err
 }
 
-// newIndexMappingPath returns the path for a store's new index mapping file. It returns "" if the
-// target needs no mapping, the store already has one, or the file already exists.
-func newIndexMappingPath(s *config.Store, configFile string) string {
+// pathForNewIndexMapping returns the path for a store's new index mapping file. It returns "" if
+// the target needs no mapping, the store already has one, or the file already exists.
+func pathForNewIndexMapping(s *config.Store, configFile string) string {
 	kind, _ := targets.Find(s.Target.Kind)
 	path := filepath.Join(filepath.Dir(configFile), s.Name+".json")
 	if _, err := os.Lstat(path); err == nil || kind.Settings == nil || s.Target.TextSetting("settings") != "" {
@@ -40,7 +40,7 @@ func newIndexMappingPath(s *config.Store, configFile string) string {
 // writeIndexMappingFile writes a store's index mapping next to the config file, and returns its
 // path. It returns "" if it wrote nothing, for example because the database rejects the query.
 func writeIndexMappingFile(ctx context.Context, cfg *config.Config, s *config.Store, configFile string) (string, error) {
-	path := newIndexMappingPath(s, configFile)
+	path := pathForNewIndexMapping(s, configFile)
 	if path == "" {
 		return "", nil
 	}

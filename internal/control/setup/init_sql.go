@@ -89,10 +89,10 @@ func withoutRepeatedGrants(statements []string) (kept []string) {
 	return kept
 }
 
-// replaceSQLWithSeeBelowNote returns the findings with "run the SQL below" in place of their SQL
+// replaceSQLWithReference returns the findings with "run the SQL below" in place of their SQL
 // statements. init prints the statements in a separate list (see collectSQLToRun), so that each
 // appears only once.
-func replaceSQLWithSeeBelowNote(problems []Finding) []Finding {
+func replaceSQLWithReference(problems []Finding) []Finding {
 	problems = slices.Clone(problems)
 	for i := range problems {
 		f := &problems[i]

@@ -177,9 +177,9 @@ func (s *draftStore) nextSteps(file string, problems []Finding, lacksIndexMappin
 	where, _ := renderTemplate(kind.Destination, s) // a test executes the templates of all targets
 	steps := collectSQLToRun(problems)
 	if lacksIndexMapping {
-		steps += rerunInitCommand(file)
+		steps += formatRerunInitStep(file)
 	}
-	return steps + checkAndRunCommands(file) +
+	return steps + formatCheckAndRunSteps(file) +
 		fmt.Sprintf("\n'kafkasync run' loads the store, and keeps it in sync. The documents appear %s; "+
 			"'kafkasync status' shows the progress.\n", where)
 }
@@ -219,7 +219,7 @@ func (i *Init) instructionsForAddingStore(ctx context.Context, s *draftStore) (*
 		text.WriteString("\n# Add at the end of the file:\nstores:\n" + entry)
 	}
 	return &Result{
-		Summary: text.String(), Heading: "Problems found with the query:", Problems: replaceSQLWithSeeBelowNote(problems),
+		Summary: text.String(), Heading: "Problems found with the query:", Problems: replaceSQLWithReference(problems),
 		Next: "If the node is running, run 'kafkasync reload' after you edit the stores section, " +
 			"or restart it if you also edit other sections. Next:\n" + s.nextSteps(i.File, problems, false),
 	}, nil
@@ -233,7 +233,7 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 	trace, rules, err := s.traceDependencies(ctx, &cfg, p)
 	switch {
 	case errors.As(err, new(*source.DeniedError)):
-		found = append(warningsForQueryLackingGrants(err, rules, q), kafkasync.FindingOf("S02", err))
+		found = append(diagnoseDeniedQuery(err, rules, q), kafkasync.FindingOf("S02", err))
 	case err != nil:
 		return nil, err
 	default:

@@ -23,12 +23,12 @@ type catalog struct {
 
 // listTables asks the database for its tables.
 func (d *configDraft) listTables(ctx context.Context) (catalog, error) {
-	found, err := d.listTablesOnce(ctx)
+	found, err := d.tryListTables(ctx)
 	if _, ok := errors.AsType[*flavourError](err); ok { // retry as the other flavour: MariaDB URLs often start with mysql://
 		other := map[string]string{"mysql": "mariadb", "mariadb": "mysql"}[d.Kind]
 		d.URL = strings.Replace(d.URL, d.Kind+"://", other+"://", 1)
 		d.Kind = other
-		found, err = d.listTablesOnce(ctx)
+		found, err = d.tryListTables(ctx)
 	}
 	return found, err
 }
@@ -36,7 +36,7 @@ func (d *configDraft) listTables(ctx context.Context) (catalog, error) {
 // flavourError is the error for a MariaDB server that is configured as MySQL, or the reverse.
 type flavourError struct{ error }
 
-func (d *configDraft) listTablesOnce(ctx context.Context) (catalog, error) {
+func (d *configDraft) tryListTables(ctx context.Context) (catalog, error) {
 	all := *d
 	all.Pipeline, all.Rules = "init", []draftRule{{Match: "*.*"}}
 	cfg, err := all.parse("")

@@ -112,7 +112,7 @@ func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api
 		if mode == backfill.Off {
 			fix, closing = "once the pipeline captures the table's changes again: "+backfillStartCommand(pipeline, g.Table), false
 		}
-	case !mode.StartsBackfillFor(g):
+	case !mode.ShouldStartBackfillFor(g):
 		fix, closing = backfillStartCommand(pipeline, g.Table), false
 	}
 	return api.Gap{Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, Fix: fix, Closing: closing}

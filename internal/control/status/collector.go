@@ -78,7 +78,7 @@ func New(cfg Config) *Collector {
 // Run keeps the history and the consumer lag current, and logs unused topics, until ctx ends.
 func (r *Collector) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
-	tasks.Go(func() { r.history.sampleOrCopyFromLeader(ctx) })
+	tasks.Go(func() { r.history.run(ctx) })
 	tasks.Go(func() { r.consumers.run(ctx) })
 	tasks.Go(func() { (&unusedTopicLogger{report: r, delayedTopics: r.Pairs, log: r.Logger}).run(ctx) })
 	tasks.Wait()
@@ -169,9 +169,9 @@ func timeOrNil(t time.Time) *time.Time {
 	return new(t.Truncate(time.Millisecond))
 }
 
-// StoreMetrics returns the status of the stores for the metrics, or nil if this node is not the
+// StoresForMetrics returns the status of the stores for the metrics, or nil if this node is not the
 // leader.
-func (r *Collector) StoreMetrics() []api.Store {
+func (r *Collector) StoresForMetrics() []api.Store {
 	state := r.Peers.Status()
 	if !cluster.IsLeader(state) {
 		return nil

@@ -40,7 +40,7 @@ func TestConsumers_DetectStallInOnePartition(t *testing.T) {
 }
 
 // A partition that is ahead must not make up for another one that is behind.
-func TestConsumedUpToTime_WaitsForSlowestGroupInEveryPartition(t *testing.T) {
+func TestConsumerProgress_FollowsSlowestGroupInEveryPartition(t *testing.T) {
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	at := func(minute int) time.Time { return start.Add(time.Duration(minute) * time.Minute) }
 	var known consumerProgress

@@ -63,9 +63,9 @@ func newHistory(r *Collector) *chartHistory {
 	}
 }
 
-// sampleOrCopyFromLeader keeps the chart data current until ctx ends. On the leader it samples the
+// run keeps the chart data current until ctx ends. On the leader it samples the
 // throughput and lag of the pipelines and stores. On a follower it copies the leader's data.
-func (h *chartHistory) sampleOrCopyFromLeader(ctx context.Context) {
+func (h *chartHistory) run(ctx context.Context) {
 	var copied time.Time
 	for {
 		now := time.Now()

@@ -70,14 +70,14 @@ func (r *Reachability) UnreachableServers(pipelines []string) (names []string) {
 	return r.serversWhere(pipelines, func(a ProbeResult) bool { return a.Unreachable })
 }
 
-// ServersSuccessorCannotReach returns nil if successor would be a better leader than this node, and
+// ServersBlockingTransferTo returns nil if successor would be a better leader than this node, and
 // otherwise the servers that successor cannot reach. A better leader meets two conditions:
 //
 // It reaches every server that this node reaches, so that no pipeline is worse off.
 //
 // It unblocks at least one of stalledPipelines: it reaches both Kafka and that pipeline's database,
 // while this node cannot reach one of the two.
-func (r *Reachability) ServersSuccessorCannotReach(successor *Reachability, stalledPipelines []string) (unreachable []string) {
+func (r *Reachability) ServersBlockingTransferTo(successor *Reachability, stalledPipelines []string) (unreachable []string) {
 	worse := func(name string, mine, others ProbeResult) {
 		if mine.Error == "" && others.Error != "" || !mine.Unreachable && others.Unreachable {
 			unreachable = append(unreachable, name)

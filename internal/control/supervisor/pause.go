@@ -20,10 +20,10 @@ type pausedPipeline struct {
 	log    *slog.Logger
 }
 
-// withIdlingWhilePaused wraps run so that a paused pipeline only monitors its WAL or binlog, until
+// withPauseHandling wraps run so that a paused pipeline only monitors its WAL or binlog, until
 // the resume command interrupts it. No node can miss a pause, because a lease is granted only after
 // all earlier Raft entries are applied.
-func withIdlingWhilePaused(r pausedPipeline, pausedSince func(pipeline string) time.Time, run func(context.Context, pipeline.Lease) error,
+func withPauseHandling(r pausedPipeline, pausedSince func(pipeline string) time.Time, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		since := pausedSince(r.name)

@@ -90,9 +90,9 @@ func (all Pipelines) TablesMissingFromConfig(captured cluster.Tables) cluster.Ta
 	return lacks
 }
 
-// FindOrNotFoundError is like Find, but returns a refusal with a suggestion if there is no such
+// Require is like Find, but returns a refusal with a suggestion if there is no such
 // pipeline.
-func (all Pipelines) FindOrNotFoundError(peers cluster.Peers, name string) (*Pipeline, error) {
+func (all Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error) {
 	if p := all.Find(name); p != nil {
 		return p, nil
 	}

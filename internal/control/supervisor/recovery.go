@@ -67,20 +67,20 @@ func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLeas
 		r.loss, r.since = what, time.Now()
 	}
 	due := r.since.Add(r.grace)
-	if backoffEnd := earliestResumeAfterSlotOverflow(lease.WALLimitExceededTimes(), time.Now()); lost.Overflow && backoffEnd.After(due) {
+	if backoffEnd := earliestResumeAfterOverflow(lease.WALLimitExceededTimes(), time.Now()); lost.Overflow && backoffEnd.After(due) {
 		due = backoffEnd
 	}
 	if lost.After == "" && time.Now().Before(due) {
-		return pendingLoss{waitingForMissingWALError(err, due), lost}
+		return pendingLoss{missingWALWaitError(err, due), lost}
 	}
 	return r.skipLostChanges(ctx, lease, lost)
 }
 
-// earliestResumeAfterSlotOverflow returns the earliest time at which the pipeline may resume after
+// earliestResumeAfterOverflow returns the earliest time at which the pipeline may resume after
 // its slot exceeded the WAL retention limit, given the times of earlier resumptions. Within a day,
 // the first resumption is immediate, the second comes at least an hour after the first, and the
 // interval then doubles each time.
-func earliestResumeAfterSlotOverflow(earlierResumes []time.Time, now time.Time) time.Time {
+func earliestResumeAfterOverflow(earlierResumes []time.Time, now time.Time) time.Time {
 	recent := recentWALLimitOverflows(earlierResumes, now)
 	if len(recent) == 0 {
 		return now
@@ -119,8 +119,8 @@ func (e pendingLoss) As(target any) bool {
 	return ok
 }
 
-// waitingForMissingWALError returns the Fault for missing WAL or binlog that may still reappear.
-func waitingForMissingWALError(err error, until time.Time) error {
+// missingWALWaitError returns the Fault for missing WAL or binlog that may still reappear.
+func missingWALWaitError(err error, until time.Time) error {
 	_, fault := kafkasync.FaultOf(err)
 	fault.Class = kafkasync.Wait
 	fault.Fix = "wait: if the WAL or binlog is still missing at " + until.UTC().Format("15:04:05 MST") + ", the pipeline will resume " +

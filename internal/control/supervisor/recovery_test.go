@@ -150,7 +150,7 @@ func TestAutoRecovery_BacksOffAfterSlotExceedsWALLimit(t *testing.T) {
 			}
 		}
 		time.Sleep(25 * time.Hour) //nolint:forbidigo // the bubble's time
-		if backoffEnd := earliestResumeAfterSlotOverflow(lease.overflows, time.Now()); backoffEnd.After(time.Now()) {
+		if backoffEnd := earliestResumeAfterOverflow(lease.overflows, time.Now()); backoffEnd.After(time.Now()) {
 			t.Errorf("got a pause until %v a day later, want none", backoffEnd)
 		}
 	})

@@ -56,7 +56,7 @@ type Config struct {
 func New(cfg Config) *Supervisor {
 	log := cfg.Logger.With("pipeline", cfg.Name)
 	run := withGapRecordingAfterRename(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
-	run = withIdlingWhilePaused(pausedPipeline{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
+	run = withPauseHandling(pausedPipeline{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
 	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.HoldLease, run: run, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
 	if cfg.Recovery != nil {
 		s.recovery = &autoRecovery{source: cfg.Source, kafka: cfg.Recovery.ReachKafka, grace: cfg.Recovery.After, status: cfg.Status, log: log}

@@ -90,7 +90,7 @@ func TestMetrics_LeaderGaugeIsZeroOnFollower(t *testing.T) {
 	}
 }
 
-func TestMetrics_InvalidMetricFailsScrape(t *testing.T) {
+func TestMetrics_ScrapeFailsOnInvalidMetric(t *testing.T) {
 	status := pipeline.NewStatus("shop").Snapshot(time.Now())
 	tests := []struct {
 		name   string

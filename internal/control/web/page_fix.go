@@ -65,7 +65,7 @@ func (r remedyParser) splitIntoSteps(fix string) (all []step) {
 		}
 		for clause := range strings.SplitSeq(r.nextCase.ReplaceAllString(line, "\n$1"), "\n") {
 			at := r.command.FindStringSubmatchIndex(clause)
-			if at == nil || isSentence(clause[at[4]:at[5]]) {
+			if at == nil || isProse(clause[at[4]:at[5]]) {
 				say(clause)
 				continue
 			}
@@ -90,9 +90,9 @@ func (r remedyParser) splitAtCommands(sentence string) (all []span) {
 	return append(all, span{Text: sentence[from:]})
 }
 
-// isSentence reports whether text is prose, such as "kafkasync check prints the statement", rather
+// isProse reports whether text is prose, such as "kafkasync check prints the statement", rather
 // than a command.
-func isSentence(text string) bool {
+func isProse(text string) bool {
 	text, _, _ = strings.Cut(text, " # ")
 	return strings.Contains(text, " the ") || strings.Contains(text, ", ") || strings.Contains(text, "; ")
 }

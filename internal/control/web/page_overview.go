@@ -119,7 +119,7 @@ func (o *overview) addConsumers(s *api.Status) {
 	var worst []api.Consumer
 	worst, o.Idle = s.MostLaggingConsumers()
 	for _, c := range worst {
-		shown := consumerView{Consumer: c, Note: health.ConsumerState(&c), Buttons: health.RebuildButtons(s, &c)}
+		shown := consumerView{Consumer: c, Note: health.ConsumerState(&c), Buttons: health.ConsumerRebuildButtons(s, &c)}
 		if len(c.Topics) > 1 && c.Behind > 0 {
 			worst := slices.MaxFunc(c.Topics, func(a, b api.ConsumerTopic) int { return cmp.Compare(a.Behind, b.Behind) })
 			shown.Worst = fmt.Sprintf("largest lag: %s in topic %s", human.WithCommas(worst.Behind), worst.Topic)

@@ -58,7 +58,7 @@ func TestStores_AppearInPageAndMetrics(t *testing.T) {
 	golden(t, "metrics_stores.txt", ask(t, http.MethodGet, url+"/metrics", "").body)
 }
 
-func TestPage_ReportsOutOfSyncStoreWithoutRepeatingNumberOfMissingDocuments(t *testing.T) {
+func TestPage_ShowsMissingDocumentCountOnce(t *testing.T) {
 	page := pageAt(t, "/", &reporter{status: withButtons()}).body
 	if !strings.Contains(page, "Store search differs from its query") || strings.Count(page, "1 missing") != 1 {
 		t.Errorf("got %s, want the difference as a problem, with its numbers once", textOf(between(t, page, "<main>", "</main>")))

@@ -141,7 +141,7 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-func TestListen_AddressInUseIsFault(t *testing.T) {
+func TestListen_ReturnsFaultIfAddressIsInUse(t *testing.T) {
 	var lc net.ListenConfig
 	taken, err := lc.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {

@@ -45,9 +45,9 @@ const (
 	Off  AutoStartMode = "off"
 )
 
-// StartsBackfillFor reports whether this mode automatically starts a backfill to repair the given
-// missed changes.
-func (m AutoStartMode) StartsBackfillFor(missed source.Gap) bool {
+// ShouldStartBackfillFor reports whether this mode automatically starts a backfill to repair the
+// given missed changes.
+func (m AutoStartMode) ShouldStartBackfillFor(missed source.Gap) bool {
 	return m == All || m == Gaps && missed.Cause != source.CauseInitialSnapshot
 }
 

@@ -32,7 +32,7 @@ func TestInitialLoad_IsNotLoggedAsMissedChanges(t *testing.T) {
 	}
 }
 
-func TestPage_CutShortBySizeLimitDoesNotEndBackfill(t *testing.T) {
+func TestBackfill_ContinuesAfterPageHitsSizeLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
 		w.view.Gaps, w.large = []source.Gap{gap(items)}, 30
@@ -158,7 +158,7 @@ func TestBackfill_StartsOverFromFirstRowAfterTableIsAltered(t *testing.T) {
 
 // Later touches are merged into the next backfill, which waits only if the running one has no
 // error.
-func TestFilteredBackfill_DoesNotFallBackToAllRowsBecauseOfTableLock(t *testing.T) {
+func TestFanOutBackfill_KeepsWhereClauseWhileTableIsLocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items is locked", Err: source.ErrLocked}
@@ -233,7 +233,7 @@ func TestBackfill_SchedulesRedeliveryOnlyForRecentlyChangedRows(t *testing.T) {
 }
 
 // A page that failed to publish is read again, instead of being skipped.
-func TestPage_IsReadAgainAfterPublishFails(t *testing.T) {
+func TestBackfill_RereadsPageAfterPublishFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(20_000)
 		w.view.Gaps = []source.Gap{gap(items)}

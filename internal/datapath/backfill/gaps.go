@@ -39,7 +39,7 @@ func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, alreadyAssigned map[so
 			open, tables = append(open, g), later
 			s.tablesAwaitingTransactions[g.Table] = true
 		}
-		if s.Mode.StartsBackfillFor(g) && !alreadyAssigned[g] {
+		if s.Mode.ShouldStartBackfillFor(g) && !alreadyAssigned[g] {
 			tables[g.Table] = append(tables[g.Table], g)
 		}
 	}
@@ -98,12 +98,12 @@ func (s *schedule) scheduleGapBackfills(tables gapsByTable) {
 	}
 }
 
-// reportWhyBackfillsCannotStart saves a waiting backfill for each of the tables, so that status and
+// saveBlockedBackfills saves a waiting backfill for each of the tables, so that status and
 // metrics show why the table's missed changes are not being repaired.
 //
 // The missed changes are assigned to that backfill right away. Otherwise, if an operator paused or
 // canceled the waiting backfill, a new backfill would start for them automatically.
-func (s *schedule) reportWhyBackfillsCannotStart(ctx context.Context, tables gapsByTable) {
+func (s *schedule) saveBlockedBackfills(ctx context.Context, tables gapsByTable) {
 	if s.txWaitFault == nil || len(tables) == 0 || s.Repository.CheckNodesSupportBackfills(ctx, false) != nil {
 		return
 	}
@@ -117,12 +117,12 @@ func (s *schedule) reportWhyBackfillsCannotStart(ctx context.Context, tables gap
 	}
 }
 
-// awaitsOpenTransactions reports whether a backfill must wait for open database transactions to
+// mustWaitForTransactions reports whether a backfill must wait for open database transactions to
 // end. A transaction that was still open when the last change was missed may have written rows that
 // the backfill cannot see yet. The backfill repairs the missed changes only if it starts after all
 // such transactions. The wait is short unless a transaction stays open, and a backfill that an
 // operator requested waits for at most maxWait.
-func (s *schedule) awaitsOpenTransactions(b *activeBackfill, now time.Time) bool {
+func (s *schedule) mustWaitForTransactions(b *activeBackfill, now time.Time) bool {
 	const maxWait = 10 * time.Second
 	if b.Since != 0 || !b.canRepairGaps() || !s.tablesAwaitingTransactions[b.Table] {
 		return false

@@ -85,7 +85,7 @@ func TestAutomaticBackfill_ReportsRejectedPasswordAndResumesOnceFixed(t *testing
 }
 
 // Lost WAL or binlog is a gap in every table, including a join table without a key.
-func TestMissedChanges_OfUnpublishedTableAreClearedWithoutReadingIt(t *testing.T) {
+func TestGapRepair_ClosesGapsOfUnpublishedTableWithoutReadingRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Gaps, w.unread = []source.Gap{gap(items)}, &kafkasync.Fault{Class: kafkasync.Wait, What: "it has no key"}

@@ -53,7 +53,7 @@ type activeBackfill struct {
 	retryBackoff         backoff       // the backoff after a page that timed out or keeps failing
 	failures             int           // consecutive failures to read the next page
 	purgePostponedReason string        // why the sweep is postponed, as last stored
-	insertCount          uint64        // the table's insert count as of quietSince; see hasRecentInserts
+	insertCount          uint64        // the table's insert count as of quietSince; see mayHaveRecentInserts
 	quietSince           time.Time
 	end                  tableEnd // see hasCopiedAllPreexistingRows
 }
@@ -115,7 +115,7 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context) {
 	maps.DeleteFunc(now, func(table string, _ []source.Gap) bool { return busy[table] })
 	maps.DeleteFunc(later, func(table string, _ []source.Gap) bool { return busy[table] || now[table] != nil })
 	s.scheduleGapBackfills(now)
-	s.reportWhyBackfillsCannotStart(ctx, later)
+	s.saveBlockedBackfills(ctx, later)
 	s.startPeriodicBackfills(ctx, refreshed)
 }
 
@@ -155,7 +155,7 @@ func (s *schedule) loadStoredBackfill(bf *Backfill) {
 func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
 	var best *activeBackfill
 	for _, b := range s.backfills {
-		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPeriodicBackfillPageAt(&b.Backfill)) || !s.covered[b.Table] || s.mustWaitForRunningFanOut(&b.Backfill) || s.awaitsOpenTransactions(b, now) {
+		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPeriodicBackfillPageAt(&b.Backfill)) || !s.covered[b.Table] || s.mustWaitForRunningFanOut(&b.Backfill) || s.mustWaitForTransactions(b, now) {
 			continue
 		}
 		if s.nextPageAllowedAt(b).Sub(now) > pollInterval {

@@ -213,7 +213,7 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 			continue
 		}
 		_, known := s.covered[bf.Table]
-		idle := bf.Why == GapRepair && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == bf.Table && s.Mode.StartsBackfillFor(g) })
+		idle := bf.Why == GapRepair && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == bf.Table && s.Mode.ShouldStartBackfillFor(g) })
 		gone := !bf.hasEnded() && (!known || idle) || bf.Why == Refresh && s.Refresh(bf.Table) == 0
 		if bf.hasEnded() && bf.Why != Refresh {
 			if bf.Why == FanOut { // keep one per table, since there may be several a second

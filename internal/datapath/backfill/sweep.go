@@ -18,7 +18,7 @@ import (
 // be postponed, the backfill stays unfinished.
 func (w *worker) finishBackfill(ctx context.Context, b *activeBackfill) error {
 	if b.purgesStaleRows() {
-		if held, err := w.postponeStaleRowPurgeIfRisky(ctx, b); held || err != nil {
+		if held, err := w.postponePurgeIfRisky(ctx, b); held || err != nil {
 			return err
 		}
 		if err := w.copier.publishPurgeMessage(ctx, &b.Backfill); err != nil {
@@ -137,14 +137,14 @@ func (c *copier) buildPurgeMessageForEmptyTable(ctx context.Context, bf *Backfil
 // itself.
 const maxPurgeDelay = time.Hour
 
-// postponeStaleRowPurgeIfRisky reports whether a backfill must postpone the message that makes
+// postponePurgeIfRisky reports whether a backfill must postpone the message that makes
 // consumers delete stale rows. If so, it stores the reason and schedules the next check.
-func (w *worker) postponeStaleRowPurgeIfRisky(ctx context.Context, b *activeBackfill) (bool, error) {
+func (w *worker) postponePurgeIfRisky(ctx context.Context, b *activeBackfill) (bool, error) {
 	first := b.Sent.IsZero()
 	if first {
 		b.Sent = time.Now()
 	}
-	why := w.whyPostponeStaleRowPurge(b)
+	why := w.reasonToPostponePurge(b)
 	if why == nil {
 		return false, nil
 	}
@@ -167,16 +167,16 @@ func (w *worker) postponeStaleRowPurgeIfRisky(ctx context.Context, b *activeBack
 	return true, w.schedule.saveProgress(ctx, b, nil)
 }
 
-// whyPostponeStaleRowPurge returns why a backfill must not yet tell consumers to delete the rows
+// reasonToPostponePurge returns why a backfill must not yet tell consumers to delete the rows
 // that it did not send, or nil. If only an operator can decide, the fault's Class is
 // kafkasync.Wait. A restart does not change the result, because all inputs are either stored or
 // measured again.
-func (w *worker) whyPostponeStaleRowPurge(b *activeBackfill) *kafkasync.Fault {
+func (w *worker) reasonToPostponePurge(b *activeBackfill) *kafkasync.Fault {
 	before, known := w.schedule.lastFullBackfill[b.Table]
 	mayResolve := time.Since(b.Sent) < maxPurgeDelay
 	switch {
 	case b.Why == Requested, w.Timing.Unguarded:
-	case mayResolve && b.repairsGapCausedBy(source.CauseRecreated) && w.hasRecentInserts(b):
+	case mayResolve && b.repairsGapCausedBy(source.CauseRecreated) && w.mayHaveRecentInserts(b):
 		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
 	case known && 2*b.Rows < before.Rows:
 		return &kafkasync.Fault{
@@ -194,10 +194,10 @@ func (w *worker) whyPostponeStaleRowPurge(b *activeBackfill) *kafkasync.Fault {
 	return nil
 }
 
-// hasRecentInserts reports whether rows may have been inserted into the table within
+// mayHaveRecentInserts reports whether rows may have been inserted into the table within
 // Timing.QuietFor. Inserts cannot be ruled out if the table has not been watched for that long yet,
 // or if the pipeline has lagged during that time.
-func (w *worker) hasRecentInserts(b *activeBackfill) bool {
+func (w *worker) mayHaveRecentInserts(b *activeBackfill) bool {
 	created := w.copier.out.PublishedInsertCount(b.Table)
 	if b.quietSince.IsZero() || created != b.insertCount || w.copier.out.ReplicationLag() > maxStreamLag {
 		b.insertCount, b.quietSince = created, time.Now()

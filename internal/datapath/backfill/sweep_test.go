@@ -149,7 +149,7 @@ func TestStaleRowPurge_WaitsAnHourIfTableIsEmptyAndEarlierRowCountIsUnknown(t *t
 }
 
 // A job empties a queue again and again, with a statement that is logged without its rows.
-func TestStaleRowPurge_SafetyDelayForEmptyTableIsNotExtendedByMoreMissedChanges(t *testing.T) {
+func TestStaleRowPurge_NewGapsDoNotExtendDelayForEmptyTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
 		defer w.run(t, nil)()
@@ -164,7 +164,7 @@ func TestStaleRowPurge_SafetyDelayForEmptyTableIsNotExtendedByMoreMissedChanges(
 }
 
 // The rows arrived as streamed changes, so no backfill has counted them.
-func TestStaleRowPurge_IsPostponedIfTableIsEmptyEvenIfItWasEmptyAtInitialLoad(t *testing.T) {
+func TestStaleRowPurge_IsPostponedIfTableIsStillEmptyAfterGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
 		w.addGap("1", source.CauseInitialSnapshot)
@@ -238,7 +238,7 @@ func TestAutomaticBackfill_IsSpacedOutIfTriggeredEveryMinute(t *testing.T) {
 	})
 }
 
-func TestCooldown_BetweenBackfillsIsNotLengthenedByKafkaOutage(t *testing.T) {
+func TestBackfillCooldown_IgnoresKafkaOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.perRow = time.Hour / 10 // Publish blocks for an hour
@@ -322,7 +322,7 @@ func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 }
 
 // The rows that changed in the second gap must not wait for an operator.
-func TestBackfill_ResendsRowsIfChangesAreMissedWhileMassDeleteAwaitsApproval(t *testing.T) {
+func TestBackfill_RestartsOnNewGapWhilePurgeIsPostponed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair, State: backfill.Done, Rows: 1000}}, 1

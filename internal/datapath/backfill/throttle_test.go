@@ -101,7 +101,7 @@ func TestThrottle_PausesAfterSlowPages(t *testing.T) {
 }
 
 // Each touch starts another backfill. Without an index, the server scans the whole table each time.
-func TestThrottle_RepeatedSlowFanOutQueriesKeepDatabaseIdleHalfTheTime(t *testing.T) {
+func TestThrottle_LimitsSlowFanOutQueriesToHalfOfTheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		const each, all = 20 * time.Second, 10 * time.Minute
@@ -141,7 +141,7 @@ func TestRateLimit_LowLimitStillLetsPeriodicAndFanOutBackfillsProgress(t *testin
 }
 
 // A backfill of one table may be slower than the pipeline.
-func TestRate_OfOneBackfillDoesNotSlowOthers(t *testing.T) {
+func TestRateLimit_AppliesOnlyToItsOwnBackfill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
 		w.tables[lines] = []int64{1001, 1002}

@@ -15,7 +15,7 @@ import (
 )
 
 // A row that was read before the second touch may have a message that is older than the touch.
-func TestBackfill_ResendsAffectedRowsIfReferencedRowChangesAgainMidway(t *testing.T) {
+func TestFanOutBackfill_ResendsRowsIfTriggeredAgainMidway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(2000)
 		w.perRow = time.Millisecond

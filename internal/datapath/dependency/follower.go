@@ -95,16 +95,16 @@ func tableDependenciesOf(rules *route.Router, index *Generation) (all []*tableDe
 	return all
 }
 
-// buildRowToDocumentMapping builds the state for mapping row changes to the documents of the given
+// buildTrackedIndexes builds the state for mapping row changes to the documents of the given
 // indexes. It reuses the table definitions in before, the previous state, which is nil after a
 // pipeline start.
-func (t *Tracker) buildRowToDocumentMapping(ctx context.Context, generations []Generation, before *trackedIndexes) *trackedIndexes {
+func (t *Tracker) buildTrackedIndexes(ctx context.Context, generations []Generation, before *trackedIndexes) *trackedIndexes {
 	made := &trackedIndexes{generations: generations, byGroup: map[string]*trackedIndex{}, byTable: map[string][]*tableDependency{}}
 	made.rootDefinitions = t.describeRootTables(ctx, generations, before)
 	for i := range generations {
 		f, edges := &trackedIndex{Generation: generations[i]}, tableDependenciesOf(t.cfg.Router, &generations[i])
 		f.reconciliationJobs, made.byGroup[f.Group] = jobGroup{index: f}, f
-		if canMapAnyRowsToDocuments(edges) {
+		if anyHasLookup(edges) {
 			if err := t.createMessageBuilders(ctx, f, made.rootDefinitions); err != nil && ctx.Err() == nil {
 				t.cfg.Logger.WarnContext(ctx, "cannot map changes in a store's joined tables to the affected documents; "+
 					"each change to those tables triggers a full reconciliation of the store instead", "store", f.Store, "err", err)
@@ -121,7 +121,7 @@ func (t *Tracker) buildRowToDocumentMapping(ctx context.Context, generations []G
 	return made
 }
 
-func canMapAnyRowsToDocuments(edges []*tableDependency) bool {
+func anyHasLookup(edges []*tableDependency) bool {
 	return slices.ContainsFunc(edges, func(e *tableDependency) bool { return e.lookup != nil })
 }
 
@@ -134,7 +134,7 @@ func (t *Tracker) describeRootTables(ctx context.Context, generations []Generati
 	var changed []string
 	for i := range generations {
 		gen := &generations[i]
-		if !canMapAnyRowsToDocuments(tableDependenciesOf(t.cfg.Router, gen)) {
+		if !anyHasLookup(tableDependenciesOf(t.cfg.Router, gen)) {
 			continue
 		}
 		if before != nil {
@@ -219,15 +219,15 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 		case e.lookup == nil || e.index.streamBuilder == nil:
 			t.queue.queueIndexReconciliation(e.index, commitOf(c), e.table, "has changed")
 		default:
-			dst = t.appendDocumentsForOldAndNewRow(dst, buf, e, c)
+			dst = t.handleOldAndNewRow(dst, buf, e, c)
 		}
 	}
 	return dst
 }
 
-// appendDocumentsForOldAndNewRow handles the documents that the new and the old version of a row
+// handleOldAndNewRow handles the documents that the new and the old version of a row
 // affect. It appends their messages, or queues a lookup or a reconciliation.
-func (t *Tracker) appendDocumentsForOldAndNewRow(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change) []kafkasync.Message {
+func (t *Tracker) handleOldAndNewRow(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change) []kafkasync.Message {
 	for i, column := range e.layout.joinColumns {
 		e.now[i], e.old[i] = e.layout.newAndOldValue(c, column)
 	}

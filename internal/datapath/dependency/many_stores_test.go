@@ -65,7 +65,7 @@ func TestTracker_RestartsOnceForStoresAddedTogether(t *testing.T) {
 	}
 }
 
-func TestAffectedDocuments_OfSeveralStoresArePublishedInOneBatch(t *testing.T) {
+func TestTracker_BatchesMessagesOfSeveralStores(t *testing.T) {
 	for name, test := range map[string]struct {
 		rejected     string
 		sent, passes int

@@ -241,10 +241,10 @@ func (q *queue) remove(selected func(*job) bool) {
 	})
 }
 
-// removeJobAndEarlierInGroup removes the given job from the queue, along with all earlier jobs that
+// removeGroupJobsUpTo removes the given job from the queue, along with all earlier jobs that
 // do the same work for the same search index. It is called once Raft holds a request to reconcile
 // the whole index, which makes those jobs unnecessary.
-func (q *queue) removeJobAndEarlierInGroup(last *job) {
+func (q *queue) removeGroupJobsUpTo(last *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.remove(func(j *job) bool { return j.group == last.group && j.id <= last.id })

@@ -22,16 +22,16 @@ type Table struct {
 	Advice  []source.Advice
 }
 
-// ClassifyTablesByTrackability returns, for each table that a query reads, whether its changes can
+// ClassifyQueryTables returns, for each table that a query reads, whether its changes can
 // be mapped to documents under the configured table rules, and if not, why. rootTable has one
 // document per row. whyNotCaptured returns why the pipeline does not capture a table, or "".
-func ClassifyTablesByTrackability(rules *route.Router, rootTable string, trace *source.Trace, whyNotCaptured func(table string) string) []Table {
+func ClassifyQueryTables(rules *route.Router, rootTable string, trace *source.Trace, whyNotCaptured func(table string) string) []Table {
 	rootRule, _ := rules.Rule(rootTable)
 	all := make([]Table, len(trace.Tables))
 	for i := range trace.Tables {
 		d := &trace.Tables[i]
 		t := Table{Name: d.Table, Unseen: true, Advice: d.Advice}
-		t.Ignored = slices.DeleteFunc(rules.IgnoredColumns(d.Table, keyColumnsOf(d.Table, rootTable, trace)), func(column string) bool {
+		t.Ignored = slices.DeleteFunc(rules.IgnoredColumns(d.Table, keyColumnsIfRoot(d.Table, rootTable, trace)), func(column string) bool {
 			return !d.Reads.All && !slices.Contains(d.Reads.Columns, column)
 		})
 		switch rule, _ := rules.Rule(d.Table); {
@@ -44,26 +44,26 @@ func ClassifyTablesByTrackability(rules *route.Router, rootTable string, trace *
 		case len(t.Ignored) > 0:
 			t.Reason = "the table's rule ignores " + strings.Join(t.Ignored, ", ") + ", which the query reads"
 		default:
-			t.Unseen, t.Reason = false, whyChangesCannotMapToDocuments(d, rootRule.Tombstones)
+			t.Unseen, t.Reason = false, whyNeedsReconciliation(d, rootRule.Tombstones)
 		}
 		all[i] = t
 	}
 	return all
 }
 
-// keyColumnsOf returns the key columns of the root table, which has one document per row. It
+// keyColumnsIfRoot returns the key columns of the root table, which has one document per row. It
 // returns nil for any other table, whose key the query analysis does not know.
-func keyColumnsOf(table, rootTable string, analysis *source.Trace) []string {
+func keyColumnsIfRoot(table, rootTable string, analysis *source.Trace) []string {
 	if table == rootTable {
 		return analysis.Key
 	}
 	return nil
 }
 
-// whyChangesCannotMapToDocuments returns why some changes of a captured table cannot be mapped to
+// whyNeedsReconciliation returns why some changes of a captured table cannot be mapped to
 // the affected documents, so that the whole index must be compared with the query. It returns "" if
 // all can be mapped.
-func whyChangesCannotMapToDocuments(d *source.Dependency, tombstones bool) string {
+func whyNeedsReconciliation(d *source.Dependency, tombstones bool) string {
 	switch {
 	case d.Untraced != "":
 		return d.Untraced

@@ -111,7 +111,7 @@ func (t *Tracker) SelectTablesToCapture(ctx context.Context, run pipeline.StoreC
 		if !wait.For(ctx, pollInterval) {
 			return context.Cause(ctx)
 		}
-		generations = t.awaitDependencyAnalysis(ctx, t.cfg.Records.Generations())
+		generations = t.awaitQueryAnalysis(ctx, t.cfg.Records.Generations())
 	}
 	needs := t.tablesNeededByStores(generations)
 	implied := slices.Concat(needs.Roots, slices.Collect(maps.Keys(needs.Reads)))
@@ -265,7 +265,7 @@ func (t *Tracker) HandleMissedChanges(ctx context.Context, capturedBefore []sour
 // because changes keep arriving until the restart.
 func (t *Tracker) BeginTracking(ctx context.Context) {
 	generations := t.cfg.Records.Generations()
-	next := t.buildRowToDocumentMapping(ctx, generations, nil)
+	next := t.buildTrackedIndexes(ctx, generations, nil)
 	next.partial = t.pipelineNeedsRestart(generations)
 	t.tracked.Store(next)
 }
@@ -279,7 +279,7 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	var working sync.WaitGroup
 	working.Go(func() { end(w.run(ctx)) })
 	working.Go(func() { w.sender.publishQueuedMessages(ctx) })
-	end(t.watchForAddedOrRemovedIndexes(ctx))
+	end(t.watchGenerations(ctx))
 	working.Wait()
 	// The pipeline is stopping. Keep the mapping from changes to documents, because the publisher
 	// may still be routing a batch. Setting the flag below makes TablesTrackedForIndex return nil,
@@ -290,10 +290,10 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	return context.Cause(ctx)
 }
 
-// watchForAddedOrRemovedIndexes rebuilds the mapping from row changes to documents whenever a
+// watchGenerations rebuilds the mapping from row changes to documents whenever a
 // search index is added or removed, or its SQL query turns out to depend on other tables or
 // columns. It returns when the pipeline must restart, or when ctx ends.
-func (t *Tracker) watchForAddedOrRemovedIndexes(ctx context.Context) error {
+func (t *Tracker) watchGenerations(ctx context.Context) error {
 	for wait.For(ctx, pollInterval) {
 		changed := t.cfg.Records.Changed() // before the generations are read, so that no change is missed
 		generations, current := t.cfg.Records.Generations(), t.tracked.Load()
@@ -306,13 +306,13 @@ func (t *Tracker) watchForAddedOrRemovedIndexes(ctx context.Context) error {
 			case <-ctx.Done():
 			}
 		case t.pipelineNeedsRestart(generations):
-			if !t.pipelineNeedsRestart(t.awaitDependencyAnalysis(ctx, generations)) || ctx.Err() != nil {
+			if !t.pipelineNeedsRestart(t.awaitQueryAnalysis(ctx, generations)) || ctx.Err() != nil {
 				continue
 			}
 			t.cfg.Logger.InfoContext(ctx, "restarting the pipeline, because the tables or columns that its stores read have changed")
 			return pipeline.ErrRestart
 		default:
-			t.tracked.Store(t.buildRowToDocumentMapping(ctx, generations, current))
+			t.tracked.Store(t.buildTrackedIndexes(ctx, generations, current))
 		}
 	}
 	return context.Cause(ctx)
@@ -322,10 +322,10 @@ func sameIndexGeneration(a, b Generation) bool {
 	return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace)
 }
 
-// awaitDependencyAnalysis waits briefly until it is known which tables the queries of new indexes
+// awaitQueryAnalysis waits briefly until it is known which tables the queries of new indexes
 // read, so that a single pipeline start can capture all those tables. It returns the indexes that
 // are live or being built after the wait.
-func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, generations []Generation) []Generation {
+func (t *Tracker) awaitQueryAnalysis(ctx context.Context, generations []Generation) []Generation {
 	untraced := func(gen Generation) bool { return gen.Trace == nil && !gen.Started }
 	began := time.Now()
 	for changed := began; slices.ContainsFunc(generations, untraced) && time.Since(changed) < analysisQuietPeriod && time.Since(began) < maxAnalysisWait; {

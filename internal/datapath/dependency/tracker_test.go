@@ -289,7 +289,7 @@ func TestTracker_RequestsReconciliationIfJoinedTableMissedChanges(t *testing.T) 
 	r.has("passes", &r.passes, "changes in the WAL or binlog were lost @")
 }
 
-func TestTracker_ReadsDefinitionOfTableSharedByStoresOnce(t *testing.T) {
+func TestTracker_ReadsSharedTableDefinitionOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.generations = append(r.generations, dependency.Generation{Store: "cache", Name: "b", Group: "b", Table: products, Trace: shopTrace()})

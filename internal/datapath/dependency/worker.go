@@ -92,7 +92,7 @@ func (w *worker) replaceJobsWithReconciliation(ctx context.Context, j *job, why 
 	if err := w.records.RequestReconciliation(ctx, gen, why, j.commits[len(j.commits)-1]); err != nil {
 		return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
 	}
-	w.queue.removeJobAndEarlierInGroup(j)
+	w.queue.removeGroupJobsUpTo(j)
 	return nil
 }
 

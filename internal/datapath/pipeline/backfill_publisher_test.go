@@ -97,7 +97,7 @@ func rowsOf(first int64, keys ...string) (page []kafkasync.Message) {
 	return page
 }
 
-func TestBackfillPublisher_NumbersRowBelowLaterChangeEvenIfRowIsPublishedLast(t *testing.T) {
+func TestBackfillPublisher_ChangeAfterReadGetsHigherSeq(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			first, err := out.ReserveSequenceNumbers(t.Context(), 3)

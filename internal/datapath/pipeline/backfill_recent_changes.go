@@ -202,18 +202,18 @@ func (c *recentlyChangedRows) add(messages []kafkasync.Message, now time.Time) {
 			c.recent.Store(new(rowSet))
 			c.rotatedAt = now
 		}
-		word, bit := c.bitsetPositionOfRow(&messages[i])
+		word, bit := c.bitForRow(&messages[i])
 		c.recent.Load()[word].Or(bit)
 	}
 }
 
 // mayContain reports whether m's row is in the set. Hash collisions can cause false positives.
 func (c *recentlyChangedRows) mayContain(m *kafkasync.Message) bool {
-	word, bit := c.bitsetPositionOfRow(m)
+	word, bit := c.bitForRow(m)
 	return (c.recent.Load()[word].Load()|c.older.Load()[word].Load())&bit != 0
 }
 
-func (c *recentlyChangedRows) bitsetPositionOfRow(m *kafkasync.Message) (word int, bit uint64) {
+func (c *recentlyChangedRows) bitForRow(m *kafkasync.Message) (word int, bit uint64) {
 	hash := maphash.Bytes(c.seed, m.Key) ^ 3*maphash.String(c.seed, m.Table)
 	return int(hash>>6) & (len(rowSet{}) - 1), 1 << (hash & 63)
 }

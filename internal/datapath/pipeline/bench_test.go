@@ -39,7 +39,7 @@ func (e *endlessSource) Next(ctx context.Context, b *source.Batch) error {
 	id := []byte("123456789")
 	now := time.Now()
 	for range min(benchBatch, e.left) {
-		row := b.Row(1)
+		row := b.AllocRow(1)
 		row[0] = source.Value{Kind: source.BigInt, Bytes: b.CopyToArena(id)}
 		b.Changes = append(b.Changes, source.Change{Table: e.table, Op: kafkasync.Updated, New: row, Committed: now, Place: "0/1"})
 	}

@@ -252,10 +252,10 @@ func TestRun_SurvivesEveryCrashPoint(t *testing.T) {
 	}
 }
 
-// TestCrashRecoveryTest_FailsIfPipelineIsPatchedToLoseChanges builds the loop with a committer that
+// TestPlantedBug_LostChangesFailCrashTest builds the loop with a committer that
 // runs ahead of Kafka, then with a run that skips its first batch, and expects the crash points to
 // fail: a test that cannot fail proves nothing.
-func TestCrashRecoveryTest_FailsIfPipelineIsPatchedToLoseChanges(t *testing.T) {
+func TestPlantedBug_LostChangesFailCrashTest(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	for bug, want := range map[string]string{
 		"confirm_before_ack": "ledger: committing",

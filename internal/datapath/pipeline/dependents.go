@@ -73,10 +73,10 @@ const queryOnlyTablePrefix = "+ "
 
 func isQueryOnlyTableEntry(text string) bool { return strings.HasPrefix(text, queryOnlyTablePrefix) }
 
-// KeepQueryOnlyTableEntries filters the strings saved in a TopicStateStore. It keeps those that
+// FilterQueryOnlyEntries filters the strings saved in a TopicStateStore. It keeps those that
 // name a table captured only for a store's query, such as "+ public.brands", and drops those about
 // Kafka topics and offsets.
-func KeepQueryOnlyTableEntries(entries []string) []string {
+func FilterQueryOnlyEntries(entries []string) []string {
 	return slices.DeleteFunc(slices.Clone(entries), func(text string) bool { return !isQueryOnlyTableEntry(text) })
 }
 

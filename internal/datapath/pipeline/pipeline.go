@@ -155,14 +155,14 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	if err != nil {
 		return fmt.Errorf("opening the sink: %w", err)
 	}
-	defer p.closeAndLog("sink", out)
+	defer p.closeOrWarn("sink", out)
 	if fresh {
 		// Check Kafka before creating a slot. If Kafka is down, the unused slot would retain WAL.
 		if err := out.EnsureTopicsExist(ctx, nil); err != nil {
 			return fmt.Errorf("preparing the topics: %w", err)
 		}
 	}
-	from, err := p.startPosition(ctx, lease)
+	from, err := p.ensureStartPosition(ctx, lease)
 	if err != nil {
 		return err
 	}
@@ -170,7 +170,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	if err != nil {
 		return fmt.Errorf("opening the source: %w", err)
 	}
-	defer p.closeAndLog("source", stream)
+	defer p.closeOrWarn("source", stream)
 	p.status.setStream(stream, time.Now())
 	defer func() { p.status.setStream(nil, time.Now()) }()
 	topics, err := p.cfg.Topics(ctx)
@@ -189,10 +189,10 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	return p.streamChanges(ctx, lease, from, stream, out, known)
 }
 
-// startPosition returns the WAL or binlog position to read from. When the pipeline starts for the
-// first time, it sets up the source and commits the current position right away. Without that
+// ensureStartPosition returns the WAL or binlog position to read from. When the pipeline starts for
+// the first time, it sets up the source and commits the current position right away. Without that
 // commit, a restart after a crash would pick a later position and lose the changes in between.
-func (p *Pipeline) startPosition(ctx context.Context, lease Lease) (source.Position, error) {
+func (p *Pipeline) ensureStartPosition(ctx context.Context, lease Lease) (source.Position, error) {
 	if from := lease.Position(); from != "" {
 		return from, nil
 	}
@@ -235,9 +235,9 @@ func markTablesForInitialBackfill(ctx context.Context, lease Lease, head source.
 	return nil
 }
 
-// closeAndLog closes a component at the end of a run, and only logs an error, because the run's
+// closeOrWarn closes a component at the end of a run, and only logs an error, because the run's
 // result is known already.
-func (p *Pipeline) closeAndLog(what string, c io.Closer) {
+func (p *Pipeline) closeOrWarn(what string, c io.Closer) {
 	if err := c.Close(); err != nil {
 		p.log.Warn("a pipeline component could not be closed", "part", what, "err", err)
 	}

@@ -260,13 +260,13 @@ func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message,
 	// Consecutive changes usually share table, operation and transaction. Counting them in groups
 	// saves a map access and a histogram update per row.
 	for rest := b.Changes; len(rest) > 0; {
-		first, n := &rest[0], countLeadingEqualToFirst(rest, sameTableOpAndCommit)
+		first, n := &rest[0], leadingRunLength(rest, sameTableOpAndCommit)
 		s.changes[TableOp{first.Table.Name, first.Op}] += uint64(n)
 		s.age.Observe(max(0, now.Sub(first.Committed).Seconds()), uint64(n))
 		rest = rest[n:]
 	}
 	for rest := msgs; len(rest) > 0; {
-		topic, n := rest[0].Topic, countLeadingEqualToFirst(rest, sameTopic)
+		topic, n := rest[0].Topic, leadingRunLength(rest, sameTopic)
 		s.published[topic] += uint64(n)
 		rest = rest[n:]
 	}
@@ -278,7 +278,7 @@ func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for rest := msgs; len(rest) > 0; { // the rows may belong to several tables
-		first, n := &rest[0], countLeadingEqualToFirst(rest, sameTableAndOp)
+		first, n := &rest[0], leadingRunLength(rest, sameTableAndOp)
 		s.changes[TableOp{first.Table, first.Op}] += uint64(n)
 		s.published[first.Topic] += uint64(n)
 		rest = rest[n:]
@@ -323,9 +323,9 @@ func (s *Status) lagDuration(now time.Time) time.Duration {
 	return time.Duration(s.lag.lagSeconds(now) * float64(time.Second))
 }
 
-// countLeadingEqualToFirst returns how many consecutive elements at the start of s match s[0]
+// leadingRunLength returns how many consecutive elements at the start of s match s[0]
 // according to alike, including s[0]. s must not be empty.
-func countLeadingEqualToFirst[T any](s []T, alike func(a, b *T) bool) int {
+func leadingRunLength[T any](s []T, alike func(a, b *T) bool) int {
 	n := 1
 	for n < len(s) && alike(&s[0], &s[n]) {
 		n++

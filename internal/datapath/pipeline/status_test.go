@@ -25,7 +25,7 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 		for _, c := range commits {
 			b.Changes = append(b.Changes, source.Change{Committed: at(c)})
 		}
-		b.Row(1) // gives the batch a size
+		b.AllocRow(1) // gives the batch a size
 		return b
 	}
 	first, second, empty, more := batch(500, 10, 20), batch(0, 30), batch(0), batch(700, 40)

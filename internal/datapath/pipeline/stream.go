@@ -62,8 +62,8 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	// Messages for documents affected by changes to joined tables (lookups) have their own Kafka
 	// producer, so that they do not wait behind the pages of a backfill.
 	backfills, lookups := p.newBackfillPublisher(lease, publish, topicIDs, end), p.newBackfillPublisher(lease, publish, topicIDs, end)
-	defer p.closeAndLog("Kafka producer for backfills", backfills)
-	defer p.closeAndLog("Kafka producer for changes to joined tables", lookups)
+	defer p.closeOrWarn("Kafka producer for backfills", backfills)
+	defer p.closeOrWarn("Kafka producer for changes to joined tables", lookups)
 	start(func() error { return p.cfg.Dependents.Run(ctx, lookups) })
 	if p.cfg.RunBackfills != nil {
 		start(func() error { return p.cfg.RunBackfills(ctx, backfills) })

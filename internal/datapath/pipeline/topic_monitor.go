@@ -85,7 +85,7 @@ func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, ignoreStoredS
 // still found later: the sink fails if a new record gets an offset below the saved end offset, and
 // checkPeriodically repeats the check.
 func (m *topicMonitor) checkTopicsAtStart(ctx context.Context) error {
-	if err := m.detectChangedTopics(ctx); err != nil {
+	if err := m.detectReroutedTables(ctx); err != nil {
 		return err
 	}
 	if err := m.detectLostMessages(ctx, firstPollTimeout); err != nil && !errors.Is(err, errTopicsLost) {
@@ -95,10 +95,10 @@ func (m *topicMonitor) checkTopicsAtStart(ctx context.Context) error {
 	return nil
 }
 
-// detectChangedTopics records missed changes (a gap) for each table whose topic has changed,
+// detectReroutedTables records missed changes (a gap) for each table whose topic has changed,
 // because the new topic lacks the existing rows. Once per run is enough: rules do not change during
 // a run.
-func (m *topicMonitor) detectChangedTopics(ctx context.Context) error {
+func (m *topicMonitor) detectReroutedTables(ctx context.Context) error {
 	var gaps []source.Gap
 	routes := m.topicsByTable()
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
@@ -187,7 +187,7 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 			}
 			lost = fmt.Errorf("%w: %s", errTopicsLost, cause)
 		}
-		known[is.Name] = mergeTopicIDAndOffsets(was, is)
+		known[is.Name] = mergeTopicState(was, is)
 	}
 	for name := range tables {
 		if was, expected := m.known[name]; expected && known[name].Name == "" {
@@ -269,7 +269,7 @@ func (m *topicMonitor) saveTopicIDsAndOffsets(ctx context.Context) error {
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		entries = append(entries, routePrefix+routes[table]+" "+table)
 	}
-	entries = append(entries, KeepQueryOnlyTableEntries(m.stored)...)
+	entries = append(entries, FilterQueryOnlyEntries(m.stored)...)
 	if slices.Equal(entries, m.stored) {
 		return nil
 	}
@@ -308,9 +308,9 @@ func describeMessageLoss(was, is sink.Topic) (to source.Position, cause string) 
 // some during an upgrade, report no topic IDs.
 func wasRecreated(was, is sink.Topic) bool { return was.ID != "" && is.ID != "" && was.ID != is.ID }
 
-// mergeTopicIDAndOffsets returns the baseline for the next check: the current topic ID and end
+// mergeTopicState returns the baseline for the next check: the current topic ID and end
 // offsets (is), with the previous values (was) wherever Kafka reported none.
-func mergeTopicIDAndOffsets(was, is sink.Topic) sink.Topic {
+func mergeTopicState(was, is sink.Topic) sink.Topic {
 	if wasRecreated(was, is) {
 		was = sink.Topic{}
 	}

@@ -254,7 +254,7 @@ func TestTopicMonitor_DetectsRecreatedTopicDespitePipelineCrash(t *testing.T) {
 	}
 }
 
-func TestRecreatedTopicTest_FailsIfNewTopicIDIsSavedBeforeLossIsRecorded(t *testing.T) {
+func TestPlantedBug_SavingTopicIDBeforeGapIsDetected(t *testing.T) {
 	out := patch.AssertTestsFail(t, "testdata/topic_before_gap.patch", []string{"."}, "TestTopicMonitor_DetectsRecreatedTopicDespitePipelineCrash")
 	if !strings.Contains(out, "want one of the topic that was recreated") {
 		t.Errorf("got\n%s\nwant the test to miss the gap", out)

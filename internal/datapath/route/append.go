@@ -130,7 +130,7 @@ func (p *tableMessageLayout) appendTruncate(dst []kafkasync.Message, buf *Buffer
 	buf.bytes = append(buf.bytes, p.truncatePayload...)
 	dst = append(dst, p.messageTemplate)
 	m := &dst[len(dst)-1]
-	m.Value, m.Op, m.Committed, m.Pos, m.Xid = buf.bytesFrom(at), c.Op, c.Committed, c.Place, c.Xid
+	m.Value, m.Op, m.Committed, m.Pos, m.Xid = buf.bytesFromOffset(at), c.Op, c.Committed, c.Place, c.Xid
 	m.Delay = 0 // by the time a delayed message arrived, the table might have rows again
 	return dst
 }
@@ -148,7 +148,7 @@ func (p *tableMessageLayout) appendRowMessage(dst []kafkasync.Message, buf *Buff
 	}
 	dst = append(dst, p.messageTemplate)
 	m := &dst[len(dst)-1]
-	m.Key, m.Value = buf.bytes[at:middle:middle], buf.bytesFrom(middle)
+	m.Key, m.Value = buf.bytes[at:middle:middle], buf.bytesFromOffset(middle)
 	m.Op, m.Committed, m.Pos, m.Xid = op, c.Committed, c.Place, c.Xid
 	return dst, nil
 }
@@ -205,10 +205,10 @@ type Buffer struct {
 // Reset lets the Buffer reuse the bytes of all messages.
 func (b *Buffer) Reset() { b.bytes, b.TouchQueries = b.bytes[:0], FanOutQuerySet{} }
 
-// bytesFrom returns the bytes from offset at to the end. Their capacity is clipped, so that
+// bytesFromOffset returns the bytes from offset at to the end. Their capacity is clipped, so that
 // appending to them cannot overwrite the next message. When b.bytes grows, earlier messages keep
 // the old array alive.
-func (b *Buffer) bytesFrom(at int) []byte { return b.bytes[at:len(b.bytes):len(b.bytes)] }
+func (b *Buffer) bytesFromOffset(at int) []byte { return b.bytes[at:len(b.bytes):len(b.bytes)] }
 
 // messageLayoutFor returns the cached message layout of a table, and builds the layout if the table
 // or its schema is new.

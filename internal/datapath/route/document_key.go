@@ -38,7 +38,7 @@ func (r *Router) AppendKey(dst []byte, values []source.Value) ([]byte, error) {
 // ParseKey converts a message key back to the values of the key columns. It is the inverse of
 // AppendKey, and implements source.KeyCodec.
 func (r *Router) ParseKey(b *source.Batch, key string, kinds []source.Kind) (values []source.Value, err error) {
-	values = b.Row(len(kinds))
+	values = b.AllocRow(len(kinds))
 	if len(kinds) == 1 {
 		values[0], err = r.parseKeyColumn(b, key, kinds[0])
 		return values, err

@@ -81,7 +81,7 @@ func (r *Router) PayloadLayoutOf(table string, definition source.Description) (P
 
 func (r *Router) newPayloadLayout(table string, rule *rule, topic string, columns []Column, types map[string]source.Type) PayloadLayout {
 	result := PayloadLayout{Format: rule.Format, Encoding: r.enc, Pipeline: r.pipeline, Table: table, Topic: topic}
-	result.Event, _, _ = strings.Cut(r.splitKeyTemplateAtColumns(table, rule)[0], "#")
+	result.Event, _, _ = strings.Cut(r.keyTemplateLiterals(table, rule)[0], "#")
 	for _, c := range columns {
 		result.Names, result.Types = append(result.Names, c.Name), append(result.Types, types[c.Source])
 	}
@@ -149,9 +149,9 @@ func ColumnsInKeyTemplate(format string) ([]string, error) {
 	return columns, nil
 }
 
-// splitKeyTemplateAtColumns returns the literal parts of a KeyFormat: before, between and after the
+// keyTemplateLiterals returns the literal parts of a KeyFormat: before, between and after the
 // columns.
-func (r *Router) splitKeyTemplateAtColumns(table string, rule *rule) []string {
+func (r *Router) keyTemplateLiterals(table string, rule *rule) []string {
 	schema, name := source.SplitName(table)
 	var texts []string
 	rest := rule.KeyFormat

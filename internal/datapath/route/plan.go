@@ -90,7 +90,7 @@ func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic strin
 		p.key = append(p.key, slices.Index(table.Columns, name))
 	}
 	if rule.KeyFormat != "" {
-		p.keyTexts = r.splitKeyTemplateAtColumns(table.Name, rule)
+		p.keyTexts = r.keyTemplateLiterals(table.Name, rule)
 	}
 	p.identity = slices.Clone(p.key)
 	for _, c := range payload {

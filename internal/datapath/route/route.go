@@ -44,7 +44,7 @@ type Router struct {
 // topic. WantedColumns and Topics check later whether the tables fit their rules.
 func New(pipeline string, rules []Rule, enc Encoding) (*Router, error) {
 	r := &Router{pipeline: pipeline, enc: enc, rules: compileTableRulePatterns(rules), literalClaims: map[string]topicReservation{}}
-	err := r.reserveTopicsOfNonWildcardRules()
+	err := r.reserveTopicsOfNamedTables()
 	r.claims = maps.Clone(r.literalClaims)
 	return r, err
 }

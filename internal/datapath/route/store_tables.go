@@ -146,7 +146,7 @@ func (r *Router) NewUpdateMessageBuilder(table string, definition source.Descrip
 	w := &UpdateMessageBuilder{plan: r.buildMessageLayout(layout, rule, topic, key, payload), row: make([]source.Value, len(layout.Columns))}
 	w.plan.messageTemplate.For = consumer
 	for _, name := range key {
-		w.kinds = append(w.kinds, integerKindOrZero(definition.Forms[name]))
+		w.kinds = append(w.kinds, integerKindOf(definition.Forms[name]))
 	}
 	return w, w.plan.initEncoder(payload, definition.Types)
 }
@@ -187,9 +187,9 @@ func keyAndPayloadColumns(key []string, payload []Column) []string {
 	return columns
 }
 
-// integerKindOrZero returns the kind of the values of an integer column; 0 for any other
+// integerKindOf returns the kind of the values of an integer column; 0 for any other
 // column.
-func integerKindOrZero(columnFormat source.TextFormat) source.Kind {
+func integerKindOf(columnFormat source.TextFormat) source.Kind {
 	switch columnFormat {
 	case source.FormInt:
 		return source.Int

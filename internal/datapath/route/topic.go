@@ -44,7 +44,7 @@ func (r *Router) Topics(tables []string) ([]Topic, error) {
 		if rule == nil || rule.Unpublished {
 			continue
 		}
-		name, err := r.reserveTopicIn(claims, table, rule)
+		name, err := r.reserveTopicInMap(claims, table, rule)
 		if err != nil {
 			problems = append(problems, err)
 			continue
@@ -82,14 +82,14 @@ func (r *Router) ResetTopicReservations(capturedTables func() []string) {
 	r.claims, r.capturedTables = maps.Clone(r.literalClaims), capturedTables
 }
 
-// reserveTopicsOfNonWildcardRules claims the topics of all tables that rules name without
+// reserveTopicsOfNamedTables claims the topics of all tables that rules name without
 // wildcards, so that a table that appears later cannot take one of them.
-func (r *Router) reserveTopicsOfNonWildcardRules() error {
+func (r *Router) reserveTopicsOfNamedTables() error {
 	var problems []error
 	for _, rule := range r.rules {
 		// A rule has no effect on a table that an earlier rule matches.
 		if rule.match.isLiteral() && r.findRule(rule.match.name()) == rule {
-			_, err := r.reserveTopicIn(r.literalClaims, rule.match.name(), rule)
+			_, err := r.reserveTopicInMap(r.literalClaims, rule.match.name(), rule)
 			problems = append(problems, err)
 		}
 	}
@@ -105,7 +105,7 @@ func (r *Router) ClaimTopic(table string) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, err := r.reserveTopicIn(r.claims, table, rule)
+	_, err := r.reserveTopicInMap(r.claims, table, rule)
 	return err
 }
 
@@ -124,7 +124,7 @@ func (r *Router) ReleaseTopic(removedTable string) {
 func (r *Router) reserveTopicAllowingRename(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	topic, err := r.reserveTopicIn(r.claims, table, rule)
+	topic, err := r.reserveTopicInMap(r.claims, table, rule)
 	if err == nil || r.capturedTables == nil {
 		return topic, err
 	}
@@ -143,7 +143,7 @@ func (r *Router) topicNameWithoutReserving(table string, rule *rule) (string, er
 	r.mu.Lock()
 	claims := maps.Clone(r.claims)
 	r.mu.Unlock()
-	return r.reserveTopicIn(claims, table, rule)
+	return r.reserveTopicInMap(claims, table, rule)
 }
 
 // TablesWithUnusableTopic returns the tables that cannot be published because of their topic, each
@@ -154,7 +154,7 @@ func (r *Router) TablesWithUnusableTopic(tables []string) map[string]error {
 	claims, refused := maps.Clone(r.literalClaims), map[string]error{}
 	for _, table := range tables {
 		if rule := r.findRule(table); rule != nil {
-			if _, err := r.reserveTopicIn(claims, table, rule); err != nil {
+			if _, err := r.reserveTopicInMap(claims, table, rule); err != nil {
 				refused[table] = err
 			}
 		}
@@ -162,10 +162,10 @@ func (r *Router) TablesWithUnusableTopic(tables []string) map[string]error {
 	return refused
 }
 
-// reserveTopicIn returns a table's topic, and records in the given map that the table uses it. Two
-// tables may share a topic only if both rules name it explicitly and neither enables tombstones. A
-// tombstone for one table's row could remove a row of the other table.
-func (r *Router) reserveTopicIn(claims map[string]topicReservation, table string, rule *rule) (string, error) {
+// reserveTopicInMap returns a table's topic, and records in the given map that the table uses it.
+// Two tables may share a topic only if both rules name it explicitly and neither enables
+// tombstones. A tombstone for one table's row could remove a row of the other table.
+func (r *Router) reserveTopicInMap(claims map[string]topicReservation, table string, rule *rule) (string, error) {
 	if rule.Unpublished {
 		return "", nil
 	}

@@ -252,7 +252,7 @@ func (r *Router) CheckFanOutRules(described map[string]source.Description) []kaf
 				continue
 			}
 			if own, known := described[rule.match.name()]; known && t.Where == "" {
-				if why, fix := r.whyParentRowMustBeQueried(t, own, parent); why != "" {
+				if why, fix := r.whyParentNeedsQuery(t, own, parent); why != "" {
 					report(kafkasync.SeverityOK, why+", so kafkasync must query the database for the related rows, "+
 						"which takes up to a second", fix,
 						"a change to %s also publishes the related rows of %s (touches)", rule.match.name(), t.Table)
@@ -266,10 +266,10 @@ func (r *Router) CheckFanOutRules(described map[string]source.Description) []kaf
 	return found
 }
 
-// whyParentRowMustBeQueried returns why the parent of a changed row cannot be republished from the
+// whyParentNeedsQuery returns why the parent of a changed row cannot be republished from the
 // changed row's values alone, and must be read from the database. It also returns the suggested
 // remedy. Both are "" if no query is needed.
-func (r *Router) whyParentRowMustBeQueried(t *FanOutRule, child, parent source.Description) (why, fix string) {
+func (r *Router) whyParentNeedsQuery(t *FanOutRule, child, parent source.Description) (why, fix string) {
 	key, payload, err := r.findRule(t.Table).chooseKeyAndPayload(t.Table, parent.Columns, parent.PrimaryKey)
 	if err != nil {
 		return "", "" // 'kafkasync check' reports this error as finding T03

@@ -67,7 +67,7 @@ func (r *Router) AppendFanOutMessages(dst []kafkasync.Message, buf *Buffer, c *s
 
 func (p *tableMessageLayout) appendFanOutMessages(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	if described := p.router.described.Load(); p.fanOut == nil || p.fanOut.described != described {
-		p.fanOut = p.resolveFanOutRuleColumns(described)
+		p.fanOut = p.buildFanOutPlan(described)
 	}
 	before := len(dst)
 	var err error
@@ -127,7 +127,7 @@ func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf
 		}
 	}
 	if t.direct == nil {
-		t.addQueryForRowsToRepublish(buf, row, fallback, false)
+		t.addFanOutQuery(buf, row, fallback, false)
 		return dst, nil
 	}
 	for i, from := range t.parentColumns {
@@ -142,7 +142,7 @@ func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf
 		return dst, err
 	}
 	if t.chained {
-		t.addQueryForRowsToRepublish(buf, row, fallback, true)
+		t.addFanOutQuery(buf, row, fallback, true)
 	}
 	if last := len(dst) - 1; !buf.sentRows.addIfNew(&dst[last]) {
 		buf.bytes = buf.bytes[:at]
@@ -151,20 +151,20 @@ func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf
 	return dst, nil
 }
 
-// addQueryForRowsToRepublish adds a query to buf that selects the rows of t.table that a changed
+// addFanOutQuery adds a query to buf that selects the rows of t.table that a changed
 // row affects, such as the products of a renamed category. It adds nothing if no row can match.
 //
 // Set alreadyPublished if the selected rows already have their messages. They are then read only to
 // find the rows that they affect in turn.
-func (t *fanOutRulePlan) addQueryForRowsToRepublish(buf *Buffer, row, fallback []source.Value, alreadyPublished bool) {
+func (t *fanOutRulePlan) addFanOutQuery(buf *Buffer, row, fallback []source.Value, alreadyPublished bool) {
 	if where, possible := t.where.renderWithRowValues(row, fallback); possible {
 		buf.TouchQueries.Add(FanOutQuery{Table: t.table, Where: where, Through: alreadyPublished})
 	}
 }
 
-// resolveFanOutRuleColumns prepares the table's fan-out rules, by which its changes republish rows
+// buildFanOutPlan prepares the table's fan-out rules, by which its changes republish rows
 // of other tables. It resolves the column names in the rules to indexes.
-func (p *tableMessageLayout) resolveFanOutRuleColumns(described *map[string]source.Description) *fanOutPlan {
+func (p *tableMessageLayout) buildFanOutPlan(described *map[string]source.Description) *fanOutPlan {
 	result := &fanOutPlan{described: described}
 	var tables map[string]source.Description
 	if described != nil {
@@ -206,14 +206,14 @@ func (p *tableMessageLayout) planParentMessageFromChildRow(t *fanOutRulePlan, gi
 	if err != nil {
 		return // as above
 	}
-	if why, _ := p.router.whyParentRowMustBeQueried(given, own, parent); why != "" {
+	if why, _ := p.router.whyParentNeedsQuery(given, own, parent); why != "" {
 		return
 	}
 	table := &source.Table{Name: t.table, Columns: keyAndPayloadColumns(key, payload), PrimaryKey: parent.PrimaryKey}
 	var cells []parentColumnSource
 	for _, name := range table.Columns {
 		at := slices.IndexFunc(given.Columns, func(c Column) bool { return c.Name == name })
-		cells = append(cells, parentColumnSource{column: slices.Index(p.table.Columns, given.Columns[at].Source), kind: integerKindOrZero(parent.Forms[name])})
+		cells = append(cells, parentColumnSource{column: slices.Index(p.table.Columns, given.Columns[at].Source), kind: integerKindOf(parent.Forms[name])})
 	}
 	direct := p.router.buildMessageLayout(table, rule, topic, key, payload)
 	if direct.initEncoder(payload, parent.Types) != nil {

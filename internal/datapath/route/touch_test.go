@@ -350,7 +350,7 @@ func TestFanOut_UnpublishedJoinTableNeedsNoPrimaryKey(t *testing.T) {
 	}
 }
 
-func TestRouter_ListsWatchedColumnsAndWhereClausesForRepublishingRelatedRows(t *testing.T) {
+func TestRouter_ListsFanOutColumnsAndWhereClauses(t *testing.T) {
 	touches := []route.FanOutRule{{Table: "public.products", Where: "category = $id", Changed: []string{"name"}}, touchProduct("featured")}
 	r := router(t, route.Rule{Match: "public.categories", Touches: touches}, route.Rule{Match: "public.*"})
 	if got, want := r.ColumnsNeedingOldValue("public.categories"), []string{"name"}; !slices.Equal(got, want) {

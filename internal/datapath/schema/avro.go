@@ -138,7 +138,7 @@ func (w *Writer) appendAvro(dst []byte, row []source.Value) ([]byte, *fieldMappi
 		switch {
 		case ok:
 			dst = out
-		case one.orText && isText(v):
+		case one.orText && fitsTextField(v):
 			dst = appendAvroBytes(binary.AppendVarint(dst, branchText), v.Bytes)
 		case one.orNull:
 			dst = binary.AppendVarint(dst, branchNull)
@@ -161,7 +161,7 @@ func appendAvroValueAsType(dst []byte, t source.Type, v *source.Value) ([]byte, 
 	case source.TypeBinary:
 		return appendAvroBytes(dst, v.Bytes), v.Kind == source.Binary
 	case source.TypeText:
-		return appendAvroBytes(dst, v.Bytes), isText(v)
+		return appendAvroBytes(dst, v.Bytes), fitsTextField(v)
 	case source.TypeDecimal:
 		return appendDecimal(dst, t, v)
 	default:

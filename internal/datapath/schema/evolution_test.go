@@ -152,7 +152,7 @@ func TestProtobuf_DoesNotRenumberFieldsOfAnotherProgramsSchema(t *testing.T) {
 	has(t, latest, "optional string a = 1;")
 }
 
-func TestProtobuf_SnakeCaseColumnReusesCamelCaseFieldAndWarnsIfBothColumnsExist(t *testing.T) {
+func TestProtobuf_HandlesSnakeAndCamelCaseNameCollision(t *testing.T) {
 	theirs, p := protoHead+`message t { optional string userId = 1; }`, payloadOf(route.Protobuf, "t", words, words)
 	p.Names = []string{"name", "user_id"}
 	findings, written, latest := (&fakeConfluent{latest: theirs}).offered(t, p, value(source.Text, "n"), two)

@@ -68,7 +68,7 @@ func appendProtobufValue(dst []byte, base source.BaseType, v *source.Value) ([]b
 	case source.TypeBinary:
 		return append(binary.AppendUvarint(dst, uint64(len(v.Bytes))), v.Bytes...), v.Kind == source.Binary
 	default:
-		return append(binary.AppendUvarint(dst, uint64(len(v.Bytes))), v.Bytes...), isText(v)
+		return append(binary.AppendUvarint(dst, uint64(len(v.Bytes))), v.Bytes...), fitsTextField(v)
 	}
 }
 

@@ -37,9 +37,9 @@ var (
 	reservedRange  = regexp.MustCompile(` (\d{1,9})(?: to (\d{1,9}))?`)
 )
 
-// splitProtoFileIntoStatements splits a file at semicolons and block braces. It joins tokens with
+// splitProtoStatements splits a file at semicolons and block braces. It joins tokens with
 // one space and drops comments. A block's header ends with " {", and its end is the statement "}".
-func splitProtoFileIntoStatements(text string) (statements []string) {
+func splitProtoStatements(text string) (statements []string) {
 	var tokens []string
 	inValue := 0 // open braces of an option's value
 	for _, token := range protobufToken.FindAllString(text, -1) {
@@ -67,7 +67,7 @@ func splitProtoFileIntoStatements(text string) (statements []string) {
 // schema in their own repository.
 func (s *Schema) parseProtobuf(text string) bool {
 	proto3, messages, inMessage := false, 0, false
-	for _, statement := range splitProtoFileIntoStatements(text) {
+	for _, statement := range splitProtoStatements(text) {
 		switch keyword, _, _ := strings.Cut(statement, " "); {
 		case statement == `syntax = "proto3"`:
 			proto3 = true
@@ -123,7 +123,7 @@ func (s *Schema) nextFieldNumber() int {
 // if a field name has different numbers in the two schemas, or a number has different names.
 // Registries accept that as a rename, but generated classes would read one column as another.
 func (s *Schema) checkFieldNumbers(text string) error {
-	for _, statement := range splitProtoFileIntoStatements(text) {
+	for _, statement := range splitProtoStatements(text) {
 		theirs := protobufNumber.FindStringSubmatch(statement)
 		if theirs == nil {
 			continue

@@ -57,7 +57,7 @@ func FromPayloadLayout(p *route.PayloadLayout) (*Schema, error) {
 		}
 		columns[name] = column
 		if p.Types[i].Base != source.TypeUnknown {
-			s.setField(s.fieldForColumn(p, i))
+			s.upsertField(s.fieldForColumn(p, i))
 		}
 	}
 	return s, nil
@@ -112,7 +112,7 @@ func (s *Schema) evolveFrom(latest *Schema) *Schema {
 		if at := latest.fieldIndexForColumn(f.name, names); at >= 0 {
 			f.name = latest.fields[at].name
 		}
-		next.setField(f)
+		next.upsertField(f)
 	}
 	return next
 }
@@ -125,8 +125,8 @@ func (s *Schema) fieldNames() []string {
 	return names
 }
 
-// setField appends a field, or updates the type of the field with that name.
-func (s *Schema) setField(f field) {
+// upsertField appends a field, or updates the type of the field with that name.
+func (s *Schema) upsertField(f field) {
 	if at := s.fieldIndex(f.name); at >= 0 {
 		s.fields[at].Type, s.fields[at].textBranch = f.Type, f.textBranch
 		return

@@ -126,7 +126,7 @@ func isNull(v *source.Value) bool { return v.Kind == source.Null || v.Kind == so
 // value may not fit its field if the column's type has changed and the registry has rejected the
 // new schema.
 
-func isText(v *source.Value) bool { return v.Kind != source.Binary && utf8.Valid(v.Bytes) }
+func fitsTextField(v *source.Value) bool { return v.Kind != source.Binary && utf8.Valid(v.Bytes) }
 
 // isCanonicalInteger reports whether an integer is written in canonical form: the text 007 is not
 // the number 7.

@@ -51,9 +51,9 @@ func sum(numbers []string) (total int64) {
 	return total
 }
 
-// describeUsageByOtherPrograms returns the share of the CPU that other programs have used since
+// describeBackgroundLoad returns the share of the CPU that other programs have used since
 // before, and its explanation. Both are "" if the share is unknown.
-func (u cpuUsage) describeUsageByOtherPrograms(before cpuUsage) (figure, meaning string) {
+func (u cpuUsage) describeBackgroundLoad(before cpuUsage) (figure, meaning string) {
 	if before.cores == 0 || u.all <= before.all {
 		return "", ""
 	}

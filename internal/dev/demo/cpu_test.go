@@ -23,7 +23,7 @@ func TestCPUUsage_SeparatesDemoProcessesFromOtherPrograms(t *testing.T) {
 		figure string
 		slowed bool
 	}{{machine(1090, 1010, 60), "60%", true}, {machine(1040, 1060, 60), "10%", false}, {cpuUsage{}, "", false}} {
-		if figure, meaning := tt.now.describeUsageByOtherPrograms(before); figure != tt.figure || strings.Contains(meaning, "slowed") != tt.slowed {
+		if figure, meaning := tt.now.describeBackgroundLoad(before); figure != tt.figure || strings.Contains(meaning, "slowed") != tt.slowed {
 			t.Errorf("got %q %q, want %q, and that it has slowed the demo: %t", figure, meaning, tt.figure, tt.slowed)
 		}
 	}

@@ -232,7 +232,7 @@ type deliveryTally struct {
 	unexpected int // the number of messages about rows that were not changed
 }
 
-func (l *messageLog) tallyDeliveryOf(changes ...*change) deliveryTally {
+func (l *messageLog) tallyDeliveries(changes ...*change) deliveryTally {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	total := deliveryTally{messages: l.messages}
@@ -282,9 +282,9 @@ func (l *messageLog) sampleRedeliveriesOf(c *change) []receivedMessage {
 	return all
 }
 
-// latencyOfLastRow returns the time from the commit until every changed row's first message had
+// timeToReceiveAllRows returns the time from the commit until every changed row's first message had
 // arrived.
-func (l *messageLog) latencyOfLastRow(c *change) time.Duration {
+func (l *messageLog) timeToReceiveAllRows(c *change) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	longest := time.Duration(0)

@@ -65,7 +65,7 @@ func TestMessageLog_CountsLostRepeatedAndUnexpectedMessages(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			l := newMessageLog(parseLSN)
 			tt.arrive(t, l)
-			got := l.tallyDeliveryOf(first, second)
+			got := l.tallyDeliveries(first, second)
 			if got != tt.want {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
@@ -99,7 +99,7 @@ func TestMessageLog_DoesNotCountBackfillMessagesAsChanges(t *testing.T) {
 	if rows, first, over := l.backfillProgress(); rows != 3 || len(first) != 4 || over {
 		t.Errorf("got %d rows, %d messages to show, over: %t, want 3 rows, 4 messages, and that more may come", rows, len(first), over)
 	}
-	if got, want := l.tallyDeliveryOf(c), (deliveryTally{rows: 1, messages: 1}); got != want {
+	if got, want := l.tallyDeliveries(c), (deliveryTally{rows: 1, messages: 1}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	add(kafkasync.Message{Value: one, Seq: 5, Sweep: 1}) // the sweep, which has no delay message
@@ -128,7 +128,7 @@ func TestMessageLog_LatencyIgnoresDuplicates(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := l.latencyOfLastRow(c); got < time.Hour || got > 90*time.Minute {
+	if got := l.timeToReceiveAllRows(c); got < time.Hour || got > 90*time.Minute {
 		t.Errorf("got %s, want the hour of the last row that was new", got)
 	}
 	if got := len(l.sampleMessagesOf(c)); got != 2 {

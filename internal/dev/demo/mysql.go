@@ -52,7 +52,7 @@ func (m *mysql) createShopDatabase(ctx context.Context, rows int) (err error) {
 		);
 		INSERT INTO products (id, name, on_stock, category_id) %s;
 		%s
-		ANALYZE TABLE products, categories, variants`, generateRowsQuery(rows), joinedTablesSQL))
+		ANALYZE TABLE products, categories, variants`, productRowsSQL(rows), joinedTablesSQL))
 	if err != nil {
 		return fmt.Errorf("creating the tables: %w", err)
 	}
@@ -63,9 +63,9 @@ func (m *mysql) createShopDatabase(ctx context.Context, rows int) (err error) {
 	return nil
 }
 
-// generateRowsQuery returns a query that generates the given number of product rows. It avoids a
+// productRowsSQL returns a query that generates the given number of product rows. It avoids a
 // recursive CTE, because the server limits recursion depth.
-func generateRowsQuery(rows int) string {
+func productRowsSQL(rows int) string {
 	digit := "(SELECT 0 d UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 UNION ALL SELECT 4 UNION ALL SELECT 5" +
 		" UNION ALL SELECT 6 UNION ALL SELECT 7 UNION ALL SELECT 8 UNION ALL SELECT 9)"
 	number, tables, power := "1", "", 1
@@ -174,7 +174,7 @@ func (m *mysql) nextTransactionNumber(ctx context.Context) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	n, err := parseGTID(executed)
+	n, err := parseGTIDNumber(executed)
 	return n + 1, err
 }
 
@@ -182,13 +182,13 @@ func (m *mysql) nextTransactionNumber(ctx context.Context) (uint64, error) {
 // relies on the checkpoint because MySQL and MariaDB, unlike Postgres, do not track how far a
 // replication client has read.
 func (m *mysql) publishedPosition(_ context.Context, checkpoint string) (uint64, error) {
-	n, err := parseGTID(checkpoint)
+	n, err := parseGTIDNumber(checkpoint)
 	return n + 1, err
 }
 
-// parseGTID returns the last number in a GTID or in a GTID set. The transactions of a single server
-// are numbered in order.
-func parseGTID(text string) (uint64, error) {
+// parseGTIDNumber returns the last number in a GTID or in a GTID set. The transactions of a single
+// server are numbered in order.
+func parseGTIDNumber(text string) (uint64, error) {
 	n, err := strconv.ParseUint(text[strings.LastIndexAny(text, ":-")+1:], 10, 64)
 	if err != nil {
 		return 0, fmt.Errorf("reading the GTID %q: it does not end with a transaction number", text)

@@ -70,7 +70,7 @@ func (d *demo) bulkUpdate(ctx context.Context) error {
 	}
 	d.printSampleMessages(c, true)
 	d.screen.printLine("  ... and the rest: all %s rows arrived within %s of the commit",
-		human.WithCommas(len(c.rows)), formatDuration(d.received.latencyOfLastRow(c)))
+		human.WithCommas(len(c.rows)), formatDuration(d.received.timeToReceiveAllRows(c)))
 	return d.screen.err
 }
 

@@ -84,7 +84,7 @@ func formatDuration(d time.Duration) string {
 
 // printSummary prints the demo's results, and returns an error if a row is missing or wrong.
 func (d *demo) printSummary() error {
-	total := d.received.tallyDeliveryOf(d.changes...)
+	total := d.received.tallyDeliveries(d.changes...)
 	d.screen.printTitle("Summary")
 	plain := func(text string) string { return text }
 	verdict := d.screen.green
@@ -115,14 +115,14 @@ func (d *demo) printSummary() error {
 		d.printSummaryRow("failover time", formatDuration(d.failover), plain, "from kill -9 of the leader until the new leader's first message")
 	}
 	if d.bulk != nil {
-		last := d.received.latencyOfLastRow(d.bulk)
+		last := d.received.timeToReceiveAllRows(d.bulk)
 		meaning := fmt.Sprintf("from the bulk update's commit until all %s rows had arrived", human.WithCommas(len(d.bulk.rows)))
 		if last > d.failover { // otherwise the whole update was published before the kill
 			meaning += ", including the failover"
 		}
 		d.printSummaryRow("bulk update", formatDuration(last), plain, meaning)
 	}
-	if figure, meaning := readCPUUsage(os.DirFS("/proc"), os.Getpid()).describeUsageByOtherPrograms(d.began); figure != "" {
+	if figure, meaning := readCPUUsage(os.DirFS("/proc"), os.Getpid()).describeBackgroundLoad(d.began); figure != "" {
 		d.printSummaryRow("other load", figure, plain, meaning)
 	}
 	d.screen.printLine("  %-13s%s   %s", "status page", statusPageURL(d.stack.nodes.All[0]), d.screen.dim("shows the whole cluster while the demo runs"))

@@ -95,9 +95,9 @@ func (c storeComparison) checkStoreMatchesTables() error {
 	return nil
 }
 
-// awaitEqualDocuments waits until the store has all wanted documents, or has made no progress for
+// awaitDocumentsMatch waits until the store has all wanted documents, or has made no progress for
 // timeout, and returns the remaining differences.
-func awaitEqualDocuments(ctx context.Context, scr *screen, t target, want map[string]document, timeout time.Duration) (c storeComparison, err error) {
+func awaitDocumentsMatch(ctx context.Context, scr *screen, t target, want map[string]document, timeout time.Duration) (c storeComparison, err error) {
 	left := slices.Collect(maps.Keys(want))
 	for moved := time.Now(); len(left) > 0 && time.Since(moved) <= timeout; {
 		scr.printWaiting("the store to match the tables: %s of %s documents match", human.WithCommas(len(want)-len(left)), human.WithCommas(len(want)))
@@ -130,7 +130,7 @@ func (d *demo) compareStoreWithTables(ctx context.Context) (storeComparison, err
 	if err != nil {
 		return storeComparison{}, err
 	}
-	return awaitEqualDocuments(ctx, d.screen, d.stack.target, want, storeTimeout)
+	return awaitDocumentsMatch(ctx, d.screen, d.stack.target, want, storeTimeout)
 }
 
 // awaitInitialLoad waits until the nodes report that the initial load is complete, and compares the

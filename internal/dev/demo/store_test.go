@@ -42,7 +42,7 @@ func TestCompareStore_PassesOnlyIfAllDocumentsMatchDatabase(t *testing.T) {
 				if bodies[test.id] = []byte(test.body); test.body == "" {
 					delete(bodies, test.id)
 				}
-				got, err := awaitEqualDocuments(t.Context(), newScreen(io.Discard), fixed{bodies: bodies}, want, time.Second)
+				got, err := awaitDocumentsMatch(t.Context(), newScreen(io.Discard), fixed{bodies: bodies}, want, time.Second)
 				if err != nil || got != test.want || (got.checkStoreMatchesTables() == nil) != (test.name == "equal") {
 					t.Errorf("got %+v, the verdict %v and %v, want %+v", got, got.checkStoreMatchesTables(), err, test.want)
 				}
@@ -51,12 +51,12 @@ func TestCompareStore_PassesOnlyIfAllDocumentsMatchDatabase(t *testing.T) {
 	}
 }
 
-func TestAwaitEqualDocuments_PrintsProgressWhileDocumentsStillDiffer(t *testing.T) {
+func TestAwaitDocumentsMatch_PrintsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		scr := newScreen(&out)
 		scr.printLine("sent")
-		_, err := awaitEqualDocuments(t.Context(), scr, fixed{}, map[string]document{"1": {Name: "pot"}}, 2*quietPeriod+time.Second)
+		_, err := awaitDocumentsMatch(t.Context(), scr, fixed{}, map[string]document{"1": {Name: "pot"}}, 2*quietPeriod+time.Second)
 		if want := "sent\n" + strings.Repeat("  waiting for the store to match the tables: 0 of 1 documents match\n", 2); err != nil || out.String() != want {
 			t.Errorf("got %q and %v, want %q", out.String(), err, want)
 		}

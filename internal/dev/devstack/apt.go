@@ -12,7 +12,7 @@ import (
 
 // aptInstall installs Debian packages, as root or through passwordless sudo.
 func aptInstall(ctx context.Context, log io.Writer, packages ...string) error {
-	if !onPath("apt-get") {
+	if !isOnPath("apt-get") {
 		return fmt.Errorf("this machine has no apt-get: install %s yourself", strings.Join(packages, ", "))
 	}
 	logInstalling(log, "%s (apt-get)", strings.Join(packages, ", "))
@@ -29,7 +29,7 @@ func aptInstall(ctx context.Context, log io.Writer, packages ...string) error {
 
 // aptInstaller returns the installer of a package that puts program on the PATH.
 func aptInstaller(program, name string) installer {
-	return installer{func() bool { return onPath(program) }, func(ctx context.Context, log io.Writer) error { return aptInstall(ctx, log, name) }}
+	return installer{func() bool { return isOnPath(program) }, func(ctx context.Context, log io.Writer) error { return aptInstall(ctx, log, name) }}
 }
 
 // aptServerInstaller returns the installer of a server package. Under systemd the package starts a
@@ -55,7 +55,7 @@ func aptGet(ctx context.Context, args ...string) error {
 
 func runAsRoot(ctx context.Context, commandLine ...string) error {
 	if os.Geteuid() != 0 {
-		if !onPath("sudo") {
+		if !isOnPath("sudo") {
 			return fmt.Errorf("not root, and no sudo: run as root: %s", strings.Join(commandLine, " "))
 		}
 		commandLine = append([]string{"sudo", "-n"}, commandLine...)
@@ -78,7 +78,7 @@ func runCommand(cmd *exec.Cmd) error {
 	return nil
 }
 
-func onPath(program string) bool {
+func isOnPath(program string) bool {
 	_, err := exec.LookPath(program)
 	return err == nil
 }
@@ -101,7 +101,7 @@ func rubyInstalled() bool {
 			return false
 		}
 	}
-	return onPath("ruby")
+	return isOnPath("ruby")
 }
 
 func installRuby(ctx context.Context, log io.Writer) error {

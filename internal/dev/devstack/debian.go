@@ -112,7 +112,7 @@ type privateApt struct {
 
 func newPrivateApt(ctx context.Context, dir, release string) (*privateApt, error) {
 	for _, program := range []string{"apt-get", "dpkg"} {
-		if !onPath(program) {
+		if !isOnPath(program) {
 			return nil, fmt.Errorf("this machine has no %s, and is no Debian", program)
 		}
 	}

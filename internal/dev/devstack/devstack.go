@@ -63,7 +63,7 @@ type installer struct {
 
 func installers() map[Component]installer {
 	all := map[Component]installer{
-		ComponentPostgres:   {postgresInstalled, installPostgres},
+		ComponentPostgres:   {isPostgresInstalled, installPostgres},
 		ComponentKafka:      {kafkaInstalled, installKafka},
 		ComponentDebezium:   {debeziumInstalled, installDebezium},
 		ComponentMySQL:      {flavourMySQL().installed, flavourMySQL().install},
@@ -71,14 +71,14 @@ func installers() map[Component]installer {
 		ComponentPrometheus: {prometheusInstalled, installPrometheus},
 		ComponentRuby:       {rubyInstalled, installRuby},
 		ComponentOpenSearch: {openSearchEngine().installed, installOpenSearch},
-		ComponentRegistry:   {registryInstalled, installRegistry},
+		ComponentRegistry:   {isRegistryInstalled, installRegistry},
 		ComponentKcat:       aptInstaller("kcat", "kcat"),
 		ComponentSystemd:    aptInstaller("systemd-analyze", "systemd"),
 		ComponentPgBouncer:  aptServerInstaller(pgBouncerInstalled, "pgbouncer"),
-		ComponentRedis:      aptServerInstaller(func() bool { return onPath("redis-server") }, "redis-server"),
+		ComponentRedis:      aptServerInstaller(func() bool { return isOnPath("redis-server") }, "redis-server"),
 	}
 	for _, r := range postgresReleases() {
-		all[PostgresComponent(r.version)] = installer{r.installed, r.install}
+		all[PostgresComponent(r.version)] = installer{r.isInstalled, r.install}
 	}
 	for version := range elasticsearchReleases() {
 		install := func(ctx context.Context, log io.Writer) error { return installElasticsearch(ctx, log, version) }

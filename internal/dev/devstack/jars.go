@@ -99,7 +99,7 @@ func installDebezium(ctx context.Context, log io.Writer) error {
 	return installJars(ctx, log, "Debezium "+DebeziumVersion+" and Kafka Connect (Maven, 48 MB)", libs, debeziumPOM)
 }
 
-func jarsInstalled(libs string) bool { return exists(libs) && onPath("java") }
+func jarsInstalled(libs string) bool { return exists(libs) && isOnPath("java") }
 
 // installJars uses Maven to download the jars of a pom.xml and their dependencies.
 func installJars(ctx context.Context, log io.Writer, what, libs string, pom []byte) error {
@@ -121,7 +121,7 @@ func installJars(ctx context.Context, log io.Writer, what, libs string, pom []by
 // installMaven installs Java and Maven, if they are missing.
 func installMaven(ctx context.Context, log io.Writer) error {
 	for program, pkg := range map[string]string{"java": "default-jre-headless", "mvn": "maven"} {
-		if onPath(program) {
+		if isOnPath(program) {
 			continue
 		}
 		if err := aptInstall(ctx, log, pkg); err != nil {

@@ -81,7 +81,7 @@ func (k *Kafka) configureAndStartOnFreePorts(ctx context.Context) error {
 	if err := os.WriteFile(k.filePath("log4j2.properties"), kafkaLogging, 0o644); err != nil {
 		return fmt.Errorf("configuring Kafka: %w", err)
 	}
-	return onFreePorts(ctx, 2+len(k.cfg.Fronts), func(ports []int) error {
+	return startWithFreePorts(ctx, 2+len(k.cfg.Fronts), func(ports []int) error {
 		k.port, k.controller, k.proxyTargetPorts = ports[0], ports[1], ports[2:]
 		if err := k.configure(); err != nil {
 			return err

@@ -96,7 +96,7 @@ func (m *MySQL) initDataDirAndStart(ctx context.Context) error {
 }
 
 func (m *MySQL) startOnFreePort(ctx context.Context) error {
-	return onFreePort(ctx, func(port int) error {
+	return startWithFreePort(ctx, func(port int) error {
 		m.port = port
 		return m.Start(ctx)
 	})

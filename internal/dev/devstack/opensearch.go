@@ -113,7 +113,7 @@ func (e searchEngine) start(ctx context.Context, java string) (*OpenSearch, erro
 		return nil, err
 	}
 	s := &OpenSearch{serverInstance: inst, engine: e, cache: cache, java: java}
-	if err := onFreePorts(ctx, 2, func(ports []int) error {
+	if err := startWithFreePorts(ctx, 2, func(ports []int) error {
 		s.port = ports[0]
 		if err := s.configure(ctx, ports[1]); err != nil {
 			return err

@@ -37,7 +37,7 @@ func InstallNodePackages(ctx context.Context, log io.Writer, name string, manife
 	if dir, err = packagesDir(name, append(manifest[:len(manifest):len(manifest)], lock...)); err != nil {
 		return "", err
 	}
-	return dir, installOnce(ctx, func() bool { return exists(dir) && onPath("node") }, func() error { return npmInstall(ctx, log, dir, manifest, lock) })
+	return dir, installOnce(ctx, func() bool { return exists(dir) && isOnPath("node") }, func() error { return npmInstall(ctx, log, dir, manifest, lock) })
 }
 
 // installedRequirementsFile is the file with the list of installed packages. It is written last, so
@@ -84,7 +84,7 @@ func createVirtualEnv(ctx context.Context, dir string) error {
 }
 
 func npmInstall(ctx context.Context, log io.Writer, dir string, manifest, lock []byte) error {
-	if !onPath("node") || !onPath("npm") {
+	if !isOnPath("node") || !isOnPath("npm") {
 		if err := aptInstall(ctx, log, "nodejs", "npm"); err != nil {
 			return err
 		}

@@ -44,7 +44,7 @@ func StartPgBouncer(ctx context.Context, upstream *Postgres, cfg PgBouncerConfig
 	b := &PgBouncer{serverInstance: inst, cfg: cfg, upstream: upstream, program: program}
 	err = chown(b.dir, upstream.user) // like Postgres, PgBouncer refuses to run as root
 	if err == nil {
-		err = onFreePort(ctx, func(port int) error {
+		err = startWithFreePort(ctx, func(port int) error {
 			b.port = port
 			if err := b.configure(); err != nil {
 				return err

@@ -21,14 +21,14 @@ const (
 // FreeAddress returns an unused loopback address that no other caller gets, in any process, until
 // this process exits.
 func FreeAddress(ctx context.Context) (string, error) {
-	port, err := freePort(ctx)
+	port, err := findAndReservePort(ctx)
 	return loopbackHostPort(port), err
 }
 
-// freePort returns a port on which no process listens, and reserves it so that no other test
-// process picks it. An unrelated program may still take the port before the server does, in which
-// case onFreePort retries.
-func freePort(ctx context.Context) (int, error) {
+// findAndReservePort returns a port on which no process listens, and reserves it so that no other
+// test process picks it. An unrelated program may still take the port before the server does, in
+// which case startWithFreePort retries.
+func findAndReservePort(ctx context.Context) (int, error) {
 	var listener net.ListenConfig
 	var err error
 	for range 100 {
@@ -70,21 +70,21 @@ func reservePort(port int) error {
 
 func loopbackHostPort(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// onFreePort calls start with a free port, and with another one if a process took that port
+// startWithFreePort calls start with a free port, and with another one if a process took that port
 // meanwhile.
-func onFreePort(ctx context.Context, start func(port int) error) error {
-	return onFreePorts(ctx, 1, func(ports []int) error { return start(ports[0]) })
+func startWithFreePort(ctx context.Context, start func(port int) error) error {
+	return startWithFreePorts(ctx, 1, func(ports []int) error { return start(ports[0]) })
 }
 
-// onFreePorts calls start with n free ports, and retries with others if a process took one first.
-// It looks for "address already in use" in the error, which contains the server's log. The match
-// ignores case, because Postgres, Java and Go capitalize the message differently.
-func onFreePorts(ctx context.Context, n int, start func(ports []int) error) error {
+// startWithFreePorts calls start with n free ports, and retries with others if a process took one
+// first. It looks for "address already in use" in the error, which contains the server's log. The
+// match ignores case, because Postgres, Java and Go capitalize the message differently.
+func startWithFreePorts(ctx context.Context, n int, start func(ports []int) error) error {
 	for try := 1; ; try++ {
 		ports := make([]int, n)
 		for i := range ports {
 			var err error
-			if ports[i], err = freePort(ctx); err != nil {
+			if ports[i], err = findAndReservePort(ctx); err != nil {
 				return err
 			}
 		}

@@ -25,7 +25,7 @@ func TestFreeAddress_NeverRepeats(t *testing.T) {
 	}
 }
 
-func TestOnFreePort_RetriesWhenPortIsTaken(t *testing.T) {
+func TestStartWithFreePort_RetriesWhenPortIsTaken(t *testing.T) {
 	taken := errors.New(`could not bind IPv4 address "127.0.0.1": Address already in use`)
 	for _, test := range []struct {
 		name  string
@@ -40,7 +40,7 @@ func TestOnFreePort_RetriesWhenPortIsTaken(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			tries := 0
-			err := onFreePort(t.Context(), func(int) error {
+			err := startWithFreePort(t.Context(), func(int) error {
 				tries++
 				return test.errs[tries-1]
 			})

@@ -72,7 +72,7 @@ func (p *Postgres) initDataDirAndStart(ctx context.Context) error {
 }
 
 func (p *Postgres) startOnFreePort(ctx context.Context) error {
-	return onFreePort(ctx, func(port int) error {
+	return startWithFreePort(ctx, func(port int) error {
 		p.port = port
 		return p.Start(ctx)
 	})

@@ -39,7 +39,7 @@ func systemPostgresBinDir() (string, error) {
 	return filepath.Dir(path), nil
 }
 
-func postgresInstalled() bool {
+func isPostgresInstalled() bool {
 	_, err := systemPostgresBinDir()
 	return err == nil
 }
@@ -126,7 +126,7 @@ func (r postgresRelease) relativeBinDir() string {
 	return filepath.Join("usr/lib/postgresql", r.version, "bin")
 }
 
-func (r postgresRelease) installed() bool {
+func (r postgresRelease) isInstalled() bool {
 	dir, err := r.dir()
 	if err == nil {
 		_, err = postgresUser()
@@ -223,7 +223,7 @@ func (r postgresRelease) wrapBinariesInShellScripts(tree, dir unpackedPackageDir
 // installFromConda installs conda-forge packages into dir+".conda", and then makes dir a symlink to
 // that directory. A rename would not work, because the installed files embed their path.
 func installFromConda(ctx context.Context, dir, name string, others ...string) error {
-	if !onPath("micromamba") {
+	if !isOnPath("micromamba") {
 		return fmt.Errorf("%s comes from conda-forge, and this machine has no micromamba: see https://mamba.readthedocs.io", name)
 	}
 	prefix := dir + ".conda"

@@ -210,7 +210,7 @@ func killAll(pids []int) error {
 	}
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(stopGrace); slices.ContainsFunc(pids, alive); {
+	for deadline := time.Now().Add(stopGrace); slices.ContainsFunc(pids, isProcessAlive); {
 		if now := <-tick.C; now.After(deadline) {
 			return fmt.Errorf("killing processes %v: still there after %s", pids, stopGrace)
 		}
@@ -218,7 +218,7 @@ func killAll(pids []int) error {
 	return nil
 }
 
-func alive(pid int) bool {
+func isProcessAlive(pid int) bool {
 	_, state := readParentPIDAndState(filepath.Join("/proc", strconv.Itoa(pid), "stat"))
 	return state != 0 && state != 'Z'
 }

@@ -50,7 +50,7 @@ func StartPrograms(ctx context.Context, cfg ProgramsConfig) (*Programs, error) {
 		}
 		p.All = append(p.All, one)
 	}
-	err = onFreePorts(ctx, cfg.Ports*len(cfg.Names), func(ports []int) error { return p.start(ctx, ports) })
+	err = startWithFreePorts(ctx, cfg.Ports*len(cfg.Names), func(ports []int) error { return p.start(ctx, ports) })
 	if err != nil {
 		return nil, errors.Join(err, p.Close())
 	}

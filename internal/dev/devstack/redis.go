@@ -40,7 +40,7 @@ func StartRedis(ctx context.Context, cfg RedisConfig) (*Redis, error) {
 		err = r.configureTLS()
 	}
 	if err == nil {
-		err = onFreePorts(ctx, 2, func(ports []int) error {
+		err = startWithFreePorts(ctx, 2, func(ports []int) error {
 			r.port, r.bus = ports[0], ports[1]
 			return r.Start(ctx)
 		})

@@ -21,7 +21,7 @@ func registryDir() (string, error) {
 	return filepath.Join(cache, "apicurio-"+registryVersion), err
 }
 
-func registryInstalled() bool {
+func isRegistryInstalled() bool {
 	dir, err := registryDir()
 	return err == nil && jarsInstalled(dir)
 }
@@ -65,7 +65,7 @@ func StartRegistry(ctx context.Context) (*Registry, error) {
 		return nil, err
 	}
 	r := &Registry{serverInstance: inst}
-	if err := onFreePorts(ctx, 1, func(ports []int) error {
+	if err := startWithFreePorts(ctx, 1, func(ports []int) error {
 		r.port = ports[0]
 		proc, err := r.startProcess(command{line: []string{
 			"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Djava.io.tmpdir=" + r.dir,

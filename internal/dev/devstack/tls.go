@@ -39,8 +39,8 @@ func newCAAndServerCert(name string, hosts []string) (c certificates, err error)
 	return c, nil
 }
 
-// clientCertificate creates a client certificate, signed by the CA in the two files.
-func clientCertificate(caFile, caKeyFile, name string) (certPEM, keyPEM string, err error) {
+// issueClientCertificate creates a client certificate, signed by the CA in the two files.
+func issueClientCertificate(caFile, caKeyFile, name string) (certPEM, keyPEM string, err error) {
 	authority, err := readAuthority(caFile, caKeyFile)
 	if err == nil {
 		certPEM, keyPEM, err = authority.issue(name, nil, x509.ExtKeyUsageClientAuth)
@@ -170,7 +170,7 @@ func (p *Postgres) CA() string { return filepath.Join(p.dataDir(), caCertFile) }
 // 127.0.0.1/32 cert". It returns the paths for sslcert and sslkey, which are in the server's
 // directory.
 func (p *Postgres) ClientCertificate(role string) (cert, key string, err error) {
-	certPEM, keyPEM, err := clientCertificate(p.CA(), p.dataFile(caKeyFile), role)
+	certPEM, keyPEM, err := issueClientCertificate(p.CA(), p.dataFile(caKeyFile), role)
 	if err != nil {
 		return "", "", err
 	}
@@ -199,7 +199,7 @@ func (m *MySQL) CA() string { return m.filePath(caCertFile) }
 // ClientCertificate creates a certificate that satisfies "REQUIRE SUBJECT '/CN=<user>'". It returns
 // the paths of its files, which are in the server's directory.
 func (m *MySQL) ClientCertificate(user string) (cert, key string, err error) {
-	certPEM, keyPEM, err := clientCertificate(m.CA(), m.filePath(caKeyFile), user)
+	certPEM, keyPEM, err := issueClientCertificate(m.CA(), m.filePath(caKeyFile), user)
 	if err != nil {
 		return "", "", err
 	}

@@ -25,7 +25,7 @@ import (
 func AssertTestsFail(t testing.TB, patch string, packages []string, tests ...string) (output string) {
 	t.Helper()
 	tier.SetIfUnset(t, tier.Integration)
-	args := append([]string{"test", "-vet=off", GoBuildOverlayFlag(t, patch), "-count", "1", "-run", "^(" + strings.Join(tests, "|") + ")$"}, packages...)
+	args := append([]string{"test", "-vet=off", WriteBuildOverlay(t, patch), "-count", "1", "-run", "^(" + strings.Join(tests, "|") + ")$"}, packages...)
 	cmd := exec.CommandContext(t.Context(), "go", args...)
 	cmd.Env = append(os.Environ(), tier.Variable+"=") // the named tests run whatever their tier is
 	out, err := cmd.CombinedOutput()
@@ -41,9 +41,9 @@ func AssertTestsFail(t testing.TB, patch string, packages []string, tests ...str
 	return string(out)
 }
 
-// GoBuildOverlayFlag applies patches, in order, to copies of the source files. It returns the flag
+// WriteBuildOverlay applies patches, in order, to copies of the source files. It returns the flag
 // that makes go build and go test use these copies. The test fails if a patch no longer applies.
-func GoBuildOverlayFlag(t testing.TB, patches ...string) (flag string) {
+func WriteBuildOverlay(t testing.TB, patches ...string) (flag string) {
 	t.Helper()
 	root, err := moduleRoot(t.Context())
 	if err != nil {

@@ -22,7 +22,7 @@ func stock() {
 }
 `
 
-func TestApply_MatchesUniqueWholeLines(t *testing.T) {
+func TestApply_HunkMustMatchWholeLinesExactlyOnce(t *testing.T) {
 	const header = "--- a/shop.go\n+++ b/shop.go\n"
 	for name, tt := range map[string]struct {
 		patches []string

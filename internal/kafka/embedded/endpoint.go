@@ -79,8 +79,8 @@ func FindEndpoint(dataDir string) (Endpoint, error) {
 	return newTLSEndpoint(run, string(address)), nil
 }
 
-// WasKilled reports whether a broker ran on a data_dir and was killed.
-func WasKilled(dataDir string) bool {
+// HadUncleanShutdown reports whether a broker ran on a data_dir and was killed.
+func HadUncleanShutdown(dataDir string) bool {
 	dir := filepath.Join(dataDir, brokerDir)
 	_, err := os.Stat(filepath.Join(dir, runDir)) // a broker creates runDir while it holds the lock
 	return err == nil && !isDirLocked(dir)

@@ -54,9 +54,9 @@ func newRetention(period time.Duration) *retention {
 	return &retention{period: period, limits: map[partition]int64{}}
 }
 
-// deletableOffsets records the end offsets and each group's committed offsets, and returns the
-// offsets below which messages can be deleted.
-func (r *retention) deletableOffsets(now time.Time, ends offsets, committed map[string]offsets) offsets {
+// computeDeletionCutoffs records the end offsets and each group's committed offsets, and returns
+// the offsets below which messages can be deleted.
+func (r *retention) computeDeletionCutoffs(now time.Time, ends offsets, committed map[string]offsets) offsets {
 	r.ends = append(r.ends, sample{now, ends})
 	for len(r.ends) > 1 && now.Sub(r.ends[1].at) >= backlogLimitPeriods*r.period {
 		r.ends = r.ends[1:]
@@ -116,7 +116,7 @@ func (b *Broker) deleteExpired(ctx context.Context, r *retention, now time.Time)
 	for _, g := range groups.Groups {
 		committed[g.Group] = b.committedOffsets(g.Group)
 	}
-	for p, offset := range r.deletableOffsets(now, ends, committed) {
+	for p, offset := range r.computeDeletionCutoffs(now, ends, committed) {
 		if offset > starts[p] {
 			err = errors.Join(err, b.cluster.DeleteRecords(p.topic, p.index, offset))
 		}

@@ -29,7 +29,7 @@ func TestRetention_ExpiresOldMessagesUnlessAdvancingConsumerNeedsThem(t *testing
 			if tt.read != nil {
 				committed["store"] = offsets{p: tt.read(m)}
 			}
-			got = r.deletableOffsets(start.Add(time.Duration(m)*time.Minute), offsets{p: 100 * m}, committed)
+			got = r.computeDeletionCutoffs(start.Add(time.Duration(m)*time.Minute), offsets{p: 100 * m}, committed)
 		}
 		if got[p] != tt.want {
 			t.Errorf("%s: got offset %d, want %d", name, got[p], tt.want)
@@ -49,7 +49,7 @@ func TestRetention_KeepsUnreadMessagesWhileSlowGroupAdvances(t *testing.T) {
 	for m := range int64(72 * 60) {
 		end = min(rows, m*60*20_000) + m*changesPerMinute
 		read := min(end, m*readPerMinute)
-		expired = r.deletableOffsets(start.Add(time.Duration(m)*time.Minute), offsets{p: end}, map[string]offsets{"store": {p: read}})[p]
+		expired = r.computeDeletionCutoffs(start.Add(time.Duration(m)*time.Minute), offsets{p: end}, map[string]offsets{"store": {p: read}})[p]
 		if expired > read {
 			t.Fatalf("after %d minutes: got the offset %d, but the group has read only %d messages", m, expired, read)
 		}

@@ -28,7 +28,7 @@ func (m *silentMember) FetchOffsets(ctx context.Context, topics []string) ([]gro
 	return m.Member.FetchOffsets(ctx, topics)
 }
 
-func TestAssignment_RebalanceKeepsPartitionWhoseStartOffsetIsNotFetchedYet(t *testing.T) {
+func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := grouptest.New()
 		k.CreateTopic("t", 2, false)

@@ -40,8 +40,8 @@ func (a *Assignment[P]) Commit(includeUnchanged bool) error {
 	return nil
 }
 
-// RecommitAll makes the next commit include the unchanged offsets.
-func (a *Assignment[P]) RecommitAll() { a.commitAll = true }
+// ScheduleFullCommit makes the next commit include the unchanged offsets.
+func (a *Assignment[P]) ScheduleFullCommit() { a.commitAll = true }
 
 // CommitSoon schedules the next commit earlier than planned, but leaves at least minInterval
 // between two commits. It does nothing while a commit is in flight.

@@ -48,7 +48,7 @@ func (s *fetcherSet) acquire(user *StandaloneConsumer, log *slog.Logger) (*fetch
 		}
 		f := &fetcher{client: client, topics: map[string]bool{}}
 		i, s.open = len(s.open), append(s.open, f)
-		go s.pollWhileFetcherHasConsumers(f)
+		go s.runPollLoop(f)
 	}
 	f := s.open[i]
 	f.consumers = append(f.consumers, user)
@@ -79,10 +79,10 @@ func (s *fetcherSet) closeToNewConsumers(f *fetcher) {
 	s.open = slices.DeleteFunc(s.open, func(other *fetcher) bool { return other == f })
 }
 
-// pollWhileFetcherHasConsumers polls the Kafka client of f, and forwards each error to all
+// runPollLoop polls the Kafka client of f, and forwards each error to all
 // consumers that share the client. Polling also keeps fetch.wait.max.ms tuned. The client is closed
 // once the last consumer has left.
-func (s *fetcherSet) pollWhileFetcherHasConsumers(f *fetcher) {
+func (s *fetcherSet) runPollLoop(f *fetcher) {
 	defer f.client.Close()
 	for {
 		event, fatal := f.client.Poll(wait.ClockAlignedPause(time.Second))

@@ -181,9 +181,9 @@ var ErrTooManyPartitions = errors.New("the consumer has been assigned many more 
 // its prefetch buffers were sized for.
 const maxPartitionGrowth = 4
 
-// CheckPrefetchBuffersSuffice returns ErrTooManyPartitions if the member now has far more
+// CheckPartitionGrowth returns ErrTooManyPartitions if the member now has far more
 // partitions than its prefetch buffers were sized for when it joined.
-func CheckPrefetchBuffersSuffice(member Subscriber, assigned int) error {
+func CheckPartitionGrowth(member Subscriber, assigned int) error {
 	if assigned > maxPartitionGrowth*member.ExpectedPartitionCount() {
 		return ErrTooManyPartitions
 	}

@@ -144,7 +144,7 @@ func (s *StandaloneConsumer) Unassign(positions []rdkafka.Position) error {
 func (s *StandaloneConsumer) Commit(positions []rdkafka.Position, wait bool) error {
 	s.commit.Wait() // otherwise the earlier commit could overwrite this one
 	if wait {
-		return s.commitAndCache(s.withoutCommitted(positions))
+		return s.commitAndCache(s.uncommittedOffsets(positions))
 	}
 	s.commit.Go(func() {
 		err := s.commitAndCache(positions)
@@ -156,10 +156,10 @@ func (s *StandaloneConsumer) Commit(positions []rdkafka.Position, wait bool) err
 	return nil
 }
 
-// withoutCommitted omits the offsets that are already committed, so that an idle consumer can shut
-// down without sending a commit. Such a commit would also recreate a group that has just been
+// uncommittedOffsets omits the offsets that are already committed, so that an idle consumer can
+// shut down without sending a commit. Such a commit would also recreate a group that has just been
 // deleted.
-func (s *StandaloneConsumer) withoutCommitted(positions []rdkafka.Position) []rdkafka.Position {
+func (s *StandaloneConsumer) uncommittedOffsets(positions []rdkafka.Position) []rdkafka.Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Position) bool { return s.committed[p.Key()] == p })

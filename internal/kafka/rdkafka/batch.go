@@ -89,9 +89,9 @@ func (b *Batch) Len() int { return len(b.records) }
 // Size is how many bytes the records take in the batch.
 func (b *Batch) Size() int { return len(b.bytes) }
 
-// MemoryBytesFromIndex returns the total memoryBytes (see Add) of the records from firstIndex
+// MemoryBytesFrom returns the total memoryBytes (see Add) of the records from firstIndex
 // onward.
-func (b *Batch) MemoryBytesFromIndex(firstIndex int) int64 {
+func (b *Batch) MemoryBytesFrom(firstIndex int) int64 {
 	var sum int64
 	for i := range b.records[firstIndex:] {
 		sum += int64(b.records[firstIndex+i].cost)

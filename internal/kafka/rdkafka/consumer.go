@@ -135,7 +135,7 @@ func (c *Consumer) Poll(limit time.Duration) any {
 		c.lost = C.rd_kafka_assignment_lost(c.handle) != 0
 		return Revoked{positions, c.lost}
 	case C.RD_KAFKA_EVENT_OFFSET_COMMIT:
-		c.commitErr = cmp.Or(c.commitErr, offsetCommitEventError(event))
+		c.commitErr = cmp.Or(c.commitErr, errorFromCommitEvent(event))
 		if c.pendingCommitRequests--; c.pendingCommitRequests > 0 {
 			return nil
 		}
@@ -214,7 +214,7 @@ func (c *Consumer) Commit(positions []Position, wait bool) error {
 		if event == nil {
 			return ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has responded to an offset commit within %s", BlockingCallTimeout), false)
 		}
-		err = cmp.Or(err, offsetCommitEventError(event))
+		err = cmp.Or(err, errorFromCommitEvent(event))
 		C.rd_kafka_event_destroy(event)
 	}
 	return err
@@ -330,8 +330,8 @@ func committedPositions(list *C.rd_kafka_topic_partition_list_t) ([]Position, er
 	return found, nil
 }
 
-// offsetCommitEventError returns the error of a whole commit, or else its first partition error.
-func offsetCommitEventError(event *C.rd_kafka_event_t) error {
+// errorFromCommitEvent returns the error of a whole commit, or else its first partition error.
+func errorFromCommitEvent(event *C.rd_kafka_event_t) error {
 	code, list := C.rd_kafka_event_error(event), C.rd_kafka_event_topic_partition_list(event)
 	if ck.ErrorCode(code) == ck.ErrNoOffset {
 		return nil // there was nothing to commit

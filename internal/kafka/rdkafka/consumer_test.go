@@ -138,7 +138,7 @@ func TestConsumer_ReadsPartitionsIndependently(t *testing.T) {
 	}
 }
 
-func TestTakeRecords_StaysWithinByteLimitUnlessFirstRecordExceedsIt(t *testing.T) {
+func TestReadFetchedRecords_OnlyFirstRecordMayExceedByteLimit(t *testing.T) {
 	c := join(t, filled(t, 100), nil)
 	p := assigned(t, c)[0]
 	var r rdkafka.Records

@@ -144,15 +144,15 @@ func (o *Offsets) FetchEndOffsets(ctx context.Context, topics []string) (_ []Par
 	if err != nil || len(partitions) == 0 {
 		return nil, err
 	}
-	if err := o.FetchStartAndEnd(ctx, partitions); err != nil {
+	if err := o.FetchStartAndEndOffsets(ctx, partitions); err != nil {
 		return nil, err
 	}
 	return partitions, nil
 }
 
-// FetchStartAndEnd sets Begin and End of partitions, which must be distinct. It reads the ends
-// first.
-func (o *Offsets) FetchStartAndEnd(ctx context.Context, partitions []PartitionOffsets) error {
+// FetchStartAndEndOffsets sets Begin and End of partitions, which must be distinct. It reads the
+// ends first.
+func (o *Offsets) FetchStartAndEndOffsets(ctx context.Context, partitions []PartitionOffsets) error {
 	ends, err := o.List(ctx, partitions, ck.LatestOffsetSpec)
 	if err != nil {
 		return fmt.Errorf("fetching the end offsets of partitions: %w", err)

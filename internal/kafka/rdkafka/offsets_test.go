@@ -150,7 +150,7 @@ func TestListOffsets_RetriesDuringLeaderChange(t *testing.T) {
 		return response, nil, true
 	})
 	partitions := []rdkafka.PartitionOffsets{{Topic: "products"}}
-	if err := (&rdkafka.Offsets{Admin: admin}).FetchStartAndEnd(t.Context(), partitions); err != nil {
+	if err := (&rdkafka.Offsets{Admin: admin}).FetchStartAndEndOffsets(t.Context(), partitions); err != nil {
 		t.Errorf("got %v, want the offsets", err)
 	}
 }
@@ -158,7 +158,7 @@ func TestListOffsets_RetriesDuringLeaderChange(t *testing.T) {
 func TestOffsets_LeaderlessErrorIsTransient(t *testing.T) {
 	cluster := broker(t, 2)
 	admin, _ := counted(t, cluster.ListenAddrs())
-	devfake.RemoveLeaders(t, cluster, "products", 0, 1)
+	devfake.MakePartitionsLeaderless(t, cluster, "products", 0, 1)
 	_, err := (&rdkafka.Offsets{Admin: admin}).List(t.Context(), []rdkafka.PartitionOffsets{{Topic: "products"}, {Topic: "products", Number: 1}}, ck.LatestOffsetSpec)
 	if err == nil || !rdkafka.IsTransient(err) {
 		t.Errorf("got %v, want an error that passes", err)
@@ -170,7 +170,7 @@ func TestOffsets_CanReturnLeaderlessPartitions(t *testing.T) {
 		cluster := broker(t, 2)
 		admin, _ := counted(t, cluster.ListenAddrs())
 		o := &rdkafka.Offsets{Admin: admin, Consumer: join(t, cluster.ListenAddrs()[0], nil)}
-		devfake.RemoveLeaders(t, cluster, "products", lost...)
+		devfake.MakePartitionsLeaderless(t, cluster, "products", lost...)
 		if found, err := o.FetchOffsets(t.Context(), []string{"products"}); err == nil || !rdkafka.IsTransient(err) {
 			t.Errorf("partitions %d without a leader: got %+v, error %v, want an error that passes", lost, found, err)
 		}

@@ -173,7 +173,7 @@ func TestProduce_StopsAtRejectedRecord(t *testing.T) {
 	produce(0, 4, ck.ErrMsgSizeTooLarge)
 	produce(5, 6, ck.ErrQueueFull)
 	produce(11, 0, ck.ErrQueueFull)
-	if got := batch.MemoryBytesFromIndex(11); got != 4*7 {
+	if got := batch.MemoryBytesFrom(11); got != 4*7 {
 		t.Errorf("cost of what was not taken: got %d, want %d", got, 4*7)
 	}
 	if n, err := p.Produce(&batch, batch.Len()); n != 0 || err != nil {

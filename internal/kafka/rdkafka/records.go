@@ -86,18 +86,18 @@ func (r *Records) Timestamp(i int) (at time.Time, appended bool) {
 
 // Key is a record's key; nil if it has none.
 func (r *Records) Key(i int) []byte {
-	return clippedSlice(r.bytes, uint64(r.taken[i].at), int64(r.taken[i].key))
+	return subsliceOrNil(r.bytes, uint64(r.taken[i].at), int64(r.taken[i].key))
 }
 
 // Value is a record's value; nil if it has none.
 func (r *Records) Value(i int) []byte {
 	t := &r.taken[i]
-	return clippedSlice(r.bytes, uint64(t.at)+uint64(max(t.key, 0)), int64(t.value))
+	return subsliceOrNil(r.bytes, uint64(t.at)+uint64(max(t.key, 0)), int64(t.value))
 }
 
-// clippedSlice returns b[at:at+length], or nil if length is negative. The result has no spare
+// subsliceOrNil returns b[at:at+length], or nil if length is negative. The result has no spare
 // capacity, so that an append cannot overwrite the bytes that follow.
-func clippedSlice(b []byte, at uint64, length int64) []byte {
+func subsliceOrNil(b []byte, at uint64, length int64) []byte {
 	if length < 0 {
 		return nil
 	}

@@ -52,7 +52,7 @@ func TestSigner_CachesCredentialsUntilNearExpiry(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := a.CountAccessKeysUsed(); got != want {
+		if got := a.UsedAccessKeyCount(); got != want {
 			t.Errorf("credentials for %s: got %d of them for three logins, want %d", lifetime, got, want)
 		}
 	}

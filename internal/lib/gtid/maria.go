@@ -165,14 +165,14 @@ func ParseMariaHistory(text string) (MariaHistory, error) {
 	return h, nil
 }
 
-// GTIDsNeverInBinlog returns those GTIDs of position p that this server's binlog has never
+// UnknownGTIDs returns those GTIDs of position p that this server's binlog has never
 // contained. Such GTIDs exist if p comes from an unrelated server, or if a replica was promoted
 // before it received them.
 //
 // A GTID counts as contained if the binlog has reached its sequence number for the same server ID
 // and domain. An empty result therefore does not prove that the binlog had every transaction up to
 // p.
-func (h MariaHistory) GTIDsNeverInBinlog(p MariaPosition) []MariaID {
+func (h MariaHistory) UnknownGTIDs(p MariaPosition) []MariaID {
 	var lacking []MariaID
 	for _, id := range p.newest {
 		newest, known := h.newest[origin{id.Domain, id.Server}]

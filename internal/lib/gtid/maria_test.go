@@ -117,7 +117,7 @@ func TestMariaHistory_FindsMissingTransactions(t *testing.T) {
 			t.Fatal(err)
 		}
 		var lacks []string
-		for _, id := range h.GTIDsNeverInBinlog(mustParsePosition(t, tt.ours)) {
+		for _, id := range h.UnknownGTIDs(mustParsePosition(t, tt.ours)) {
 			lacks = append(lacks, id.String())
 		}
 		if got := strings.Join(lacks, " "); got != tt.lacks {

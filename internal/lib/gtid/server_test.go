@@ -133,7 +133,7 @@ func TestMariaPosition_EqualsServerPositionAfterAddingEachBinlogGTID(t *testing.
 	if err != nil {
 		t.Fatal(err)
 	}
-	if lacks := history.GTIDsNeverInBinlog(end); lacks != nil || !end.Reached(from) || from.Reached(end) {
+	if lacks := history.UnknownGTIDs(end); lacks != nil || !end.Reached(from) || from.Reached(end) {
 		t.Errorf("from %s to %s: the server lacks %v, want a place that is further on and nothing", from, end, lacks)
 	}
 }

@@ -191,7 +191,7 @@ func TestSet_CountSaturates(t *testing.T) {
 }
 
 // A purged transaction is missing only if it was not read before.
-func TestSet_SubtractionFindsGTIDsThatServerPurgedUnreadOrNeverExecuted(t *testing.T) {
+func TestSet_MinusFindsLostAndUnknownGTIDs(t *testing.T) {
 	tests := []struct {
 		name, ours, executed, purged string
 		lost                         string // still needed, but purged

@@ -22,7 +22,7 @@ func TestNearest_PicksSmallestEditDistance(t *testing.T) {
 	}
 }
 
-func TestSuggest_ReturnsNearestName(t *testing.T) {
+func TestDidYouMean_SuggestsNearestName(t *testing.T) {
 	names := []string{"shop", "billing"}
 	for written, want := range map[string]string{"shpo": "did you mean shop?", "other": "there are two"} {
 		if got := DidYouMean(written, names, "there are two"); got != want {

@@ -175,10 +175,10 @@ func (a *Attempts) RecordFailure(err error, began time.Time) (pause time.Duratio
 // that the task runs about 2% of the time.
 type DutyCycle struct{ last time.Duration }
 
-// PauseAfterRun returns how long to pause after a run. It uses the shorter of the last two runs,
+// NextPause returns how long to pause after a run. It uses the shorter of the last two runs,
 // because a single slow run has probably waited for a lock or a stalled server, and does not
 // reflect the task's cost.
-func (s *DutyCycle) PauseAfterRun(took time.Duration) time.Duration {
+func (s *DutyCycle) NextPause(took time.Duration) time.Duration {
 	usual := min(took, s.last)
 	s.last = took
 	return 50 * usual

@@ -90,7 +90,7 @@ func TestAttempts_BackoffGrowsAndResets(t *testing.T) {
 	})
 }
 
-func TestDutyCycle_OneSlowTaskDoesNotLengthenIntervalBetweenTasks(t *testing.T) {
+func TestDutyCycle_IgnoresSingleSlowRun(t *testing.T) {
 	var share wait.DutyCycle
 	for i, run := range []struct{ took, want time.Duration }{
 		{time.Minute, 0},
@@ -99,7 +99,7 @@ func TestDutyCycle_OneSlowTaskDoesNotLengthenIntervalBetweenTasks(t *testing.T) 
 		{time.Second, 50 * time.Second},
 		{2 * time.Second, 50 * time.Second},
 	} {
-		if got := share.PauseAfterRun(run.took); got != run.want {
+		if got := share.NextPause(run.took); got != run.want {
 			t.Errorf("run %d, of %s: got a pause of %s, want %s", i, run.took, got, run.want)
 		}
 	}

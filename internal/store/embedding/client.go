@@ -178,8 +178,8 @@ func retryAfter(header http.Header) time.Duration {
 	return 0
 }
 
-// faultWithSuggestedFix adds the provider's address and a fix to the error of a request.
-func (c *client) faultWithSuggestedFix(err error) error {
+// explainRequestError adds the provider's address and a fix to the error of a request.
+func (c *client) explainRequestError(err error) error {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the embedding provider at %s fails for the field %s", c.endpoint.Host, c.cfg.To), Err: err,
 		Risk: "new and changed texts wait for their vectors; deletes and other fields still arrive",

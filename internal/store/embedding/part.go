@@ -137,7 +137,7 @@ func (p *documentChunk) embedField(ctx context.Context, embed int) {
 	var own []*text
 	for i, g := range gaps {
 		var isOwn bool
-		if flights[i], isOwn = p.embedder.cache.joinOrStartEmbedding(g.text, done); isOwn {
+		if flights[i], isOwn = p.embedder.cache.claimOrJoinText(g.text, done); isOwn {
 			own = append(own, g.text)
 		}
 	}

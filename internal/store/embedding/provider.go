@@ -127,7 +127,7 @@ func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text
 func (p *provider) recordOutage(err error) {
 	_, retryAfter := httpStatusOf(err)
 	p.limits.delayRequests(retryAfter)
-	p.limits.setOutage(p.client.faultWithSuggestedFix(err))
+	p.limits.setOutage(p.client.explainRequestError(err))
 }
 
 // sendWithinLimits sends the texts to the embedding API as soon as the concurrency limit and the

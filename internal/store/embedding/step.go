@@ -173,7 +173,7 @@ func (s *Embedder) EmbedTrialDocument(ctx context.Context, doc *store.Document) 
 		}
 		vectors, _, err := p.client.embed(ctx, input)
 		if err != nil {
-			return fmt.Errorf("embedding a sample text: %w", p.client.faultWithSuggestedFix(err))
+			return fmt.Errorf("embedding a sample text: %w", p.client.explainRequestError(err))
 		}
 		last := len(input) - 1
 		doc.Vectors = append(doc.Vectors, store.Vector{Field: e.To, Values: encodeVector(vectors[last]), Source: hashOfModelAndText(e, input[last])})

@@ -243,7 +243,7 @@ func TestWrite_FailsIfDocumentsWereLoadedTooLongAgo(t *testing.T) {
 	})
 }
 
-func TestEmbedSample_ExplainsFailuresWithoutSecrets(t *testing.T) {
+func TestEmbedTrialDocument_ExplainsFailuresWithoutSecrets(t *testing.T) {
 	for want, change := range map[string]func(*fixture){
 		"correct api_key":                  func(f *fixture) { f.provider.APIKey = "another" },
 		"no such route, with the key ***":  func(f *fixture) { f.cfg.URL = "http://user:" + apiKey + "@provider/v2?key=" + apiKey },

@@ -191,16 +191,16 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 		if err := o.leader.allowOverwritingTarget(ctx, o.Store, ""); err != nil {
 			return api.Result{}, err
 		}
-		o.removeBackfillsAndGroups(ctx, generations)
+		o.cleanUpGenerations(ctx, generations)
 	}
 	text := fmt.Sprintf("kafkasync stops tracking store %s and deletes its consumer groups. The store's documents remain (%s), "+
 		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.NewestIndex().Definition.Place)
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { *r = record.Record{} })
 }
 
-// removeBackfillsAndGroups cancels the backfills of generations and deletes their consumer groups.
+// cleanUpGenerations cancels the backfills of generations and deletes their consumer groups.
 // Failures are only logged, because backfills finish and groups expire eventually.
-func (o *storeCommand) removeBackfillsAndGroups(ctx context.Context, generations []string) {
+func (o *storeCommand) cleanUpGenerations(ctx context.Context, generations []string) {
 	var errs []error
 	for i := range o.leader.pipelines {
 		errs = append(errs, o.leader.cancelBackfills(ctx, o.Store, generations, &o.leader.pipelines[i]))

@@ -92,11 +92,11 @@ func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Gene
 	return err
 }
 
-// dropTraceIfUnsupported discards the reported query dependencies (e.Trace) while any
+// dropQueryDepsIfUnsupported discards the reported query dependencies (e.Trace) while any
 // node runs a release that does not support them. As leader, such a node would stall on the tables
 // that are captured only for a store, because no table rule matches them. Until all nodes are
 // upgraded, periodic reconciliation keeps a new index up to date.
-func (s *Leader) dropTraceIfUnsupported(ctx context.Context, name string, e *record.Event) {
+func (s *Leader) dropQueryDepsIfUnsupported(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
 	}
@@ -119,7 +119,7 @@ func (s *Leader) updateTrackedDependencies(name string, known *record.Record) {
 	for _, gen := range known.ActiveIndexes() {
 		if m := s.pipelines.Find(gen.Definition.Pipeline); m != nil && gen.Trace != nil {
 			if followed, _ := m.Dependencies.TablesTrackedForIndex(record.ConsumerGroupName(s.cfg.Name, name, gen.Name)); record.SameQueryDependencies(followed, gen.Trace) {
-				gen.RecordQueryTablesTracked(dependency.WhyResultMayChangeUnnoticed(gen.Trace, s.syncModesOfQueryTables(gen, m)))
+				gen.MarkDependenciesTracked(dependency.WhyResultMayChangeUnnoticed(gen.Trace, s.classifyQueryTables(gen, m)))
 			}
 		}
 	}
@@ -141,17 +141,17 @@ func (s *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r 
 	joins := func(table string) bool { return m.Captures(table) && !slices.Contains(covered, table) }
 	joining := joins(gen.Definition.Table) || slices.ContainsFunc(gen.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
 	// Also wait until the store's Raft state shows that the tables are captured. If loading began
-	// first, that update would trigger a needless reconciliation (see RecordQueryTablesTracked).
-	outdated := gen.Passes.Regular != dependency.WhyResultMayChangeUnnoticed(gen.Trace, s.syncModesOfQueryTables(gen, m))
+	// first, that update would trigger a needless reconciliation (see MarkDependenciesTracked).
+	outdated := gen.Passes.Regular != dependency.WhyResultMayChangeUnnoticed(gen.Trace, s.classifyQueryTables(gen, m))
 	return (joining || outdated) && time.Since(since) < tableCaptureTimeout
 }
 
-// syncModesOfQueryTables returns, for each table that the index's query reads, whether a change is
+// classifyQueryTables returns, for each table that the index's query reads, whether a change is
 // mapped directly to the affected documents, or is found only by reconciliation. gen.Trace must not
 // be nil.
-func (s *Leader) syncModesOfQueryTables(gen *record.Generation, m *supervisor.Pipeline) []dependency.Table {
+func (s *Leader) classifyQueryTables(gen *record.Generation, m *supervisor.Pipeline) []dependency.Table {
 	covered, reasons := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered), m.Source.CaptureProblems()
-	return dependency.ClassifyTablesByTrackability(m.Router, gen.Definition.Table, gen.Trace, func(table string) string {
+	return dependency.ClassifyQueryTables(m.Router, gen.Definition.Table, gen.Trace, func(table string) string {
 		switch {
 		case slices.Contains(covered, table):
 			return ""

@@ -120,7 +120,7 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 	if err := d.cancelBackfills(ctx, d.name, []string{gen.Name}, m); err != nil {
 		return err
 	}
-	return d.backfillAllRowsToIndex(ctx, gen, (*record.Generation).RecordBackfillStarted)
+	return d.startFullBackfill(ctx, gen, (*record.Generation).RecordBackfillStarted)
 }
 
 // markSentIfBackfillDone moves gen to the stage Sent if its backfill has published all rows to
@@ -177,7 +177,7 @@ func (d *storeCoordinator) mayPurgeStaleDocuments(gen *record.Generation, rows i
 // incomplete.
 func isInitialSnapshotPending(m *supervisor.Pipeline, view *backfill.View, table string) bool {
 	return slices.ContainsFunc(view.Gaps, func(g source.Gap) bool {
-		return g.Table == table && g.Cause == source.CauseInitialSnapshot && m.Backfills.Mode.StartsBackfillFor(g)
+		return g.Table == table && g.Cause == source.CauseInitialSnapshot && m.Backfills.Mode.ShouldStartBackfillFor(g)
 	})
 }
 

@@ -193,7 +193,7 @@ func (s *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api
 	if err := json.Unmarshal(o.Report, &r); err != nil {
 		return api.Result{}, fmt.Errorf("decoding the status report of store %s: %w", o.Store, err)
 	}
-	m, err := s.pipelines.FindOrNotFoundError(s.records, r.Definition.Pipeline)
+	m, err := s.pipelines.Require(s.records, r.Definition.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -223,7 +223,7 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = s.tryDeleteOldConsumerGroup(ctx, h, name, e.Generation)
 	}
-	s.dropTraceIfUnsupported(ctx, name, r.Event)
+	s.dropQueryDepsIfUnsupported(ctx, name, r.Event)
 	// Reindex with a changed definition only when all processes have it. During a deployment,
 	// processes with the old and the new config file would otherwise keep canceling each other's
 	// reindex. A new leader first waits until it has heard from every process, unless the store has

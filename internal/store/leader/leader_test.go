@@ -109,8 +109,8 @@ func (w *leaderFixture) storeStatus(consumers ...api.Consumer) api.Store {
 
 func (w *leaderFixture) expectFault(want string) {
 	w.t.Helper()
-	if got := w.storeStatus(); !strings.Contains(fmt.Sprint(got.State, health.ProblemsOfStore(&got)), want) {
-		w.t.Errorf("got %s %v, want %q", got.State, health.ProblemsOfStore(&got), want)
+	if got := w.storeStatus(); !strings.Contains(fmt.Sprint(got.State, health.SingleStoreProblems(&got)), want) {
+		w.t.Errorf("got %s %v, want %q", got.State, health.SingleStoreProblems(&got), want)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestChangedStoreQuery_StartsReindexOnlyOnceAllProcessesHaveNewConfig(t *tes
 	}
 }
 
-func TestSingletonTasks_AreAssignedToReadyProcessIfPossible(t *testing.T) {
+func TestChooseProcessInCharge_PrefersReadyProcess(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("2", "query")
 	if w.sendReport(record.Report{Process: "1", Definition: definitionWith("query")}).InCharge {
@@ -278,7 +278,7 @@ func TestOperatorApproval_UnblocksMassDeleteAfterRedisReindex(t *testing.T) {
 	}
 }
 
-func TestReindex_OfShrunkenTableNeedsNoApprovalIfTargetIsAlreadySmall(t *testing.T) {
+func TestReindex_NeedsNoApprovalIfTargetHasAlreadyShrunk(t *testing.T) {
 	w := newLeaderFixture(t)
 	b := w.startReloadAfterLoss()
 	w.setBackfillState(&b, "redis", backfill.Done, 300, nil)

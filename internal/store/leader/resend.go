@@ -15,10 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// backfillAllRowsToIndex starts a backfill of the whole table that only gen's consumer group
+// startFullBackfill starts a backfill of the whole table that only gen's consumer group
 // applies. It is used for a reindex, after too many rejected documents, and to repair a write-only
 // target. recordBackfill saves the backfill's ID in the index's Raft state.
-func (d *storeCoordinator) backfillAllRowsToIndex(ctx context.Context, gen *record.Generation, recordBackfill func(*record.Generation, uint64)) error {
+func (d *storeCoordinator) startFullBackfill(ctx context.Context, gen *record.Generation, recordBackfill func(*record.Generation, uint64)) error {
 	if err := d.pipeline.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (d *storeCoordinator) checkOrRestartBackfill(ctx context.Context, gen *reco
 	all := d.pipeline.Backfills.View().Backfills
 	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == id })
 	if at < 0 {
-		return nil, d.backfillAllRowsToIndex(ctx, gen, recordBackfill)
+		return nil, d.startFullBackfill(ctx, gen, recordBackfill)
 	}
 	b, fix := &all[at], "kafkasync store rebuild "+d.name
 	switch {
@@ -63,7 +63,7 @@ func (d *storeCoordinator) backfillIfManyDocsRejected(ctx context.Context, gen *
 		return nil
 	}
 	loading := gen == d.known.Next
-	return d.backfillAllRowsToIndex(ctx, gen, func(gen *record.Generation, id uint64) {
+	return d.startFullBackfill(ctx, gen, func(gen *record.Generation, id uint64) {
 		gen.MoreRefused, gen.Backfill = false, id
 		gen.Swept = gen.Sweep // this backfill's purge replaces any postponed purge
 		if loading {

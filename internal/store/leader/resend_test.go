@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestKafkaBrokerReplaced_MarksLiveAndNewIndexAsNeedingAllRowsAgain(t *testing.T) {
+func TestBrokerChange_ResetsLiveAndNewIndexForBackfill(t *testing.T) {
 	known := record.Record{
 		Served: &record.Generation{Name: "1", Stage: record.Sent, Backfill: 4, Adopt: true},
 		Next:   &record.Generation{Name: "2", Stage: record.Backfilling, Backfill: 5},

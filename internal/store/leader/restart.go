@@ -100,7 +100,7 @@ func (d *storeCoordinator) recoverIndexOnNewBroker(ctx context.Context, gen *rec
 	if d.report.Verifiable {
 		return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.RequestRepairAfterMessageLoss() })
 	}
-	return d.backfillAllRowsToIndex(ctx, gen, (*record.Generation).RecordBackfillStarted)
+	return d.startFullBackfill(ctx, gen, (*record.Generation).RecordBackfillStarted)
 }
 
 // topicHasExpiredMessages reports whether any partition no longer begins at offset 0.
@@ -142,7 +142,7 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	}
 	stop := record.CleanStop{Epoch: s.pipelineEpoch(gen.Definition.Pipeline), Delayed: broker.HasPendingDelays(gen.Definition.Topic)}
 	if stop.Delayed && !live[0].Verifiable { // reconciling this target would resend all rows
-		if s.mayQueryBeforeCommitVisible(gen) {
+		if s.mayLoadStaleRows(gen) {
 			return errors.New("delay messages are pending, and the store relies on them to repair stale reads")
 		}
 		stop.Delayed = false
@@ -162,11 +162,11 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	})
 }
 
-// mayQueryBeforeCommitVisible reports whether the store may load a changed row before its
+// mayLoadStaleRows reports whether the store may load a changed row before its
 // transaction is visible. The store would then write a stale document, which only the delayed
 // redelivery repairs. That can happen with fan-out (the touches setting), for example, because the
 // fan-out query does not wait for the transaction.
-func (s *Leader) mayQueryBeforeCommitVisible(gen *record.Generation) bool {
+func (s *Leader) mayLoadStaleRows(gen *record.Generation) bool {
 	m := s.pipelines.Find(gen.Definition.Pipeline)
 	if m == nil || m.Router.HasFanOutRules() && m.Router.RepublishesUnchangedRows(gen.Definition.Table) {
 		return true

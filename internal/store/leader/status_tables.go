@@ -22,7 +22,7 @@ func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 		return
 	}
 	d := tableLagInputs{lag: time.Duration(one.BehindSeconds * float64(time.Second)), queued: m.Dependencies.OldestQueuedChangeAge(), generation: gen, now: time.Now()}
-	for i, t := range s.syncModesOfQueryTables(gen, m) {
+	for i, t := range s.classifyQueryTables(gen, m) {
 		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.EmptyIfNil(t.Advice)}
 		if t.Reason != "" {
 			shown.Mode = api.TableReconciled

@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestTableLag_IncludesTimeToFindAffectedDocumentsOnlyWhereNeeded(t *testing.T) {
+func TestTableLag_IncludesLookupAndReconciliationDelays(t *testing.T) {
 	var known record.Record
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	known.StartReindexIfNeeded(definitionWith("query"), began)

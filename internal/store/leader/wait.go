@@ -89,11 +89,11 @@ func (w *catchUpWaiter) run(ctx context.Context) error {
 	if err := w.awaitIndexLoaded(ctx); err != nil {
 		return err
 	}
-	m, err := w.pipelines.FindOrNotFoundError(w.records, w.served.Definition.Pipeline)
+	m, err := w.pipelines.Require(w.records, w.served.Definition.Pipeline)
 	if err != nil {
 		return err
 	}
-	err = w.runSharedPhase(ctx, &w.state.publishPhaseBegan, w.called, func() error { return w.awaitEarlierChangesInKafka(ctx, m) })
+	err = w.runSharedPhase(ctx, &w.state.publishPhaseBegan, w.called, func() error { return w.awaitChangesPublished(ctx, m) })
 	if err == nil {
 		err = w.awaitReconciliation(ctx, m)
 	}

@@ -48,10 +48,10 @@ func (w *catchUpWaiter) isConfigReloadPending(r *record.Report) bool {
 	return r.Started.Before(w.reloadedAt) && time.Since(w.reloadedAt) < record.ProcessTimeout
 }
 
-// awaitEarlierChangesInKafka waits until the pipeline has handled all transactions that were
+// awaitChangesPublished waits until the pipeline has handled all transactions that were
 // committed before the call. Each change is then either in Kafka, or covered by a request to
 // compare all documents with the query.
-func (w *catchUpWaiter) awaitEarlierChangesInKafka(ctx context.Context, m *supervisor.Pipeline) error {
+func (w *catchUpWaiter) awaitChangesPublished(ctx context.Context, m *supervisor.Pipeline) error {
 	token := w.sendRequestToProcesses(&w.state.analyze) // the process checks the catalog meanwhile
 	defer func() {
 		w.mu.Lock()
@@ -61,7 +61,7 @@ func (w *catchUpWaiter) awaitEarlierChangesInKafka(ctx context.Context, m *super
 	if err := w.awaitCheckpointAtLogEnd(ctx, m); err != nil {
 		return err
 	}
-	if err := w.awaitQuerySchemaCheck(ctx, token); err != nil {
+	if err := w.awaitQueryAnalysis(ctx, token); err != nil {
 		return err
 	}
 	return w.awaitBackfills(ctx, m, w.served.Definition.Table)
@@ -80,11 +80,11 @@ func (w *catchUpWaiter) sendRequestToProcesses(requestField *int64) int64 {
 	return token
 }
 
-// awaitQuerySchemaCheck waits until a store process has analyzed the query in response to
+// awaitQueryAnalysis waits until a store process has analyzed the query in response to
 // requestID. The analysis is needed because the WAL does not show that a view was replaced. After a
-// schema change, awaitQuerySchemaCheck also waits until the pipeline tracks the query's new tables
+// schema change, awaitQueryAnalysis also waits until the pipeline tracks the query's new tables
 // and a reconciliation has been requested.
-func (w *catchUpWaiter) awaitQuerySchemaCheck(ctx context.Context, requestID int64) error {
+func (w *catchUpWaiter) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
 	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
 		r := w.reportOfProcessInCharge(known)
 		return r != nil && (r.Analyzed == nil || *r.Analyzed == requestID), nil
@@ -178,7 +178,7 @@ func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeli
 				// Ignore the gaps of other tables. Also ignore this table's pending initial
 				// snapshot, because the store's own initial load or reindex has already sent all
 				// rows.
-			case !m.Backfills.Mode.StartsBackfillFor(g):
+			case !m.Backfills.Mode.ShouldStartBackfillFor(g):
 				return false, w.needsOperatorError(table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+table)
 			default:
 				closed = false

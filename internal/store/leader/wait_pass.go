@@ -92,7 +92,7 @@ func (w *catchUpWaiter) whyReconciliationNeeded(gen *record.Generation, m *super
 		return "the store has drifted recently", true
 	case polls && poller.LastCatalogPollTime().Before(traced):
 		return "a table that the query reads may have been replaced", true
-	case gen.Trace != nil && dependency.WhyResultMayChangeUnnoticed(gen.Trace, w.syncModesOfQueryTables(gen, m)) != "":
+	case gen.Trace != nil && dependency.WhyResultMayChangeUnnoticed(gen.Trace, w.classifyQueryTables(gen, m)) != "":
 		// A table that the query reads has just stopped being captured, and gen.Passes.Regular does
 		// not show that yet.
 		return "a table that the query reads is not captured", true

@@ -48,7 +48,7 @@ func TestWaitCommand_SuggestsHowToBackfillMissedChanges(t *testing.T) {
 	}
 }
 
-func TestStoreWait_ReusesResultOfLaterCallAndReportsRejectedDocuments(t *testing.T) {
+func TestWaitCommand_SkipsPhasesAlreadyCoveredAndListsRejectedDocs(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "query")
 	w.editRecord(func(r *record.Record) {
@@ -72,7 +72,7 @@ func TestStoreWait_ReusesResultOfLaterCallAndReportsRejectedDocuments(t *testing
 	}
 }
 
-func TestWaitCommand_WaitsForFullIndexComparisonOnlyIfItIsQuick(t *testing.T) {
+func TestWaitCommand_WaitsOnlyForQuickReconciliation(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Verifiable: true, Analyzed: new(int64)})
 	for name, tt := range map[string]struct {
@@ -94,7 +94,7 @@ func TestWaitCommand_WaitsForFullIndexComparisonOnlyIfItIsQuick(t *testing.T) {
 	}
 }
 
-func TestWaitCommand_RestartsRunningIndexComparisonOnlyIfItIsThrottled(t *testing.T) {
+func TestWaitCommand_RestartsReconciliationOnlyIfThrottled(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "query")
 	startPass := func(r *record.Record) { r.Served.Passes.Apply(&record.ReconciliationEvent{ID: 1}, time.Now()) }

@@ -43,13 +43,13 @@ func (i *indexInfo) plannedAliases() aliasPlan {
 // aliasAction is an action of POST /_aliases.
 type aliasAction map[string]map[string]any
 
-func addAlias(index, alias string, definition map[string]any) aliasAction {
+func newAddAliasAction(index, alias string, definition map[string]any) aliasAction {
 	fields := map[string]any{"index": index, "alias": alias}
 	maps.Copy(fields, definition)
 	return aliasAction{"add": fields}
 }
 
-func removeAlias(index, alias string) aliasAction {
+func newRemoveAliasAction(index, alias string) aliasAction {
 	return aliasAction{"remove": {"index": index, "alias": alias}}
 }
 
@@ -78,7 +78,7 @@ func (x *Index) deferTemplateAliases(ctx context.Context, generation string) err
 		if name == x.writeAliasName(generation) {
 			continue
 		}
-		actions = append(actions, removeAlias(index.name, name))
+		actions = append(actions, newRemoveAliasAction(index.name, name))
 		if _, inFile := plan.Aliases[name]; !inFile {
 			plan.Aliases[name] = definition
 		}
@@ -104,9 +104,9 @@ func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 	return all, err
 }
 
-// MakeLive implements store.Switch. It points the store's alias at the new index. The other aliases
-// of the previous index move in the same atomic request. MakeLive refuses to replace an index that
-// is newer, or that kafkasync did not create, unless the adopt argument is true.
+// MakeLive implements store.IndexSwitcher. It points the store's alias at the new index. The other
+// aliases of the previous index move in the same atomic request. MakeLive refuses to replace an
+// index that is newer, or that kafkasync did not create, unless the adopt argument is true.
 func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) error {
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()
@@ -129,12 +129,12 @@ func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) err
 				return err
 			}
 		}
-		actions = append(actions, x.detachAliases(previous, wanted)...)
+		actions = append(actions, x.planAliasRemoval(previous, wanted)...)
 	}
 	if err := x.Refresh(ctx, generation); err != nil {
 		return err
 	}
-	return x.updateAliases(ctx, append(x.addAliasActions(own, wanted), actions...))
+	return x.updateAliases(ctx, append(x.buildAddAliasActions(own, wanted), actions...))
 }
 
 // checkMayMoveAliasFrom returns an error if moving the alias away from an index needs an operator's
@@ -161,16 +161,16 @@ func (x *Index) checkMayMoveAliasFrom(previous *indexInfo, own string) error {
 	}
 }
 
-// detachAliases returns the actions that remove the previous index's aliases, and copies the
+// planAliasRemoval returns the actions that remove the previous index's aliases, and copies the
 // manually created aliases into newAliases. Aliases from the settings file or an index template are
 // not copied, because the user may since have removed them from that file or template.
-func (x *Index) detachAliases(previous *indexInfo, newAliases aliases) (actions []aliasAction) {
+func (x *Index) planAliasRemoval(previous *indexInfo, newAliases aliases) (actions []aliasAction) {
 	planned := previous.plannedAliases().Aliases
 	for _, name := range slices.Sorted(maps.Keys(previous.Aliases)) {
 		if name == previous.name+writeSuffix {
 			continue
 		}
-		actions = append(actions, removeAlias(previous.name, name))
+		actions = append(actions, newRemoveAliasAction(previous.name, name))
 		_, wasPlanned := planned[name]
 		if _, isWanted := newAliases[name]; !wasPlanned && !isWanted {
 			newAliases[name] = previous.Aliases[name]
@@ -182,22 +182,22 @@ func (x *Index) detachAliases(previous *indexInfo, newAliases aliases) (actions 
 	return actions
 }
 
-// addAliasActions returns the actions that add the store's own alias and extraAliases to an index.
-// It skips the aliases that the index already has.
-func (x *Index) addAliasActions(index *indexInfo, extraAliases aliases) (actions []aliasAction) {
+// buildAddAliasActions returns the actions that add the store's own alias and extraAliases to an
+// index. It skips the aliases that the index already has.
+func (x *Index) buildAddAliasActions(index *indexInfo, extraAliases aliases) (actions []aliasAction) {
 	all := aliases{x.alias: nil}
 	maps.Copy(all, extraAliases)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if _, has := index.Aliases[name]; !has {
-			actions = append(actions, addAlias(index.name, name, all[name]))
+			actions = append(actions, newAddAliasAction(index.name, name, all[name]))
 		}
 	}
 	return actions
 }
 
-// Watch implements store.Switch. It checks that the live index still has its aliases, and restores
-// deleted ones. If the store's alias points to some other index, Watch returns an error and changes
-// nothing, because an operator may have moved the alias on purpose, as a rollback.
+// Watch implements store.IndexSwitcher. It checks that the live index still has its aliases, and
+// restores deleted ones. If the store's alias points to some other index, Watch returns an error
+// and changes nothing, because an operator may have moved the alias on purpose, as a rollback.
 func (x *Index) Watch(ctx context.Context, generation, next string) error {
 	// Without the lock, MakeLive could move the alias between the read and the restore, which would
 	// put the alias on two indexes.
@@ -223,7 +223,7 @@ func (x *Index) Watch(ctx context.Context, generation, next string) error {
 			return err
 		}
 	}
-	if err := x.updateAliases(ctx, x.addAliasActions(own, own.plannedAliases().Aliases)); err != nil {
+	if err := x.updateAliases(ctx, x.buildAddAliasActions(own, own.plannedAliases().Aliases)); err != nil {
 		return fmt.Errorf("restoring the aliases of %s: %w", own.name, err)
 	}
 	return nil
@@ -244,7 +244,7 @@ func (x *Index) aliasMovedError(other, own string) error {
 	}
 }
 
-// Remove implements store.Switch. It refuses to delete the live index.
+// Remove implements store.IndexSwitcher. It refuses to delete the live index.
 func (x *Index) Remove(ctx context.Context, generation string) error {
 	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {

@@ -44,16 +44,16 @@ func (x *Index) CheckTruncatedDecimals(ctx context.Context, documents [][]byte) 
 		return nil, err
 	}
 	if at := slices.IndexFunc(indexes, (*indexInfo).isCreatedByKafkasync); at >= 0 {
-		return truncatedFractionWarnings(indexes[at], "the index maps", fields), nil
+		return truncatedDecimalWarnings(indexes[at], "the index maps", fields), nil
 	}
 	trial, err := x.probeDynamicMapping(ctx, fields)
 	if err != nil {
 		return nil, err
 	}
-	return truncatedFractionWarnings(trial, "the new index may map", fields), nil
+	return truncatedDecimalWarnings(trial, "the new index may map", fields), nil
 }
 
-func truncatedFractionWarnings(index *indexInfo, subject string, fields map[string]numberSamples) (found []kafkasync.Finding) {
+func truncatedDecimalWarnings(index *indexInfo, subject string, fields map[string]numberSamples) (found []kafkasync.Finding) {
 	for _, path := range slices.Sorted(maps.Keys(fields)) {
 		field := fieldInfo{Properties: index.Mappings.Properties}
 		for name := range strings.SplitSeq(path, ".") {
@@ -123,7 +123,7 @@ func (x *Index) probeDynamicMapping(ctx context.Context, fields map[string]numbe
 	for path, n := range fields {
 		object, names := document, strings.Split(path, ".")
 		for _, name := range names[:len(names)-1] {
-			object = childObject(object, name)
+			object = ensureChildObject(object, name)
 		}
 		if object[names[len(names)-1]] = n.fraction; n.integer {
 			object[names[len(names)-1]] = 1

@@ -84,17 +84,17 @@ func (x *Index) Create(ctx context.Context, generation string, owner store.Owner
 	if err != nil {
 		return err
 	}
-	body := x.createIndexBodyFromSettings()
-	mappings := childObject(body, "mappings")
+	body := x.buildCreateIndexBody()
+	mappings := ensureChildObject(body, "mappings")
 	addColumnTypeTemplates(mappings, columns)
-	childObject(mappings, "properties")["kafkasync"] = x.metadataMapping()
-	childObject(mappings, "_meta")["kafkasync"] = meta{}
-	childObject(mappings, "_meta")[ownerKey] = owner
+	ensureChildObject(mappings, "properties")["kafkasync"] = x.metadataMapping()
+	ensureChildObject(mappings, "_meta")["kafkasync"] = meta{}
+	ensureChildObject(mappings, "_meta")[ownerKey] = owner
 	plan := aliasPlan{Aliases: aliases{}, Unchecked: true}
-	for name := range childObject(body, "aliases") {
-		plan.Aliases[name] = childObject(childObject(body, "aliases"), name)
+	for name := range ensureChildObject(body, "aliases") {
+		plan.Aliases[name] = ensureChildObject(ensureChildObject(body, "aliases"), name)
 	}
-	childObject(mappings, "_meta")[aliasesKey] = plan
+	ensureChildObject(mappings, "_meta")[aliasesKey] = plan
 	body["aliases"] = aliases{x.writeAliasName(generation): {}}
 	switch err := x.createIndex(ctx, generation, body); {
 	case hasErrorType(err, "resource_already_exists_exception"):
@@ -118,12 +118,12 @@ func (x *Index) createIndex(ctx context.Context, generation string, body map[str
 	const gcDeletes = "index.gc_deletes"
 	path := indexPath(x.indexName(generation), "")
 	if !strings.Contains(string(x.settings), "gc_deletes") {
-		childObject(body, "settings")[gcDeletes] = "1h"
+		ensureChildObject(body, "settings")[gcDeletes] = "1h"
 		err := x.client.send(ctx, http.MethodPut, path, body, nil)
 		if httpStatusOf(err) != http.StatusBadRequest || !strings.Contains(err.Error(), gcDeletes) {
 			return err
 		}
-		delete(childObject(body, "settings"), gcDeletes)
+		delete(ensureChildObject(body, "settings"), gcDeletes)
 	}
 	return x.client.send(ctx, http.MethodPut, path, body, nil)
 }

@@ -114,7 +114,7 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 		return nil, err
 	}
 	var found []kafkasync.Finding
-	inFile := childObject(childObject(x.createIndexBodyFromSettings(), "mappings"), "properties")
+	inFile := ensureChildObject(ensureChildObject(x.buildCreateIndexBody(), "mappings"), "properties")
 	for _, index := range served {
 		found = append(found, x.unsearchableVectorWarnings(index)...)
 		for _, c := range columns {

@@ -119,7 +119,7 @@ func TestCheckMapping_WarnsOfGuessedTypesUntilReindex(t *testing.T) {
 	}
 }
 
-func TestSettingsFile_MayBePastedOutputOfGetIndexAPI(t *testing.T) {
+func TestSettingsFile_AcceptsGetIndexResponse(t *testing.T) {
 	const settings = `{"settings": {"analysis": {"analyzer": {"default": {"tokenizer": "standard"}}}}, "mappings": {"properties": {"on": {"type": "boolean"}}}}`
 	original := open(t, "").withTypedColumns(t, settings)
 	original.createAndServe(t, "1", ordinary)

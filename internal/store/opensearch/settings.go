@@ -69,8 +69,8 @@ func decodeObject(text []byte) (map[string]any, error) {
 	return object, nil
 }
 
-// childObject returns the object under a key, and creates the object if it is missing.
-func childObject(of map[string]any, key string) map[string]any {
+// ensureChildObject returns the object under a key, and creates the object if it is missing.
+func ensureChildObject(of map[string]any, key string) map[string]any {
 	inner, ok := of[key].(map[string]any)
 	if !ok {
 		inner = map[string]any{}
@@ -84,23 +84,23 @@ func childObject(of map[string]any, key string) map[string]any {
 // dynamic templates for column types.
 func (x *Index) Settings() string { return string(x.settings) }
 
-// createIndexBodyFromSettings returns a copy of the settings file as the body of a create index
+// buildCreateIndexBody returns a copy of the settings file as the body of a create index
 // request. The file may be the response to GET /index, which wraps the body in the name of the
 // index, and includes what the engine and kafkasync have added to that index.
-func (x *Index) createIndexBodyFromSettings() map[string]any {
+func (x *Index) buildCreateIndexBody() map[string]any {
 	body, _ := decodeObject(x.settings) // readSettings has validated it
 	for key, value := range body {
 		if inner, ok := value.(map[string]any); ok && len(body) == 1 && !isIndexBodySection(key) && slices.ContainsFunc(slices.Collect(maps.Keys(inner)), isIndexBodySection) {
 			body = inner
-			delete(childObject(body, "aliases"), key+writeSuffix)
+			delete(ensureChildObject(body, "aliases"), key+writeSuffix)
 			break
 		}
 	}
-	dropGeneratedSettings(childObject(body, "settings"), "")
-	maps.DeleteFunc(childObject(body, "aliases"), func(name string, _ any) bool {
+	dropGeneratedSettings(ensureChildObject(body, "settings"), "")
+	maps.DeleteFunc(ensureChildObject(body, "aliases"), func(name string, _ any) bool {
 		return strings.HasPrefix(name, x.alias+"-") && strings.HasSuffix(name, writeSuffix)
 	})
-	mappings := childObject(body, "mappings")
+	mappings := ensureChildObject(body, "mappings")
 	if templates, ok := mappings["dynamic_templates"].([]any); ok {
 		mappings["dynamic_templates"] = slices.DeleteFunc(templates, isColumnTypeTemplate)
 	}
@@ -131,7 +131,7 @@ func dropGeneratedSettings(settings map[string]any, path string) {
 // BooleanFields returns the fields that the settings file maps as boolean. MySQL and MariaDB return
 // booleans as numbers, which the engine rejects.
 func (x *Index) BooleanFields() (names []string) {
-	for name, field := range childObject(childObject(x.createIndexBodyFromSettings(), "mappings"), "properties") {
+	for name, field := range ensureChildObject(ensureChildObject(x.buildCreateIndexBody(), "mappings"), "properties") {
 		if field, ok := field.(map[string]any); ok && field["type"] == "boolean" {
 			names = append(names, name)
 		}

@@ -109,7 +109,7 @@ const fixVectorMapping = "map the field as knn_vector (OpenSearch) or dense_vect
 // unmappedVectorWarnings returns a warning for each vector that the settings file does not map.
 func (x *Index) unmappedVectorWarnings() (found []kafkasync.Finding) {
 	for _, field := range x.client.cfg.Vectors {
-		if childObject(childObject(x.createIndexBodyFromSettings(), "mappings"), "properties")[field] == nil {
+		if ensureChildObject(ensureChildObject(x.buildCreateIndexBody(), "mappings"), "properties")[field] == nil {
 			found = append(found, kafkasync.Finding{
 				ID: "S16", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("the settings file does not map the vector %q", field),
 				Why: "vector searches may fail on this field, unless an index template maps it", Fix: fixVectorMapping,

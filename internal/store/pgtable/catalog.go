@@ -155,14 +155,14 @@ func (l *columnLayout) keyJoinSQL() string {
 	return all.String() + l.keyTextSQL(tableColumnRef) + " = " + l.keyTextSQL(batchRowColumnRef)
 }
 
-// rowCastToTextSQL returns an expression that casts the written columns to one text value.
+// rowAsTextSQL returns an expression that casts the written columns to one text value.
 // Comparing rows as text works for types without an = operator, and distinguishes 1.0 from 1.00.
-func (l *columnLayout) rowCastToTextSQL(columnRef func(int, column) string) string {
+func (l *columnLayout) rowAsTextSQL(columnRef func(int, column) string) string {
 	return "(ROW(" + joinFormatted(l.columns, columnRef) + `)::text COLLATE "C")`
 }
 
 func (l *columnLayout) rowDigestSQL(ref func(int, column) string) string {
-	return "hashtextextended(" + l.rowCastToTextSQL(ref) + ", 0)"
+	return "hashtextextended(" + l.rowAsTextSQL(ref) + ", 0)"
 }
 
 // unnestKeysSQL returns one unnest call per key column, for the SQL parameters from firstParam on.

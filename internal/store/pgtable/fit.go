@@ -31,7 +31,7 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 				return err
 			}
 			defer func() { _ = tx.Rollback(ctx) }() // closes the connection if it fails
-			_, err = tx.Exec(ctx, "WITH d AS ("+l.batchArgsToRowsSQL(1)+") "+t.upsertSQL(l, ""), args...)
+			_, err = tx.Exec(ctx, "WITH d AS ("+l.selectBatchRowsSQL(1)+") "+t.upsertSQL(l, ""), args...)
 			return err
 		})
 	}
@@ -137,9 +137,9 @@ func replaceUnknownTypesWithText(ctx context.Context, conn *pgx.Conn, query []so
 	// Unlike to_regtype, this needs no privileges on the type's schema.
 	err := conn.QueryRow(ctx, `SELECT ARRAY(SELECT format_type(oid, NULL) FROM pg_type
 		WHERE typnamespace <> 'pg_catalog'::regnamespace AND typelem = 0 AND format_type(oid, NULL) = ANY ($1::text[]))`,
-		customTypes(query)).Scan(&known)
+		userDefinedTypeNames(query)).Scan(&known)
 	query = slices.Clone(query)
-	for i, name := range customTypes(query) {
+	for i, name := range userDefinedTypeNames(query) {
 		if name != "" && !slices.Contains(known, name) {
 			query[i].SQLType = "text"
 		}
@@ -147,9 +147,9 @@ func replaceUnknownTypesWithText(ctx context.Context, conn *pgx.Conn, query []so
 	return query, err
 }
 
-// customTypes returns the name of each column's user-defined type, without a type modifier, or ""
-// for a built-in type. For an array column it returns the element type.
-func customTypes(query []source.ResultColumn) []string {
+// userDefinedTypeNames returns the name of each column's user-defined type, without a type
+// modifier, or "" for a built-in type. For an array column it returns the element type.
+func userDefinedTypeNames(query []source.ResultColumn) []string {
 	names := make([]string, len(query))
 	for i, c := range query {
 		if schemaPrefix.MatchString(c.SQLType) {

@@ -50,8 +50,8 @@ func (p products) write(docs ...store.Document) {
 	}
 }
 
-// requirePassRequested checks whether DetectBulkChange requests a pass, and that it does so only
-// once.
+// requirePassRequested checks whether Watch requests a reconciliation pass, and that it does so
+// only once.
 func (p products) requirePassRequested(want bool, after string) {
 	p.Helper()
 	for _, want := range []bool{want, false} {
@@ -175,7 +175,7 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 
 	p.exec("DROP SCHEMA kafkasync CASCADE; INSERT INTO products VALUES (1, 'restored')")
 	if _, err := p.Writer.Write(t.Context(), generation, []store.Document{kept}); !errors.Is(err, store.ErrDataLost) {
-		t.Errorf("without the state: got %v, want ErrLost", err)
+		t.Errorf("without the state: got %v, want ErrDataLost", err)
 	}
 	if claims, err := p.Owners.ListIndexOwners(t.Context()); err != nil || !slices.Equal(claims, []store.IndexOwnership{{Served: true}}) {
 		t.Errorf("got %v and %v, want the claim of another program", claims, err)

@@ -56,7 +56,7 @@ END`
 func (t *target) buildWriteFunction(l *columnLayout) (name, definition string) {
 	body := strings.NewReplacer(
 		"{lock}", fmt.Sprint(t.lockID), "{fill}", t.generationTableName(), "{versions}", t.versionsTable(), "{table}", t.table,
-		"{documents}", l.batchArgsToRowsSQL(2), "{upsert}", t.upsertSQL(l, "JOIN won ON won.key = d.key WHERE d.hash IS NOT NULL"),
+		"{documents}", l.selectBatchRowsSQL(2), "{upsert}", t.upsertSQL(l, "JOIN won ON won.key = d.key WHERE d.hash IS NOT NULL"),
 		"{digest}", l.rowDigestSQL(func(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Type) }),
 		"{keys}", l.unnestKeysSQL(6), "{aliases}", columnAliases(l.key), "{key}", l.keyTextSQL(batchRowColumnRef), "{same}", l.keyJoinSQL(),
 	).Replace(writeBody)
@@ -68,9 +68,9 @@ func (t *target) buildWriteFunction(l *columnLayout) (name, definition string) {
 		name, strings.Repeat(", text[]", len(l.key)), quoteText(body))
 }
 
-// batchArgsToRowsSQL returns a query that turns the SQL parameters built by batchArgs into one
+// selectBatchRowsSQL returns a query that turns the SQL parameters built by batchArgs into one
 // typed row per document. firstParam is the number of the first placeholder, such as 2 for $2.
-func (l *columnLayout) batchArgsToRowsSQL(firstParam int) string {
+func (l *columnLayout) selectBatchRowsSQL(firstParam int) string {
 	typed := joinFormatted(l.columns, func(i int, c column) string {
 		// A deleted document has no fields, so its key columns fall back to the values from its ID.
 		if c.KeyOrder > 0 {
@@ -93,7 +93,7 @@ func (t *target) upsertSQL(l *columnLayout, filter string) string {
 	excluded := func(_ int, c column) string { return "excluded." + quoteName(c.Name) }
 	return fmt.Sprintf("INSERT INTO %s AS t (%s) SELECT %s FROM d %s ON CONFLICT (%s) DO UPDATE SET (%[2]s) = ROW(%[6]s) WHERE %s <> %s",
 		t.table, joinFormatted(l.columns, name), joinFormatted(l.columns, func(i int, _ column) string { return fmt.Sprint("d.c", i) }), filter,
-		joinFormatted(l.key, name), joinFormatted(l.columns, excluded), l.rowCastToTextSQL(tableColumnRef), l.rowCastToTextSQL(excluded))
+		joinFormatted(l.key, name), joinFormatted(l.columns, excluded), l.rowAsTextSQL(tableColumnRef), l.rowAsTextSQL(excluded))
 }
 
 // badKeyError is the error for an ID that no row of the table can have.

@@ -26,7 +26,7 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 		found = append(found, kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix, SQL: strings.Join(sql, " ")})
 	}
 	const ok, warning = kafkasync.SeverityOK, kafkasync.SeverityWarning
-	for i, t := range dependency.ClassifyTablesByTrackability(rules, q.Table, trace, func(string) string { return "" }) {
+	for i, t := range dependency.ClassifyQueryTables(rules, q.Table, trace, func(string) string { return "" }) {
 		switch {
 		case t.Reason == "":
 			add("S05", ok, "a change to "+t.Name+" updates only the affected documents", "", "")

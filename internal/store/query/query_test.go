@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestFindings_ReportHowEachQueryTableIsSyncedAndItsProblems(t *testing.T) {
+func TestFindings_ListSyncModeAndProblemsPerTable(t *testing.T) {
 	const root, child = "public.products", "public.variants"
 	direct := source.Lookup{Inputs: []string{"product_id"}, Direct: true}
 	index := source.Advice{Kind: source.AdviceIndex, What: "a load scans it", Fix: "CREATE INDEX ON variants (product_id);"}

@@ -15,13 +15,13 @@ func (gen *Generation) HasStartedLoading() bool {
 	return gen.Stage != Planned && gen.Stage != Created || gen.Resuming
 }
 
-// RecordQueryTablesTracked records that the running pipeline now maps changes in the tables of
+// MarkDependenciesTracked records that the running pipeline now maps changes in the tables of
 // the query (gen.Trace) to the affected documents. whyContinuous is why the index must still be
 // reconciled continuously, or "".
 //
 // Documents that were loaded before the dependencies changed may have missed updates. In that case
 // the method requests a full comparison of the index with the query.
-func (gen *Generation) RecordQueryTablesTracked(whyContinuous string) {
+func (gen *Generation) MarkDependenciesTracked(whyContinuous string) {
 	fingerprint := cmp.Or(gen.Trace.Fingerprint, "none")
 	switch {
 	case !gen.HasStartedLoading():
@@ -29,7 +29,7 @@ func (gen *Generation) RecordQueryTablesTracked(whyContinuous string) {
 		gen.RequestReconciliation("kafkasync has started to track the tables that the query reads", source.Commit{})
 	case gen.Followed != fingerprint:
 		gen.RequestReconciliation("a view, function, type or column that the query uses has changed", source.Commit{})
-	case gen.queryTablesAlteredByDDL():
+	case gen.hasAlteredTables():
 		gen.RequestReconciliation("a table that the query reads was altered or replaced", source.Commit{})
 	case gen.Passes.Regular != "" && whyContinuous == "":
 		gen.RequestReconciliation("all tables that the query reads are now captured", source.Commit{})
@@ -38,22 +38,22 @@ func (gen *Generation) RecordQueryTablesTracked(whyContinuous string) {
 	gen.Identity = cmp.Or(gen.Trace.Identity, gen.Identity) // an older process reports none
 }
 
-// queryTablesAlteredByDDL reports whether DDL that can change documents has run on the query's
+// hasAlteredTables reports whether DDL that can change documents has run on the query's
 // tables. It compares the current fingerprint of the table definitions with the one saved in
 // gen.Identity.
 //
 // If none was saved, as after an upgrade from a release without fingerprints, it returns false.
 // Otherwise the upgrade would reconcile every store, which for an HTTP target means resending all
 // rows.
-func (gen *Generation) queryTablesAlteredByDDL() bool {
+func (gen *Generation) hasAlteredTables() bool {
 	now := gen.Trace.Identity
 	return gen.Identity != "" && now != "" && now != gen.Identity && !slices.Contains(gen.Trace.Earlier, gen.Identity)
 }
 
 // HasUnhandledSchemaChange reports whether a table, view or function that the query uses has
-// changed, and RecordQueryTablesTracked has not yet requested a reconciliation for the change.
+// changed, and MarkDependenciesTracked has not yet requested a reconciliation for the change.
 func (gen *Generation) HasUnhandledSchemaChange() bool {
-	return gen.Trace != nil && (gen.Followed != cmp.Or(gen.Trace.Fingerprint, "none") || gen.queryTablesAlteredByDDL())
+	return gen.Trace != nil && (gen.Followed != cmp.Or(gen.Trace.Fingerprint, "none") || gen.hasAlteredTables())
 }
 
 // QueryReadsChildTables reports whether the query also returns the rows of Postgres child tables

@@ -34,7 +34,7 @@ func TestChangeToQueryTablesOrViews_RequestsOneFullIndexComparison(t *testing.T)
 	} {
 		gen.Passes.Requested = nil
 		step.edit()
-		if gen.RecordQueryTablesTracked(step.regular); (gen.Passes.Requested != nil) != step.pass || gen.Passes.Regular != step.regular {
+		if gen.MarkDependenciesTracked(step.regular); (gen.Passes.Requested != nil) != step.pass || gen.Passes.Regular != step.regular {
 			t.Errorf("%s: got %+v, want a pass: %t, and regular passes for %q", step.name, gen.Passes, step.pass, step.regular)
 		}
 	}
@@ -45,13 +45,13 @@ func TestSchemaChange_StaysPendingUntilPipelineUsesNewSchema(t *testing.T) {
 	for _, trace := range []*source.Trace{{Fingerprint: "a", Identity: "2"}, {Fingerprint: "b", Identity: "2"}} {
 		gen.Trace = trace
 		before := gen.HasUnhandledSchemaChange()
-		if gen.RecordQueryTablesTracked(""); !before || gen.HasUnhandledSchemaChange() {
+		if gen.MarkDependenciesTracked(""); !before || gen.HasUnhandledSchemaChange() {
 			t.Errorf("%+v: got %t before Follow and %t after it, want true and false", trace, before, gen.HasUnhandledSchemaChange())
 		}
 	}
 }
 
-func TestSameQueryDependencies_DetectsDDLButIgnoresFirstRowInTablePartition(t *testing.T) {
+func TestSameQueryDependencies_IgnoresWhetherPartitionIsEmpty(t *testing.T) {
 	stored := &source.Trace{Identity: "2", Earlier: []string{"1"}}
 	if !record.SameQueryDependencies(stored, &source.Trace{Identity: "2"}) || record.SameQueryDependencies(stored, &source.Trace{Identity: "3"}) {
 		t.Error("want that DDL changes a trace, and that the first row of a partition does not")

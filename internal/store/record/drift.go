@@ -32,7 +32,7 @@ const (
 
 // DriftedRecently reports whether unexplained stale documents (drift) were found recently.
 func (gen *Generation) DriftedRecently(now time.Time) bool {
-	return !gen.hasStayedConsistentSince(gen.Drift.Found, now)
+	return !gen.hasRecoveredFromDrift(gen.Drift.Found, now)
 }
 
 // RepairedStaleDocsRecently reports whether unexplained stale documents (drift) were repaired
@@ -40,13 +40,13 @@ func (gen *Generation) DriftedRecently(now time.Time) bool {
 // allows. Only a successful repair counts, because reconciling more often would not help a document
 // that stays stale after its repair.
 func (gen *Generation) RepairedStaleDocsRecently(now time.Time) bool {
-	return !gen.hasStayedConsistentSince(gen.Drift.Repaired, now)
+	return !gen.hasRecoveredFromDrift(gen.Drift.Repaired, now)
 }
 
-// hasStayedConsistentSince reports whether the index counts as healthy again after stale documents
+// hasRecoveredFromDrift reports whether the index counts as healthy again after stale documents
 // were seen at driftAt: DriftRecoveryPeriod has passed, and a reconciliation that began later has
 // completed.
-func (gen *Generation) hasStayedConsistentSince(driftAt, now time.Time) bool {
+func (gen *Generation) hasRecoveredFromDrift(driftAt, now time.Time) bool {
 	return driftAt.IsZero() || now.Sub(driftAt) >= DriftRecoveryPeriod && gen.Passes.Last != nil && gen.Passes.Last.Began.After(driftAt)
 }
 

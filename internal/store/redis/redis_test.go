@@ -99,7 +99,7 @@ func TestWrite_StoresPlainJSONAndExpiresOnlyTombstones(t *testing.T) {
 	}
 }
 
-func TestDeleteOlder_PreventsLateWritesFromRestoringOldVersions(t *testing.T) {
+func TestDeleteBelowVersion_BlocksLateOlderWrites(t *testing.T) {
 	target, _, client := newFilledTarget(t)
 	must(t, write(t, target, doc("1", 2)))
 	must(t, target.Writer.DeleteBelowVersion(t.Context(), generation, 10))
@@ -149,14 +149,14 @@ func TestDataLossCheck_DetectsSnapshotRestoreOrFlushAll(t *testing.T) {
 	}
 	must(t, server.Start(ctx))
 	if err := target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 2, 3); !errors.Is(err, store.ErrDataLost) {
-		t.Errorf("restored: got %v, want ErrLost", err)
+		t.Errorf("restored: got %v, want ErrDataLost", err)
 	}
 	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 1, 2))
 
 	must(t, client.FlushAll(ctx).Err())
 	for _, err := range []error{write(t, target, doc("1", 2)), target.Writer.DeleteBelowVersion(ctx, generation, 2), target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 1)} {
 		if !errors.Is(err, store.ErrDataLost) {
-			t.Errorf("flushed: got %v, want ErrLost", err)
+			t.Errorf("flushed: got %v, want ErrDataLost", err)
 		}
 	}
 }
@@ -176,7 +176,7 @@ func TestDataLossCheck_DetectsSingleWriteLostInRedisCrash(t *testing.T) {
 	restart()
 	for _, err := range []error{target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0), write(t, target, doc("3", 2))} {
 		if !errors.Is(err, store.ErrDataLost) {
-			t.Errorf("got %v, want ErrLost", err)
+			t.Errorf("got %v, want ErrDataLost", err)
 		}
 	}
 	must(t, target.Marker.Create(ctx, generation+"0", store.Owner{}))

@@ -140,10 +140,10 @@ type writeCounter struct {
 	highest    int64
 }
 
-// updateHighestWriteCount records a write count that Redis has returned, and returns the
+// recordCount records a write count that Redis has returned, and returns the
 // generation's highest count so far, or 0 for a replaced generation. A newer generation resets the
 // count, because it may have started in an empty Redis.
-func (w *writeCounter) updateHighestWriteCount(generation string, count int64) int64 {
+func (w *writeCounter) recordCount(generation string, count int64) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
@@ -159,7 +159,7 @@ func (w *writeCounter) updateHighestWriteCount(generation string, count int64) i
 // runScript runs a script that begins with generationPrelude, and returns its integer result.
 func (t *target) runScript(ctx context.Context, doing, script, generation string, keys []string, args ...any) (int64, error) {
 	keys = append([]string{t.metadataHashKey(), t.versionsKey()}, keys...)
-	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{generation}, args, []any{t.writeCounter.updateHighestWriteCount(generation, 0)})...).Result()
+	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{generation}, args, []any{t.writeCounter.recordCount(generation, 0)})...).Result()
 	if err != nil {
 		return 0, t.wrapWithRemedy(doing, err)
 	}
@@ -228,7 +228,7 @@ func (t *target) Write(ctx context.Context, generation string, docs []store.Docu
 		if err != nil {
 			return nil, err
 		}
-		t.writeCounter.updateHighestWriteCount(generation, number)
+		t.writeCounter.recordCount(generation, number)
 	}
 	return rejected, nil
 }

@@ -117,7 +117,7 @@ func (s *streams) Trim(ctx context.Context, generation string) ([]kafkasync.Faul
 		return nil, s.server.WrapWithRemedy("trimming the streams in", err)
 	}
 	var warnings []kafkasync.Fault
-	if at := slices.IndexFunc(oldest, oldestEntryExceedsLagLimit); at >= 0 {
+	if at := slices.IndexFunc(oldest, isOldestEntryOverdue); at >= 0 {
 		warnings = append(warnings, kafkasync.Fault{
 			What: fmt.Sprintf("the consumer %s is more than %.0f minutes behind in the stream %s", all[at].consumer, lagWarningAfter.Minutes(), all[at].stream),
 			Risk: fmt.Sprintf("once the stream has %d entries, new changes are held in Kafka, so the stream's other consumers are delayed too",
@@ -141,8 +141,8 @@ func (s *streams) Trim(ctx context.Context, generation string) ([]kafkasync.Faul
 	return warnings, nil
 }
 
-// oldestEntryExceedsLagLimit reports whether the oldest entry of a stream has waited for too long.
-func oldestEntryExceedsLagLimit(oldest *goredis.XMessageSliceCmd) bool {
+// isOldestEntryOverdue reports whether the oldest entry of a stream has waited for too long.
+func isOldestEntryOverdue(oldest *goredis.XMessageSliceCmd) bool {
 	entries := oldest.Val()
 	return len(entries) > 0 && parseEntryID(entries[0].ID).millisecond < uint64(time.Now().Add(-lagWarningAfter).UnixMilli())
 }

@@ -55,7 +55,7 @@ func testUnusualIDsAndBodiesRoundTrip(t *testing.T, gen generation) {
 	gen.requireDocuments(t, docs...)
 }
 
-func testDeleteOlderKeepsNewerVersions(t *testing.T, gen generation) {
+func testDeleteBelowVersionKeepsNewer(t *testing.T, gen generation) {
 	var all, kept []store.Document
 	for n := range 2400 { // more than a page or a batch of any target
 		all = append(all, doc(strconv.Itoa(n), int64(n%4)))
@@ -190,7 +190,7 @@ func testNewIndexIgnoresOldIndexWrites(t *testing.T, old generation) {
 		must(t, gen.Switch.Remove(t.Context(), old.name))
 	}
 	if _, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 6)}); !errors.Is(err, store.ErrDataLost) {
-		t.Errorf("a write to a removed fill: got %v, want ErrLost", err)
+		t.Errorf("a write to a removed fill: got %v, want ErrDataLost", err)
 	}
 	old.requireDataLossError(t, 0, "a removed fill")
 	gen.requireDocuments(t, doc("1", 2))

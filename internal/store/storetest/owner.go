@@ -42,7 +42,7 @@ func testFirstStoreToClaimIndexKeepsIt(t *testing.T, gen generation) {
 	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 7, 8))
 	must(t, gen.Marker.Create(t.Context(), gen.name, first))
 	if err := gen.Marker.Create(t.Context(), gen.name, second); !errors.Is(err, store.ErrDataLost) {
-		t.Errorf("creating a fill whose name another owner uses: got %v, want ErrLost", err)
+		t.Errorf("creating a fill whose name another owner uses: got %v, want ErrDataLost", err)
 	}
 	gen.requireOwner(t, gen.name, first)
 	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 8, 9))

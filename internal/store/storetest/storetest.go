@@ -37,7 +37,7 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 		{"a deleted document does not come back", testDeleteBlocksOlderWrites},
 		{"versions are exact up to their limit", testLargeVersionsAreNotRounded},
 		{"any key and any document is kept", testUnusualIDsAndBodiesRoundTrip},
-		{"older documents are deleted, however many", testDeleteOlderKeepsNewerVersions},
+		{"older documents are deleted, however many", testDeleteBelowVersionKeepsNewer},
 		{"a sweep finds all older documents while it replaces them", testListMissesNoIDDuringRewrites},
 		{"writers at the same time leave the highest version", testNewestOfConcurrentWritesWins},
 		{"a try leaves nothing behind", testTryWriteLeavesNoData},
@@ -156,6 +156,6 @@ func (gen generation) listIDsBelowVersion(t *testing.T, below int64, onPage func
 func (gen generation) requireDataLossError(t *testing.T, wantMark int64, why string) {
 	t.Helper()
 	if err := gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, wantMark, wantMark+1); !errors.Is(err, store.ErrDataLost) {
-		t.Fatalf("%s: got %v, want ErrLost", why, err)
+		t.Fatalf("%s: got %v, want ErrDataLost", why, err)
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// checkQueryReadsOwnTarget returns an error finding if the store's query reads the store's own
+// diagnoseFeedbackLoop returns an error finding if the store's query reads the store's own
 // target, directly or through the targets of other stores. trace lists the tables that the query
 // reads.
-func (o *Store) checkQueryReadsOwnTarget(ctx context.Context, trace *source.Trace) []kafkasync.Finding {
+func (o *Store) diagnoseFeedbackLoop(ctx context.Context, trace *source.Trace) []kafkasync.Finding {
 	path := o.findStoreDependencyChain(ctx, o.Name, trace, map[string]bool{})
 	if path == nil {
 		return nil

@@ -37,7 +37,7 @@ type subscription struct {
 	node    client.Client // for the store's own polls
 	changed wait.Signal   // signaled when revision changes, or the shared poll fails
 
-	revision  int64 // see record.Bulletin.News; guarded by listener.mu
+	revision  int64 // see record.LongPollResponse.News; guarded by listener.mu
 	delivered int64 // the last revision that ended awaitStoreStateChange
 }
 

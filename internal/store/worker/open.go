@@ -52,7 +52,7 @@ type Source struct {
 type Set struct {
 	All     []Store
 	sources map[string]*Source // by pipeline
-	open    sync.Map           // its keys are the stores that are built and not closed; see checkQueryReadsOwnTarget
+	open    sync.Map           // its keys are the stores that are built and not closed; see diagnoseFeedbackLoop
 }
 
 // ExternalSystems holds the functions through which stores reach the database, the targets and
@@ -182,5 +182,5 @@ func (o *Store) DiagnoseTablesReadByQuery(ctx context.Context) ([]kafkasync.Find
 	if err != nil {
 		return nil, fmt.Errorf("analyzing the store's query: %w", err)
 	}
-	return append(query.DiagnoseTableSyncModes(o.Router, q, trace), o.checkQueryReadsOwnTarget(ctx, trace)...), nil
+	return append(query.DiagnoseTableSyncModes(o.Router, q, trace), o.diagnoseFeedbackLoop(ctx, trace)...), nil
 }

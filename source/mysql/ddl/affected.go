@@ -28,7 +28,7 @@ func (p *parser) alterKeepsRowsAndColumns() bool {
 		case ahead.accept("ANALYZE", "PARTITION"), ahead.accept("OPTIMIZE", "PARTITION"), ahead.accept("CHECK", "PARTITION"):
 			return true // only a list of partitions can follow
 		case ahead.accept("ADD", "PARTITION"):
-			if ahead.peek("PARTITIONS") { // rows move between hash partitions
+			if ahead.peekKeyword("PARTITIONS") { // rows move between hash partitions
 				return false
 			}
 		case ahead.accept("ADD", "INDEX"), ahead.accept("ADD", "KEY"), ahead.accept("ADD", "FULLTEXT"), ahead.accept("ADD", "SPATIAL"),
@@ -47,7 +47,7 @@ func (p *parser) alterKeepsRowsAndColumns() bool {
 
 // parseRepair parses REPAIR TABLE, which drops the rows that it cannot recover.
 func (p *parser) parseRepair() Statement {
-	p.acceptAny("NO_WRITE_TO_BINLOG", "LOCAL")
+	p.skipKeywords("NO_WRITE_TO_BINLOG", "LOCAL")
 	if !p.accept("TABLE") && !p.accept("TABLES") {
 		return Statement{}
 	}

@@ -72,7 +72,7 @@ func (p *parser) parseIndexDDL() Statement {
 func (p *parser) parseCreateSelect() *Edit {
 	for outer := true; len(p.rest) > 0; {
 		switch {
-		case p.peek("SELECT"), outer && p.peek("TABLE"), outer && p.accept("VALUES", "ROW"):
+		case p.peekKeyword("SELECT"), outer && p.peekKeyword("TABLE"), outer && p.accept("VALUES", "ROW"):
 			return &Edit{Calls: p.firstStoredRoutine()}
 		case p.peekPunct("("): // the SELECT may be in parentheses
 			outer = false
@@ -242,5 +242,5 @@ func (p *parser) parseColumnName() string {
 // partition or the like.
 func (p *parser) nextTokenStartsAColumn() bool {
 	others := []string{"PRIMARY", "CONSTRAINT", "INDEX", "KEY", "UNIQUE", "FULLTEXT", "SPATIAL", "FOREIGN", "CHECK", "PARTITION", "PERIOD", "SYSTEM"}
-	return !slices.ContainsFunc(others, p.peek)
+	return !slices.ContainsFunc(others, p.peekKeyword)
 }

@@ -23,20 +23,20 @@ func (p *parser) parseDML() *Edit {
 	for p.acceptPunct("(") {
 	}
 	if p.accept("WITH") { // skip common table expressions, which are not tables
-		for len(p.rest) > 0 && !p.peek("SELECT") && !p.peek("INSERT") && !p.peek("REPLACE") && !p.peek("UPDATE") && !p.peek("DELETE") {
+		for len(p.rest) > 0 && !p.peekKeyword("SELECT") && !p.peekKeyword("INSERT") && !p.peekKeyword("REPLACE") && !p.peekKeyword("UPDATE") && !p.peekKeyword("DELETE") {
 			p.skipTokenOrParenGroup()
 		}
 	}
 	switch {
 	case p.accept("INSERT"), p.accept("REPLACE"):
-		p.acceptAny("LOW_PRIORITY", "DELAYED", "HIGH_PRIORITY", "IGNORE", "INTO")
+		p.skipKeywords("LOW_PRIORITY", "DELAYED", "HIGH_PRIORITY", "IGNORE", "INTO")
 		e.addTableOrMarkUnclear(p.parseTableName())
 	case p.accept("UPDATE"):
-		p.acceptAny("LOW_PRIORITY", "IGNORE")
+		p.skipKeywords("LOW_PRIORITY", "IGNORE")
 		p.parseUpdateTargets(e)
 	case p.accept("DELETE"):
-		all := p.peek("FROM") // DELETE HISTORY and DELETE IGNORE may leave rows
-		p.acceptAny("LOW_PRIORITY", "QUICK", "IGNORE", "HISTORY")
+		all := p.peekKeyword("FROM") // DELETE HISTORY and DELETE IGNORE may leave rows
+		p.skipKeywords("LOW_PRIORITY", "QUICK", "IGNORE", "HISTORY")
 		p.parseDeleteTargets(e)
 		e.Empties = e.Empties && all
 	case p.accept("LOAD"):
@@ -86,7 +86,7 @@ func (p *parser) parseUpdateTargets(e *Edit) {
 				e.Tables = append(e.Tables, owner.table)
 			}
 		}
-		for len(p.rest) > 0 && !p.peekPunct(",") && !p.peek("WHERE") && !p.peek("ORDER") && !p.peek("RETURNING") {
+		for len(p.rest) > 0 && !p.peekPunct(",") && !p.peekKeyword("WHERE") && !p.peekKeyword("ORDER") && !p.peekKeyword("RETURNING") {
 			p.skipTokenOrParenGroup()
 		}
 		if !p.acceptPunct(",") {
@@ -155,7 +155,7 @@ func (p *parser) parseTableRefs() []tableRef {
 		p.accept("LATERAL")
 		switch {
 		case p.peekPunct("("):
-			if inner := (&parser{rest: p.rest[1:]}); inner.peek("SELECT") || inner.peek("WITH") || inner.peek("VALUES") || inner.peek("TABLE") {
+			if inner := (&parser{rest: p.rest[1:]}); inner.peekKeyword("SELECT") || inner.peekKeyword("WITH") || inner.peekKeyword("VALUES") || inner.peekKeyword("TABLE") {
 				p.skipTokenOrParenGroup()
 				break
 			}
@@ -195,7 +195,7 @@ func (p *parser) parseAlias() string {
 
 // skipToNextTable skips join conditions and hints, and reports whether another table follows.
 func (p *parser) skipToNextTable() bool {
-	for len(p.rest) > 0 && !p.peek("SET") && !p.peek("WHERE") && !p.peek("ORDER") && !p.peek("LIMIT") {
+	for len(p.rest) > 0 && !p.peekKeyword("SET") && !p.peekKeyword("WHERE") && !p.peekKeyword("ORDER") && !p.peekKeyword("LIMIT") {
 		if p.acceptPunct(",") || p.accept("JOIN") || p.accept("STRAIGHT_JOIN") {
 			return true
 		}

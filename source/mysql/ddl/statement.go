@@ -116,7 +116,7 @@ func (p *parser) skipMariaDBStatementPrefixes() {
 			for len(p.rest) > 0 && !p.accept("FOR") {
 				p.skipTokenOrParenGroup()
 			}
-		case p.peek("ANALYZE") && len(p.rest) > 1 && !p.isAdministrative():
+		case p.peekKeyword("ANALYZE") && len(p.rest) > 1 && !p.isAdministrative():
 			p.accept("ANALYZE")
 			if p.accept("FORMAT") {
 				p.acceptPunct("=")
@@ -130,23 +130,23 @@ func (p *parser) skipMariaDBStatementPrefixes() {
 
 // isAdministrative reports whether the statement is known to change neither rows nor tables.
 func (p *parser) isAdministrative() bool {
-	if p.peek("ANALYZE") {
+	if p.peekKeyword("ANALYZE") {
 		ahead := &parser{rest: p.rest[1:]}
-		return ahead.peek("TABLE") || ahead.peek("TABLES") || ahead.peek("LOCAL") || ahead.peek("NO_WRITE_TO_BINLOG")
+		return ahead.peekKeyword("TABLE") || ahead.peekKeyword("TABLES") || ahead.peekKeyword("LOCAL") || ahead.peekKeyword("NO_WRITE_TO_BINLOG")
 	}
 	for _, w := range [...]string{
 		"FLUSH", "GRANT", "REVOKE", "SET", "OPTIMIZE", "CHECK", "CHECKSUM", "INSTALL", "UNINSTALL", "RESET", "PURGE", "KILL", "USE", "SHOW",
 		"LOCK", "UNLOCK", "CACHE", "CHANGE", "START", "STOP", "BACKUP", "SHUTDOWN", "RESTART",
 	} {
-		if p.peek(w) {
+		if p.peekKeyword(w) {
 			return true
 		}
 	}
 	return false
 }
 
-// peek reports whether the next token is this keyword.
-func (p *parser) peek(word string) bool {
+// peekKeyword reports whether the next token is this keyword.
+func (p *parser) peekKeyword(word string) bool {
 	return len(p.rest) > 0 && p.rest[0].kind == wordToken && strings.EqualFold(p.rest[0].text, word)
 }
 
@@ -164,8 +164,8 @@ func (p *parser) accept(words ...string) bool {
 	return true
 }
 
-// acceptAny skips the next tokens as long as they are among these keywords.
-func (p *parser) acceptAny(words ...string) {
+// skipKeywords skips the next tokens as long as they are among these keywords.
+func (p *parser) skipKeywords(words ...string) {
 	for i := 0; i < len(words); i++ {
 		if p.accept(words[i]) {
 			i = -1

@@ -129,7 +129,7 @@ func TestQueue_ReceivingAnEventFailsWithErrClosedIfQueueIsClosed(t *testing.T) {
 	<-sent
 }
 
-func TestQueue_FreeClosesSpools(t *testing.T) {
+func TestQueueFree_ClosesSpoolFiles(t *testing.T) {
 	q := NewQueue(2 << 20)
 	s, err := newSpool("", 1)
 	if err != nil {

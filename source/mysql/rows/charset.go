@@ -36,7 +36,7 @@ func textDecoder(charset string) (decoder, error) {
 		return singleByteDecoder(charset, high), nil
 	}
 	if d := multiByteCharsetByName(charset); d != nil {
-		return d.newToUTF8Decoder(), nil
+		return d.newDecoder(), nil
 	}
 	return nil, fmt.Errorf("the column's charset %s cannot be converted to UTF-8: change the column with ALTER TABLE ... "+
 		"MODIFY ... CHARACTER SET utf8mb4", charset)
@@ -83,9 +83,9 @@ func singleByteDecoder(charset, charsAbove127 string) decoder {
 	}
 }
 
-// newToUTF8Decoder returns a decoder from this charset to UTF-8. It uses golang.org/x/text, except
+// newDecoder returns a decoder from this charset to UTF-8. It uses golang.org/x/text, except
 // for the characters that MySQL maps differently (d.exceptions).
-func (d *multiByteCharset) newToUTF8Decoder() decoder {
+func (d *multiByteCharset) newDecoder() decoder {
 	convert := d.encoding.NewDecoder()
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at, from := len(a.bytes), 0

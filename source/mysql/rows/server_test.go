@@ -257,7 +257,7 @@ func TestTableInfoOf_AssignsCharsetsAndSignednessToRightColumns(t *testing.T) {
 }
 
 // If the binlog lacks the names of columns, information_schema describes them.
-func TestRows_AreDecodedUsingCatalogIfBinlogLacksColumnNames(t *testing.T) {
+func TestRows_UsesCatalogIfBinlogLacksColumnNames(t *testing.T) {
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		least := "MINIMAL"
 		if r.mariaDB() {

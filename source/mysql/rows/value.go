@@ -79,7 +79,7 @@ func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	case mysql.MYSQL_TYPE_GEOMETRY, mysql.MYSQL_TYPE_VECTOR:
 		return decodeBytes, nil
 	case mysql.MYSQL_TYPE_STRING:
-		return stringDecoder(f, info)
+		return fixedLengthStringDecoder(f, info)
 	case typeBlobCompressed, typeVarcharCompressed:
 		return nil, errors.New("the column is COMPRESSED, so its values cannot be read from the binlog: " +
 			"remove the COMPRESSED attribute with ALTER TABLE ... MODIFY")
@@ -89,9 +89,9 @@ func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	return nil, fmt.Errorf("in the binlog, the column has type %d, which cannot be decoded", f.code)
 }
 
-// stringDecoder returns the decoder for fixed-length types: CHAR, BINARY and MariaDB's plugin
-// types.
-func stringDecoder(f field, info *ColumnInfo) (decoder, error) {
+// fixedLengthStringDecoder returns the decoder for fixed-length types: CHAR, BINARY and MariaDB's
+// plugin types.
+func fixedLengthStringDecoder(f field, info *ColumnInfo) (decoder, error) {
 	switch {
 	case info.ambiguous && info.DataType == "":
 		return nil, fmt.Errorf("the binlog does not show whether the column's %d bytes are BINARY, UUID, INET6 or INET4", f.width)

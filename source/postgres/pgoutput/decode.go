@@ -299,7 +299,7 @@ func (d *Decoder) readRowRelation(ctx context.Context, r *reader) (*relation, er
 	d.addPartitions(rel, d.describedOIDs)
 	d.describedOIDs = d.describedOIDs[:0]
 	d.row = rel
-	if !rel.resolved && !d.skipsRelation(rel) {
+	if !rel.resolved && !d.hasValidSkipDecision(rel) {
 		if err := d.applyCaptureRules(ctx, rel); err != nil {
 			return nil, err
 		}

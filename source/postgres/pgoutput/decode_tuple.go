@@ -33,7 +33,7 @@ func (rel *relation) decodeRow(b *source.Batch, r *reader, whole bool) ([]source
 		}
 		return nil, fmt.Errorf("decoding the WAL: a row of %s has %d columns, but the Relation message has %d", rel.table.Name, n, len(rel.columns))
 	}
-	row := b.Row(len(rel.table.Columns))
+	row := b.AllocRow(len(rel.table.Columns))
 	for i := range rel.columns {
 		if i > rel.last && !whole {
 			return row, nil

@@ -122,9 +122,9 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 	}
 }
 
-// skipsRelation reports whether applyCaptureRules has decided to skip the relation's rows, and that
-// decision is still valid.
-func (d *Decoder) skipsRelation(rel *relation) bool {
+// hasValidSkipDecision reports whether applyCaptureRules has decided to skip the relation's rows,
+// and that decision is still valid.
+func (d *Decoder) hasValidSkipDecision(rel *relation) bool {
 	return rel.skipped && rel.decisionVersion == d.Skipped.DecisionVersion()
 }
 
@@ -349,7 +349,7 @@ func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
 	case name.schema == "": // a domain
 		c = codecByTypeName(name.name)
 	default:
-		c = textCodec()
+		c = fallbackCodec()
 		if d.Binary {
 			textual, err := d.Catalog.BinaryEqualsText(ctx, oid)
 			if err != nil {

@@ -52,7 +52,7 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return d.rereadWithoutStreaming(t.abandoned)
+	return d.failAndDisableStreaming(t.abandoned)
 }
 
 // checkNoRolledBackSavepoints returns an error if changes of a rolled-back savepoint are still
@@ -102,23 +102,23 @@ func (d *Decoder) DecodeNextBufferedMessage(ctx context.Context, b *source.Batch
 			return nil
 		}
 		if err != nil {
-			return d.rereadWithoutStreaming(fmt.Errorf("reading the transaction's changes from a spool file: %w", err))
+			return d.failAndDisableStreaming(fmt.Errorf("reading the transaction's changes from a spool file: %w", err))
 		}
 		p.rest = reader{rest: block}
 	}
 	if p.unpackNextMessage(); p.rest.broken {
-		return d.rereadWithoutStreaming(errors.New("the transaction's buffered changes are damaged"))
+		return d.failAndDisableStreaming(errors.New("the transaction's buffered changes are damaged"))
 	}
 	err := d.Decode(ctx, b, p.message)
 	if errors.Is(err, errOmitted) {
-		return d.rereadWithoutStreaming(err)
+		return d.failAndDisableStreaming(err)
 	}
 	return err
 }
 
-// rereadWithoutStreaming arranges for the transaction to be read again without streaming,
+// failAndDisableStreaming arranges for the transaction to be read again without streaming,
 // and returns the error that ends the stream. It does nothing if why is nil.
-func (d *Decoder) rereadWithoutStreaming(why error) error {
+func (d *Decoder) failAndDisableStreaming(why error) error {
 	if why == nil {
 		return nil
 	}

@@ -104,12 +104,12 @@ func findCodec(is func(*builtin) bool) codec {
 			return all[i].codec
 		}
 	}
-	return textCodec()
+	return fallbackCodec()
 }
 
-// textCodec returns the codec of the types that are not in builtinTypes: ranges, arrays, composite
-// and extension types.
-func textCodec() codec { return codec{text: verbatimDecoder(source.Text)} }
+// fallbackCodec returns the codec of the types that are not in builtinTypes: ranges, arrays,
+// composite and extension types.
+func fallbackCodec() codec { return codec{text: verbatimDecoder(source.Text)} }
 
 // verbatimDecoder returns a decoder that copies the bytes unchanged.
 func verbatimDecoder(kind source.Kind) ValueDecoder {

@@ -62,9 +62,10 @@ func VerifyAndRebuildButtons(s *api.Store) []StatusPageButton {
 // button. The status page embeds one request per table, so larger rebuilds need the CLI.
 const maxRebuildButtonTables = 20
 
-// RebuildButtons returns one button, which resends all rows of the tables that a consumer reads. It
-// returns nil if those tables are unknown, or if there are more than maxRebuildButtonTables.
-func RebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
+// ConsumerRebuildButtons returns one button, which resends all rows of the tables that a consumer
+// reads. It returns nil if those tables are unknown, or if there are more than
+// maxRebuildButtonTables.
+func ConsumerRebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
 	b := StatusPageButton{
 		Label: "Rebuild", Command: api.CommandLine{"consumer", "rebuild", c.Group}.String(), Path: "api/backfills",
 		Effect: "All rows of this consumer's tables are resent. Other consumers skip these messages if they use the Go library.",

@@ -87,7 +87,7 @@ func TestProblem_MergeKeepsAllSuggestedRemedies(t *testing.T) {
 		return api.Store{Name: name, Warnings: []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: fix}}}
 	}
 	const one, other = "add:\n  - {table: a}", "add:\n  - {table: b}"
-	if got := health.StoreProblems([]api.Store{warned("a", one), warned("b", other), warned("c", one)}); len(got) != 1 || got[0].Fix != one+"\n"+other {
+	if got := health.MergedStoreProblems([]api.Store{warned("a", one), warned("b", other), warned("c", one)}); len(got) != 1 || got[0].Fix != one+"\n"+other {
 		t.Errorf("got %+v, want one problem with both fixes", got)
 	}
 	silent := lastError("it does not respond", "", "start it")

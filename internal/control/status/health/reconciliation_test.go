@@ -28,7 +28,7 @@ func TestReconciliation_ResultsAppearInStatus(t *testing.T) {
 		{passes: record.ReconciliationState{Last: last(record.PassProgress{Checked: 20, Unstable: 2, UnstableField: "tags"})}, activity: compared, problem: "the field tags has a different value"},
 	} {
 		s := &api.Store{Name: "search", Reconciliation: api.NewReconciliationStatus(&test.passes, now)}
-		for i, got := range []string{fmt.Sprint(health.ProgressLinesOfStore(s)), fmt.Sprint(health.ProblemsOfStore(s))} {
+		for i, got := range []string{fmt.Sprint(health.ProgressLinesOfStore(s)), fmt.Sprint(health.SingleStoreProblems(s))} {
 			if want := []string{test.activity, test.problem}[i]; !strings.Contains(got, want) || want == "" && got != "[]" {
 				t.Errorf("got %s, want %q", got, want)
 			}
@@ -36,11 +36,11 @@ func TestReconciliation_ResultsAppearInStatus(t *testing.T) {
 	}
 }
 
-func TestStoreProblems_ReportStaleDocumentsUntilNoneAreFoundForAnHour(t *testing.T) {
+func TestDriftWarning_ClearsAfterAnHourWithoutStaleDocuments(t *testing.T) {
 	found := time.Now()
 	gen := &record.Generation{Drift: record.Drift{Documents: 3, Found: found, Examples: []string{"7", "9"}, Fields: []string{"price"}}}
 	shown := func(after time.Duration) string {
-		return fmt.Sprint(health.ProblemsOfStore(&api.Store{Name: "search", Drift: api.NewDriftStatus(gen, found.Add(after))}))
+		return fmt.Sprint(health.SingleStoreProblems(&api.Store{Name: "search", Drift: api.NewDriftStatus(gen, found.Add(after))}))
 	}
 	if got := shown(2 * time.Hour); !strings.Contains(got, "3 stale documents") || !strings.Contains(got, "ids: 7, 9; fields: price") {
 		t.Errorf("got %s without a later pass, want the count, the ids and the fields", got)

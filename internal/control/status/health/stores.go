@@ -50,14 +50,14 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 	return slices.Concat(all, tableStatusLines(s.Tables), lastReconciliationStatusLines(s.Reconciliation))
 }
 
-// ProblemsOfStore returns the problems of a store.
-func ProblemsOfStore(s *api.Store) (found []Problem) {
+// SingleStoreProblems returns the problems of a store.
+func SingleStoreProblems(s *api.Store) (found []Problem) {
 	about := "Store " + s.Name
 	switch {
 	case s.Name == "":
 		found = append(found, problemFromLastError(s.LastError, "the stores", "No store is running: "))
 	case s.Error != "":
-		found = append(found, StoreErrorProblem(s))
+		found = append(found, ProblemFromStoreError(s))
 	case s.BehindSeconds >= maxLag && s.Filling == nil:
 		found = append(found, Problem{
 			What: about + " is " + human.Seconds(s.BehindSeconds) + " behind its topic",
@@ -77,8 +77,8 @@ func ProblemsOfStore(s *api.Store) (found []Problem) {
 	return found
 }
 
-// StoreErrorProblem returns the problem of a store that has an error.
-func StoreErrorProblem(s *api.Store) Problem {
+// ProblemFromStoreError returns the problem of a store that has an error.
+func ProblemFromStoreError(s *api.Store) Problem {
 	p := problemFromLastError(s.LastError, "store "+s.Name, "Store "+s.Name+" is waiting: ")
 	p.Fix = cmp.Or(p.Fix, fixWait)
 	return p
@@ -134,14 +134,14 @@ func FormatStoreVerifyResult(c *record.Counts) string {
 	return text + " (examples: " + human.ListUpTo(c.Examples, len(c.Examples)) + ")"
 }
 
-// StoreProblems returns the problems of the stores, merged by cause.
-func StoreProblems(stores []api.Store) []Problem {
-	return mergeByCause(storeProblems(&api.Status{Stores: stores}))
+// MergedStoreProblems returns the problems of the stores, merged by cause.
+func MergedStoreProblems(stores []api.Store) []Problem {
+	return mergeByCause(allStoreProblems(&api.Status{Stores: stores}))
 }
 
-func storeProblems(s *api.Status) (found []Problem) {
+func allStoreProblems(s *api.Status) (found []Problem) {
 	for i := range s.Stores {
-		found = append(found, ProblemsOfStore(&s.Stores[i])...)
+		found = append(found, SingleStoreProblems(&s.Stores[i])...)
 	}
 	if many := api.StoreCountWarning(len(s.Stores)); many != nil {
 		found = append(found, Problem{What: "The cluster has too many stores", Detail: many.What, Risk: many.Risk, Fix: many.Fix})

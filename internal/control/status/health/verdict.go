@@ -41,7 +41,7 @@ type Verdict struct {
 func Evaluate(s *api.Status, now time.Time) Verdict {
 	found := slices.Concat(
 		pipelineErrorProblems(s), nodeProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s), backfillProblems(s, now),
-		storeProblems(s), unrepairedGapProblems(s), delayedRedeliveryProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
+		allStoreProblems(s), unrepairedGapProblems(s), delayedRedeliveryProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
 	)
 	slices.SortStableFunc(found, func(a, b Problem) int {
 		switch {
@@ -67,7 +67,7 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 	case len(s.Pipelines) == 0:
 		v.Text = "No pipeline status is available yet"
 	case len(starting) > 0:
-		v.Text = sentenceAboutPipelines(starting, "is starting", "are starting")
+		v.Text = formatPipelineHeadline(starting, "is starting", "are starting")
 	case len(loadingStoreNames(s)) > 1:
 		v.Text = "New changes are being published, but stores " + human.ListUpTo(loadingStoreNames(s), 3) + " are still loading"
 	case len(loadingStoreNames(s)) > 0:
@@ -153,13 +153,13 @@ func pipelineErrorProblems(s *api.Status) (found []Problem) {
 		state := group[0].Shown()
 		switch state {
 		case "stopped":
-			about = sentenceAboutPipelines(names, "has stopped: ", "have stopped: ")
+			about = formatPipelineHeadline(names, "has stopped: ", "have stopped: ")
 		case "starting":
-			about = sentenceAboutPipelines(names, "has not started yet: ", "have not started yet: ")
+			about = formatPipelineHeadline(names, "has not started yet: ", "have not started yet: ")
 		case "paused": // the error message starts with "paused by"
-			about = sentenceAboutPipelines(names, "has been ", "have been ")
+			about = formatPipelineHeadline(names, "has been ", "have been ")
 		default:
-			about = sentenceAboutPipelines(names, "is waiting: ", "are waiting: ")
+			about = formatPipelineHeadline(names, "is waiting: ", "are waiting: ")
 		}
 		p := problemFromLastError(group[0].LastError, "pipeline "+human.ListUpTo(names, 5), about)
 		for _, name := range names {
@@ -176,7 +176,7 @@ func pipelineErrorProblems(s *api.Status) (found []Problem) {
 	return found
 }
 
-func sentenceAboutPipelines(names []string, singular, plural string) string {
+func formatPipelineHeadline(names []string, singular, plural string) string {
 	if len(names) == 1 {
 		return "Pipeline " + names[0] + " " + singular
 	}

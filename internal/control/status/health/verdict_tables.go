@@ -139,16 +139,16 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 		} else {
 			one = problemFromLastError(of[0].LastError, "the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
 		}
-		one.Fix = appendIfMissing(one.Fix, "\n", commandsToDismissFailedBackfills(of))
+		one.Fix = appendIfMissing(one.Fix, "\n", formatDismissCommands(of))
 		found = append(found, one)
 	}
 	return found
 }
 
-// commandsToDismissFailedBackfills returns the CLI commands that dismiss the failed backfills in
+// formatDismissCommands returns the CLI commands that dismiss the failed backfills in
 // the list. It returns "" if none has failed. A backfill that has an error but will retry does not
 // count as failed.
-func commandsToDismissFailedBackfills(all []*api.Backfill) string {
+func formatDismissCommands(all []*api.Backfill) string {
 	var commands []string
 	for _, b := range all {
 		if b.State == "failed" && b.Table != "" { // a backfill without a table was stored by a later release

@@ -123,8 +123,8 @@ func (a *Account) ExpireCredentials() {
 	}
 }
 
-// CountAccessKeysUsed returns how many different access keys have made an accepted signature.
-func (a *Account) CountAccessKeysUsed() (n int) {
+// UsedAccessKeyCount returns how many different access keys have made an accepted signature.
+func (a *Account) UsedAccessKeyCount() (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, k := range a.keys {

@@ -14,9 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// RemoveLeaders makes a single-broker cluster report the given partitions of a topic as leaderless,
-// until lead is called. A real cluster does so when all replicas of a partition are down.
-func RemoveLeaders(t testing.TB, cluster *kfake.Cluster, topic string, partitions ...int32) (lead func()) {
+// MakePartitionsLeaderless makes a single-broker cluster report the given partitions of a topic as
+// leaderless, until lead is called. A real cluster does so when all replicas of a partition are
+// down.
+func MakePartitionsLeaderless(t testing.TB, cluster *kfake.Cluster, topic string, partitions ...int32) (lead func()) {
 	t.Helper()
 	host, text, err := net.SplitHostPort(cluster.ListenAddrs()[0])
 	if err != nil {

@@ -259,11 +259,11 @@ func StartDedicatedRedis(t testing.TB, cfg devstack.RedisConfig) *devstack.Redis
 // the database and its replication slots are dropped, even if clients are still connected.
 func Database(t testing.TB) string {
 	t.Helper()
-	return DatabaseOn(t, Postgres(t))
+	return DatabaseOnPostgres(t, Postgres(t))
 }
 
-// DatabaseOn is like Database, on a server that must outlive the test.
-func DatabaseOn(t testing.TB, server *devstack.Postgres) string {
+// DatabaseOnPostgres is like Database, on a server that must outlive the test.
+func DatabaseOnPostgres(t testing.TB, server *devstack.Postgres) string {
 	t.Helper()
 	return server.URL(createTestDatabase(t, server))
 }

@@ -210,8 +210,8 @@ func (k *Kafka) InspectTopics(do func(topics map[string]*Topic)) {
 	do(k.topics)
 }
 
-// ClientAPIMisuses returns the members' violations of the Kafka client's API contract.
-func (k *Kafka) ClientAPIMisuses() []string {
+// APIViolations returns the members' violations of the Kafka client's API contract.
+func (k *Kafka) APIViolations() []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return slices.Clone(k.violations)
