@@ -146,7 +146,7 @@ func (b *bench) debeziumCommand(ctx context.Context, heap, table string, tuned b
 	return cmd, nil
 }
 
-// warmDebezium returns once Debezium has published some changes and waits for more.
+// warmDebezium waits until Debezium has published some changes and is idle again.
 func (b *bench) warmDebezium(ctx context.Context, p *publisherRun) error {
 	began := time.Now()
 	if _, err := b.awaitReplicationConn(ctx, p.pipeline, p.checkAlive); err != nil {

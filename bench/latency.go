@@ -99,8 +99,8 @@ func (b *bench) measureLatency(
 	return l, err
 }
 
-// measureFanOutLatency measures fan-out (the touches setting): the time from an insert into
-// a child table until the message for its parent row, a product.
+// measureFanOutLatency measures fan-out (the `touches` setting): the time from an insert into a
+// child table until the message for its parent row, a product.
 func (b *bench) measureFanOutLatency(ctx context.Context, table string) (l latency, err error) {
 	if err := b.db.exec(ctx, "CREATE TABLE "+table+" (id BIGINT PRIMARY KEY, product_id BIGINT NOT NULL)"); err != nil {
 		return l, fmt.Errorf("creating a table: %w", err)
@@ -157,8 +157,8 @@ func occupyCores(ctx context.Context, _ process) error {
 	return nil
 }
 
-// recordMessageArrivals records when each message arrives. It signals the channel warm for each
-// message about the row that warmUpConnections changes.
+// recordMessageArrivals records when each message arrives. For each message about the warm-up row
+// (see warmUpConnections), it sends on the channel `warm`.
 func (b *bench) recordMessageArrivals(ctx context.Context, topic string, t *rowTimestamps, warm chan<- struct{}) error {
 	return tail.Run(ctx, tail.Options{Brokers: []string{b.kafka.Brokers()}, Topic: topic}, func(m kafkasync.Message) error {
 		if m.Op == kafkasync.Refreshed {
@@ -196,8 +196,8 @@ func (b *bench) warmUpConnections(ctx context.Context, run process, warm <-chan 
 	})
 }
 
-// updateRowsAtFixedRate updates rows on a fixed schedule, which late writes do not shift. It
-// returns the total duration.
+// updateRowsAtFixedRate updates rows on a fixed schedule. A late write does not shift the rest of
+// the schedule. The result is the total duration.
 func (b *bench) updateRowsAtFixedRate(ctx context.Context, t *rowTimestamps, change func(id int64) string) (time.Duration, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

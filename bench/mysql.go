@@ -242,8 +242,8 @@ func (m *mysql) tryAdvanceRestartPosition(context.Context, logPosition) (bool, e
 	return true, nil
 }
 
-// discardOldLog purges the binlog files before the current one, which vacuumOrRotateLog has
-// started.
+// discardOldLog purges all binlog files except the current one. vacuumOrRotateLog started the
+// current file.
 func (m *mysql) discardOldLog(ctx context.Context) error {
 	if err := m.exec(ctx, "PURGE BINARY LOGS BEFORE now()"); err != nil {
 		return fmt.Errorf("removing files of the log: %w", err)

@@ -63,8 +63,8 @@ func (b *bench) startKafkasync(ctx context.Context) (*publisherRun, error) {
 	return &publisherRun{run, databaseName, topic, func(context.Context) error { return run.stop() }}, nil
 }
 
-// measureCommitToKafka runs a statement while a program streams, and measures from the
-// acknowledgment of the COMMIT until Kafka has a message for each row. The program's CPU time
+// measureCommitToKafka runs a statement while a CDC program is streaming. It measures the time from
+// the acknowledgment of the COMMIT until Kafka has a message for each row. The program's CPU time
 // counts from the start of the statement, because kafkasync reads a large transaction while it is
 // being written.
 func (b *bench) measureCommitToKafka(ctx context.Context, p *publisherRun, rows int, change string) (s sample, err error) {
@@ -111,7 +111,7 @@ func (b *bench) measureCommitToKafka(ctx context.Context, p *publisherRun, rows 
 	return s, err
 }
 
-// awaitMessages waits until the program's topic has want messages.
+// awaitMessages waits until the program's topic has the wanted number of messages.
 func (b *bench) awaitMessages(ctx context.Context, p *publisherRun, want int64) error {
 	var got int64
 	last := time.Now()

@@ -176,8 +176,8 @@ func (b *bench) measureKafkasyncCatchUp(ctx context.Context, w workload, end log
 	return s, nil
 }
 
-// measureUntilCheckpoint measures from the moment the node connects until its checkpoint has
-// reached end.
+// measureUntilCheckpoint measures a node from the moment it connects until its checkpoint reaches
+// the position `end`.
 func (b *bench) measureUntilCheckpoint(ctx context.Context, run process, end logPosition) (s sample, err error) {
 	server, err := b.awaitReplicationConn(ctx, databaseName, run.checkAlive)
 	if err != nil {

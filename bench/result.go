@@ -171,7 +171,8 @@ func (r *benchReport) writeRow(text *strings.Builder, l *sampleSeries) {
 	text.WriteString("\n")
 }
 
-// writeRatioCell prints the cell with the ratio of l to base; it is empty if base is nil.
+// writeRatioCell prints a table cell with the throughput of l relative to base. The cell is empty
+// if base is nil.
 func (r *benchReport) writeRatioCell(text *strings.Builder, l, base *sampleSeries) {
 	if base != nil {
 		ratios := l.throughputRatiosByRound(base)
@@ -200,8 +201,7 @@ func writeLatencyTable(text *strings.Builder, rounds []latency, captionSuffix st
 	fmt.Fprintf(text, "\n\n%d messages a round; the CPU is that of one core.\n", rounds[0].messages)
 }
 
-// metricColumn is one metric, and its column, in the table that compares kafkasync with competing
-// programs.
+// metricColumn describes one column of the table that compares kafkasync with competing programs.
 type metricColumn struct {
 	title, format  string
 	of             func(r *benchReport, program string) []float64 // one value for each round
@@ -242,7 +242,8 @@ func mapValues[T any](all []T, f func(T) float64) []float64 {
 	return values
 }
 
-// writeCompetitorsTable prints the comparison with the programs that -peer names, if there are any.
+// writeCompetitorsTable prints the comparison with the programs selected with the -peer flag, if
+// there are any.
 func (r *benchReport) writeCompetitorsTable(text *strings.Builder) {
 	if len(r.programs) < 2 {
 		return

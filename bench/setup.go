@@ -91,7 +91,7 @@ func (b *bench) startServersAndBuild(ctx context.Context) (err error) {
 	return err
 }
 
-// startRegistry starts a schema registry, if the format needs one.
+// startRegistry starts a schema registry, if the message format needs one.
 func (b *bench) startRegistry(ctx context.Context) (err error) {
 	if b.o.format == "json" {
 		return nil
@@ -129,7 +129,8 @@ func (b *bench) progressf(format string, args ...any) {
 	_, _ = fmt.Fprintf(b.progress, time.Now().Format("15:04:05 ")+format+"\n", args...)
 }
 
-// pollEvery calls check at once and then every d, until it returns done or an error, or ctx ends.
+// pollEvery calls check immediately and then at intervals of d. It stops when check reports done or
+// fails, or when ctx ends.
 func pollEvery(ctx context.Context, d time.Duration, check func() (done bool, err error)) error {
 	tick := time.NewTicker(d)
 	defer tick.Stop()

@@ -70,7 +70,8 @@ const (
 // metricValues holds the values that one scenario measured in one round, by the report's row label.
 type metricValues map[string]float64
 
-// scenario is one measured scenario, such as kafkasync or a baseline, and a column of the report.
+// scenario is one setup to measure, such as kafkasync or a baseline. Each scenario is a column of
+// the report.
 type scenario struct {
 	name    string
 	measure func(context.Context, *shop) (metricValues, error)
@@ -306,8 +307,8 @@ func (s *shop) measureCategoryRename(ctx context.Context, p *indexer, f metricVa
 	return nil
 }
 
-// formatStoresReport returns a table with a column for each scenario in sides. rounds has the
-// measured values of each scenario, round by round.
+// formatStoresReport returns a table with a column for each scenario. The argument sides lists the
+// scenarios, and rounds holds each scenario's measured values, round by round.
 func formatStoresReport(products int, sides []scenario, rounds [][]metricValues) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "\nA store of %d products in OpenSearch. In brackets, kafkasync's figure divided by this one: the median of the rounds' ratios.\n\n| |", products)

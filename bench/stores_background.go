@@ -14,7 +14,7 @@ import (
 
 // partBackground names the benchmark that times one background reconciliation: a comparison of all
 // documents with the database. This benchmark is slow, because a reconciliation may be throttled to
-// work only 1% of the time. So it runs only if the flag -only names it.
+// work only 1% of the time. So it runs only if it is selected with the -only flag.
 const partBackground = "background"
 
 // The row labels of the report on the background comparison of all documents with the database.
@@ -25,8 +25,8 @@ const (
 	serverShare    = "statement time in Postgres and search time in OpenSearch, % of the time"
 )
 
-// throttledReconcileScenarios returns a scenario for each value of the flag -shares, the
-// percentages of time that background reconciliation may take.
+// throttledReconcileScenarios returns a scenario for each value of the -shares flag. A value is the
+// percentage of time that background reconciliation may take.
 func (b *bench) throttledReconcileScenarios() (scenarios []scenario) {
 	for share := range strings.SplitSeq(b.o.shares, ",") {
 		setup := storeSetup{delay: longRedeliveryDelay, backgroundShare: share}

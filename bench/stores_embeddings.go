@@ -14,11 +14,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
 )
 
-// partEmbeddings names the benchmark of an initial load with vector embeddings, from a provider
-// that answers at once. It runs only if -only names it.
+// partEmbeddings names the benchmark of an initial load with vector embeddings. The embedding
+// provider responds immediately. The benchmark runs only if it is selected with the -only flag.
 const partEmbeddings = "embeddings"
 
-// The row labels of partEmbeddings's report.
+// The row labels in the report of the embeddings benchmark.
 const (
 	storeCPU  = "CPU time of the store process, µs per document"
 	engineCPU = "CPU time of OpenSearch, µs per document"

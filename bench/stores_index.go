@@ -75,8 +75,8 @@ func (x index) count(ctx context.Context, query string) (int, error) {
 // searchable.
 const storeTimeout = 20 * time.Minute
 
-// pollUntilDone calls done until it reports true. Polling takes CPU from what is measured, so each
-// pause is 5% of the elapsed time.
+// pollUntilDone calls done until it reports true. Polling competes for CPU with the measured
+// program, so each pause is 5% of the elapsed time.
 func pollUntilDone(ctx context.Context, p *indexer, minPause time.Duration, done func() (bool, error)) error {
 	for began := time.Now(); time.Since(began) < storeTimeout; {
 		if ok, err := done(); ok || err != nil {
@@ -89,7 +89,7 @@ func pollUntilDone(ctx context.Context, p *indexer, minPause time.Duration, done
 	return fmt.Errorf("no result within %s", storeTimeout)
 }
 
-// awaitMatchCount waits until want documents match a query.
+// awaitMatchCount waits until the wanted number of documents match a query.
 func (x index) awaitMatchCount(ctx context.Context, p *indexer, query string, want int) error {
 	return pollUntilDone(ctx, p, 20*time.Millisecond, func() (bool, error) {
 		got, err := x.count(ctx, query)

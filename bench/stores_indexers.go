@@ -133,7 +133,7 @@ func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *indexer, err error
 	file := filepath.Join(b.dir, s.name+".json")
 	command := func(program string, args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, filepath.Join(filepath.Dir(python), program), append(args, "--config", file)...)
-		// Inherit no environment variables, which could point PGSync at another server.
+		// Do not inherit environment variables, because they could point PGSync at another server.
 		cmd.Dir, cmd.Env = b.dir, env
 		return cmd
 	}
@@ -175,7 +175,7 @@ func (b *bench) measureBulkAPIBaseline(ctx context.Context, s *shop) (metricValu
 }
 
 // timeDirectBulkIndexing indexes the documents that satisfy an SQL condition, and returns the
-// seconds until want documents match a search query.
+// seconds until the wanted number of documents match a search query.
 func (b *bench) timeDirectBulkIndexing(ctx context.Context, s *shop, sqlCondition, searchQuery string, want int) (float64, error) {
 	rows, _ := s.conn.Query(ctx, `SELECT string_agg(format(E'{"index":{"_id":"%s"}}\n%s\n', id, to_jsonb(q)), '') FROM (`+shopQuery+`) q `+
 		`WHERE `+sqlCondition+` GROUP BY (id - 1) / 5000`)

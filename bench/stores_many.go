@@ -64,7 +64,8 @@ func parseManyStoresSizes(list string) (sizes []manyStoresSize, err error) {
 	return sizes, nil
 }
 
-// checkManyStoresFlags validates the flags of partMany and partRestarts.
+// checkManyStoresFlags validates the flags of the benchmarks with many stores (partMany and
+// partRestarts).
 func (o options) checkManyStoresFlags() error {
 	for broker := range strings.SplitSeq(o.brokers, ",") {
 		if broker != "kafka" && broker != "embedded" {

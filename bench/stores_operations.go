@@ -117,8 +117,8 @@ func (s *shop) measureStoreVerifyCommand(ctx context.Context, p *indexer, f metr
 	return nil
 }
 
-// measureUpdateLatency runs a statement that writes a new text (%s) to a product (%d), and returns
-// how many seconds after the commit its document had the text.
+// measureUpdateLatency runs a statement that writes a new text (%s) to a product (%d). It returns
+// the seconds from the commit until the product's document contains the text.
 func (s *shop) measureUpdateLatency(ctx context.Context, p *indexer, statement string, id int) (float64, error) {
 	text := fmt.Sprintf("edit-%d.", rand.Int())
 	if err := s.exec(ctx, fmt.Sprintf(statement, text, id)); err != nil {
@@ -157,8 +157,8 @@ func (s *shop) raisePrices(ctx context.Context, floor int) (c bulkChange, err er
 }
 
 // measureBulkUpdateBaseline measures how long a bulk UPDATE takes to be indexed while nothing else
-// changes. measureLatencyDuringBulkUpdate compares its own time with this baseline. A VACUUM then
-// removes the dead rows.
+// changes, and then runs VACUUM to remove the dead rows. The result is the baseline for
+// measureLatencyDuringBulkUpdate.
 func (s *shop) measureBulkUpdateBaseline(ctx context.Context, p *indexer, f metricValues) error {
 	change, err := s.raisePrices(ctx, 5000)
 	if err != nil {

@@ -19,7 +19,7 @@ const partTable = "table"
 // copyTable creates an empty table for the rows of shopQuery.
 const copyTable = "CREATE TABLE %s (id bigint PRIMARY KEY, name text, price numeric(10,2), category text, skus json)"
 
-// The row labels of partTable's report.
+// The row labels in the report of the "table" benchmark.
 const (
 	tableP50      = "store: from COMMIT of a variant to its product's row, p50 ms"
 	tableP99      = "the same, p99 ms"
@@ -180,9 +180,9 @@ func (s *shop) measureSingleSKUUpdates(ctx context.Context, await func(product i
 	return milliseconds(percentile(updates, 50)), waits, nil
 }
 
-// awaitMatchingRowsInTarget waits until the products with IDs from 1 through last satisfy a
-// condition in the target table. To save CPU for the store, the query counts the rows only once the
-// product with the highest of those IDs matches.
+// awaitMatchingRowsInTarget waits until all products with an ID up to `last` satisfy a condition in
+// the target table. To leave CPU for the store, the query checks the product with the highest ID
+// first, and counts the rows only if that product matches.
 func (s *shop) awaitMatchingRowsInTarget(ctx context.Context, p *indexer, condition string, last int) error {
 	return s.pollUntilQueryTrue(ctx, p, 50*time.Millisecond, fmt.Sprintf(`SELECT CASE WHEN EXISTS (SELECT FROM stored WHERE id = $1::bigint AND %s)
 		THEN (SELECT count(*) FROM stored WHERE %[1]s) = $1 ELSE false END`, condition), last)

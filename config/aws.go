@@ -17,8 +17,8 @@ func (o *yamlMapping) readAWSRegion() (t scalarValue, ok bool) {
 	return t, ok
 }
 
-// readRDSRegion returns the region for RDS IAM tokens, or "". password is the value of the
-// source's password key.
+// readRDSRegion returns the region for RDS IAM tokens, or "". password is the source's `password`
+// setting.
 func (o *yamlMapping) readRDSRegion(db databaseURL, password string) string {
 	t, ok := o.readAWSRegion()
 	if ok && (db.hasPassword || password != "") {
@@ -28,7 +28,8 @@ func (o *yamlMapping) readRDSRegion(db databaseURL, password string) string {
 	return t.value
 }
 
-// readKafkaIAM reads the IAM authentication settings for Amazon MSK. Set c.Properties first.
+// readKafkaIAM reads the IAM authentication settings for Amazon MSK. The caller must have set
+// c.Properties.
 func (o *yamlMapping) readKafkaIAM(c *kafka.Config) {
 	t, ok := o.readAWSRegion()
 	if !ok {

@@ -9,9 +9,10 @@ import (
 	"time"
 )
 
-// Cluster holds the settings under cluster.
+// Cluster holds the settings of the `cluster` section.
 type Cluster struct {
-	// in config order; the first node bootstraps the cluster; empty for a single node
+	// Nodes is in config order, and the first node bootstraps the cluster. It is empty for a single
+	// node.
 	Nodes []Node
 	TLS   ClusterTLS // for connections between the nodes
 	// how long the followers wait for the leader before an election; default 500ms

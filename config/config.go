@@ -58,7 +58,7 @@ type Config struct {
 	StoresProblem error
 }
 
-// HTTP holds the settings under http.
+// HTTP holds the settings of the `http` section.
 type HTTP struct {
 	Listen    string // host:port; default 127.0.0.1:7480, or the node's http address under cluster
 	Token     string // required for write requests; if empty, they are refused
@@ -72,7 +72,7 @@ type TLS struct {
 	Key  string
 }
 
-// Pipeline is one entry under pipelines.
+// Pipeline is one entry of the `pipelines` list.
 type Pipeline struct {
 	Name     string
 	Postgres postgres.Config // has no URL if the source is not Postgres
@@ -81,8 +81,8 @@ type Pipeline struct {
 	MySQL    mysql.Config
 	Encoding route.Encoding
 	Backfill Backfill
-	// BackgroundShare is the fraction of time that background reconciliation (comparing documents
-	// with the database) may take for all stores of the pipeline; 0: off.
+	// BackgroundShare limits background reconciliation (comparing documents with the database) to
+	// this fraction of the time, for all stores of the pipeline. Zero turns it off.
 	BackgroundShare float64
 	// ByHand is set by "recover: manual": after losing WAL or binlog, the pipeline waits for an
 	// operator to run `kafkasync recover`.
@@ -98,9 +98,10 @@ const maxFileBytes = 1 << 20
 // contents have the type Problems.
 func Load(path string) (*Config, error) { return load(path, nil) }
 
-// LoadPart is like Load, for a command that uses only some keys, such as http.listen or
-// pipelines.name, and the keys below them. It omits other values whose ${NAME} or ${file:PATH}
-// cannot be expanded: querying a node's status does not need the database password.
+// LoadPart is like Load, but for a command that needs only some keys, such as http.listen or
+// pipelines.name, and the keys below them. Any other value is omitted if its ${NAME} or
+// ${file:PATH} cannot be expanded. For example, querying a node's status does not need the database
+// password.
 func LoadPart(path string, keys ...string) (*Config, error) {
 	return load(path, func(key string) bool {
 		return slices.ContainsFunc(keys, func(used string) bool { return key == used || strings.HasPrefix(key, used+".") })

@@ -164,7 +164,8 @@ func tokenAtEndOfText(text string) *token.Token {
 	return &token.Token{Position: &token.Position{Line: strings.Count(text, "\n") + 1, Column: utf8.RuneCountInString(last) + 1}}
 }
 
-// maxNestingDepth returns how deep the tokens nest, in brackets or as lists of lists on one line.
+// maxNestingDepth returns the deepest nesting in tokens. It counts brackets, and lists that are
+// nested on one line, as in "- - - a".
 func maxNestingDepth(tokens token.Tokens) int {
 	depth, dashes, deepest := 0, 0, 0
 	for _, tk := range tokens {
@@ -233,8 +234,8 @@ var (
 	unescape = strings.NewReplacer("\ufdd0", "{", "\ufdd1", "}", "\ufdd2", ":", "\ufdd3", "*", "\ufdd4", "%", "\ufdd5", "@")
 )
 
-// isReservedNoncharacter reports whether c is in the range of Unicode noncharacters that the
-// replacer named escape substitutes for YAML syntax. Unicode reserves them for internal use, so no
+// isReservedNoncharacter reports whether c is a Unicode noncharacter in the range that replaces
+// YAML syntax during lexing (see escape). Unicode reserves these characters for internal use, so no
 // valid config contains them.
 func isReservedNoncharacter(c rune) bool { return c >= '\ufdd0' && c <= '\ufdef' }
 
@@ -325,8 +326,8 @@ func lastMappingKey(tokens token.Tokens) string {
 	return ""
 }
 
-// isColonWithoutSpaces reports whether the tokens are plain text, a colon and plain text
-// without a blank between them.
+// isColonWithoutSpaces reports whether the three tokens form "a:b": plain text on both sides of a
+// colon, with no spaces.
 func isColonWithoutSpaces(before, colon, after *token.Token) bool {
 	return colon.Type == token.MappingValueType &&
 		before.Indicator == token.NotIndicator && after.Indicator == token.NotIndicator &&

@@ -20,8 +20,8 @@ func embeddingConfigKeys() []string {
 	}
 }
 
-// readEmbeddingConfigs reads a store's embed list, which configures vector embeddings. The store's
-// target must have been read.
+// readEmbeddingConfigs reads a store's `embed` list, which configures vector embeddings. Call it
+// after reading the store's target.
 func (r *reader) readEmbeddingConfigs(s *yamlMapping, one *Store) {
 	f, ok := s.get("embed")
 	if !ok {
@@ -68,7 +68,8 @@ func (o *yamlMapping) readEmbeddingConfig() (e embedding.Config) {
 	return e
 }
 
-// readNumberInRange reads an integer from least to most. It returns 0 if the key is missing.
+// readNumberInRange reads an integer and checks that least <= n <= most. It returns 0 if the key is
+// missing.
 func (o *yamlMapping) readNumberInRange(key string, least, most int) int {
 	n, ok := o.readPositiveInt(key, false)
 	if ok && (n < least || n > most) {

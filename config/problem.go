@@ -105,8 +105,8 @@ func newRedactedFile(source string) *redactedFile {
 	return v
 }
 
-// unredact allows error messages to quote text, if the config file has it at this line and
-// column, both counted from 1.
+// unredact allows error messages to quote the given text. It does nothing unless the config file
+// has that text at this line and column, both counted from 1.
 func (v *redactedFile) unredact(line, column int, text string) {
 	runes := []rune(text)
 	if line < 1 || line > len(v.lines) || column < 1 || len(v.lines[line-1]) < column-1+len(runes) {
@@ -122,7 +122,7 @@ func (v *redactedFile) unredact(line, column int, text string) {
 	}
 }
 
-// line returns the text of a line, counted from 1, without its indentation.
+// line returns the text of a line without its indentation. Line numbers start at 1.
 func (v *redactedFile) line(number int) string {
 	if number < 1 || number > len(v.lines) {
 		return ""

@@ -38,8 +38,8 @@ func (r *reader) readRegistry(o *yamlMapping, c *schema.Config) {
 	}
 }
 
-// readKeyAndValueFormats reads a rule's key and value formats. The rule's key and payload must have
-// been read.
+// readKeyAndValueFormats reads a rule's key and value formats. Call it after reading the rule's
+// `key` and `payload` settings.
 func (r *reader) readKeyAndValueFormats(o *yamlMapping, one *parsedRule) {
 	rule := &one.rule
 	r.readKeyFormat(o, rule)
@@ -86,9 +86,9 @@ func (r *reader) readKeyAndValueFormats(o *yamlMapping, one *parsedRule) {
 	}
 }
 
-// checkSchemaIDNoneRule checks that a table rule with `schema_id: none` uses Avro, has a
-// key_format such as "products#{id}", and has no subject setting. The rule's messages carry no
-// schema ID, so consumers take the text before the # in the message key as the registry subject.
+// checkSchemaIDNoneRule validates a table rule that has `schema_id: none`. The rule must use Avro,
+// have a `key_format` such as "products#{id}", and have no `subject`. Its messages carry no schema
+// ID, so consumers take the registry subject from the message key: the text before the #.
 func (r *reader) checkSchemaIDNoneRule(o *yamlMapping, rule *route.Rule) {
 	at := o.fields["schema_id"].key
 	event, _, found := strings.Cut(rule.KeyFormat, "#")
@@ -105,8 +105,8 @@ func (r *reader) checkSchemaIDNoneRule(o *yamlMapping, rule *route.Rule) {
 	}
 }
 
-// readKeyFormat reads key_format, the template of the Kafka message key. The columns that it names
-// become the rule's key columns.
+// readKeyFormat reads `key_format`, the template of the Kafka message key. The columns in the
+// template become the rule's key columns.
 func (r *reader) readKeyFormat(o *yamlMapping, rule *route.Rule) {
 	t, ok := o.readString("key_format")
 	if !ok {
@@ -142,8 +142,8 @@ func (r *reader) checkStoreKeyFormats(o *yamlMapping, c *Config) {
 		if at < 0 {
 			continue
 		}
-		// route.New fails only because of topic settings, which do not matter for looking up a
-		// rule.
+		// Ignore the error: route.New rejects only topic settings, which do not affect the lookup
+		// of a rule.
 		router, _ := route.New(s.Pipeline, c.Pipelines[at].Rules, route.Encoding{})
 		if rule, _ := router.Rule(s.Table); rule.KeyFormat != "" {
 			r.reportProblem(o.fields["stores"].key, fmt.Sprintf("store %s cannot use the table %s, whose rule has key_format: "+
@@ -157,7 +157,8 @@ func (r *reader) checkStoreKeyFormats(o *yamlMapping, c *Config) {
 	}
 }
 
-// requireURLScheme requires a url key that starts with one of two schemes.
+// requireURLScheme reports a problem unless the `url` key is set and starts with the scheme plain
+// or secure.
 func (r *reader) requireURLScheme(e *yamlMapping, example, plain, secure string) {
 	fix := "write the address, such as url: " + example
 	e.requireKey("url", fix)

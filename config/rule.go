@@ -33,8 +33,8 @@ type allPipelineRules struct {
 	delays map[string]bool // the distinct delays
 }
 
-// readTableRules reads the table rules of a pipeline. A rule matches a schema in systemSchemas only
-// by its exact name, never with a wildcard.
+// readTableRules reads the table rules of a pipeline. Wildcards never match the schemas in
+// systemSchemas; a rule must name such a schema exactly.
 func (r *reader) readTableRules(f field, remedy string, pipelineName scalarValue, systemSchemas []string, routes *allPipelineRules) []route.Rule {
 	entries, ok := r.readList(f, remedy)
 	if !ok {
@@ -114,9 +114,9 @@ func (r *reader) readMatchPattern(o *yamlMapping, one *parsedRule) bool {
 	return true
 }
 
-// readDelayAndTombstoneSettings reads a rule's delay setting (send each message a second time
-// after this long) and its tombstones setting. The two exclude each other: in a compacted topic, a
-// message that is sent again after the row's tombstone would bring the deleted row back.
+// readDelayAndTombstoneSettings reads a rule's `delay` and `tombstones` settings. With `delay`,
+// each message is sent a second time after that long. A rule cannot have both: in a compacted
+// topic, a message that is resent after the row's tombstone would bring the deleted row back.
 func (r *reader) readDelayAndTombstoneSettings(o *yamlMapping, one *parsedRule, routes *allPipelineRules) {
 	delay, ok := defaultDelay, true
 	if _, given := o.get("delay"); given {
@@ -146,7 +146,7 @@ func (r *reader) readDelayAndTombstoneSettings(o *yamlMapping, one *parsedRule, 
 	}
 }
 
-// The bounds of delay and refresh. A value outside them is probably a mistake.
+// The bounds of the `delay` and `refresh` settings. A value outside them is probably a mistake.
 const (
 	minDelay     = time.Second
 	maxDelay     = 7 * 24 * time.Hour
@@ -156,8 +156,8 @@ const (
 	maxRefresh = 366 * 24 * time.Hour
 )
 
-// readPayloadColumns reads a list of columns. An entry is the name of a column, or a map of new
-// names to columns.
+// readPayloadColumns reads a list of columns. An entry is a column name, or {new_name: column} to
+// rename a column.
 func (r *reader) readPayloadColumns(f field) []route.Column {
 	const fix = "list columns, such as [id], or [id, {new_name: column}] to rename a column; or omit payload to use the primary key"
 	entries, _ := r.readList(f, fix)
@@ -215,8 +215,8 @@ func (r *reader) readColumnNames(f field, fix string) []string {
 const fanOutFix = "name the related table, and map its key columns to columns of the changed table, such as public.products: {id: product_id}, " +
 	`or give a condition, such as public.products: {where: "category_id = $id"}`
 
-// readFanOutRules reads a rule's fan-out (the touches setting): the other tables whose rows
-// are republished when a row changes. validateFanOutRules checks them later.
+// readFanOutRules reads a rule's `touches` setting: the other tables whose rows are republished
+// when a row changes. validateFanOutRules checks them later.
 func (r *reader) readFanOutRules(o *yamlMapping, one *parsedRule) {
 	f, ok := o.get("touches")
 	if !ok {
@@ -241,9 +241,8 @@ func (r *reader) readFanOutRules(o *yamlMapping, one *parsedRule) {
 	}
 }
 
-// readFanOutRule reads one entry of the touches setting, such as `public.products: {id:
-// product_id}`. The entry names a table, and selects the rows to republish by key columns or by a
-// condition.
+// readFanOutRule reads one entry under `touches`, such as `public.products: {id: product_id}`. The
+// entry names a table, and selects the rows to republish by key columns or by a condition.
 func (r *reader) readFanOutRule(f field) route.FanOutRule {
 	t := route.FanOutRule{Table: route.UnquoteTableName(f.key.Value)}
 	columns, ok := r.readMappingEntries(f)
@@ -271,7 +270,7 @@ func (r *reader) readFanOutRule(f field) route.FanOutRule {
 }
 
 // readPublishDisabled reports whether a rule has "publish: false". Such a rule does not publish its
-// own table's rows, only those of the tables under its touches setting (fan-out).
+// own table's rows. It publishes only rows of the tables listed under `touches`.
 func (r *reader) readPublishDisabled(o *yamlMapping, one *parsedRule) bool {
 	publish, ok := o.readBool("publish")
 	if !ok || publish {
@@ -292,9 +291,9 @@ func (r *reader) readPublishDisabled(o *yamlMapping, one *parsedRule) bool {
 	return true
 }
 
-// validateFanOutRules validates the tables that rules list under touches, whose rows are
-// republished when another table changes. For example, another rule of the pipeline must publish
-// each such table, and must not send tombstones.
+// validateFanOutRules validates each table that is listed under `touches`. Rows of such a table are
+// republished when another table changes. So the table must, for example, be published by another
+// rule of the pipeline, and that rule must not send tombstones.
 func (r *reader) validateFanOutRules(rules []route.Rule, all []parsedRule) {
 	for _, one := range all {
 		for i, t := range one.rule.Touches {

@@ -109,7 +109,7 @@ func (r *reader) readScalar(f field, secret bool) (scalarValue, bool) {
 	return t, true
 }
 
-// readPositiveInt reads a whole number of at least 1; alsoMinusOne allows -1.
+// readPositiveInt reads an integer of at least 1. If alsoMinusOne is true, it accepts -1 too.
 func (o *yamlMapping) readPositiveInt(key string, alsoMinusOne bool) (int, bool) {
 	t, ok := o.readString(key)
 	if !ok {
@@ -143,8 +143,8 @@ func (o *yamlMapping) readBool(key string) (value, ok bool) {
 	return false, false
 }
 
-// readBinaryChoice reports whether a key that allows exactly two values is set to alternative
-// rather than defaultValue. Any third value is reported as a config error.
+// readBinaryChoice reads a key that has two allowed values, defaultValue and alternative. It
+// returns true for alternative. Any other value is reported as a config error.
 func (o *yamlMapping) readBinaryChoice(key, defaultValue, alternative string) bool {
 	t, ok := o.readString(key)
 	word := strings.ToLower(t.value)
@@ -154,9 +154,9 @@ func (o *yamlMapping) readBinaryChoice(key, defaultValue, alternative string) bo
 	return ok && word == alternative
 }
 
-// readDuration reads a duration in whole milliseconds between shortest and longest. It returns
-// false if the key is missing or invalid. If shortest is at least a second, 0 is accepted too, and
-// turns the setting off.
+// readDuration reads a duration, which must be a whole number of milliseconds in the range
+// [shortest, longest]. It returns false if the key is missing or invalid. If shortest is at least a
+// second, 0 is accepted too, and turns the setting off.
 func (o *yamlMapping) readDuration(key string, shortest, longest time.Duration, fix string) (time.Duration, bool) {
 	t, ok := o.readString(key)
 	if !ok {

@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
-// Store is one entry under stores: documents that kafkasync keeps equal to a query.
+// Store is one entry of the `stores` list: documents that kafkasync keeps equal to a query.
 type Store struct {
 	Name     string
 	Pipeline string
@@ -144,7 +144,8 @@ func (o *yamlMapping) readBackgroundShare() float64 {
 	return share
 }
 
-// parsePercentage returns 0 unless text is a percentage from 0.1% to 100%.
+// parsePercentage returns a percentage as a fraction: 0.05 for "5%". It returns 0 if text is not a
+// percentage from 0.1% to 100%.
 func parsePercentage(text string) float64 {
 	number, isPercent := strings.CutSuffix(text, "%")
 	if percent, err := strconv.ParseFloat(number, 64); isPercent && err == nil && percent >= 0.1 && percent <= 100 {
@@ -195,7 +196,8 @@ func (r *reader) filePositionOf(t scalarValue) Place {
 	return at
 }
 
-// readStoreTarget reads the one target of a store.
+// readStoreTarget reads a store's target, the system that it writes to. A store has only one
+// target.
 func (r *reader) readStoreTarget(s *yamlMapping, one *Store, embedded bool) {
 	for _, kind := range targets.All() {
 		f, ok := s.get(kind.Name)

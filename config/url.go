@@ -44,8 +44,8 @@ func parsePostgresURL(s string) (databaseURL, string) {
 	return db, db.postgresURLProblem()
 }
 
-// splitURL splits a URL into its parts, because net/url refuses several hosts with ports. fault
-// describes a syntax error without quoting the URL, or is "".
+// splitURL splits a URL into its parts. net/url cannot be used, because it rejects several hosts
+// with ports. fault describes a syntax error without quoting the URL, or is "".
 func splitURL(s string, schemes ...string) (db databaseURL, fault string) {
 	rest, ok := "", false
 	for _, scheme := range schemes {
@@ -110,7 +110,8 @@ func validPostgresHosts(hosts string) bool {
 	return hosts == "" || strings.HasPrefix(hosts, "/") || strings.HasPrefix(hosts, "%2F") || strings.HasPrefix(hosts, "%2f") || validHosts(hosts, "5432")
 }
 
-// validHosts reports whether hosts is a comma-separated list of host[:port]. port is the default.
+// validHosts reports whether hosts is a comma-separated list of host[:port]. The argument port is
+// the default port.
 func validHosts(hosts, port string) bool {
 	for host := range strings.SplitSeq(hosts, ",") {
 		if strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
@@ -131,8 +132,8 @@ func paramAbsentOrOneOf(query url.Values, key string, values ...string) bool {
 	return !query.Has(key) || slices.Contains(values, query.Get(key))
 }
 
-// urlHoldsNoSecret reports whether an error message may quote a URL. A URL that does not parse may
-// hold a password anywhere.
+// urlHoldsNoSecret reports whether an error message may quote a URL. It returns false for an
+// invalid URL, which may hold a password anywhere.
 func urlHoldsNoSecret(s string) bool {
 	known := allowedMySQLURLParams()
 	db, fault := parseMySQLURL(s)
@@ -182,7 +183,8 @@ func (r *reader) readPostgres(f field, pipeline scalarValue) postgres.Config {
 	return c
 }
 
-// readPassword reads a source's password key. It reports an error if the URL has a password too.
+// readPassword reads a source's `password` setting. It reports an error if the URL has a password
+// too.
 func (o *yamlMapping) readPassword(db databaseURL) string {
 	t, ok := o.readString("password")
 	if ok && db.hasPassword {
@@ -198,8 +200,8 @@ const mysqlURLHint = "write mysql://USER@HOST:PORT/?tls=verify-full, with commas
 func allowedMySQLURLParams() []string { return []string{"tls", "ssl-ca", "ssl-cert", "ssl-key"} }
 
 // parseMySQLURL parses the URL of a MySQL or MariaDB server. The second result says what is wrong
-// with the URL, or is "". It quotes at most the name of a parameter, because the URL may hold a
-// password.
+// with the URL, or is "". The URL may hold a password, so that text quotes at most a parameter
+// name.
 func parseMySQLURL(s string) (databaseURL, string) {
 	db, fault := splitURL(s, "mysql://", "mariadb://")
 	if fault != "" {

@@ -8,8 +8,8 @@ import (
 )
 
 // readReplicaURL reads the URL of a source's read replica, and returns it with its password. The
-// replica inherits the password and the parameters of the primary, so it never gets weaker TLS by
-// omission. password is the value of the source's password key.
+// replica inherits the password and the parameters of the primary, so omitting the TLS parameters
+// does not weaken TLS. password is the source's `password` setting.
 func (o *yamlMapping) readReplicaURL(primary databaseURL, password, region, formatHint string, parse func(string) (databaseURL, string)) (readURL, readPassword string) {
 	t, ok := o.readString("read_url")
 	if !ok {

@@ -64,9 +64,9 @@ type Config struct {
 	Memory    int           // approximate byte limit for buffered messages; default 64 MiB
 	RetryMin  time.Duration // initial backoff, doubled after each failure; default 100 ms
 	RetryMax  time.Duration // the maximum backoff; default 30 s
-	// Retries is how often a message marked with Failed is retried before it goes to the topic
-	// DeadLetters; default 10. Without DeadLetters the message is retried forever, and so is a
-	// batch that fails as a whole.
+	// Retries is how many times a message marked with Failed is retried; default 10. The message
+	// then goes to the topic named by DeadLetters. If DeadLetters is empty, the message is retried
+	// forever. A batch that fails as a whole is always retried forever.
 	Retries     int
 	DeadLetters string
 	// SkipForeign skips the records of other programs: those with none of the headers op, pipeline,
@@ -115,8 +115,8 @@ type Gap struct {
 // headers.
 const messageOverheadBytes = 320
 
-// Bounds on a batch's byte limit. Smaller batches are not worth a handler call, and larger ones are
-// no faster.
+// The bounds for the maximum size of a batch, in bytes. Smaller batches are not worth a handler
+// call, and larger ones are no faster.
 const (
 	minBatchBytes = 16 << 10
 	maxBatchBytes = 1 << 20
@@ -141,7 +141,8 @@ func (c Config) withDefaults() Config {
 }
 
 // reservedProperties returns the librdkafka properties that this package's guarantees depend on,
-// and that Config.Kafka must not set. Each maps to the Config field that controls it, or to "".
+// and that Config.Kafka must not set. The map's values name the Config field that controls each
+// property, or are "" if no field does.
 func reservedProperties() map[string]string {
 	return map[string]string{
 		"bootstrap.servers":             "Brokers",

@@ -158,9 +158,10 @@ func (c *Consumer) consumeAndRejoinOnError(ctx context.Context, h Handler) error
 	}
 }
 
-// isCertRenewalError reports whether librdkafka has rejected properties that it accepted earlier.
-// That can only mean that the files named in the properties have changed. Halfway through a
-// certificate renewal, for example, the certificate and its key do not match.
+// isCertRenewalError reports whether err is probably caused by a certificate renewal: librdkafka
+// has rejected properties that it accepted earlier. That can only mean that the files named in the
+// properties have changed. Halfway through a certificate renewal, for example, the certificate and
+// its key do not match.
 func (c *Consumer) isCertRenewalError(err error) bool {
 	return c.missing != nil && errors.As(err, new(*configError))
 }

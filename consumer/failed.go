@@ -40,8 +40,8 @@ func (f *failure) Error() string {
 
 func (f *failure) Unwrap() error { return f.err }
 
-// failedMessages returns the errors in err that Failed created, by message offset. It returns nil
-// if err contains any other error.
+// failedMessages extracts from err the per-message errors (see Failed), keyed by message offset. It
+// returns nil if err contains any other error.
 func failedMessages(err error) map[int64]*failure {
 	found := map[int64]*failure{}
 	if !collectFailures(err, found) {

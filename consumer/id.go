@@ -70,8 +70,8 @@ func unquotedText(raw json.RawMessage) string {
 	return string(raw)
 }
 
-// decodeColumn parses a column's JSON value and stores the result in the argument into, whose type
-// must satisfy isColumnType.
+// decodeColumn parses the JSON value of c and stores it in `into`. The destination's type must
+// satisfy isColumnType.
 func decodeColumn(into reflect.Value, c column) error {
 	if string(c.raw) == "null" {
 		return fmt.Errorf("column %s is null", c.name)
@@ -264,8 +264,8 @@ func (p *idDecoder) decodeFromPayload(into reflect.Value, key, payload []byte) e
 				return nil
 			}
 			// This column cannot be parsed as the id's type. Keep looking, because several columns
-			// may equal the message key. For the key 12 and a string id, the right column of
-			// {"shop_id":12,"code":"12"} is code.
+			// may equal the message key. In {"shop_id":12,"code":"12"} both columns equal the key
+			// 12, but only "code" fits a string id.
 			if unfit == nil {
 				unfit = err
 			}

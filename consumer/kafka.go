@@ -97,7 +97,8 @@ func (c Config) pooledAdminClient() *group.PoolAdmin {
 	return c.pool.Admin(c.Brokers, c.Name, c.consumerSettings(1))
 }
 
-// newKafkaGroupClient creates a group member sized for this many partitions.
+// newKafkaGroupClient creates a consumer group client, with buffers sized for the given number of
+// partitions.
 func (c Config) newKafkaGroupClient(admin group.Admin, partitions int) (*group.Kafka, error) {
 	joined, err := group.Join(admin, c.Brokers, c.Name, partitions, c.consumerSettings(partitions), c.Logger)
 	if err != nil {
@@ -143,7 +144,8 @@ func (c Config) consumerSettings(partitions int) group.Settings {
 			// queued.min.messages bounds it.
 			"queued.max.messages.kbytes": strconv.Itoa(max(share/2, group.MinFetchBytes) / 1024),
 			"fetch.message.max.bytes":    strconv.Itoa(fetch),
-			// librdkafka requires at least message.max.bytes, whose default is just below 1 MiB.
+			// librdkafka requires this to be at least message.max.bytes, whose default is just
+			// below 1 MiB.
 			"fetch.max.bytes": strconv.Itoa(min(max(c.Memory/4/fetchExpansion, 1<<20), 8<<20)),
 		},
 	}
@@ -194,8 +196,8 @@ func (c Config) newProducer() (*producer, error) {
 	maps.Copy(m, ck.ConfigMap{
 		"acks":               "all",
 		"enable.idempotence": "true",
-		// With more requests in flight, a new leader may lose the first one: KAFKA-15591, explained
-		// in internal/kafka/rdkafka/topic.h.
+		// With several requests in flight, a new partition leader may lose the first request
+		// (KAFKA-15591). See internal/kafka/rdkafka/topic.h.
 		"max.in.flight.requests.per.connection": "1",
 		"partitioner":                           "murmur2_random",
 		"message.timeout.ms":                    "20000", // then Send fails, and the worker retries
@@ -235,8 +237,8 @@ func (c Config) checkTopicExists(ctx context.Context, topic string) error {
 	return nil
 }
 
-// Send implements broker.Sender. It replaces the producer after a fatal error, and after any Kafka
-// error if the producer's files, such as its certificate, have changed.
+// Send implements broker.Sender. It replaces the producer after a fatal error. If the producer's
+// files, such as its certificate, have changed, it does so after any Kafka error.
 func (s *kafkaSender) Send(ctx context.Context, letters []broker.Record) error {
 	used, err := s.sendWithCurrentProducer(ctx, letters)
 	if e, ok := errors.AsType[ck.Error](err); ok && (e.IsFatal() || used.files.Changed()) {

@@ -51,7 +51,7 @@ type groupMember struct {
 	polls        chan offsetPoll                   // the results of pollOffsetsPeriodically
 	lastRead     map[rdkafka.PartitionKey]lastRead // see Consumer
 	missing      map[string]bool                   // see Consumer
-	// When reportKafkaError last warned of each kind of Fault.
+	// warned holds, for each kind of Fault, when reportKafkaError last logged a warning.
 	warned map[string]time.Time
 }
 
@@ -372,7 +372,7 @@ func newRunningHandlers() *runningHandlers {
 	return &runningHandlers{workerExits: make(chan *partition, 16), runReturned: make(chan struct{}), lingering: map[rdkafka.PartitionKey]*partition{}}
 }
 
-// stopTracking stops tracking the handlers, and returns ErrDrain if one still runs.
+// stopTracking stops tracking the handlers, and returns ErrDrain if a handler is still running.
 func (h *runningHandlers) stopTracking() error {
 	for more := true; more; {
 		select {

@@ -18,7 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// Publisher names a pipeline of kafkasync and the nodes that report its published position.
+// Publisher identifies a kafkasync pipeline, and the nodes to ask how far the pipeline has
+// published.
 type Publisher struct {
 	// Nodes are HTTP addresses, such as "10.0.0.1:7480" or "https://10.0.0.1:7480". Any node that
 	// responds is used.
@@ -38,9 +39,9 @@ type Publisher struct {
 //	MariaDB              SELECT @@GLOBAL.gtid_binlog_pos
 //
 // BarrierAt does not wait for delayed redeliveries, or for changes that an operator told the
-// pipeline to skip. A change may also republish rows of other tables (fan-out, the touches
-// setting). If finding those rows takes a database query, their messages arrive about a second
-// later, and BarrierAt does not wait for them either.
+// pipeline to skip. A change may also republish rows of other tables (the `touches` setting). If
+// finding those rows takes a database query, their messages arrive about a second later, and
+// BarrierAt does not wait for them either.
 func BarrierAt(ctx context.Context, cfg Config, p Publisher, pos string) error {
 	if err := p.Await(ctx, pos); err != nil {
 		return err
@@ -72,7 +73,8 @@ func (p Publisher) Await(ctx context.Context, pos string) error {
 }
 
 // whyNotPublished asks the nodes in turn whether all changes up to pos are in Kafka, and returns
-// (nil, nil) if they are. Otherwise why is the reason to keep waiting, or err is a permanent error.
+// (nil, nil) if they are. Otherwise it returns either a reason to keep waiting (why) or a permanent
+// error (err).
 func (p Publisher) whyNotPublished(ctx context.Context, pos string) (why, err error) {
 	for _, node := range p.Nodes {
 		s, missing := p.fetchStatus(ctx, node)
@@ -98,8 +100,8 @@ type nodeStatus struct {
 }
 
 // whyNotPublished returns (nil, nil) if the pipeline has published all changes up to the WAL or
-// binlog position pos. If the pipeline is still behind, why describes its state. err is a permanent
-// error, such as an unknown pipeline.
+// binlog position pos. If the pipeline is still behind, the result `why` describes its state. err
+// is a permanent error, such as an unknown pipeline.
 func (s *nodeStatus) whyNotPublished(pipeline, pos string) (why, err error) {
 	var names []string
 	for _, one := range s.Pipelines {
@@ -118,8 +120,8 @@ func (s *nodeStatus) whyNotPublished(pipeline, pos string) (why, err error) {
 	return nil, fmt.Errorf("consumer: Publisher.Pipeline is %q, but must be one of the pipelines that the nodes run: %q", pipeline, names)
 }
 
-// The time and size limits of a status response. A node takes a second to respond while another
-// node is unresponsive.
+// The time and size limits of a status response. The timeout allows for the second that a node
+// takes to respond while another node is unresponsive.
 const (
 	nodeTimeout    = 3 * time.Second
 	maxStatusBytes = 16 << 20
@@ -169,8 +171,9 @@ func (p Publisher) fetchStatus(ctx context.Context, node string) (s nodeStatus, 
 	}
 }
 
-// positionReached reports whether a pipeline has published everything up to pos. position is the
-// pipeline's current position, and pos has the format of the pos header.
+// positionReached reports whether a pipeline has published everything up to the target pos, which
+// has the format of a message's `pos` header. The first argument is the pipeline's current
+// position.
 func positionReached(position, pos string) (bool, error) {
 	kind, at, _ := strings.Cut(position, ":")
 	var compare func(at, pos string) (passed, ok bool)

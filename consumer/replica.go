@@ -36,7 +36,7 @@ const (
 //
 // MySQL without GTIDs gives binlog file positions, which are meaningless on a replica and cause an
 // error. AwaitReplica ignores messages without a position: backfill messages, and fan-out messages
-// (the touches setting) whose rows were found with a database query.
+// (the `touches` setting) whose rows were found with a database query.
 func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx context.Context, query string) (bool, error)) error {
 	for _, pos := range logPositionsReplicaMustReach(batch) {
 		query, err := SeenQuery(pos)

@@ -30,7 +30,8 @@ type offsetCommitMetadata struct {
 
 func (n offsetCommitMetadata) String() string { return group.FormatMetadata(n.id, n.count, n.from) }
 
-// parseCommitMeta parses the result of String. It returns false for any other text.
+// parseCommitMeta parses the output of offsetCommitMetadata.String. It returns false for any other
+// text.
 func parseCommitMeta(text string) (n offsetCommitMetadata, ok bool) {
 	n.id, ok = group.ParseMetadata(text, &n.count, &n.from)
 	return n, ok
@@ -122,9 +123,9 @@ func detectGap(p *group.Partition) *Gap {
 // retention deleted the messages.
 func (g *Gap) triggersBackfill() bool { return g.From == g.To }
 
-// unreadMessagesDeletedError returns Run's error for messages that were deleted before they were
-// read. The suggested command resets all partitions, because usually all of them have a gap. found
-// holds every partition of the topics.
+// unreadMessagesDeletedError returns the error that ends Run when messages were deleted before they
+// were read. The error suggests a command that resets all partitions, because usually all of them
+// have lost messages. The argument found lists every partition of the topics.
 func (c Config) unreadMessagesDeletedError(g *Gap, found []group.Partition) error {
 	var lost int64
 	var topics []string

@@ -30,8 +30,8 @@ type PartitionStatus struct {
 	Failing  error
 	Attempts int
 	Since    time.Time
-	// Stuck is true while the partition waits for a handler that has not returned for a minute, or
-	// that still runs from an earlier assignment.
+	// Stuck is true while the partition's handler call has been running for a minute or more. It is
+	// also true while a handler call from an earlier assignment of the partition is still running.
 	Stuck bool
 }
 

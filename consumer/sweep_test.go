@@ -166,8 +166,8 @@ func TestPlantedBug_DetectsDeduplicationThatLosesEndOfBackfill(t *testing.T) {
 	patch.AssertTestsFail(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestSync_DeletesStaleRowsEvenIfLastBackfillMessageIsDeduplicated")
 }
 
-// Other consumers skip a message addressed to one consumer, so fold must never let it replace a
-// message that they need.
+// Other consumers skip a message addressed to one consumer, so deduplication must never let it
+// replace a message that they need.
 func TestBackfill_ForOneConsumerIsSkippedByOthers(t *testing.T) {
 	for name, want := range map[string]int64{"indexer": 220, "cache": 200} {
 		t.Run(name, func(t *testing.T) {

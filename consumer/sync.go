@@ -33,8 +33,8 @@ type Sync[K comparable, Row any] struct {
 	// Load reads the rows with these ids from the primary, and returns those that exist. The map
 	// keys must be the ids exactly as requested.
 	Load func(ctx context.Context, ids []K) (map[K]Row, error)
-	// Upsert and Delete write to the store. A row whose version the store rejects counts as done
-	// and is not an error: the store has a newer version.
+	// Upsert and Delete write to the store. If the store rejects a write because it has a newer
+	// version of the row, the row counts as done. Do not return an error for it.
 	Upsert func(ctx context.Context, found []Item[K, Row]) error
 	Delete func(ctx context.Context, missing []Ref[K]) error
 	// Truncate handles a TRUNCATE of the table. It must delete all stored rows whose version is
@@ -238,9 +238,9 @@ type changedRows[K comparable] struct {
 	sweep  *kafkasync.Message // the message that ends a backfill, or nil
 	stale  bool               // the ids are from Stale; expect no delete message
 
-	// unrequested is set if Load returned a string id that was not requested. The id may be another
-	// spelling of a requested id, so rows that Load did not find then fail instead of being
-	// deleted.
+	// unrequested is set if Load returned a string id that was not requested. That id may be a
+	// requested id in another spelling. So the rows that seem to be missing are not deleted; their
+	// messages fail instead.
 	unrequested error
 }
 
@@ -248,8 +248,8 @@ func newChangedRows[K comparable]() *changedRows[K] {
 	return &changedRows[K]{newest: map[K]*kafkasync.Message{}}
 }
 
-// add adds a message. A batch may have several messages for one row if their payloads differ in
-// non-id columns.
+// add records m as the newest message for id, unless a newer message is already recorded. A batch
+// may have several messages for one row if their payloads differ in non-id columns.
 func (r *changedRows[K]) add(id K, m *kafkasync.Message) {
 	other := r.newest[id]
 	if other == nil {
@@ -322,8 +322,9 @@ func warnStaleRowsRemain(ctx context.Context, table string) {
 // backfill's messages in other partitions are handled.
 func (s Sync[K, Row]) reloadRowsOlderThanBackfill(ctx context.Context, m kafkasync.Message) error {
 	// syncRows needs a message for each row, so all reloaded rows share the backfill's last
-	// message. Deduplication may have merged that message into an insert or update. Reset its
-	// operation, or syncRows would wait and load each missing row a second time.
+	// message. Deduplication may have merged that message into an insert or update. Reset the
+	// operation, because for an insert or update syncRows would wait and load each missing row a
+	// second time.
 	m.Op = kafkasync.Refreshed
 	// Write the reloaded rows with the version at which the backfill started. With a lower version,
 	// they would still count as stale. With a higher version, the store could reject a later change

@@ -21,9 +21,9 @@ type batch struct {
 	size       int
 	full       bool // the next message goes into another batch
 
-	// probe is true while the broker's clock is unknown, so that messages with broker timestamps
-	// (LogAppendTime) could be sent too early. The batch then ends after the first such message,
-	// whose acknowledgement reveals the broker's time. At most that one message is early.
+	// probe is true while the broker's clock is unknown. A message with a broker timestamp
+	// (LogAppendTime) could then be sent too early, so the batch ends after the first such message.
+	// Its acknowledgement reveals the broker's time, so at most that one message is early.
 	probe    bool
 	hasProbe bool // the batch has a message with a broker timestamp
 
@@ -98,8 +98,8 @@ func messageWireSize(m *kafkasync.Message) int {
 	return size
 }
 
-// removeOlderDuplicates removes the messages that add has marked, with an empty Topic, as replaced
-// by a newer message for the same row.
+// removeOlderDuplicates removes each message that a newer message for the same row has replaced.
+// batch.add marks those messages by clearing their Topic.
 func (b *batch) removeOlderDuplicates() {
 	kept := 0
 	for i := range b.messages {

@@ -53,9 +53,9 @@ func (d *decoder) decodeIntoChunk(c *messageChunk, topic string, partition int32
 	return nil
 }
 
-// peekDelayAndOpHeaders reports whether a record's delay header matches this decoder's delay, and
-// whether the record is a table truncate. Most records are resent copies already, or have another
-// delay, and need no further decoding.
+// peekDelayAndOpHeaders reports whether a record's `delay` header equals this decoder's delay, and
+// whether the record is a table truncate. This saves decoding most records, which are already
+// resent copies or have another delay.
 func (d *decoder) peekDelayAndOpHeaders(r *group.Record) (hasDelay, truncated bool) {
 	for i := range r.Headers {
 		switch h := &r.Headers[i]; string(h.Name) {

@@ -45,8 +45,8 @@ type Config struct {
 	Delay time.Duration // the delay that this delayer serves
 
 	Brokers []string
-	// Properties are extra librdkafka properties. Those that the guarantees depend on are
-	// overridden.
+	// Properties are extra librdkafka properties. The delayer overrides any property that its
+	// guarantees depend on.
 	Properties map[string]string
 	Token      rdkafka.TokenFunc // for SASL/OAUTHBEARER
 
@@ -67,7 +67,7 @@ type Delayer struct {
 	cfg    Config
 	log    *slog.Logger
 	status *Status
-	// These fields outlive a consumer group session, but only the current session uses them.
+	// These fields are kept across consumer group sessions. Only one session uses them at a time.
 	// outOfRange marks the partitions whose offset was out of range, until reading resumes.
 	outOfRange map[rdkafka.PartitionKey]bool
 	lastKnown  map[rdkafka.PartitionKey]rdkafka.Position // see group.Assignment
@@ -174,7 +174,7 @@ func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *groupMember)
 	return err
 }
 
-// topicsWithDelay returns the pairs that have this delay, keyed by topic name.
+// topicsWithDelay returns the (topic, delay) pairs that have this delay, keyed by topic name.
 func topicsWithDelay(pairs []kafkasync.Pair, delay time.Duration) map[string]*kafkasync.Pair {
 	found := map[string]*kafkasync.Pair{}
 	for i := range pairs {

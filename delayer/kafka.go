@@ -13,9 +13,8 @@ const (
 	// 8 s: brokers on busy machines have been seen to stall for that long, which made all members
 	// lose their partitions.
 	sessionTimeout = 15 * time.Second
-	// maxPrefetchedRecords is how many records librdkafka prefetches across all partitions. The
-	// last fetch of each partition may exceed the limit. This is enough to keep a node busy, and
-	// takes about 25 MB.
+	// maxPrefetchedRecords is how many records librdkafka prefetches across all partitions: enough
+	// to keep a node busy, and about 25 MB. The last fetch of each partition may exceed the limit.
 	maxPrefetchedRecords = 16_000
 	maxPrefetchedBytes   = 8 << 20
 )

@@ -18,7 +18,8 @@ const (
 	// pollEvery is how often to check for new records. It is well below one second, the shortest
 	// redelivery delay that can be configured.
 	pollEvery = 50 * time.Millisecond
-	// idlePollEvery replaces pollEvery once no record has arrived for idleAfter.
+	// After idleAfter without a new record, the member polls every idlePollEvery instead of every
+	// pollEvery.
 	idlePollEvery, idleAfter = 500 * time.Millisecond, 2 * time.Second
 	// revokeGrace is how long a revocation waits for the in-flight batch to be acknowledged.
 	revokeGrace = 5 * time.Second

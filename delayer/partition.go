@@ -117,13 +117,13 @@ func (p *partition) advanceCommitOffset() {
 	}
 }
 
-// canPublishNow reports whether messages can be written to the partition. If the topic was deleted,
-// its buffered messages are lost too. Messages for a leaderless partition are held back, because
+// canPublishNow reports whether messages can be written to the partition. The buffered messages of
+// a deleted topic are never written. Messages for a leaderless partition are held back, because
 // they would block the whole batch.
 func (p *partition) canPublishNow() bool { return !p.topicMissing && !p.leaderless && !p.stopped }
 
-// stopResendingMessages keeps further messages out of batches, and reports whether some are in
-// flight.
+// stopResendingMessages stops adding the partition's messages to batches. It reports whether any of
+// its messages are still in flight.
 func (p *partition) stopResendingMessages() (hasMessagesInFlight bool) {
 	p.stopped = true
 	return p.inFlight
@@ -192,8 +192,8 @@ func (c *messageChunk) reset(afterTruncate bool) {
 	c.newest, c.afterTruncate = 0, afterTruncate
 }
 
-// dueTimestamp is a message's due time in Unix milliseconds, on the clock that nowForTimestampType
-// selects.
+// dueTimestamp is a message's due time in Unix milliseconds. The record's timestamp type determines
+// which clock it refers to: see nowForTimestampType.
 type dueTimestamp struct {
 	at              int64
 	isLogAppendTime bool

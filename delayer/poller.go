@@ -36,8 +36,8 @@ type backlog struct {
 	settled bool
 }
 
-// run polls the offsets until ctx ends. Errors only appear in the status, because they are no
-// reason to leave the group.
+// run polls the offsets until ctx ends. A failed poll is only shown in the status; it does not make
+// the member leave the group.
 func (s *offsetPoller) run(ctx context.Context) {
 	for more := true; more; more = wait.For(ctx, wait.ClockAlignedPause(pollInterval)) {
 		s.pollOffsets(ctx)

@@ -122,9 +122,10 @@ func (m *groupMember) hasDueMessage(now clockReading) bool {
 	return false
 }
 
-// checkMembershipOrScheduleCommit is like isMembershipConfirmed, but also schedules a commit if the
-// result is false. Kafka rejects commits from an older generation of the consumer group. That keeps
-// a paused process from publishing for partitions that have since been reassigned.
+// checkMembershipOrScheduleCommit reports whether group membership is confirmed. If it is not, the
+// method schedules a commit to confirm it. Kafka rejects commits from an older generation of the
+// consumer group, so a paused process cannot publish for partitions that have since been
+// reassigned.
 func (m *groupMember) checkMembershipOrScheduleCommit() bool {
 	if m.isMembershipConfirmed() {
 		return true

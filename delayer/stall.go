@@ -13,8 +13,8 @@ const (
 	// stallPolls is how many consecutive offset polls must find a stall before the member rejoins.
 	// That takes longer than the group needs to detect a dead member and reassign its partitions.
 	stallPolls = 10
-	// unreadPolls is how many consecutive offset polls must find a partition that no member reads
-	// before it counts as stalled. The partition's Assigned event may still be on its way.
+	// A partition that no member reads counts as stalled only after unreadPolls consecutive offset
+	// polls, because its Assigned event may still be on its way.
 	unreadPolls = 3
 )
 

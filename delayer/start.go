@@ -30,9 +30,9 @@ type commitMeta struct {
 	// tolerate that: they use the end offset only to count lost messages, and then count none.
 	truncated bool
 
-	// delayRemoved is true if, when the offset was committed, this redelivery delay had been
-	// removed from the topic's config and no message was left to resend. If the delay is configured
-	// again later, the records written in the meantime can be skipped.
+	// delayRemoved is true if the topic no longer had this delay at the time of the commit, and no
+	// message was left to resend. If the delay is configured again later, the records written in
+	// the meantime can be skipped.
 	//
 	// In the commit metadata, this flag is stored as an optional fourth number. Older releases
 	// cannot parse metadata with four numbers, so they ignore it and resume at the committed
@@ -50,7 +50,7 @@ func (n commitMeta) String() string {
 	return group.FormatMetadata(n.id, n.end, n.resumeTimestamp, n.next)
 }
 
-// parseCommitMeta parses the result of String. It returns false for any other text.
+// parseCommitMeta parses the output of commitMeta.String. It returns false for any other text.
 func parseCommitMeta(text string) (n commitMeta, ok bool) {
 	if n.id, ok = group.ParseMetadata(text, &n.end, &n.resumeTimestamp, &n.next); !ok {
 		var released int64

@@ -208,9 +208,9 @@ func backfillTableRows(all []api.Backfill, now time.Time) [][]string {
 // maxListedBackfills is the maximum number of backfills that 'kafkasync status' lists.
 const maxListedBackfills = 20
 
-// activeBackfills returns the backfills for the status: those that are running, paused, or have an
-// error. A refresh (a recurring backfill) is always running, so it is listed only with an error.
-// The error text is omitted, because the list of problems shows it.
+// activeBackfills returns the backfills that 'kafkasync status' lists: those that are running,
+// paused, or have an error. A refresh (a recurring backfill) is always running, so it is listed
+// only with an error. The error text is omitted, because the list of problems shows it.
 func activeBackfills(all []api.Backfill) []api.Backfill {
 	var shown []api.Backfill
 	for _, b := range all {

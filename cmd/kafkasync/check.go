@@ -92,8 +92,8 @@ func reportFindings(w io.Writer, findings []setup.Finding, asJSON bool) error {
 	return exitErrorForFindings(findings, err)
 }
 
-// writeFindingsSummary is reportFindings for a terminal: errors first, and passed checks as a
-// count.
+// writeFindingsSummary prints the findings for a terminal. Errors come first, and passed checks are
+// only counted.
 func writeFindingsSummary(w io.Writer, findings []setup.Finding) error {
 	sortFindings(findings, true)
 	attention := slices.DeleteFunc(slices.Clone(findings), func(f setup.Finding) bool { return severityForDisplay(&f) == kafkasync.SeverityOK })

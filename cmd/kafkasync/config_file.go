@@ -30,8 +30,8 @@ func addConfigFlag(cmd *cobra.Command, file *string) {
 	cmd.Flags().Lookup(name).Annotations = map[string][]string{cobra.BashCompFilenameExt: {"yaml", "yml"}}
 }
 
-// addConfigFlagWithDefaultPaths is addConfigFlag for a command that finds the config file with
-// findConfigFile.
+// addConfigFlagWithDefaultPaths adds the -c flag, with a help text that names the default paths
+// that findConfigFile tries.
 func addConfigFlagWithDefaultPaths(cmd *cobra.Command, file *string) {
 	addConfigFlag(cmd, file)
 	flag := cmd.Flags().Lookup("config")
@@ -39,8 +39,8 @@ func addConfigFlagWithDefaultPaths(cmd *cobra.Command, file *string) {
 	flag.DefValue = "" // the usage text already states the default
 }
 
-// findConfigFile returns the path of the config file. If the -c flag is given, that is its value.
-// Otherwise it is localFile if that file exists, or else installedFile.
+// findConfigFile returns the path of the config file: the value of -c if that flag is given, else
+// localFile if it exists, else installedFile.
 func findConfigFile(cmd *cobra.Command, file string) (string, error) {
 	if cmd.Flags().Changed("config") {
 		return file, nil

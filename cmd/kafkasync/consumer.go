@@ -316,8 +316,8 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 	return cmd
 }
 
-// backfillRequestsForConsumer returns a backfill for each table that is published to a topic of the
-// consumer.
+// backfillRequestsForConsumer returns a backfill request for each table that is published to one of
+// the consumer's topics.
 func (g *consumerGroupFlags) backfillRequestsForConsumer(cmd *cobra.Command, name string, node *client.Client) ([]api.StartBackfill, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), groupTimeout)
 	defer cancel()

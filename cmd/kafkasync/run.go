@@ -66,8 +66,8 @@ type runFlags struct {
 	ephemeral bool
 }
 
-// run runs the node until the command's context ends. main cancels it on SIGTERM, and node.Run then
-// shuts down gracefully.
+// run runs the node until the command's context ends. main cancels that context on SIGTERM, and
+// node.Run then shuts down gracefully.
 func (r *runFlags) run(cmd *cobra.Command) error {
 	hangups, release := catchSIGHUP()
 	defer release()

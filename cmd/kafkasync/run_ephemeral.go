@@ -21,8 +21,8 @@ import (
 // ephemeralDirPattern is the name pattern of the temporary data dirs of 'run --ephemeral'.
 const ephemeralDirPattern = "kafkasync-ephemeral-*"
 
-// newEphemeralDir creates a temporary data directory, and deletes any that killed nodes left
-// behind.
+// newEphemeralDir creates a temporary data directory. It also deletes the temporary directories
+// left behind by nodes that were killed.
 func newEphemeralDir(cfg *config.Config) (string, error) {
 	if !cfg.Embedded {
 		return "", &kafkasync.Fault{

@@ -104,8 +104,8 @@ func (c *storesSupervisor) runChildForwardingReloads(ctx context.Context, progra
 	}
 }
 
-// shutdownTimeout is how long the child process waits for its parent to close the pipe. It exceeds
-// the time that a node needs to stop its pipelines and drain its stores.
+// shutdownTimeout is how long the child process waits for its parent to close the child's stdin.
+// The timeout exceeds the time that a node needs to stop its pipelines and drain its stores.
 const shutdownTimeout = 15 * time.Second
 
 // childProcessShutdownContext returns the context for 'kafkasync stores' when it runs as the child

@@ -234,8 +234,9 @@ func consumerTableRows(s *api.Status) [][]string {
 	return rows
 }
 
-// maxSimilarGaps limits how many gaps (ranges of missed changes) that differ only in their table
-// are listed individually: a recovery records one gap per table, and there may be thousands.
+// maxSimilarGaps is how many similar gaps (ranges of missed changes) are listed individually. Gaps
+// are similar if they differ only in their table. A recovery records one gap per table, so there
+// may be thousands.
 const maxSimilarGaps = 20
 
 func gapTableRows(gaps []api.Gap) [][]string {
@@ -266,8 +267,8 @@ func gapTableRows(gaps []api.Gap) [][]string {
 	return rows
 }
 
-// repairBackfillTableRows returns the table rows for the last day's backfills that repaired missed
-// changes.
+// repairBackfillTableRows returns the rows of the status table that lists the last day's repairs. A
+// repair is a backfill that makes up for missed changes.
 func repairBackfillTableRows(repairs []api.Repair) [][]string {
 	rows := [][]string{{"REPAIRED IN", "TABLES", "ROWS", "STATE", "ENDED", "CAUSE"}}
 	for _, s := range health.SummarizeRepairs(repairs) {

@@ -53,7 +53,7 @@ that belongs to another program or another kafkasync installation.`)),
 }
 
 // warnIfConfigNotApplied prints a warning if a node's config file has changes that are not in
-// effect, because the command has just used the node's older, running config.
+// effect yet. The command that has just run used the node's old config.
 func warnIfConfigNotApplied(cmd *cobra.Command, _ []string) {
 	node, err := newNodeClient(cmd, cmd.Flag("config").Value.String(), cmd.Flag("address").Value.String())
 	if err != nil {
@@ -174,8 +174,8 @@ the result. kafkasync also verifies and repairs each store once a week, at a low
 	return cmd
 }
 
-// awaitVerification polls until verification id of the named store has ended, and returns the
-// store's status. Meanwhile it prints the progress, or the store's current error.
+// awaitVerification polls the named store until the verification with the given id has ended, and
+// returns the store's status. Meanwhile it prints the progress, or the store's current error.
 func awaitVerification(ctx context.Context, node *client.Client, progress io.Writer, name string, id int) (*api.Store, error) {
 	for printed := ""; wait.For(ctx, watchInterval/5); {
 		now := ""

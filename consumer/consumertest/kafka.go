@@ -32,8 +32,7 @@ type Kafka struct {
 	stopped  bool
 }
 
-// Partitions is how many partitions each topic has. All of them are assigned to the consumer at
-// first.
+// Partitions is how many partitions each topic has. The consumer initially owns all partitions.
 const Partitions = 2
 
 func newKafka(t *testing.T, cfg consumer.Config) *Kafka {
@@ -103,8 +102,8 @@ func (k *Kafka) Revoke(topic string, partition int32) {
 	synctest.Wait()
 }
 
-// Lose takes a partition away as a session timeout does: another member already owns the partition,
-// and the consumer cannot commit.
+// Lose simulates losing a partition through a session timeout: another member already owns the
+// partition, and the consumer cannot commit.
 func (k *Kafka) Lose(topic string, partition int32) {
 	k.broker.group().AssignToOtherProcess(rdkafka.KeyOf(topic, partition), true)
 	synctest.Wait()
@@ -126,8 +125,8 @@ func (k *Kafka) Committed(topic string, partition int32) int64 {
 	return k.broker.group().Committed(topic, partition)
 }
 
-// FailCommits makes all commits fail with err, as while a broker restarts, until it is called with
-// nil.
+// FailCommits makes all offset commits fail with err, as they do while a broker restarts.
+// FailCommits(nil) ends the failures.
 func (k *Kafka) FailCommits(err error) { k.broker.failCommits(err) }
 
 // DeleteBefore deletes the records before an offset, as a topic's retention does.
@@ -136,8 +135,8 @@ func (k *Kafka) DeleteBefore(topic string, partition int32, offset int64) {
 	synctest.Wait()
 }
 
-// FailDeadLetters makes the dead-letter topic reject messages with err, until it is called with
-// nil.
+// FailDeadLetters makes the dead-letter topic reject messages with err. FailDeadLetters(nil) ends
+// the failures.
 func (k *Kafka) FailDeadLetters(err error) { k.broker.failDeadLetters(err) }
 
 // DeadLetter is a record of the dead-letter topic.
