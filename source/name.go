@@ -2,9 +2,9 @@ package source
 
 import "strings"
 
-// FullName returns the name of a table for Table.Name, the message header "table" and the status:
-// schema.table. If one of the two contains a dot, that would be ambiguous, so names with dots or
-// quotes are then quoted as in SQL: public."v1.orders".
+// FullName returns "schema.table", the name used in Table.Name, the message header "table" and the
+// status. If the schema or the table contains a dot, the result would be ambiguous. In that case,
+// each part that has a dot or a quote is quoted as in SQL: public."v1.orders".
 func FullName(schema, table string) string {
 	if !strings.Contains(schema, ".") && !strings.Contains(table, ".") {
 		return schema + "." + table

@@ -82,8 +82,9 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 	return unusable
 }
 
-// execute is like session.executePrepared, but takes the column types from the result set. The type
-// of an expression can differ from what the server reported when it prepared the statement.
+// execute is like session.executePrepared, but takes the column types from the result set. An
+// expression's type at execution can differ from the type that was reported for the prepared
+// statement.
 func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)) error {
 	conn, packet := s.c.session.conn, &s.c.packet
 	const header = 4

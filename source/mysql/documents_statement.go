@@ -167,7 +167,7 @@ func (s *documentStatement) KeyKinds() []source.Kind {
 	return kinds
 }
 
-// sqlForKeys returns the statement for some keys.
+// sqlForKeys returns the SQL that loads the documents with the given keys.
 func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
 	// Given a single key, MySQL treats the row as a constant and evaluates some subqueries wrongly:
 	// GROUP_CONCAT with ORDER BY returns "" for NULL. Repeating the key forces a range scan
@@ -220,8 +220,8 @@ func (s *documentStatement) sqlForCompositeKeys(keys []documents.Key, single boo
 	return s.filteredQuerySQL(string(list), string(where)), nil
 }
 
-// filteredQuerySQL substitutes idList for the query's id placeholders, and filters the result by
-// where.
+// filteredQuerySQL substitutes idList for the query's id placeholders, and wraps the query in a
+// SELECT with the given WHERE condition.
 func (s *documentStatement) filteredQuerySQL(idList, where string) string {
 	return "SELECT * FROM (" + s.text.SubstituteIDs(idList) + ") q WHERE " + where
 }

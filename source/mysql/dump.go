@@ -100,7 +100,7 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from server, at posit
 func (s *Source) binlogDumpSessionSettings(at position) []string {
 	settings := []string{
 		fmt.Sprintf("SESSION net_write_timeout = %d", int(s.writeTimeout.Seconds())),
-		// This announces that the reader understands checksums.
+		// Setting these variables, even to 'NONE', announces that the reader understands checksums.
 		"@master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE'",
 		fmt.Sprintf("@master_heartbeat_period = %d, @source_heartbeat_period = %[1]d", heartbeatInterval.Nanoseconds()),
 	}
@@ -238,7 +238,8 @@ const (
 )
 
 // binlogConn is the connection that carries the binlog. A read fails if the server is silent for
-// too long. close is permanent, and may be called before the connection exists.
+// too long. The close method may be called before the connection exists, and a closed binlogConn
+// cannot be reused.
 type binlogConn struct {
 	timeout      atomic.Int64 // read timeout
 	lastResponse atomic.Int64 // the server's last response to the monitor, in Unix nanoseconds

@@ -56,8 +56,8 @@ func classifyError(err error, operation string) error {
 	return faults.Classify(err, operation, faultAndCauseOf)
 }
 
-// faultAndCauseOf returns the Fault for a known server error, or nil, and the error to print with
-// it.
+// faultAndCauseOf returns the Fault for a server error, or nil if err is not recognized. The second
+// result is the cause to print with the Fault.
 func faultAndCauseOf(err error) (*kafkasync.Fault, error) {
 	var serverErr *mysql.MyError
 	switch {
@@ -131,9 +131,9 @@ func faultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
 		"changes after the last checkpoint", "fix the cause that the server's error message names; if that is not possible, run "+fixNewSlot), false
 }
 
-// binlogPurgedFault returns the fault for a purged binlog. Fault.What omits the missing range,
-// which may grow while the pipeline waits, because repeats of a fault are recognized by an
-// identical What.
+// binlogPurgedFault returns the fault for a purged binlog. Fault.What must stay the same, because
+// repeats of a fault are recognized by that text. So it omits the missing range, which may grow
+// while the pipeline waits.
 func binlogPurgedFault(missing error) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server has purged binlog files that are still needed", Risk: "changes between the last checkpoint and the " +

@@ -51,7 +51,7 @@ type monitor struct {
 	caughtUpAt time.Time          // when the stream was last caught up; initially the first poll
 }
 
-// purgedGTIDs is MySQL's gtid_purged, and the end of the binlog as read afterwards.
+// purgedGTIDs holds MySQL's gtid_purged, and the end of the binlog, which is queried after it.
 type purgedGTIDs struct {
 	set             gtid.Set
 	asOf            transactionEnd
@@ -83,8 +83,8 @@ func (m *monitor) setStreamPosition(file string, at uint64, pos position) {
 }
 
 // inferStreamOffset estimates the stream's file and offset for measuring lag, because events in
-// MariaDB's InnoDB-based binlog carry no offsets. Once the stream has read all GTIDs up to
-// endOfBinlog, that becomes the estimate. Until then, the previous estimate stays.
+// MariaDB's InnoDB-based binlog carry no offsets. If the stream has read all GTIDs of endOfBinlog,
+// the estimate moves to endOfBinlog. Otherwise the previous estimate stays.
 func (m *monitor) inferStreamOffset(endOfBinlog transactionEnd) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -227,8 +227,9 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 	return nil
 }
 
-// unreadBinlogFiles returns the binlog files from the stream's position to the end of the binlog,
-// which file and at give. The list may also contain other files.
+// unreadBinlogFiles returns the binlog files from the stream's position to the end of the binlog.
+// The list may also contain other files. The arguments file and at are the name and offset where
+// the binlog ends.
 func (m *monitor) unreadBinlogFiles(ctx context.Context, c *session, file string, at uint64) ([]binlogFile, error) {
 	if isInnoDBBinlog(file) {
 		last, err := c.currentPosition(ctx, true)
@@ -268,9 +269,9 @@ func (m *monitor) watchTables(ctx context.Context) {
 		rest = listInterval
 		if m.listing.Load() != nil {
 			// Wait until the stream has processed the previous list. A list may include a table
-			// that has since been dropped. The stream filters out such tables, but forgets a DROP
-			// TABLE after processing one list. A second pending list could therefore bring the
-			// dropped table back.
+			// that has since been dropped. The stream filters out such a table, but remembers the
+			// DROP TABLE only until it has processed one list. A second outdated list would bring
+			// the dropped table back.
 			continue
 		}
 		began := time.Now()

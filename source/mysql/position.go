@@ -165,7 +165,7 @@ func splitBinlogName(name string) (base string, number uint64, err error) {
 	}
 	numbered := strings.TrimSuffix(name, engineSuffix)
 	at := strings.LastIndexByte(numbered, separator)
-	// ParseUint rejects a sign.
+	// ParseUint also rejects a leading + or -.
 	number, err = strconv.ParseUint(numbered[at+1:], 10, 32)
 	if at <= 0 || err != nil || number < lowest || fmt.Sprintf("%06d", number) != numbered[at+1:] {
 		return "", 0, fmt.Errorf("%q is not the name of a binlog file: expected a name like binlog.000003", name)

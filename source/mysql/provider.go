@@ -76,7 +76,8 @@ func (f serverFacts) adviceToSetAndRestart(settings string) string {
 	return adviceToEditOptionFile(settings)
 }
 
-// adviceToEditOptionFile is adviceToSetAndRestart for a server whose provider is unknown.
+// adviceToEditOptionFile returns the advice to add settings to the option file and restart the
+// server. It is used if the hosting provider is unknown.
 func adviceToEditOptionFile(settings string) string {
 	return fmt.Sprintf("add %s to the server's option file, under [mysqld], and restart the server (%s)", settings, hostedServerHint)
 }

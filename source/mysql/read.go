@@ -183,9 +183,9 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 	if err != nil {
 		return progress, fmt.Errorf("reading rows of %s after %q: %w", page.Table, page.After, err)
 	}
-	// If page.Where cannot use an index, select it as an extra boolean column, so that each query
-	// reads at most page.Limit rows. In the WHERE clause, a condition that matches few rows would
-	// make the server scan for minutes to fill one page.
+	// If page.Where cannot use an index, select it as an extra boolean column instead of filtering
+	// by it. Each query then reads at most page.Limit rows. As a WHERE clause, a condition that
+	// matches few rows would make the server scan for minutes to fill one page.
 	list := strings.Join(p.selectList, ", ")
 	if page.Indexed {
 		if after != "" {
@@ -286,7 +286,8 @@ func (r *reader) invisibleTableFault(table string) error {
 		ToRetryableFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.source.address.user))
 }
 
-// invalidTableRuleFault returns the fault for a table to which its rule cannot be applied.
+// invalidTableRuleFault returns the fault for a rule in the config file that does not fit its
+// table.
 func invalidTableRuleFault(table string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the rows of " + table + " cannot be read", Err: err, Fix: "correct the rule for " + table}
 	if known := (*kafkasync.Fault)(nil); errors.As(err, &known) && known.Fix != "" {

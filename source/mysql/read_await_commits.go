@@ -12,9 +12,9 @@ import (
 )
 
 // AwaitOpenTransactions implements source.Reader. It waits for the transactions that were sent to
-// binlog readers but are not yet visible to other sessions. That window is short, unless
-// semi-synchronous replication is waiting for a replica. Later transactions are read from the
-// binlog in full.
+// binlog readers but are not yet visible to other sessions. The wait is short, unless
+// semi-synchronous replication is waiting for a replica. Later transactions need no wait, because
+// they are read from the binlog in full.
 func (r *reader) AwaitOpenTransactions(ctx context.Context) error {
 	err := r.connect(ctx)
 	if err == nil {
@@ -94,9 +94,10 @@ func (c *session) queryCommittingGTIDs(ctx context.Context) ([]string, error) {
 // finished waiting.
 type semiSyncCounters struct{ waiting, ended int }
 
-// allFinishedSince reports whether the transactions that were in the binlog when the earlier
-// counters (before) were read have all finished waiting. If n commit groups were waiting then, n+1
-// must have finished: one more group may have been in the binlog already, queued behind the others.
+// allFinishedSince compares c with an earlier reading of the counters (before). It reports whether
+// all transactions that were in the binlog at that time have finished waiting for a replica. If n
+// commit groups were waiting then, n+1 must have finished, because one more group may already have
+// been in the binlog, queued behind the others.
 func (c semiSyncCounters) allFinishedSince(before semiSyncCounters) bool {
 	return c.waiting == 0 || c.ended > before.ended+before.waiting
 }

@@ -144,8 +144,9 @@ func (p *readPlan) encodeCursor(b *rows.Buffer) (string, error) {
 	return string(text), nil
 }
 
-// afterCursorSQL returns the condition for the rows that follow a cursor from encodeCursor, or ""
-// if the table's key or columns have changed since. ahead is the session's offset from UTC.
+// afterCursorSQL returns the condition for the rows that follow the cursor last (see encodeCursor).
+// It returns "" if the table's key or columns have changed since the cursor was made. The argument
+// ahead is the session's offset from UTC.
 func (p *readPlan) afterCursorSQL(last string, ahead time.Duration) (string, error) {
 	parts := strings.Split(last, ",")
 	if parts[0] != p.schemaHash {

@@ -73,9 +73,9 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 		return nil, err
 	}
 	p, err := r.source.buildReadPlan(table, facts)
-	// MariaDB hides the primary key from a user who may not read its columns. The backfill would
-	// then use a different message key (another unique index) than the binlog stream, so check the
-	// user's privileges.
+	// Check the user's privileges, because MariaDB hides the primary key from a user who may not
+	// read its columns. The backfill would then key its messages by another unique index, unlike
+	// the binlog stream.
 	if _, substitute := facts.keyColumns(); err != nil || substitute && r.source.mariaDB() && len(r.source.selector.Key(table, nil)) == 0 {
 		err = cmp.Or(r.session.requireTableLevelPrivilege(ctx, facts.schema, facts.name), err)
 	}
@@ -172,8 +172,8 @@ func (f *tableFacts) chooseScanIndex(key []string) *indexFacts {
 // columnsIfIndexable returns the columns if an index can hold all of their values in full,
 // else nil.
 func (f *tableFacts) columnsIfIndexable(columns []string) []string {
-	// maxKeyBytes is InnoDB's limit for an index key. other is an upper bound for the size in bytes
-	// of a non-string column.
+	// maxKeyBytes is InnoDB's limit for an index key. The constant named other is an upper bound
+	// for the size in bytes of a non-string column.
 	const maxKeyBytes, other = 3072, 32
 	size := 0
 	for _, name := range columns {

@@ -185,8 +185,8 @@ func (s *Source) verifyResumeAtFilePosition(ctx context.Context, c *session, at 
 	return source.WrapAsLostLog(binlogPurgedFault(errors.New("missing file: " + at.file)))
 }
 
-// hasOwnGTIDsInPosition reports whether a position contains transactions that originated on
-// this server. File positions are checked by verifyResumeAtFilePosition instead.
+// hasOwnGTIDsInPosition reports whether a position contains transactions that originated on this
+// server. It applies only to GTID positions; verifyResumeAtFilePosition checks file positions.
 func (c *session) hasOwnGTIDsInPosition(ctx context.Context, at position) (bool, error) {
 	if at.kind != kindMariaDB {
 		return at.set.HasTransactionFrom(c.server.uuid), nil

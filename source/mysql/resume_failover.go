@@ -12,9 +12,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// connectForResume connects to the server whose binlog can be read from a position,
-// usually the first writable one. The exception is a restarted old primary: it is writable unless
-// its option file sets read_only, but lacks the transactions read since the failover.
+// connectForResume connects to a server on which reading can resume at the given position. That is
+// usually the first writable server, unless it is an old primary that was restarted. An old primary
+// is writable if its option file does not set read_only, but lacks the transactions read since the
+// failover.
 func (s *Source) connectForResume(ctx context.Context, at position) (*session, error) {
 	c, err := s.connect(ctx)
 	if err != nil {
@@ -32,9 +33,10 @@ func (s *Source) connectForResume(ctx context.Context, at position) (*session, e
 }
 
 // connectToNewPrimary connects to the server that replaced an old primary. The new server's binlog
-// must be readable from the position, and contain all of the old primary's binlog. If no server
-// qualifies, the function returns the error of a server that is still catching up, or else the
-// argument refused, which says why the old primary was rejected.
+// must be readable from the position, and contain all of the old primary's binlog.
+//
+// The argument refused says why the old primary was rejected, and is returned if no server
+// qualifies. If a server is still catching up, that server's error is returned instead.
 func (s *Source) connectToNewPrimary(ctx context.Context, old *session, at position, refused error) (*session, error) {
 	// Try only the hosts that follow the old primary in the connection URL. Those before it were
 	// already tried, and are unreachable or read-only.
@@ -91,8 +93,8 @@ func (s *Source) splitBrainFault(one, other string) error {
 	}
 }
 
-// catchUpTimeout is how long to wait for a server that lacks already-read transactions and is
-// making no progress in applying them.
+// catchUpTimeout is how long to wait for a server that lacks transactions that the pipeline has
+// read, if the server makes no progress in applying them.
 const catchUpTimeout = 30 * time.Second
 
 // behindError is the error for a server that lacks transactions that were already read, but may
@@ -120,9 +122,9 @@ type catchUpTimer struct {
 }
 
 // catchUpTimerExpiry is how long a catchUpTimer may go unused before it resets. The Raft leader
-// uses the timer at shorter intervals, even for a paused pipeline. A longer interval therefore
-// means that another node was the leader, and the timer's state may date from an earlier database
-// failover.
+// uses its timer more often than this, even for a paused pipeline. So if the timer was unused for
+// longer, another node was the leader meanwhile, and the timer's state may date from an earlier
+// database failover.
 const catchUpTimerExpiry = 5 * time.Minute
 
 // makeRetryableWhileCatchingUp makes the error of verifyResume retryable if the server lacks

@@ -158,8 +158,8 @@ func (f serverFacts) purgesBinlogImmediately() bool {
 	return f.detectProvider() == azure && f.variableIs("binlog_expire_logs_seconds", "0")
 }
 
-// needsConnectedReplicasToPurge reports whether the server (MariaDB 11.4 or later) purges nothing
-// while too few replicas are connected.
+// needsConnectedReplicasToPurge reports whether the server purges its binlog only while enough
+// replicas are connected (MariaDB 11.4 or later).
 func (f serverFacts) needsConnectedReplicasToPurge() bool {
 	return cmp.Or(f.variables["slave_connections_needed_for_purge"], "0") != "0"
 }
@@ -174,7 +174,8 @@ func (f serverFacts) binlogSizeLimit() string {
 	return fmt.Sprintf("%d MiB", (bytes-1)>>20+1)
 }
 
-// describeChangesAtRisk returns which changes are lost if the binlog is not read; "" if none are.
+// describeChangesAtRisk describes which changes the server would purge if the pipeline stopped
+// reading the binlog. It returns "" if there are none.
 func (f serverFacts) describeChangesAtRisk(retention time.Duration) string {
 	var which []string
 	if retention > 0 {

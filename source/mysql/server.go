@@ -139,9 +139,9 @@ func (c *session) currentPosition(ctx context.Context, mariaDB bool) (position, 
 	}
 }
 
-// queryPurgedGTIDs returns gtid_purged: the transactions that MySQL has executed but has in no
-// binlog file. Either the files were purged, or a restored dump ran SET GLOBAL gtid_purged. MariaDB
-// has no equivalent.
+// queryPurgedGTIDs returns gtid_purged: the transactions that MySQL has executed but that are not
+// in any binlog file. Either the files were purged, or a restored dump ran SET GLOBAL gtid_purged.
+// MariaDB has no equivalent.
 func (c *session) queryPurgedGTIDs(ctx context.Context, mariaDB bool) (gtid.Set, error) {
 	if mariaDB {
 		return gtid.Set{}, nil
@@ -232,8 +232,8 @@ func (c *session) isRunningMySQLReplica(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// isRunningMariaDBReplica is isRunningMySQLReplica for MariaDB, including Galera. Unlike SHOW
-// REPLICA STATUS, these status variables need no privilege.
+// isRunningMariaDBReplica reports whether MariaDB is running as a replica or a Galera node. It
+// reads status variables, which unlike SHOW REPLICA STATUS need no privilege.
 func (c *session) isRunningMariaDBReplica(ctx context.Context) (bool, error) {
 	rows, err := c.queryStrings(ctx, "checking whether the server is a replica",
 		"SHOW GLOBAL STATUS WHERE Variable_name IN ('Slaves_running', 'wsrep_cluster_size')")
@@ -247,8 +247,8 @@ func statusShowsReplication(variable, value string) bool {
 	return err == nil && (n > 1 || n == 1 && variable == "Slaves_running")
 }
 
-// isReadOnlyAndUnlogged reports whether the binlog can receive no changes: the server is
-// read-only, and does not log replicated changes.
+// isReadOnlyAndUnlogged reports whether the server is read-only and does not log the changes that
+// it replicates. No change can then reach its binlog.
 func (r role) isReadOnlyAndUnlogged() bool { return r.appliesUnlogged && r.readOnly }
 
 // unloggedChangesFault returns the fault for a server that applies replicated changes without
@@ -289,9 +289,9 @@ func (c *session) werePurgedGTIDsNeverLogged(ctx context.Context, at position, p
 	return r.disabledLogVariable != "", err
 }
 
-// positionWithUnloggedGTIDs returns the position for the binlog dump request: at, plus the
-// transactions that MySQL applied without logging them. The server would refuse a request without
-// their GTIDs. The stream adds them to the checkpoint later.
+// positionWithUnloggedGTIDs returns the position to send in the binlog dump request. It extends the
+// given position by the GTIDs of transactions that MySQL applied without logging them. The server
+// would refuse a request without these GTIDs. The stream adds them to the checkpoint later.
 func (c *session) positionWithUnloggedGTIDs(ctx context.Context, r role, at position) (position, error) {
 	if r.disabledLogVariable == "" || at.kind != kindMySQL {
 		return at, nil

@@ -126,8 +126,9 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 		return s.decoder.coverage.syncTablesOnceCaughtUp(ctx, e.at)
 	}
 	if !s.decoder.tx.open {
-		// The checkpoint has not moved, for example because of prepared XA or unacknowledged
-		// transactions. The capturedTableTracker must still learn how far the stream has read.
+		// The checkpoint is held back, for example by a prepared XA transaction or by a transaction
+		// that no replica has acknowledged. The capturedTableTracker must still learn how far the
+		// stream has read.
 		if err := s.decoder.coverage.syncTablesOnceCaughtUp(ctx, s.decoder.at); err != nil {
 			return err
 		}
@@ -143,12 +144,12 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 // position, the next stream would seem to need purged binlog.
 //
 // The GTIDs come from gtid_purged, which also contains transactions that were logged and then
-// purged. To be sure that the stream has read those, the function does nothing until the stream
-// reaches the binlog end that the monitor polled together with gtid_purged.
+// purged. The stream must have read those first. So the monitor queries the end of the binlog
+// together with gtid_purged, and this function does nothing until the stream has read that far.
 //
-// The added transactions are recorded as a gap (missed changes), except on a replica that does not
-// log replicated changes. That would cause a new gap every second, so the pipeline's status reports
-// the problem instead (see warnIfReplicationUnlogged).
+// The added transactions are recorded as a gap (missed changes). The exception is a replica that
+// does not log replicated changes, which would get a new gap every second. There, the pipeline's
+// status reports the problem instead (see warnIfReplicationUnlogged).
 func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 	gone := s.monitor.purged.Load()
 	if gone == nil || s.decoder.tx.open || s.decoder.isCurrentEventBefore(&gone.asOf) {
@@ -161,8 +162,8 @@ func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 }
 
 // syncWithServerTableList updates the stored list of captured tables from the server's latest table
-// list. It does nothing inside a transaction, because the position is still before the transaction,
-// and some of its rows may have been skipped.
+// list. It does nothing in the middle of a transaction: the stream's position is then still before
+// the transaction, although some of the transaction's rows may already have been skipped.
 func (s *stream) syncWithServerTableList(ctx context.Context) error {
 	if s.decoder.tx.open || s.monitor.listing.Load() == nil {
 		return nil

@@ -99,7 +99,7 @@ func (t *tableCache) setFormatDescriptionEvent(format []byte) error {
 	return t.resetParser()
 }
 
-// resetParser replaces the parser, which never evicts table maps itself.
+// resetParser creates a new parser, because a parser never evicts the table maps that it caches.
 func (t *tableCache) resetParser() error {
 	flavour := MySQL
 	if t.mariaDB {
@@ -187,9 +187,9 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 }
 
 // shouldSkipTable reports whether to skip a table that failed with err, so that the other tables
-// can continue. It returns false if the config file lists the table by its full name and has a
-// mistake, such as an unknown column. The pipeline then stops, so that the rows can still be read
-// after the fix.
+// can continue. A table is not skipped if the config file lists it by its full name and err is a
+// config mistake, such as an unknown column. The pipeline stops instead, so that the rows can still
+// be read after the fix.
 func (t *tableCache) shouldSkipTable(table string, err error) bool {
 	var unpublishable *unpublishableError
 	if !errors.As(err, &unpublishable) {

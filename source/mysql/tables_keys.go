@@ -35,10 +35,10 @@ func (t *tableCache) didPrimaryKeyChangeIDs(ctx context.Context, name string, fo
 	return t.messageIDColumnsChanged(info, name, formerKey, reusedNames), nil
 }
 
-// didUniqueKeyChangeIDs reports whether different columns now identify a table's rows in
-// Kafka messages. It is called when the key's column names change although no statement replaced
-// the primary key. With a primary key, a column was merely renamed, and the result is false.
-// Without one, a different unique index may now serve as the key.
+// didUniqueKeyChangeIDs reports whether different columns now identify a table's rows in Kafka
+// messages. It is called when the names of the key columns change, but no statement replaced the
+// primary key. If the table has a primary key, a column was merely renamed, and the result is
+// false. If the table has none, a different unique index may now serve as the key.
 func (t *tableCache) didUniqueKeyChangeIDs(ctx context.Context, name string, formerKey []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)

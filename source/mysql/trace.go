@@ -147,7 +147,7 @@ func jsonTableColumnSQL(sqlType, name string) (columnType, value string) {
 		return digits + " CHARACTER SET ascii", "UNHEX(" + name + ")"
 	}
 	if precision, ok := strings.CutPrefix(sqlType, passedTimestamp); ok {
-		// CONVERT_TZ returns NULL for a zero date.
+		// COALESCE keeps a zero date, for which CONVERT_TZ returns NULL.
 		return "datetime" + precision, "COALESCE(CONVERT_TZ(" + name + ", '+00:00', @@session.time_zone), " + name + ")"
 	}
 	if to, ok := strings.CutPrefix(sqlType, passedCast); ok {
@@ -179,9 +179,11 @@ func changedRowsJSON(l *source.Lookup, rows [][]source.Value) []byte {
 	return text
 }
 
-// affectedDocumentKeysSQL returns the query for one page of document keys: those of the documents
-// affected by the changed rows. Each result row has a hash of the key, followed by the key's
-// columns. The pages are ordered by that hash, and each starts after the previous page's last hash.
+// affectedDocumentKeysSQL returns the query for the keys of the documents that the changed rows
+// affect. The query returns one page. Each result row has a hash of the key, followed by the key's
+// columns.
+//
+// The rows are ordered by that hash, and each page starts after the previous page's last hash.
 // Ordering by the key itself would be unreliable, because the server sorts long values only by a
 // prefix.
 func affectedDocumentKeysSQL(page trace.Page) string {

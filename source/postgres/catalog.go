@@ -271,7 +271,8 @@ const rootsSQL = `SELECT c.oid, ` + relationColumnsSQL + `
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTablesWhereSQL + `
 	ORDER BY n.nspname, c.relname`
 
-// leavesSQL avoids pg_partition_tree, which would lock every partition and wait behind DDL.
+// leavesSQL lists the leaf partitions of tables. It avoids pg_partition_tree, which would lock
+// every partition and wait behind DDL.
 const leavesSQL = `WITH RECURSIVE tree (root, oid) AS (
 		SELECT c.oid, c.oid FROM pg_class c WHERE c.oid = ANY($1::oid[]) AND c.relkind = 'p'
 		UNION ALL
@@ -315,8 +316,9 @@ func parseAttgenerated(generated string) byte {
 	return generated[0]
 }
 
-// joinUnvalidated joins pg_attribute a with its NOT NULL constraint, nn, if the constraint is NOT
-// VALID. Postgres 18 sets attnotnull for such a column, although older rows may contain NULL.
+// joinUnvalidated joins a column (alias a) with its NOT NULL constraint (alias nn), if the
+// constraint is NOT VALID. Postgres 18 sets attnotnull for such a column, although older rows may
+// contain NULL.
 const joinUnvalidated = ` LEFT JOIN pg_constraint nn ON nn.conrelid = a.attrelid AND nn.contype = 'n' AND NOT nn.convalidated AND nn.conkey[1] = a.attnum`
 
 const columnsSQL = `SELECT attrelid, attname, atttypid, format_type(atttypid, atttypmod), attnotnull AND nn.oid IS NULL, attgenerated::text, attcollation,
@@ -347,7 +349,8 @@ func loadColumnDefinitions(ctx context.Context, conn *pgx.Conn, tables []table, 
 	return err
 }
 
-// indexesSQL omits expression indexes, and INCLUDE columns, which are not part of the key.
+// indexesSQL lists the unique indexes of tables, except expression indexes. It omits INCLUDE
+// columns, which are not part of the key.
 const indexesSQL = `SELECT i.indrelid, c.relname, k.columns, i.indisprimary, i.indisreplident,
 		i.indisvalid AND i.indimmediate AND i.indpred IS NULL, NOT i.indimmediate, k.not_null, k.generated
 	FROM pg_index i

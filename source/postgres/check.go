@@ -134,8 +134,8 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 	return true
 }
 
-// reportFailure adds err to the check results: either a check could not run, or the pipeline would
-// not start.
+// reportFailure adds err to the findings. The error means either that a check could not run, or
+// that the pipeline would not start.
 func (c *checker) reportFailure(id string, err error) {
 	c.ReportFailure(id, err, func(fix string) string {
 		if source.IsLostLog(err) && c.opts.Backfill {

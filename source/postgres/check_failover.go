@@ -19,8 +19,8 @@ import (
 const standbyTimeout = 3 * time.Second
 
 // checkFailover checks that the slot survives a failover, and that no change is published before
-// the future primary has it. A slot without the failover option normally causes a warning. If the
-// URL lists only one server, the severity is lowered to a hint, because failover may not be in use.
+// the standbys have received it. A slot without the failover option causes a warning. It causes
+// only a hint if the URL lists just one server, because failover may not be in use.
 func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	if c.HasProblem("P15") || c.slot != nil && c.slot.Plugin != "pgoutput" {
 		return
@@ -150,7 +150,7 @@ type standby struct {
 	SyncOff  bool // the setting sync_replication_slots exists and is off
 	Feedback bool
 	SlotName string
-	// Shown reports whether our role can see primary_conninfo, and HasDatabase whether that setting
+	// Shown is true if our role can see primary_conninfo. HasDatabase is true if primary_conninfo
 	// contains dbname.
 	Shown, HasDatabase bool
 }
@@ -191,9 +191,9 @@ func (c *checker) warnOfUnreachableStandby(id string, s standby) {
 		"the server %s cannot be inspected: %s", s.Address, oneLineError{s.Err})
 }
 
-// abandonedSlotLag is how much more WAL a standby's slot must retain than the primary's slot to
-// count as abandoned. Tools that copy slots (Patroni, pg_failover_slots) advance them at least once
-// a minute.
+// abandonedSlotLag is a number of bytes of WAL. A standby's slot counts as abandoned if it retains
+// this much more than the primary's slot. Tools that copy slots (Patroni, pg_failover_slots)
+// advance the copies at least once a minute.
 const abandonedSlotLag = 10 << 30
 
 // warnOfAbandonedSlot warns about a slot left over from when the standby was the primary, and
@@ -244,8 +244,8 @@ func (c *checker) checkSlotCopiesOnStandbys(standbys []standby) {
 	}
 }
 
-// User-visible texts for a slot that no standby has a copy of: what a failover would cause, and the
-// remedy before Postgres 17.
+// Texts shown to the user if no standby has a copy of the slot: the risk in a failover, and the
+// remedy for versions before Postgres 17.
 const (
 	riskSlotNotOnStandby = "after a failover, the slot is missing on the new primary, so changes are missed and all tables have to be resent"
 	fixSlotNotOnStandby  = "upgrade to Postgres 17 or later; or keep the slot on standbys with the extension pg_failover_slots, " +
@@ -336,8 +336,9 @@ func configForSingleHost(settings *pgx.ConnConfig, server string) *pgx.ConnConfi
 	return one
 }
 
-// standbySQL must also work on versions without sync_replication_slots. Not every role may
-// see primary_conninfo, which can contain a password.
+// standbySQL reads a standby's settings for slot synchronization. It must also work on versions
+// without sync_replication_slots, and for roles that may not see primary_conninfo, which can
+// contain a password.
 const standbySQL = `SELECT pg_is_in_recovery(), coalesce(current_setting('sync_replication_slots', true) = 'off', false),
 		current_setting('hot_standby_feedback')::bool, current_setting('primary_slot_name'),
 		coalesce((SELECT setting ~ '(^|\s)dbname\s*=' FROM pg_settings WHERE name = 'primary_conninfo'), false),

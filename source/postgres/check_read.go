@@ -39,7 +39,7 @@ func (c *checker) checkSelectPrivilege(ctx context.Context, conn *pgx.Conn) {
 	c.Okf("P32", "role %s can read the tables", c.server.Role)
 }
 
-// checkFanOutQueryPrivileges checks that the role may run each touches[].where condition. Such a
+// checkFanOutQueryPrivileges checks that the role may run each `touches[].where` condition. Such a
 // condition selects the parent rows to republish after a change, and may read other tables.
 //
 // Each condition is run with LIMIT 0, and with NULL in place of the changed row's values. That NULL
@@ -73,7 +73,8 @@ func (c *checker) checkFanOutQueryPrivileges(ctx context.Context, found []table)
 	}
 }
 
-// checkKeyOrderIndex checks that tablesToRead can be read in key order.
+// checkKeyOrderIndex checks that each table in tablesToRead has an index for reading its rows in
+// key order.
 func (c *checker) checkKeyOrderIndex() {
 	found := c.tablesToRead()
 	if len(found) == 0 {

@@ -228,7 +228,7 @@ func (c *checker) checkReplicationConnection(ctx context.Context) bool {
 	}
 	var fault *kafkasync.Fault
 	if hasSQLState(err, "42501") && errors.As(err, &fault) {
-		// The queried server state identifies the hosting provider even if the host name does not.
+		// Detect the hosting provider from c.server, because the host name may not reveal it.
 		fix := c.server.detectProvider().grantReplicationFix(c.server.Role)
 		fault.Fix, fault.SQL = fix.Text, fix.SQL
 	}
@@ -264,10 +264,14 @@ func (c *checker) hintIfSuperuser() {
 		"role %s is a superuser, which is more than kafkasync needs", c.server.Role)
 }
 
-// checkSyncReplication checks for two hazards of synchronous replication. First, a change can be
-// published long before its row is visible: the server streams a commit at once, but shows it to
-// other sessions only after the standby, which may be down, acknowledges it. Second, if any client
-// can become a synchronous standby, the application's commits may wait for kafkasync.
+// checkSyncReplication checks for two hazards of synchronous replication.
+//
+// First, a change can be published long before its row is visible. The server streams a commit at
+// once, but other sessions see the commit only after the standby acknowledges it, and the standby
+// may be down.
+//
+// Second, if any client can become a synchronous standby, the application's commits may wait for
+// kafkasync.
 func (c *checker) checkSyncReplication(ctx context.Context, conn *pgx.Conn) {
 	var standbys, awaited string
 	err := conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").

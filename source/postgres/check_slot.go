@@ -70,9 +70,9 @@ func (c *checker) checkWALHeadroom() {
 	}
 }
 
-// timeToInvalidation estimates when SafeWALSize will be used up, from the WAL rate since the slot
-// became inactive. It returns 0 if the rate is unknown. Less than a minute of inactivity is
-// ignored, because the server's clock may differ from ours.
+// timeToInvalidation estimates how long the slot's SafeWALSize will last, from the WAL rate since
+// the slot became inactive. It returns 0 if the rate is unknown. It also returns 0 during the first
+// minute of inactivity, because the server's clock may differ from ours.
 func (s *slotState) timeToInvalidation(now time.Time) time.Duration {
 	idle := now.Sub(s.InactiveSince)
 	if s.InactiveSince.IsZero() || idle < time.Minute || s.Retained <= 0 {
@@ -84,9 +84,9 @@ func (s *slotState) timeToInvalidation(now time.Time) time.Duration {
 // checkpointWait is how long to wait for a Raft follower to learn the leader's latest checkpoint.
 const checkpointWait = 2 * time.Second
 
-// checkPipelineCanResume checks that streaming can resume at the checkpoint. A running node may
-// advance the positions meanwhile, so they are read from lowest to highest: the slot's position,
-// the checkpoint, the end of the WAL.
+// checkPipelineCanResume checks that streaming can resume at the checkpoint. It expects the slot's
+// position <= the checkpoint <= the end of the WAL. The three are read in that order, because a
+// running node may advance them during the check.
 func (c *checker) checkPipelineCanResume(ctx context.Context, conn *pgx.Conn) {
 	if c.opts.Checkpoint == nil || c.serverPosition.system == "" {
 		// If the server could not be identified, the connection check (P04) has reported why.
@@ -198,10 +198,12 @@ func (c *checker) reportOpenTransaction(t openTransaction) {
 
 // checkInactiveSlots reports inactive slots that a removed pipeline may have left behind.
 //
-// A slot named kafkasync_<pipeline> causes a warning. The suggested fix is `pipeline drop`, which
-// drops only its own cluster's slots, because the slot may belong to another kafkasync instance
-// that is down for an upgrade. Other names cause only a hint: most such slots belong to other
-// programs, some of which connect only a few times a day.
+// A slot named kafkasync_<pipeline> causes a warning. Such a slot may belong to another kafkasync
+// instance that is down for an upgrade. So the suggested fix is `pipeline drop`, which drops only
+// its own cluster's slots.
+//
+// Other names cause only a hint: most such slots belong to other programs, some of which connect
+// only a few times a day.
 func (c *checker) checkInactiveSlots(ctx context.Context, conn *pgx.Conn) {
 	names, err := inactiveSlots(ctx, conn, c.source.cfg.Slot, c.opts.Slots)
 	if err != nil {

@@ -102,8 +102,8 @@ func (c *checker) checkForeignPartitions(t *table) {
 	}
 }
 
-// hintIfPostgres18BreaksDML names the tables whose UPDATE and DELETE will fail once the server is
-// upgraded to 18: see relation.Unsent.
+// hintIfPostgres18BreaksDML gives a hint about tables whose UPDATE and DELETE will fail after an
+// upgrade to Postgres 18 (see relation.Unsent).
 func (c *checker) hintIfPostgres18BreaksDML() {
 	var names []string
 	for i := range c.tables {
@@ -143,8 +143,9 @@ func attributeNames(columns []attribute) []string {
 	return slicesx.Map(columns, func(a attribute) string { return a.Name })
 }
 
-// checkFanOutColumnsHaveOldValues checks that the WAL contains the old values of the columns by
-// which fan-out (the touches setting) finds the parent rows to republish.
+// checkFanOutColumnsHaveOldValues checks that the WAL contains the old values of the columns that
+// reference parent rows. Fan-out (the `touches` setting) needs these values to find the parent rows
+// to republish.
 func (c *checker) checkFanOutColumnsHaveOldValues(t *table) {
 	columns := source.ColumnsReferencingParents(c.sel, t.Name)
 	if len(columns) > 0 {
@@ -161,8 +162,8 @@ func (c *checker) checkFanOutColumnsHaveOldValues(t *table) {
 	}
 }
 
-// checkIgnoredColumnsHaveOldValues checks that the WAL contains the full old row, which the ignore
-// setting needs.
+// checkIgnoredColumnsHaveOldValues checks that the WAL contains the full old row, which the
+// `ignore` setting needs.
 func (c *checker) checkIgnoredColumnsHaveOldValues(t *table) {
 	ignored := source.IgnoredColumns(c.sel, t.Name, t.primaryKey())
 	if !slices.ContainsFunc(t.Columns, func(a attribute) bool { return slices.Contains(ignored, a.Name) }) {
@@ -178,8 +179,9 @@ func (c *checker) checkIgnoredColumnsHaveOldValues(t *table) {
 	}
 }
 
-// checkOldRowForTouchesChanged checks that the WAL contains the full old row. The
-// touches[].changed setting needs that row to fan out only when certain columns change.
+// checkOldRowForTouchesChanged checks that the WAL contains the full old row if the table's rule
+// sets `touches[].changed`. That setting limits fan-out to updates of certain columns, so the old
+// and new values must be compared.
 func (c *checker) checkOldRowForTouchesChanged(t *table) {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok || len(rules.ColumnsNeedingOldValue(t.Name)) == 0 {
@@ -257,8 +259,8 @@ func (c *checker) checkInheritanceChildren(ctx context.Context, conn *pgx.Conn) 
 	}
 }
 
-// nonEmptyChildOfEmptyParent returns the name of the newest child of t that has rows. It returns
-// "" if there is none, if t itself has rows, or if a rule captures any child.
+// nonEmptyChildOfEmptyParent returns the name of the newest inheritance child of t that has rows.
+// It returns "" if all children are empty, if t itself has rows, or if a rule captures any child.
 func (c *checker) nonEmptyChildOfEmptyParent(ctx context.Context, conn *pgx.Conn, t *table, children []childTable) (string, error) {
 	for _, h := range children {
 		if c.sel.Captures(source.FullName(h.Schema, h.Rel)) {

@@ -97,8 +97,8 @@ func reloadCertificates(conn *pgx.ConnConfig) (current *pgx.ConnConfig, reloadEr
 
 // withCertificateReloadError adds the error of reloadCertificates, if any, to a connection error.
 func withCertificateReloadError(err, reloadErr error) error {
-	// urlFault's text omits the URL, which may contain a password. Use only the text and not the
-	// Fault, so that the class of err still decides whether to retry.
+	// Format reloadErr with urlFault, which omits the URL and so any password in it. Wrap err and
+	// not that Fault, so that err still decides whether to retry.
 	fault := urlFault(reloadErr)
 	if fault == nil {
 		return err
@@ -223,7 +223,7 @@ func removeIgnorableLibpqOptions(conn *pgx.ConnConfig) {
 		case "keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count", "tcp_user_timeout",
 			// libpq itself ignores some of the following options.
 			"sslcompression", "gsslib", "gssdelegation", "authtype", "tty",
-			// Host shuffling can be dropped, because kafkasync always picks the primary.
+			// The order of the hosts does not matter, because kafkasync always picks the primary.
 			"load_balance_hosts",
 			"fallback_application_name", "replication": // this package sets its own values
 			delete(conn.RuntimeParams, name)

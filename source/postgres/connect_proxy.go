@@ -60,9 +60,9 @@ func reapplyStartupParamsIfProxied(ctx context.Context, conn *pgconn.PgConn, par
 	return classifyError(conn.Exec(ctx, "SELECT "+strings.Join(calls, ", ")).Close(), "setting up the session behind a proxy")
 }
 
-// requireDedicatedBackends rejects a pooler in transaction or statement mode. Through such a
-// pooler, two connections either both get the most recently used backend, or one gets a different
-// backend each time.
+// requireDedicatedBackends rejects a pooler in transaction or statement mode. Either of two signs
+// reveals such a pooler: two connections get the same backend (the most recently used), or one
+// connection gets a different backend each time.
 func requireDedicatedBackends(ctx context.Context, settings *pgx.ConnConfig) error {
 	const doing = "checking the proxy in front of the server"
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)

@@ -50,8 +50,8 @@ type captureTracker struct {
 	comparedTables  []inventoryEntry
 	schemaHash      string                           // tableInventory.schemaHash of that snapshot
 	awaitingCapture map[string]*tableAwaitingCapture // keyed by publicationMembershipID
-	// problems maps the name of each table whose changes are not all captured to the reason. Each
-	// call to inspectTables starts it afresh.
+	// problems maps a table's name to the reason why some of its changes are not captured. Each
+	// call to inspectTables resets the map.
 	problems     map[string]error
 	uncapturable map[string]bool // tables in the publication that cannot be captured
 	skipped      *skippedTables
@@ -99,9 +99,9 @@ func (r *lockedPipelineState) recordGaps(ctx context.Context, gaps []source.Gap)
 	return r.PipelineState.SaveCapturedTables(ctx, r.CapturedTables(), gaps)
 }
 
-// syncPublicationAtStreamStart runs the first comparison of the tables and the publication. It
-// returns the published tables, or an error if the WAL lacks changes that the pipeline is supposed
-// to capture.
+// syncPublicationAtStreamStart brings the publication and the list of captured tables up to date
+// when the stream opens. It returns the published tables, or an error if the WAL lacks changes that
+// the pipeline is supposed to capture.
 func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn *pgx.Conn, at walPosition) ([]table, error) {
 	ct.startPosition = at
 	ct.restoreRewriteState()
@@ -129,8 +129,9 @@ func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn
 	if err != nil {
 		return nil, err
 	}
-	// Having no tables is not an error for a pipeline that serves only stores: its last store may
-	// have been dropped. It must keep reading, or its slot would retain WAL.
+	// A pipeline that only feeds stores (search indexes or caches) has no tables once its last
+	// store is dropped. That is not an error: the pipeline must keep reading, or its slot would
+	// retain WAL.
 	if len(published) == 0 && (len(ct.problems) > 0 || source.HasConfiguredTableRules(ct.source.selector)) {
 		return nil, ct.noPublishableTablesError()
 	}
@@ -219,8 +220,8 @@ func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Con
 	return nil
 }
 
-// tablesOrPublicationChanged reports whether tables or publication differ from the last comparison,
-// or the publication is missing or incomplete.
+// tablesOrPublicationChanged reports whether the tables or the publication have changed since the
+// last comparison. It also returns true if the publication is missing or omits operations.
 func (ct *captureTracker) tablesOrPublicationChanged(inv *tableInventory) bool {
 	return inv.publication == nil || inv.publication.requireAllOperations() != nil || inv.schemaHash != ct.schemaHash || !slices.Equal(inv.entries, ct.comparedTables)
 }
@@ -271,9 +272,9 @@ func (ct *captureTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn
 	return incomplete
 }
 
-// updateCapturedTableFromCatalog updates c, one entry of the list of captured tables, if the
-// catalog shows that the table was dropped, renamed or not published without interruption. It
-// reports whether to keep the entry.
+// updateCapturedTableFromCatalog updates c, one entry of the list of captured tables, if the table
+// was dropped or renamed, or if its publication was interrupted. It reports whether to keep the
+// entry.
 func (ct *captureTracker) updateCapturedTableFromCatalog(ctx context.Context, c source.Coverage, inv *tableInventory, publishesAllOps bool) (_ source.Coverage, keep bool, _ error) {
 	membership, _ := decodeCapturedTableID(c.ID)
 	e := inv.findIfStillInPublication(membership)
@@ -338,8 +339,8 @@ func (ct *captureTracker) lsnToPosition(lsn pglogrepl.LSN) source.Position {
 	return at.position()
 }
 
-// requireConfigRuleForTable returns a Fault if no rule in the config file mentions a captured table
-// any more. Usually the rule was mistyped or deleted by accident, and the table's changes would be
+// requireConfigRuleForTable returns a Fault if the config file no longer has a rule for a captured
+// table. Usually the rule was mistyped or deleted by accident, and the table's changes would be
 // lost once the position advances.
 func (ct *captureTracker) requireConfigRuleForTable(table string) error {
 	book, ok := ct.source.selector.(findings.Rules)

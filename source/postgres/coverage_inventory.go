@@ -123,9 +123,9 @@ func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *publication) 
 	})
 }
 
-// publicationMembershipID returns an ID for one uninterrupted stay of a table in the publication.
-// If two catalog polls see the same ID, the table was published all the time in between. The ID
-// consists of:
+// publicationMembershipID returns an ID for a table's current membership in the publication. If two
+// catalog polls see the same ID, the table was published the whole time in between. The ID consists
+// of:
 //
 //   - the OID that makes the table a member (of its pg_publication_rel row, its schema's row, or
 //     the publication), which changes if the table is removed and added again;
@@ -139,8 +139,8 @@ func publicationMembershipID(addedAs byte, addedByOID, tableOID uint32, publicat
 // parseOIDFromCapturedTableID extracts the table's OID from source.Coverage.ID, the ID under which
 // a captured table is stored. For t16411.16385@742["id"], it returns 16385.
 func parseOIDFromCapturedTableID(id string) uint32 {
-	// decodeCapturedTableID also parses the key columns, which is too slow for this hot path when
-	// there are many tables.
+	// Do not call decodeCapturedTableID: it also parses the key columns, which is too slow for this
+	// hot path when there are many tables.
 	membership, _, _ := strings.Cut(id, "[")
 	_, digits, _ := strings.Cut(membership, ".")
 	digits, _, _ = strings.Cut(digits, "@")

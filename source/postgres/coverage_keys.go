@@ -45,7 +45,8 @@ func decodeCapturedTableID(id string) (membership string, key []string) {
 	return id[:at], key
 }
 
-// primaryKeyHistory holds the last known primary keys of each table, for the life of the process.
+// primaryKeyHistory holds the current and former primary keys of each table. It is kept for the
+// life of the process.
 type primaryKeyHistory struct {
 	mu sync.Mutex
 	// byTable lists each table's keys, newest last. The WAL may still contain rows with older keys.
@@ -92,8 +93,8 @@ func (o *primaryKeyHistory) newestMatchingKey(table uint32, fits func(key []stri
 }
 
 // loadPrimaryKeys loads the primary key definitions that are stored in Raft with the captured
-// tables. It also forgets the keys' cached attribute numbers. They may be outdated, because a key
-// may have changed while another node ran the pipeline.
+// tables. It also forgets the cached attribute numbers of the key columns, because a key may have
+// changed while another node ran the pipeline.
 func (ct *captureTracker) loadPrimaryKeys() {
 	ct.source.keys.forgetKeyColumnNumbers()
 	for _, c := range ct.memory.CapturedTables() {
@@ -114,7 +115,7 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 	for i := range found {
 		t := &found[i]
 		byOID[t.OID] = t
-		// Rows written before a column was renamed use the original names.
+		// If a key column was renamed, older rows in the WAL still use its original name.
 		ct.source.keys.addIfUnknown(t.OID, keys[t.OID].Names)
 		ct.source.keys.setNewest(t.OID, t.primaryKey())
 	}
@@ -146,9 +147,9 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 	return nil
 }
 
-// appendGapUnlessTableEmpty appends a gap for a table whose rows or keys were changed by
-// DDL, which writes no row changes to the WAL. An empty table needs no gap, because the WAL did
-// report the deletion of any rows that it had.
+// appendGapUnlessTableEmpty appends a gap for a table whose rows or keys were changed by DDL, which
+// writes no row changes to the WAL. An empty table needs no gap: if it ever had rows, their
+// deletion is in the WAL.
 func (ct *captureTracker) appendGapUnlessTableEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	if c.Until != "" {
 		return gaps, nil // its capture is interrupted, so it is resent anyway when capture resumes
@@ -235,8 +236,8 @@ func (o *primaryKeyHistory) forgetKeyColumnNumbers() {
 	o.attnums = nil
 }
 
-// keyChangeAltersMessages reports whether the change of the primary key from oldKey changes the
-// columns in the table's messages, or their values.
+// keyChangeAltersMessages reports whether the table's messages have different columns or values now
+// that its primary key is no longer oldKey.
 func (s *Source) keyChangeAltersMessages(t *table, oldKey []string) bool {
 	columns, now := attributeNames(t.Columns), t.primaryKey()
 	is, err := s.selector.WantedColumns(t.Name, columns, now)

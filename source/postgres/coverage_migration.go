@@ -17,9 +17,9 @@ import (
 // causeRenamed tells the user why a renamed table must be resent.
 const causeRenamed = "the table was renamed, and its existing rows were not published under the new name"
 
-// resolveRenames compares the previous and the updated list of captured tables, before and after.
-// It returns the updated list with exactly one entry per name, for the table that now has that
-// name, and the gaps (missed changes) of the renamed tables.
+// resolveRenames finds renamed tables by comparing the old list of captured tables (before) with
+// the new list (after). It returns the new list, and the gaps (missed changes) of the renamed
+// tables. The returned list has exactly one entry per name, for the table that now has that name.
 func (ct *captureTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
 	renamed := renamedTables(before, after)
 	gaps, err := ct.gapsForRenamedTables(ctx, conn, before, renamed)
@@ -48,8 +48,9 @@ func (ct *captureTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, be
 	return complete, gaps, nil
 }
 
-// withoutTopicConflicts returns the new list of captured tables without any renamed table whose new
-// name maps to another table's Kafka topic. The rows of a removed table are skipped from then on.
+// withoutTopicConflicts removes a renamed table from the new list of captured tables (after) if its
+// new name maps to another table's Kafka topic. The rows of a removed table are skipped from then
+// on.
 //
 // In a conflict, the topic goes to the table whose name was already captured, even if that name now
 // belongs to a new table. For example, an application moves events to archive.events and creates a
@@ -65,10 +66,10 @@ func (ct *captureTracker) withoutTopicConflicts(inv *tableInventory, before, aft
 	return slices.DeleteFunc(after, func(c source.Coverage) bool { return renamed[c.Table] == c.ID && refused[c.Table] != nil })
 }
 
-// undoRenamesIfOldNameReused handles a table that was renamed, when a later catalog poll finds a
-// new table under the old name. If both tables map to the same Kafka topic, the function undoes the
-// rename in the list of captured tables. The caller then detects both changes together, and gives
-// the topic to the new table.
+// undoRenamesIfOldNameReused handles a table that was renamed in an earlier catalog poll, and whose
+// old name now belongs to a new table. If both tables map to the same Kafka topic, the function
+// restores the old name in the list of captured tables. The caller then sees the rename and the new
+// table in the same poll, and gives the topic to the new table.
 func (ct *captureTracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []source.Coverage) []source.Coverage {
 	known, ok := ct.source.selector.(topicAssigner)
 	for i := range covered {
@@ -219,10 +220,10 @@ func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []
 	return found, nil
 }
 
-// wereRowsRewrittenSinceXID reports whether the first row of a table, given as a quoted name, is at
-// least as new as the transaction lastInspection. It returns false for an empty table, and true if
-// the server rejects the query: the table may be locked, or the role may not be allowed to read all
-// rows.
+// wereRowsRewrittenSinceXID reports whether the table's first row was written by the transaction
+// lastInspection or a later one. table is a quoted name. The result is false for an empty table. It
+// is true if the server rejects the query: the table may be locked, or the role may not be allowed
+// to read all rows.
 func wereRowsRewrittenSinceXID(ctx context.Context, conn *pgx.Conn, table string, lastInspection int64) (bool, error) {
 	// Statements in one simple query run as one transaction. With row_security off, the server
 	// fails rather than hide rows.

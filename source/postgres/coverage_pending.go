@@ -26,7 +26,8 @@ type tableAwaitingCapture struct {
 	empty            bool   // the table was empty after it joined the publication, so no row was missed
 }
 
-// explainWaitAfter is how long a new table waits for an open transaction before that is logged.
+// explainWaitAfter is how long an open transaction may delay a new table's capture before the delay
+// is logged.
 const explainWaitAfter = 5 * time.Second
 
 // startCapturingNewTables records each table that is new in the publication as captured, once the
@@ -70,7 +71,8 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 	}
 	ready, later, err := ct.invalidateWalsenderCache(ctx, conn, ready)
 	for _, e := range later {
-		// The table must wait for a reconnect. Its barrier stays 0, so every poll checks it again.
+		// The table must wait for a reconnect. Leave the barrier field 0 (no transactions to wait
+		// for), so that every poll tries the table again.
 		ct.awaitingCapture[e.Membership] = &tableAwaitingCapture{since: time.Now(), empty: empty[e.OID]}
 	}
 	if err != nil || len(ready) == 0 {
@@ -92,9 +94,8 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 	return ct.recordGapsIfRowsWereSkipped(ctx, conn, ready)
 }
 
-// recordGapsIfRowsWereSkipped records missed changes if the decoder skipped rows of a table
-// just while its capture was starting. That happens if the table loses its primary key at that
-// moment.
+// recordGapsIfRowsWereSkipped records a gap for each new table whose rows the decoder skipped while
+// the table's capture was starting. That happens if the table loses its primary key at that moment.
 func (ct *captureTracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn *pgx.Conn, newTables []inventoryEntry) error {
 	ct.skipped.invalidateSkipDecisions()
 	newTables = slices.DeleteFunc(newTables, func(e inventoryEntry) bool { return !ct.skipped.takeRowsSkippedFlag(e.OID) })
@@ -276,8 +277,8 @@ func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []
 }
 
 // queryOldestAndBarrierXIDs returns the ID of the oldest open transaction. If a table has just
-// appeared in the publication, it also allocates a new ID: capture of that table must wait for all
-// transactions with a lower one. Otherwise newXID is 0.
+// appeared in the publication, it also allocates a transaction ID, newXID. Capture of that table
+// must wait for all transactions below newXID. If no table is new, newXID is 0.
 func (ct *captureTracker) queryOldestAndBarrierXIDs(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
 	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return ct.awaitingCapture[e.Membership] == nil }) {
 		return queryOldestAndNewXID(ctx, conn)
@@ -339,8 +340,8 @@ func (ct *captureTracker) logBlockingTransaction(ctx context.Context, conn *pgx.
 		"table", e.Name, "transaction", holder)
 }
 
-// loggedProblems remembers the logged reasons why tables cannot be captured. It outlives a run,
-// because each retry of a waiting pipeline finds the same problems.
+// loggedProblems remembers which reasons for not capturing a table were already logged. It is kept
+// across restarts of the pipeline, because each retry finds the same problems.
 type loggedProblems struct {
 	mu     sync.Mutex
 	logged map[string]string // by table
@@ -368,8 +369,8 @@ func (n *loggedProblems) forgetResolved(problems map[string]error) {
 	maps.DeleteFunc(n.logged, func(table, _ string) bool { return problems[table] == nil })
 }
 
-// CaptureProblems returns, by table, why not all changes of a configured table are captured, as of
-// the last catalog poll. It is empty if there is no such table.
+// CaptureProblems returns the configured tables whose changes are not all captured, each with the
+// reason. The result is as of the last catalog poll, and is empty if there are no problems.
 func (s *Source) CaptureProblems() map[string]error {
 	if why := s.captureProblems.Load(); why != nil {
 		return maps.Clone(*why)
@@ -377,8 +378,8 @@ func (s *Source) CaptureProblems() map[string]error {
 	return nil
 }
 
-// saveCaptureProblems saves, for CaptureProblems, why tables were not captured at the last
-// catalog poll.
+// saveCaptureProblems saves the reasons why tables were not captured at the last catalog poll.
+// CaptureProblems returns them.
 func (ct *captureTracker) saveCaptureProblems() {
 	why := maps.Clone(ct.problems)
 	for _, e := range ct.lastInventory.entries {

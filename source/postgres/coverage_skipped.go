@@ -48,9 +48,9 @@ type skippedTables struct {
 	// captured tables by OID. The cache is valid while capturedNamesVersion equals decisionVersion.
 	capturedNames        map[uint32]string
 	capturedNamesVersion uint64
-	// skippedAtVersion is keyed by the OIDs of uncaptured tables, whose decoding errors can be
-	// ignored. An entry is valid while its value equals decisionVersion+1. Adding 1 ensures that
-	// the zero value of a missing entry is never valid.
+	// skippedAtVersion caches which tables are not captured, so that their decoding errors can be
+	// ignored. It maps a table's OID to decisionVersion+1, and the entry expires when
+	// decisionVersion changes. Adding 1 keeps a missing entry (0) from looking valid.
 	skippedAtVersion map[uint32]uint64
 	lost             undecodableRows
 }
@@ -170,9 +170,11 @@ func (o *skippedTables) setCapturableTables(fit map[uint32]bool) {
 }
 
 // markSkipped flags a table as having skipped rows. It returns false if the table's capture has
-// started meanwhile, so that its rows must not be skipped. It sets the flag before it reads the
-// list of captured tables. So if the table is added to the list concurrently, either this function
-// sees the table, or the captureTracker sees the flag and records the rows as missed.
+// started meanwhile; the rows must then not be skipped.
+//
+// The captureTracker may be adding the table to the list of captured tables concurrently, so
+// markSkipped sets the flag before it reads that list. Then either markSkipped finds the table in
+// the list, or the captureTracker sees the flag and records the rows as missed.
 func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string, why error) bool {
 	o.mu.Lock()
 	first := !o.skipped[oid]
@@ -220,9 +222,9 @@ type undecodableRows struct {
 	savedAt  time.Time
 }
 
-// skipUndecodableRow skips a row of a captured table. If no backfill could resend the row, it
-// returns an error instead, and the pipeline stops. That error is normally the decoding error,
-// passed as why.
+// skipUndecodableRow skips a row of a captured table. The argument why is the decoding error. If no
+// backfill could resend the row, the function returns an error instead, normally why, and the
+// pipeline stops.
 func (o *skippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
 	published := !source.IsCapturedOnlyForStores(o.source.selector, name)
 	if published && !o.source.skipUndecodableRows {

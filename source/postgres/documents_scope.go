@@ -19,10 +19,10 @@ const childrenSQL = `WITH RECURSIVE tree (oid) AS (SELECT inhrelid FROM pg_inher
 		UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
 	SELECT n.nspname, c.relname FROM tree JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = c.relnamespace`
 
-// resolveChildTableScope decides whether the rows of t's inheritance children count when all
-// document keys are listed. The children are excluded only if some exist and the user's query reads
-// none of them, as with FROM ONLY. Listing their keys could then scan a large table without an
-// index. If t has no children yet, future children are included.
+// resolveChildTableScope decides whether the query that lists all document keys also reads t's
+// inheritance children. It excludes the children if the user's query reads none of them, as with
+// FROM ONLY, because listing their keys could scan a large table without an index. If t has no
+// children yet, future children are included.
 func (s *documentStatement) resolveChildTableScope(ctx context.Context, t *table) error {
 	if s.scope.Children = true; t.Kind == 'p' {
 		return nil

@@ -39,9 +39,10 @@ type documentStatement struct {
 	columns   []source.ResultColumn
 }
 
-// shapeSuffix is appended to the name of a second prepared statement, which selects all columns of
-// the query and no rows. The server refuses to run it once those columns change. The main statement
-// would not notice a new column, because it lists columns by name.
+// shapeSuffix ends the name of a second prepared statement, which detects changes to the query's
+// columns. That statement selects all columns and no rows, and the server refuses to run it once
+// the columns change. The main statement would not notice a new column, because it lists columns by
+// name.
 const shapeSuffix = "_shape"
 
 const lockNotAvailable = "55P03"
@@ -151,8 +152,8 @@ func (s *documentStatement) findKeyColumns(ctx context.Context, table string, co
 	return keyIndexes, nil
 }
 
-// canonicalType maps types with the same text output to one type. A join or a UNION may convert
-// between them.
+// canonicalType maps types with the same text output to one type, such as int2 and int4 to int8. A
+// join or a UNION may convert between such types.
 func canonicalType(oid uint32) uint32 {
 	switch oid {
 	case pgtype.Int2OID, pgtype.Int4OID:
@@ -323,7 +324,8 @@ func (s *documentStatement) classifyRunError(err error) error {
 	return s.classifyError(err)
 }
 
-// classifyError blames the query for an error, unless the server or the connection has caused it.
+// classifyError reports err as a fault in the user's query, unless the server or the connection
+// caused it.
 func (s *documentStatement) classifyError(err error) error {
 	var refused *pgconn.PgError
 	if errors.As(err, new(*source.QueryError)) {

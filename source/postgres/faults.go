@@ -80,7 +80,8 @@ func (e oneLineError) Unwrap() error { return e.err }
 
 func joinLines(text string) string { return strings.Join(strings.Fields(text), " ") }
 
-// diagnoseKnownError returns the Fault for a known error, or nil, and the error to print with it.
+// diagnoseKnownError returns the Fault for err, or nil if err is not recognized. The second result
+// is the cause to print with the Fault.
 func diagnoseKnownError(err error) (*kafkasync.Fault, error) {
 	if fault := urlFault(err); fault != nil {
 		return fault, nil
@@ -181,8 +182,8 @@ func whyServerCannotSendRow(pg *pgconn.PgError) string {
 	switch {
 	case pg.Code == "22021" || pg.Code == "22P05":
 		return "contains text that the server cannot convert to UTF-8"
-	// Before Postgres 18 the message of 54000 says "out of memory", but a server that is really
-	// short of memory sends 53200.
+	// SQLSTATE 54000 means that a limit was exceeded, although before Postgres 18 its message says
+	// "out of memory". A server that is really short of memory sends 53200.
 	case pg.Code == "54000" || isAllocationOver1GBError(pg):
 		return "is larger than the server's limit of 1 GB per message"
 	}

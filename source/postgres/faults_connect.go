@@ -78,9 +78,9 @@ func noPasswordExpirySQL(role string) string {
 	return "ALTER ROLE " + quoteName(role) + " VALID UNTIL 'infinity';"
 }
 
-// authorizationFault distinguishes the causes of SQLSTATE 28000 by the message text. In a
-// translated message only the name pg_hba.conf is recognizable, so the default fix lists the other
-// remedies.
+// authorizationFault distinguishes the causes of SQLSTATE 28000 by the message text. If the message
+// is translated, only the name pg_hba.conf can be recognized. The default fix therefore lists the
+// remedies for the other causes.
 func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait}
 	at := providerForHost(cfg.Host)

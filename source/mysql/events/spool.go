@@ -95,8 +95,8 @@ func (s *spool) size() int {
 	return int(s.to - s.from)
 }
 
-// updateCRC continues a CRC-32 over the next n bytes, and returns the bytes that follow them. It
-// consumes nothing.
+// updateCRC adds the spool's next n bytes to the CRC-32 crc. It returns the new CRC, and the
+// spool's bytes after those n. It does not advance the read position.
 func (s *spool) updateCRC(crc uint32, n int) (sum uint32, rest []byte, err error) {
 	if s == nil {
 		return crc, nil, nil
@@ -114,7 +114,8 @@ func (s *spool) updateCRC(crc uint32, n int) (sum uint32, rest []byte, err error
 	return crc, rest, err
 }
 
-// trimEnd removes up to n bytes from the end. It returns n minus the number of bytes removed.
+// trimEnd removes up to n bytes from the end. It returns how many of the n bytes it could not
+// remove.
 func (s *spool) trimEnd(n int) (left int) {
 	took := min(n, s.size())
 	if took > 0 {

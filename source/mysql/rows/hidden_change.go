@@ -33,10 +33,11 @@ func (l *Layout) hasChangeLostInDecoding() bool {
 func equalValues(a, b source.Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes) }
 
 // isSystemVersioningMaxValue reports whether raw is the maximum value of BIGINT UNSIGNED or of
-// TIMESTAMP(6); MariaDB 11.5 raised the latter. In a system-versioned table, a current row has that
-// value in its ROW END column, and a DELETE is logged as an update of that column. The column must
-// be recognized by its value, because the table map does not mark it, and the catalog may be newer
-// than the row.
+// TIMESTAMP(6). MariaDB 11.5 raised the maximum TIMESTAMP, so there are two to compare with.
+//
+// In a system-versioned table, a current row has the maximum value in its ROW END column, and a
+// DELETE is logged as an update of that column. The column must be recognized by its value, because
+// the table map does not mark it, and the catalog may be newer than the row.
 func (c *column) isSystemVersioningMaxValue(raw []byte) bool {
 	switch {
 	case c.code == mysql.MYSQL_TYPE_TIMESTAMP2:
@@ -47,8 +48,8 @@ func (c *column) isSystemVersioningMaxValue(raw []byte) bool {
 	return false
 }
 
-// ColumnsWithLossyLabels returns the ENUM and SET columns whose labels may be wrong if t is
-// from information_schema, which prints ? for each character outside utf8mb3.
+// ColumnsWithLossyLabels returns the ENUM and SET columns whose labels may be wrong if they were
+// read from information_schema. There, each character outside utf8mb3 appears as "?".
 func (t *TableInfo) ColumnsWithLossyLabels() (columns []string) {
 	for i := range t.Columns {
 		if c := &t.Columns[i]; slices.ContainsFunc(c.Elements, func(label string) bool { return strings.Contains(label, "?") }) {

@@ -54,8 +54,8 @@ func decodeJSON(a *arena, wire []byte) (source.Value, error) {
 // jsonPrinter prints one document.
 type jsonPrinter struct {
 	*arena
-	// budget is the number of input bytes not yet consumed. In a corrupt document, offsets could
-	// otherwise lead to the same bytes forever.
+	// budget is the number of input bytes not yet consumed. It ends the decoding of a corrupt
+	// document, whose offsets could lead to the same bytes forever.
 	budget int
 }
 
@@ -193,7 +193,8 @@ func (d *jsonPrinter) printKey(data, entry []byte, size int) error {
 	return nil
 }
 
-// printElement prints a value; entry holds its type, and its offset or the value itself.
+// printElement prints one value of an object or array. entry holds the value's type, followed by
+// either its offset or the inlined value.
 func (d *jsonPrinter) printElement(data, entry []byte, depth int) error {
 	if err := d.consumeByteBudget(len(entry)); err != nil {
 		return err

@@ -123,10 +123,10 @@ func leaveUndecoded(_ *arena, wire []byte) (source.Value, error) {
 	return source.Value{Kind: source.Undecoded, Bytes: wire}, nil
 }
 
-// DecodeRows decodes the rows in an event body, which must exclude the checksum. The callback each
-// receives the before and after images: old is nil for an insert, and new is nil for a delete. The
-// rows and their bytes are valid only during the call. A column that an image lacks is
-// source.Absent.
+// DecodeRows decodes the rows in an event body, which must exclude the checksum. It calls the
+// function each with every row's before and after images: old is nil for an insert, and new is nil
+// for a delete. The rows and their bytes are valid only during the call. A column that an image
+// lacks is source.Absent.
 func (l *Layout) DecodeRows(kind replication.EventType, body []byte, each func(old, new []source.Value) error) error {
 	e, err := parseRows(kind, body, len(l.columns))
 	if err != nil {

@@ -25,7 +25,7 @@ func integerDecoder(kind source.Kind, unsigned bool) decoder {
 	}
 }
 
-// decodeYear reads years since 1900; 0 is the year 0000.
+// decodeYear decodes a YEAR, which is stored as the years since 1900. 0 means the year 0000.
 func decodeYear(a *arena, wire []byte) (source.Value, error) {
 	at, year := len(a.bytes), uint64(wire[0])
 	if year != 0 {
@@ -35,7 +35,8 @@ func decodeYear(a *arena, wire []byte) (source.Value, error) {
 	return a.valueFromOffset(source.Int, at)
 }
 
-// bitDecoder returns the decoder of BIT(n), a number of width bytes.
+// bitDecoder returns the decoder for BIT(n), which is stored as an integer. width is its size in
+// bytes.
 func bitDecoder(width int) decoder {
 	kind := source.Int
 	if width > 4 {

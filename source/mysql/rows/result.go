@@ -107,7 +107,7 @@ func (r *SelectRowDecoder) KeyValueOfLastRow(b *Buffer, keyColumn int) ([]byte, 
 	return value.Bytes, err
 }
 
-// SampleRow returns a sample row with a valid value for each column.
+// SampleRow returns a placeholder row with a valid value for each column.
 func (r *SelectRowDecoder) SampleRow(b *Buffer) ([]source.Value, error) {
 	b.reset()
 	for i := range r.columns {

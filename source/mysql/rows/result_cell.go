@@ -218,7 +218,8 @@ func paginationKeyDecoder(f *mysql.Field, decode decoder) decoder {
 	return decodeBytes
 }
 
-// appendFloatAsDouble writes a number as a DOUBLE, because the server compares a FLOAT as a DOUBLE.
+// appendFloatAsDouble prints f in double precision, because the server converts a FLOAT to DOUBLE
+// before comparing it.
 func (a *arena) appendFloatAsDouble(f float64) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = strconv.AppendFloat(a.bytes, f, 'e', -1, 64)

@@ -90,8 +90,8 @@ func (t *TableInfo) NeedsCatalog() bool {
 	return t.versioned || slices.ContainsFunc(t.Columns, func(c ColumnInfo) bool { return c.ambiguous && c.DataType == "" })
 }
 
-// CompleteFromCatalog fills in what the binlog lacks. The argument now is the table's current
-// definition in information_schema. Columns are matched by name.
+// CompleteFromCatalog fills in what the binlog lacks from the table's current definition in
+// information_schema (now). Columns are matched by name.
 func (t *TableInfo) CompleteFromCatalog(now *TableInfo) {
 	for i := range t.Columns {
 		c := &t.Columns[i]
@@ -219,8 +219,8 @@ func collationAt(defaultAndOverrides, perColumn []uint64, n int) uint64 {
 	return defaultAndOverrides[0]
 }
 
-// enumOrSetInfo returns the charset and labels of the nth ENUM or SET column. Its labels are
-// lists[listIndex].
+// enumOrSetInfo returns the charset and labels of an ENUM or SET column. n is the column's index
+// among all ENUM and SET columns, and lists[listIndex] holds its undecoded labels.
 func enumOrSetInfo(m *replication.TableMapEvent, n int, lists [][][]byte, listIndex int) (charset string, elements []string, err error) {
 	charset = CharsetOf(collationAt(m.EnumSetDefaultCharset, m.EnumSetColumnCharset, n))
 	if listIndex >= len(lists) || !isKnownCharset(charset) {

@@ -199,7 +199,8 @@ func (a *arena) appendTrimmedFraction(micros int) {
 	a.appendFraction(micros, digits)
 }
 
-// appendFraction writes a decimal point and the leading digits of micros.
+// appendFraction writes micros as a fraction of a second: a decimal point and the given number of
+// digits.
 func (a *arena) appendFraction(micros, digits int) {
 	if digits == 0 {
 		return
