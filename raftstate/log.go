@@ -8,11 +8,11 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// logAdapter forwards the Raft library's log messages to slog. The library warns about every
-// election and missed heartbeat, which are routine, so everything below an error becomes a debug
-// message. Errors become warnings, except those repeated many times a second while a peer is down
-// or after a leader change. The embedded null logger supplies the methods that the library never
-// calls.
+// logAdapter forwards the Raft library's log messages to slog. Every message below error level
+// becomes a debug message, because the library warns about routine events such as elections and
+// missed heartbeats. Errors become warnings. The exceptions are the errors that repeat many times a
+// second while a peer is down or after a leader change. The embedded null logger supplies the
+// methods that the library never calls.
 type logAdapter struct {
 	hclog.Logger
 	log *slog.Logger

@@ -79,8 +79,9 @@ func (m *stateMachine) haltOnUndecodable(what string, cause error) {
 	close(m.broken)
 }
 
-// notifyRedeliveryTopicsChanged wakes the goroutines that watch the redelivery topics. m.mu must be
-// held, or a reader could get the old list with the new channel, and miss the change.
+// notifyRedeliveryTopicsChanged wakes the goroutines that watch the redelivery topics, and replaces
+// the channel that they wait on. m.mu must be held. Otherwise a watcher could read the old topics,
+// then wait on the new channel, and so miss the change.
 func (m *stateMachine) notifyRedeliveryTopicsChanged() {
 	close(m.redeliveryTopicsChanged)
 	m.redeliveryTopicsChanged = make(chan struct{})
@@ -226,9 +227,12 @@ func (n *Node) changeConfiguration(ctx context.Context, step func(*raft.Raft) ra
 }
 
 // awaitRaftOperation starts a Raft operation and waits for it. A raft.Future takes no context, so a
-// goroutine waits on it. The goroutine ends when the quorum responds, or when the operation fails
-// after the leader lease timeout (quorum lost) or Config.DiskTimeout (disk hung). The exception is
-// a hung disk when no other node could take over: then the goroutine keeps waiting.
+// separate goroutine waits for the future.
+//
+// That goroutine ends when the quorum responds or the operation fails. If the quorum is lost, the
+// operation fails after the leader lease timeout. If the disk hangs, the operation fails after
+// Config.DiskTimeout, but only if another node could take over; otherwise the goroutine keeps
+// waiting.
 func (n *Node) awaitRaftOperation(ctx context.Context, start func(*raft.Raft) raft.Future) (raft.Future, error) {
 	r, err := n.acquireRaftForOperation()
 	if err != nil {

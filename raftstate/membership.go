@@ -124,10 +124,12 @@ func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Se
 	return nil
 }
 
-// admitNode handles a join request from a node that was added, lost its data directory, changed its
-// address, or was removed and added again while it was down. It adds the node's new Raft member
-// before removing the old one, so that the node stays a member after a crash in between.
-// maintainWhileLeader later promotes the new member to a voter.
+// admitNode handles a join request. A node sends such a request after it was added, lost its data
+// directory or changed its address. It also does so if it was removed and added again while down.
+//
+// admitNode adds the node's new Raft member before removing the old member, so that a crash in
+// between leaves the node in the cluster. maintainWhileLeader later promotes the new member to a
+// voter.
 func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnation, address string) error {
 	if err := checkPeer(Peer{ID: id, Address: address}); err != nil {
 		return err
@@ -138,8 +140,9 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 	if !isMember(members, id) {
 		return m.joinRefusedFault(ctx, id, address)
 	}
-	// The caller must be reachable at the address that it gives, and no other process may run under
-	// its ID: a second process with the same ID would replace the first, which has the node's data.
+	// Check that the joining node is reachable at the address that it gives, and that no other
+	// process runs under its node ID. A second process with the same ID would replace the first
+	// process, which has the node's data.
 	switch w, err := m.caller.fetchNodeInfo(ctx, address); {
 	case err != nil:
 		return fmt.Errorf("node %q cannot be reached at %s: %w", id, address, err)
@@ -176,8 +179,8 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 	return m.removeStaleMembersOfNode(ctx, id, joining.ID)
 }
 
-// removeStaleMembersOfNode removes a node's Raft members other than keep. They are left from data
-// directories that the node had before. m.mu must be held.
+// removeStaleMembersOfNode removes all Raft members of a node except the given one. The others
+// belong to the node's earlier data directories. m.mu must be held.
 func (m *membership) removeStaleMembersOfNode(ctx context.Context, id string, keep raft.ServerID) error {
 	r, err := m.proposer.raftIfRunning()
 	if err != nil {
@@ -194,8 +197,8 @@ func (m *membership) removeStaleMembersOfNode(ctx context.Context, id string, ke
 	return nil
 }
 
-// joinRefusedFault returns the Fault for a join request from a non-member: nodeRemovedFault if the
-// node has data, otherwise foreignClusterFault.
+// joinRefusedFault returns the Fault for a join request from a node that is not a member. If the
+// node has Raft data, the result is nodeRemovedFault. Otherwise it is foreignClusterFault.
 func (m *membership) joinRefusedFault(ctx context.Context, id, address string) error {
 	w, err := m.caller.fetchNodeInfo(ctx, address)
 	if err == nil && !w.empty && w.id == id {
@@ -205,8 +208,9 @@ func (m *membership) joinRefusedFault(ctx context.Context, id, address string) e
 }
 
 // maintainWhileLeader runs for as long as this node is the leader. It promotes nonvoters that have
-// caught up, and corrects this node's own address. It also removes the old Raft member of a node
-// that has rejoined with a new data directory, if the previous leader did not finish doing so.
+// caught up, and corrects this node's own address. It also removes stale Raft members that the
+// previous leader left behind. A member becomes stale when its node rejoins with a new data
+// directory.
 func (m *membership) maintainWhileLeader(ctx context.Context, r *raft.Raft, self raft.Server, ended <-chan struct{}) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

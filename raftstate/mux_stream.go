@@ -107,9 +107,9 @@ const (
 	maxFrame          = 16 << 20 // far above the size of a full status
 )
 
-// raftHandshake is the first frame of a Raft connection. It names the data directory ID
-// (incarnation) that the dialer expects, because the listener may have lost its data directory, or
-// may be a different node that has taken over the address.
+// raftHandshake is the first frame of a Raft connection. It contains the ID of the data directory
+// (`incarnation`) that the dialer expects to reach. The ID is needed because the listening node may
+// have lost its data directory, or a different node may have taken over the address.
 type raftHandshake struct {
 	cluster     string
 	incarnation string // of the node that is called

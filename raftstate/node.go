@@ -10,8 +10,8 @@ import (
 )
 
 // Node is one member of the cluster. Its methods may be called from any goroutine, and at any time.
-// Before Run has opened the node, HoldLease waits, and other methods that need Raft return
-// ErrStopped; after Run has ended, all of them do.
+// Methods that need Raft return ErrStopped before Run has opened the node, and after Run has ended.
+// The exception is HoldLease, which waits for the node to open.
 type Node struct {
 	cfg              Config
 	machine          *stateMachine
@@ -85,10 +85,11 @@ func New(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// trackLeadership starts and ends a leadershipTerm whenever this node gains and loses leadership.
-// It returns when ctx is canceled or the node must stop. Any value received from the leads channel
-// ends the previous term, even the value true: the channel keeps only its latest value (see
-// raft.Raft.LeaderCh), so a loss of leadership in between may have been dropped.
+// trackLeadership starts a leadershipTerm when this node becomes the leader, and ends the term when
+// the node loses leadership. It returns when ctx is canceled or the node must stop.
+//
+// Even receiving true from the channel ends the previous term. The channel keeps only its latest
+// value (see raft.Raft.LeaderCh), so a false in between may have been dropped.
 func (n *Node) trackLeadership(ctx context.Context, leads <-chan bool) error {
 	defer close(n.trackingEnded)
 	for {

@@ -136,8 +136,8 @@ type pollResult struct {
 	hangUps map[Peer]error // missing nodes that closed the connection, with the error
 }
 
-// reply is one node's response to a poll. asked is the peer that was dialed, and nodeInfo describes
-// the node that answered, which may be a different one.
+// reply is one node's response to a poll. The field `asked` is the peer that was dialed. nodeInfo
+// describes the node that answered, which may be a different node.
 type reply struct {
 	nodeInfo
 

@@ -205,8 +205,8 @@ func (n *Node) electSoleVoter(r *raft.Raft, transport raft.Transport) {
 }
 
 // shutdown waits for the lease holders and background tasks, transfers leadership, waits for
-// in-flight operations, and stops Raft. The order matters: each of these needs the later ones to be
-// still running.
+// in-flight operations, and stops Raft. The order matters, because each step relies on the things
+// that the later steps stop.
 func (n *Node) shutdown(ctx context.Context, r *raft.Raft) error {
 	n.advanceLifecyclePhase(open, closing)
 	n.holds.Wait()

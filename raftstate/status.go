@@ -25,8 +25,8 @@ type Status struct {
 	Nodes     []Member
 	Pipelines []Pipeline       // by name
 	Pairs     []kafkasync.Pair // sorted by topic and delay; do not modify their Ends
-	// Backfilled is true once the Raft log has held a backfill command, which proves that every
-	// member can decode such commands.
+	// Backfilled is true if a backfill command was ever written to the Raft log. That proves that
+	// every member can decode such commands.
 	Backfilled bool
 }
 
@@ -185,9 +185,9 @@ func requireMajorityHasData(members []raft.Server, nodes []nodeInfo) error {
 	}
 }
 
-// hasLostData reports whether Raft member m has lost its data directory. That is the case if a node
-// with m's node ID responded with an empty directory, and no response came from m's original
-// directory. An unreachable member does not count, because it may return with its data.
+// hasLostData reports whether Raft member m has lost its data directory. It has if m's node
+// responded with an empty directory, and no process with m's original directory responded. An
+// unreachable member does not count, because it may return with its data.
 func hasLostData(m raft.Server, nodes []nodeInfo) bool {
 	lost := false
 	for _, w := range nodes {
@@ -199,7 +199,8 @@ func hasLostData(m raft.Server, nodes []nodeInfo) bool {
 	return lost
 }
 
-// foreignClusterFault is for a node that found a cluster to which it does not belong.
+// foreignClusterFault returns the Fault for a node that found a cluster to which it does not
+// belong.
 func foreignClusterFault(node Peer, memberID string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
@@ -221,7 +222,7 @@ func dialedByUnknownClusterFault(caller string) error {
 	}
 }
 
-// nodeRemovedFault is for a node that was removed from its cluster.
+// nodeRemovedFault returns the Fault for a node that was removed from its cluster.
 func nodeRemovedFault(node Peer) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
@@ -231,8 +232,8 @@ func nodeRemovedFault(node Peer) error {
 	}
 }
 
-// clonedDataDirFault is for a node that found another process running on a copy of its data
-// directory.
+// clonedDataDirFault returns the Fault for a node that found another process running on a copy of
+// its data directory.
 func clonedDataDirFault(node, address string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,

@@ -60,8 +60,9 @@ func (n *Node) UpdateIndexOwnershipValue(ctx context.Context, key string, change
 	return nil
 }
 
-// TopicOffsets returns the acknowledged Kafka offsets that Lease.SaveTopicOffsets stored last for a
-// pipeline, as far as this node has applied the log.
+// TopicOffsets returns the Kafka offsets that Lease.SaveTopicOffsets last stored for a pipeline.
+// These are offsets that Kafka has acknowledged. The result comes from this node's copy of the
+// state, which may be stale.
 func (n *Node) TopicOffsets(pipeline string) []string {
 	return bucketValue(n.machine, state.TopicOffsetsBucket(), pipeline)
 }

@@ -22,9 +22,10 @@ type handover struct {
 	done     chan error
 }
 
-// TransferLeadership transfers leadership to the given node, or to the voter with the longest log
-// if to is "". The pipelines on the old leader are stopped first, and get time to checkpoint what
-// Kafka has acknowledged. That way they do not fail, and nothing is published twice.
+// TransferLeadership transfers leadership to the given node. If the node ID is "", it chooses the
+// voter with the longest log. The pipelines on the old leader are stopped first, and get time to
+// checkpoint what Kafka has acknowledged. That way they do not fail, and nothing is published
+// twice.
 func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	_, err := n.runOnLeader(ctx, askTransfer, codec.PutString(nil, to), func(*raft.Raft) ([]byte, error) {
 		return nil, n.requestLeadershipTransfer(ctx, to)
@@ -99,7 +100,7 @@ func (n *Node) endLeasesAndTransferLeadership(ctx context.Context, h handover) e
 }
 
 // transferToBestVoter transfers leadership to the reachable voter with the longest log, and tries
-// the next one on failure. If to is set, only that node is tried.
+// the next voter on failure. If a node ID is given, only that node is tried.
 func (n *Node) transferToBestVoter(ctx context.Context, r *raft.Raft, to string) error {
 	var voters []Peer
 	servers := map[string]raft.Server{}

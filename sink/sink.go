@@ -31,13 +31,14 @@ type Sink interface {
 	// unusable.
 	PrepareTopicForRedelivery(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error)
 	// Partition returns the partition that Publish will choose for a message, or -1 if that is not
-	// known yet. It lets a caller publish to a few partitions at a time, so that other Sinks'
-	// messages do not wait behind a request to every partition. It must not run concurrently with
-	// Publish.
+	// known yet. A caller can use it to publish to only a few partitions at a time. Publishing to
+	// all partitions at once would delay the messages of other Sinks. Partition must not run
+	// concurrently with Publish.
 	Partition(m *kafkasync.Message) int32
-	// SetKnownEndOffsets supplies the end offsets that earlier Sinks have seen, so that Publish
-	// fails if a record gets a lower offset than an earlier one. Call it after EnsureTopicsExist
-	// and before the first message. It ignores topics that were not prepared.
+	// SetKnownEndOffsets supplies the end offsets that earlier Sinks have seen. Publish then fails
+	// if Kafka gives a record a lower offset than an earlier record. Call SetKnownEndOffsets after
+	// EnsureTopicsExist and before the first message. It ignores topics that the Sink has not
+	// opened yet.
 	SetKnownEndOffsets(topics []Topic)
 	// AckedEndOffsets returns the topics in use, with the end offsets known from SetKnownEndOffsets
 	// and from acknowledgements. It may run concurrently with Publish.

@@ -7,11 +7,13 @@ import (
 // minArenaBytes is the minimum size of a batch's arenas.
 const minArenaBytes = 64 << 10
 
-// Batch is a sequence of changes in commit order. If Pos is set, the stream may be reopened at Pos
-// once this batch and all earlier ones are stored durably. Pos is the end of the batch's last
-// complete transaction, or of an earlier one if the server could still lose the later ones. Changes
-// of an incomplete transaction may follow Pos. An empty batch advances Pos past WAL or binlog that
-// holds no captured changes.
+// Batch is a sequence of changes in commit order.
+//
+// If Pos is set, the stream may be reopened at Pos once this batch and all earlier batches are
+// stored durably. Pos is normally the end of the batch's last complete transaction. If the server
+// could still lose the newest transactions, Pos is the end of an earlier transaction. Changes of an
+// incomplete transaction may follow Pos. An empty batch advances Pos past WAL or binlog that holds
+// no captured changes.
 //
 // A Batch keeps its memory across Reset, so that reading does not allocate per row. The zero Batch
 // is ready to use.

@@ -8,9 +8,10 @@ import (
 // CatchUpChecker is a Source that can tell when a pipeline has read everything that is committed
 // now.
 type CatchUpChecker interface {
-	// NewCaughtUpCheck reads the current end of the WAL or binlog on the server that checkpoint was
-	// read from. The returned function reports whether a position is past every transaction that
-	// was committed before this call. NewCaughtUpCheck may be called while a stream is open.
+	// NewCaughtUpCheck reads the current end of the WAL or binlog, on the server that the
+	// checkpoint came from. The returned function reports whether a position is past every
+	// transaction that was committed before this call. NewCaughtUpCheck may be called while a
+	// stream is open.
 	NewCaughtUpCheck(ctx context.Context, checkpoint Position) (passed func(Position) bool, err error)
 }
 
@@ -27,8 +28,8 @@ type CatalogPoller interface {
 // EarlyLoader is a Source whose Documents.AwaitVisible can return just before a commit is visible,
 // so that a document may be loaded too early.
 type EarlyLoader interface {
-	// MayLoadBeforeVisible reports whether AwaitVisible is unreliable on the server that checkpoint
-	// was read from. If so, a query that runs after AwaitVisible can still miss the commit. An
-	// example is MySQL without GTIDs, which does not show whether a transaction is visible.
+	// MayLoadBeforeVisible reports whether a query can miss a commit even after AwaitVisible has
+	// returned. The answer applies to the server that the checkpoint came from. It is true, for
+	// example, for MySQL without GTIDs, which does not show whether a transaction is visible.
 	MayLoadBeforeVisible(checkpoint Position) bool
 }

@@ -12,14 +12,16 @@ import (
 type Definition struct{ Columns, PrimaryKey []string }
 
 // ChooseColumnsToDecode returns the columns to decode for a table, and the primary key of its rows.
-// It applies the config file's table rules to logDefinition, the table as the WAL or binlog
-// describes it. That definition may be older than the config file and lack a configured column. If
-// the rules fail on it, currentDefinition is called. This callback returns the table's current
-// definition, or the last one if the table was dropped.
+// It applies the config file's table rules to logDefinition, which is the table as the WAL or
+// binlog describes it.
 //
-// A configured column that exists only in the current definition is included in the result, and its
-// value is Absent in all rows. A migration may drop the primary key and then add a new one. Rows
-// written between these two steps get the new key.
+// logDefinition may be older than the config file, and so lack a configured column. If the rules do
+// not fit logDefinition, currentDefinition is called. That callback returns the table's current
+// definition, or its last definition if the table was dropped. A configured column that exists only
+// in the current definition is included in the result, and its value is Absent in all rows.
+//
+// A migration may drop the primary key and then add a new one. Rows written between these two steps
+// get the new key.
 func ChooseColumnsToDecode(s Selector, table string, logDefinition Definition, currentDefinition func() (Definition, error)) (wanted, primaryKey []string, err error) {
 	wanted, err = s.WantedColumns(table, logDefinition.Columns, logDefinition.PrimaryKey)
 	if err == nil {
@@ -35,7 +37,8 @@ func ChooseColumnsToDecode(s Selector, table string, logDefinition Definition, c
 	added := withoutNames(now.Columns, logDefinition.Columns)
 	wanted, unfit := s.WantedColumns(table, slices.Concat(logDefinition.Columns, added), logDefinition.PrimaryKey)
 	if unfit != nil {
-		// Prefer the error for the current definition, because the user must make the rule fit it.
+		// If the rule does not fit the current table either, report that error instead. The user
+		// has to make the rule fit the current table.
 		if _, unfit = s.WantedColumns(table, now.Columns, now.PrimaryKey); unfit != nil && len(now.Columns) > 0 {
 			err = unfit
 		}
@@ -65,7 +68,7 @@ func keyColumnAddedLaterFault(table, column string, logged, now Definition) *kaf
 	}
 }
 
-// withoutNames returns the names that are not in others.
+// withoutNames returns the elements of the first list that are not in the second.
 func withoutNames(names, others []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(others, name) })
 }

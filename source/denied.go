@@ -5,9 +5,9 @@ package source
 type DeniedError struct {
 	// Tables lists the tables that the query reads. The list may be incomplete.
 	Tables []string
-	// Trace holds the query's dependencies, derived from the catalog alone. It is nil if the user
-	// may not read the catalog. The server has not validated the SQL in this Trace, so use it only
-	// for advice, never to sync a store.
+	// Trace describes which tables the query depends on. It is derived from the catalog alone, and
+	// is nil if the user may not read the catalog. The server has not validated the SQL in this
+	// Trace, so use it only to advise the user, never to update an index or cache.
 	Trace *Trace
 	Err   error
 }

@@ -25,9 +25,9 @@ type Field struct {
 // ResultColumn is a column of a query's result.
 type ResultColumn struct {
 	Name string
-	// Type is the column's type or, for an array, the type of its elements. A decimal that can have
-	// a fractional part is TypeDecimal. A decimal without one is TypeUnknown, because it is an
-	// integer with any number of digits. JSON is TypeUnknown too.
+	// Type is the column's type or, for an array, the type of its elements. A decimal column is
+	// TypeDecimal only if it allows a fractional part. Otherwise it holds integers with any number
+	// of digits, and is TypeUnknown. JSON is TypeUnknown too.
 	Type BaseType
 	Key  bool // part of the document's key
 
@@ -49,8 +49,8 @@ type SessionDifference struct {
 	Fix    string
 }
 
-// Commit identifies a transaction by the pos, xid and ts headers of one of its messages. Any of the
-// fields may be zero.
+// Commit identifies a transaction. Its fields come from the `pos`, `xid` and `ts` headers of one of
+// the transaction's Kafka messages. Any field may be zero.
 type Commit struct {
 	Pos string
 	Xid uint32
@@ -87,7 +87,7 @@ type KeyCodec interface {
 	ParseKey(b *Batch, key string, kinds []Kind) ([]Value, error)
 }
 
-// Loader loads documents over two connections, which all of its Documents share.
+// Loader loads documents. All readers that it creates share two database connections.
 type Loader interface {
 	// NewDocumentReader returns an object that reads the documents of a query. It does not connect.
 	NewDocumentReader(q Query) Documents
@@ -132,6 +132,7 @@ type Replicated interface {
 	// ReaderOnReplica returns a reader that queries the read replica. It first waits, up to the
 	// timeout, for the replica to replay the primary's current position. Every query of the reader
 	// either fails or sees all commits that were visible before this call. The reader may miss
-	// later commits, so use its documents only for comparisons, and never write them to a target.
+	// later commits, so use its documents only for comparisons. Never write them to an index or
+	// cache.
 	ReaderOnReplica(ctx context.Context, timeout time.Duration) (Documents, error)
 }

@@ -44,12 +44,12 @@ type CaptureState interface {
 	// slot, but may find a WAL position that an earlier release saved.
 	SourceSpecificState() Position
 	// PositionMinutesAgo returns the pipeline's position of a few minutes ago, or its current
-	// position if no older one is known. The older position tells two cases apart: a server that
-	// has lost only its newest WAL or binlog still has that position in its history, whereas a
-	// stale standby or a restored copy does not.
+	// position if no older one is known. A source uses the result if the server lacks the current
+	// position. If the server has the older position, it has lost only its newest WAL or binlog.
+	// Otherwise the server is a stale standby or a restored copy.
 	PositionMinutesAgo() Position
-	// SetSourceSpecificState sets the value that SourceSpecificState returns. This run sees it
-	// immediately; it is persisted with the next checkpoint.
+	// SetSourceSpecificState sets the value that SourceSpecificState returns. The value takes
+	// effect at once, but is persisted only with the next checkpoint.
 	SetSourceSpecificState(p Position)
 }
 
@@ -129,9 +129,9 @@ func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 	})
 }
 
-// CauseInitialSnapshot is the Gap.Cause that requests the initial snapshot of a table. No change
-// was missed in this case: the rows to send are those that the table had when its pipeline first
-// started. Never reword the text, because it is stored in Raft and compared like an enum value.
+// CauseInitialSnapshot is the Gap.Cause that requests the initial snapshot of a table. Such a gap
+// does not stand for missed changes, but for the rows that existed when the pipeline first started.
+// Never reword the text, because it is stored in Raft and compared like an enum value.
 const CauseInitialSnapshot = "the rows that were there at the first start"
 
 // CauseRecreated is the prefix of Gap.Cause for a table that was dropped and created again. The

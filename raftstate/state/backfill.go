@@ -23,9 +23,9 @@ const (
 	// commands about backfills.
 	BackfillsSince = 1
 	// DependenciesSince is the lowest feature level (see Level) at which a node tracks changes in
-	// all tables that a store's query reads, including joined tables. A leader below this level
-	// would drop the joined tables from the stores' saved state. It also captures only tables that
-	// the config file lists, so it would wait for the operator to add the others.
+	// all tables that a store's query reads, including joined tables. An older leader would drop
+	// the joined tables from the stores' saved state. An older leader also captures only the tables
+	// that the config file lists, so it would wait for the operator to add the joined tables.
 	DependenciesSince = 3
 	// Level is this release's feature level, which says which Raft commands it supports. An unknown
 	// command halts a node, so a command is proposed only if every member has the required level. A

@@ -66,8 +66,8 @@ func PauseTimesBucket() Bucket[time.Time] {
 	}
 }
 
-// WALLimitExceededTimesBucket holds, for each pipeline, the times at which it resumed after its
-// slot exceeded the WAL retention limit.
+// WALLimitExceededTimesBucket records when each pipeline resumed after an overflow. An overflow
+// means that the pipeline's replication slot exceeded the WAL retention limit.
 func WALLimitExceededTimesBucket() Bucket[[]time.Time] {
 	return newSliceBucket("overflows/", packTimeIntoRule, unpackTimeFromRule)
 }
@@ -85,9 +85,9 @@ func TopicOffsetsBucket() Bucket[[]string] {
 // equal to it), by store name.
 func StoreRecordsBucket() Bucket[string] { return newStringBucket("stores/") }
 
-// IndexOwnershipBucket holds this installation's random ID, and the permissions from
-// `kafkasync store adopt` to take over another installation's index. This data keeps two
-// installations, such as staging and production, from writing to the same index or cache.
+// IndexOwnershipBucket holds the data that keeps two installations, such as staging and production,
+// from writing to the same index or cache. The data is this installation's random ID, and the
+// permissions to take over another installation's index, which `kafkasync store adopt` grants.
 func IndexOwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
 
 func newStringBucket(prefix string) Bucket[string] {

@@ -52,8 +52,8 @@ type GrantLease struct {
 	Micros           int64 // the proposer's clock, microseconds since 1970
 }
 
-// Commit moves a pipeline's checkpoint. Intact is data that the database source keeps with the
-// checkpoint, such as the name of its replication slot.
+// Commit is the command that moves a pipeline's checkpoint. The field Intact holds data that the
+// database source stores with the checkpoint, such as the name of its replication slot.
 type Commit struct {
 	Pipeline string
 	Epoch, N uint64

@@ -54,10 +54,10 @@ func addGaps(gaps []source.Gap, added ...source.Gap) []source.Gap {
 	return kept
 }
 
-// replaceCapturedTables replaces the list of captured tables. Gaps (missed changes) of a table that
-// is no longer captured are dropped: if the table is captured again later, it gets one gap for
-// everything before that. If the ID of a table is now captured under a new name, the table was
-// renamed, and its gaps move to that name.
+// replaceCapturedTables replaces the list of captured tables, and updates their gaps (missed
+// changes). A renamed table, recognized by its ID, keeps its gaps under the new name. The gaps of a
+// removed table are deleted: if the table is captured again, a single new gap covers all its
+// earlier changes.
 func (r *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 	before := make(map[string]bool, len(r.Covered))
 	for _, was := range r.Covered {
@@ -94,10 +94,10 @@ func (r *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 	r.gaps = gaps
 }
 
-// recordGapsForSkippedChanges completes an earlier SkipChanges command: it records the skipped
-// range of the WAL or binlog as a gap (missed changes) for each captured table. It omits a table
-// that is temporarily not captured, whose gap is recorded when capture resumes. If no tables are
-// stored yet, it does nothing, and a later commit tries again.
+// recordGapsForSkippedChanges completes an earlier SkipChanges command. It records the skipped
+// range of the WAL or binlog as a gap (missed changes) for each captured table. A table whose
+// capture is interrupted gets its gap later, when capture resumes. If the list of captured tables
+// is still empty, the function does nothing, and a later commit tries again.
 func (r *PipelineState) recordGapsForSkippedChanges() {
 	if r.skipped == nil || len(r.Covered) == 0 {
 		return

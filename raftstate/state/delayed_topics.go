@@ -88,10 +88,12 @@ func (s *State) setRedeliveryRules(c SetRedeliveryRules) (PipelineState, error) 
 	return PipelineState{}, nil
 }
 
-// unregisterTopicForRedelivery removes a topic and delay from delayed redelivery, unless c.Revision
-// is stale. The proposer must check that no node's topic glob still matches the topic. The check is
-// not made here, because a command must have the same effect in every release, and the rules of
-// glob matching could then never change.
+// unregisterTopicForRedelivery stops redelivering a topic with the given delay. It fails if
+// c.Revision is stale.
+//
+// The proposer must check that no node's topic glob still matches the topic. Matching globs here
+// would freeze the glob rules forever, because a command must have the same effect in every
+// release.
 func (s *State) unregisterTopicForRedelivery(c UnregisterTopicForRedelivery) (PipelineState, error) {
 	at, found := s.findRedeliveryTopic(c.Topic, c.Delay)
 	switch {

@@ -22,8 +22,8 @@ type Pipeline struct {
 	Paused    time.Time         // when an operator paused the pipeline, or zero
 }
 
-// Pipelines returns the pipelines by name. Their gaps (ranges of missed changes) include those
-// whose end is not known yet.
+// Pipelines returns the pipelines, sorted by name. Their gaps (ranges of missed changes) include
+// those whose end is not known yet.
 func (s *State) Pipelines() []Pipeline {
 	var all []Pipeline
 	for _, name := range slices.Sorted(maps.Keys(s.pipelines)) {

@@ -10,8 +10,8 @@ import (
 )
 
 // snapshotVersion is the first byte of a snapshot. As with commands, the encoding of a version
-// never changes. Version 2 added the captured tables, their missed changes (gaps) and
-// PipelineState.Intact, version 3 the redelivery topics, and version 4 backfills.
+// never changes. Version 2 added the captured tables, their gaps and PipelineState.Intact. Version
+// 3 added the redelivery topics. Version 4 added backfills.
 const snapshotVersion = 4
 
 // EncodeSnapshot encodes the state deterministically. It writes version 3 until the first backfill,

@@ -27,7 +27,7 @@ var (
 	// ErrFenced rejects a command from a lease that a newer lease has superseded, and a commit that
 	// arrives after a later commit.
 	ErrFenced = errors.New("the pipeline's lease was superseded by a newer lease")
-	// ErrChanged rejects a command that unregisters a topic from delayed redelivery, if the
+	// ErrChanged rejects an UnregisterTopicForRedelivery command that is out of date: the
 	// registered topics or the members' redelivery rules changed after the proposer had read them.
 	ErrChanged = errors.New("the cluster's delay settings were changed concurrently")
 	// ErrBackfillChanged rejects the update of a backfill that was changed or deleted since the
@@ -149,10 +149,9 @@ func (s *State) grantLease(c GrantLease) (PipelineState, error) {
 	r.Epoch++
 	r.holder = c.Holder
 	r.N = 0
-	// The previous lease holder may have used every sequence number that it had reserved (those
-	// below r.Ceiling), so the new holder starts at r.Ceiling or higher. It also starts no lower
-	// than the current time in microseconds. If the Raft state is wiped and r.Ceiling is lost, the
-	// numbers thus still keep increasing.
+	// Start the new lease holder at r.Ceiling or higher, because the previous holder may have used
+	// every sequence number below it. Also start no lower than the current time in microseconds, so
+	// that the numbers keep increasing even if the Raft state is wiped.
 	r.Ceiling = max(r.Ceiling, c.Micros, 1)
 	s.pipelines[c.Pipeline] = r
 	return r, nil

@@ -32,7 +32,7 @@ type Topic struct {
 	Tombstones bool
 	Truncates  bool
 	// Pipelines lists the pipelines in the config file. Check warns if any other pipeline has
-	// written to the topic. It is nil if the topic may be shared.
+	// written to the topic. Pipelines is nil if other pipelines are allowed to share the topic.
 	Pipelines []string
 }
 
@@ -139,8 +139,8 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 	return append(findings, s.checkMaxMessageSize(t, settings)...)
 }
 
-// findMissingACL returns an operation on the topic whose ACL is missing, and the consequence. It
-// returns "" if none is known to be missing.
+// findMissingACL returns an operation that the topic's ACLs deny, and the consequence of that. It
+// returns "" if no ACL is known to be missing.
 func findMissingACL(allowed []ck.ACLOperation, t Topic) (what, why string) {
 	// An empty list counts as allowing everything, because old brokers, and those without an
 	// authorizer, do not list the allowed operations.

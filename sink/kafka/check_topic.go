@@ -164,11 +164,11 @@ func (s *Sink) formatAlterTopicCommand(name, setting string) string {
 	return fmt.Sprintf("%s --alter --topic %s --add-config %s", s.cfg.kafkaCLICommand("kafka-configs.sh"), name, setting)
 }
 
-// retentionMargin is the minimum by which a topic's retention should exceed its delay. Delayed
-// redelivery can be down for that long without losing a message.
+// retentionMargin is how much longer than its redelivery delay a topic should retain messages, at
+// least. Redelivery can then be down for that long without losing a message.
 const retentionMargin = 24 * time.Hour
 
-// checkRetention checks whether the topic still has a record when its delay has passed.
+// checkRetention checks that the topic retains each record until its redelivery is due.
 func (s *Sink) checkRetention(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string) []kafkasync.Finding {
 	if t.Delay == 0 {
 		return nil
@@ -258,9 +258,9 @@ func (s *Sink) countPartitionsExpiringTooSoon(ctx context.Context, t Topic, desc
 	// A parse error is ignored. Records are then assumed to be one byte long, which makes
 	// minRecords so high that hardly any partition is counted.
 	largest, _ := strconv.ParseInt(settings["max.message.bytes"], 10, 64)
-	// minRecords is how many records of the maximum size it takes to reach retention.bytes.
-	// Deletion by size never leaves fewer records than that. If a partition has fewer, its records
-	// were deleted for another reason: by hand, or by retention.ms during a long idle period.
+	// minRecords is the fewest records that retention.bytes can leave in a partition, which happens
+	// if all records have the maximum size. A partition with fewer records lost them for another
+	// reason: they were deleted by hand, or by retention.ms during a long idle period.
 	minRecords := (limit-1)/max(1, largest) + 1
 	count := 0
 	for p := range begin {

@@ -17,10 +17,10 @@ import (
 // recordsToSample is how many records of a topic CheckForOtherPipelinesOnTopics reads.
 const recordsToSample = 100
 
-// CheckForOtherPipelinesOnTopics reads the topics' latest messages, and returns a warning (finding
-// K09) for each pipeline among their writers that is not in this config file. It checks only topics
-// whose Pipelines field is set. It skips topics that it cannot read within 10 s, because publishing
-// does not require the Read ACL.
+// CheckForOtherPipelinesOnTopics reads the topics' latest messages, to find out which pipelines
+// wrote them. It returns a warning (finding K09) for each such pipeline that is not in this config
+// file. It checks only topics whose Pipelines field is set. It skips topics that it cannot read
+// within 10 s, because publishing does not require the Read ACL.
 func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -81,8 +81,8 @@ func largestPartitions(ctx context.Context, cfg Config, topics []string) []rdkaf
 	return slices.Collect(maps.Values(found))
 }
 
-// pipelinesOfLastRecords returns, by topic, the pipelines that have written the last records of the
-// partitions.
+// pipelinesOfLastRecords reads the last records of the given partitions. For each topic, it returns
+// the set of pipelines that wrote these records.
 func pipelinesOfLastRecords(ctx context.Context, cfg Config, partitions []rdkafka.PartitionOffsets) map[string]map[string]bool {
 	if len(partitions) == 0 {
 		return nil

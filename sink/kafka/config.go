@@ -20,7 +20,7 @@ const (
 	DefaultReplication = -1
 )
 
-// Config holds the settings under kafka in the config file.
+// Config holds the settings in the `kafka` section of the config file.
 type Config struct {
 	Brokers    []string
 	Properties map[string]string // librdkafka properties; see WhyPropertyForbidden

@@ -35,10 +35,10 @@ func (s *Sink) AckedEndOffsets() []sink.Topic {
 // FetchTopics implements sink.Sink. The end offset of a leaderless partition is unknown.
 func (s *Sink) FetchTopics(ctx context.Context, names []string) ([]sink.Topic, error) {
 	brokers := rdkafka.Offsets{Admin: s.admin, KeepLeaderless: true}
-	// Fetch the IDs before the end offsets. If a topic is recreated in between, the result has the
-	// old ID with the new offsets, and the next call detects the new ID. The reverse order would
-	// pair the new ID with the old offsets, and delayed redelivery would skip the new topic's first
-	// records.
+	// Fetch the topic IDs first, and the end offsets second, in case a topic is recreated in
+	// between. The result then has the old ID, so the next call notices that the ID has changed. In
+	// the reverse order, the result would have the new ID with the old offsets, and delayed
+	// redelivery would skip the new topic's first records.
 	partitions, err := brokers.ListPartitions(ctx, names)
 	if err != nil {
 		return nil, err

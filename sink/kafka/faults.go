@@ -93,7 +93,7 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 }
 
 // largestMessage returns the largest message of a topic. A delivery report does not say which
-// message was too large, but the largest message certainly is.
+// message was too large. But if any message is too large, the largest one is.
 func largestMessage(msgs []kafkasync.Message, topic string) *kafkasync.Message {
 	found := &kafkasync.Message{Topic: topic}
 	for i := range msgs {

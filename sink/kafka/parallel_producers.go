@@ -79,8 +79,8 @@ func (s *Sink) partitionsForParallelSend(msgs []kafkasync.Message) (partitions [
 	return partitions
 }
 
-// parallelProducersIfConnected returns the additional producers if their metadata includes all the
-// given partitions. Otherwise it starts connecting the producers, and returns nil.
+// parallelProducersIfConnected returns the additional producers if they already know all the given
+// partitions. Otherwise it returns nil, and connects the producers in the background.
 func (s *Sink) parallelProducersIfConnected(partitions []partitionMessages) *parallelProducers {
 	if len(partitions) == 0 {
 		return nil

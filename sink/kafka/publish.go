@@ -16,9 +16,8 @@ import (
 // between further calls.
 const stallAfter = time.Second
 
-// flushTimeout limits each Flush, which cannot be canceled. It is thus also how long Publish may
-// take to notice that its context has ended or that the bytes in flight have dropped below the
-// limit.
+// flushTimeout limits each call to Flush, which cannot be canceled. Publish may therefore take this
+// long to notice that its context has ended, or that it may send more bytes.
 const flushTimeout = 10 * time.Millisecond
 
 // Publish returns nil once all in-sync replicas have every message. When ctx ends, it returns ctx's
@@ -78,10 +77,10 @@ func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 	return s.awaitInFlightAtMost(ctx, 0)
 }
 
-// sendToAllPartitions sends m, the message for a table's TRUNCATE, to every partition of the topic.
-// It fetches the partition count each time, because earlier records of the table may have gone to a
-// newly added partition. Fetching the count also refreshes librdkafka's metadata, so librdkafka
-// knows every partition to which m is sent.
+// sendToAllPartitions sends a table's TRUNCATE message to every partition of the topic. It fetches
+// the partition count each time, because earlier records of the table may have gone to a newly
+// added partition. The fetch also refreshes librdkafka's metadata, so that librdkafka knows all
+// these partitions.
 func (s *Sink) sendToAllPartitions(ctx context.Context, topic *rdkafka.Topic, m *kafkasync.Message) error {
 	// Hand the earlier records to librdkafka first, which assigns their partitions. The partition
 	// count fetched below then includes every partition that got one of those records.
@@ -101,15 +100,16 @@ func (s *Sink) sendToAllPartitions(ctx context.Context, topic *rdkafka.Topic, m 
 }
 
 // enqueueRecord adds one record to the batch. If the record would exceed the limit on in-flight
-// bytes, send first waits for acknowledgements.
+// bytes, enqueueRecord first waits for acknowledgements.
 func (s *Sink) enqueueRecord(ctx context.Context, topic *rdkafka.Topic, partition int32, m *kafkasync.Message) error {
 	charge := inFlightBytes(m)
 	if held := s.window.held.Load() + s.batch.memoryBytes; held > 0 && held+charge > s.maxInFlightBytes {
 		if err := s.produceBatch(ctx); err != nil {
 			return err
 		}
-		// Wait until half of the in-flight limit is free, to avoid waking at every delivery report
-		// to send one record. A record larger than the limit waits until nothing is in flight.
+		// Wait until half of the in-flight limit is free. Otherwise every delivery report would
+		// wake this goroutine to send a single record. A record larger than the limit waits until
+		// nothing is in flight.
 		if err := s.awaitInFlightAtMost(ctx, max(0, min(s.maxInFlightBytes/2, s.maxInFlightBytes-charge))); err != nil {
 			return err
 		}

@@ -49,8 +49,9 @@ func (s *Sink) contactAllBrokers(ctx context.Context, limit time.Duration) (brok
 	// Wait for a broker first, because GetMetadata cannot be cancelled.
 	if err = s.awaitBroker(ctx, limit); err == nil {
 		until, _ := ctx.Deadline()
-		// Any broker answers a metadata request, whereas DescribeCluster waits for a particular
-		// one. Naming a topic, which need not exist, avoids listing all topics.
+		// Use a metadata request, because any broker can answer it. DescribeCluster would wait for
+		// one particular broker. The request names a topic, which need not exist, so that the
+		// broker does not list all topics.
 		cluster, err = s.admin.GetMetadata(new("__consumer_offsets"), false, max(1, int(time.Until(until).Milliseconds())))
 	}
 	if err != nil || len(cluster.Brokers) == 0 {

@@ -119,8 +119,8 @@ func (s *Sink) unopenedTopics(msgs []kafkasync.Message) (names []string) {
 }
 
 // ensureTopic returns once the topic exists and librdkafka knows its partitions. From then on,
-// librdkafka partitions each record during the produce call, which keeps keyed records and
-// explicitly partitioned records in order.
+// librdkafka assigns a record's partition immediately, in the produce call. Records that are
+// partitioned by key thus stay in order with records that name their partition.
 func (s *Sink) ensureTopic(ctx context.Context, name string) (*rdkafka.Topic, error) {
 	err := s.retry(ctx, func(ctx context.Context) error {
 		_, err := s.describeTopic(ctx, name)
@@ -202,8 +202,8 @@ type transientError struct{ err error }
 func (e transientError) Error() string { return e.err.Error() }
 func (e transientError) Unwrap() error { return e.err }
 
-// retry calls try until it succeeds, returns an error that is not transient, or ctx
-// ends. Like Publish, it waits while Kafka is unreachable, and calls Notify.
+// retry calls the function until it succeeds or returns a permanent error, or until ctx ends. Like
+// Publish, retry waits while Kafka is unreachable, and calls Notify.
 func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error {
 	limit, pause := initialAdminTimeout, 20*time.Millisecond
 	for {

@@ -18,8 +18,8 @@ const recordOverhead = 1100
 type inFlightWindow struct {
 	held  atomic.Int64 // bytes in flight
 	acked atomic.Int64 // records acknowledged so far
-	// wake has capacity 1 and is signaled after each change, so a goroutine that receives from it
-	// before reading the fields misses no change.
+	// wake is signaled after each change, and has capacity 1. To miss no change, receive from wake
+	// first, and then read the other fields.
 	wake chan struct{}
 
 	closed atomic.Bool // tells the watcher to end
@@ -105,8 +105,8 @@ func (b *batch) add(topic *rdkafka.Topic, partition int32, m *kafkasync.Message,
 	b.memoryBytes += memoryBytes
 }
 
-// sameHeadersExceptSeq reports whether two messages' headers differ only in the last one, Seq, as
-// is typical within a transaction.
+// sameHeadersExceptSeq reports whether two messages have the same headers, apart from the last
+// header, the sequence number. That is typical within a transaction.
 func sameHeadersExceptSeq(m, before *kafkasync.Message) bool {
 	return m.Op == before.Op && m.Table == before.Table && m.Pos == before.Pos && m.Committed.Equal(before.Committed) &&
 		m.Delay == before.Delay && m.Delayed == before.Delayed && m.Sweep == before.Sweep && m.For == before.For &&

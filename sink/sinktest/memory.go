@@ -29,9 +29,10 @@ type Memory struct {
 	Partitions int32 // of every topic; 0: 1
 	Anonymous  bool  // topics have no ids
 
-	// Before, if set, is called at the start of each Publish. call counts the Publish calls of all
-	// sinks, from 1. If Before returns an error, Publish stores only the first accept messages, and
-	// then fails with that error. Before may block until ctx ends, and must not retain msgs.
+	// Before, if set, is called at the start of each Publish. Its argument `call` numbers the
+	// Publish calls of all sinks, from 1. If Before returns an error, Publish stores only the first
+	// `accept` messages, and then fails with that error. Before may block until ctx ends, and must
+	// not retain msgs.
 	Before func(ctx context.Context, call int, msgs []kafkasync.Message) (accept int, err error)
 
 	mu      sync.Mutex

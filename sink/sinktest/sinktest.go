@@ -27,8 +27,8 @@ type Harness struct {
 	Open func(t *testing.T) sink.Sink
 	// Topic returns the name of an unused topic, and how many partitions it has (or will have).
 	Topic func(t *testing.T) (name string, partitions int32)
-	// Read waits until the topic has at least n records and returns all of them, those
-	// of each partition in order.
+	// Read waits until the topic has at least n records, and returns all of its records. The
+	// records of each partition are in order.
 	Read func(t *testing.T, topic string, n int) []Record
 	// Drop deletes a topic, and returns once it no longer exists.
 	Drop func(t *testing.T, topic string)

@@ -31,11 +31,11 @@ type Visibility struct {
 
 // AwaitVisible implements source.Documents.
 //
-// A transaction can be unknown to the server for two reasons. Either the server is the old primary,
-// and the checkpoint will soon point to the new one. Or it is the new primary, and the transaction
-// was lost in the failover and will never arrive. Only waiting distinguishes the two cases.
-// AwaitVisible waits once per failover: after that, any unknown transaction from before the wait
-// counts as lost.
+// The server may not know a transaction, for one of two reasons. If the server is the old primary,
+// the checkpoint will soon point to the new primary. If the server is the new primary, the
+// transaction was lost in the failover and will never arrive. Only waiting tells these cases apart.
+// AwaitVisible waits once per failover. Afterwards, it treats an unknown transaction as lost if the
+// transaction is older than that wait.
 func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) error {
 	ask := l.db.Watch(commits)
 	if ask == nil {
@@ -60,8 +60,8 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 	}
 }
 
-// shouldGiveUpOnCommits reports whether commits that are unknown to the server should count as lost
-// in a failover. They do after a wait of unknownCommitTimeout.
+// shouldGiveUpOnCommits reports whether to treat commits that the server does not know as lost in a
+// failover. It returns true once the caller has waited for unknownCommitTimeout.
 //
 // One failover should cost only one such wait. So when a wait times out, its start time is saved.
 // Later calls give up at once if all their missing commits are older than that time.

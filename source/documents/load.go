@@ -37,16 +37,17 @@ type Statement interface {
 	// MainTableFilter returns the filter that drops a result row if its key is not in
 	// source.Query.Table, the table that has one row per document.
 	MainTableFilter() MainTableFilter
-	// Run runs the query for the given keys. For each result row, it calls found with the index of
-	// the key that has exactly the same text as the row's key (see ValuesHaveSameText). If the
-	// statement fails in a way that a single row may have caused and that leaves the connection
-	// usable, the error is a RowError.
+	// Run runs the query for the given keys. For each result row, it calls the callback with the
+	// index of the row's key in keys. The keys must match exactly (see ValuesHaveSameText). Run
+	// returns a RowError if a single row may have caused the failure and the connection is still
+	// usable.
 	Run(ctx context.Context, keys []Key, found func(n int, fields []source.Field)) error
 }
 
 // MainTableFilter restricts a query's result to the keys that exist in its main table,
-// source.Query.Table. A UNION, for example, can return other keys. Those must not become documents,
-// because reindexing, reconciliation and verification visit only the keys of the main table.
+// source.Query.Table. A UNION, for example, can return other keys. Such keys must not become
+// documents, because reindexing and the comparisons with the database (reconciliation and
+// verification) visit only the keys of the main table.
 type MainTableFilter struct {
 	Children bool // the rows of tables that inherit from the main table count too
 	// KeysSQL selects the key columns of the main table, to check which keys exist. It is "" if
@@ -271,10 +272,12 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 	})
 }
 
-// dropKeysWithoutRow removes the keys for which q returns no row. keyIndexes runs parallel to keys,
-// and is filtered in the same way. This check and the query for the documents need not see the same
-// snapshot: a row that is inserted or deleted in between causes a change message, which loads its
-// document again.
+// dropKeysWithoutRow removes the keys for which q returns no row, and the corresponding elements of
+// keyIndexes.
+//
+// The documents are loaded by a separate query, which may see a different snapshot. That is safe:
+// if a row is inserted or deleted in between, its change message causes the document to be loaded
+// again.
 func (k *pooledConn[C]) dropKeysWithoutRow(ctx context.Context, q source.Query, keys []Key, keyIndexes []int) ([]Key, []int, error) {
 	statement, err := k.cachedStatement(ctx, q)
 	if err != nil {
@@ -312,8 +315,8 @@ func (k *pooledConn[C]) cachedStatement(ctx context.Context, q source.Query) (St
 }
 
 // KeyColumnIndexes returns the indexes of the key columns among a query's result columns. It fails
-// if a key column is missing, or if a name occurs twice, since the fields of a document must be
-// unique.
+// if a key column is missing. It also fails if two result columns have the same name, because a
+// document's field names must be unique.
 func KeyColumnIndexes(q source.Query, columns, key []string) ([]int, error) {
 	for i, name := range columns {
 		if slices.Contains(columns[:i], name) {

@@ -26,14 +26,14 @@ const (
 	responseTimeout = 3 * Timeout
 	// maxConns is the maximum number of connections that a Loader opens.
 	maxConns = 2
-	// maxSmallKeys is the most keys that a statement may have to count as small. Small statements
-	// have priority over the waiting statements of a reindex or a bulk change.
+	// maxSmallKeys is the largest number of keys in a small statement. Small statements get a
+	// connection ahead of large ones, such as those of a reindex or a bulk change.
 	maxSmallKeys = 100
 )
 
 // Conn is a read-only connection. It is used by one goroutine at a time, and closed after an error.
 type Conn interface {
-	// The rows that Reader returns contain only the key columns; see KeyColumns.
+	// Reader returns rows that contain only the key columns; see KeyColumns.
 	source.Reader
 	// IsPrimaryFor reports whether the server is still the primary that the checkpoint refers to.
 	IsPrimaryFor(ctx context.Context, checkpoint source.Position) (bool, error)
@@ -48,10 +48,11 @@ type Conn interface {
 
 // Database holds the database-specific functions that a Loader needs.
 type Database[C Conn] struct {
-	// Connect connects to the primary that the checkpoint refers to, or to any primary for "".
+	// Connect connects to the primary that the checkpoint came from. If the checkpoint is "", any
+	// primary will do.
 	Connect func(ctx context.Context, checkpoint source.Position) (C, error)
 	// Watch returns a function that checks whether the given transactions are visible to other
-	// sessions yet. It returns nil if the database has no way to check that for any of them.
+	// sessions yet. Watch returns nil if the database can check none of the transactions.
 	Watch func(commits []source.Commit) VisibilityCheck[C]
 	// Explain wraps an error with the context that an operator needs.
 	Explain  func(error) error
@@ -107,8 +108,8 @@ func (l *Loader[C]) Close(ctx context.Context) {
 
 func (k *pooledConn[C]) close() { _ = k.conn.Close() } // a read-only connection has nothing to lose
 
-// WithConn calls do with a connection. If do fails on a reused connection, it retries once on a new
-// one.
+// WithConn calls the function with a connection. If the function fails on a reused connection,
+// WithConn retries once on a new connection.
 func (l *Loader[C]) WithConn(ctx context.Context, do func(context.Context, C) error) error {
 	return l.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error { return do(ctx, k.conn) })
 }
@@ -178,9 +179,9 @@ func (l *Loader[C]) takeIdleConn() (k *pooledConn[C], err error) {
 	return k, nil
 }
 
-// runOnConn calls do with the connection k, unless the checkpoint shows that the pipeline now reads
-// from a different server, as after a failover. Afterwards it returns the connection to the pool,
-// or closes it if there was an error.
+// runOnConn calls the function with the connection k. It then returns k to the pool, or closes k
+// after an error. It skips the call if k leads to the wrong server, because the checkpoint shows
+// that the pipeline has switched servers, as after a failover.
 func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint source.Position, do func(context.Context, *pooledConn[C]) error) error {
 	kept := false
 	defer func() { // also runs on a panic, which the store recovers from
@@ -205,7 +206,7 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 	return err
 }
 
-// runWithResponseTimeout calls do with a context that expires after responseTimeout.
+// runWithResponseTimeout calls the function with a context that expires after responseTimeout.
 func runWithResponseTimeout(ctx context.Context, do func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, responseTimeout, errNoResponse)
 	defer cancel()

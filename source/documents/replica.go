@@ -19,11 +19,11 @@ const replayTimeout = time.Second
 // Replica holds the database-specific functions for a read replica.
 type Replica[C Conn] struct {
 	Connect func(ctx context.Context) (C, error)
-	// Mark returns a position of the primary that includes every visible commit, and that a healthy
-	// replica reaches without further writes by the application.
+	// Mark returns the position on the primary that a replica must reach to see every commit that
+	// is visible now. A healthy replica reaches it even if the application writes nothing more.
 	Mark func(primary C, ctx context.Context) (source.Position, error)
-	// Replayed returns the position up to which a replica's sessions see all commits, and whether
-	// that position includes mark, the primary's position from Mark.
+	// Replayed returns the position up to which a replica's sessions see all commits. It also
+	// reports whether the replica has reached the given position, which is a result of Mark.
 	Replayed func(replica C, ctx context.Context, mark source.Position) (at source.Position, reached bool, err error)
 	// Contains reports whether a replica's position is in the primary's history.
 	Contains func(primary C, ctx context.Context, at source.Position) (bool, error)
@@ -47,9 +47,8 @@ func newReplicaLoader[C Conn](db Database[C]) *Loader[C] {
 	}, func() source.Position { return "" })
 }
 
-// labelAsReplicaError rewrites an error so that the operator sees that it is about the read
-// replica. Connection errors name the config key of the primary, url, so it replaces that key with
-// the replica's, read_url.
+// labelAsReplicaError rewrites an error to say that it is about the read replica. Connection errors
+// name `url`, the config key of the primary, so that key is replaced with `read_url`.
 func (r *Replica[C]) labelAsReplicaError(err error) error {
 	switch {
 	case err == nil:
@@ -144,10 +143,10 @@ func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primary
 	}
 }
 
-// withReplicaCaughtUpCheck returns a function that checks that the read replica has caught up, and
-// then calls the given function. Every statement needs this check. A new connection may reach
-// another replica, and an open connection survives when its replica is promoted and stops following
-// the primary.
+// withReplicaCaughtUpCheck wraps a function so that it first checks that the read replica has
+// caught up. Every statement needs this check, for two reasons. A new connection may lead to a
+// different replica. And a replica may be promoted and stop following the primary, without closing
+// its connections.
 func (d *documents[C]) withReplicaCaughtUpCheck(do func(context.Context, *pooledConn[C]) error) func(context.Context, *pooledConn[C]) error {
 	if d.checkCaughtUp == nil {
 		return do

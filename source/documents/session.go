@@ -15,9 +15,9 @@ import (
 // connections differs from the default for ordinary clients.
 type OverriddenSetting struct {
 	Name, Value, Default string
-	// Trials are extra values with which to test whether the setting changes the query's result.
-	// The test loads only a few rows, so trying only Default could miss an effect: a time zone, for
-	// example, changes a date only near midnight.
+	// Trials are extra values of the setting, for testing whether it changes the query's result.
+	// Trying only Default could miss an effect, because the test loads only a few rows. For
+	// example, a time zone changes a date only near midnight.
 	Trials []string
 	// Formats lists the column types that the server prints differently under this setting, such as
 	// dates under DateStyle. A difference in printing alone does not count as a changed result,
@@ -61,8 +61,9 @@ func (l *Loader[C]) DiffSessionFromDefaults(ctx context.Context, q source.Query,
 // document.
 type documentTexts [][]string
 
-// diffDocumentsUnderSetting describes how the documents change if a setting has another value. An
-// error closes the connection, so no later load runs with that value.
+// diffDocumentsUnderSetting temporarily changes a session setting, and describes how the documents
+// change as a result. If it fails, the connection is closed, so that no later load runs with the
+// changed setting.
 func (d *documents[C]) diffDocumentsUnderSetting(ctx context.Context, k *pooledConn[C], o *OverriddenSetting, value string, keys []string) (string, error) {
 	before, columns, err := d.loadDocumentsAsText(ctx, k, keys)
 	if err != nil {

@@ -87,9 +87,9 @@ func ParseQueryTemplate(q source.Query, syntax Syntax) (QueryTemplate, error) {
 	return t, nil
 }
 
-// eraseMySQLSelectModifiers replaces with spaces the SELECT options that MySQL or MariaDB reject in
-// a derived table. These options do not affect the result, and the spaces preserve the offsets for
-// error messages.
+// eraseMySQLSelectModifiers blanks out the SELECT options that MySQL or MariaDB reject in a derived
+// table. These options do not affect the result. They are replaced with spaces, so that the offsets
+// in error messages stay correct.
 func (s Syntax) eraseMySQLSelectModifiers(sql string) string {
 	result, options := []byte(sql), false
 	for at := 0; at < len(sql) && s == MySQL; {
@@ -143,8 +143,8 @@ func (s Syntax) nextToken(sql string) (token string, comment bool) {
 	return sql[:max(1, len(word.FindString(sql)))], false
 }
 
-// prefixThroughDelimiter returns sql up to and including the first occurrence of end in sql[from:],
-// or all of sql if there is none.
+// prefixThroughDelimiter searches sql[from:] for the delimiter `end`, and returns sql up to and
+// including the delimiter. It returns all of sql if the delimiter is not found.
 func prefixThroughDelimiter(sql string, from int, end string) string {
 	if n := strings.Index(sql[from:], end); n >= 0 {
 		return sql[:from+n+len(end)]

@@ -56,9 +56,11 @@ func InsertPipelineName(fix, pipeline string) string {
 	return strings.ReplaceAll(fix, Pipeline, pipeline)
 }
 
-// Classify prefixes err with doing, the name of the failed operation, and converts a known error to
-// a Fault. The callback explain returns the Fault, or nil for an unknown error, and the cause to
-// print. Unknown errors and context cancellation stay plain errors, which the pipeline retries. An
+// Classify converts a known error to a Fault, and prefixes the text with the name of the failed
+// operation (`doing`). The `explain` callback recognizes errors: it returns the Fault, or nil for
+// an unknown error, and also the cause to print.
+//
+// Unknown errors and context cancellation stay plain errors, which the pipeline retries. An
 // existing Fault in err's chain is kept. Classify returns nil for nil.
 func Classify(err error, doing string, explain func(error) (*kafkasync.Fault, error)) error {
 	if err == nil {

@@ -57,8 +57,8 @@ func (l *List) Okf(id, what string, args ...any) {
 	}
 }
 
-// Hintf reports that a check has passed, with a suggestion for an improvement, unless a problem was
-// reported under its id.
+// Hintf reports that a check has passed, and suggests an improvement. It does nothing if the check
+// has reported a problem.
 func (l *List) Hintf(id, why, fix, what string, args ...any) {
 	if !l.HasProblem(id) {
 		l.passed = append(l.passed, kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: fmt.Sprintf(what, args...), Why: why, Fix: fix})
@@ -70,9 +70,9 @@ func (l *List) HasProblem(ids ...string) bool {
 	return slices.ContainsFunc(l.problems, func(f kafkasync.Finding) bool { return slices.Contains(ids, f.ID) })
 }
 
-// ReportFailure reports err as the result of check id. A plain error means that the check could not
-// be made. A Fault is a reason why the pipeline would not start; fillPlaceholders fills in the
-// placeholders in its suggested remedy.
+// ReportFailure reports err as the result of the check with the given id. A plain error means that
+// the check could not run. A Fault means that the pipeline would not start. The callback fills in
+// the placeholders in the Fault's suggested remedy.
 func (l *List) ReportFailure(id string, err error, fillPlaceholders func(fix string) string) {
 	what, why, fix := err.Error(), "", faults.Fix{Text: "run kafkasync check again"}
 	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
@@ -94,16 +94,17 @@ const BackfillImpossible = "backfills cannot read the table, so its gaps (missed
 // Rules contains optional methods of a source.Selector, which answer questions about the table
 // rules in the config file.
 type Rules interface {
-	// MissingNamedTables returns the tables that rules capture by their full name, and that are not
-	// in tables.
+	// MissingNamedTables returns the tables that a rule captures by their full name, but that are
+	// missing from the given list.
 	MissingNamedTables(tables []string) []string
 	// AnyRuleMatches reports whether any rule matches the table, including a skip rule.
 	AnyRuleMatches(table string) bool
 }
 
-// RepublishesUnchangedRows reports whether the source.Selector sel republishes unchanged rows of a
-// table, for a periodic backfill (refresh) or for fan-out from another table (touches). The table
-// is then queried even if the pipeline has `backfill: off`.
+// RepublishesUnchangedRows reports whether the config republishes rows of a table even if they did
+// not change. That happens for a periodic backfill (`refresh`), and when changes to another table
+// fan out to this table (`touches`). The table is then queried even if the pipeline has `backfill:
+// off`. sel is a source.Selector.
 func RepublishesUnchangedRows(sel any, table string) bool {
 	rules, ok := sel.(interface{ RepublishesUnchangedRows(table string) bool })
 	return ok && rules.RepublishesUnchangedRows(table)

@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// binlogServer connects only to the server whose binlog a stream reads.
+// binlogServer opens connections to the server whose binlog a stream reads, and to no other server.
 type binlogServer struct {
 	source *Source
 	server server
@@ -144,8 +144,7 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 	for _, name := range key {
 		info.PrimaryKey = append(info.PrimaryKey, slices.IndexFunc(info.Columns, func(c rows.ColumnInfo) bool { return c.Name == name }))
 	}
-	// If a key's columns are hidden from the user, MySQL still lists the key, whereas MariaDB hides
-	// the key too.
+	// If the user may not see a key's columns, MySQL still lists the key, but MariaDB does not.
 	hidden := slices.Contains(info.PrimaryKey, -1)
 	if hidden || len(key) == 0 {
 		info.PrimaryKey = nil
@@ -187,9 +186,9 @@ func (l binlogServer) firstUnreadableTable(ctx context.Context, tables []string)
 	return found, err
 }
 
-// probeTablesForRows reads up to limit rows of each table, and calls result with the row count or
-// the server's error. After queryTimeout it skips the remaining tables: finding that a table is
-// empty is slow after millions of rows were deleted.
+// probeTablesForRows reads at most `limit` rows of each table, and passes the row count or the
+// server's error to the callback. It skips the remaining tables once queryTimeout has passed,
+// because reading an empty table is slow if millions of rows were deleted from it.
 func (l binlogServer) probeTablesForRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
 	if len(tables) == 0 {
 		return nil
@@ -219,9 +218,9 @@ func (l binlogServer) probeTablesForRows(ctx context.Context, tables []string, l
 	return nil
 }
 
-// whyMayChangeOtherTables returns why a change to an uncaptured table may also change a captured
-// table, or "" if it cannot. If the statement used temporary tables, a table that does not exist is
-// assumed to be temporary.
+// whyMayChangeOtherTables returns the reason why a write to an uncaptured table could also change a
+// captured table. It returns "" if that is impossible. If the statement used temporary tables, a
+// table that does not exist is assumed to be temporary.
 func (q *catalogClient) whyMayChangeOtherTables(ctx context.Context, table string, usesTempTables bool) (why string, err error) {
 	schema, name := source.SplitName(table)
 	if schema == "mysql" { // tables of this schema cannot have triggers

@@ -27,8 +27,8 @@ func (i *indexFacts) canServeAsPrimaryKey() bool {
 	return i.name == primaryIndex || i.usable && !i.virtual
 }
 
-// keyColumns returns the columns by which the server identifies rows. substitute means that they
-// belong to a unique index, because the table has no primary key.
+// keyColumns returns the columns by which the server identifies rows. The second result is true if
+// the table has no primary key, and the columns are those of a unique index.
 func (f *tableFacts) keyColumns() (columns []string, substitute bool) {
 	if len(f.indexes) == 0 || !f.indexes[0].canServeAsPrimaryKey() {
 		return nil, false
@@ -75,9 +75,9 @@ func (f *tableFacts) loadUniqueIndexes(ctx context.Context, c *session, operatio
 	return nil
 }
 
-// addIndexColumn adds a column to an index. It skips the ROW END column, which MariaDB adds to the
-// indexes of a system-versioned table, because history rows are not read. An implicit ROW END
-// column is not in f.columns.
+// addIndexColumn adds a column to an index. It skips the ROW END column that MariaDB adds to every
+// index of a system-versioned table. That column is not needed, because history rows are not read.
+// If the ROW END column is implicit, f.columns does not contain it.
 func (f *tableFacts) addIndexColumn(index, column string, descends, unusable, virtual bool) {
 	if len(f.indexes) == 0 || f.indexes[len(f.indexes)-1].name != index {
 		f.indexes = append(f.indexes, indexFacts{name: index, usable: true})

@@ -18,8 +18,8 @@ import (
 type CheckOptions struct {
 	// Pipeline is the pipeline's name, as passed to `kafkasync recover`.
 	Pipeline string
-	// Application is the name that the nodes pass to New. The server lists their binlog readers
-	// under this name.
+	// Application is the Options.Application of the pipeline's nodes. The server lists their binlog
+	// readers under this name.
 	Application string
 	// Nodes is the cluster size. The nodes use consecutive server ids, starting at Config.ServerID.
 	Nodes int
@@ -31,10 +31,11 @@ type CheckOptions struct {
 }
 
 // Check examines the servers in the URL, then the tables that sel captures. It changes nothing, but
-// briefly opens the binlog under a server id of its own. Errors and warnings come first, each with
-// its fix, followed by one finding for each check that passed, which may still have a hint. If the
-// connection fails or the server is unsupported, that is the last finding, and the remaining checks
-// are skipped.
+// briefly opens the binlog under a server id of its own.
+//
+// The result lists errors and warnings first, each with its fix. Then comes one finding for each
+// check that passed; such a finding may include a hint. If the connection fails or the server is
+// unsupported, Check reports that as its last finding and skips the remaining checks.
 //
 // If a Fix begins with SQL, the whole Fix is SQL, and its remarks are SQL comments. An
 // administrator must run that SQL if the database user lacks the privileges.

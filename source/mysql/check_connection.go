@@ -46,9 +46,9 @@ func (c *checker) connect(ctx context.Context) bool {
 	return true
 }
 
-// findHostToResumeFrom returns the host on which the pipeline can resume from a running node's
-// checkpoint, or "" if unknown. The first writable host is not always the answer, because it may be
-// an old primary that has restarted.
+// findHostToResumeFrom fetches the checkpoint from a running node, and returns the host that can
+// resume from that checkpoint, or "" if unknown. Taking the first writable host could be wrong,
+// because it may be an old primary that has restarted.
 func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 	if len(c.source.address.hosts) == 1 || c.opts.Checkpoint == nil {
 		return ""
@@ -167,8 +167,8 @@ func (c *checker) checkClock(ctx context.Context) {
 		return
 	}
 	says := time.UnixMicro(int64(seconds * 1e6))
-	// The server read its clock at some time between the request (asked) and the response
-	// (answered), so the skew is at least its distance from that interval.
+	// The server read its clock between the times `asked` and `answered`. If the server's time lies
+	// outside that interval, the clocks differ by at least its distance from the interval.
 	by := max(asked.Sub(says), says.Sub(answered))
 	if by > maxClockSkew {
 		c.Warnf("M28", "the reported lag is inaccurate, because it is computed from message timestamps (ts), which come from the server's clock",

@@ -40,7 +40,8 @@ func (s *Source) adviceToGrantReplication(user string) faults.Fix {
 	return faults.SQLFix("GRANT REPLICATION SLAVE, "+s.binlogStatusPrivilege()+" ON *.* TO "+user+";", "")
 }
 
-// adviceToGrantSelect returns the narrowest statements that let a user read what the rules capture.
+// adviceToGrantSelect returns the narrowest GRANT statements that let a user read the captured
+// tables.
 func (c *checker) adviceToGrantSelect(user string) faults.Fix {
 	wanted := [][2]string{{}}
 	if rules, ok := c.sel.(interface{ CapturedTableNames() [][2]string }); ok {
@@ -172,9 +173,9 @@ func (c *checker) checkCheckpoint(ctx context.Context, server *session, end posi
 }
 
 // checkBackfillAccess checks that a backfill could read the captured tables. If backfills are off,
-// it checks only the tables that a refresh or touches setting still queries. It requests zero rows,
-// so the server plans the statement and checks privileges, but reads nothing. Each statement runs
-// in its own transaction, so no snapshot stays open.
+// it checks only the tables that are still queried for a `refresh` or `touches` setting. It
+// requests zero rows, so the server plans the statement and checks privileges, but reads nothing.
+// Each statement runs in its own transaction, so no snapshot stays open.
 func (c *checker) checkBackfillAccess(ctx context.Context) {
 	filled := c.captured
 	if !c.opts.Backfill {
@@ -214,8 +215,8 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
 }
 
-// checkFanOutWhereClauses checks the WHERE conditions that select which rows of t a fan-out (the
-// touches setting) republishes. The server must accept the conditions, and the user must be able to
+// checkFanOutWhereClauses checks the WHERE conditions of the fan-out rules (`touches`) that
+// republish rows of t. The server must accept the conditions, and the database user must be able to
 // read the tables in their subqueries.
 func (c *checker) checkFanOutWhereClauses(ctx context.Context, r *reader, t *checkedTable) {
 	rules, ok := c.sel.(interface{ FanOutWhereClauses(table string) []string })

@@ -55,8 +55,8 @@ func (c *checker) replicaStatusPrivilege() string {
 	return c.byFlavour("REPLICATION CLIENT", "REPLICA MONITOR")
 }
 
-// disabledReplicaLoggingVariable returns the name of the variable that keeps replicated changes out
-// of the binlog, or "" if the server logs them.
+// disabledReplicaLoggingVariable returns the name of the variable log_replica_updates (or
+// log_slave_updates) if it is off. It returns "" if the server logs replicated changes.
 func (f serverFacts) disabledReplicaLoggingVariable() string {
 	if name, _ := f.firstExistingVariable("log_replica_updates", "log_slave_updates"); !f.isEnabled(name) {
 		return name

@@ -46,7 +46,7 @@ func (c *checker) checkTableRules() {
 	}
 }
 
-// reportUnmatchedRule reports why a table that a rule selects by its exact name cannot be captured.
+// reportUnmatchedRule reports why a table cannot be captured, although a rule names it explicitly.
 func (c *checker) reportUnmatchedRule(name string, all []string) {
 	const why = "the rule would never publish anything"
 	if i := slices.IndexFunc(c.tables, func(t checkedTable) bool { return t.fullName() == name }); i >= 0 {
@@ -62,8 +62,8 @@ func (c *checker) reportUnmatchedRule(name string, all []string) {
 	c.ErrorWithSQLFixf("T01", why, fix, "there is no table %s, or user %s has no privileges on it", name, c.server.user)
 }
 
-// checkTables checks for each captured table whether its rule can be applied, and which of its
-// changes are not logged.
+// checkTables checks that each captured table fits its rule, and looks for changes to the table
+// that the binlog would lack.
 func (c *checker) checkTables() {
 	for i := range c.captured {
 		t := &c.captured[i]
@@ -338,9 +338,9 @@ func (c *checker) checkRowImages() {
 	c.Okf("M07", "the binlog contains whole column values, not partial JSON updates")
 }
 
-// warnOfMissingOldValues warns if a table rule must detect changes to a column (touches[].changed),
-// but the binlog omits the column's old value. The omitted parameter lists the columns that the
-// binlog omits; the result is that list minus the columns in the warning.
+// warnOfMissingOldValues warns if the binlog omits the old value of a column that a table rule
+// watches for changes (`touches[].changed`). It takes the columns that the binlog omits, and
+// returns those that it did not warn about.
 func (c *checker) warnOfMissingOldValues(t *checkedTable, omitted []string, fix faults.Fix) []string {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok {

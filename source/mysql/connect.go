@@ -153,7 +153,7 @@ const sessionSettings = "NAMES utf8mb4 /*!80030 , show_gipk_in_create_table_and_
 // isTLSUnsupported reports whether err is the library's untyped error for a server without TLS.
 func isTLSUnsupported(err error) bool { return strings.Contains(err.Error(), "does not support TLS") }
 
-// leaveConnUnwrapped is dial's wrap argument for an ordinary connection.
+// leaveConnUnwrapped returns the connection unchanged. Pass it to dial if no wrapper is needed.
 func leaveConnUnwrapped(c net.Conn) (net.Conn, error) { return c, nil }
 
 // dial connects and authenticates. go-mysql ignores ctx during the handshake, so dial closes the

@@ -11,8 +11,9 @@ import (
 )
 
 // newCapturedTableEntry returns the record that a table has been captured since the given position.
-// The record's ID depends only on the table's name: the binlog contains the changes of all tables,
-// so an ALTER TABLE interrupts capture only if it renames the table.
+// The record's ID depends only on the table's name, because only a rename can interrupt capture.
+// After any other ALTER TABLE, the binlog still contains the table's changes, as it does for all
+// tables.
 func newCapturedTableEntry(table string, since source.Position) source.Coverage {
 	return source.Coverage{Table: table, ID: "binlog/" + table, Since: since}
 }
@@ -37,8 +38,8 @@ const (
 )
 
 // capturedTableTracker maintains the list of captured tables that is stored in Raft. Each entry has
-// the binlog position at which capture began: that of the table's CREATE TABLE if the stream read
-// that statement, and otherwise the stream's start position.
+// the binlog position at which capture began. If the stream read the table's CREATE TABLE, capture
+// began at that statement. Otherwise it began at the stream's start position.
 type capturedTableTracker struct {
 	memory   source.PipelineState // the pipeline's state in Raft
 	selector source.Selector
@@ -56,14 +57,14 @@ type capturedTableTracker struct {
 	// in the stored list of captured tables. The value is true if any row of the table was
 	// published.
 	//
-	// They are stored once the stream reaches binlogEndAtListing, the end of the binlog when they
-	// were listed. Until then, the stream may still read a table's CREATE TABLE, which would prove
-	// that none of its changes were missed.
+	// These tables are stored only when the stream reaches binlogEndAtListing, which is where the
+	// binlog ended when the server listed them. Before that position, the stream may still read a
+	// table's CREATE TABLE, which would prove that none of the table's changes were missed.
 	notStoredYet       map[string]bool
 	binlogEndAtListing position
 	caughtUp           bool // the stream has reached binlogEndAtListing
-	// removed lists the tables dropped or renamed since the last table listing was processed. The
-	// next listing may predate their removal, and so still include them.
+	// removed holds the tables that were dropped or renamed since the last tableListing was
+	// processed. The next listing may still include them, if it was fetched before their removal.
 	removed []removedTables
 	// listed holds the captured tables of the previous table listing.
 	listed         []string
@@ -154,9 +155,9 @@ func (c *capturedTableTracker) startOrResumeCapturingTable(ctx context.Context, 
 	return c.captureTableSeenInBinlog(ctx, table)
 }
 
-// captureTableSeenInBinlog stores a table as captured because its rows appeared in the binlog, and
-// records its earlier changes as missed. If the server did not list the table, the recorded cause
-// is that the database user cannot see the table.
+// captureTableSeenInBinlog adds a table whose rows appeared in the binlog to the stored list of
+// captured tables. The table's earlier changes are recorded as missed. If the server's list of
+// tables lacked this table, the recorded cause is that the database user cannot see it.
 func (c *capturedTableTracker) captureTableSeenInBinlog(ctx context.Context, table string) error {
 	cause := causeUnseen
 	if c.isPendingCapture(table) {
@@ -166,10 +167,10 @@ func (c *capturedTableTracker) captureTableSeenInBinlog(ctx context.Context, tab
 	return c.storeTablesAsCaptured(ctx, []string{table}, nil, c.from, cause)
 }
 
-// syncTablesOnceCaughtUp does nothing until the stream reaches c.binlogEndAtListing, the end of the
-// binlog when the server last listed its tables. It then resumes the skipped tables that have
-// become publishable, for example by gaining a key, and stores c.notStoredYet as captured. at is
-// the end of the last complete transaction.
+// syncTablesOnceCaughtUp updates the stored list of captured tables once the stream has reached
+// c.binlogEndAtListing, and does nothing before that. It adds the tables in c.notStoredYet. It also
+// resumes publishing a skipped table that has been fixed, for example by adding a key. The
+// parameter `at` is the end of the last complete transaction.
 func (c *capturedTableTracker) syncTablesOnceCaughtUp(ctx context.Context, at position) error {
 	if c.caughtUp || !c.readPosition().hasReached(c.binlogEndAtListing) {
 		return nil
@@ -183,9 +184,9 @@ func (c *capturedTableTracker) syncTablesOnceCaughtUp(ctx context.Context, at po
 	return c.storeNewTablesAsCaptured(ctx, tables, c.from, causeLate)
 }
 
-// didSkippedTableReappear reports whether a table that is skipped as unpublishable is in the
-// listing l but was not in the previous listing, as when the user has been granted access to the
-// table. It also saves l for the next comparison.
+// didSkippedTableReappear reports whether a skipped (unpublishable) table is new in the listing l,
+// compared with the previous listing. That happens, for example, when the database user is granted
+// access to the table. The function also saves l for the next comparison.
 func (c *capturedTableTracker) didSkippedTableReappear(l *tableListing) bool {
 	before := c.listed
 	c.listed = l.tables
@@ -194,13 +195,13 @@ func (c *capturedTableTracker) didSkippedTableReappear(l *tableListing) bool {
 	})
 }
 
-// captureNewlyVisibleTables finds the new tables in the listing l. They are stored as captured once
-// the stream reaches l.end. The listing is needed because the binlog does not show which tables a
-// GRANT has made visible since the stream started.
+// captureNewlyVisibleTables looks for new tables in l, a fresh list of the server's tables. Polling
+// is needed because the binlog does not show which tables a GRANT has made visible. A new table is
+// added to the stored list of captured tables once the stream reaches l.end.
 func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l *tableListing, at position) error {
-	// binlogEndAtListing includes transactions that were in progress (gtid_owned) at an earlier
-	// table listing. Those missing from l.end were rolled back and will never reach the binlog, so
-	// stop waiting for them.
+	// Stop waiting for transactions that were rolled back, because they never reach the binlog.
+	// binlogEndAtListing includes the transactions that were in progress (gtid_owned) when the
+	// tables were listed earlier. If l.end lacks such a transaction, it was rolled back.
 	c.binlogEndAtListing.set = c.binlogEndAtListing.set.Intersect(l.end.set)
 	removed := c.removed
 	c.removed = nil
@@ -233,9 +234,9 @@ func (c *capturedTableTracker) storeNewTablesAsCaptured(ctx context.Context, tab
 	return c.storeTablesAsCaptured(ctx, tables, empty, since, cause)
 }
 
-// storeTablesAsCaptured records that tables are captured from a position onward. It records their
-// earlier changes as missed (a gap), except for emptyTables. A recreated table gets a gap even if
-// it is empty, because consumers may still hold rows of the dropped table.
+// storeTablesAsCaptured records that tables are captured from the given position onward. Each table
+// gets a gap, which marks its earlier changes as missed. A table in emptyTables gets no gap, unless
+// it was recreated: consumers may still hold rows of the dropped table.
 func (c *capturedTableTracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables []string, since source.Position, cause string) error {
 	var gaps []source.Gap
 	for _, table := range tables {
@@ -257,9 +258,9 @@ func (c *capturedTableTracker) storeTablesAsCaptured(ctx context.Context, tables
 	return c.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
-// requestBackfillForNewPrimaryKey queues a gap (missed changes) for a table whose row ids changed,
-// so that a backfill resends its rows. A table that is skipped as unpublishable already has a gap,
-// and a table known to be empty at this position needs none.
+// requestBackfillForNewPrimaryKey requests a backfill of a table whose row ids changed, by queueing
+// a gap (missed changes). It does nothing for a table that is known to be empty at this position.
+// It also does nothing for a skipped (unpublishable) table, which already has a gap.
 func (c *capturedTableTracker) requestBackfillForNewPrimaryKey(ctx context.Context, table string, at position) error {
 	if !c.isStoredAsCaptured(table) || c.isTableSkipped(table) {
 		return nil
@@ -300,10 +301,10 @@ func (c *capturedTableTracker) saveTablesAndLogGaps(ctx context.Context, covered
 	return nil
 }
 
-// initialCapturedTables returns the list of captured tables that PrepareFirstStart stores. An
-// interrupted first start may already have stored a list, storedTables. In that case, a table that
-// storedTables lacks or marks as dropped is not added: the stream captures that table later, and
-// records its missed changes.
+// initialCapturedTables returns the list of captured tables that PrepareFirstStart stores.
+// storedTables is the list, if any, that an interrupted first start has left behind. If there is
+// such a list, a table that it lacks or marks as dropped is not captured now. The stream captures
+// that table later, and records its missed changes.
 func initialCapturedTables(storedTables []source.Coverage, tables []string) []source.Coverage {
 	covered := slices.DeleteFunc(slices.Clone(storedTables), func(c source.Coverage) bool { return !isDropped(c) })
 	for _, table := range tables {

@@ -59,9 +59,10 @@ func (c *capturedTableTracker) flushDeadline() time.Time {
 	return c.lastFlush.Add(gapFlushInterval)
 }
 
-// flushQueuedGaps writes the queued gaps (missed changes) to Raft, at most once per
-// gapFlushInterval unless the stream has ended. A new table with a gap is also stored as captured.
-// The result is true if the queue is now empty; only then may the checkpoint advance.
+// flushQueuedGaps writes the queued gaps (missed changes) to Raft. It reports whether the queue is
+// now empty; only then may the checkpoint advance. Until the stream ends, it writes at most once
+// per gapFlushInterval. If a gap belongs to a new table, the same write adds that table to the list
+// of captured tables.
 func (c *capturedTableTracker) flushQueuedGaps(ctx context.Context, streamEnded bool) (bool, error) {
 	if len(c.pendingGaps) == 0 {
 		return true, nil
@@ -87,8 +88,8 @@ func (c *capturedTableTracker) flushQueuedGaps(ctx context.Context, streamEnded 
 }
 
 // skipUnreadableEvent skips an event that cannot be decoded, and records the changes of the
-// affected tables as missed. If Options.Skips is off, or a backfill could not read one of the
-// tables, it returns decodeErr as a fault instead.
+// affected tables as missed. It returns decodeErr instead if skipping is disabled (Options.Skips),
+// or if the database user may not read one of the tables, which a backfill would have to do.
 func (c *capturedTableTracker) skipUnreadableEvent(ctx context.Context, at position, decodeErr error, tables ...string) error {
 	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.selector, table) })
 	if !c.skipUnreadable && (len(published) > 0 || len(tables) == 0) {

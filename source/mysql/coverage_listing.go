@@ -9,9 +9,9 @@ import (
 )
 
 // tableListing holds the captured tables that exist on the server, and the end position of the
-// binlog right after they were listed. If the stream reaches that position without reading a new
-// table's CREATE TABLE, the table predates the stream, and may have rows that the binlog will not
-// deliver.
+// binlog right after they were listed. The position shows whether a new table is older than the
+// stream: it is if the stream gets there without reading the table's CREATE TABLE. Such a table may
+// have rows that the binlog will not deliver.
 type tableListing struct {
 	tables []string
 	end    position
@@ -23,9 +23,10 @@ func (s *Source) listTablesAndBinlogEnd(ctx context.Context, c *session) (*table
 	if err != nil {
 		return nil, err
 	}
-	// MySQL commits to the binlog, then to InnoDB, then moves the GTID from gtid_owned to
-	// gtid_executed. A new table is listed after the second step, so its GTID may be in either
-	// variable. Read gtid_owned first, so that a GTID that moves in between is not missed.
+	// MySQL commits in three steps: it writes the binlog, commits in InnoDB, and moves the GTID
+	// from gtid_owned to gtid_executed. A new table is visible after the second step, so the GTID
+	// of its CREATE TABLE may be in either variable. Read gtid_owned first, so that a GTID that
+	// moves between the two reads is not missed.
 	var owned gtid.Set
 	if !s.mariaDB() && c.server.gtid {
 		if owned, err = c.queryOwnedGTIDs(ctx); err != nil {

@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// onTableCreated starts capturing a table at its CREATE TABLE, so that no changes are missed. It
-// does so only if the table is certainly new: proven is true, or the table is known to have been
-// dropped. Otherwise capture starts later, and the earlier changes are recorded as missed.
+// onTableCreated starts capturing a table at its CREATE TABLE, so that no changes are missed. The
+// table must be known to be new: either the `proven` argument is true, or an earlier table of that
+// name was dropped. Otherwise capture starts later, and the earlier changes are recorded as missed.
 func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string, at position, proven bool) error {
 	delete(c.originalNames, table) // the entry belonged to an earlier table of this name
 	known, _ := c.storedEntryForTable(table)
@@ -24,8 +24,8 @@ func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string,
 	return c.storeTablesAsCaptured(ctx, []string{table}, []string{table}, at.encode(), source.CauseRecreated)
 }
 
-// tableNamesBeforeRenames returns the name under which each table was first captured, or "" if the
-// table is not being published or another table owns its topic.
+// tableNamesBeforeRenames returns each table's original name, under which it was first captured.
+// The name is "" for a table that is not being published, or whose topic belongs to another table.
 func (c *capturedTableTracker) tableNamesBeforeRenames(tables []string) []string {
 	first := make([]string, len(tables))
 	for i, table := range tables {
@@ -97,9 +97,9 @@ func (d *removedTables) has(table string) bool {
 	return schema == d.schema || slices.Contains(d.tables, table)
 }
 
-// markTablesAsDropped marks tables as dropped in the stored list of captured tables. They stay in
-// the list for a day, because consumers may still hold their rows when another table of the same
-// name appears.
+// markTablesAsDropped marks tables as dropped in the stored list of captured tables. The entries
+// are kept for a day. If a table of the same name is created later, the entry shows that consumers
+// may still hold rows of the dropped table.
 func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone removedTables, at position) error {
 	if gone.schema == "" && len(gone.tables) == 0 {
 		return nil
@@ -136,9 +136,9 @@ func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone rem
 	return c.saveTablesAndGaps(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
 }
 
-// isSchemaChangeShadowTable reports whether a table is the shadow copy or backup that an online
-// schema change tool makes of a captured table. gh-ost, pt-online-schema-change and LHM reuse these
-// names, and no consumer stores the rows.
+// isSchemaChangeShadowTable reports whether an online schema change tool created a table as its
+// working copy or backup of a captured table. gh-ost, pt-online-schema-change and LHM reuse the
+// names of these copies, and no consumer stores their rows.
 func (c *capturedTableTracker) isSchemaChangeShadowTable(table string) bool {
 	schema, name := source.SplitName(table)
 	of := strings.TrimPrefix(name, "lhmn_")

@@ -80,8 +80,8 @@ func (o *skippedTables) deleteIf(gone func(table string) bool) {
 	maps.DeleteFunc(o.why, func(table string, _ *kafkasync.Fault) bool { return gone(table) })
 }
 
-// CaptureProblems returns, by table, why some or all changes of a currently or formerly captured
-// table are not published.
+// CaptureProblems returns, for each table with unpublished changes, the reason why they are not
+// published. It includes tables that are no longer captured.
 func (s *Source) CaptureProblems() map[string]error {
 	why := map[string]error{}
 	if unlogged := s.unloggedErr.Load(); unlogged != nil && *unlogged != nil {
@@ -108,8 +108,8 @@ func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at posit
 	for _, known := range c.memory.CapturedTables() {
 		out[known.Table] = known.Until != ""
 	}
-	// Delete the skip reason of each table that is no longer stored as interrupted. An operator may
-	// have removed the table with `kafkasync table forget`.
+	// Keep a table's skip reason only while the stored list says that its capture is interrupted.
+	// An operator may have removed the table from that list with `kafkasync table forget`.
 	c.skipped.deleteIf(func(table string) bool { return !out[table] })
 	if err := c.reserveTopicsForAllTables(ctx, at); err != nil {
 		return err
@@ -117,8 +117,8 @@ func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at posit
 	return c.syncTablesOnceCaughtUp(ctx, at)
 }
 
-// willSkipTable reports whether a table is skipped as unpublishable, or will be because another
-// table owns its topic.
+// willSkipTable reports whether a table's changes will not be published. Either the table is
+// already skipped as unpublishable, or another table owns its Kafka topic.
 func (c *capturedTableTracker) willSkipTable(table string) bool {
 	if reserveTopicForTable(c.selector, table) != nil {
 		return true
@@ -165,9 +165,10 @@ func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table 
 	return c.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
-// isReplayingBinlogBefore reports whether the stream is rereading events from before stoppedAt, the
-// position at which a table was dropped or stopped being published. It returns false for positions
-// from different kinds of database or from unrelated servers, as after `recover --new-slot`.
+// isReplayingBinlogBefore reports whether the stream is rereading events from before stoppedAt.
+// stoppedAt is the position at which a table was dropped or stopped being published. The result is
+// false if the two positions cannot be compared, because they come from different kinds of database
+// or from unrelated servers, as after `recover --new-slot`.
 func isReplayingBinlogBefore(stoppedAt source.Position, current position) bool {
 	from, err := parsePosition(stoppedAt)
 	return err == nil && from.hasReached(current) && !current.hasReached(from)
@@ -221,9 +222,9 @@ func (c *capturedTableTracker) reserveTopicsForAllTables(ctx context.Context, at
 }
 
 // stopCapturingUnconfiguredTables stops capturing the tables that the config file no longer
-// selects. A table that a rule explicitly excludes is removed from the stored list. A table that
-// matches no rule stays listed as interrupted, so that its missed changes are known if its rule is
-// restored.
+// selects. A table that a rule explicitly excludes is removed from the stored list of captured
+// tables. A table that matches no rule stays in the list, marked as interrupted. If the user
+// restores the table's rule, that entry shows which changes were missed.
 func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Context, at position) error {
 	rules, ok := c.selector.(findings.Rules)
 	if !ok {

@@ -105,9 +105,9 @@ func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *event
 	}
 }
 
-// handleOtherEvent ignores the event types that carry no changes. An unknown event may contain rows
-// of the current statement's tables, so either their changes are recorded as missed, or the
-// pipeline stops (see skipUnreadableEvent).
+// handleOtherEvent ignores the known event types that carry no changes. An event of unknown type
+// may contain rows of the tables that the current statement changes. skipUnreadableEvent then
+// either records these changes as missed or stops the pipeline.
 func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error {
 	switch kind := e.Header.EventType; kind {
 	case replication.STOP_EVENT, replication.HEARTBEAT_EVENT, replication.HEARTBEAT_LOG_EVENT_V2,
@@ -185,17 +185,18 @@ func (dec *decoder) handleRotate(e *events.Event) error {
 	return nil
 }
 
-// advanceToNextFile moves a file position to the start of the next file, even if that file is still
-// empty, because the server may purge the previous one.
+// advanceToNextFile moves the stream's position to the start of the next binlog file, if the
+// position is a file and offset. It does so even if the new file is still empty, because the server
+// may purge the previous file.
 func (dec *decoder) advanceToNextFile() {
 	if dec.at.kind == kindFile && dec.at.file.file != dec.file && !dec.tx.open && dec.prepared.empty() {
 		dec.at.file.file, dec.at.file.offset, dec.moved = dec.file, firstOffset, true
 	}
 }
 
-// advancePastFileHeader moves a file position that is at the start of a binlog file past the file's
-// header events. An idle MySQL server reports the offset after those events as the end of its
-// binlog.
+// advancePastFileHeader moves the stream's position past the header events of a binlog file, if the
+// position is a file and offset at the start of that file. An idle MySQL server reports the offset
+// after the header events as the end of its binlog.
 func (dec *decoder) advancePastFileHeader(e *events.Event) {
 	if dec.at.kind == kindFile && dec.at.file.file == dec.file && dec.at.file.offset == firstOffset && !dec.tx.open && dec.prepared.empty() && e.Header.LogPos > firstOffset {
 		dec.at.file.offset, dec.moved = e.Header.LogPos, true
@@ -227,8 +228,9 @@ func (dec *decoder) handleGTIDList(e *events.Event) error {
 	return nil
 }
 
-// runOrBufferForXA runs do for an event that is valid only inside a transaction. An event
-// of an XA transaction is instead buffered until the commit.
+// runOrBufferForXA handles an event that is valid only inside a transaction. In an ordinary
+// transaction, it calls the given function. In an XA transaction, it buffers the event until the
+// commit.
 func (dec *decoder) runOrBufferForXA(e *events.Event, do func() error) error {
 	if !dec.tx.open {
 		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
@@ -273,10 +275,11 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 	return nil
 }
 
-// addRows decodes the rows of an event and adds them to the batch. A table definition that came
-// from the catalog may be newer than the rows. If the rows do not fit such a definition, the table
-// is skipped until the binlog has a new definition. If a single row cannot be read, that row and
-// the rest of the event are skipped.
+// addRows decodes the rows of an event and adds them to the batch. If a row cannot be read, that
+// row and the rest of the event are skipped.
+//
+// A table definition from the catalog may be newer than the rows. If the rows do not fit such a
+// definition, the table is skipped until the binlog has a new definition.
 func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Event, d *tableDefinition) error {
 	seen := 0
 	var callbackErr error // set by the callback, so not a decoding error
@@ -383,8 +386,8 @@ func (dec *decoder) takeNewPosition() (transactionEnd, bool) {
 }
 
 // preparedXABlocksCheckpoint reports whether prepared XA transactions keep the checkpoint from
-// advancing. Only a MySQL GTID set can advance while leaving out a prepared transaction, which is
-// then read again after a restart.
+// advancing. They do unless the position is a MySQL GTID set. A GTID set can leave out a prepared
+// transaction, which is then read again after a restart.
 func (dec *decoder) preparedXABlocksCheckpoint() bool {
 	return dec.at.kind != kindMySQL && !dec.prepared.empty()
 }

@@ -70,8 +70,9 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 			return err
 		}
 	}
-	// s.Proven means that a CREATE TABLE really created the table. That always holds inside a
-	// transaction, where the only logged DDL is a CREATE TABLE ... SELECT of a new table.
+	// s.Proven means that a CREATE TABLE really created the table. Inside a transaction that is
+	// always so, because the only DDL that the server logs there is a CREATE TABLE ... SELECT of a
+	// new table.
 	s.Proven = s.Proven || vars.changedCatalog || dec.tx.untilCommit
 	dec.addAlteredTables(b, &s)
 	if err := dec.applyDDL(ctx, b, s, mayUseTemporaryTable(e)); err != nil {
@@ -154,19 +155,20 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 	if err := dec.trackPrimaryKeyChange(ctx, s); err != nil {
 		return err
 	}
-	// The statement may have made a skipped table publishable, for example by adding a key. Check
-	// that only once the stream has caught up, because the catalog may otherwise describe a later
-	// version of the table. While catching up, a table resumes only when the binlog contains
-	// publishable rows for it.
+	// The statement may have fixed a skipped table, for example by adding a key. Ask the catalog
+	// about that only if the stream has caught up, because otherwise the catalog may describe a
+	// later version of the table. Until then, a skipped table is resumed only when the binlog has
+	// rows of it that can be published.
 	if err := dec.trackCreateRenameOrDrop(ctx, s); err != nil || !dec.coverage.caughtUp {
 		return err
 	}
 	return dec.coverage.resumeFixedTables(ctx, dec.at, changed)
 }
 
-// tablesAffectedBy returns a predicate for the tables to re-examine after DDL, each of which may
-// cost a query. It matches the tables that the statement names, and those that may gain or lose a
-// Kafka topic as a result. If the statement's effect is unknown, it matches all tables.
+// tablesAffectedBy returns a predicate that selects the tables to check again after a DDL
+// statement. Each check may cost a query. The predicate matches the tables that the statement
+// names, and the tables that may gain or lose a Kafka topic because of it. If the statement's
+// effect is unknown, the predicate matches all tables.
 func (dec *decoder) tablesAffectedBy(s ddl.Statement) func(table string) bool {
 	gone := dec.normalizeNames(slices.Concat(s.Old, s.Dropped))
 	named := slices.Concat(gone, dec.normalizeNames(slices.Concat(s.Tables, s.Discard, []string{s.Altered, s.Reindexed})))
@@ -226,8 +228,9 @@ func (dec *decoder) requestBackfillIfKeyChanged(ctx context.Context, table strin
 	return dec.coverage.requestBackfillForNewPrimaryKey(ctx, table, dec.at)
 }
 
-// markTablePublishable and stopPublishingTable implement tableObserver. They call the
-// capturedTableTracker with the decoder's position.
+// markTablePublishable starts or resumes capturing a table at the decoder's position, and requests
+// a backfill if the table's key changed. Together with stopPublishingTable, it implements
+// tableObserver.
 func (dec *decoder) markTablePublishable(ctx context.Context, table string, keyChanged bool) error {
 	if err := dec.coverage.startOrResumeCapturingTable(ctx, table, dec.at); err != nil || !keyChanged {
 		return err
@@ -287,8 +290,8 @@ func (dec *decoder) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement
 	return nil
 }
 
-// isOnlineSchemaChangeCopyOf reports whether name is the copy of table that an online schema change
-// tool swaps in: gh-ost, pt-online-schema-change or LHM.
+// isOnlineSchemaChangeCopyOf reports whether `name` is the copy of `table` that an online schema
+// change tool (gh-ost, pt-online-schema-change or LHM) creates to replace the table.
 func isOnlineSchemaChangeCopyOf(name, table string) bool {
 	schema, short := source.SplitName(table)
 	in, name := source.SplitName(name)

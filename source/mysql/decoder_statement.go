@@ -19,15 +19,17 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// uncapturedTable is a table that no rule captures, and that a logged statement has changed.
+// uncapturedTable is a table that is not captured, but was changed by DML that the binlog contains
+// as a statement.
 type uncapturedTable struct {
 	table     string
 	temporary bool // the statement used temporary tables, and this may be one
 }
 
 // handleStatementDML handles DML that was logged as a statement instead of as rows. A DELETE of all
-// rows is published as a truncate. Otherwise each captured target table gets a gap (missed
-// changes). So does any captured table that a trigger, a view or a function may have changed.
+// rows is published as a truncate. For any other statement, a gap (missed changes) is recorded for
+// each captured table that the statement may have changed, directly or through a trigger, a view or
+// a function.
 func (dec *decoder) handleStatementDML(ctx context.Context, b *source.Batch, e *events.Event, edit *ddl.Edit, vars statusVars, sql string) error {
 	temporary := mayUseTemporaryTable(e)
 	for _, table := range edit.Tables {
@@ -74,9 +76,9 @@ func mayUseTemporaryTable(e *events.Event) bool {
 	return e.Header.Flags&replication.LOG_EVENT_THREAD_SPECIFIC_F != 0
 }
 
-// isServerGeneratedDelete reports whether the server itself logged a DELETE because a restart
-// emptied a MEMORY table. Such a DELETE runs no triggers. On MariaDB, it is the only DELETE that is
-// logged without a BEGIN; MySQL marks the statement with a comment.
+// isServerGeneratedDelete reports whether the server itself logged a DELETE, because a restart
+// emptied a MEMORY table. Such a DELETE runs no triggers. MySQL marks the statement with a comment.
+// MariaDB logs the statement without a BEGIN, unlike every other DELETE.
 func (dec *decoder) isServerGeneratedDelete(sql string) bool {
 	if dec.tables.mariaDB {
 		return !dec.tx.untilCommit

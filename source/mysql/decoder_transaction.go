@@ -315,8 +315,8 @@ func (dec *decoder) handleRollbackTo(ctx context.Context, b *source.Batch, savep
 
 // requestBackfillsAfterRollback requests a backfill of each table whose changes were published and
 // then rolled back. Changes are numbered consecutively, and the rollback undid those after
-// lastKeptChange. A backfill republishes the whole table, so later rollbacks can ignore the table's
-// published changes.
+// lastKeptChange. Later rollbacks need not consider the same changes again, because a backfill
+// republishes the whole table.
 func (dec *decoder) requestBackfillsAfterRollback(ctx context.Context, lastKeptChange int) {
 	for table, newest := range dec.tx.lastPublishedChange {
 		if newest > lastKeptChange {
@@ -331,9 +331,9 @@ func (dec *decoder) requestBackfillsAfterRollback(ctx context.Context, lastKeptC
 const maxTransactionWait = 100 * time.Millisecond
 
 // awaitRestOfTransaction waits for the next event of an open MariaDB transaction, and reports
-// whether one arrived. Waiting keeps the transaction in one batch, size permitting, so that a
-// rollback can drop its rows before they are published. The wait ends maxTransactionWait after
-// began.
+// whether an event arrived. Waiting keeps the transaction in one batch if it fits, so that a
+// rollback can drop its rows before they are published. The deadline is the time `began` plus
+// maxTransactionWait.
 func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bool {
 	if !s.decoder.tx.open || !s.source.mariaDB() {
 		return false

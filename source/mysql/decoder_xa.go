@@ -81,9 +81,9 @@ func (dec *decoder) bufferXAEventIfTableIsCaptured(e *events.Event) error {
 	return dec.bufferXAEvent(e)
 }
 
-// bufferXAEvent holds an event of the current XA transaction. If the prepared transactions exceed
-// maxPreparedXABytes, this transaction's events are discarded, and its tables get a gap (missed
-// changes) when it commits.
+// bufferXAEvent buffers an event of the current XA transaction. If all buffered transactions
+// together exceed maxPreparedXABytes, the current transaction's events are discarded. Its changes
+// are then recorded as missed when it commits.
 func (dec *decoder) bufferXAEvent(e *events.Event) error {
 	branch := dec.prepared.byXID[dec.tx.xid]
 	if branch.tooLarge == nil {
@@ -131,8 +131,8 @@ func (p *preparedXA) freeBufferedEvents(b *xaBranch) {
 // preparedXAWarnAfter is how long an XA transaction may stay prepared before a warning is logged.
 const preparedXAWarnAfter = time.Minute
 
-// warnIfXAHoldsCheckpoint warns once when a prepared XA transaction has held the position back for
-// preparedXAWarnAfter. A restart would reread everything since then.
+// warnIfXAHoldsCheckpoint warns once when a prepared XA transaction has blocked the checkpoint for
+// preparedXAWarnAfter. A restart would reread the whole binlog after that checkpoint.
 func (dec *decoder) warnIfXAHoldsCheckpoint(ctx context.Context) {
 	if !dec.preparedXABlocksCheckpoint() || dec.prepared.warned || time.Since(dec.prepared.since) < preparedXAWarnAfter {
 		return
@@ -236,8 +236,8 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 	return dec.endTransaction(e)
 }
 
-// positionWithPreparedXA returns the position including prepared XA transactions. A MySQL
-// checkpoint excludes them, but gtid_executed includes them.
+// positionWithPreparedXA returns the stream's position plus the GTIDs of prepared XA transactions.
+// The server's gtid_executed includes these GTIDs, whereas a MySQL checkpoint does not.
 func (dec *decoder) positionWithPreparedXA() position {
 	to := dec.at
 	if to.kind != kindMySQL || dec.prepared.empty() {
@@ -252,8 +252,8 @@ func (dec *decoder) positionWithPreparedXA() position {
 	return to
 }
 
-// addPurgedGTIDs extends the position with GTIDs that no binlog file contains, except those of
-// prepared XA transactions. It reports whether it added any.
+// addPurgedGTIDs adds GTIDs that no binlog file contains to the stream's position, and reports
+// whether the position changed. It leaves out the GTIDs of prepared XA transactions.
 func (dec *decoder) addPurgedGTIDs(gone gtid.Set) bool {
 	if dec.at.kind != kindMySQL {
 		return false

@@ -2,9 +2,10 @@ package ddl
 
 import "slices"
 
-// AffectedTables returns the tables whose query results may differ after the statement, although
-// the binlog has no row events for the difference. A table may be listed more than once. TRUNCATE
-// and DML logged as a statement are not included: see Verb and Edit.
+// AffectedTables returns the tables whose contents a statement may change without writing row
+// events to the binlog, so that a query may return different results. A table may be listed more
+// than once. The result does not cover TRUNCATE (see Verb) or DML that was logged as a statement
+// (see Edit).
 func (s *Statement) AffectedTables() []string {
 	// A CREATE TABLE counts only if it certainly created the table (Proven), because MySQL logs
 	// CREATE TABLE IF NOT EXISTS even if the table already existed.

@@ -199,9 +199,9 @@ func (p *parser) parseAlter() Statement {
 	return s
 }
 
-// tableNameIfColumnsChange returns table if the rest of an ALTER TABLE changes how rows are
-// decoded: the columns, their order, types or charsets, or the primary key. Otherwise it returns
-// "".
+// tableNameIfColumnsChange returns its argument if the rest of an ALTER TABLE changes how rows are
+// decoded, and "" otherwise. Decoding depends on the columns, their order, types and charsets, and
+// the primary key.
 func (p *parser) tableNameIfColumnsChange(table string) string {
 	for ahead := (&parser{rest: p.rest}); len(ahead.rest) > 0; {
 		switch {
@@ -216,8 +216,8 @@ func (p *parser) tableNameIfColumnsChange(table string) string {
 	return ""
 }
 
-// tableNameIfIndexesChange returns table if the rest of an ALTER TABLE may change the unique
-// indexes or the nullability of their columns. Otherwise it returns "".
+// tableNameIfIndexesChange returns its argument if the rest of an ALTER TABLE may change the unique
+// indexes or the nullability of their columns, and "" otherwise.
 func (p *parser) tableNameIfIndexesChange(table string) string {
 	for ahead := (&parser{rest: p.rest}); len(ahead.rest) > 0; {
 		switch {

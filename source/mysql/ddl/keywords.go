@@ -15,8 +15,8 @@ func isBuiltin(word string, mariaDB bool) bool {
 // isReserved reports whether word is a reserved word.
 func isReserved(word string) bool { return containsWord(reservedWords, word) }
 
-// precedesObjectName reports whether the name after word is a table, key or type rather than a
-// function, even if a parenthesis follows.
+// precedesObjectName reports whether a keyword, such as INTO, is followed by the name of a table,
+// key or type. Such a name is not a function call, even if a parenthesis comes after it.
 func precedesObjectName(word string) bool {
 	return containsWord("INTO TABLE AS JOIN FROM WITH RECURSIVE INSERT REPLACE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED INDEX KEY UNIQUE FULLTEXT REFERENCES WINDOW", word)
 }

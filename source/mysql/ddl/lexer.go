@@ -93,8 +93,8 @@ func isIdentifierByte(c byte) bool {
 	return c >= 0x80 || c == '_' || c == '$' || c >= '0' && c <= '9' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
 }
 
-// indexAfter returns the index after the next occurrence of end, or the length of sql if there is
-// none.
+// indexAfter searches sql[at:] for the delimiter `end`, and returns the index after it. It returns
+// len(sql) if the delimiter is not found.
 func indexAfter(sql string, at int, end string) int {
 	if n := strings.Index(sql[at:], end); n >= 0 {
 		return at + n + len(end)
