@@ -39,8 +39,8 @@ type Fault struct { //nolint:errname // a term of the domain: it is data for an 
 	// Fix is a command, or what to change in the config file; "" if nothing needs to be done.
 	Fix string `json:"fix"`
 	Err error  `json:"-"` // the error of the server or the library; may be nil
-	// Unreachable is set if no server has responded, so another node may succeed where this one
-	// fails.
+	// Unreachable is set if the server did not respond at all. Another node may then succeed where
+	// this node fails.
 	Unreachable bool `json:"-"`
 	// SQL holds the statements in Fix (the suggested remedy) that are safe to run without an
 	// operator's decision: see Finding.SQL.
@@ -90,7 +90,7 @@ func ClassOf(err error) Class {
 	return Retry
 }
 
-// Unreachable reports whether the first Fault in err's chain says that no server has responded.
+// Unreachable reports whether the first Fault in err's chain has its Unreachable field set.
 func Unreachable(err error) bool {
 	var f *Fault
 	return errors.As(err, &f) && f.Unreachable

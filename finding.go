@@ -6,8 +6,8 @@ type Severity string
 // The severities of a finding.
 const (
 	SeverityError Severity = "error" // the pipeline would not start, or would lose data
-	// SeverityWarning means that the pipeline can run, but is set up so that a later failure would
-	// do more harm than necessary.
+	// SeverityWarning means that the pipeline can run, but its setup would make a later failure
+	// worse than necessary.
 	SeverityWarning Severity = "warning"
 	SeverityOK      Severity = "ok" // the check passed
 )

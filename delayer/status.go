@@ -22,9 +22,10 @@ type Counts struct {
 	Late    histogram.Histogram
 	Waiting int64     // records after the committed offsets (an upper bound); -1 if unknown
 	NextDue time.Time // when the next message is due; zero if none is known
-	// Settled is true if nothing is left to resend: the group has committed the end offsets that
-	// the previous poll saw, and no member has a message buffered. Testing for Waiting == 0 would
-	// not work, because Waiting also counts new records that need no resending.
+	// Settled is true if nothing is left to resend. That requires that the consumer group has
+	// committed the end offsets from the previous poll, and that no member has a message buffered.
+	// Waiting == 0 cannot replace Settled, because Waiting also counts new records that need no
+	// resending.
 	Settled bool
 	// Overdue is how long ago the next message should have been resent. While the offsets cannot be
 	// fetched, the delayer assumes that nothing is resent, so Overdue keeps growing.
@@ -151,8 +152,8 @@ func (s *Status) setPollResult(found map[string]backlog, leaderless error) {
 // undecodableLogInterval is the minimum interval between logs of a partition's undecodable records.
 const undecodableLogInterval = time.Minute
 
-// logUndecodableRecord logs a record that should be resent, according to its "delay" header, but
-// cannot be decoded. It logs at most once a minute for each partition.
+// logUndecodableRecord logs a record that has a "delay" header but cannot be decoded, and so cannot
+// be resent. It logs at most once a minute for each partition.
 func (s *Status) logUndecodableRecord(topic string, partition int32, err error) {
 	s.mu.Lock()
 	key := rdkafka.KeyOf(topic, partition)

@@ -64,9 +64,9 @@ func (c *cache) invalidate(ctx context.Context, batch []kafkasync.Message) error
 	return c.redis.Unlink(ctx, keys...).Err()
 }
 
-// clear removes all rows from the cache after a TRUNCATE. kafkasync sends other messages a second
-// time after a delay, but a TRUNCATE only once. So if a concurrent reader caches an old row after
-// clear, the row stays until its next change, or until its TTL expires.
+// clear removes all rows from the cache after a TRUNCATE. Unlike other messages, a TRUNCATE is not
+// sent again after a delay. If a concurrent reader caches an old row after this call, the row
+// therefore stays until its next change, or until its TTL expires.
 func (c *cache) clear(ctx context.Context) error {
 	all := c.redis.Scan(ctx, 0, "product:*", 1000).Iterator()
 	for all.Next(ctx) {

@@ -63,8 +63,8 @@ func (c *counter) loadOffset(ctx context.Context, topic string, partition int32)
 	return stored, err
 }
 
-// storeOffset is a compare-and-swap: it updates the stored offset only if that has the expected
-// value. This fences a process that has lost its partition.
+// storeOffset is a compare-and-swap: it updates the stored offset only if the offset has the
+// expected value. A process that has lost its partition therefore cannot overwrite the offset.
 const storeOffset = `
 INSERT INTO consumer_offsets AS o (consumer, topic, partition, topic_id, next_offset) VALUES ($1, $2, $3, $4, $5)
 ON CONFLICT (consumer, topic, partition) DO UPDATE SET topic_id = $4, next_offset = $5

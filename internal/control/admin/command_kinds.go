@@ -45,10 +45,11 @@ func commandKinds() []commandKind {
 	}
 }
 
-// newCommandKind returns a commandKind whose commands are executed by do. Some commands omit the
-// pipeline name from their JSON, because the HTTP API takes it from the URL path. For these,
-// pipelineField returns a pointer to the command's pipeline field. For all others, pipelineField is
-// nil.
+// newCommandKind returns a commandKind that executes its commands by calling `do`.
+//
+// Some commands omit the pipeline name from their JSON, because the HTTP API takes it from the URL
+// path. For these, pipelineField returns a pointer to the command's pipeline field. For all others,
+// pipelineField is nil.
 func newCommandKind[O api.Command](name string, do func(*Operator, context.Context, O) (api.Result, error), pipelineField func(*O) *string) commandKind {
 	return commandKind{
 		name: name,

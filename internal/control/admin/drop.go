@@ -75,9 +75,9 @@ func (op *Operator) findPipelineReusingSlot(p raftstate.Pipeline) string {
 	return ""
 }
 
-// dropSlotAndPublication drops the slot and publication of a removed pipeline if they are on a
-// configured server. Otherwise it returns found == false, and in left the SQL statements with which
-// an operator can drop them.
+// dropSlotAndPublication drops the slot and publication of a removed pipeline. If they are not on a
+// configured server, found is false, and `left` holds SQL statements with which an operator can
+// drop them.
 func (op *Operator) dropSlotAndPublication(ctx context.Context, name string, l *raftstate.Lease) (found bool, left []string, err error) {
 	var errs []error
 	for _, m := range op.Pipelines {
@@ -168,9 +168,8 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 }
 
 // buildLeftoverCleanupSQL returns SQL that drops the Postgres objects left over from an earlier
-// config of the pipeline. For a Postgres pipeline, that is a slot that it used before. For a
-// pipeline that no longer reads from Postgres, it is the slot and the publication. at is the
-// pipeline's position.
+// config of the pipeline. If the pipeline still reads from Postgres, the SQL drops an old slot.
+// Otherwise it drops the slot and the publication. `at` is the pipeline's position.
 func buildLeftoverCleanupSQL(ctx context.Context, m *supervisor.Pipeline, at source.Position) ([]string, error) {
 	if m.Slotless {
 		return database.DropSlotAndPublicationSQL(m.Name, at), nil

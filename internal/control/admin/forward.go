@@ -77,8 +77,8 @@ func (r Outcome) toError() error {
 		return nil
 	case r.Fault == nil:
 		return errors.New(r.Error)
-	// An earlier release sends a Fault that lacks the operation and the cause, so use the full
-	// error text instead.
+	// A leader of an earlier release sends a Fault that omits the failed operation and its cause.
+	// Use the full error text instead.
 	case r.Fault.Error() != r.Error:
 		r.Fault = &kafkasync.Fault{What: r.Error}
 	}

@@ -155,8 +155,8 @@ func (op *Operator) transferLeadership(ctx context.Context, cmd api.Transfer) (a
 		"node %s to %s.", state.Leader, op.awaitNewLeader(ctx, state.Leader, to))}, nil
 }
 
-// awaitNewLeader waits until this node knows a leader whose ID differs from before, the ID of the
-// old leader. It returns the text "node <id>", or fallback after a timeout.
+// awaitNewLeader waits until a new leader is known, and returns "node <id>". After a timeout it
+// returns fallback. `before` is the ID of the old leader.
 func (op *Operator) awaitNewLeader(ctx context.Context, before, fallback string) string {
 	ctx, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 	defer cancel()

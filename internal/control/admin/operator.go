@@ -74,8 +74,9 @@ func (op *Operator) ExecuteCommand(ctx context.Context, cmd api.Command) (api.Re
 	return op.executeLocally(ctx, cmd)
 }
 
-// requireSupportOnAllNodes rejects a pause, backfill or gap command if some node's release is too
-// old for it. If that node were the leader, it would fail the command without a useful error.
+// requireSupportOnAllNodes rejects a pause, backfill or gap command if some node runs a release
+// that is too old for the command. If that node were the leader, the command would fail without a
+// useful error.
 func (op *Operator) requireSupportOnAllNodes(ctx context.Context, cmd api.Command) error {
 	var pipeline string
 	switch o := cmd.(type) {
@@ -117,7 +118,8 @@ func (op *Operator) executeLocally(ctx context.Context, cmd api.Command) (api.Re
 	return result, err
 }
 
-// submitToSupervisor interrupts a pipeline, calls do under its lease, and returns the outcome.
+// submitToSupervisor interrupts a pipeline, calls `do` while holding the pipeline's lease, and
+// returns the outcome.
 func (op *Operator) submitToSupervisor(ctx context.Context, m *supervisor.Pipeline, do func(context.Context, *raftstate.Lease) error) error {
 	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return err
@@ -132,8 +134,8 @@ func (op *Operator) submitToSupervisor(ctx context.Context, m *supervisor.Pipeli
 	return err
 }
 
-// listNewAndOpenEndedGaps returns the pipeline's gaps (missed changes) that are not listed in the
-// before argument, or that have no end position yet.
+// listNewAndOpenEndedGaps returns the pipeline's gaps that are new or have no end position yet. A
+// gap is new if it is not in the list `before`.
 func (op *Operator) listNewAndOpenEndedGaps(pipelineName string, before []source.Gap) []api.Gap {
 	var gaps []api.Gap
 	for _, g := range cluster.PipelineState(op.Peers, pipelineName).Gaps {

@@ -49,8 +49,8 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 			result.Text, result.Left, err = restartWithNewSlot(ctx, m, l, cause)
 		case cmd.AdoptSlot:
 			// Let the stores take over their targets, such as indexes, before the pipeline adopts
-			// the slot. In this order, the operator can repeat the command if the takeover fails.
-			// The command would be refused once the pipeline had resumed.
+			// the slot. If the takeover fails, the operator can then repeat the command. In the
+			// reverse order, the pipeline would have resumed, and would refuse the command.
 			if err = op.Stores.AllowTargetTakeover(ctx, m.Name); err == nil {
 				result.Text, err = resumeFromExistingSlot(ctx, m, l, cause)
 			}
@@ -80,9 +80,10 @@ func validateRecoverFlags(cmd api.Recover) error {
 	return nil
 }
 
-// validateRecoveryState returns why a pipeline is not running, shortened for storing with the
-// records of missed changes. It returns an error if there is nothing to recover. If the pipeline
-// may still resume by itself without loss, recovery is allowed only with acceptDataLoss.
+// validateRecoveryState returns an error if the pipeline has nothing to recover from. It also
+// returns an error if the pipeline may still resume by itself without loss, unless acceptDataLoss
+// is set. Otherwise it returns why the pipeline is not running, shortened to be stored with the
+// gaps.
 func validateRecoveryState(s pipeline.Snapshot, acceptDataLoss bool) (cause string, err error) {
 	if s.Err != nil {
 		_, fault := kafkasync.FaultOf(s.Err)

@@ -24,8 +24,8 @@ type Backfill struct {
 	Total     int64      `json:"total"` // estimated number of rows in the table; -1 if unknown
 	Began     *time.Time `json:"began"` // null before its first row
 	Ended     *time.Time `json:"ended"` // null until it has ended
-	// FirstFill is set for the table's initial snapshot. The field Why has the value "gap" in that
-	// case, although no change was missed.
+	// FirstFill is set if the backfill is the table's initial snapshot. Why is then "gap", although
+	// no change was missed.
 	FirstFill bool `json:"first_fill"`
 }
 
@@ -97,8 +97,7 @@ type CloseGap struct {
 	DryRun   bool   `json:"dry_run"`
 }
 
-// Repair is a gap (a range of missed changes) for which a backfill resent the table within the last
-// day.
+// Repair describes a gap (a range of missed changes) that a backfill repaired within the last day.
 type Repair struct {
 	Pipeline string    `json:"pipeline"`
 	Table    string    `json:"table"`

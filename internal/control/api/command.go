@@ -37,7 +37,8 @@ type ForgetTable struct {
 	DryRun   bool   `json:"dry_run"`
 }
 
-// Drop removes the objects that a pipeline created on its server, and its state in the cluster.
+// Drop removes a pipeline's objects from the database server, and the pipeline's state from the
+// cluster.
 type Drop struct {
 	Pipeline string `json:"-"`
 	DryRun   bool   `json:"dry_run"`

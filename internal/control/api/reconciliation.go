@@ -52,14 +52,13 @@ type Drift struct {
 	AgeSeconds float64 `json:"age_seconds"` // since drift was last found
 	Recent     bool    `json:"recent"`      // drift was found within the last hour
 
-	// These fields describe the last comparison with the query that found stale documents.
+	// These fields describe the most recent comparison in which stale documents were found.
 	Unrepaired int64    `json:"unrepaired"`
 	Examples   []string `json:"examples"`
 	Fields     []string `json:"fields"`
 }
 
-// NewDriftStatus returns the API status of the stale documents that were found in an index
-// although no pending change explains them. It returns nil if none were found.
+// NewDriftStatus returns the Drift of an index for the status API, or nil if no drift was found.
 func NewDriftStatus(gen *record.Generation, now time.Time) *Drift {
 	d := &gen.Drift
 	if d.Documents == 0 {

@@ -75,9 +75,11 @@ type Pipeline struct {
 	// pipeline has the State "waiting", because existing clients do not know a "paused" state.
 	PausedSince *time.Time `json:"paused_since,omitempty"`
 	Tables      []string   `json:"tables"` // the captured tables
-	// Topics maps each captured table to its topic, except tables with publish: false. TouchesOnly
-	// maps each of those tables to its fan-out targets: the tables whose rows are republished when
-	// it changes. That list is empty if the table is captured only for a store's query.
+	// Topics maps each published table to its topic.
+	//
+	// TouchesOnly holds the tables with `publish: false`. It maps each of them to the tables whose
+	// rows are republished when it changes. That list is empty if the table is captured only for a
+	// store's query.
 	Topics      map[string]string   `json:"topics,omitempty"`
 	TouchesOnly map[string][]string `json:"touches_only,omitempty"`
 	// Uncovered lists tables whose changes may be missing although a rule captures them.
@@ -142,8 +144,8 @@ type Delay struct {
 	NextDue     *time.Time `json:"next_due"` // null if nothing waits
 	LateSeconds float64    `json:"late_seconds"`
 	LastError              // of the worker that resends these messages
-	// Lost counts the messages whose second delivery is known to have been missed. It sums the
-	// counts of the responding nodes, each since that node started.
+	// Lost counts the messages that are known to have missed their redelivery. It is the sum over
+	// all responding nodes. A node's count starts at 0 when the node starts.
 	Lost     int64 `json:"lost"`
 	Deserted bool  `json:"deserted"` // no table is published to the topic any more
 	// Acknowledged is how many of the Lost messages an operator has acknowledged.
@@ -169,9 +171,9 @@ type Gap struct {
 // but are not displayed as missed changes.
 func (g *Gap) IsInitialSnapshot() bool { return g.Cause == source.CauseInitialSnapshot }
 
-// ShouldListAsProblem reports whether the status should list the gap as a problem, because nothing
-// will repair it automatically. It returns false for the initial snapshot, which is not a loss. It
-// also returns false if the gap's backfill has an error, because that error is listed separately.
+// ShouldListAsProblem reports whether the status should list the gap as a problem. That is the case
+// if nothing will repair the gap automatically, with two exceptions. The initial snapshot is not a
+// loss. A gap whose backfill has an error is omitted, because that error is listed separately.
 func (g *Gap) ShouldListAsProblem() bool {
 	return !g.Closing && !g.IsInitialSnapshot() && g.Fault == nil
 }

@@ -21,10 +21,11 @@ type Store struct {
 	State     string `json:"state"`     // see StoreStarting
 	Processes int    `json:"processes"` // number of processes that run the store
 	Documents int64  `json:"documents"` // in the target; -1 while that is not known
-	// Kind is the type of the target, as named in the config file. Target is its index name or key
-	// prefix. Generation identifies the live index, which applications read; each reindex builds a
-	// new one. Generation is named "fill" in JSON, which is the CLI's word for an initial load or
-	// reindex.
+	// Kind is the type of the target, as named in the config file. Target is the index name or key
+	// prefix.
+	//
+	// Generation identifies the build of the index that applications read; each reindex makes a new
+	// build. Its JSON name is "fill", the CLI's word for an initial load or reindex.
 	Kind       string `json:"kind,omitempty"`
 	Target     string `json:"target,omitempty"`
 	Generation string `json:"fill,omitempty"`
@@ -40,7 +41,7 @@ type Store struct {
 	// set if the list is incomplete.
 	Refused     []record.Rejection `json:"refused"`
 	MoreRefused bool               `json:"more_refused"`
-	// Warnings say which changes do not reach the documents.
+	// Warnings describe the database changes that do not reach the documents.
 	Warnings     []kafkasync.Fault    `json:"warnings"`
 	Verification *record.Verification `json:"verification"` // the last one; null if there was none
 	Removed      bool                 `json:"removed"`      // no longer in the config file
@@ -50,7 +51,7 @@ type Store struct {
 	// Embeddings is the status of the store's vector embeddings; absent if none are configured.
 	Embeddings *Embeddings `json:"embeddings,omitempty"`
 	// Reconciliation is the status of the full comparisons of the documents with the query. It is
-	// absent until the index that applications read needs such a comparison, or has completed one.
+	// absent if the live index needs no such comparison and has never completed one.
 	Reconciliation *Reconciliation `json:"reconciliation,omitempty"`
 	// Tables lists the tables that the store's query reads; during a reindex, those of the new
 	// query. It is absent until the pipeline has begun to track their changes.
@@ -80,8 +81,8 @@ func (t *StoreTable) NameWithMaxLag() string {
 	if t.DelaySeconds == nil {
 		return t.Name
 	}
-	// No change is pending, but "no delay" would mislead: the next change to this table reaches the
-	// documents only with a full comparison against the query.
+	// Do not say "no delay" here. No change is pending now, but the next change to this table will
+	// have to wait for a reconciliation.
 	if *t.DelaySeconds == 0 && t.Mode == TableReconciled {
 		return t.Name + " (changes wait for a reconciliation pass)"
 	}
@@ -134,9 +135,9 @@ type WaitForStore struct {
 	// reconciliation (a comparison of all documents with the query) that began after the first
 	// attempt, instead of starting another.
 	WaitedSeconds float64 `json:"waited_seconds,omitempty"`
-	// SkipPass tells the leader not to wait for a reconciliation (a comparison of all documents
-	// with the query). A reconciliation sets SkipPass in its own request to wait for the store, and
-	// so avoids waiting for itself. The field is not part of the public API.
+	// SkipPass tells the leader not to wait for a reconciliation. A running reconciliation sends
+	// this request too, and sets SkipPass so that it does not wait for itself. The field is not
+	// part of the public API.
 	SkipPass bool `json:"skip_pass,omitempty"`
 }
 
@@ -181,10 +182,10 @@ type StoreLongPoll struct {
 	Timeout time.Duration `json:"timeout"`
 }
 
-// AllStoresLongPoll is like StoreLongPoll for all stores of a process, and doubles as the process's
-// heartbeat. News holds the last revision seen for each store. The leader responds with the current
-// revisions (a record.LongPollResponse) once any differs, or after a second. It is not part of the
-// public API.
+// AllStoresLongPoll is a StoreLongPoll that covers all stores of a process. It also serves as the
+// process's heartbeat. News holds the last revision that the process has seen for each store. The
+// leader responds when any revision changes, or after a second. The response is a
+// record.LongPollResponse with the current revisions. This type is not part of the public API.
 type AllStoresLongPoll struct {
 	Process string           `json:"process"`
 	News    map[string]int64 `json:"news"` // by store

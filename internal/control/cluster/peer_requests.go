@@ -30,8 +30,8 @@ const (
 	AskSelfReport = "self/1"
 	// AskMissingTables asks a node which of the given tables its config file does not mention.
 	AskMissingTables = "lacks/1"
-	// AskCapturesTable asks a node whether its rules still capture the table in a "table forget"
-	// command.
+	// AskCapturesTable asks a node whether its rules still capture a table. The "table forget"
+	// command sends this request.
 	AskCapturesTable = "forget/1"
 	// AskReachability asks a possible next leader whether it can reach Kafka and the databases. The
 	// request lists the captured tables, and the response also names those that the node's config
@@ -55,8 +55,7 @@ type PeerRequest struct {
 	Body json.RawMessage `json:"body,omitempty"`
 }
 
-// SendRequest encodes a request, sends it with the transport function via, and decodes the
-// response.
+// SendRequest encodes a request, sends it by calling `via`, and decodes the response.
 func SendRequest[T any](ctx context.Context, via func(context.Context, []byte) ([]byte, error), kind string, body any) (answer T, err error) {
 	q := PeerRequest{Kind: kind}
 	if body != nil {
@@ -78,7 +77,7 @@ func SendRequest[T any](ctx context.Context, via func(context.Context, []byte) (
 	return answer, nil
 }
 
-// HandleRequest decodes the body of a request, calls do with it, and encodes the response.
+// HandleRequest decodes the body of a request, passes it to `do`, and encodes the response.
 func HandleRequest[Q, A any](q PeerRequest, do func(Q) (A, error)) ([]byte, error) {
 	var body Q
 	if err := json.Unmarshal(q.Body, &body); err != nil {
@@ -174,5 +173,5 @@ func OutdatedNodesFault(level int, feature string, replies map[string]Reply[Self
 // stop a running pipeline first, that alone may take 7 s. The HTTP server times out at 30 s.
 const CommandTimeout = 25 * time.Second
 
-// ErrTimeout is the cause of a context that exceeded CommandTimeout.
+// ErrTimeout is the context.Cause of a command that has exceeded CommandTimeout.
 var ErrTimeout = fmt.Errorf("the command timed out after %s; check its progress with 'kafkasync status'", CommandTimeout)

@@ -37,8 +37,8 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	return slices.Concat(kind.check(ctx, sel, o), checkFanOutRules(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
 }
 
-// fanOutSelector is a table selector with fan-out rules (the touches setting), which republish
-// other tables' rows when a row changes. *route.Router implements it.
+// fanOutSelector is a table selector that has fan-out rules (`touches` in the config file). These
+// rules republish other tables' rows when a row changes. *route.Router implements it.
 type fanOutSelector interface {
 	source.Selector
 	HasFanOutRules() bool
@@ -46,7 +46,8 @@ type fanOutSelector interface {
 	CheckFanOutRules(described map[string]source.Description) []kafkasync.Finding
 }
 
-// checkFanOutRules checks the fan-out rules (the touches setting) against the table definitions.
+// checkFanOutRules checks the fan-out rules (`touches` in the config file) against the table
+// definitions.
 func checkFanOutRules(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
 	rules, ok := sel.(fanOutSelector)
 	if !ok || !rules.HasFanOutRules() {

@@ -37,10 +37,11 @@ type Runner struct {
 	running map[time.Duration]*runningDelayer
 }
 
-// New returns a Runner that calls newDelayer to create the worker for each delay. The Runner
-// unregisters a topic's delay from Raft once no node's table rules have used it for
-// unregisterAfter. By then, all pipelines with the older rules have stopped, and their messages
-// have reached Kafka.
+// New returns a Runner that calls newDelayer to create the worker for each delay.
+//
+// unregisterAfter is how long a topic's delay must be absent from every node's table rules before
+// the Runner removes it from Raft. By then, all pipelines with the older rules have stopped, and
+// their messages have reached Kafka.
 func New(registry Registry, newDelayer func(delay time.Duration) (*delayer.Delayer, error), unregisterAfter time.Duration, log *slog.Logger) *Runner {
 	return &Runner{registry: registry, open: newDelayer, unregisterAfter: unregisterAfter, log: log, running: map[time.Duration]*runningDelayer{}}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// checksBeforeUnregister is the number of checks per unregisterAfter period. A topic's delayed
-// redelivery is unregistered only if all checks of one period find it unused.
+// checksBeforeUnregister is how many times a redelivery is checked during unregisterAfter. The
+// redelivery is unregistered only if all of these checks find it unused.
 const checksBeforeUnregister = 6
 
 type topicAndDelay struct {

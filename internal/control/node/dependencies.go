@@ -46,10 +46,10 @@ func (r storeStateOfPipeline) RequestReconciliation(ctx context.Context, gen *de
 	return r.node.stores.RequestReconciliation(ctx, gen, why, after)
 }
 
-// newTableMatcher returns a predicate that reports whether this node's config accounts for a
-// captured table. It does if a table rule matches the table, or if the table is captured only for a
-// store's query. Those query-only tables are looked up in Raft, because only the leader's router
-// knows them.
+// newTableMatcher returns a function that reports whether this node's config covers a captured
+// table. A table is covered if a table rule matches it, or if it is captured only for a store's
+// query. Tables of the second kind are looked up in Raft, because only the leader's router knows
+// them.
 func (n *Node) newTableMatcher(name string, router *route.Router) func(table string) bool {
 	return func(table string) bool {
 		return router.AnyRuleMatches(table) || slices.Contains(pipeline.ParseQueryOnlyTables(n.raft.TopicOffsets(name)), table)

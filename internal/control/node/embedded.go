@@ -25,13 +25,13 @@ type Broker interface {
 	Err() error
 }
 
-// attachEmbeddedBroker tells the stores that the embedded broker has restarted, and so is empty. A
-// store that had applied all messages at the last shutdown has a clean-stop marker in Raft.
-// attachEmbeddedBroker returns once these markers are cleared, or ctx has ended.
+// attachEmbeddedBroker tells the stores that the embedded broker has restarted and is empty. It
+// returns once their clean-stop markers are cleared, or ctx has ended. Such a marker in Raft says
+// that a store had applied all messages at the last shutdown.
 //
-// The markers must be gone before a pipeline commits a checkpoint. A crash would otherwise lose the
-// broker's messages from before that checkpoint. The next start would find the old marker, and
-// wrongly assume that the store had applied those messages.
+// The markers must be cleared before a pipeline commits a checkpoint. If the node crashes after a
+// checkpoint, the broker loses its messages, and the pipeline does not publish them again. An old
+// marker would then wrongly tell the next start that the store had applied those messages.
 func (n *Node) attachEmbeddedBroker(ctx context.Context) {
 	if n.deps.Broker == nil {
 		return
@@ -73,8 +73,8 @@ func (b stoppedBroker) HasPendingDelays(topic string) bool {
 }
 
 // topicsToRedeliver returns the topics whose messages are sent a second time, each with its delay.
-// It omits the topic IDs if the broker is embedded. That broker recreates its topics whenever
-// the node starts, and the changed IDs would be reported as recreated topics.
+// It omits the topic IDs if the broker is embedded. That broker's topics get new IDs whenever the
+// node starts, which would be reported as if someone had recreated the topics.
 func (n *Node) topicsToRedeliver() ([]kafkasync.Pair, <-chan struct{}) {
 	pairs, changed := n.raft.TopicsWithRedelivery()
 	if n.cfg.Embedded {

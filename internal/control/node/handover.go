@@ -43,14 +43,15 @@ func (r handoverReason) logText() (problem, successor string, attrs []any) {
 	return "this node's config file omits tables that the cluster captures", "a node whose config file is complete", []any{"lacks", r.Lacks.String()}
 }
 
-// leadershipHandover moves Raft leadership to a node that is better able to run the pipelines. It
-// does so in two cases. In the first, this node's config file has no rule for some captured tables,
-// and another node's file omits fewer of them. In the second, this node cannot reach a server: see
-// handover_unreachable.go.
+// leadershipHandover moves Raft leadership to a node that is better able to run the pipelines.
+// There are two reasons for a transfer:
+//   - This node's config file omits captured tables, and another node's file omits fewer.
+//   - This node cannot reach a server; see handover_unreachable.go.
 //
-// A transfer for missing tables is never reversed: only the leader's rules can add captured tables,
-// so the new leader's file keeps omitting fewer tables than the old leader's. Tables that every
-// file omits, such as those of a pipeline that was removed but not dropped, cause no transfer.
+// Leadership never moves back for the first reason. Only the leader's rules can add captured
+// tables, so the new leader's file will always omit fewer tables than the old leader's. A table
+// that every file omits causes no transfer. An example is a table of a pipeline that was removed
+// but not dropped.
 type leadershipHandover struct {
 	report   *status.Collector
 	transfer func(ctx context.Context, to string) error
@@ -58,7 +59,7 @@ type leadershipHandover struct {
 
 	// the earliest time to ask the other nodes again which captured tables their config files lack
 	nextConfigPoll time.Time
-	// the last logged reason why a leadership transfer for missing tables was not possible
+	// why the last transfer for missing tables was not possible, as logged
 	loggedObstacle string
 	probes         connectivityProbeState
 }

@@ -16,9 +16,9 @@ const (
 	// reachCheckAfter is how long a pipeline must have been waiting before the leader probes its
 	// servers. The probe of an unresponsive server takes status.ProbeTimeout.
 	reachCheckAfter = 3 * time.Second
-	// reachCheckInterval is the pause after a successful probe. It is also the minimum time that a
-	// node stays leader after taking over because of its connectivity, so that an unstable network
-	// does not make leadership flap.
+	// reachCheckInterval is the pause after a successful probe. A node that took over because of
+	// its better connectivity also stays the leader for at least this long. This keeps leadership
+	// from flapping on an unstable network.
 	reachCheckInterval = 30 * time.Second
 )
 
@@ -29,13 +29,15 @@ type connectivityProbeState struct {
 	next       time.Time                 // when to probe again
 	tookOverAt atomic.Pointer[time.Time] // when this node took over because of its connectivity
 
-	// the last logged reason why no node with better connectivity could take over
+	// why no node with better connectivity could take over, as last logged
 	loggedObstacle string
 }
 
-// stepDownIfDisconnected reports whether a pipeline is stalled on a server that this node cannot
-// reach. If so, it also tries to transfer leadership to a node that can reach the server. The new
-// leader keeps leadership for as long as it can reach its servers.
+// stepDownIfDisconnected tries to transfer leadership if a pipeline is stalled on a server that
+// this node cannot reach. It picks a node that can reach the server. That node then stays the
+// leader for as long as it can reach its servers.
+//
+// The result is true if such a stall was found, even if no transfer took place.
 func (h *leadershipHandover) stepDownIfDisconnected(ctx context.Context, state raftstate.Status) bool {
 	waiting := h.stalledPipelines()
 	if len(waiting) == 0 {

@@ -25,8 +25,9 @@ type Dependencies struct {
 	// OpenSink opens the sink of a pipeline.
 	OpenSink   func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error)
 	ReachKafka func(ctx context.Context) error
-	// CheckWriters returns a warning for each pipeline from another config file that has recently
-	// written to the topics, as kafka.CheckForOtherPipelinesOnTopics does.
+	// CheckWriters returns a warning for each foreign pipeline that has recently written to the
+	// topics. A foreign pipeline is one from another config file. See
+	// kafka.CheckForOtherPipelinesOnTopics.
 	CheckWriters func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding
 	// ListenHTTP opens the listener of the HTTP server. If it is nil, the node listens on the
 	// address in the http.listen setting.
@@ -40,10 +41,10 @@ type Dependencies struct {
 	// after the restart. It is nil with an external Kafka, and with 'run --ephemeral', where no
 	// state survives a restart.
 	Broker Broker
-	// Drained is called during shutdown, after the stores have applied the broker's remaining
-	// messages or the wait for that has timed out. It should stop the child process that runs the
-	// stores. Until Drained returns, the node still answers that process's requests. Drained is set
-	// only if Broker is set.
+	// Drained should stop the child process that runs the stores. It is called during shutdown,
+	// once the stores have applied the broker's remaining messages or have run out of time. The
+	// node answers the child's requests until Drained returns. Drained is set only if Broker is
+	// set.
 	Drained func()
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault

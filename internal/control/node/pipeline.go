@@ -90,8 +90,9 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}, nil
 }
 
-// withLeftoverStateCleanup wraps run to clear what the previous process left behind: the
-// saved offsets if the broker is embedded, and the replication slot under 'run --ephemeral'.
+// withLeftoverStateCleanup wraps run to clear what the previous process left behind. With the
+// embedded broker, it clears the saved offsets. Under 'run --ephemeral', it drops the replication
+// slot.
 func (n *Node) withLeftoverStateCleanup(
 	run func(context.Context, pipeline.Lease) error, p config.Pipeline, db database.Source, log *slog.Logger,
 ) func(context.Context, pipeline.Lease) error {
@@ -105,10 +106,9 @@ func (n *Node) withLeftoverStateCleanup(
 	return run
 }
 
-// withDelayRulesSavedToRaft wraps run so that it first registers this node's delayed redelivery
-// rules (topics and delays) in Raft. The cluster keeps a redelivery running while a node's rules
-// list it, so every message that the pipeline then publishes to those topics is resent after its
-// delay.
+// withDelayRulesSavedToRaft wraps run so that it first registers this node's redelivery topics and
+// delays in Raft. The cluster keeps a redelivery running for as long as any node has registered it.
+// Every message that the pipeline publishes to those topics is therefore resent after its delay.
 func (n *Node) withDelayRulesSavedToRaft(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if err := n.raft.RegisterRedeliveryRules(ctx, n.delayRules); err != nil {

@@ -9,7 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// pipelineSink is the sink of a pipeline. It reports waits for Kafka in the status and the log.
+// pipelineSink is the sink of a pipeline. When it has to wait for Kafka, it says so in the status
+// and the log.
 type pipelineSink struct {
 	*kafka.Sink
 
@@ -26,8 +27,8 @@ func openSink(ctx context.Context, cfg kafka.Config, o kafka.Options, status *pi
 	return pipelineSink{opened, s}, nil
 }
 
-// Close closes the sink. Closing also ends any wait for an unavailable Kafka, so Close first sets a
-// flag that keeps this from being logged as if Kafka had recovered.
+// Close closes the sink, which also ends any wait for Kafka. It sets a flag first, so that the end
+// of the wait is not logged as a recovery of Kafka.
 func (p pipelineSink) Close() error {
 	p.stall.closing = true
 	return p.Sink.Close()

@@ -17,12 +17,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// schemaChangeCheckInterval is how often to check whether a table in a fan-out rule (touches) was
-// altered.
+// schemaChangeCheckInterval is how often the tables in `touches` rules are checked for schema
+// changes.
 const schemaChangeCheckInterval = 10 * time.Second
 
-// newFanOutBackfillEnqueuer returns a function that queues a backfill of the rows that a change
-// fans out to (the touches setting), and wakes the backfill runner.
+// newFanOutBackfillEnqueuer returns a function that queues a fan-out backfill and wakes the
+// backfill runner. A fan-out backfill republishes the rows that a change to another table affects
+// (`touches` in the config file).
 func newFanOutBackfillEnqueuer(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.FanOutQuery) error {
 	return func(ctx context.Context, l route.FanOutQuery) error {
 		if err := backfill.QueueFanOutBackfill(ctx, store, router, l); err != nil {
@@ -36,9 +37,9 @@ func newFanOutBackfillEnqueuer(store backfill.Repository, router *route.Router, 
 	}
 }
 
-// loadTableSchemasForFanOut gives the router the table definitions that it needs to republish a
-// parent row when a child row changes (the touches setting). With these definitions, the router can
-// build most parent messages without querying the database.
+// loadTableSchemasForFanOut gives the router the table definitions for its `touches` rules, which
+// republish a parent row when a child row changes. With these definitions, the router can build
+// most parent messages without querying the database.
 func loadTableSchemasForFanOut(ctx context.Context, router *route.Router, db database.Source) error {
 	if !router.HasFanOutRules() {
 		return nil
@@ -51,8 +52,8 @@ func loadTableSchemasForFanOut(ctx context.Context, router *route.Router, db dat
 	return nil
 }
 
-// withPeriodicTableSchemaReload wraps runBackfills, which runs alongside the stream, so that the
-// definitions of altered tables are reloaded while it runs.
+// withPeriodicTableSchemaReload wraps runBackfills with a background task that periodically reloads
+// the definitions of altered tables. Both run alongside the change stream.
 func withPeriodicTableSchemaReload(runBackfills func(context.Context, *pipeline.BackfillPublisher) error, router *route.Router, db database.Source, log *slog.Logger,
 ) func(context.Context, *pipeline.BackfillPublisher) error {
 	if !router.HasFanOutRules() {

@@ -23,7 +23,7 @@ import (
 
 const (
 	pollInterval = time.Second
-	// maxHashedBytes exceeds the largest valid size of any watched file.
+	// maxHashedBytes limits how much of a watched file is hashed. Every valid file is smaller.
 	maxHashedBytes = 16 << 20
 )
 

@@ -52,7 +52,8 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 	return found
 }
 
-// checkEmbeddedTextIsStable returns an error if the text of a document differs on every load.
+// checkEmbeddedTextIsStable reports an error if a document's text to embed differs each time the
+// document is loaded.
 func checkEmbeddedTextIsStable(e embedding.Config, keys []string, loads [3][][]byte) []kafkasync.Finding {
 	for i, key := range keys {
 		var texts [len(loads)]string

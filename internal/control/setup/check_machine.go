@@ -56,9 +56,9 @@ func checkDataDir(dir string) kafkasync.Finding {
 // stateFile is the file that a node locks in its directory. It exists from the node's first start.
 const stateFile = "raft.db"
 
-// checkDataDirAndAddresses checks that data_dir is writable, and that the configured addresses are
-// free or used by this config's own node. nodeRunning reports whether that node is running: a node
-// responds at the HTTP address, and a directory under data_dir is locked.
+// checkDataDirAndAddresses checks that data_dir is writable. It also checks that the configured
+// addresses are free, or are in use by the node that this config describes. nodeRunning is true if
+// a node responds at the HTTP address and a directory under data_dir is locked.
 func checkDataDirAndAddresses(ctx context.Context, cfg *config.Config) (_ []kafkasync.Finding, nodeRunning bool) {
 	dir := filepath.Join(cfg.DataDir, cfg.NodeID)
 	used, _ := nodeDirs(cfg.DataDir) // checkDataDir reports the error
@@ -103,8 +103,8 @@ func isDirLocked(dir string) bool {
 	return taken
 }
 
-// checkHTTPListenAddress checks that the configured HTTP address is free, or is in use by this
-// config's own node. dataDirLocked says that a node is running on the configured data_dir.
+// checkHTTPListenAddress checks that the configured HTTP address is free, or is in use by the node
+// that this config describes. Set dataDirLocked if a node is running on the configured data_dir.
 // nodeResponds is true if that node responds at the address.
 func checkHTTPListenAddress(ctx context.Context, cfg config.HTTP, dataDirLocked bool) (_ kafkasync.Finding, nodeResponds bool) {
 	server, err := web.New(web.Config{Listen: cfg.Listen, CertFile: cfg.TLS.Cert, KeyFile: cfg.TLS.Key},

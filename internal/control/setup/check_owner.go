@@ -12,9 +12,12 @@ import (
 )
 
 // warnIfTargetHasOtherOwner warns if a store's target, such as its index, belongs to another store
-// or kafkasync installation. The check cannot compare owner IDs, because this installation's ID is
-// in the Raft state. It therefore warns about a target with an owner in only two cases: this
-// installation has never run, or its running node shows that the store is waiting for the target.
+// or kafkasync installation.
+//
+// The check cannot compare owner IDs, because this installation's ID is in the Raft state. It
+// assumes that the owner is someone else in only two cases:
+//   - This installation has never run.
+//   - The running node reports that the store is waiting for the target.
 func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *worker.Store, running *api.Status) []kafkasync.Finding {
 	if one.Target.Owners == nil {
 		return nil

@@ -104,7 +104,7 @@ func fetchStatusFromPeers(ctx context.Context, cfg *config.Config) (*api.Status,
 	if err != nil {
 		return nil, err
 	}
-	// Require a leader, because a node that knows none may have no state yet.
+	// Require a leader. A node that knows no leader may not have the cluster's state yet.
 	status, err := node.LeaderStatus(ctx)
 	return &status, err
 }
@@ -169,8 +169,8 @@ func (t *topicCollector) sharedTopicWarnings() []kafkasync.Finding {
 	return found
 }
 
-// describeTopicsSharedWith returns the topics that another pipeline also publishes to, each with
-// the tables of both.
+// describeTopicsSharedWith describes each topic that both pipelines publish to. A description names
+// the topic and each pipeline's tables in it.
 func (r pipelineTopics) describeTopicsSharedWith(other pipelineTopics) []string {
 	var both []string
 	for _, t := range r.topics {

@@ -15,8 +15,8 @@ import (
 )
 
 // checkSource checks a pipeline's database, including the tables that its rules and its stores
-// need. If only a store's query reads a table, that table's errors are downgraded to warnings,
-// because periodic reconciliation of the store still picks up the table's changes.
+// need. For a table that only a store's query reads, errors become warnings. The store still picks
+// up that table's changes through periodic reconciliation.
 func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *recordingRouter, opts database.CheckOptions) []kafkasync.Finding {
 	generations := analyzeStoreQueries(ctx, cfg, p)
 	needs := dependency.TablesNeededByStores(cfg.Name, seen.Router, generations)

@@ -96,7 +96,7 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 }
 
 // checkQuery checks a store's query. If the query is valid and safe to run, it also loads sample
-// documents, and returns one of them as trial, for a test write to the target.
+// documents. The result `trial` is one of them, to be used for a test write to the target.
 func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial store.Document) {
 	if err := one.ValidateQuery(ctx); err != nil {
 		found = append(found, findingForQueryError(err, one.QueryAt))

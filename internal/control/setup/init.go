@@ -199,8 +199,8 @@ func writeNewFile(file, text string, mode fs.FileMode) error {
 	return nil
 }
 
-// configNotWrittenError converts a finding about a server that init cannot inspect into a "the
-// config file was not written" error.
+// configNotWrittenError returns the error "the config file was not written". f is the finding that
+// says why init cannot inspect a server.
 func configNotWrittenError(f kafkasync.Finding) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
 	if f.Why != "" {

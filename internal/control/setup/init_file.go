@@ -47,7 +47,7 @@ type configDraft struct {
 
 type property struct{ Key, Value string }
 
-// draftRule is a rule with its comment.
+// draftRule is a table rule for the new config file, together with its YAML comments.
 type draftRule struct {
 	Match, Topic string
 	Skip         bool
@@ -153,8 +153,9 @@ func yamlScalar(text string) (string, error) {
 	return string(quoted), err
 }
 
-// parse renders the draft and parses it as 'kafkasync run' would. If the user has typed a database
-// password, that password stands in for the environment variable that the draft refers to.
+// parse renders the draft and parses it as 'kafkasync run' would. The draft refers to an
+// environment variable for the database password. If the user has typed a password, parse uses it
+// as that variable's value.
 func (d *configDraft) parse(file string) (*config.Config, error) {
 	text, err := d.renderYAML()
 	if err != nil {

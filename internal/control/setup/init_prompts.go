@@ -26,8 +26,8 @@ const (
 	noQuery = "none"
 )
 
-// askForStore asks whether the user wants a store, and for the store settings that the flags leave
-// open. It asks nothing if --tables is given without store flags, or if --store and --table are
+// askForStore asks whether the user wants a store, and prompts for the store settings that no flag
+// provides. It asks nothing if --tables is given without store flags, or if --store and --table are
 // both given.
 func (i *Init) askForStore(ctx context.Context) (err error) {
 	wantsStore := i.Store != "" || i.Table != "" || i.QueryFile != "" || i.Index != ""
@@ -105,7 +105,7 @@ func isListening(ctx context.Context, address string) bool {
 }
 
 // addRerunCommandToError wraps err with a command line that reruns init with the user's answers as
-// flags. before holds the flags as they were before the prompts.
+// flags. The argument `before` holds the flags as they were before the prompts.
 func (i *Init) addRerunCommandToError(err error, before *Init) error {
 	if err == nil || i.Ask == nil || errors.Is(err, context.Canceled) || i.commandLine() == before.commandLine() {
 		return err

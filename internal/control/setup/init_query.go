@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 )
 
-// maxQueryBytes limits the query, so that it fits into the config file's limit of 1 MiB.
+// maxQueryBytes limits the size of a query, because the whole config file may not exceed 1 MiB.
 const maxQueryBytes = 256 << 10
 
 // onlyComments matches SQL without a statement.

@@ -14,8 +14,8 @@ const quotedSQL = "\"[^\"]*\"|`[^`]*`|'[^']*'"
 var (
 	// sqlStatement matches a transaction or a single statement.
 	sqlStatement = regexp.MustCompile(`BEGIN;(?:` + quotedSQL + "|[^\"`'])*?COMMIT;|[A-Z](?:" + quotedSQL + "|[^;\"`'])*;")
-	// readGrant matches a GRANT and captures its list of objects, so that objects which another
-	// GRANT already names can be removed.
+	// readGrant matches a GRANT of read access, and captures its list of objects. The list is used
+	// to remove objects that another GRANT already names.
 	readGrant   = regexp.MustCompile(`^(GRANT (?:SELECT ON|USAGE ON SCHEMA) )((?:` + quotedSQL + "|[^\"`'])+?)( TO .+;)$")
 	grantObject = regexp.MustCompile(`(?:` + quotedSQL + `|[^, ])+`)
 

@@ -225,8 +225,8 @@ func (i *Init) instructionsForAddingStore(ctx context.Context, s *draftStore) (*
 	}, nil
 }
 
-// findProblems returns the errors and warnings about a store's query, plus those findings of the
-// database check that come with SQL to fix them.
+// findProblems returns the errors and warnings about a store's query. It adds any finding of the
+// database check that has an SQL fix.
 func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p config.Pipeline) ([]Finding, error) {
 	q := source.Query{Table: s.Table, SQL: s.Query}
 	var found []kafkasync.Finding
@@ -252,9 +252,9 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 	return errorsAndWarnings(all), nil
 }
 
-// overrideExcludingRule overrides a rule in p that keeps table from being published, so
-// that later checks see the table as published. It returns instructions for making the same edit in
-// the config file, or "" if there is no such rule.
+// overrideExcludingRule changes p so that the table is published, if a rule excludes it. Later
+// checks then see the table as published. It returns instructions for making the same edit in the
+// config file, or "" if no rule excludes the table.
 func overrideExcludingRule(p *config.Pipeline, table string) string {
 	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.PatternIncludes(r.Match, table) })
 	how := "add this as the first rule under tables:\n      - match: " + table

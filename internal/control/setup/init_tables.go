@@ -81,7 +81,7 @@ func errorFromFailedDatabaseCheck(findings []kafkasync.Finding) error {
 	return err
 }
 
-// markUnpublishable records the tables that cannot be published, from the errors that name them.
+// markUnpublishable marks each table that, according to the findings, cannot be published.
 func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.Router) {
 	// The IDs of the findings that make init skip a table. Other errors that name a table, such as
 	// a missing privilege, are left for the user to fix on the server.
@@ -93,8 +93,8 @@ func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.
 		for word := range strings.FieldsSeq(f.What) {
 			table := strings.TrimRight(word, ",:;")
 			if _, is := slices.BinarySearch(c.tables, table); is && c.unpublishable[table].ID == "" {
-				// Cut the part of the message that mentions the table's rule: the user wrote no
-				// such rule. It is the temporary rule that init uses to list the tables.
+				// Remove the mention of the table's rule from the message. The user did not write
+				// that rule; init added it temporarily to list the tables.
 				f.What, _, _ = strings.Cut(f.What, ", and its rule")
 				c.unpublishable[table] = f
 			}

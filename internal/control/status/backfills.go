@@ -20,7 +20,7 @@ import (
 func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 	for _, p := range state.Pipelines {
 		closedBy, mode := map[source.Gap]backfill.Backfill{}, r.Pipelines.BackfillMode(p.Name)
-		// by table: the time before which no new backfill may start to repair missed changes
+		// the end of each table's cooldown, before which no automatic backfill starts
 		notBefore := map[string]time.Time{}
 		for _, one := range r.backfillsOf(p) {
 			if one.IsCompletionSummary() {
@@ -86,8 +86,8 @@ func (r *Collector) backfillsOf(p raftstate.Pipeline) []backfill.Backfill {
 	return (&raftstore.Repository{}).Decode(p.Backfills)
 }
 
-// countBackfills counts the backfills that have not ended, by state. A periodic backfill (refresh)
-// never ends, so one that runs without an error is not counted.
+// countBackfills counts the unfinished backfills by state. A periodic backfill never finishes, so
+// it is left out while it runs without an error.
 func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 	for i := range all {
 		switch one := &all[i]; {
@@ -132,8 +132,8 @@ func backfillStartCommand(pipeline, table string) string {
 	return fmt.Sprintf("kafkasync backfill start %s --table %s", pipeline, table)
 }
 
-// remedyForBackfillState returns the remedy to suggest for the gaps (missed changes) that a
-// backfill is meant to repair; "" if the backfill's state suggests none.
+// remedyForBackfillState returns the advice to show for the gaps that a backfill is meant to
+// repair. The advice depends on the backfill's state, and is "" if there is none.
 func remedyForBackfillState(pipeline string, one *backfill.Backfill) string {
 	switch {
 	case one.State == backfill.Canceled: // after a cancel, no backfill starts automatically

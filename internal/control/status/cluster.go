@@ -163,10 +163,11 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 	r.markUnusedTopics(status.Delays, state)
 }
 
-// clusterCommitIndex returns the Raft index that a node must have applied to count as caught up. On
-// the leader, that is the commit index from before the nodes were polled, so entries committed
-// during the poll do not count. Without a leader, it is the highest index that any node reports,
-// because a partitioned node does not know of later entries.
+// clusterCommitIndex returns the Raft index that a node must have applied to count as caught up.
+//
+// On the leader, it returns the commit index from before the nodes were polled. Entries committed
+// during the poll therefore do not count. Without a leader, it returns the highest index that any
+// node reports, because a partitioned node does not know of later entries.
 func clusterCommitIndex(state raftstate.Status, replies map[string]cluster.Reply[cluster.SelfReport]) uint64 {
 	committed := state.Committed
 	if cluster.IsLeader(state) {

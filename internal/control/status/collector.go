@@ -226,8 +226,9 @@ func (r *Collector) AllPipelinesAreStreaming(state raftstate.Status) bool {
 	return true
 }
 
-// tableDestinations returns the topic of each published table. It maps each unpublished table to
-// its fan-out targets: the tables whose rows are republished when it changes.
+// tableDestinations returns where each table's changes go. `topics` maps each published table to
+// its topic. republishedParents maps each unpublished table to the tables whose rows are
+// republished when it changes.
 func tableDestinations(router *route.Router, tables []string) (topics map[string]string, republishedParents map[string][]string) {
 	topics, republishedParents = make(map[string]string, len(tables)), map[string][]string{}
 	for _, table := range tables {

@@ -100,7 +100,8 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 	return nil
 }
 
-// update recomputes each group's lag, idle time and catch-up estimate from this poll and the last.
+// update recomputes each group's lag, idle time and catch-up estimate by comparing this poll with
+// the previous poll.
 func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 	all, seen := make([]api.Consumer, 0, len(groups)), make(map[string]groupSnapshot, len(groups))
 	for _, g := range groups {
@@ -128,8 +129,8 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 	c.found.Store(&all)
 }
 
-// consumedUpTo returns the publish time up to which every consumer of a topic has read all
-// messages, or the zero time if that is unknown.
+// consumedUpTo returns a time t such that every consumer of the topic has read all messages
+// published before t. It returns the zero time if that is unknown.
 func (c *consumerMonitor) consumedUpTo(topic string) time.Time {
 	if known := c.read.Load(); known != nil {
 		return (*known)[topic].read

@@ -13,10 +13,11 @@ type nodeDelays struct {
 	delays []api.Delay
 }
 
-// mergeDelayReports merges the nodes' reports on delayed redeliveries into one entry per topic and
-// delay. The fields Waiting and NextDue describe the shared consumer group, so one node's values
-// suffice: those of preferredNode, if it knows them. Each node counts its own lost messages, so
-// those are summed. An error may concern a single node, so it is prefixed with the node's ID.
+// mergeDelayReports merges the nodes' redelivery reports into one entry per topic and delay:
+//   - Waiting and NextDue describe the shared consumer group, so one node's values suffice. They
+//     are taken from preferredNode if it knows them.
+//   - Lost messages are summed, because each node counts its own.
+//   - An error is prefixed with the node's ID, because it may concern only that node.
 func mergeDelayReports(preferredNode string, all []nodeDelays) []api.Delay {
 	type key struct {
 		topic string

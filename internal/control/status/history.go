@@ -156,7 +156,8 @@ func (h *chartHistory) perMinuteStatsOfLastHour() map[string][]api.Minute {
 }
 
 // rateAndTimeLeft returns a pipeline's current messages per second, and the estimated seconds until
-// it has caught up. Each is nil while unknown; left is also nil while the lag is not shrinking.
+// it has caught up. A result is nil if it is unknown. The estimate is also nil if the lag is not
+// shrinking.
 func (h *chartHistory) rateAndTimeLeft(name string) (rate, left *float64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

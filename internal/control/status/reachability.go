@@ -70,13 +70,11 @@ func (r *Reachability) UnreachableServers(pipelines []string) (names []string) {
 	return r.serversWhere(pipelines, func(a ProbeResult) bool { return a.Unreachable })
 }
 
-// ServersBlockingTransferTo returns nil if successor would be a better leader than this node, and
-// otherwise the servers that successor cannot reach. A better leader meets two conditions:
-//
-// It reaches every server that this node reaches, so that no pipeline is worse off.
-//
-// It unblocks at least one of stalledPipelines: it reaches both Kafka and that pipeline's database,
-// while this node cannot reach one of the two.
+// ServersBlockingTransferTo returns nil if the successor would be a better leader than this node.
+// Otherwise it returns the servers that the successor cannot reach. The successor is better if both
+// conditions hold:
+//   - It reaches every server that this node reaches, so no pipeline is worse off.
+//   - It reaches both Kafka and the database of a stalled pipeline, and this node does not.
 func (r *Reachability) ServersBlockingTransferTo(successor *Reachability, stalledPipelines []string) (unreachable []string) {
 	worse := func(name string, mine, others ProbeResult) {
 		if mine.Error == "" && others.Error != "" || !mine.Unreachable && others.Unreachable {
@@ -98,8 +96,8 @@ func (r *Reachability) ServersBlockingTransferTo(successor *Reachability, stalle
 	return successor.serversWhere(stalledPipelines, func(a ProbeResult) bool { return a.Error != "" })
 }
 
-// serversWhere returns the names of the servers whose probe result satisfies matches, among Kafka
-// and the databases of the given pipelines.
+// serversWhere returns the names of the servers for which `matches` returns true. It considers
+// Kafka and the databases of the given pipelines.
 func (r *Reachability) serversWhere(pipelines []string, matches func(ProbeResult) bool) (names []string) {
 	if matches(r.Kafka) {
 		names = append(names, "Kafka")

@@ -91,9 +91,8 @@ func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]b
 		}
 		found, _ := m.Topics(tables) // the pipeline itself fails if a table has no topic
 		for _, t := range found {
-			// Skip a topic if none of its tables exists. m.Topics also returns the topic of every
-			// rule that names a single table without wildcards, even if that table has been
-			// dropped.
+			// Skip a topic if none of its tables exists. If a rule names a table without wildcards,
+			// m.Topics returns the rule's topic even after the table has been dropped.
 			if slices.ContainsFunc(t.Tables, func(name string) bool { return published[name] }) {
 				topics[t.Name] = true
 			}

@@ -35,8 +35,8 @@ func withPauseHandling(r pausedPipeline, pausedSince func(pipeline string) time.
 }
 
 // monitorWALUntilResumed periodically checks that the database still has the WAL or binlog that the
-// paused pipeline will need. It returns a fatal error if that log is gone. Otherwise it runs until
-// ctx is canceled, as the resume command does, and returns context.Cause(ctx).
+// paused pipeline will need. It returns a fatal error if that log is gone. Otherwise it returns
+// context.Cause(ctx) when ctx is canceled, for example by the resume command.
 func (r *pausedPipeline) monitorWALUntilResumed(ctx context.Context, lease pipeline.Lease, since time.Time) error {
 	r.status.RecordPaused(lease, time.Now(), pausedFault(r.name, since, ""))
 	r.log.InfoContext(ctx, "the pipeline is paused", "since", since, "fix", ResumeCommand(r.name))

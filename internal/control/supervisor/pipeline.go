@@ -75,8 +75,8 @@ func (all Pipelines) BackfillMode(name string) backfill.AutoStartMode {
 }
 
 // TablesMissingFromConfig returns the captured tables that no rule in this node's config file
-// mentions. As the leader, this node could not publish them: their pipeline would be blocked, or,
-// if the file lacks the whole pipeline, would not run at all.
+// mentions. If this node became the leader, it could not publish these tables. Their pipeline would
+// be blocked, or would not run at all if the file omits it.
 func (all Pipelines) TablesMissingFromConfig(captured cluster.Tables) cluster.Tables {
 	lacks := cluster.Tables{}
 	for name, tables := range captured {

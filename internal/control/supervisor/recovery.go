@@ -50,10 +50,12 @@ type skippableLease interface {
 	SaveWALLimitExceededTimes(ctx context.Context, times []time.Time) error
 }
 
-// recoverIfLogLost returns err unchanged unless err reports lost WAL or binlog. During the grace
-// period, it returns the loss as a Fault of class Wait. Afterwards it skips the lost changes and
-// returns errRecovered. If the position after the lost changes is known (LostError.After), there is
-// no grace period, because no server will ever send those changes.
+// recoverIfLogLost handles an error that reports lost WAL or binlog. It returns any other error
+// unchanged.
+//
+// It first allows a grace period, during which it returns a Fault of class Wait. It then skips the
+// lost changes and returns errRecovered. There is no grace period if the position after the lost
+// changes is known (LostError.After), because no server will ever send those changes.
 func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLease, err error) error {
 	var lost *source.LostError
 	switch {
@@ -76,10 +78,10 @@ func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLeas
 	return r.skipLostChanges(ctx, lease, lost)
 }
 
-// earliestResumeAfterOverflow returns the earliest time at which the pipeline may resume after
-// its slot exceeded the WAL retention limit, given the times of earlier resumptions. Within a day,
-// the first resumption is immediate, the second comes at least an hour after the first, and the
-// interval then doubles each time.
+// earliestResumeAfterOverflow returns when the pipeline may resume after its slot exceeded the WAL
+// retention limit. The pipeline backs off if it has already resumed within the last day. It resumes
+// at once the first time. The second time, it waits until an hour after the first. The interval
+// then doubles each time.
 func earliestResumeAfterOverflow(earlierResumes []time.Time, now time.Time) time.Time {
 	recent := recentWALLimitOverflows(earlierResumes, now)
 	if len(recent) == 0 {
@@ -88,8 +90,8 @@ func earliestResumeAfterOverflow(earlierResumes []time.Time, now time.Time) time
 	return recent[len(recent)-1].Add(time.Hour << (len(recent) - 1))
 }
 
-// recentWALLimitOverflows returns the latest times, at most maxRecent and within the past day, at
-// which the slot exceeded the WAL retention limit.
+// recentWALLimitOverflows returns the times within the past day at which the slot exceeded the WAL
+// retention limit. It keeps only the last maxRecent of them.
 func recentWALLimitOverflows(overflows []time.Time, now time.Time) []time.Time {
 	const day, maxRecent = 24 * time.Hour, 5
 	recent := slices.DeleteFunc(slices.Clone(overflows), func(at time.Time) bool { return now.Sub(at) > day })

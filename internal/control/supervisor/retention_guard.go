@@ -30,10 +30,12 @@ type retentionGuard struct {
 	failed wait.ErrorDeduper // deduplicates errors of the check
 }
 
-// pollRetainedWAL checks the retained WAL or binlog periodically, and passes each result to
-// onResult until onResult returns an error or ctx is canceled. It returns that error or the cause
-// of ctx. stoppedAt is when reading stopped. A check error of class Stop means that required WAL or
-// binlog is gone.
+// pollRetainedWAL periodically checks the retained WAL or binlog, and passes each result to
+// onResult. If onResult receives an error of class Stop, required WAL or binlog is gone. stoppedAt
+// is when the pipeline stopped reading.
+//
+// It runs until onResult returns an error or ctx is canceled, and returns that error or
+// context.Cause(ctx).
 func (g *retentionGuard) pollRetainedWAL(ctx context.Context, lease pipeline.Lease, stoppedAt time.Time, onResult func(source.RetainedLog, error) error) error {
 	background, stop := context.WithCancel(ctx)
 	var tables sync.WaitGroup
@@ -59,8 +61,9 @@ func (g *retentionGuard) pollRetainedWAL(ctx context.Context, lease pipeline.Lea
 	}
 }
 
-// logRetention logs when the WAL or binlog that the pipeline needs becomes at risk or safe again,
-// and whenever its size has doubled. Fatal errors (class Stop) are left to the caller.
+// logRetention logs changes in the WAL or binlog that the pipeline needs: when it becomes at risk,
+// when it is safe again, and when its size has doubled. The caller handles fatal errors (class
+// Stop).
 func (g *retentionGuard) logRetention(ctx context.Context, kept source.RetainedLog, err error) {
 	if isNew := g.failed.IsNewError(err); err != nil {
 		// A failed check is only a warning. Operators often pause a pipeline for database
@@ -97,7 +100,7 @@ func runKeylessTableGuard(ctx context.Context, db source.Server, l pipeline.Leas
 		if err := db.UnpublishTablesWithFailingDML(ctx, l.Position()); failed.IsNewError(err) && ctx.Err() == nil {
 			log.WarnContext(ctx, "cannot check whether published tables have lost their primary key; retrying", "err", err)
 		}
-		// Scale the interval with the check's duration, to spare a server with many tables.
+		// Wait longer after a slow check, to limit the load on a server with many tables.
 		wait.For(ctx, wait.ClockAlignedPause(max(keepWritableInterval, 10*time.Since(began))))
 	}
 }

@@ -64,14 +64,15 @@ func New(cfg Config) *Supervisor {
 	return s
 }
 
-// Submit runs an admin command. It stops the pipeline, which releases its lease, then acquires a
-// new lease, calls do, and returns the result. It returns ErrBusy while another command is running.
+// Submit runs an admin command. It stops the pipeline, calls `do` under a new lease, and returns
+// the result. Stopping the pipeline releases the old lease. Submit returns ErrBusy while another
+// command is running.
 func (s *Supervisor) Submit(ctx context.Context, do func(context.Context, *raftstate.Lease) error) error {
 	return s.commandQueue.submit(ctx, do)
 }
 
-// MarkPipelineDropped keeps the pipeline from starting from scratch on this node after an operator
-// has dropped it.
+// MarkPipelineDropped records that an operator has dropped the pipeline, so that this node does not
+// start it again from scratch.
 func (s *Supervisor) MarkPipelineDropped() { s.dropped.marked.Store(true) }
 
 // Run runs the pipeline until ctx ends.

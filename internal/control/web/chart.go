@@ -17,7 +17,7 @@ type chart struct {
 	Bars  []bar
 }
 
-// bar is one minute of a chart, whose total height is chartHeight.
+// bar is the bar for one minute of a chart. The chart is chartHeight high.
 type bar struct {
 	X, Y, Height float64
 	Text         string // the minute and its value
@@ -29,7 +29,8 @@ const (
 	minBarHeight = 0.5 // keeps a minute with 0 distinct from one without data
 )
 
-// rateChart builds a chart of a per-second rate. what is its label, and current is nil if unknown.
+// rateChart builds a chart of a per-second rate. `what` is the chart's label. `current` is the
+// current rate, or nil if unknown.
 func rateChart(what string, current *float64, minutes []api.Minute, now time.Time) chart {
 	c := newChart(minutes, now, api.Minute.Rate, human.PerSecond)
 	c.Now = "not known"

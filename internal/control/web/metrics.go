@@ -30,10 +30,13 @@ type Metrics struct {
 }
 
 // NewMetrics returns the Prometheus collector; the caller registers it. Every scrape calls the four
-// functions. leads reports whether this node is the leader. pipelines returns the counters and lag
-// of the pipelines that run, or last ran, on this node. figures returns further metrics by pipeline
-// name, such as the retained WAL. delays returns this node's metrics on delayed redeliveries, and
-// must not list a combination of topic and delay twice.
+// arguments:
+//   - `leads` reports whether this node is the leader.
+//   - `pipelines` returns the counters and lag of the pipelines that run, or last ran, on this
+//     node.
+//   - `figures` returns further metrics by pipeline name, such as the retained WAL.
+//   - `delays` returns this node's redelivery metrics. It must not list the same topic and delay
+//     twice.
 func NewMetrics(
 	leads func() bool, pipelines func() []pipeline.Snapshot, figures func() map[string]api.PipelineMetrics, delays func() []api.DelayMetrics,
 ) *Metrics {
@@ -140,8 +143,8 @@ func boolToFloat(yes bool) float64 {
 	return 0
 }
 
-// sendMetric sends a metric. If the metric cannot be created, it sends an invalid one, which fails
-// the whole scrape: that gets noticed, while a missing metric does not.
+// sendMetric sends a metric to ch. If the metric cannot be created, it sends an invalid metric,
+// which fails the whole scrape. A failed scrape gets noticed, but a missing metric does not.
 func sendMetric(ch chan<- prometheus.Metric, d *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 	metric, err := prometheus.NewConstMetric(d, kind, value, labels...)
 	if err != nil {

@@ -23,9 +23,9 @@ var pageCSS string
 //go:embed page.js
 var pageJS string
 
-// page renders the status page and the tables page. Both work without their script, which only
-// refetches the page and swaps in the parts that changed. They load no external resources, so they
-// work without internet access.
+// page renders the status page and the tables page. Both work without JavaScript; the script only
+// refetches the page and swaps in the parts that changed. The pages load no external resources, so
+// they work without internet access.
 type page struct {
 	template *template.Template
 	// Content-Security-Policy: allows this style, this script and requests to this node, and

@@ -40,7 +40,8 @@ type tableRow struct {
 	rank  int // sort order; tables with a problem come first
 }
 
-// newTablesPage returns the tables that match the words of the search, those with a problem first.
+// newTablesPage builds the page that lists the tables matching the search words. Tables with a
+// problem come first.
 func newTablesPage(s *api.Status, query url.Values, now time.Time) *tablesPage {
 	t := &tablesPage{pageLayout: newPageLayout(s, now), Search: strings.TrimSpace(query.Get("q")), Pipeline: query.Get("pipeline")}
 	t.Title = "Tables · kafkasync"

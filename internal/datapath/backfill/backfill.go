@@ -65,10 +65,10 @@ type Publisher interface {
 // Router turns a row into its messages. It is implemented by *route.Router.
 type Router interface {
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// AppendFanOutMessages appends the messages for the rows that a change republishes in other
-	// tables, such as the changed row's parent. It appends none for the changed row itself.
+	// AppendFanOutMessages appends a message for each row of another table that the change affects,
+	// such as the changed row's parent. It appends no message for the changed row itself.
 	AppendFanOutMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// CombineFanOutQueries merges the collected queries for rows to republish, by joining the
+	// CombineFanOutQueries merges the queries in set, which select rows to republish. It joins the
 	// WHERE conditions for each table with OR.
 	CombineFanOutQueries(set *route.FanOutQuerySet) []route.FanOutQuery
 	// IsUnpublishedTable reports whether a table is captured, but its own rows are never
@@ -90,8 +90,8 @@ type Config struct {
 	// Again reports whether an error from Publish means that the rows must be read again.
 	Again func(error) bool
 	// Children reports whether a backfill for the given consumer group must include the rows of
-	// child tables (Postgres table inheritance). It must if the group feeds a search index or cache
-	// whose SQL query returns those rows.
+	// child tables (Postgres table inheritance). Those rows are needed if the group feeds a search
+	// index or cache whose SQL query returns them.
 	Children func(consumer string) bool
 	// Wake signals that a backfill was stored and can start immediately. If Wake is nil, the
 	// backfill starts at the next poll.
@@ -100,11 +100,11 @@ type Config struct {
 	Timing Timing
 }
 
-// Timing says how long a Runner waits in certain situations. A zero duration means one minute.
+// Timing holds the waiting periods of a Runner. A zero duration means one minute.
 type Timing struct {
-	// QuietFor is how long a recreated table must receive no inserts before consumers are told to
-	// delete the rows that its backfill did not send. Until then, a restore from a dump may still
-	// be loading those rows.
+	// QuietFor delays the purge of stale rows from a recreated table, because a restore from a dump
+	// may still be loading those rows. The purge waits until the table has had no inserts for this
+	// long.
 	QuietFor time.Duration
 	// RetryRefusedAfter is the delay before retrying a backfill that needs an operator's action.
 	RetryRefusedAfter time.Duration
@@ -139,7 +139,7 @@ const (
 	readyInterval = 5 * time.Second
 )
 
-// Run runs backfills until ctx ends, and returns its cause.
+// Run runs backfills until ctx ends, and then returns context.Cause(ctx).
 func (r *Runner) Run(ctx context.Context, out Publisher) error {
 	c := &copier{Config: r.cfg, out: out}
 	defer c.disconnect()

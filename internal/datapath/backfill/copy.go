@@ -58,8 +58,8 @@ func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, 
 	return nil
 }
 
-// fetchPage reads a page and builds its messages. It reserves their sequence numbers first, so that
-// any change that the page does not reflect has a higher number.
+// fetchPage reads a page and builds its messages. It reserves the sequence numbers before the read,
+// so that a change made after the read gets a higher number.
 func (c *copier) fetchPage(ctx context.Context, bf *Backfill, page source.Page, p *pageBuffer) error {
 	page.Children = bf.For != "" && c.Children != nil && c.Children(bf.For)
 	count := int64(page.Limit)
@@ -98,10 +98,11 @@ type tableEnd struct {
 	notBefore    time.Time // earliest next query for the end, which is slow on a busy server
 }
 
-// hasCopiedAllPreexistingRows reports whether all unread rows were inserted after the backfill
-// started. The change stream publishes those rows, so the backfill can stop; otherwise it might
-// never catch up with a fast-growing table. After an error, the result is false, and reading the
-// next page reports the problem.
+// hasCopiedAllPreexistingRows reports whether the backfill has read every row that existed when it
+// started. The backfill can then stop, because the change stream publishes newer rows. Without this
+// check, it might never catch up with a fast-growing table.
+//
+// After an error the result is false, and reading the next page reports the problem.
 func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackfill) bool {
 	reader, ok := c.reader.(source.EndReader)
 	began := time.Now()

@@ -16,7 +16,6 @@ import (
 // transactions before the status reports the wait.
 const longTransactionThreshold = 10 * time.Minute
 
-// gapsByTable holds gaps by table name.
 type gapsByTable map[string][]source.Gap
 
 // gapsNeedingBackfill returns the missed changes that need an automatic backfill and have
@@ -53,10 +52,9 @@ func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, alreadyAssigned map[so
 	return now, later
 }
 
-// pollTransactionWait polls the background wait for open database transactions. Once the
-// transactions have ended, it marks the waiting gaps (missed changes) as ready to backfill. If the
-// wait takes too long, or fails with an error that an operator must fix, the reason is recorded for
-// the status.
+// pollTransactionWait checks, without blocking, whether txWaiter has seen the open database
+// transactions end. If so, it marks the waiting gaps as ready to backfill. If the wait takes too
+// long, or fails with an error that an operator must fix, it records the reason for the status.
 func (s *schedule) pollTransactionWait() {
 	select {
 	case answer := <-s.txWaiter.answers:
@@ -98,11 +96,11 @@ func (s *schedule) scheduleGapBackfills(tables gapsByTable) {
 	}
 }
 
-// saveBlockedBackfills saves a waiting backfill for each of the tables, so that status and
-// metrics show why the table's missed changes are not being repaired.
+// saveBlockedBackfills saves a backfill for each table whose gaps cannot be repaired yet. The
+// status and the metrics then show why the repair is blocked.
 //
-// The missed changes are assigned to that backfill right away. Otherwise, if an operator paused or
-// canceled the waiting backfill, a new backfill would start for them automatically.
+// The gaps are assigned to that backfill right away. Otherwise, if an operator paused or canceled
+// the backfill, a new one would start for the same gaps automatically.
 func (s *schedule) saveBlockedBackfills(ctx context.Context, tables gapsByTable) {
 	if s.txWaitFault == nil || len(tables) == 0 || s.Repository.CheckNodesSupportBackfills(ctx, false) != nil {
 		return
@@ -118,10 +116,10 @@ func (s *schedule) saveBlockedBackfills(ctx context.Context, tables gapsByTable)
 }
 
 // mustWaitForTransactions reports whether a backfill must wait for open database transactions to
-// end. A transaction that was still open when the last change was missed may have written rows that
-// the backfill cannot see yet. The backfill repairs the missed changes only if it starts after all
-// such transactions. The wait is short unless a transaction stays open, and a backfill that an
-// operator requested waits for at most maxWait.
+// end. A backfill cannot see uncommitted rows. To repair a gap, it must therefore start after every
+// transaction that was open at the end of the gap has finished.
+//
+// The wait is usually short. A backfill that an operator requested waits for at most maxWait.
 func (s *schedule) mustWaitForTransactions(b *activeBackfill, now time.Time) bool {
 	const maxWait = 10 * time.Second
 	if b.Since != 0 || !b.canRepairGaps() || !s.tablesAwaitingTransactions[b.Table] {

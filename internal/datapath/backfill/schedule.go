@@ -58,9 +58,9 @@ type activeBackfill struct {
 	end                  tableEnd // see hasCopiedAllPreexistingRows
 }
 
-// scheduleKey returns the key of a backfill in schedule.backfills, which is normally its ID. An
-// automatic backfill for missed changes has no ID until it is first stored, so until then the key
-// is its table.
+// scheduleKey returns the key of a backfill in schedule.backfills, which is normally the backfill's
+// ID. An automatic backfill has no ID until it is first stored. Until then, the key is the table
+// name.
 func scheduleKey(bf *Backfill) string {
 	if bf.ID == 0 {
 		return "gap " + bf.Table
@@ -178,9 +178,11 @@ func (s *schedule) mustWaitForRunningFanOut(bf *Backfill) bool {
 		return false
 	}
 	for _, b := range s.backfills {
-		// bf waits for a similar backfill b that has already started. The exception is a failing b
-		// with a WHERE condition: Kafka may be rejecting one of b's rows, and bf may select other
-		// rows. Without WHERE conditions, bf would fail on the same row.
+		// Wait for a similar backfill b that has already started.
+		//
+		// Do not wait if b is failing and has a WHERE condition. Kafka may be rejecting one of b's
+		// rows, and bf may not select that row. If b has no WHERE condition, bf would fail on the
+		// same row, so it waits.
 		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.isFanOutWithWhereClause()) && b.canMergeWith(bf) {
 			return true
 		}
@@ -203,12 +205,12 @@ func (s *schedule) saveProgress(ctx context.Context, b *activeBackfill, repaired
 	return nil
 }
 
-// refreshRows is the page size of a periodic backfill (refresh). The pages are spread over the
-// refresh interval.
+// refreshRows is the number of rows per page in a periodic backfill. The pages are spread over the
+// table's `refresh` interval.
 const refreshRows = 1000
 
-// startPeriodicBackfills creates a periodic backfill for each table that is configured to be
-// republished at an interval (the refresh setting), and has no such backfill yet.
+// startPeriodicBackfills creates a periodic backfill for each table that has a `refresh` interval
+// in the config file, unless the table already has such a backfill.
 func (s *schedule) startPeriodicBackfills(ctx context.Context, alreadyStarted map[string]bool) {
 	now := time.Now()
 	for _, table := range slices.Sorted(maps.Keys(s.covered)) {
@@ -254,18 +256,18 @@ func (s *schedule) nextPeriodicBackfillPageAt(bf *Backfill) time.Time {
 	return bf.Began.Add(time.Duration(float64(every) * at / float64(pages)))
 }
 
-// hashTableNameToFraction hashes a table name to a number in [0, 1). A periodic backfill delays its
-// pages by that fraction of the time between two pages, so that different tables are not all read
-// at the same moment.
+// hashTableNameToFraction hashes a table name to a number in [0, 1). The number staggers periodic
+// backfills, so that different tables are not all read at the same moment. Each page is delayed by
+// that fraction of the time between two pages.
 func hashTableNameToFraction(table string) float64 {
 	h := fnv.New32a()
 	h.Write([]byte(table)) // never fails
 	return float64(h.Sum32()) / (1 << 32)
 }
 
-// nextPeriodicBackfillStart returns when a periodic backfill next starts over at the table's first
-// row: one interval after its previous start. If that is overdue by more than another interval, the
-// backfill starts now, and does not make up for the missed repetitions.
+// nextPeriodicBackfillStart returns when the next round of a periodic backfill starts. That is
+// normally one interval after the previous round started. If that time is more than one interval in
+// the past, the round starts now, and the missed rounds are skipped.
 func (s *schedule) nextPeriodicBackfillStart(bf *Backfill, now time.Time) time.Time {
 	next := bf.Began.Add(s.Refresh(bf.Table))
 	if next.Before(now.Add(-s.Refresh(bf.Table))) {
@@ -274,9 +276,9 @@ func (s *schedule) nextPeriodicBackfillStart(bf *Backfill, now time.Time) time.T
 	return next
 }
 
-// reschedulePeriodicBackfill schedules the next round of a refresh (a periodic backfill) after an
-// operator has canceled the current round. It also starts a round immediately if the refresh
-// interval was shortened after the round was scheduled.
+// reschedulePeriodicBackfill moves the next round of a periodic backfill in two cases. If an
+// operator has canceled the current round, it schedules the next round. If the `refresh` interval
+// was shortened after a round was scheduled, it starts that round now.
 func (s *schedule) reschedulePeriodicBackfill(ctx context.Context, b *activeBackfill) {
 	every, now, bf := s.Refresh(b.Table), time.Now(), &b.Backfill
 	switch {

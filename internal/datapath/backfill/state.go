@@ -107,15 +107,15 @@ func (b *Backfill) SetFault(f *kafkasync.Fault) {
 	}
 }
 
-// tableSchemaChanged reports whether a page, even a failed one, was read with a different key or
-// different columns than the earlier pages.
+// tableSchemaChanged reports whether the table's key or columns have changed since the earlier
+// pages. It works even if reading page p has failed.
 func (b *Backfill) tableSchemaChanged(p *pageBuffer) bool {
 	return b.Shape != "" && p.progress.Shape != "" && p.progress.Shape != b.Shape
 }
 
-// tableSchemaOrTopicChanged reports whether a page has a different table shape (key and columns) or
-// topic than the earlier pages. As a side effect, it saves the first shape and topic that it sees
-// in b. The topic is not compared for a page without messages.
+// tableSchemaOrTopicChanged reports whether the table's key, columns or topic have changed since
+// the earlier pages. It also saves the first values that it sees in b.Shape and b.Topic. A page
+// without messages has no topic to compare.
 func (b *Backfill) tableSchemaOrTopicChanged(p *pageBuffer) bool {
 	topic := b.Topic
 	if len(p.messages) > 0 && !b.isFanOutWithWhereClause() {
@@ -234,10 +234,12 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 	}
 }
 
-// pruneOldBackfillSummaries removes the summaries of completed backfills, except the last one of
-// each table. A table that is no longer captured keeps its summary too, in case the table is
-// created again. At most maxUncovered such summaries are kept, newest first, because scratch tables
-// with ever new names would otherwise pile up.
+// pruneOldBackfillSummaries removes the summaries of completed backfills, except the last summary
+// of each table.
+//
+// A table that is no longer captured keeps its summary too, in case the table is created again.
+// Only the newest maxUncovered of these summaries are kept. Otherwise they would pile up for
+// scratch tables that get a new name each time.
 func (s *schedule) pruneOldBackfillSummaries(ctx context.Context, view *View) {
 	const maxUncovered = 1000
 	uncovered := 0
@@ -256,8 +258,7 @@ func (s *schedule) pruneOldBackfillSummaries(ctx context.Context, view *View) {
 	}
 }
 
-// saveOrDelete stores a backfill's record, or deletes the backfill if its State is
-// empty.
+// saveOrDelete stores a backfill, or deletes it if its State is empty.
 func (s *schedule) saveOrDelete(ctx context.Context, bf Backfill) {
 	if _, err := s.Repository.Save(ctx, bf, nil); err != nil && !errors.Is(err, ErrChanged) {
 		s.Logger.DebugContext(ctx, "removing a backfill record failed", "table", bf.Table, "err", err)

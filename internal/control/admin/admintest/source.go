@@ -10,7 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// Source is an in-memory source that also implements source.Server. Its fields script the results.
+// Source is an in-memory source that also implements source.Server. A test sets its fields to
+// choose what the methods return.
 type Source struct {
 	*sourcetest.Memory
 

@@ -21,8 +21,8 @@ import (
 
 const (
 	responseTimeout = 10 * time.Second
-	// failoverTimeout replaces responseTimeout if the client has other nodes to fail over to. It
-	// exceeds the time that a node waits for the leader's response.
+	// failoverTimeout replaces responseTimeout if the client has other nodes to fail over to. It is
+	// longer than a node's own timeout for the leader's response.
 	failoverTimeout  = 5 * time.Second
 	commandTimeout   = 35 * time.Second // the node answers a command within 30 s
 	maxIdleConns     = 32               // the stores of a process report concurrently

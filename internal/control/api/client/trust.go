@@ -36,9 +36,9 @@ func loadCertTrust(file string, dialsOwnNode bool) (certTrust, error) {
 	return t, err
 }
 
-// tlsDialer returns a function that connects to a node over TLS. The address of the local node,
-// such as 127.0.0.1, is rarely in its certificate, so for that node the name in http.tls.cert is
-// accepted as well.
+// tlsDialer returns a function that connects to a node over TLS. The local node is dialed at an
+// address such as 127.0.0.1, which its certificate rarely lists. For that node, the host name in
+// the http.tls.cert file is therefore accepted too.
 func (t certTrust) tlsDialer(dialer *net.Dialer) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		as := func(name string) (net.Conn, error) {

@@ -65,7 +65,7 @@ func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all [
 }
 
 // pendingInitialSnapshotLines returns status lines for the tables whose initial snapshot has not
-// been published yet. It omits the tables of the given backfills.
+// been published yet. It omits a table if one of the given backfills is for that table.
 func pendingInitialSnapshotLines(s *api.Status, p *api.Pipeline, backfills []*api.Backfill) (all []ProgressLine) {
 	sent := make(map[string]bool, len(backfills))
 	for _, b := range backfills {

@@ -74,8 +74,8 @@ func (sum *DelaySum) topicsWithLosses() (topics []string) {
 	return topics
 }
 
-// maxListedTopics is how many topics of one delay are listed individually: thousands of tables may
-// have a topic each, and by default all have the same delay.
+// maxListedTopics limits how many topics are listed for one delay. There may be thousands of
+// topics, one per table, and by default all have the same delay.
 const maxListedTopics = 20
 
 // Worst returns the topics to list for this redelivery delay. If there are more than

@@ -11,10 +11,10 @@ import (
 // maxShownAdvice is how many SQL statements a status line shows in full.
 const maxShownAdvice = 2
 
-// tableStatusLines describes how changes to a query's tables reach the store. One line lists all
-// tables whose changes update only the affected documents (api.TableTraced). Tables that need a
-// full reconciliation get one line per reason. A query that reads only the store's root table needs
-// no line.
+// tableStatusLines describes how changes to a query's tables reach the store. The first line lists
+// the tables whose changes update only the affected documents (api.TableTraced). The other tables
+// need a full reconciliation, and are grouped into one line per reason. There are no lines if the
+// query reads only the store's root table.
 func tableStatusLines(tables []api.StoreTable) (all []ProgressLine) {
 	groups := [][]api.StoreTable{nil} // the traced tables come first
 	for _, t := range tables {

@@ -17,9 +17,8 @@ type RepairSum struct {
 	Ended  time.Time // when the last repair ended
 }
 
-// SummarizeRepairs summarizes the tables that were resent after missed changes, grouped
-// by pipeline, cause and state, in their original order. A table's rows count once even if it has
-// several entries, because a single backfill resent the table for all of them.
+// SummarizeRepairs groups repairs by pipeline, cause and state, and keeps their order. If a table
+// has several repairs, its rows are counted only once, because one backfill performed them all.
 func SummarizeRepairs(all []api.Repair) (sums []RepairSum) {
 	for _, r := range all {
 		at := slices.IndexFunc(sums, func(s RepairSum) bool { return s.Pipeline == r.Pipeline && s.Cause == r.Cause && s.State == r.State })

@@ -22,9 +22,9 @@ const (
 	// failedShownFor is how long the status reports a failed backfill. The report ends earlier if a
 	// newer backfill of the same table is started.
 	failedShownFor = 24 * time.Hour
-	// failedFanOutShownFor replaces failedShownFor for a fan-out backfill (the touches setting). It
-	// is short because a backfill of the whole table takes over after the failure. If the cause
-	// persists, that backfill fails too, and is reported instead.
+	// failedFanOutShownFor is how long the status reports a failed fan-out backfill (`touches`).
+	// The time is short because a backfill of the whole table replaces the failed backfill. If the
+	// cause persists, the replacement fails too, and is reported instead.
 	failedFanOutShownFor = time.Hour
 )
 
@@ -82,7 +82,8 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 	return v
 }
 
-// storesInSyncText returns the clause about stores that ends a healthy verdict.
+// storesInSyncText returns the last clause of a healthy cluster's verdict, which is about the
+// stores.
 func storesInSyncText(stores []api.Store) string {
 	switch len(stores) {
 	case 0:
@@ -93,9 +94,9 @@ func storesInSyncText(stores []api.Store) string {
 	return ", and " + human.Pluralize(len(stores), "store") + " are in sync"
 }
 
-// pendingBackfillsText returns a clause saying that backfills are still sending the initial
-// snapshot, or resending tables with missed changes. It returns "" if no such backfill is pending.
-// Consumers lack rows until those backfills finish.
+// pendingBackfillsText returns a clause for the verdict, such as "the existing rows are still being
+// sent". It covers backfills for the initial snapshot and for missed changes, because consumers
+// lack rows until these finish. It returns "" if no such backfill is pending.
 func pendingBackfillsText(s *api.Status) string {
 	text := ""
 	for _, g := range s.Gaps {
@@ -251,8 +252,8 @@ func delayedRedeliveryProblems(s *api.Status) (found []Problem) {
 }
 
 // unusedTopicProblems reports the topics that no table is routed to any more. A topic is reported
-// only while its last messages await their delayed redelivery. Otherwise the topic of a dropped
-// table, which stays in the status, would be reported forever.
+// only while its last messages await redelivery. The topic of a dropped table stays in the status,
+// and would otherwise be reported forever.
 func unusedTopicProblems(s *api.Status) (found []Problem) {
 	var topics []string
 	for _, d := range s.Delays {

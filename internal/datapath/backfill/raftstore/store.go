@@ -36,7 +36,7 @@ type Repository struct {
 	mu      sync.Mutex
 	decoded map[uint64]backfill.Backfill // cache of decoded backfills, by ID
 	last    []backfill.Backfill          // the last result of Decode
-	// fanOutSupportChecked is the time of the last check that found no node too old for fan-out
+	// fanOutSupportChecked is when all responding nodes were last found to support fan-out
 	// backfills.
 	fanOutSupportChecked time.Time
 	// allSupportFanOut is set once every node has confirmed that its release supports fan-out
@@ -55,12 +55,12 @@ const (
 )
 
 // CheckNodesSupportBackfills returns nil once it is safe to write backfills to the Raft log. A node
-// of an older release stops permanently at the first such entry, so every other node must confirm
-// its support. Once the cluster has stored a backfill, that check is skipped.
+// of an older release stops permanently when it reads a backfill entry, so every other node must
+// confirm its support. The nodes are not asked once the cluster has stored a backfill.
 //
-// Set forFanOut for a backfill that republishes rows because another table has changed. Such
-// backfills need a still newer release, so the nodes' releases are checked even after the first
-// backfill. That additional check ignores unreachable nodes.
+// Set forFanOut for a backfill that republishes rows because another table has changed. Such a
+// backfill needs an even newer release, so the nodes are asked even after the first backfill. This
+// second check ignores unreachable nodes.
 func (b *Repository) CheckNodesSupportBackfills(ctx context.Context, forFanOut bool) error {
 	state := b.Raft.Status()
 	b.mu.Lock()
@@ -118,9 +118,9 @@ func (b *Repository) View() backfill.View {
 func (b *Repository) Decode(stored []raftstate.Backfill) []backfill.Backfill {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	// Reuse the last result if no backfill has changed. With many stores (search indexes or
-	// caches), this saves much work: each store adds a backfill record, and each store's progress
-	// report makes the leader read all records.
+	// Reuse the last result if no backfill has changed. This matters with many stores (search
+	// indexes or caches). Each store adds a backfill record, and the leader reads all records
+	// whenever a store reports its progress.
 	unchanged := func(s raftstate.Backfill, bf backfill.Backfill) bool {
 		return s.ID == bf.ID && s.Revision == bf.Revision
 	}
