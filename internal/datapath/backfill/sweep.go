@@ -91,10 +91,9 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	if err := c.out.Publish(ctx, p.messages, 0); err != nil || !delayed {
 		return err
 	}
-	// The purge message borrowed the id of the table's first row, which awaits a delayed
-	// redelivery. Consumers that compare versions will now reject that redelivery, because its
-	// sequence number is lower than the purge message's. Publish the row again to schedule a new
-	// redelivery.
+	// Publish the table's first row again, to schedule a new delayed redelivery. The row already
+	// awaits a redelivery, but the purge message has just used the row's id with a higher sequence
+	// number. Consumers that compare versions will therefore reject that earlier redelivery.
 	if err := c.fetchPage(ctx, bf, first, p); err != nil {
 		return err
 	}
@@ -133,7 +132,7 @@ func (c *copier) buildPurgeMessageForEmptyTable(ctx context.Context, bf *Backfil
 // force the purge by requesting a backfill, which is never postponed and repairs the same missed
 // changes.
 
-// maxPurgeDelay is how long the purge of stale rows is postponed for a reason that may resolve
+// maxPurgeDelay limits how long the purge of stale rows waits for a problem that may resolve
 // itself.
 const maxPurgeDelay = time.Hour
 
@@ -194,9 +193,9 @@ func (w *worker) reasonToPostponePurge(b *activeBackfill) *kafkasync.Fault {
 	return nil
 }
 
-// mayHaveRecentInserts reports whether rows may have been inserted into the table within
-// Timing.QuietFor. Inserts cannot be ruled out if the table has not been watched for that long yet,
-// or if the pipeline has lagged during that time.
+// mayHaveRecentInserts reports whether rows may have been inserted into the table within the last
+// Timing.QuietFor. It also returns true if the table has been watched for less than that time, or
+// if the pipeline has lagged during that time.
 func (w *worker) mayHaveRecentInserts(b *activeBackfill) bool {
 	created := w.copier.out.PublishedInsertCount(b.Table)
 	if b.quietSince.IsZero() || created != b.insertCount || w.copier.out.ReplicationLag() > maxStreamLag {

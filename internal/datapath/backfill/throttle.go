@@ -18,8 +18,8 @@ const (
 	targetPageReadTime   = 20 * time.Millisecond
 	minRows, initialRows = 50, 500
 	maxRows              = 8192
-	// maxPageTime is half of the server's timeout for a page. After a slower page, the page size
-	// does not grow.
+	// If reading a page takes maxPageTime or longer, the page size does not grow. maxPageTime is
+	// half of the server's timeout for a page.
 	maxPageTime = 30 * time.Second
 	// maxRoundTrip is how much of a page's read time throttleNextPage attributes to the network.
 	// Any time beyond that counts as load on the database.
@@ -57,7 +57,7 @@ func rowsWithinByteLimit(p *pageBuffer) int {
 	return (p.progress.Read*source.MaxBatchBytes + p.batch.Size() - 1) / p.batch.Size()
 }
 
-// maxRowsPerSecond returns the maximum number of rows per second; 0: no limit.
+// maxRowsPerSecond returns the rate limit that applies to a backfill, or 0 if there is none.
 func (c *copier) maxRowsPerSecond(bf *Backfill) int {
 	if c.Rate > 0 && bf.Rate > 0 {
 		return min(c.Rate, bf.Rate)
@@ -84,7 +84,7 @@ func (b *activeBackfill) adaptPageSize(page *source.Progress, usedIndex bool) {
 	if small || page.Took < b.overhead {
 		b.overhead = page.Took
 	}
-	// Raise the time limit on a slow link, because a long round trip varies more.
+	// Allow more time on a slow network link, because a long round-trip time also varies more.
 	rowsTook, maxTook := page.Took-b.overhead, max(targetPageReadTime, b.overhead/4)
 	switch {
 	case rowsTook > maxTook:

@@ -27,8 +27,8 @@ const (
 )
 
 // QueueFanOutBackfill stores a backfill of the rows that a change to another table affects (the
-// touches setting). If such a backfill of the same table has not started yet, the two are merged,
-// so that many changes need only a few backfills. If the table has too many backfills even so, a
+// `touches` setting). If such a backfill of the same table has not started yet, the two are merged,
+// so that many changes need only a few backfills. If the table still has too many backfills, a
 // backfill of all rows is stored instead.
 func QueueFanOutBackfill(ctx context.Context, repo Repository, r Router, query route.FanOutQuery) error {
 	if err := repo.CheckNodesSupportBackfills(ctx, true); err != nil {

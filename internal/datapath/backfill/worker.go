@@ -15,9 +15,9 @@ const (
 	// turnTime is how long a backfill runs before the next one gets its turn. Progress is stored at
 	// the end of each turn, so this is also how much work a crash repeats.
 	turnTime = time.Second
-	// maxTurn caps the time that one turn adds to Backfill.Took, not counting the read of the last
-	// page. A turn lasts longer only if Kafka was down. Such an outage must not count, because the
-	// cooldown before the table's next automatic backfill is ten times Took.
+	// maxTurn caps the time that one turn (time slice) adds to Backfill.Took, not counting the read
+	// of the last page. Only a Kafka outage makes a turn last longer. The outage must not count,
+	// because the table's next automatic backfill has to wait ten times Backfill.Took.
 	maxTurn = 5 * time.Second
 	// retryAfter is the delay before retrying a table that could not be read.
 	retryAfter = 10 * time.Second
@@ -30,8 +30,9 @@ type worker struct {
 
 	schedule *schedule
 	copier   *copier
-	// unindexed holds the tables on which a query for the rows affected by another table's change
-	// has timed out. The value is when such a query may be tried again; see handlePageTimeout.
+	// unindexed holds the tables on which a fan-out query has timed out. Such a query selects the
+	// rows affected by a change to another table. The value is the earliest time to try another
+	// fan-out query on the table; see handlePageTimeout.
 	unindexed map[string]time.Time
 }
 
@@ -113,8 +114,8 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 	case errors.Is(fault, source.ErrExhausted):
 		w.schedule.backoffs[b.Table] = w.schedule.backoffs[b.Table].doubled()
 	case fault.Class == kafkasync.Stop:
-		// Retry rarely, and with the smallest page. Kafka may be rejecting a single row, and each
-		// retry publishes the rows before it in the page again.
+		// Retry rarely, and with the smallest page size. Kafka may be rejecting a single row, and
+		// each retry republishes the rows of the page that precede the rejected row.
 		after, b.limit = w.Timing.RetryRefusedAfter, minRows
 	}
 	b.notBefore = time.Now().Add(after)
@@ -164,9 +165,9 @@ func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *activeBackfill) e
 		}
 		reshaped := b.tableSchemaChanged(p)
 		if err != nil && !reshaped {
-			// The query may have failed only because the saved position is a value of an old key.
-			// So if the table's key or columns have changed, the backfill restarts below instead of
-			// returning the error.
+			// Return the error only if the table's key and columns are unchanged. Otherwise the
+			// backfill restarts below: the query may have failed only because the saved position
+			// refers to the old key.
 			return err
 		}
 		if reshaped || b.tableSchemaOrTopicChanged(p) {

@@ -225,8 +225,8 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 	return dst
 }
 
-// handleOldAndNewRow handles the documents that the new and the old version of a row
-// affect. It appends their messages, or queues a lookup or a reconciliation.
+// handleOldAndNewRow updates the documents that depend on a changed row, using both the row's old
+// and new values. It appends messages for those documents, or queues a lookup or a reconciliation.
 func (t *Tracker) handleOldAndNewRow(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change) []kafkasync.Message {
 	for i, column := range e.layout.joinColumns {
 		e.now[i], e.old[i] = e.layout.newAndOldValue(c, column)
@@ -262,8 +262,8 @@ func commitOf(c *source.Change) source.Commit {
 	return source.Commit{Pos: c.Place, Xid: c.Xid, At: c.Committed}
 }
 
-// columnLayout says where the columns that a store depends on are in a row, for one version of a
-// table. A column that the WAL or binlog lacks has the offset -1.
+// columnLayout holds the offsets, within a row, of the columns that a store depends on. It is valid
+// for one version of the table's schema. A column that the WAL or binlog lacks has the offset -1.
 type columnLayout struct {
 	table              *source.Table
 	reads, joinColumns []int

@@ -126,8 +126,8 @@ func (q *queue) queueIndexReconciliationLocked(index *trackedIndex, commit sourc
 	index.reconciliationJobs.open.commits = append(index.reconciliationJobs.open.commits[:0], commit)
 }
 
-// startNewJob appends an empty job to the queue, and wakes the worker. Further rows or requests of
-// the group l are added to that job.
+// startNewJob appends an empty job to the queue, and wakes the worker. The new job collects the
+// group's further changed rows or reconciliation requests.
 func (q *queue) startNewJob(l *jobGroup) *job {
 	q.last++
 	l.open = &job{id: q.last, group: l, created: time.Now()}
@@ -250,8 +250,8 @@ func (q *queue) removeGroupJobsUpTo(last *job) {
 	q.remove(func(j *job) bool { return j.group == last.group && j.id <= last.id })
 }
 
-// closeOpenJob stops adding changed rows to the open job of a group, so that further rows
-// start a new job. It returns the group's newest job.
+// closeOpenJob closes the job that is collecting a group's changed rows, so that further rows start
+// a new job. It returns the group's newest job.
 func (q *queue) closeOpenJob(l *jobGroup) (newest *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -28,8 +28,8 @@ type sender struct {
 	out pipeline.Sender
 }
 
-// jobMessages holds the messages that a finished query for affected documents has not published
-// yet.
+// jobMessages holds a job's unpublished messages, after its query for affected documents has
+// finished.
 type jobMessages struct {
 	job      *job
 	messages []kafkasync.Message

@@ -91,10 +91,10 @@ const (
 	pollInterval = 200 * time.Millisecond
 	// describeInterval is the pause before a failed read of a table's definition is retried.
 	describeInterval = 10 * time.Second
-	// Capturing more tables for a new index requires a pipeline restart, and the tables are known
+	// Capturing more tables for a new index requires a pipeline restart. Those tables are known
 	// only once the index's query has been analyzed. To restart only once for several new indexes,
-	// the pipeline waits until no analysis has finished for analysisQuietPeriod, but at most
-	// maxAnalysisWait.
+	// the pipeline waits until analysisQuietPeriod passes without another analysis finishing. It
+	// waits at most maxAnalysisWait in total.
 	analysisQuietPeriod, maxAnalysisWait = 2 * time.Second, 10 * time.Second
 )
 
@@ -187,8 +187,9 @@ func (t *Tracker) destinationTableSetChanged(generations []Generation) bool {
 	return t.cfg.Targets != nil && !slices.Equal(WriteOnlyDestinationTables(t.cfg.Router, t.cfg.Targets(), generations), t.captured.Targets) && t.pipelineNeedsRestart(generations)
 }
 
-// WriteOnlyDestinationTables returns those targets (tables that a store writes to) that match a
-// table rule and are not read by any store's query. See route.StoreRequirements.Targets.
+// WriteOnlyDestinationTables returns the tables that a store writes to, but that no store's query
+// reads. It picks them from targets, and omits tables that match no table rule. See
+// route.StoreRequirements.Targets.
 func WriteOnlyDestinationTables(rules *route.Router, targets []string, generations []Generation) []string {
 	return slices.DeleteFunc(slices.Clone(targets), func(table string) bool {
 		_, hasRule := rules.Rule(table)
@@ -198,9 +199,9 @@ func WriteOnlyDestinationTables(rules *route.Router, targets []string, generatio
 	})
 }
 
-// pipelineNeedsRestart reports whether the given indexes need other tables or columns than the
-// pipeline captures. A table that is no longer needed counts only once the queries of all indexes
-// have been analyzed, because a new index usually needs the same tables as its predecessor.
+// pipelineNeedsRestart reports whether the pipeline must capture a different set of tables or
+// columns for the given indexes. An unneeded table causes a restart only after the queries of all
+// indexes have been analyzed, because a new index usually needs the same tables as its predecessor.
 func (t *Tracker) pipelineNeedsRestart(generations []Generation) bool {
 	has, wants := &t.captured, t.tablesNeededByStores(generations)
 	if !isSubset(wants.Roots, has.Roots) || !isSubset(has.Targets, wants.Targets) {
@@ -362,9 +363,9 @@ func (t *Tracker) LastQueuedJobID() uint64 { return t.queue.lastJobID() }
 // LastQueuedJobID returned jobID has finished.
 func (t *Tracker) JobsDoneUpTo(jobID uint64) bool { return t.queue.jobsAreDoneUpTo(jobID) }
 
-// OldestQueuedChangeAge returns how long the oldest change has been waiting for its affected
-// documents to be published, or for a reconciliation to be requested in their place; 0 if none is
-// waiting.
+// OldestQueuedChangeAge returns how long the oldest queued change has been waiting, or 0 if there
+// is none. A change waits until its affected documents are published, or until a reconciliation is
+// requested instead.
 func (t *Tracker) OldestQueuedChangeAge() time.Duration { return t.queue.oldestJobAge() }
 
 // SaveQueuedReconciliationsNow tells the worker to write all queued reconciliation requests to Raft

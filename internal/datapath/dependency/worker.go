@@ -23,8 +23,9 @@ const (
 	// suspendFor is how long a query for affected documents stays disabled after it was rejected by
 	// the server or timed out. Meanwhile changes cause a reconciliation of the whole index.
 	suspendFor = time.Minute
-	// If a lookup query scans a table, its next run waits scanDelayFactor times as long as the scan
-	// took. Like reconciliation, such lookups thus use a connection only 5% of the time.
+	// If a lookup query scans a whole table, its next run is delayed by scanDelayFactor times the
+	// duration of the scan. Such a lookup thus uses a connection only 5% of the time, as a
+	// reconciliation does.
 	scanDelayFactor = 19
 )
 

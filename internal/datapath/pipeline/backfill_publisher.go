@@ -13,8 +13,10 @@ import (
 )
 
 // ErrReadAgain means that some rows were not published, because they may have been deleted since
-// they were read. The rows were read too long ago, too many rows were deleted in the meantime to
-// track them all, or a row has a recent tombstone and cannot safely be omitted.
+// they were read. There are three causes:
+//   - The rows were read too long ago.
+//   - Too many rows were deleted in the meantime to track them all.
+//   - A row has a recent tombstone, but cannot safely be omitted.
 var ErrReadAgain = errors.New("the backfill must reread some rows, because they may have been deleted since they were read")
 
 const (

@@ -24,10 +24,12 @@ const (
 	maxTombstones = 50_000
 )
 
-// recentTombstones holds the keys of recently published tombstones. A row that is read before its
-// delete but published after its tombstone would stay in a compacted topic forever. A backfill
-// therefore omits rows deleted since they were read, and holds the lock until the other rows are
-// durable, so that a concurrent tombstone is published after them.
+// recentTombstones holds the keys of recently published tombstones. It prevents a race: a backfill
+// reads a row, the row is deleted, and the backfill publishes the row after its tombstone. The row
+// would then stay in a compacted topic forever.
+//
+// A backfill therefore omits rows that were deleted after it read them. It holds the lock until the
+// remaining rows are durable, so that a concurrent tombstone is published after them.
 type recentTombstones struct {
 	// locked is a mutex with a cancelable wait: the channel holds one element while the mutex is
 	// held. Only add writes the other fields, always from the same goroutine.
@@ -111,8 +113,8 @@ func (g *recentTombstones) find(m *kafkasync.Message) *deletion {
 	return g.older[name]
 }
 
-// reinsertsDeletedRow reports whether m is the first message to publish a recently deleted row
-// again.
+// reinsertsDeletedRow reports whether m's row was recently deleted, and m is the first message to
+// show that the row exists again.
 func (g *recentTombstones) reinsertsDeletedRow(m *kafkasync.Message) bool {
 	if m.Op == kafkasync.Deleted {
 		return false
@@ -129,8 +131,8 @@ func (g *recentTombstones) dropExpiredKeys(now time.Time) {
 	}
 }
 
-// dropDeletedRows returns the messages, in the same slice, without the rows that were deleted since
-// they were read.
+// dropDeletedRows removes the messages of rows that were deleted after the backfill read them. It
+// filters the slice in place.
 func (g *recentTombstones) dropDeletedRows(messages []kafkasync.Message, now time.Time) ([]kafkasync.Message, error) {
 	if len(messages) == 0 {
 		return nil, nil

@@ -35,9 +35,9 @@ type topicDelay struct {
 	delay time.Duration
 }
 
-// newRedeliveryTopicRegistry returns a registry for one sink. topicIDs holds the IDs that Kafka
-// reported at the start of the run, by topic. A topic that Raft already holds with the same ID is
-// not registered again: with hundreds of topics, that would delay the first changes by seconds.
+// newRedeliveryTopicRegistry returns a registry for one sink. topicIDs maps each topic to the ID
+// that Kafka reported at the start of the run. A topic is not registered again if Raft already
+// holds it with that ID. Registering hundreds of topics would delay the first changes by seconds.
 func newRedeliveryTopicRegistry(out sink.Sink, raftStore RedeliveryTopicStore, topicIDs map[string]string) *redeliveryTopicRegistry {
 	stored := map[topicDelay]bool{}
 	for _, p := range raftStore.TopicsWithRedelivery() {

@@ -30,9 +30,9 @@ type Dependents interface {
 	// BeginTracking is called once the source is open, before the first call of
 	// AppendDocumentMessages.
 	BeginTracking(ctx context.Context)
-	// AppendDocumentMessages appends a message for each affected document whose ID follows from the
-	// changed row itself. For the other documents it queues background work: a query that finds
-	// them, or a full comparison of the store's target with its query.
+	// AppendDocumentMessages appends a message for each affected document whose ID can be derived
+	// from the changed row. For the other documents it queues background work: a query that finds
+	// them, or a full comparison of the store's index with its query.
 	AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
 	// HandleDDL queues a reconciliation (a full comparison of the index with its query) for each
 	// store that a batch's DDL affects. It is called before AppendDocumentMessages.
@@ -59,9 +59,10 @@ type StoreCaptureState interface {
 	Checkpoint
 	CapturedTables() []source.Coverage
 	// QueryOnlyTables returns the tables that were captured only because a store's query reads
-	// them. SaveQueryOnlyTables replaces that list. When a table is no longer selected, the list
-	// shows whether the stores stopped needing the table or its rule was deleted from the config
-	// file by mistake.
+	// them. SaveQueryOnlyTables replaces that list.
+	//
+	// The list explains why a table is no longer selected for capture: either the stores stopped
+	// needing the table, or its rule was deleted from the config file by mistake.
 	QueryOnlyTables() []string
 	SaveQueryOnlyTables(ctx context.Context, tables []string) error
 }

@@ -54,7 +54,7 @@ type Config struct {
 	OpenSink func(context.Context) (sink.Sink, error)
 	Router   Router
 	// Topics returns the topics of the captured tables. It is called after the source has been
-	// opened. By default, a topic is not known until its first message.
+	// opened. If Topics is nil, the pipeline learns of a topic only at the topic's first message.
 	Topics func(ctx context.Context) ([]string, error)
 	// Carried groups the given tables by the Kafka topic that they publish to. The pipeline checks
 	// these topics for lost messages, and marks their tables for a backfill after a loss. If
@@ -243,15 +243,15 @@ func (p *Pipeline) closeOrWarn(what string, c io.Closer) {
 	}
 }
 
-// Checkpoint is a pipeline's position in its source, stored in the cluster. Only the holder of the
-// pipeline's lease has one.
+// Checkpoint is a pipeline's position in its source, stored in the cluster. Only the node that
+// holds the pipeline's lease has a Checkpoint.
 type Checkpoint interface {
 	// Position returns the WAL or binlog position that any node committed last, or "" before the
 	// first commit.
 	Position() source.Position
 	// HasSkippedChanges reports whether the pipeline was told to skip a part of the WAL or binlog,
-	// and its tables are not yet marked as having missed those changes. The next call of Commit
-	// marks them.
+	// and the skip is not yet recorded. The next call of Commit records it, by marking the
+	// pipeline's tables as having missed changes.
 	HasSkippedChanges() bool
 	// LeaseEpoch returns the lease's fencing token, which grows each time the lease is granted.
 	LeaseEpoch() uint64

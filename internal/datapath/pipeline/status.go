@@ -53,8 +53,8 @@ type Snapshot struct {
 	Changes    map[TableOp]uint64 // published changes, since the process started
 	Published  map[string]uint64  // published messages by topic, since the process started
 	Restarts   map[string]uint64  // by cause, since the process started
-	// Loss describes the WAL or binlog that the server has lost. It is "" unless Err is due to a
-	// source.LostError.
+	// Loss describes the part of the WAL or binlog that the server has lost. It is "" unless Err is
+	// due to a source.LostError.
 	Loss string
 	// Transaction is the transaction that is partly published, or zero if there is none.
 	Transaction Transaction
@@ -63,7 +63,7 @@ type Snapshot struct {
 	PublishSeconds, CommitToPublishSeconds histogram.Histogram
 }
 
-// Transaction is a transaction of the database that is being published.
+// Transaction describes the database transaction whose changes are being published.
 type Transaction struct {
 	Rows      uint64 // changes published so far
 	Committed time.Time
@@ -114,8 +114,9 @@ func NewStatus(name string) *Status {
 	}
 }
 
-// SetState sets the state and the error that caused it; nil clears the error. A run sets Starting,
-// Streaming and, when it ends, Waiting; only its caller knows when the pipeline is Stopped.
+// SetState sets the state and the error that caused it; nil clears the error. Pipeline.Run sets
+// Starting and Streaming, and sets Waiting when it returns. Only the caller of Run knows when the
+// pipeline is Stopped.
 func (s *Status) SetState(state State, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,8 +151,8 @@ func (s *Status) setStarting() {
 	s.state, s.stall = Starting, nil
 }
 
-// CountRestart counts a run that ended and will be followed by another one. The cause becomes the
-// label of a metric, so it must be one of a few words, never an error's text.
+// CountRestart counts a restart of the pipeline. The cause becomes a metric label, so it must come
+// from a small fixed set, and never be an error's text.
 func (s *Status) CountRestart(cause string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -286,8 +287,8 @@ func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	s.messages += uint64(len(msgs))
 }
 
-// afterBatch returns the transaction that is partly published once b has been published. If b only
-// moves the position and has no changes, there is no such transaction.
+// afterBatch returns the transaction that is in progress after batch b has been published. It
+// returns the zero Transaction if b only advances the position and has no changes.
 func (t Transaction) afterBatch(b *source.Batch) Transaction {
 	if len(b.Changes) == 0 {
 		if b.Pos != "" {
@@ -323,8 +324,8 @@ func (s *Status) lagDuration(now time.Time) time.Duration {
 	return time.Duration(s.lag.lagSeconds(now) * float64(time.Second))
 }
 
-// leadingRunLength returns how many consecutive elements at the start of s match s[0]
-// according to alike, including s[0]. s must not be empty.
+// leadingRunLength returns the number of consecutive elements at the start of s for which alike
+// reports a match with s[0]. The count includes s[0], so s must not be empty.
 func leadingRunLength[T any](s []T, alike func(a, b *T) bool) int {
 	n := 1
 	for n < len(s) && alike(&s[0], &s[n]) {

@@ -78,8 +78,8 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	return context.Cause(ctx)
 }
 
-// commitFinalCheckpoint commits and confirms the position acknowledged since the last tick, and
-// stores the acknowledged topic offsets.
+// commitFinalCheckpoint commits the last acknowledged position to Raft, and confirms it to the
+// database. It also stores the topic offsets that Kafka has acknowledged.
 func (p *Pipeline) commitFinalCheckpoint(ctx context.Context, c *committer, topics *topicMonitor, publishers ...*BackfillPublisher) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
 	defer cancel()
@@ -122,7 +122,8 @@ type reader struct {
 	stopped error
 }
 
-// run sends batches on full, in commit order, until ctx is canceled or the stream fails.
+// run sends filled batches to the channel `full`, in commit order, until ctx is canceled or the
+// stream fails.
 func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<- *source.Batch) error {
 	defer close(full)
 	for {
@@ -162,9 +163,10 @@ type publisher struct {
 	buf  route.Buffer
 }
 
-// publishBatches publishes each batch from filled, and hands it back to the reader through emptied.
-// It returns when filled is closed, ctx is canceled, or an error occurs. After ctx is canceled no
-// new batch starts, but the one in flight may continue until inFlightCtx is canceled.
+// publishBatches publishes each batch from the channel `filled`, and returns the batch to the
+// reader through `emptied`. It returns when `filled` is closed, ctx is canceled, or an error
+// occurs. After ctx is canceled no new batch starts, but the batch in flight may continue until
+// inFlightCtx is canceled.
 func (p *publisher) publishBatches(ctx, inFlightCtx context.Context, filled <-chan *source.Batch, emptied chan<- *source.Batch) error {
 	for b := range filled {
 		if err := p.publish(ctx, inFlightCtx, b); err != nil {
@@ -185,9 +187,10 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		return err
 	}
 	if len(p.msgs) > 0 {
-		// Add the rows to recentlyChanged before assigning sequence numbers. If a concurrent
-		// backfill numbers one of these rows higher than its change, the backfill is then sure to
-		// find the row there, and requests the delayed redelivery that the row needs.
+		// Add the rows to recentlyChanged before assigning sequence numbers. A concurrent backfill
+		// may publish one of these rows with a higher number than the change. That row then needs
+		// another delayed redelivery, which the backfill requests only if it finds the row in
+		// recentlyChanged.
 		p.recentlyChanged.add(p.msgs, began)
 		if err := p.seq.assignNumbers(ctx, p.lease, p.msgs, began); err != nil {
 			return err
@@ -266,7 +269,7 @@ func (c *committer) newestCommittablePosition() (pos source.Position) {
 		}
 		pos = c.held.pos
 	}
-	// Read the acknowledged position before the ID of the last queued job. A batch queues its jobs
+	// Read the acknowledged position first, and the last job ID second. A batch queues its jobs
 	// before its position is acknowledged, so the ID then covers all jobs up to that position.
 	c.held.pos = c.acked.newest()
 	if c.held.lastJobID = c.dependents.LastQueuedJobID(); c.dependents.JobsDoneUpTo(c.held.lastJobID) {

@@ -27,8 +27,8 @@ const (
 	routePrefix = ">"
 )
 
-// errTopicsLost ends a run whose topics were deleted, recreated or truncated, so that the next run
-// creates and registers them.
+// errTopicsLost stops the pipeline after one of its topics was deleted, recreated or truncated. The
+// restarted pipeline then creates and registers the topics again.
 var errTopicsLost = errors.New("the Kafka cluster has lost messages that it had acknowledged")
 
 // TopicStateStore saves the state of a pipeline's Kafka topics in Raft, as a list of strings. There
@@ -43,10 +43,10 @@ type TopicStateStore interface {
 	SaveTopicOffsets(ctx context.Context, entries []string) error
 }
 
-// topicMonitor detects that Kafka has lost acknowledged messages or that a table's topic has
-// changed, and records missed changes (a gap) for the affected tables. The previous state stays in
-// Raft until the gap is stored, so a crash cannot hide the loss. A topic without stored state
-// counts as intact.
+// topicMonitor detects two problems: Kafka has lost acknowledged messages, or a table has moved to
+// another topic. It then records missed changes (a gap) for the affected tables. The topic's
+// previous state stays in Raft until the gap is stored, so a crash cannot hide the loss. A topic
+// without stored state counts as intact.
 type topicMonitor struct {
 	sink          sink.Sink
 	lease         *runLease

@@ -22,11 +22,11 @@ type fanOutRules interface {
 	CombineFanOutQueries(l *route.FanOutQuerySet) []route.FanOutQuery
 }
 
-// fanOutQueue implements the touches setting, by which a changed row republishes rows of
-// another table, such as the order of a changed order line. It collects the WHERE conditions that
-// select those rows, and turns them into backfills at each checkpoint. The backfills are queued
-// before the position is committed, so a crash cannot lose them. Queueing per checkpoint rather
-// than per batch saves work, because many changes select the same rows.
+// fanOutQueue implements the `touches` setting, by which a changed row republishes rows of another
+// table, such as the order of a changed order line. It collects the WHERE conditions that select
+// those rows, and turns them into backfills at each checkpoint. The backfills are queued before the
+// position is committed, so a crash cannot lose them. Queueing per checkpoint rather than per batch
+// saves work, because many changes select the same rows.
 type fanOutQueue struct {
 	queueBackfill func(context.Context, route.FanOutQuery) error
 	lease         *runLease
@@ -90,9 +90,9 @@ func (t *fanOutQueue) queueBackfills(ctx context.Context, checkpoint source.Posi
 		return nil
 	}
 	err := t.lease.recordGaps(ctx, missed)
-	// After a failure, the rows are neither queued for a backfill nor marked as missed, so put
-	// their conditions back in the queue. Otherwise the stopping pipeline's final checkpoint would
-	// commit the position, and the rows would never be republished.
+	// After an error, the rows have no queued backfill and no recorded gap, so put their WHERE
+	// conditions back in the queue. Otherwise the pipeline would commit the position in its final
+	// checkpoint, and the rows would never be republished.
 	if err != nil {
 		t.add(&taken)
 	}
@@ -100,7 +100,7 @@ func (t *fanOutQueue) queueBackfills(ctx context.Context, checkpoint source.Posi
 }
 
 // runLease wraps a Lease so that missed changes propagate between tables. For example, if changes
-// to order lines republish their orders (the touches setting), then missed changes of the order
+// to order lines republish their orders (the `touches` setting), then missed changes of the order
 // lines are also recorded for the orders.
 type runLease struct {
 	Lease

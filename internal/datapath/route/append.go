@@ -188,9 +188,9 @@ func columnValueOrFallback(column int, row, fallback []source.Value) *source.Val
 	return &fallback[column]
 }
 
-// Buffer holds the memory of one caller of Append: the bytes of its messages, and the cached
-// message layout (plan) of each table. Reset keeps both for reuse. The zero Buffer is ready to use.
-// A Buffer is not safe for concurrent use.
+// Buffer holds the memory that Append reuses between calls: the bytes of the messages, and the
+// cached message layout of each table. Reset frees neither. The zero Buffer is ready to use. A
+// Buffer is not safe for concurrent use, so each caller of Append needs its own.
 type Buffer struct {
 	bytes []byte
 	last  *tableMessageLayout            // cached, because consecutive rows are mostly from one table
@@ -205,9 +205,8 @@ type Buffer struct {
 // Reset lets the Buffer reuse the bytes of all messages.
 func (b *Buffer) Reset() { b.bytes, b.TouchQueries = b.bytes[:0], FanOutQuerySet{} }
 
-// bytesFromOffset returns the bytes from offset at to the end. Their capacity is clipped, so that
-// appending to them cannot overwrite the next message. When b.bytes grows, earlier messages keep
-// the old array alive.
+// bytesFromOffset returns b.bytes[at:]. The result has no spare capacity, so that appending to it
+// cannot overwrite the next message. When b.bytes grows, earlier messages keep the old array alive.
 func (b *Buffer) bytesFromOffset(at int) []byte { return b.bytes[at:len(b.bytes):len(b.bytes)] }
 
 // messageLayoutFor returns the cached message layout of a table, and builds the layout if the table
@@ -250,7 +249,8 @@ type rowsSentInTransaction struct {
 	bytes    []byte
 }
 
-// addIfNew records the row of a message, and reports whether it is new in its transaction.
+// addIfNew adds m's row to the set. It reports whether m is the first message for that row in its
+// transaction.
 func (r *rowsSentInTransaction) addIfNew(m *kafkasync.Message) bool {
 	if m.Pos == "" {
 		return true // not from the WAL or binlog

@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// AppendKey appends the message key for the given values of the key columns: a single value bare,
-// and several as a JSON array. It implements source.KeyCodec.
+// AppendKey appends the message key for the given values of the key columns. A single value is
+// written on its own, and several values as a JSON array. AppendKey implements source.KeyCodec.
 func (r *Router) AppendKey(dst []byte, values []source.Value) ([]byte, error) {
 	out, open := dst, byte('[')
 	for i := range values {

@@ -58,7 +58,8 @@ func (r *Router) SetSchemaEncoderFactory(encoderOf func(PayloadLayout) (Encoder,
 	r.encoderOf.Store(&encoderOf)
 }
 
-// UsesSchemaRegistry reports whether the messages of a table have a Format.
+// UsesSchemaRegistry reports whether a table's messages are encoded as Avro, Protobuf or JSON
+// Schema.
 func (r *Router) UsesSchemaRegistry(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.Format.Name != ""
@@ -163,7 +164,7 @@ func (r *Router) keyTemplateLiterals(table string, rule *rule) []string {
 	return append(texts, expandTemplate(rest, r.pipeline, schema, name))
 }
 
-// appendKeyFromTemplate appends the key of a rule with a KeyFormat.
+// appendKeyFromTemplate appends a row's message key, built from the template in Rule.KeyFormat.
 func (p *tableMessageLayout) appendKeyFromTemplate(buf *Buffer, row, fallback []source.Value) error {
 	for n, i := range p.key {
 		v, err := p.keyColumnValue(i, row, fallback)

@@ -8,9 +8,9 @@ func (r *Router) HasDelayedRedelivery(table string) bool {
 	return rule != nil && rule.Delay > 0
 }
 
-// IgnoredColumns implements source.IgnoreSelector. It returns the columns that the table's rule
-// lists under ignore, except those that messages depend on: the columns in the key or the payload,
-// and those that decide which rows of other tables a change republishes.
+// IgnoredColumns implements source.IgnoreSelector. It returns the columns in the `ignore` setting
+// of the table's rule. It omits the columns that messages depend on: those in the key or the
+// payload, and those that decide which rows of other tables a change republishes.
 func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {
 	rule := r.findRule(table)
 	if rule == nil || len(rule.Ignore) == 0 {

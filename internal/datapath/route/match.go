@@ -48,7 +48,7 @@ func newTablePattern(match string) tablePattern {
 }
 
 // matches reports whether the pattern matches a table's full name. A pattern that equals the full
-// name always does, so the names that the program prints can be copied into a rule.
+// name always matches, so a user can copy a name from kafkasync's output into a rule.
 func (p tablePattern) matches(name string) bool {
 	schema, table := source.SplitName(name)
 	return table != "" && (name == p.written || glob.Match(p.schema, schema) && glob.Match(p.table, table))
@@ -67,8 +67,8 @@ func ParseTablePattern(match string) (schema, table string, literal bool) {
 	return p.schema, p.table, p.isLiteral()
 }
 
-// UnquoteTableName returns the full name of a table from the name that a user wrote, possibly with
-// quotes: public.Product for public."Product". It returns any other text unchanged.
+// UnquoteTableName removes the quotes from a table name that a user wrote. For example,
+// public."Product" becomes public.Product. Text that is not a table name is returned unchanged.
 func UnquoteTableName(userInput string) string {
 	schema, table, ok := source.ParseName(userInput)
 	if !ok {

@@ -63,15 +63,15 @@ func (r *Router) Rule(table string) (Rule, bool) {
 	return Rule{}, false
 }
 
-// AnyRuleMatches reports whether any rule matches a table, even a skip rule, or whether the table
-// is or was captured only for a store's query.
+// AnyRuleMatches reports whether any rule matches a table, even a skip rule. It also returns true
+// for a table that is, or was, captured only for a store's query.
 func (r *Router) AnyRuleMatches(table string) bool {
 	_, ok := r.Rule(table)
 	return ok || r.ruleForStoreOnlyTable(table) != nil || r.IsNoLongerNeededByStores(table)
 }
 
-// PeriodicBackfillInterval returns the interval at which all rows of a table are republished; 0:
-// never.
+// PeriodicBackfillInterval returns the interval at which all rows of a table are republished, or 0
+// if the table has no periodic backfill.
 func (r *Router) PeriodicBackfillInterval(table string) time.Duration {
 	if rule := r.findRule(table); rule != nil {
 		return rule.Refresh
@@ -91,8 +91,8 @@ func (r *Router) Key(table string, primaryKey []string) []string {
 	}
 }
 
-// MissingNamedTables returns the tables that a capturing rule names without wildcards, and that are
-// not among the existing ones.
+// MissingNamedTables returns the tables that a rule names without wildcards, but that do not exist.
+// Skip rules are ignored.
 func (r *Router) MissingNamedTables(existing []string) []string {
 	var missing []string
 	for _, rule := range r.rules {

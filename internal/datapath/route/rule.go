@@ -28,8 +28,9 @@ type Rule struct {
 	Refresh    time.Duration // interval at which package backfill republishes all rows; 0: never
 
 	Format Format
-	// KeyFormat is a template over {pipeline}, {schema}, {table} and the columns of Key, in their
-	// order. See ColumnsInKeyTemplate.
+	// KeyFormat is the template of the message key. Its placeholders are {pipeline}, {schema},
+	// {table} and the columns of Key. The columns must appear in the same order as in Key. See
+	// ColumnsInKeyTemplate.
 	KeyFormat string
 
 	Ignore []string // an update that changes only these columns is not published
@@ -44,7 +45,7 @@ type Column struct {
 	Source string // in the table
 }
 
-// Truncate says whether a truncate is published.
+// Truncate says whether a TRUNCATE of a table is published.
 type Truncate int
 
 // The values of Truncate.
@@ -85,8 +86,8 @@ func (r *rule) matches(table string) bool {
 	return r.match.matches(table) && !isStoreBookkeepingTable(table) && (r.match.schema == schema || !slices.Contains(r.Spares, schema))
 }
 
-// chooseKeyAndPayload returns the key and the payload of a table, given its columns (at
-// least those that the rule names) and its primary key in key order.
+// chooseKeyAndPayload returns the columns of a table's message key and payload. `columns` lists the
+// table's columns, or at least those that the rule names. primaryKey must be in key order.
 func (r *rule) chooseKeyAndPayload(table string, columns, primaryKey []string) (key []string, payload []Column, err error) {
 	if r.joinOnly {
 		return nil, nil, nil

@@ -28,8 +28,8 @@ func RedeliveryRuleForStoreTables(cluster string) RedeliveryRule {
 	return RedeliveryRule{Topics: cluster + ".store.*", Delay: DefaultDelay}
 }
 
-// NewWithCatchAllRule returns a router for loading documents, which applies
-// DefaultRuleForStoreTables to every table without a configured rule.
+// NewWithCatchAllRule returns a router that applies DefaultRuleForStoreTables to every table
+// without a configured rule. Such a router is used for loading documents.
 func NewWithCatchAllRule(cluster, pipeline string, rules []Rule, enc Encoding) (*Router, error) {
 	return New(pipeline, append(slices.Clip(rules), DefaultRuleForStoreTables(cluster)), enc)
 }
@@ -187,7 +187,7 @@ func keyAndPayloadColumns(key []string, payload []Column) []string {
 	return columns
 }
 
-// integerKindOf returns the kind of the values of an integer column; 0 for any other
+// integerKindOf returns source.Int or source.BigInt for an integer column, and 0 for any other
 // column.
 func integerKindOf(columnFormat source.TextFormat) source.Kind {
 	switch columnFormat {
@@ -200,11 +200,11 @@ func integerKindOf(columnFormat source.TextFormat) source.Kind {
 	}
 }
 
-// FanOutRuleCoversJoin reports whether a configured fan-out rule (the touches setting) already
+// FanOutRuleCoversJoin reports whether a configured fan-out rule (the `touches` setting) already
 // republishes every row that the lookup l would find, so that a store can skip the lookup.
 //
-// l is the store's query for the documents that a change to table affects. root is the table whose
-// rows become documents, and key lists root's key columns.
+// l is the store's query for the documents that a change to `table` affects. root is the table
+// whose rows become documents, and key lists the key columns of root.
 func (r *Router) FanOutRuleCoversJoin(table, root string, key []string, l *source.Lookup) bool {
 	written, _ := r.Rule(table)
 	equals := l.Equals

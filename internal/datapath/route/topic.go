@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Topic is a topic with the settings that the rules require of it.
+// Topic is a Kafka topic's name, with the settings that the table rules require.
 type Topic struct {
 	Name       string
 	Tables     []string      // the tables that are published to it, sorted
@@ -22,9 +22,11 @@ type Topic struct {
 	Named      bool // the rules name it explicitly, so tables may share it
 }
 
-// Topics returns the topics of the captured tables among those given, and of the tables that rules
-// name without wildcards, sorted by name. The error lists every invalid topic name, and every topic
-// that two tables would share by accident. The other topics are returned even then.
+// Topics returns the topics of the given tables, sorted by name. It skips tables that are not
+// captured, and adds the tables that rules name without wildcards.
+//
+// The error lists every invalid topic name, and every topic that two tables would share by
+// accident. The other topics are returned even if there is an error.
 func (r *Router) Topics(tables []string) ([]Topic, error) {
 	wanted := map[string]bool{}
 	for _, rule := range r.rules {
@@ -204,8 +206,8 @@ func TopicSharingProblem(a, b Rule) (why, risk, fix string) {
 	return "", "", ""
 }
 
-// HasFixedTopic reports whether the rule names one topic for all of its tables, so that they may
-// share it on purpose.
+// HasFixedTopic reports whether the rule's topic name is the same for every table that the rule
+// matches. Those tables may then share the topic on purpose.
 func (r *Rule) HasFixedTopic() bool {
 	return !strings.Contains(r.Topic, "{schema}") && !strings.Contains(r.Topic, "{table}")
 }

@@ -48,7 +48,7 @@ func (t *FanOutRule) joinColumnsOfChangedRow() []string {
 	return slices.Compact(names)
 }
 
-// ValidateFanOutRule returns what is wrong with a fan-out rule (an entry of the touches setting),
+// ValidateFanOutRule returns what is wrong with a fan-out rule (an entry of the `touches` setting),
 // and the suggested remedy. Both are "" if t is valid.
 func ValidateFanOutRule(rules []Rule, t FanOutRule) (what, fix string) {
 	schema, table, ok := source.ParseName(t.Table)
@@ -90,10 +90,10 @@ func ValidateFanOutRule(rules []Rule, t FanOutRule) (what, fix string) {
 	return "", ""
 }
 
-// findPlaceholderInsideQuotes returns the first $column of a condition that is inside quotes, or
-// "". Such a placeholder would allow SQL injection. Values are substituted with their own quotes,
-// so '$name' would put the row's text between two empty strings, where the server executes it as
-// SQL.
+// findPlaceholderInsideQuotes returns the first $column placeholder that is inside quotes, or "".
+// Such a placeholder would allow SQL injection, because each value is inserted with its own quotes.
+// For example, '$name' would become two empty strings with the row's text between them, and the
+// server would execute that text as SQL.
 func findPlaceholderInsideQuotes(where string) string {
 	for _, at := range columnPlaceholder.FindAllStringIndex(where, -1) {
 		open := byte(0) // the currently open quote
@@ -112,8 +112,8 @@ func findPlaceholderInsideQuotes(where string) string {
 	return ""
 }
 
-// TablesRepublishedByChangeTo returns the tables whose rows a change to table republishes through
-// the touches setting, directly or indirectly.
+// TablesRepublishedByChangeTo returns the tables whose rows are republished, directly or
+// indirectly, when the given table changes (the `touches` setting).
 func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 	var all []string
 	for next := []string{table}; len(next) > 0; next = next[1:] {
@@ -130,9 +130,9 @@ func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 	return all
 }
 
-// ColumnsReferencingParents implements source.ReferenceSelector. It returns the table's columns,
-// typically foreign keys, that select the rows of other tables to republish after a change (the
-// touches setting).
+// ColumnsReferencingParents implements source.ReferenceSelector. When a row of the table changes,
+// the returned columns determine which rows of other tables are republished (the `touches`
+// setting). They are typically foreign keys.
 func (r *Router) ColumnsReferencingParents(table string) []string {
 	return r.collectFanOutRuleColumns(table, (*FanOutRule).joinColumnsOfChangedRow)
 }
@@ -189,7 +189,7 @@ func (r *Router) HasFanOutRules() bool {
 }
 
 // isFanOutTarget reports whether any rule republishes rows of the table when another table changes
-// (the touches setting).
+// (the `touches` setting).
 func (r *Router) isFanOutTarget(table string) bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool {
 		return slices.ContainsFunc(rule.Touches, func(t FanOutRule) bool { return t.Table == table })
@@ -197,7 +197,7 @@ func (r *Router) isFanOutTarget(table string) bool {
 }
 
 // RepublishesUnchangedRows reports whether unchanged rows of a table are republished, either
-// periodically (refresh) or when a related row changes (touches).
+// periodically (the `refresh` setting) or when a related row changes (the `touches` setting).
 func (r *Router) RepublishesUnchangedRows(table string) bool {
 	return r.PeriodicBackfillInterval(table) > 0 || r.isFanOutTarget(table)
 }

@@ -47,9 +47,10 @@ func (r *Router) SetTableDefinitions(tables map[string]source.Description) {
 }
 
 // ReadAndClearSchemaChanged reports whether a table that takes part in fan-out may have been
-// altered since the last call, so that its definition must be fetched again. Call it before
-// fetching the definitions, not after. A schema change during the fetch may be missing from the
-// fetched definitions, and must be reported by the next call.
+// altered since the last call. If so, the caller must fetch the table definitions again.
+//
+// Call it before the fetch, not after. The fetch may miss a concurrent schema change, which the
+// next call must still report.
 func (r *Router) ReadAndClearSchemaChanged() bool { return r.outdated.Swap(false) }
 
 // AppendFanOutMessages appends the messages for the rows that a change republishes in other tables,

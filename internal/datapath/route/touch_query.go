@@ -112,8 +112,8 @@ func (r *Router) CombineFanOutQueries(set *FanOutQuerySet) []FanOutQuery {
 	return all
 }
 
-// whereTemplate is the template of the WHERE condition that selects a changed row's related rows:
-// texts[0], then the changed row's value in columns[0], then texts[1], and so on.
+// whereTemplate is the template of the WHERE condition that selects a changed row's related rows.
+// The condition consists of texts[0], the changed row's value in columns[0], texts[1], and so on.
 type whereTemplate struct {
 	texts   []string
 	columns []int
@@ -125,9 +125,9 @@ type whereTemplate struct {
 }
 
 // newWhereTemplate builds the template of the WHERE condition that selects the rows to republish
-// under a fan-out rule. columns are those of the changed row, and spacePadded are those among them
-// whose trailing spaces are insignificant. targetForms holds the text format of each column of the
-// republished table.
+// under a fan-out rule. `columns` lists the columns of the changed row. spacePadded lists the
+// columns among them whose trailing spaces are insignificant. targetForms holds the text format of
+// each column of the republished table.
 func newWhereTemplate(fanOut *FanOutRule, columns, spacePadded []string, targetForms map[string]source.TextFormat, mySQL bool) whereTemplate {
 	c := whereTemplate{mySQL: mySQL}
 	text := "("
@@ -185,18 +185,18 @@ func (c *whereTemplate) renderWithRowValues(row, fallback []source.Value) (sql s
 }
 
 // convertTextToColumnType converts a text value to the type of the column that a WHERE condition
-// compares it with. It reports false if the column cannot hold the value, as an integer cannot hold
-// 'about-us'.
+// compares it with. It reports false if the column cannot hold the value. For example, an integer
+// column cannot hold 'about-us'.
 //
-// Such a value must be left out for Postgres. One query combines the conditions for many changed
-// rows with OR, and a single invalid value would fail the whole query. MySQL and MariaDB convert
-// such a text themselves.
+// On Postgres, the caller must then omit the condition. One query combines the conditions for many
+// changed rows with OR, and a single invalid value would fail the whole query. MySQL and MariaDB
+// convert such text themselves.
 func convertTextToColumnType(v source.Value, to source.TextFormat) (source.Value, bool) {
 	text := strings.TrimSpace(string(v.Bytes))
 	switch to {
 	case source.FormInt, source.FormBigInt:
 		if whole, rest, _ := strings.Cut(text, "."); strings.Trim(rest, "0") == "" {
-			// A numeric column may format 5 as 5.00.
+			// Drop a fraction of zeros: a numeric column may format 5 as 5.00.
 			text = whole
 		}
 		text = strings.ReplaceAll(text, "_", "") // Postgres 16 reads 1_000 and 0x1f as numbers, too

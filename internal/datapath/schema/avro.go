@@ -35,8 +35,8 @@ type avroField struct {
 func isAvroLogicalType(t source.Type) bool { return t.Base > source.TypeText }
 
 // checkLogicalTypesCompatible returns an error if readers of s would silently misread values
-// written with latest, or vice versa. Registries compare only the underlying types, so they accept
-// a decimal with another scale, or days in place of microseconds.
+// written with the schema `latest`, or vice versa. Registries compare only the underlying types, so
+// they accept a decimal with another scale, or days in place of microseconds.
 func (s *Schema) checkLogicalTypesCompatible(latest *Schema) error {
 	for _, f := range s.fields {
 		at := latest.fieldIndex(f.name)

@@ -18,7 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 )
 
-// Config holds the settings under registry in the config file.
+// Config holds the settings of the config file's `registry` section.
 type Config struct {
 	URL                string // without credentials; "" if there is no registry
 	Username, Password string
@@ -160,8 +160,8 @@ func schemaRejectionReason(err error) error {
 	return shortenHTTPError(err)
 }
 
-// register adds a schema to a subject, unless it is already a version, and returns its ID. rejected
-// is the registry's reason for rejecting it.
+// register adds a schema to a subject, unless the subject already has that schema, and returns the
+// schema's ID. If the registry rejects the schema, `rejected` holds the reason.
 func (c *client) register(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
 	id, err = c.api.RegisterSchema(ctx, subject, s.toRegistrySchema(), -1, -1)
 	if rejected := schemaRejectionReason(err); rejected != nil {
@@ -173,8 +173,9 @@ func (c *client) register(ctx context.Context, subject string, s *Schema) (id in
 // dryRunRegister checks whether register would succeed, without changing the registry. The subject
 // must already have a version. id is always 0.
 func (c *client) dryRunRegister(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
-	// The pseudo-version asRegistration runs the same check as a registration, including the
-	// _TRANSITIVE compatibility levels, but not every registry supports it.
+	// Checking against the special version number asRegistration runs the same check as a real
+	// registration, including the _TRANSITIVE compatibility levels. Not every registry supports
+	// that number.
 	const latest, asRegistration = -1, -2
 	ctx = sr.WithParams(ctx, sr.Verbose)
 	result, err := c.api.CheckCompatibility(ctx, subject, asRegistration, s.toRegistrySchema())

@@ -20,7 +20,8 @@ type jsonObject struct {
 	Additional bool                       `json:"additionalProperties"`
 }
 
-// jsonType returns the schema of a property.
+// jsonType returns the JSON Schema definition for a column type, such as
+// {"type":["null","integer"]}.
 func jsonType(t source.Type) string {
 	switch t.Base {
 	case source.TypeBigInt:

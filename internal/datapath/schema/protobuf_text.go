@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// protobufText returns a file with one message. Its fields are optional, so that a reader can tell
-// null from 0.
+// protobufText returns the text of a .proto file with one message. The message's fields are
+// optional, so that a reader can tell null from 0.
 func (s *Schema) protobufText() string {
 	namespace, name := s.splitRecordName()
 	text := fmt.Appendf(nil, "syntax = \"proto3\";\npackage %s;\n", namespace)
@@ -63,8 +63,8 @@ func splitProtoStatements(text string) (statements []string) {
 	return append(statements, strings.Join(tokens, " "))
 }
 
-// parseProtobuf tolerates options, imports and reserved numbers, which teams add when they keep the
-// schema in their own repository.
+// parseProtobuf parses a .proto file into s. It tolerates options, imports and reserved numbers,
+// which teams add when they keep the schema in their own repository.
 func (s *Schema) parseProtobuf(text string) bool {
 	proto3, messages, inMessage := false, 0, false
 	for _, statement := range splitProtoStatements(text) {

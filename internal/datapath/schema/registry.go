@@ -158,8 +158,8 @@ func (r *Registry) registerIfChanged(ctx context.Context, p *route.PayloadLayout
 	return &chosenVersion{version: *latest, rejection: fault}, nil
 }
 
-// checkSafeForConsumers sets rejected if the wanted schema would break consumers, even though the
-// registry might accept the schema.
+// checkSafeForConsumers checks whether the wanted schema would break consumers, even though the
+// registry might accept the schema. If so, it returns the reason in `rejected`.
 func (r *Registry) checkSafeForConsumers(ctx context.Context, p *route.PayloadLayout, wanted *Schema, latest *version) (rejected, err error) {
 	switch {
 	case latest == nil:

@@ -39,8 +39,8 @@ type field struct {
 	textBranch bool // Avro only: the union is [null, type, string] instead of [null, type]
 }
 
-// FromPayloadLayout returns the schema of a payload for a subject that has no version yet. It
-// leaves out columns whose type is not known.
+// FromPayloadLayout returns the initial schema for a payload, as if its subject had no earlier
+// version. It leaves out columns whose type is not known.
 func FromPayloadLayout(p *route.PayloadLayout) (*Schema, error) {
 	s := &Schema{format: p.Format.Name, name: recordName(p)}
 	columns := map[string]string{}
@@ -103,8 +103,8 @@ func (s *Schema) Text() string {
 	}
 }
 
-// evolveFrom returns the next version of the schema latest. The result keeps all fields of latest
-// in their order, and adds or updates the fields of s.
+// evolveFrom returns the schema version that follows `latest`. The result keeps all fields of
+// `latest` in their order, and adds or updates the fields of s.
 func (s *Schema) evolveFrom(latest *Schema) *Schema {
 	next := &Schema{format: s.format, name: s.name, fields: slices.Clone(latest.fields), options: latest.options, reserved: latest.reserved}
 	names := s.fieldNames()
@@ -142,9 +142,9 @@ func (s *Schema) fieldIndex(name string) int {
 	return slices.IndexFunc(s.fields, func(f field) bool { return f.name == name })
 }
 
-// fieldIndexForColumn returns the index of the field that a column is written to, or -1. all holds
-// the field names of the whole payload. In Protobuf, a column renamed from userId to user_id keeps
-// its field, because protoc rejects a message with both names.
+// fieldIndexForColumn returns the index of the field that a column is written to, or -1. The
+// parameter `all` lists the field names of the whole payload. In Protobuf, a column renamed from
+// userId to user_id keeps its field, because protoc rejects a message with both names.
 func (s *Schema) fieldIndexForColumn(name string, all []string) int {
 	at := s.fieldIndex(name)
 	if at >= 0 || s.format != route.Protobuf || slices.ContainsFunc(all, func(other string) bool { return other != name && protobufNamesCollide(other, name) }) {
@@ -153,8 +153,8 @@ func (s *Schema) fieldIndexForColumn(name string, all []string) int {
 	return slices.IndexFunc(s.fields, func(f field) bool { return protobufNamesCollide(f.name, name) })
 }
 
-// describeChanges describes how the fields of s differ from those of latest, or returns "" if they
-// do not.
+// describeChanges describes how the fields of s differ from those of the schema `latest`. It
+// returns "" if there is no difference.
 func (s *Schema) describeChanges(latest *Schema) string {
 	var all []string
 	names := s.fieldNames()
@@ -186,7 +186,7 @@ func columnTypeForSchemaFormat(format string, t source.Type, enc route.Encoding)
 	return t
 }
 
-// typeName names a type for an operator.
+// typeName returns a type's name for use in messages to the operator, such as "an integer".
 func typeName(t source.Type) string {
 	if t.Base == source.TypeDecimal {
 		return fmt.Sprintf("decimal(%d,%d)", t.Precision, t.Scale)
@@ -253,9 +253,9 @@ func sanitizeIdentifier(name string) string {
 	return name
 }
 
-// parseType returns the column type for which typeToText returns text, by trying each type in turn.
-// Decimals have too many precisions and scales to try, so the caller supplies one candidate.
-// TypeText is tried first, because some formats represent many column types as strings.
+// parseType is the inverse of typeToText: it tries each column type until typeToText returns the
+// given text. Decimals have too many precisions and scales to try, so the caller supplies one
+// candidate. TypeText is tried first, because some formats represent many column types as strings.
 func parseType(text string, decimalCandidate source.Type, typeToText func(source.Type) string) (source.Type, bool) {
 	candidates := []source.Type{{Base: source.TypeText}, decimalCandidate}
 	for base := source.TypeBigInt; base <= source.TypeTimestamp; base++ {

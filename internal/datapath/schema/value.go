@@ -39,8 +39,8 @@ type fieldMapping struct {
 	label  []byte // the value's prefix: the Protobuf tag, or the JSON name and colon
 }
 
-// valueSchemaMismatchError is the error for a value that its field cannot hold, or that has no
-// field.
+// valueSchemaMismatchError means that a value does not fit its field, or that the schema has no
+// field for the value.
 type valueSchemaMismatchError struct{ field string }
 
 func (e *valueSchemaMismatchError) Error() string {
@@ -190,7 +190,8 @@ func (s *Schema) DecodeToJSON(value []byte, enc route.Encoding) ([]byte, error) 
 	return append(out, '}'), nil
 }
 
-// valueDecoder consumes an encoded value. After a failure it returns zeros.
+// valueDecoder reads the parts of an encoded value in order. After a failure, its methods return
+// zero values.
 type valueDecoder struct {
 	rest   []byte
 	broken bool

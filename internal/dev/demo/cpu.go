@@ -16,8 +16,8 @@ type cpuUsage struct {
 	own   int64 // the part of busy used by the demo and its child processes
 }
 
-// readCPUUsage reads the CPU usage of the machine, and of the process self and its descendants,
-// from /proc. cores is 0 if /proc cannot be read.
+// readCPUUsage reads the CPU usage from /proc, both for the whole machine and for the process with
+// the PID `self` and its descendants. u.cores is 0 if /proc cannot be read.
 func readCPUUsage(proc fs.FS, self int) (u cpuUsage) {
 	text, _ := fs.ReadFile(proc, "stat") // on error, the demo's summary omits the CPU usage
 	for line := range strings.Lines(string(text)) {
@@ -51,8 +51,8 @@ func sum(numbers []string) (total int64) {
 	return total
 }
 
-// describeBackgroundLoad returns the share of the CPU that other programs have used since
-// before, and its explanation. Both are "" if the share is unknown.
+// describeBackgroundLoad returns the share of the CPU that other programs have used since the
+// sample `before`, and a text that explains the figure. Both are "" if the share is unknown.
 func (u cpuUsage) describeBackgroundLoad(before cpuUsage) (figure, meaning string) {
 	if before.cores == 0 || u.all <= before.all {
 		return "", ""

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-// inStockEvery sets the share of the generated products that are in stock: one in 200.
+// One in every inStockEvery generated products is in stock.
 const inStockEvery = 200
 
 // database is the server with the tables that the demo changes: products, categories and variants

@@ -59,8 +59,9 @@ type demo struct {
 	stored   storeComparison   // the final comparison of the store with the tables
 }
 
-// Run runs the demo. It returns nil if the messages of all changed rows arrived; with
-// Keep, it then waits until ctx ends. If ctx ends earlier, it returns an error.
+// Run runs the demo, and returns nil if the messages of all changed rows arrived. If cfg.Keep is
+// set, Run waits for ctx to end before returning. If ctx ends before the demo is complete, Run
+// returns an error.
 func Run(ctx context.Context, cfg Config) (err error) {
 	if cfg.Rows < MinRows {
 		return fmt.Errorf("starting the demo: the row count %d is too low: the minimum is %d", cfg.Rows, MinRows)

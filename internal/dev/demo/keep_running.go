@@ -71,7 +71,8 @@ func (s *stack) restartNodeOnExit(ctx context.Context, n *devstack.Program, news
 			return
 		}
 		text := fmt.Sprintf("node %s is back after %s, as process %d", n.Name(), formatDuration(time.Since(ended)), n.PID())
-		// Add the leader if it is known. There may be none, if the user has stopped more nodes.
+		// Name the leader, if it is known. There may be no leader if the user has stopped other
+		// nodes too.
 		if response, ok := s.status(ctx); ok {
 			if leader := s.node(response.Cluster.Leader); leader != nil {
 				text += fmt.Sprintf("; the leader is node %s, process %d", leader.Name(), leader.PID())

@@ -40,8 +40,8 @@ func (s *screen) printLine(format string, args ...any) {
 // quietPeriod is how long a wait lasts before the demo says what it is waiting for.
 const quietPeriod = 10 * time.Second
 
-// printWaiting prints what the demo is waiting for, unless something was printed within
-// quietPeriod. Waits call it on every poll.
+// printWaiting prints what the demo is waiting for, unless something was printed within the last
+// quietPeriod. Polling loops call it on every iteration.
 func (s *screen) printWaiting(format string, args ...any) {
 	if time.Since(s.last) >= quietPeriod {
 		s.printRemark("  waiting for "+format, args...)
@@ -132,7 +132,7 @@ func (d *demo) printSummary() error {
 	return cmp.Or(total.checkNoneLostOrUnexpected(), d.stored.checkStoreMatchesTables())
 }
 
-// printSummaryRow prints a figure and its meaning.
+// printSummaryRow prints one row of the final summary: a name, a number and an explanation.
 func (d *demo) printSummaryRow(name, figure string, style func(string) string, meaning string) {
 	d.screen.printLine("  %-13s%s   %s", name, style(fmt.Sprintf("%9s", figure)), d.screen.dim(meaning))
 }

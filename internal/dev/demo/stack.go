@@ -26,7 +26,7 @@ const (
 	delay = 5 * time.Second
 )
 
-// stack holds the servers and the nodes.
+// stack holds the demo's servers and kafkasync nodes.
 type stack struct {
 	kind   databaseKind
 	db     database // the server, and the connection of the application
@@ -148,8 +148,8 @@ func (s *stack) startNodes(ctx context.Context, executable string) (err error) {
 	return err
 }
 
-// writeConfig writes the nodes' config file: that of a typical cluster, with the demo's addresses
-// and directories.
+// writeConfig writes the nodes' config file. It configures a typical cluster, with the demo's
+// addresses and directories.
 func (s *stack) writeConfig(dir string, names []string, ports [][]int) error {
 	lines := []string{
 		"data_dir: " + strconv.Quote(filepath.Join(dir, "data")),

@@ -32,8 +32,8 @@ func aptInstaller(program, name string) installer {
 	return installer{func() bool { return isOnPath(program) }, func(ctx context.Context, log io.Writer) error { return aptInstall(ctx, log, name) }}
 }
 
-// aptServerInstaller returns the installer of a server package. Under systemd the package starts a
-// service on the default port, which is not needed here and is disabled.
+// aptServerInstaller returns the installer of a server package. Under systemd, the package starts a
+// service on the default port. The installer disables that service, because it is not needed.
 func aptServerInstaller(installed func() bool, name string) installer {
 	return installer{installed, func(ctx context.Context, log io.Writer) error {
 		if err := aptInstall(ctx, log, name); err != nil {

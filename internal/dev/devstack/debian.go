@@ -152,8 +152,8 @@ func (a *privateApt) run(ctx context.Context, args ...string) error {
 	return run(ctx, a.archives, append(append([]string{"apt-get", "-q"}, a.options...), args...)...)
 }
 
-// debianMirror returns the mirror that this machine uses, because no other is known to be
-// reachable.
+// debianMirror returns the Debian mirror that this machine's apt uses. No other mirror is known to
+// be reachable.
 func debianMirror(ctx context.Context) (string, error) {
 	cmd := exec.CommandContext(ctx, "apt-get", "indextargets", "--format", "$(REPO_URI) $(RELEASE) $(COMPONENT)", "Created-By: Packages")
 	out, err := cmd.Output()

@@ -11,7 +11,7 @@ import (
 // at least Java 21, and 8.15 needs the security manager, which Java 24 has disabled.
 const elasticsearchJava = "21"
 
-// elasticsearchReleases returns the full versions by their short names.
+// elasticsearchReleases maps each short version, such as "9.1", to its full version.
 func elasticsearchReleases() map[string]string {
 	return map[string]string{"7.17": "7.17.28", "8.15": "8.15.0", "9.1": "9.1.0"}
 }

@@ -80,7 +80,8 @@ func (g *cleanupProcess) close() error {
 	} else if err != nil {
 		return fmt.Errorf("closing the guard's pipe: %w", err)
 	}
-	// The exit status does not matter: the directory, for example, may already be removed.
+	// Ignore the exit status. The script may fail harmlessly, for example if the directory has
+	// already been removed.
 	if err := g.cmd.Wait(); err != nil && !isExitError(err) {
 		return fmt.Errorf("waiting for the guard: %w", err)
 	}

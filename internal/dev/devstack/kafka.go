@@ -202,8 +202,8 @@ func (k *Kafka) BrokerAddrForProxy(proxyAddress string) string {
 	return ""
 }
 
-// quickStartJVMOptions returns the JVM options for the cheapest start. In a long run they cause
-// long GC pauses and cost more CPU per record.
+// quickStartJVMOptions returns the JVM options that make startup cheapest. In a long-running
+// broker, they cause long GC pauses and cost more CPU per record.
 func quickStartJVMOptions() []string { return []string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"} }
 
 // Start starts the server again after Stop or Kill, on the same port and directory.

@@ -10,7 +10,8 @@ import (
 	"path/filepath"
 )
 
-// PostgresWithVectors is the PostgresConfig.Version of conda-forge's newest server with pgvector.
+// PostgresWithVectors is a value for PostgresConfig.Version. It selects conda-forge's newest
+// Postgres with pgvector.
 const PostgresWithVectors = "pgvector"
 
 //go:embed llama_model.py

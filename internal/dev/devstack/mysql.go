@@ -44,7 +44,7 @@ func StartMySQL(ctx context.Context, cfg MySQLConfig) (*MySQL, error) {
 	return startMySQL(ctx, flavourMySQL(), cfg)
 }
 
-// StartMariaDB is StartMySQL for a MariaDB.
+// StartMariaDB is like StartMySQL, but starts a MariaDB server.
 func StartMariaDB(ctx context.Context, cfg MySQLConfig) (*MySQL, error) {
 	return startMySQL(ctx, flavourMariaDB(), cfg)
 }
@@ -198,7 +198,7 @@ func (m *MySQL) Flavour() string { return m.flavour.key }
 // Addr returns the server's address, 127.0.0.1:port; it stays the same after a restart.
 func (m *MySQL) Addr() string { return loopbackHostPort(m.port) }
 
-// URL returns the address of a database ("" for none) for root, with the password
+// URL returns the URL for connecting to a database ("" for none) as root. It includes the password,
 // if there is one.
 func (m *MySQL) URL(database string) string {
 	u := url.URL{Scheme: "mysql", User: url.User("root"), Host: m.Addr(), Path: "/" + database}

@@ -26,7 +26,8 @@ func (m *MySQL) Command(ctx context.Context, program string, args ...string) (*e
 	return cmd, nil
 }
 
-// ClientCommandLine returns the command line of the server's own client, for root in a database.
+// ClientCommandLine returns the command line that connects the mysql or mariadb client to a
+// database as root.
 func (m *MySQL) ClientCommandLine(database string) ([]string, error) {
 	program := m.flavour.key // the client has the name of the flavour
 	return m.tree.command(program, "--no-defaults", "-h", "127.0.0.1", "-P", strconv.Itoa(m.port), "-u", "root", "-D", database)

@@ -159,7 +159,7 @@ func createMariaDBDataDir(ctx context.Context, tree unpackedPackageDir, data str
 	return runCommand(cmd)
 }
 
-// mysqldDirectoryArgs returns the arguments with the paths of a server's files.
+// mysqldDirectoryArgs returns the mysqld arguments that set the server's directories.
 func mysqldDirectoryArgs(tree unpackedPackageDir, data, defaults string) []string {
 	args := []string{
 		defaults, // must come first
@@ -172,9 +172,9 @@ func mysqldDirectoryArgs(tree unpackedPackageDir, data, defaults string) []strin
 	return args
 }
 
-// The directories of an installation of MySQL or MariaDB in the cache: the unpacked
-// packages, and a data directory that each new server copies. Creating a data directory
-// takes seconds, copying it a few hundredths of a second.
+// A cached installation of MySQL or MariaDB has two directories. mysqlTree holds the unpacked
+// packages, and mysqlData is a data directory that each new server copies. Creating a data
+// directory takes seconds, whereas a copy takes a few hundredths of a second.
 const (
 	mysqlTree = "root"
 	mysqlData = "data"

@@ -64,7 +64,7 @@ func (e searchEngine) installed() bool {
 	return err == nil && exists(filepath.Join(cache, e.dirName))
 }
 
-// installOpenSearch installs the package of conda-forge, which has its own Java.
+// installOpenSearch installs conda-forge's OpenSearch package, which includes Java.
 func installOpenSearch(ctx context.Context, log io.Writer) error {
 	cache, err := createSearchEngineInstallDir()
 	if err != nil {

@@ -97,8 +97,8 @@ func (b *PgBouncer) start(ctx context.Context) error {
 // Addr returns the pooler's address, 127.0.0.1:port.
 func (b *PgBouncer) Addr() string { return loopbackHostPort(b.port) }
 
-// URL returns the connection string of a database of the server, through the
-// pooler, for the superuser.
+// URL returns the connection string for connecting to a database through PgBouncer, as the
+// superuser.
 func (b *PgBouncer) URL(database string) string {
 	u := url.URL{Scheme: "postgres", User: url.User("postgres"), Host: b.Addr(), Path: "/" + database}
 	return u.String()

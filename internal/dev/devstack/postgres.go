@@ -19,8 +19,8 @@ type PostgresConfig struct {
 	// Dir is a permanent directory whose data a new server reuses, or "" for a temporary one that
 	// Close removes.
 	Dir string
-	// written to postgresql.conf; they override our defaults: logical WAL, 20 slots and walsenders,
-	// UTC
+	// Settings are written to postgresql.conf. They override the defaults of this package: logical
+	// WAL, 20 slots and walsenders, and UTC.
 	Settings map[string]string
 	HBA      []string // lines at the beginning of pg_hba.conf
 	Password string   // the superuser's password; "" for none

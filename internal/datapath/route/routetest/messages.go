@@ -1,5 +1,5 @@
-// Package routetest checks that a row gives the same messages whether it is read from the WAL or
-// binlog or from its table.
+// Package routetest checks that a row produces the same messages in a backfill, which reads the
+// table, as in the change stream, which reads the WAL or binlog.
 package routetest
 
 import (

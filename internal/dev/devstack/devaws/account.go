@@ -123,7 +123,8 @@ func (a *Account) ExpireCredentials() {
 	}
 }
 
-// UsedAccessKeyCount returns how many different access keys have made an accepted signature.
+// UsedAccessKeyCount returns the number of distinct access keys that have signed an accepted
+// request.
 func (a *Account) UsedAccessKeyCount() (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

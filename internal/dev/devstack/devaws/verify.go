@@ -29,8 +29,8 @@ type signedRequest struct {
 	validFor                                      time.Duration
 }
 
-// verify checks a signature for a service, and returns when the signature or its credentials
-// expire.
+// verify checks a request's signature for an AWS service. It returns the time at which the
+// signature or its credentials expire.
 func (a *Account) verify(service string, s *signedRequest) (expires time.Time, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -108,7 +108,7 @@ func (a *Account) verifyURL(service, presigned, host string, want map[string]str
 	return a.verify(service, s)
 }
 
-// VerifyKafkaToken checks a token for MSK, and returns when the token expires.
+// VerifyKafkaToken checks a token for MSK, and returns the token's expiry time.
 func (a *Account) VerifyKafkaToken(token string) (time.Time, error) {
 	// an undecodable token fails the signature check
 	presigned, _ := base64.RawURLEncoding.DecodeString(token)

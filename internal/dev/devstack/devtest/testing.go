@@ -1,6 +1,7 @@
-// Package devtest provides tests with the real servers of package devstack: one of each kind and
-// version per test process, started by the first test that needs it, and stopped with the process.
-// Under make test, processes also share the servers of a devstack.SharedServers.
+// Package devtest gives tests access to the real servers of package devstack. Each test process has
+// one server of each kind and version. The first test that needs a server starts it, and the server
+// stops with the process. Under `make test`, processes also share the servers of a
+// devstack.SharedServers.
 //
 // Tests do not interfere, because each gets its own databases and topics. A test that asks for a
 // server is in tier.Integration, unless it has declared another tier.
@@ -262,7 +263,7 @@ func Database(t testing.TB) string {
 	return DatabaseOnPostgres(t, Postgres(t))
 }
 
-// DatabaseOnPostgres is like Database, on a server that must outlive the test.
+// DatabaseOnPostgres is like Database, but uses the given server, which must outlive the test.
 func DatabaseOnPostgres(t testing.TB, server *devstack.Postgres) string {
 	t.Helper()
 	return server.URL(createTestDatabase(t, server))

@@ -5,10 +5,12 @@ import (
 	"time"
 )
 
-// Eventually polls ask until it returns "", and fails the test with the last problem once limit has
-// passed. Choose a limit of at least twice the timeout of the code under test. Eventually also
-// gives up shortly before the DEVTEST_LIMIT timeout, whose panic would show neither the problem nor
-// the logs.
+// Eventually calls `ask` repeatedly until it returns "", which means no problem. If the time limit
+// passes first, the test fails with the last problem. Choose a limit of at least twice the timeout
+// of the code under test.
+//
+// Eventually also gives up shortly before the DEVTEST_LIMIT timeout, whose panic would show neither
+// the problem nor the logs.
 func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) {
 	t.Helper()
 	for began := time.Now(); ; {
