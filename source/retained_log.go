@@ -9,8 +9,8 @@ type RetainedLog struct {
 	Danger string // an imminent problem; "" if there is none
 }
 
-// Risk describes what an idle pipeline puts at risk, followed by the imminent problem if there is
-// one.
+// Risk describes what can go wrong while the pipeline is not reading. If a problem is imminent
+// (Danger), its description is appended.
 func (k RetainedLog) Risk() string {
 	if k.Danger == "" {
 		return k.Data

@@ -43,8 +43,9 @@ type Reader interface {
 // EndReader is a Reader that can limit a scan to the table's current last row.
 type EndReader interface {
 	// WhereUpToCurrentLastRow returns a condition for Page.Where that excludes the rows after the
-	// table's current last row, or "" if the table is empty. shape identifies the table's key and
-	// columns. If a page's Progress.Shape differs, the table was altered and the condition is void.
+	// table's current last row, or "" if the table is empty. The result `shape` identifies the
+	// table's key and columns. If a page has a different Progress.Shape, the table was altered and
+	// the condition is no longer valid.
 	WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error)
 }
 

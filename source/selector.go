@@ -14,13 +14,14 @@ type Selector interface {
 	// columns and its primary key in key order. It fails if a rule names a column that the table
 	// does not have, or if there is no key.
 	WantedColumns(table string, columns, primaryKey []string) ([]string, error)
-	// Key returns the columns of the message key, given the primary key in key order. The WAL or
-	// binlog must hold their old values for deletes and key changes, or the table is rejected.
+	// Key returns the columns of the Kafka message key, given the primary key's columns in order.
+	// For deletes and key changes, the WAL or binlog must hold the old values of these columns.
+	// Otherwise the table is rejected.
 	Key(table string, primaryKey []string) []string
 }
 
-// HasConfiguredTableRules reports whether tables are selected by configured rules, and not only by
-// what stores need.
+// HasConfiguredTableRules reports whether the config file has rules that select tables. If not,
+// only the tables that stores read are captured.
 func HasConfiguredTableRules(s Selector) bool {
 	r, ok := s.(interface{ HasRules() bool })
 	return !ok || r.HasRules()
@@ -112,8 +113,8 @@ type Description struct {
 // TextFormat, equal values have the same text.
 type TextFormat string
 
-// The text formats that code outside the database-specific packages relies on. Values of FormInt
-// and FormBigInt differ only in their Kind.
+// These are the text formats that code outside the database-specific packages needs to name.
+// FormInt and FormBigInt values have the same text, and differ only in their Kind.
 const (
 	// FormUnknown guarantees nothing: equal values may have different text even within one column,
 	// like the numbers 1.0 and 1.00, or A and a in a case-insensitive collation.
@@ -131,9 +132,9 @@ func (f TextFormat) FormatsValuesSameAs(other TextFormat) bool {
 
 // IgnoreSelector is implemented by a Selector whose rules ignore the changes of some columns.
 type IgnoreSelector interface {
-	// IgnoredColumns returns the columns of a captured table that affect no message, given its
-	// primary key. A source skips an update that changes only these columns, if the WAL or binlog
-	// holds the whole old row. Most tables have none.
+	// IgnoredColumns returns the columns of a captured table that affect no Kafka message. Most
+	// tables have none. A source skips an update that changes only these columns, provided that the
+	// WAL or binlog holds the whole old row.
 	IgnoredColumns(table string, primaryKey []string) []string
 }
 

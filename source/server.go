@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Server holds the maintenance operations on a source's database server that a node runs outside
-// the pipeline.
+// Server holds the maintenance operations on a source's database server. A node runs them
+// separately from the pipeline.
 type Server interface {
 	Repairable
 	// CheckReachable returns nil if a connection like the pipeline's can be opened before ctx ends.

@@ -111,13 +111,14 @@ type Source interface {
 }
 
 // Repairable is a source that can resume after a loss of WAL or binlog, and supports admin commands
-// such as recover. Its methods are called under the pipeline's lease, while no run is active.
+// such as `kafkasync recover`. The caller of its methods holds the pipeline's lease, and the
+// pipeline is not running.
 type Repairable interface {
-	// RecoverFromLogLoss makes the server readable again after the WAL or binlog from the
-	// pipeline's position on was lost (a LostError with an empty After). It returns the position at
-	// which reading resumes: the current end of the WAL or binlog, or later. The caller must then
-	// record a gap (missed changes) since `from` for every captured table. Until then, Open fails
-	// as before.
+	// RecoverFromLogLoss makes the server readable again after the WAL or binlog that follows the
+	// pipeline's position, `from`, was lost (a LostError whose After field is empty). It returns
+	// the position at which reading resumes: the current end of the WAL or binlog, or later. The
+	// caller must then record that every captured table has missed changes since `from` (a gap).
+	// Until then, Open fails as before.
 	//
 	// `earlier` is the position that the pipeline had a few minutes before `from`. A server whose
 	// history lacks that position is rejected, so that a stale standby or a restored copy is not

@@ -15,9 +15,10 @@ type Tracer interface {
 	// marked with Dependency.Untraced.
 	AnalyzeDependencies(ctx context.Context, q Query) (*Trace, error)
 	// NewAffectedDocumentFinder returns a Finder, which queries the database for the documents that
-	// changed rows affect. The Finder opens its own connections on first use. It connects to the
-	// primary that the pipeline reads, which it identifies by the committed position that
-	// checkpoint returns. If checkpoint returns "", it accepts any primary.
+	// changed rows affect. The Finder opens its own connections on first use.
+	//
+	// The function `checkpoint` returns the pipeline's committed position. The Finder connects only
+	// to the primary that this position belongs to, or to any primary if the position is "".
 	NewAffectedDocumentFinder(checkpoint func() Position) Finder
 }
 
@@ -44,9 +45,10 @@ type Trace struct {
 	// reveals DDL, which the Postgres WAL does not report. Identity is "" if the source reports DDL
 	// in Batch.Altered instead, or if an earlier release stored this Trace.
 	Identity string `json:"identity,omitempty"`
-	// Earlier holds the values that Identity had before empty partitions were added: without the
-	// newest empty partition, without the newest two, and so on. A stored hash in this list still
-	// counts as current, because an empty partition changes no document.
+	// Earlier lists the values that Identity had before the newest empty partitions were added.
+	// Earlier[0] leaves out the newest empty partition, Earlier[1] the newest two, and so on. If a
+	// stored Identity is in this list, it still counts as current, because an empty partition
+	// changes no document.
 	Earlier []string `json:"earlier,omitempty"`
 
 	Key    []string     `json:"key"`    // the key columns of the root table
@@ -81,8 +83,8 @@ type Dependency struct {
 	// Unlogged is set if the table's changes do not appear in the WAL or binlog, as for a
 	// materialized view. Such a table has Untraced set, and is named in Trace.Volatile.
 	Unlogged bool `json:"unlogged,omitempty"`
-	// Scanned is the estimated number of rows read per document if the plan for loading documents
-	// scans the whole table. Otherwise it is 0.
+	// Scanned is set if the query that loads documents scans this whole table. It is the estimated
+	// number of rows read per document.
 	Scanned int64    `json:"scanned,omitempty"`
 	Advice  []Advice `json:"advice,omitempty"`
 }
@@ -119,8 +121,8 @@ type Lookup struct {
 	// documents can then be found only for an insert. An update or a delete needs a reconciliation
 	// pass.
 	LacksOld bool `json:"lacks_old,omitempty"`
-	// Scans is set if the query for the affected documents scans a large table. Running it for many
-	// changed rows then costs little more than running it for one.
+	// Scans is set if this lookup scans a large table. The lookup then costs about as much for one
+	// changed row as for many.
 	Scans bool `json:"scans,omitempty"`
 	// Equals is set if a plain equality join finds the affected documents: for each i, the column
 	// Equals[i] of the documents' main table equals the column Inputs[i] of the changed row.

@@ -78,9 +78,9 @@ func (h *relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
 	return faults.Fix{}
 }
 
-// adviseLoggingFullOldRows returns the advice for a table whose config option, "ignore" or
-// "changed", needs the full old row in the WAL. The advice is to set REPLICA IDENTITY FULL where
-// that is safe, or to remove the option.
+// adviseLoggingFullOldRows returns the advice for a table whose config rule uses the option
+// `ignore` or `changed`. These options need the full old row in the WAL. The advice is to remove
+// the option or, where that is safe, to set REPLICA IDENTITY FULL.
 func (h *relation) adviseLoggingFullOldRows(option string) faults.Fix {
 	or := "remove " + option + " from the rule"
 	if h.UnsentIfFull {

@@ -86,10 +86,10 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineSt
 	return server.position(), err
 }
 
-// tablesToPublishBeforeSlot returns the tables that must be in the publication before a new
-// slot is created: those already captured, or all tables if none is. The others are added once
-// streaming has started. Otherwise a missing privilege on a new table would block the creation of
-// the slot.
+// tablesToPublishBeforeSlot returns the tables that must be in the publication before a new slot is
+// created. These are the tables that are already captured or, if there are none, all configured
+// tables. Other tables are added after streaming has started, so that a missing privilege on a new
+// table cannot block the creation of the slot.
 func tablesToPublishBeforeSlot(configured []table, alreadyCaptured []source.Coverage) []table {
 	covered := make(map[uint32]bool, len(alreadyCaptured))
 	for _, c := range alreadyCaptured {
@@ -106,10 +106,11 @@ func tablesToPublishBeforeSlot(configured []table, alreadyCaptured []source.Cove
 // storeInitialCapturedTables saves the list of captured tables before the slot is created. At the
 // very first start, the list consists of the given tables that are in the publication.
 //
-// If a list already exists, after a crash or after `kafkasync recover` has skipped some WAL, no
-// table is added to it here. An unlisted table must be added later like a new table, which records
-// its whole history as a gap; `recover` records only the skipped range. A listed table that was
-// dropped, or whose capture was interrupted, keeps that state until it is added again.
+// A list may already exist after a crash, or after `kafkasync recover` has skipped some WAL. No
+// table is added to such a list here, because `recover` records only the skipped WAL as missed. An
+// unlisted table is instead added later as a new table, which records all its earlier changes as
+// missed. A listed table that was dropped, or whose capture was interrupted, keeps that state until
+// it is added again.
 func (s *Source) storeInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []table, server walPosition) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {

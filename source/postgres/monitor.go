@@ -31,9 +31,9 @@ const (
 type monitor struct {
 	conn *pgx.ConnConfig
 	log  *slog.Logger
-	// abort ends the stream. Among other things, that lets the server shut down. A stopping server
-	// waits until we have received all its WAL, which never happens while Kafka is unavailable, and
-	// our feedback keeps it from dropping the connection.
+	// abort ends the stream. One reason to do so is to let the server shut down. A stopping server
+	// waits until we have received all its WAL, which cannot happen while Kafka is unavailable. The
+	// server does not time out the connection either, because we keep sending feedback.
 	abort            func(error)
 	tracker          *captureTracker
 	slot             *slotWatch
@@ -111,8 +111,8 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			if err := m.refreshCapturedTables(ctx, conn); err != nil {
 				return err
 			}
-			// The slower the catalog is to read, the longer the pause before the next poll. Time
-			// spent waiting for a lock to change the publication does not lengthen the pause.
+			// The longer the catalog took to read, the longer the pause before the next poll. Time
+			// spent waiting for a lock to change the publication is not counted.
 			refreshAt = time.Now().Add(max(catalogPollInterval, refreshes.NextPause(m.tracker.refreshTook)))
 		}
 		if time.Since(slotCheckedAt) >= slotCheckInterval {
@@ -207,9 +207,10 @@ const (
 	giveUpAfter = 10 * time.Second
 )
 
-// watchdog ends the stream if the server becomes unreachable without breaking a connection, as when
-// the network drops packets. A walsender that is decoding a huge transaction is just as silent but
-// must not be abandoned; in that case the server still answers the monitor or a new connection.
+// watchdog ends the stream if the server becomes unreachable while the connections stay open, as
+// when the network drops packets. Silence on the stream is not enough, because a walsender is also
+// silent while it decodes a huge transaction. In that case the server still answers the monitor or
+// a new connection, and the stream stays open.
 type watchdog struct {
 	conn    *pgx.ConnConfig
 	server  net.Addr
@@ -289,8 +290,8 @@ func isWalsenderDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (b
 }
 
 // CheckReachable returns nil if the server accepts a new connection and answers before ctx is done.
-// It accepts the same servers as the pipeline does. The deadline is divided among the servers in
-// the URL.
+// If the URL lists several servers, it chooses among them as the pipeline does, and divides the
+// timeout among them.
 func (s *Source) CheckReachable(ctx context.Context) error {
 	to := s.conn.Copy()
 	if until, ok := ctx.Deadline(); ok {

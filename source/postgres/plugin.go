@@ -54,7 +54,8 @@ func (s *Source) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, pu
 	return true, nil
 }
 
-// wantedColumnTypes returns the types of the columns that the rules ask for.
+// wantedColumnTypes returns the type OIDs of the columns that must be decoded: those that the
+// table's config rule selects, and those that the queries of stores read.
 func (s *Source) wantedColumnTypes(t *table) []uint32 {
 	// The error can be ignored here: the decoder reports a config rule that does not fit the table.
 	wanted, err := s.selector.WantedColumns(t.Name, attributeNames(t.Columns), t.primaryKey())
@@ -152,9 +153,9 @@ func (s *Source) prepareStreamingOptions(ctx context.Context, conn *pgconn.PgCon
 }
 
 // reenableStreaming makes the pipeline reconnect with pgoutput's streaming option on. The option
-// was turned off because a transaction could not be streamed before its commit. So the reconnect
-// waits until the slot's restart_lsn has passed the point of that failure. By then, every
-// transaction that was open at that point has ended and is confirmed.
+// was turned off when a transaction could not be streamed before its commit. It stays off until the
+// slot's restart_lsn has passed the LSN of that failure. By then, every transaction that was open
+// at the failure has ended and is confirmed.
 func (m *monitor) reenableStreaming(ctx context.Context, conn *pgx.Conn, at pglogrepl.LSN) error {
 	if !m.withoutStreaming || m.lagBytes(at) > 0 {
 		// Do not reconnect while the stream lags. It may be in the middle of a transaction, which
@@ -174,9 +175,9 @@ func (m *monitor) reenableStreaming(ctx context.Context, conn *pgx.Conn, at pglo
 	return classifyError(err, "checking which transactions have ended")
 }
 
-// retryWithoutStreaming converts a server error about an in-progress transaction to class Retry,
-// and makes the next run read that transaction after it commits. Other errors are returned
-// unchanged.
+// retryWithoutStreaming handles an error that occurs while the server sends an uncommitted
+// transaction. It returns a retryable Fault, and makes the next run read the transaction after its
+// commit. Other errors are returned unchanged.
 func (s *stream) retryWithoutStreaming(err error) error {
 	if err == nil || !s.decoder.InStream() {
 		return err
@@ -228,10 +229,10 @@ func (s *stream) classifyUnsendableTxError(err error) error {
 
 const fixDDLDecodingBug = "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"
 
-// hasConcurrentDDLDecodingBug reports whether a server with this server_version_num can fail to
-// allocate over 1 GB (see isAllocationOver1GBError) although no row is large. In these four
-// releases, schema changes during open transactions accumulate invalidation messages until they
-// reach 1 GB.
+// hasConcurrentDDLDecodingBug reports whether a server_version_num is one of four releases with a
+// bug in logical decoding. In these releases, schema changes during open transactions accumulate
+// invalidation messages up to 1 GB. An allocation then fails although no row is large (see
+// isAllocationOver1GBError).
 func hasConcurrentDDLDecodingBug(version int) bool {
 	return slices.Contains([]int{140018, 150013, 160009, 170005}, version)
 }

@@ -157,8 +157,8 @@ func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
 	return conn, nil
 }
 
-// replicationConfig returns the settings of a connection to a walsender. w reads everything that
-// the server sends.
+// replicationConfig returns the settings for a replication connection. The connection reads all
+// server messages through w.
 func (s *Source) replicationConfig(w *messageReader, application string) *pgconn.Config {
 	current, _ := reloadCertificates(s.conn) // the earlier call to connect reports the error
 	conn := &current.Config

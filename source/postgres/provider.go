@@ -122,8 +122,8 @@ func (s *serverFacts) adviseSettingChange(to setting) faults.Fix {
 	}
 	switch {
 	case p.name == patroni && to.name == "synchronized_standby_slots":
-		// Advise a value per member: with one synchronized_standby_slots for the whole cluster, a
-		// promoted standby would wait for itself.
+		// Each Patroni member needs its own value. If the whole cluster shared one
+		// synchronized_standby_slots, a promoted standby would wait for its own slot.
 		return faults.Fix{Text: p.formatAdvice(join("in each member's Patroni config file, set " + to.name + " (under postgresql.parameters) " +
 			"to the slots of the other members (on the primary: " +
 			quoteText(to.value) + "), then run patronictl reload"))}

@@ -76,7 +76,8 @@ func serverVersion(ctx context.Context, conn *pgx.Conn) (int, error) {
 	return n, classifyError(err, "reading the server version")
 }
 
-// publicationSQL reads columns of newer versions through JSON, where a missing column is NULL.
+// publicationSQL describes a publication. Catalog columns that only newer Postgres versions have
+// are read through JSON, so that they are NULL on older versions.
 const publicationSQL = `SELECT p.oid, p.xmin::text, p.pubname, pg_get_userbyid(p.pubowner), pg_has_role(p.pubowner, 'USAGE'),
 		pg_get_userbyid(p.pubowner) = current_user,
 		p.pubinsert, p.pubupdate, p.pubdelete, p.pubtruncate, p.pubviaroot, p.puballtables,
@@ -230,8 +231,8 @@ func (p *publication) canAddTables(missing []table) bool {
 	return p.Owned && len(tablesNotOwned(missing)) == 0
 }
 
-// withAddTableAdvice appends ALTER PUBLICATION ... ADD TABLE to the fix that err suggests, if our
-// role may not run that statement itself. err is the reason why the table cannot be published.
+// withAddTableAdvice appends ALTER PUBLICATION ... ADD TABLE to the suggested fix in err, if our
+// role is not allowed to add the table. err says why the table cannot be published.
 func withAddTableAdvice(err error, p *publication, t *table) error {
 	missing := []table{*t}
 	var fault *kafkasync.Fault
@@ -258,8 +259,8 @@ func (p *publication) requireAllOperations() error {
 	return nil
 }
 
-// problems returns the problems that affect all tables of the publication. They share one fix,
-// which corrects them all.
+// problems returns the problems that affect all tables of the publication. Each suggests the same
+// statement, which fixes all of them.
 func (p *publication) problems() (found []problem) {
 	add := func(id, what, risk string) {
 		found = append(found, problem{id, &kafkasync.Fault{

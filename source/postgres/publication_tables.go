@@ -32,9 +32,11 @@ type topicAssigner interface {
 	ReleaseTopic(table string)
 }
 
-// uncapturableTables returns, by table name, why tables in found cannot be captured. If several
-// tables map to one Kafka topic, a table that is already captured (listed in before) gets the
-// topic, or else the oldest table does. p is nil if there is no publication yet.
+// uncapturableTables checks the tables in `found`, and returns an error for each table that cannot
+// be captured, keyed by table name. p is nil if there is no publication yet.
+//
+// If several tables map to one Kafka topic, only one of them can be captured. A table that is
+// already captured (listed in `before`) has priority, then the oldest table.
 func (s *Source) uncapturableTables(p *publication, before []string, found []table) map[string]error {
 	fit, why := s.splitPublishable(p, found)
 	if known, ok := s.selector.(topicAssigner); ok {
@@ -67,8 +69,9 @@ func (s *Source) splitPublishable(p *publication, found []table) (fit []table, w
 	return fit, why
 }
 
-// namesOfTablesOwningTopics returns the names of the captured tables, which have first claim to
-// their Kafka topics. A dropped table is omitted, unless a table with its name exists again.
+// namesOfTablesOwningTopics returns the names of the captured tables. These tables keep their Kafka
+// topics if a new table maps to the same topic. A dropped table is omitted, unless a table with its
+// name exists again.
 func namesOfTablesOwningTopics(captured []source.Coverage, tableExists func(name string) bool) []string {
 	names := make([]string, 0, len(captured))
 	for _, c := range captured {
@@ -99,8 +102,8 @@ func (s *Source) requireNoPublicationFilters(p *publication, found []table) erro
 	return errors.Join(errs...)
 }
 
-// tableProblems returns why a table's changes cannot be published, regardless of the filters of
-// publication p.
+// tableProblems returns the reasons why a table's changes cannot be published. It does not check
+// the publication's row filters and column lists.
 func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 	add := func(id string, h *relation, why string, fix faults.Fix) {
 		what := t.Name + " cannot be published"
@@ -147,9 +150,9 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 	return found
 }
 
-// invalidTableRuleFault returns the Fault for a table whose rule in the config file does not fit
-// it, for example because the rule names a missing column. keyFix, if not "", is the statement that
-// adds a missing primary key, and replaces any other suggested remedy.
+// invalidTableRuleFault returns the Fault for a config rule that does not match its table's
+// definition, such as a rule that names a missing column. keyFix is a statement that adds a missing
+// primary key, or "". If it is set, it is the only suggested fix.
 func invalidTableRuleFault(t *table, err error, keyFix string) *kafkasync.Fault {
 	fault := faults.NewRetryableFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
@@ -159,8 +162,8 @@ func invalidTableRuleFault(t *table, err error, keyFix string) *kafkasync.Fault 
 	return fault
 }
 
-// findPublicationFilterProblems reports rows and columns that the table's rule needs but the
-// publication filters out.
+// findPublicationFilterProblems returns the problems of a publication that filters out rows or
+// columns that the table's config rule needs.
 func (s *Source) findPublicationFilterProblems(p *publication, t *table) (found []problem) {
 	m, unfilter := p.member(t.OID), removePublicationFiltersSQL(p.Name, t)
 	if m != nil && m.Filter != "" {
@@ -190,9 +193,10 @@ func (s *Source) findPublicationFilterProblems(p *publication, t *table) (found 
 	return append(found, problem{"P13", fault})
 }
 
-// requiredColumns returns the columns that the publication has to send: those of the rule, and
-// those of the replica identity, without which UPDATE and DELETE fail for the application.
-// Generated columns of the replica identity are left out: replicaIdentityProblem reports them.
+// requiredColumns returns the columns that the publication must send: the columns in the table's
+// config rule, and those of the replica identity. Without the latter, the application's UPDATE and
+// DELETE fail. Generated columns of the replica identity are left out, because
+// replicaIdentityProblem reports them.
 func (t *table) requiredColumns(sel source.Selector) []string {
 	columns, err := sel.WantedColumns(t.Name, attributeNames(t.Columns), t.primaryKey())
 	if err != nil {
@@ -223,8 +227,9 @@ func (p *publication) omittedColumns(t *table, columns []string) []string {
 	return hidden
 }
 
-// clearUnsentFlags clears the Unsent flag of each table and partition if the
-// publication does send the generated columns of its replica identity. p may be nil.
+// clearUnsentFlags corrects relation.Unsent for the given tables and their partitions. That field
+// warns that a generated column of the replica identity may not be published. It is cleared if
+// publication p does send those columns. p may be nil.
 func (p *publication) clearUnsentFlags(found []table) {
 	for i := range found {
 		t := &found[i]

@@ -17,10 +17,12 @@ type tableReleaser interface {
 	IsNoLongerNeededByStores(table string) bool
 }
 
-// unpublishUnneededTables removes tables that were published only for the queries of stores, once
-// no store needs them. The user never asked to publish them, and so would not remove them. A table
-// stays if another program may use the publication, or if the statement fails; the only cost
-// is that the server decodes its rows.
+// unpublishUnneededTables removes from the publication the tables that were added only for a
+// store's query and that no store needs any more. The user did not ask to publish these tables, and
+// so would not remove them.
+//
+// A table stays if another program may use the publication, or if the statement fails. The only
+// cost is that the server keeps decoding the table's rows.
 func (ct *captureTracker) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage) {
 	rules, ok := ct.source.selector.(tableReleaser)
 	if !ok {

@@ -72,9 +72,9 @@ func (p *pageReader) Close() error {
 	return nil
 }
 
-// AwaitOpenTransactions implements source.Reader. It allocates a transaction ID, which is higher
-// than that of every transaction that has written so far, and waits until all open transactions
-// have higher IDs.
+// AwaitOpenTransactions implements source.Reader. It allocates a new transaction ID, and waits
+// until no transaction with a lower ID is open. Every transaction that has already written
+// something has a lower ID.
 func (p *pageReader) AwaitOpenTransactions(ctx context.Context) error {
 	const step, maxPause = 10 * time.Millisecond, time.Second
 	oldest, own, err := queryOldestAndNewXID(ctx, p.conn)

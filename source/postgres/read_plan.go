@@ -130,9 +130,9 @@ func findTable(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (
 	return t, nil
 }
 
-// pageSQL returns the statement that reads one page. The condition page.Where is a column of the
-// result and does not filter the rows: otherwise a page would read the whole table if few rows
-// match and no index finds them.
+// pageSQL returns the statement that reads one page. Unless page.Indexed is set, the statement does
+// not filter by page.Where, but returns that condition as a boolean column. With a filter, one page
+// could scan the whole table if few rows match and no index finds them.
 func (q *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err error) {
 	where := "true"
 	if page.Where != "" {
@@ -195,8 +195,9 @@ const dummyValueTypesSQL = `WITH RECURSIVE base (n, oid) AS (
 			(SELECT '(' || repeat(',', count(*)::int - 1) || ')' FROM pg_attribute a WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped HAVING count(*) > 0), '')
 	FROM base b JOIN pg_type t ON t.oid = b.oid WHERE t.typtype <> 'd' ORDER BY b.n`
 
-// dummyRowSQL returns a statement that selects a row of placeholder values, with the same columns
-// as a page query. Columns outside key (the message key) and the primary key are NULL.
+// dummyRowSQL returns a statement that selects one row of dummy values, with the same columns as a
+// page query. Only the primary key columns and the Kafka message key columns (`key`) get a value.
+// The other columns are NULL.
 func (q *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string) (string, error) {
 	rows, err := conn.Query(ctx, dummyValueTypesSQL, q.types)
 	if err != nil {

@@ -19,10 +19,11 @@ import (
 // maxTablesInFix limits the number of tables listed in the statements suggested to the operator.
 const maxTablesInFix = 20
 
-// privilegesSQL returns the privileges that the role lacks to read the given columns. $1 to $3 have
-// one element per column: its table, its name, and whether it is part of a key. A key is cast to
-// its type and compared with the operators of that type, or of a domain's base type, so the role
-// also needs USAGE on the schemas of those types.
+// privilegesSQL returns the privileges that the role lacks to read the given columns. $1, $2 and $3
+// are arrays with one element per column: its table, its name, and whether it is a key column.
+//
+// For a key column, the role also needs USAGE on the schema of the column's type, and of a domain's
+// base type. That is because key values are cast to the type and compared with its operators.
 const privilegesSQL = `WITH RECURSIVE wanted AS (
 		SELECT w.oid, w.keyed, a.attnum, a.atttypid
 		FROM unnest($1::oid[], $2::text[], $3::bool[]) w (oid, name, keyed) JOIN pg_attribute a ON a.attrelid = w.oid AND a.attname = w.name::name

@@ -93,9 +93,10 @@ func (s *Source) dropSlot(ctx context.Context, conn *pgx.Conn) error {
 	return classifyError(err, "dropping slot "+slot.Name)
 }
 
-// publicationUsersSQL returns whether another role owns a publication, and the database's slots
-// that may be reading it. Postgres does not record which publication a slot reads. A slot usually
-// has the name of its publication, so slots named after other publications are omitted.
+// publicationUsersSQL finds out who else may use a publication. It returns whether another role
+// owns the publication, and the slots that may be reading it. Postgres does not record which
+// publication a slot reads, but the two usually have the same name. So the query lists the
+// database's slots, except those named after other publications.
 const publicationUsersSQL = `SELECT pg_get_userbyid(pubowner) <> current_user, ARRAY (
 		SELECT slot_name::text FROM pg_replication_slots
 		WHERE plugin = 'pgoutput' AND database = current_database()
@@ -202,9 +203,9 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 	return true, left, err
 }
 
-// publicationHasAnyTable reports whether the publication contains any table in covered, another
-// pipeline's captured tables. It compares the IDs of their publication memberships, not their
-// names.
+// publicationHasAnyTable reports whether the publication contains any of another pipeline's
+// captured tables, which are listed in `covered`. Tables are matched by the ID of their entry in
+// the publication, not by name.
 func (s *Source) publicationHasAnyTable(ctx context.Context, covered []source.Coverage) (bool, error) {
 	conn, err := s.connectPrimary(ctx)
 	if err != nil {
@@ -231,10 +232,12 @@ func inactiveSlots(ctx context.Context, conn *pgx.Conn, ownSlot string, configur
 	return names, classifyError(err, "listing inactive slots")
 }
 
-// DropOldSlotsSQL returns statements that drop slots the pipeline may have used before its slot
-// setting changed; the server retains WAL for them. Such a slot may belong to someone else, so each
-// statement is commented out. DropOldSlotsSQL returns nothing if DropSlot or DropServerObjects has
-// just found the configured slot, because then the name has not changed.
+// DropOldSlotsSQL returns statements that drop the slots that the pipeline may have used before its
+// `slot` setting changed. The server still retains WAL for those slots. Such a slot may belong to
+// someone else, so each statement is commented out.
+//
+// The result is empty if DropSlot or DropServerObjects has just found the configured slot, because
+// the setting has then not changed.
 func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err error) {
 	if s.slotExistedAtLastDrop.Load() {
 		return nil, nil

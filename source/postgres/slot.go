@@ -81,8 +81,9 @@ func (s *slotState) rejectTwoPhase() *kafkasync.Fault {
 	}
 }
 
-// slotSQL reads columns of newer versions through JSON, where a missing column is NULL. It avoids
-// pg_current_wal_lsn() on a standby, where that function fails.
+// slotSQL describes a slot. Columns that only newer Postgres versions have are read through JSON,
+// so that they are NULL on older versions. The query avoids pg_current_wal_lsn() on a standby,
+// where that function fails.
 const slotSQL = `SELECT s.slot_name, coalesce(s.plugin, ''), coalesce(s.database, ''), s.temporary, s.two_phase,
 		coalesce(s.active_pid, 0), coalesce(a.application_name, ''), coalesce(host(a.client_addr), ''), a.backend_start,
 		coalesce(s.wal_status, ''), coalesce(s.safe_wal_size, -1),
@@ -160,9 +161,9 @@ func (s *slotState) requireValid() error {
 	return nil
 }
 
-// missingSlotAdvice returns the advice for a missing slot, given the inactive slots. If the slot
-// name in the config file was changed, one of them is the pipeline's previous slot and still has
-// all changes.
+// missingSlotAdvice returns the advice for a missing slot. The advice lists the inactive slots: if
+// the slot name in the config file was changed, the pipeline's previous slot is among them and
+// still has all changes.
 func missingSlotAdvice(inactive []string) string {
 	if len(inactive) == 0 {
 		return fixNewSlot

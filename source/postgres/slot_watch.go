@@ -14,14 +14,15 @@ import (
 
 const (
 	slotCheckInterval = time.Minute
-	// minSafeWAL is the safe_wal_size below which a warning is logged. The threshold rises to a
-	// tenth of max_slot_wal_keep_size if that is larger, and is capped at half of that setting.
+	// minSafeWAL is the base threshold for the warning that a slot's safe_wal_size is low. The
+	// actual threshold is the larger of minSafeWAL and a tenth of max_slot_wal_keep_size, but at
+	// most half of max_slot_wal_keep_size.
 	minSafeWAL = 1 << 30
 	// maxPinnedWAL is how much WAL an open transaction may hold back before a warning is logged.
 	maxPinnedWAL = 1 << 30
 )
 
-// slotRisk describes what threatens a slot, or the server's disk because of the slot.
+// slotRisk says why a slot may soon lose WAL or fill the server's disk.
 type slotRisk string
 
 const (
@@ -131,9 +132,10 @@ type openTransaction struct {
 	Holder string
 }
 
-// transactionsSQL finds open transactions by their transaction ID locks, which every role may see,
-// unlike other details of a session. The query covers all databases, because logical decoding
-// tracks the transactions of the whole server. A session with savepoints has several IDs.
+// transactionsSQL finds open transactions through their transaction ID locks. Every role can see
+// these locks, but not the other details of a session. The query covers all databases, because
+// logical decoding tracks the transactions of the whole server. A session with savepoints has
+// several transaction IDs.
 const transactionsSQL = `SELECT pid, gid, xid::text, holder FROM (
 		(SELECT DISTINCT ON (l.pid) l.pid, '' AS gid, l.transactionid AS xid,
 			'process ' || l.pid || coalesce(' (' || nullif(concat_ws(', ', nullif(a.application_name, ''), a.usename,
@@ -169,8 +171,8 @@ func maxSlotWALKeepSize(ctx context.Context, conn *pgx.Conn) (keep int64, err er
 	return keep, classifyError(err, "reading max_slot_wal_keep_size")
 }
 
-// RetainedBytes returns how many bytes of WAL the server keeps for the slot, as of the
-// last check, which is repeated every minute; 0 before the first one.
+// RetainedBytes returns how many bytes of WAL the server keeps for the slot. The value is updated
+// every minute, and is 0 before the first update.
 func (s *Source) RetainedBytes() int64 { return s.retained.Load() }
 
 // CheckLogRetained checks the slot while the pipeline is paused. It fails with class Stop once the

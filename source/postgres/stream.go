@@ -75,8 +75,8 @@ type stream struct {
 	pendingErr error
 
 	opened time.Time
-	// received is the time of the server's last message, in nanoseconds since opened, for other
-	// goroutines to read. It is -1 while no call to Next is reading.
+	// received is when the server's last message arrived, in nanoseconds since stream.opened. Other
+	// goroutines read it. It is -1 while no call to Next is reading.
 	received atomic.Int64
 }
 
@@ -262,8 +262,8 @@ func (s *stream) resetServerSilenceTimer() {
 	s.received.Store(int64(s.receivedAt.Sub(s.opened)))
 }
 
-// timeSinceLastMessage returns for how long the server has sent nothing while Next was reading; 0
-// while no call of Next is reading.
+// timeSinceLastMessage returns how long the server has been silent during the current call to Next.
+// It returns 0 if no call to Next is reading.
 func (s *stream) timeSinceLastMessage() time.Duration {
 	received := s.received.Load()
 	if received < 0 {
@@ -375,8 +375,8 @@ func (s *stream) handleKeepalive(body []byte) error {
 	return nil
 }
 
-// Close stops the goroutine and then ends replication. Once the server replies, it has read the
-// last confirmation and released the slot.
+// Close stops the stream's goroutine and ends replication. The server's reply shows that the server
+// has read the last confirmed position and released the slot.
 func (s *stream) Close() error {
 	if s.closed {
 		return nil

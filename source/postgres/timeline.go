@@ -15,8 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// timelineAncestor is a timeline in the history of another one, and the LSN at which its successor
-// branched off.
+// timelineAncestor is an entry of a timeline's history: an earlier timeline, and the LSN at which
+// the next timeline branched off.
 type timelineAncestor struct {
 	timeline int32
 	end      pglogrepl.LSN
@@ -52,10 +52,12 @@ func parseTimelineHistory(content []byte) ([]timelineAncestor, error) {
 	return history, nil
 }
 
-// resumePosition translates the checkpoint, at, to the position on the server's current timeline at
-// which to resume. If the server cannot send everything after the checkpoint, it returns a Fault
-// that stops the pipeline. That error is a source.LostError if the server may be the right one and
-// only lacks some WAL, as opposed to being an unrelated server or an old primary.
+// resumePosition returns the position on the server's current timeline at which to resume from the
+// checkpoint `at`.
+//
+// If the server cannot send everything after the checkpoint, the error is a Fault that stops the
+// pipeline. The error is also a source.LostError if the server may be the right one and only lacks
+// some WAL. An unrelated server or an old primary does not cause a LostError.
 func (s *Source) resumePosition(ctx context.Context, replication *pgconn.PgConn, server walPosition, slot *slotState, at walPosition) (walPosition, error) {
 	if server.system != at.system || server.timeline <= at.timeline {
 		return at, requireCheckpointInWAL(server, slot, at)
@@ -98,8 +100,8 @@ func (s *Source) requireResumable(ctx context.Context, slot *slotState, at walPo
 	return err
 }
 
-// requireCheckpointInWAL rejects a server whose WAL does not contain the checkpoint, or whose slot
-// has moved beyond it.
+// requireCheckpointInWAL returns an error if the server's WAL does not contain the checkpoint, or
+// if the slot has moved past the checkpoint.
 func requireCheckpointInWAL(server walPosition, slot *slotState, at walPosition) error {
 	switch {
 	case server.system != at.system:
@@ -121,8 +123,8 @@ func requireCheckpointInWAL(server walPosition, slot *slotState, at walPosition)
 	return nil
 }
 
-// systemIDMismatchFault returns the Fault for a server with another system identifier than the
-// checkpoint.
+// systemIDMismatchFault returns the Fault for a server whose system identifier differs from the one
+// in the checkpoint.
 func systemIDMismatchFault(system string, slot *slotState, at walPosition) error {
 	return newStopClassFault("changes since the checkpoint are not published", systemIDMismatchAdvice(slot),
 		"the pipeline's checkpoint is from a different server: "+
@@ -309,9 +311,9 @@ func (s *Source) resumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, re
 	return queryLSN(ctx, conn, "moving slot "+slot.Name+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", slot.Name)
 }
 
-// requireDescendantTimeline rejects a server whose timeline is neither p's timeline nor a
-// descendant of it. If the argument `reached` is true, the server's history must also extend to p's
-// LSN.
+// requireDescendantTimeline returns an error unless the server is on the timeline of position p, or
+// on a later timeline that descends from it. If `reached` is true, the server must also have the
+// WAL of p's timeline up to p.
 func requireDescendantTimeline(ctx context.Context, replication *pgconn.PgConn, server walPosition, p source.Position, reached bool) error {
 	at, err := parseCheckpoint(p)
 	if err != nil {

@@ -61,7 +61,8 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 	return t, err
 }
 
-// explainPrepareError explains common reasons why a query cannot be prepared.
+// explainPrepareError replaces the error from preparing a query with a Fault that suggests a fix,
+// if the cause is a common one. Other errors are returned unchanged.
 func (s *Source) explainPrepareError(ctx context.Context, catalog *traceCatalog, q source.Query, err error) error {
 	schema, name := source.SplitName(q.Table)
 	var refused *pgconn.PgError
@@ -125,8 +126,8 @@ type planStep struct {
 	limited bool // directly below a LIMIT, so it reads few rows
 }
 
-// relationScans returns the plan nodes that read a relation. It also sets limited on each node that
-// has no filter and is directly below a Limit node.
+// relationScans returns the plan nodes that read a relation. It also sets the field `limited` on
+// each node that has no filter and is directly below a Limit node.
 func (s *planStep) relationScans() (all []*planStep) {
 	if s.Relation != "" {
 		all = append(all, s)
@@ -154,9 +155,9 @@ func (s *planStep) isFullScan(alias string, firstColumnByIndex map[string]string
 	return s.IndexCond == "" || err == nil && firstColumnByIndex[s.Index] != "" && !slices.ContainsFunc(condition, names)
 }
 
-// scannedRelationsSQL returns each relation's partition root, row count and leading B-tree index
-// columns. The count also uses pg_stat, because the table may have been loaded since its last
-// ANALYZE.
+// scannedRelationsSQL returns, for each relation, its partition root, its row count and the first
+// column of each B-tree index. The row count also uses pg_stat, because rows may have been loaded
+// since the table's last ANALYZE.
 const scannedRelationsSQL = `SELECT rn.nspname, r.relname, greatest(c.reltuples, pg_stat_get_live_tuples(c.oid), 1)::bigint,
 		(SELECT json_object_agg(x.relname, a.attname) FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid
 			JOIN pg_am m ON m.oid = x.relam AND m.amname = 'btree'
@@ -165,7 +166,8 @@ const scannedRelationsSQL = `SELECT rn.nspname, r.relname, greatest(c.reltuples,
 	JOIN pg_namespace n ON n.nspname = asked.nspname JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = asked.relname
 	JOIN pg_class r ON r.oid = coalesce(pg_partition_root(c.oid), c.oid) JOIN pg_namespace rn ON rn.oid = r.relnamespace ORDER BY asked.n`
 
-// aliasSuffix is what EXPLAIN appends to an alias that is used again, as by each partition.
+// aliasSuffix matches the suffix, such as _1, that EXPLAIN adds to a repeated table alias. For
+// example, the partitions of a table share one alias.
 var aliasSuffix = regexp.MustCompile(`(_\d+)+$`)
 
 // explainTableAccesses returns the tables in the plan of a statement. The scans of a table's

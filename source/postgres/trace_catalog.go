@@ -162,9 +162,10 @@ func (c *traceCatalog) loadColumns(ctx context.Context, oid uint32, inherited bo
 	})
 }
 
-// functionsSQL describes the functions with a given name, the functions behind operators with that
-// name and, for ::, those behind user-defined casts. An aggregate includes its support functions.
-// Built-in and extension functions are trusted to declare their volatility correctly.
+// functionsSQL describes the functions that a name can call: functions with that name, and the
+// functions that implement operators with that name. For ::, it describes the functions of
+// user-defined casts. For an aggregate, it adds the support functions. Built-in and extension
+// functions are trusted to declare their volatility correctly.
 const functionsSQL = `WITH named AS (
 		SELECT oid FROM pg_proc WHERE proname = $1::name
 		UNION SELECT oprcode FROM pg_operator WHERE oprname = $1::name AND oid >= 16384

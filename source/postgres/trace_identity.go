@@ -11,17 +11,17 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxNewPartitions limits how many new partitions are checked for being empty. DDL on a query's
-// tables normally triggers a reconciliation, but adding up to this many empty partitions between
-// two checks does not (see source.Trace.Earlier).
+// maxNewPartitions is how many of the newest partitions are checked for being empty. DDL on a
+// query's tables normally triggers a reconciliation. Adding empty partitions does not, as long as
+// at most this many were added since the last check (see source.Trace.Earlier).
 const maxNewPartitions = 64
 
-// relationRowsSQL returns one text for each of the given tables and for each of their partitions
-// and children. DDL on a relation changes its text. The most recently created relations come first,
-// and for the first $3 of them a second column says whether the relation is an empty partition.
+// relationRowsSQL returns a string for each of the given tables, their partitions and their
+// children. DDL on a relation changes its string. The newest relations come first. For the first $3
+// relations, a second column says whether the relation is an empty partition.
 //
-// The text includes the xmin of catalog rows, which reveals even DDL that was undone again, such as
-// a partition that was detached, loaded and attached. VACUUM FREEZE does not change that xmin.
+// The string includes the xmin of catalog rows, which reveals even DDL that was later undone, such
+// as a partition that was detached, loaded and attached. VACUUM FREEZE does not change that xmin.
 // pg_class.xmin is left out, because the harmless CREATE INDEX and GRANT change it. The columns of
 // a partition are left out, because they are those of its parent.
 const relationRowsSQL = `WITH RECURSIVE tree (oid, link) AS (
@@ -74,11 +74,11 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 	return nil
 }
 
-// relationSetHash is an XOR of relation hashes, so that a relation can be removed from the set
-// again.
+// relationSetHash is the hash of a set of relations. It is the XOR of their hashes, so that a
+// relation can also be removed.
 type relationSetHash [8]byte
 
-// toggleMember adds a relation to the set, or removes a relation that the set has.
+// toggleMember adds the relation to the set, or removes it if it is already in the set.
 func (s *relationSetHash) toggleMember(relation string) {
 	hash := sha256.Sum256([]byte(relation))
 	for i := range s {

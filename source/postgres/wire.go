@@ -34,8 +34,8 @@ type messageReader struct {
 	left     int // bytes left of the message that Read is returning
 }
 
-// newFrontend makes w the reader of a pgx connection. pgx calls it for each address that it tries,
-// so it resets w.
+// newFrontend is the BuildFrontend hook that makes pgx read the connection through w. It resets w,
+// because pgx calls it again for each address that it tries.
 func (w *messageReader) newFrontend(r io.Reader, to io.Writer) *pgproto3.Frontend {
 	*w = messageReader{r: r, buf: make([]byte, readBufferSize)}
 	return pgproto3.NewFrontend(w, to)
@@ -168,8 +168,8 @@ func parseErrorResponse(body []byte) error {
 	return classifyError(pgconn.ErrorResponseToPgError(&m), "reading the WAL")
 }
 
-// feedbackInterval returns how often to send feedback: a third of wal_sender_timeout, after which
-// the server drops a silent connection, but at most feedbackEvery.
+// feedbackInterval returns how often to send feedback: a third of wal_sender_timeout, but at most
+// feedbackEvery. The server drops a connection that is silent for wal_sender_timeout.
 func feedbackInterval(ctx context.Context, conn *pgconn.PgConn) (time.Duration, error) {
 	ms, err := queryInt(ctx, conn, "SELECT setting FROM pg_settings WHERE name = 'wal_sender_timeout'")
 	if err != nil {
@@ -240,8 +240,8 @@ func encodeStatusUpdate(lsn pglogrepl.LSN, now time.Time, ask bool) []byte {
 	return append(m, 0)
 }
 
-// endReplication sends the last confirmation and CopyDone, and waits until the server is ready
-// for a query: then it has read both and released the slot.
+// endReplication sends the last confirmed position and CopyDone, and waits for ReadyForQuery. That
+// reply shows that the server has read both messages and released the slot.
 func (s *stream) endReplication() error {
 	if err := s.sendFeedback(); err != nil {
 		return err
@@ -299,9 +299,9 @@ func (s *stream) updateUnreadBytes() {
 	s.openTxUnreadBytes.Store(uint64(rest))
 }
 
-// unreadBytes returns the size of the WAL whose changes Next has not returned yet. This is the WAL
-// after the stream's position. While a committed transaction is being read, it is instead the WAL
-// after the transaction's commit, plus the part of the transaction that has not been read yet.
+// unreadBytes returns how many bytes of WAL Next has not yet returned as changes. Normally this is
+// the WAL after the stream's position. In the middle of a committed transaction, it is the unread
+// part of that transaction plus the WAL after its commit.
 func (s *stream) unreadBytes() int64 {
 	end := max(s.reached.Load(), s.openTxEnd.Load())
 	return s.monitor.lagBytes(pglogrepl.LSN(end)) + int64(s.openTxUnreadBytes.Load())

@@ -84,7 +84,7 @@ func testReopenAtEveryPosition(t *testing.T, h Harness) {
 		again.expectChanges(t, txs[done:]...)
 		again.close(t)
 	}
-	// At the last position, nothing follows until the next commit.
+	// A stream opened at the last position returns no changes until the next commit.
 	end := w.openStream(t, at[len(txs)])
 	last := Tx{{Kind: Insert, Row: ItemRow(4, "e")}}
 	w.commitTransactions(t, last)

@@ -32,8 +32,8 @@ type Harness struct {
 	Prefix string
 	// MaxChanges is the maximum number of changes in a batch.
 	MaxChanges int
-	// Prepares is set if Source.PrepareFirstStart creates a lasting object on the server, such as a
-	// replication slot. It is false for a binlog.
+	// Prepares is set if Source.PrepareFirstStart creates a persistent object on the server, such
+	// as a replication slot. It is false for a source that reads a binlog.
 	Prepares bool
 	// IdleWithin is the time within which the stream's position must advance after a commit that
 	// changes no captured table. If it is 0, the position need not advance.

@@ -22,7 +22,8 @@ func CreateTableStatements() []string {
 	}
 }
 
-// Row is a row of the test table items or order_lines, or a whole table if Key is nil.
+// Row is a row of the test table `items` or `order_lines`. If Key is nil, it stands for the whole
+// table.
 type Row struct {
 	Table string
 	Key   []int64

@@ -21,7 +21,7 @@ func testNextHonorsCancel(t *testing.T, h Harness) {
 	w.commitTransactions(t, first)
 	f.expectChanges(t, first)
 
-	// Next may also return because the position has moved, so it is called until it fails.
+	// Call Next in a loop until it fails, because it can also return just to report a new position.
 	ctx, cancel := context.WithCancelCause(t.Context())
 	ended := make(chan error, 1)
 	go func() {

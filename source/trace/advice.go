@@ -107,8 +107,8 @@ func equalityColumns(it *fromItem, conditions []expr, resolve func(expr) (column
 	return constantColumns, joinColumns
 }
 
-// hasIndexForJoin reports whether an index can serve a join: it begins with one of the join
-// columns, after any number of columns that are compared with constants.
+// hasIndexForJoin reports whether the table has an index that can serve a join. Such an index
+// begins with zero or more of constantColumns, followed by one of joinColumns.
 func hasIndexForJoin(r *Relation, constantColumns, joinColumns []string) bool {
 	return slices.ContainsFunc(r.Indexes, func(index []string) bool {
 		at := slices.IndexFunc(index, func(name string) bool { return !slices.Contains(constantColumns, name) })
@@ -174,10 +174,10 @@ func (a *analysis) unsafeIDsFilterWarnings() (warnings []source.Advice) {
 	return warnings
 }
 
-// tableWithUnsafeIDsFilter returns the table from which the filter `columns IN (42 /*ids*/)` could
-// remove rows that a document needs. The keys of the documents being loaded replace the 42. The
-// result is nil if the filter is safe: each row affects only the document whose key is in the
-// filtered columns.
+// tableWithUnsafeIDsFilter checks the filter `columns IN (42 /*ids*/)`, in which the keys of the
+// documents being loaded replace the 42. If the filter could remove rows that one of these
+// documents needs, it returns the table of those rows. It returns nil if the filter is safe, that
+// is, if each row affects only the document whose key is in the filtered columns.
 func (a *analysis) tableWithUnsafeIDsFilter(columns []expr) *fromItem {
 	for i, e := range columns {
 		r, ok := e.asColumnRef()

@@ -170,7 +170,8 @@ func (b *binder) collapseNullableSideOfJoin(side *selectBlock, n namespace) (*se
 	return side, n
 }
 
-// wrapInDerivedTable returns a block whose only item is a derived table with all columns of a join.
+// wrapInDerivedTable turns a join into a derived table that selects all of the join's columns. It
+// returns a SELECT with that derived table as its only FROM item.
 func (b *binder) wrapInDerivedTable(inner *selectBlock, n namespace) (*selectBlock, namespace) {
 	it := b.newFromItem("")
 	it.query = &query{block: inner}

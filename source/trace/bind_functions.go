@@ -71,9 +71,9 @@ func (b *binder) describeFunction(name *sqltree.Token) Function {
 	return f
 }
 
-// isImpureFunctionBody reports whether a function body may read anything but its arguments. It
-// always scans the whole body, because the source of every called function must go into the hash
-// that detects changes to the query's definition.
+// isImpureFunctionBody reports whether a function body may read anything but its arguments. It does
+// not stop at the first such read, because the query's fingerprint must include the source code of
+// every function that the body calls.
 func (b *binder) isImpureFunctionBody(tokens []sqltree.Token, called *sqltree.Token) bool {
 	found := false
 	for i := range tokens {

@@ -111,7 +111,8 @@ func (e expr) columnRefs() (all []columnRef) {
 	return all
 }
 
-// referencesAny reports whether an expression references an item that satisfies a predicate.
+// referencesAny reports whether an expression references a FROM item for which the function `is`
+// returns true.
 func (e expr) referencesAny(is func(*fromItem) bool) bool {
 	return slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool { return is(r.item) })
 }
@@ -252,8 +253,8 @@ func (e expr) bindsTighterThanComparison() bool {
 	return len(e) > 0
 }
 
-// asEquality returns the sides of a = b, where b may be ANY (...). Such a term is never true if a
-// side is NULL.
+// asEquality returns the two sides of a condition `a = b` or `a = ANY (...)`. Such a condition is
+// never true if a side is NULL.
 func (e expr) asEquality() (left, right expr, ok bool) {
 	sides := e.stripParens().split("=")
 	if len(sides) != 2 || !sides[0].bindsTighterThanComparison() || !sides[1].bindsTighterThanComparison() {
@@ -279,9 +280,9 @@ func (e expr) unwrapAnyOrSome() (*node, bool) {
 	return nil, false
 }
 
-// leftOperandOfIn returns the left operand of `x [NOT] IN (subquery)`, `x = ANY (subquery)` or
-// `x <> ALL (subquery)`, where e[subqueryAt] is the subquery. isWholeExpr is set if the test is the
-// whole expression and is not negated.
+// leftOperandOfIn returns x for `x [NOT] IN (subquery)`, `x = ANY (subquery)` or `x <> ALL
+// (subquery)`, where e[subqueryAt] is the subquery. isWholeExpr is set if e consists of only this
+// comparison, and the comparison is not negated.
 func (e expr) leftOperandOfIn(subqueryAt int) (left expr, isWholeExpr bool) {
 	end, negated := subqueryAt-1, false
 	switch {

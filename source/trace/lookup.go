@@ -32,8 +32,9 @@ func (a *analysis) generatedColumnExpr(it *fromItem, column int) expr {
 	return a.resolveNamesInTokens(&scope{namespace: namespace{fields: relationFields(it, it.relation)}}, tokens, nil)
 }
 
-// loggedInputColumns returns the columns in the WAL or binlog that determine a column's
-// value: the column itself, or the inputs of its generation expression.
+// loggedInputColumns returns the columns in the WAL or binlog from which a column's value can be
+// derived. Normally that is the column itself. For a generated column that is not logged, it is the
+// columns in its expression.
 func (a *analysis) loggedInputColumns(it *fromItem, column int) []int {
 	e := a.generatedColumnExpr(it, column)
 	if e == nil {

@@ -33,8 +33,8 @@ type selectBlock struct {
 	tail    expr // the clauses after WHERE
 
 	// partitions holds the expression lists of GROUP BY, DISTINCT ON and each window's PARTITION
-	// BY. Two input rows can affect each other's result only if they have equal values for one of
-	// these lists. An empty list means that all rows can, as under LIMIT.
+	// BY. Each list divides the input rows into groups, and a row can affect only the results of
+	// rows in the same group. An empty list puts all rows in one group, as LIMIT does.
 	partitions [][]expr
 	distinct   bool
 	// synthetic is set if the block can return a row that corresponds to no input row, as ROLLUP or

@@ -264,10 +264,10 @@ func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRej
 	return b.selectListWithMinMaxUnwrapped(usedColumns, outerRejectsNull)
 }
 
-// selectListWithMinMaxUnwrapped rewrites the given columns of a select list so that they need no
-// grouping. For example, min(y) becomes y, because some input row holds the minimum. The rewritten
-// SELECT may return extra rows, but must return every row that the original returns. The result is
-// nil if no such rewrite exists, as for sum(y).
+// selectListWithMinMaxUnwrapped rewrites the given columns of a select list so that the SELECT
+// needs no GROUP BY or aggregate. For example, min(y) becomes y, because some input row holds the
+// minimum. The rewritten SELECT may return extra rows, but must return every row that the original
+// returns. The result is nil if no such rewrite exists, as for sum(y).
 func (b *selectBlock) selectListWithMinMaxUnwrapped(usedColumns []int, outerRejectsNull bool) []expr {
 	if b.full || b.rollup {
 		return nil

@@ -18,8 +18,9 @@ type placement struct {
 	walk            *recursiveWalk
 }
 
-// conditionScope says which tables and subqueries the conditions in one clause of the query may
-// reference, and whether left-joined tables can be null-extended in that clause.
+// conditionScope holds the restrictions on the conditions in one clause of the query: the tables
+// and subqueries that they must not reference, and the left-joined tables that have no rows of
+// NULLs in that clause.
 type conditionScope struct {
 	// excludedItems lists the tables and subqueries that the clause's conditions must not use.
 	// Either they come later in the join order, or the clause does not see their real values, as
@@ -134,8 +135,8 @@ func newConjuncts(exprs []expr, subqueriesPlanned bool) (terms []*term) {
 	return terms
 }
 
-// rejectsNull reports whether a condition can never be true if an outer join fills the FROM item's
-// columns with NULLs. It recognizes only an equality on one of these columns.
+// rejectsNull reports whether a condition filters out the rows of NULLs that an outer join produces
+// for the FROM item. It recognizes only an equality on one of the item's columns.
 func (e expr) rejectsNull(it *fromItem) (rejects bool) {
 	e.forEachSideOfEquality(func(side, _ expr) {
 		r, ok := side.asColumnRef()

@@ -45,8 +45,8 @@ func (p *planner) addQueryToJoinOrder(q *query, subquery *fromItem, outerConditi
 	p.addSubqueriesToJoinOrder(q.tail, false, v)
 }
 
-// referencesColumn reports whether an expression references a column of the FROM item for which
-// matches returns true.
+// referencesColumn reports whether an expression references one of the FROM item's columns. Only
+// columns for which `matches` returns true count.
 func (e expr) referencesColumn(it *fromItem, matches func(column int) bool) bool {
 	return slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool { return r.item == it && matches(r.column) })
 }

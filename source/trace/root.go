@@ -79,8 +79,8 @@ func (a *analysis) sourceTablesOfResultColumn(q *query, output int, key string) 
 	return o
 }
 
-// sourceTablesOfExpr finds out which tables the values of a key expression come from. It also
-// follows the columns that WHERE makes equal to the expression.
+// sourceTablesOfExpr finds the tables that supply the values of a document key expression. It also
+// looks at the columns that WHERE requires to be equal to the expression.
 func (a *analysis) sourceTablesOfExpr(b *selectBlock, e expr, key string) documentKeySource {
 	start, bare := e.asColumnRef()
 	if !bare { // as COALESCE(a.id, b.id) over a FULL JOIN

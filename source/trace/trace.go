@@ -274,10 +274,9 @@ func (a *analysis) addTableSeenOnlyInExplain(table string) {
 	}
 }
 
-// checkCascadesMissingFromBinlog looks for foreign key actions, such as ON DELETE CASCADE, that
-// change the query's rows without a binlog event. For each, it records that documents can change
-// unnoticed (source.Trace.Volatile). An action is harmless if it changes only rows that belong to
-// the document of the changed parent row.
+// checkCascadesMissingFromBinlog marks the query as volatile (source.Trace.Volatile) if a foreign
+// key action, such as ON DELETE CASCADE, can change its rows. The binlog omits such changes. An
+// action is ignored if it changes only rows that belong to the document of the changed parent row.
 func (a *analysis) checkCascadesMissingFromBinlog(key []string) {
 	for _, it := range a.tableReferences() {
 		d := a.tables[it.relation.Name]

@@ -240,8 +240,8 @@ func (d *Decoder) decodeDelete(ctx context.Context, b *source.Batch, r *reader) 
 func (d *Decoder) decodeTruncate(ctx context.Context, b *source.Batch, r *reader) error {
 	n := int(r.uint32())
 	r.byte() // options: cascade, restart identity
-	// A TRUNCATE may name several tables, none of which is a partition of another. So keep
-	// readRowRelation from taking the preceding Relation messages for partitions.
+	// The tables in a TRUNCATE message are never partitions of each other. Clear describedOIDs, so
+	// that readRowRelation does not mistake these tables for partitions.
 	d.describedOIDs = d.describedOIDs[:0]
 	for range n {
 		rel, err := d.readRowRelation(ctx, r)

@@ -23,8 +23,8 @@ func (rel *relation) decodeOldRow(b *source.Batch, r *reader, kind byte) ([]sour
 	return row, nil
 }
 
-// decodeRow decodes the wanted columns of a tuple. If whole is set, it reads up to the
-// tuple's end, because another tuple follows.
+// decodeRow decodes the wanted columns of a tuple. If `whole` is set, it also reads past the
+// remaining columns, so that the next tuple can be read.
 func (rel *relation) decodeRow(b *source.Batch, r *reader, whole bool) ([]source.Value, error) {
 	n := int(r.uint16())
 	if n != len(rel.columns) {

@@ -31,7 +31,8 @@ type relation struct {
 	oldKeysVerified bool  // requireOldKeysInWAL has passed, and need not check again
 	skipped         bool  // cached decision to skip the table's rows
 	unreadable      error // cached reason why the table's rows cannot be decoded
-	// skipped and unreadable are valid only while SkipPolicy.DecisionVersion returns this number.
+	// decisionVersion is the SkipPolicy.DecisionVersion at which the fields `skipped` and
+	// `unreadable` were cached. They are invalid once that version changes.
 	decisionVersion uint64
 
 	table   *source.Table // nil: no rule captures it, and its rows are ignored
@@ -115,8 +116,8 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 		}
 		rel.partitions, rel.oldKeysVerified = append(rel.partitions, oid), false
 		if rel.table != nil && len(source.ColumnsReferencingParents(d.Selector, rel.table.Name))+len(d.columnsReadByStoreQueries(rel)) > 0 {
-			// Resolve the table again: which old values the WAL lacks depends on the replica
-			// identity of each partition.
+			// Apply the table rules again. Each partition has its own replica identity, so a new
+			// partition can change which old values the WAL lacks.
 			rel.resolved = false
 		}
 	}
@@ -240,7 +241,7 @@ func (m *relationMessage) identityColumns() (names []string) {
 	return names
 }
 
-// hasColumns reports whether the table had all of these columns.
+// hasColumns reports whether the Relation message lists all of these columns.
 func (m *relationMessage) hasColumns(names []string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool {
 		return !slices.ContainsFunc(m.columns, func(c column) bool { return c.name == name })
@@ -289,10 +290,12 @@ func (m *relationMessage) requireInReplicaIdentity(name string, columns []string
 	return nil
 }
 
-// primaryKey returns the primary key in key order. The WAL has the replica identity's columns but
-// not their order, and nothing about a primary key that is not the replica identity. The catalog
-// has both, but may be newer than the WAL, so its key is checked against the WAL where possible.
-// The caller ignores a mismatch error if the table's configuration does not need the primary key.
+// primaryKey returns the primary key's columns in key order.
+//
+// The WAL alone is not enough. It lists the columns of the replica identity, but not in key order,
+// and the replica identity need not be the primary key. So the key is read from the catalog. The
+// catalog may be newer than the WAL, so the key is checked against the WAL where possible. The
+// caller ignores a mismatch error if the table's configuration does not need the primary key.
 func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string, error) {
 	identity := m.identityColumns()
 	if m.identity == 'd' && len(identity) < 2 {

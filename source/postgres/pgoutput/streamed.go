@@ -112,7 +112,7 @@ func (d *Decoder) Close() {
 	}
 }
 
-// rollBackTo removes everything since the beginning of a subtransaction.
+// rollBackTo discards everything that was buffered since the subtransaction `sub` began.
 func (t *transaction) rollBackTo(sub uint32) {
 	// The subtraction handles ID wraparound.
 	i, _ := slices.BinarySearchFunc(t.savepoints, sub, func(s savepoint, id uint32) int { return int(int32(s.id - id)) })

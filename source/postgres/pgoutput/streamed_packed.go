@@ -136,10 +136,10 @@ func unpackColumn(dst []byte, r *reader) []byte {
 	return append(dst, value...)
 }
 
-// chooseColumnsToBuffer chooses which columns of a table to buffer for an uncommitted
-// transaction. It is a prediction: the capture rules and the catalog are evaluated only after the
-// commit, and a wanted column that was omitted is then an error. If neither the WAL nor
-// Catalog.NewestMatchingPrimaryKey gives the primary key, all columns are kept.
+// chooseColumnsToBuffer predicts which columns of a table will be needed once an uncommitted
+// transaction commits. The capture rules and the catalog are evaluated only after the commit. If a
+// column then turns out to be needed but was not buffered, decoding fails. All columns are buffered
+// if neither the WAL nor Catalog.NewestMatchingPrimaryKey gives the primary key.
 func (d *Decoder) chooseColumnsToBuffer(m *relationMessage) *bufferedColumns {
 	columns, identity := make([]string, len(m.columns)), []string(nil)
 	for i, c := range m.columns {

@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// replay is the state of decoding a buffered streamed transaction after its commit. Such a
-// transaction has its own Relation messages, so the decoder starts it with an empty relation cache.
-// The decoder's normal cache is set aside in the field relations, and is restored at the end.
+// replay holds the state for decoding a buffered transaction after its commit. Such a transaction
+// has its own Relation messages, so the decoder starts with an empty relation cache. The field
+// `relations` saves the decoder's normal cache, which is restored at the end.
 type replay struct {
 	*transaction
 	end       pglogrepl.LSN
@@ -56,9 +56,10 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 }
 
 // checkNoRolledBackSavepoints returns an error if changes of a rolled-back savepoint are still
-// buffered. That happens because the server sends no Stream Abort for a savepoint if it has spilled
-// more than 4096 of the savepoint's changes to disk. The server spills what it cannot stream yet:
-// changes from before the connection's start position, and the chunks of a multi-megabyte value.
+// buffered. The server normally reports such a rollback with Stream Abort. It fails to do so if it
+// has spilled more than 4096 of the savepoint's changes to disk. The server spills what it cannot
+// stream yet: changes from before the connection's start position, and the chunks of a
+// multi-megabyte value.
 func (d *Decoder) checkNoRolledBackSavepoints(ctx context.Context, t *transaction) error {
 	if d.Transactions == nil || len(t.savepoints) == 0 {
 		return nil
@@ -116,8 +117,8 @@ func (d *Decoder) DecodeNextBufferedMessage(ctx context.Context, b *source.Batch
 	return err
 }
 
-// failAndDisableStreaming arranges for the transaction to be read again without streaming,
-// and returns the error that ends the stream. It does nothing if why is nil.
+// failAndDisableStreaming returns an error that ends the stream, and makes the next stream read the
+// transaction again without the streaming option. It does nothing if `why` is nil.
 func (d *Decoder) failAndDisableStreaming(why error) error {
 	if why == nil {
 		return nil

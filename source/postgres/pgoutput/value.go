@@ -19,7 +19,8 @@ type codec struct {
 	binary ValueDecoder // nil: unsupported, so the stream uses text format
 }
 
-// builtin is a type of schema pg_catalog with decoders of its own, for its text or binary form.
+// builtin is a built-in Postgres type (schema pg_catalog) that has its own decoder for the text or
+// the binary format.
 type builtin struct {
 	oid  uint32
 	name string

@@ -36,9 +36,10 @@ func decodeTimestampText(b *source.Batch, text []byte) (source.Value, error) {
 	return source.Value{Kind: source.Text, Bytes: out}, nil
 }
 
-// floatTextDecoder parses and reformats the number. The server's shortest output uses a different
-// notation (1e+15, 1e-07), and sometimes different digits for the sake of parsers that do not round
-// to even (9.999999999999999e+22 for 1e+23).
+// floatTextDecoder returns a decoder that parses a float and formats it again, because the server's
+// text differs from the format that we publish. The server uses another notation (1e+15, 1e-07). It
+// sometimes also prints other digits (9.999999999999999e+22 for 1e+23), to suit parsers that do not
+// round to even.
 func floatTextDecoder(bits int) ValueDecoder {
 	return func(b *source.Batch, text []byte) (source.Value, error) {
 		f, err := strconv.ParseFloat(string(text), bits)

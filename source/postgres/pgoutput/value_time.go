@@ -119,9 +119,9 @@ func timestampValue(b *source.Batch, wire []byte, bcZoneSuffix, isoZoneSuffix st
 	return textValue(b, out), nil
 }
 
-// appendDate appends year, month and day of the Gregorian calendar, and reports
-// whether the year is before Christ. It counts in years that begin in March, so
-// that the leap day is the last.
+// appendDate appends a Gregorian date as year, month and day, and reports whether the year is
+// before Christ. The calculation starts each year in March, so that a leap day is the year's last
+// day.
 func appendDate(dst []byte, days int64) (out []byte, bc bool) {
 	const perEra = 146_097 // days of 400 years
 	days += marchToEpoch
@@ -146,7 +146,7 @@ func appendDate(dst []byte, days int64) (out []byte, bc bool) {
 	return appendTwoDigits(append(dst, '-'), uint32(day)), bc
 }
 
-// appendYear appends at least four digits.
+// appendYear appends a year, padded with zeros to at least four digits.
 func appendYear(dst []byte, year uint32) []byte {
 	if year > 9999 {
 		dst = appendYear(dst, year/10)
