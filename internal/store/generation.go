@@ -45,8 +45,8 @@ type generation struct {
 	countingVectors wait.Mutex
 	// inFlight maps each partition to the publish time of its oldest unfinished message.
 	inFlight sync.Map
-	// truncating serializes truncates. Every partition delivers the same truncate, and only the
-	// first delivery has many documents to delete.
+	// truncating lets only one TRUNCATE message be applied at a time. Every partition delivers a
+	// copy of the message, and only the first copy has many documents to delete.
 	truncating sync.Mutex
 	smallTxns  smallTxnQueues
 	// verifier holds the state of the latest 'store verify' run. Only verifyTargetAgainstQuery uses
@@ -173,8 +173,8 @@ func (gen *generation) indexingProgress() (record.Progress, error) {
 	return p, err
 }
 
-// rewriteDocuments loads documents from the database and writes them to the target, for a
-// retry or a repair. No Kafka message supplies a version in these cases, so it reserves one.
+// rewriteDocuments loads documents from the database and writes them to the target, for a retry or
+// a repair. It reserves a document version, because no Kafka message supplies one.
 func (gen *generation) rewriteDocuments(ctx context.Context, ids []string) error {
 	version, err := gen.reserveDocumentVersion(ctx)
 	if err != nil {

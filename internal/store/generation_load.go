@@ -60,9 +60,10 @@ func (gen *generation) purgeStaleDocsAndGoLive(ctx context.Context, answer *reco
 			return err
 		}
 	}
-	// Fetch the current state, because another backfill may have ended meanwhile, and its purge
-	// must also finish before the index goes live. No backfill can be missed: a consumer reports a
-	// backfill's end before it commits the offset, and all offsets are committed by now.
+	// Fetch the current state before the index goes live. Another backfill may have ended
+	// meanwhile, and its stale documents must be purged first. The state shows every such backfill:
+	// a consumer reports a backfill's end before it commits the offset, and all offsets are
+	// committed by now.
 	answer, err := gen.store.sendStatusToLeader(ctx, record.Report{})
 	if err != nil {
 		return err

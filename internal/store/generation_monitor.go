@@ -22,9 +22,8 @@ const (
 	// target and in Raft (see Marker). A restore from a backup sets the target's counter back, and
 	// so is detected, unless the backup was taken after the last increment.
 	lossCounterInterval = time.Minute
-	// countIntervalFactor limits how often the rows of a SQL target table are counted: after a
-	// count that took time d, the next count begins at least countIntervalFactor*d after that count
-	// began.
+	// countIntervalFactor limits how often the rows of a SQL target table are counted. The interval
+	// between two counts is at least this many times the duration of the earlier count.
 	countIntervalFactor = 50
 )
 
@@ -53,9 +52,10 @@ func (gen *generation) delayChecksWhileIdle(ctx context.Context, _ *record.Answe
 	return nil
 }
 
-// checkForDataLoss returns ErrDataLost if the target was emptied or restored from a backup: the
-// target's counter (see Marker) is then missing, or lower than the copy in Raft. In the process in
-// charge of the store, it also increments the counter and counts the documents.
+// checkForDataLoss returns ErrDataLost if the target was emptied or restored from a backup. It
+// detects that from a counter that is kept both in the target and in Raft (see Marker): the
+// target's copy is then missing or lower. If this process is in charge of the store,
+// checkForDataLoss also increments the counter and counts the documents.
 func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known.Stage == record.Planned {
 		return nil

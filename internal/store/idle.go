@@ -14,10 +14,10 @@ const (
 	// initial load or reindex. It is shorter than the usual record.ReportEvery, because the leader
 	// moves the load to its next stage only when it receives a status report.
 	loadReportInterval = 200 * time.Millisecond
-	// loadReportIntervalPerStore is each store's contribution to the time between status reports
-	// during an initial load or reindex. In a process with 50 stores, for example, each store
-	// reports every 500 ms, so the process sends about 100 reports per second. The result is kept
-	// between loadReportInterval and record.ReportEvery.
+	// loadReportIntervalPerStore, multiplied by the number of stores in the process, is the time
+	// between status reports during an initial load or reindex. With 50 stores, for example, each
+	// store reports every 500 ms, so the process sends about 100 reports per second. The interval
+	// is clamped between loadReportInterval and record.ReportEvery.
 	loadReportIntervalPerStore = 10 * time.Millisecond
 )
 

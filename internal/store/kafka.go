@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 )
 
-// Client holds all of a store's calls to Kafka. Tests replace them.
+// Client holds the functions through which a store accesses Kafka. Tests replace them.
 type Client struct {
 	// NewConsumer returns a consumer. A standalone consumer reads all partitions without joining
 	// its group, and shares a Kafka client with others.
@@ -51,10 +51,10 @@ func (gen *generation) awaitConsumerGroupCaughtUp(ctx context.Context) error {
 	return gen.store.cfg.Client.Barrier(ctx, gen.group)
 }
 
-// tailTopic calls each for the newest messages of a topic, outside the consumer group. It starts
-// maxQueuedSmallTxnMessages messages before the end of each partition: tailing begins only once the
-// store has noticed that it lags, and a small transaction that deserves priority may have arrived
-// just before that.
+// tailTopic passes the newest messages of a topic to the callback, without joining the consumer
+// group. It starts maxQueuedSmallTxnMessages messages before the end of each partition. The reason
+// is that tailing begins only after the store has noticed its lag, and a small transaction that
+// deserves priority may already be in the topic by then.
 func (s *Store) tailTopic(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
 	options := tail.Options{Brokers: s.cfg.Brokers, Properties: s.cfg.Kafka, Token: s.cfg.Token, Topic: topic, Rewind: maxQueuedSmallTxnMessages}
 	return s.cfg.Client.Tail(ctx, options, each)

@@ -51,8 +51,8 @@ func (p *Postgres) initdbCachePath(ctx context.Context, line []string) (string, 
 	return filepath.Join(cache, fmt.Sprintf("postgresql-cluster-%x", made[:4])), nil
 }
 
-// copyDataDirToCache caches the new data directory for later servers, without its WAL:
-// assignNewSystemIdentifier writes a new one.
+// copyDataDirToCache caches the new data directory for later servers. It omits the WAL, because
+// assignNewSystemIdentifier writes a new WAL.
 func (p *Postgres) copyDataDirToCache(ctx context.Context, prepared string) error {
 	return createDirAtomically(prepared, func(_, staged string) error {
 		if err := run(ctx, "", "cp", "-a", p.dataDir(), staged); err != nil {

@@ -44,9 +44,8 @@ func isPostgresInstalled() bool {
 	return err == nil
 }
 
-// installPostgres installs Debian's newest version. By default the package creates and
-// starts a server on port 5432, which nothing here needs; a config file prevents
-// that.
+// installPostgres installs Debian's newest Postgres version. By default, the package starts an
+// unneeded server on port 5432, so installPostgres writes a config file that disables that.
 func installPostgres(ctx context.Context, log io.Writer) error {
 	const dir, file = "/etc/postgresql-common/createcluster.d", "/etc/postgresql-common/createcluster.d/kafkasync.conf"
 	if err := aptInstall(ctx, log, "postgresql-common"); err != nil {
@@ -107,7 +106,8 @@ func postgresReleases() []postgresRelease {
 
 // dir returns the directory of an installed release.
 func (r postgresRelease) dir() (string, error) {
-	// under root, the server runs as the user postgres, who cannot read root's cache
+	// If this process runs as root, the server runs as the user postgres, who cannot read root's
+	// cache directory.
 	cache := "/var/cache/kafkasync"
 	if os.Geteuid() != 0 {
 		var err error

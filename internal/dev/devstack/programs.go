@@ -14,7 +14,8 @@ import (
 // of them starts.
 type ProgramsConfig struct {
 	Name string // part of the name of their common directory
-	// the programs' names, for errors and for their directories inside the common one
+	// Names holds the programs' names. Each is used in errors, and names the program's
+	// subdirectory.
 	Names []string
 	Ports int // how many ports each program needs
 	// Lines writes the programs' files to dir and returns each program's command line. dir starts
@@ -156,8 +157,8 @@ func (p *Program) Addr() string { return loopbackHostPort(p.ports[0]) }
 // PID returns the program's process ID, which changes with each restart. It is 0 after Kill.
 func (p *Program) PID() int { return p.pid() }
 
-// Ended returns a channel that is closed when the newest process of the program exits. After Kill
-// it returns nil.
+// Ended returns a channel that is closed when the program's current process exits. After Kill, it
+// returns nil.
 func (p *Program) Ended() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()

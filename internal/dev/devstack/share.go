@@ -41,7 +41,8 @@ type sharedAddress struct {
 	Port int
 }
 
-// StartServerSharing listens for requests for these servers until Close.
+// StartServerSharing starts an HTTP server at which test processes can request the given
+// components. It runs until Close.
 func StartServerSharing(ctx context.Context, components ...Component) (*SharedServers, error) {
 	s := &SharedServers{servers: map[Component]*sharedServer{}}
 	for _, c := range components {

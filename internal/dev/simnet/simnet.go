@@ -152,9 +152,8 @@ func forward(from, to net.Conn) {
 	}()
 	go func() {
 		for chunk := range chunks {
-			// The error can be ignored. Write fails only if the receiver has closed its end. The
-			// goroutine that copies in the opposite direction sees that too, and closes the pipe
-			// that this direction reads from.
+			// Ignore the error, which means that the receiver has closed its end. The goroutine for
+			// the opposite direction notices that too and closes `from`, which ends this copy.
 			_, _ = to.Write(chunk)
 		}
 		_ = to.Close() // closing a pipe cannot fail

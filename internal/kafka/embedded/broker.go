@@ -135,9 +135,9 @@ func requireFreeDiskSpace(dir string) error {
 	return nil
 }
 
-// Run expires old messages until ctx ends. It returns an error as soon as the broker fails. The
-// node must then exit, because kfake would mistake the retry of a failed write for a duplicate and
-// acknowledge it.
+// Run deletes expired messages until ctx ends. It returns an error as soon as the broker fails, and
+// the node must then exit. Otherwise a producer would retry the failed write, and kfake would
+// mistake the retry for a duplicate and acknowledge it.
 func (b *Broker) Run(ctx context.Context) error {
 	tick := time.NewTicker(b.cfg.Retention / trimsPerRetention)
 	defer tick.Stop()

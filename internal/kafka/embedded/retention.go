@@ -11,15 +11,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// backlogLimitPeriods bounds the backlog kept for a slow consumer group. A partition's backlog
-// limit is the highest number of messages that the partition has ever received in a window of this
-// many retention periods. The limit is a count, not an age, so that a slow consumer can read a
-// backfill of any size to the end.
+// backlogLimitPeriods sets how many unread messages are kept for a slow consumer group. A partition
+// keeps at most as many messages as it received in its busiest span of backlogLimitPeriods
+// retention periods. The limit is a count, not an age, so that a slow consumer can read a backfill
+// of any size to the end.
 const backlogLimitPeriods = 24
 
-// probeBytes is the fetch size for checking that a stalled consumer's messages are readable. It
-// exceeds the consumer's own fetch size per partition: an unreadable batch fails the whole fetch,
-// so the consumer can stall up to one fetch size before that batch.
+// probeBytes is the fetch size for checking that a stalled consumer's messages are readable. An
+// unreadable batch fails the whole fetch, so a consumer can stall up to one fetch size before that
+// batch. To reach the batch, probeBytes must exceed the consumer's fetch size per partition.
 const probeBytes = 1 << 20
 
 type partition struct {

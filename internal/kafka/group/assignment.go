@@ -15,9 +15,9 @@ import (
 // AssignmentConfig holds the callbacks and settings that an Assignment's user (package consumer or
 // delayer) provides. The callbacks run on the goroutine that owns the Assignment.
 type AssignmentConfig[P any] struct {
-	// Begin chooses start offsets. The argument found lists the partitions to read, and the
-	// argument all lists every partition of their topics. Begin returns an offset and the caller's
-	// per-partition state (P) for each element of found.
+	// Begin chooses the start offsets. `found` lists the partitions to read, and `all` lists every
+	// partition of their topics. For each partition to read, Begin returns its start offset and the
+	// caller's state for it (P).
 	Begin func(ctx context.Context, found []*Partition, all []Partition) ([]rdkafka.Position, []P, error)
 	// Open gives a partition its reader, which begins at the chosen start offset.
 	Open func(p P, feed PartitionReader)
@@ -271,8 +271,8 @@ func (a *Assignment[P]) scheduleRetry(w *pendingAssign, why error) {
 	a.work.Show(a.work.Explain(why))
 }
 
-// chooseStartOffsets chooses the start offset of each partition that has a leader. The return value
-// named moved lists the partitions that do not start at their committed offset.
+// chooseStartOffsets chooses the start offset of each partition that has a leader. `moved` lists
+// the partitions that do not start at their committed offset.
 func (a *Assignment[P]) chooseStartOffsets(ctx context.Context, assigned []rdkafka.Position) (positions []rdkafka.Position, partitions, moved []P, err error) {
 	if len(assigned) == 0 {
 		return nil, nil, nil, nil
@@ -356,9 +356,9 @@ func (a *Assignment[P]) CheckPartitionNotStalled(at rdkafka.Position, end int64,
 		at.Partition, at.Topic, at.Offset, end, time.Since(s.since).Round(time.Second))
 }
 
-// Backoff returns the wait after the nth consecutive failure. It doubles from minWait up to
-// maxWait, with jitter in the upper half so that processes that failed together do not retry
-// together.
+// Backoff returns the wait after the nth consecutive failure. The wait doubles from minWait up to
+// maxWait. It is then shortened by a random amount of up to half, so that processes that failed
+// together do not retry together.
 func Backoff(n int, minWait, maxWait time.Duration) time.Duration {
 	d := maxWait
 	if shift := n - 1; shift < 32 && minWait<<shift < maxWait && minWait<<shift > 0 {

@@ -118,17 +118,17 @@ func (a *Assignment[P]) restoreOffsetsIfTopicRecreated(ctx context.Context, assi
 			restored = append(restored, last)
 		}
 	}
-	// The offsets were restored from a.Last, which exists only in this process's memory, so commit
-	// them to Kafka now. Each is committed with its old metadata, which holds the ID of the deleted
-	// topic. Even if this process exits, the partition's next owner then reads that ID, sees that
-	// it differs from the current one, and detects that messages were lost.
+	// Commit the restored offsets now, because they exist only in this process's memory (a.Last).
+	// Their metadata still holds the ID of the deleted topic. So even if this process exits, the
+	// partition's next owner sees that the topic ID has changed, and detects that messages were
+	// lost.
 	a.commitNow(ctx, restored)
 }
 
-// RememberCommittedOffset remembers a partition's committed offset, even if another member owns the
-// partition. If the topic is recreated, Kafka forgets the offset. Should this process then be
-// assigned the partition, it needs the remembered offset to detect the lost messages: see
-// restoreOffsetsIfTopicRecreated.
+// RememberCommittedOffset saves a partition's committed offset in memory, because Kafka forgets the
+// offset if the topic is recreated. The saved offset then reveals the lost messages: see
+// restoreOffsetsIfTopicRecreated. This includes the partitions of other members, which may be
+// assigned to this process later.
 func (a *Assignment[P]) RememberCommittedOffset(f *Partition) {
 	if f.Committed >= 0 {
 		a.Last[f.Key()] = rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: f.Committed, Metadata: f.Note}

@@ -92,8 +92,8 @@ func (d *Decoder) internCached(previous *string, b []byte) string {
 }
 
 const (
-	// maxStrings limits the number of interned strings. Only records from other programs have this
-	// many distinct names.
+	// maxStrings limits the number of interned strings. Only records that other programs wrote can
+	// reach the limit.
 	maxStrings = 1000
 	// maxInterned is the maximum length of an interned string. Recurring strings are short.
 	maxInterned = 256

@@ -11,15 +11,16 @@ const (
 	// the burst by this long. The value is low enough that delayed redeliveries are still sent
 	// within a second of their due time.
 	idleWait = 500 * time.Millisecond
-	// idleBackoff is how often librdkafka checks the full queues of an idle member, such as a
-	// delayer whose messages are not due.
+	// idleBackoff is how often librdkafka checks whether a full partition queue has room again,
+	// while the member is idle. An idle member can have full queues: a delayer, for example, leaves
+	// its messages queued until they are due.
 	idleBackoff = 200 * time.Millisecond
 	// quietAfter is how long a member's read volume must stay low before the member counts as idle.
 	quietAfter = 2 * time.Second
-	// recordWeight is added to the size of each record when fetchWaitTuner counts the bytes read. A
-	// count of MinFetchBytes bytes indicates a backlog, because it fills the smallest prefetch
-	// queue. That queue is also full at 50 records, however tiny. With this weight, any 50 records
-	// add up to at least MinFetchBytes bytes.
+	// recordWeight is added to the size of each record when fetchWaitTuner counts the bytes read.
+	// The tuner assumes a backlog if it has read enough to fill the smallest prefetch queue. That
+	// queue is full at MinFetchBytes bytes or at 50 records, however tiny. The weight lets one test
+	// cover both limits: any 50 records count as at least MinFetchBytes bytes.
 	recordWeight = MinFetchBytes/50 + 1
 
 	// Kafka 3.6 and 3.7 return no records if reading from tiered storage takes longer than

@@ -61,9 +61,9 @@ func (s *fetcherSet) acquire(user *StandaloneConsumer, log *slog.Logger) (*fetch
 // detachConsumer removes a consumer from its fetcher, which is closed once its last consumer has
 // left.
 //
-// From then on, the fetcher accepts no new consumers. After a stall or a certificate renewal, a
-// consumer restarts in order to get a new Kafka client, so it must not be given an existing client
-// that is just as stale.
+// Once any consumer has left, the fetcher accepts no new consumers. A consumer restarts after a
+// stall or a certificate renewal in order to get a new Kafka client, and the fetcher's client would
+// be just as stale.
 func (s *fetcherSet) detachConsumer(consumer *StandaloneConsumer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -117,8 +117,8 @@ type PartitionOwnership interface {
 // Partition holds a partition's start, end and committed offsets.
 type Partition = rdkafka.PartitionOffsets
 
-// FetchPartitionOffsets returns the offsets of the given partitions, in order, and of all
-// partitions of their topics.
+// FetchPartitionOffsets returns two lists of offsets: those of the given partitions, in order, and
+// those of all partitions of the same topics.
 func FetchPartitionOffsets(ctx context.Context, o Offsets, positions []rdkafka.Position) (of []*Partition, all []Partition, err error) {
 	topics := map[string]bool{}
 	for _, p := range positions {
@@ -172,9 +172,9 @@ func (c *LostBrokerDetector) Check(ctx context.Context, member PartitionOwnershi
 	return nil
 }
 
-// ErrTooManyPartitions ends a membership so that a new one can start. librdkafka's prefetch size
-// per partition is fixed when the client is created, so many more partitions would take too much
-// memory.
+// ErrTooManyPartitions tells a member to rejoin its group with a new client. librdkafka's prefetch
+// size per partition is fixed when the client is created, so the old client would use too much
+// memory for the additional partitions.
 var ErrTooManyPartitions = errors.New("the consumer has been assigned many more partitions, and will rejoin its group to resize its fetch buffers")
 
 // maxPartitionGrowth is the factor by which a member's partition count may exceed the count that

@@ -51,7 +51,7 @@ func (s Settings) properties(brokers []string, group string) map[string]string {
 	})
 	maps.Copy(m, s.Defaults)
 	maps.Copy(m, s.User)
-	// Without static membership, an exiting member's partitions are reassigned immediately.
+	// Disable static membership, so that an exiting member's partitions are reassigned immediately.
 	delete(m, "group.instance.id")
 	delete(m, "message.max.bytes") // for producers; librdkafka refuses one above fetch.max.bytes
 	maps.Copy(m, map[string]string{

@@ -13,10 +13,11 @@ import (
 )
 
 const (
-	// poolLinger is how long an unused client stays open. It exceeds the interval of a member's
-	// offset polls.
+	// poolLinger is how long an unused client stays open. It is longer than the interval between a
+	// member's periodic requests for offsets.
 	poolLinger = 30 * time.Second
-	// minClientAge keeps callers that retry quickly from opening a client for each attempt.
+	// minClientAge is how old a client must be before an error replaces it. Otherwise a caller that
+	// retries quickly would open a client for each attempt.
 	minClientAge = time.Second
 	// A requestLimiter admits maxRequests requests at a time. A request that takes longer than
 	// slowRequest no longer counts toward that limit, so that an unresponsive broker does not block
@@ -38,7 +39,7 @@ type Pool struct {
 	standalone bool
 }
 
-// poolClients is the state that a Pool shares with the result of its Standalone method.
+// poolClients holds the clients of a Pool. Pool.Standalone returns a second Pool that shares them.
 type poolClients struct {
 	// Buffers holds the *rdkafka.Records that the members read into.
 	Buffers sync.Pool

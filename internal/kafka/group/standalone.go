@@ -45,7 +45,7 @@ func (a *PoolAdmin) OpenStandaloneConsumer(ctx context.Context, topics []string,
 		assigned: map[rdkafka.PartitionKey]bool{}, committed: map[rdkafka.PartitionKey]rdkafka.Position{},
 	}
 	s.sendCommit = func(positions []rdkafka.Position) error {
-		// A stopping consumer commits after ctx has ended.
+		// Ignore the cancellation of ctx, because a consumer still commits while it shuts down.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rdkafka.BlockingCallTimeout)
 		defer cancel()
 		return a.Commit(ctx, positions)

@@ -203,9 +203,9 @@ func (c *Consumer) Commit(positions []Position, wait bool) error {
 		c.pendingCommitRequests += parts
 		return err
 	}
-	// rd_kafka_commit has no timeout, so send the responses to a queue that can be polled with one.
-	// Destroying the queue also disables it: a late response is dropped, and the memory is freed
-	// with the last reference.
+	// rd_kafka_commit has no timeout, so send the responses to a queue and poll that queue with a
+	// timeout. A late response is dropped, because destroying the queue also disables it. The
+	// queue's memory is freed with its last reference.
 	queue := C.rd_kafka_queue_new(c.handle)
 	defer C.rd_kafka_queue_destroy(queue)
 	parts, err := c.sendCommit(positions, queue)
@@ -220,7 +220,7 @@ func (c *Consumer) Commit(positions []Position, wait bool) error {
 	return err
 }
 
-// sendCommit sends the requests of a commit, and returns how many responses queue will receive.
+// sendCommit returns the number of commit requests that it sent. Their responses arrive on queue.
 func (c *Consumer) sendCommit(positions []Position, queue *C.rd_kafka_queue_t) (parts int, err error) {
 	for part := range slices.Chunk(positions, partitionsPerCommit) {
 		list := toPartitionList(part)

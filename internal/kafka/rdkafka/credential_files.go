@@ -23,8 +23,8 @@ func HashCredentialFiles(properties map[string]string) CredentialFiles {
 			continue
 		}
 		files[path] = [sha256.Size]byte{}
-		// An unreadable path is either a directory, which librdkafka reads on demand, or an error
-		// that librdkafka reports.
+		// Ignore read errors. If the path is a directory, librdkafka reads it on demand. Otherwise
+		// librdkafka reports the error itself.
 		if text, err := os.ReadFile(path); err == nil {
 			files[path] = sha256.Sum256(text)
 		}
@@ -58,8 +58,8 @@ func (f CredentialFiles) ErrorIfChangedOnDisk(cause error) error {
 }
 
 // InvalidConfigError returns the Fault for properties that librdkafka rejected. If the properties
-// name files, the Fault is retryable (class Wait): halfway through a renewal, a certificate does
-// not match its key.
+// refer to files, the Fault is retryable (class Wait), because the files may be halfway through a
+// renewal, when the certificate does not match its key.
 func (f CredentialFiles) InvalidConfigError(what string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: what, Fix: "correct the Kafka client properties in the config file", Err: err}
 	if len(f) > 0 {

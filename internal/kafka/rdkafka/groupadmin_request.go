@@ -166,8 +166,8 @@ func (r adminRequest[T]) run(c *Consumer, broker int32, timeout time.Duration) (
 		return value, fmt.Errorf("directing an admin request to broker %d: %w", broker, err)
 	}
 	r.send(options, queue)
-	// librdkafka answers every request by its timeout. DescribeConsumerGroups may be two requests,
-	// one after the other.
+	// librdkafka delivers a result for each request within its timeout. Allow twice the timeout,
+	// because DescribeConsumerGroups may send two requests in a row.
 	event := C.rd_kafka_queue_poll(queue, C.int((2*timeout + BlockingCallTimeout).Milliseconds()))
 	if event == nil {
 		return value, ck.NewError(ck.ErrTimedOut, "", false)

@@ -120,8 +120,9 @@ func withResponseTimeout(ctx context.Context, err *error) (limited context.Conte
 	}
 }
 
-// FetchOffsets returns the partitions of the topics that exist, in any order, with all fields set.
-// It reads the end offsets first, so records written meanwhile are not included.
+// FetchOffsets returns the start, end and committed offsets of the topics' partitions, in any
+// order. It skips topics that do not exist. It reads the end offsets first, so they exclude records
+// that are written during the rest of the call.
 func (o *Offsets) FetchOffsets(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
@@ -150,8 +151,8 @@ func (o *Offsets) FetchEndOffsets(ctx context.Context, topics []string) (_ []Par
 	return partitions, nil
 }
 
-// FetchStartAndEndOffsets sets Begin and End of partitions, which must be distinct. It reads the
-// ends first.
+// FetchStartAndEndOffsets sets the Begin and End fields of each partition. The partitions must be
+// distinct. The end offsets are read first.
 func (o *Offsets) FetchStartAndEndOffsets(ctx context.Context, partitions []PartitionOffsets) error {
 	ends, err := o.List(ctx, partitions, ck.LatestOffsetSpec)
 	if err != nil {
@@ -283,8 +284,8 @@ func (o *Offsets) listWithoutRetry(ctx context.Context, partitions []PartitionOf
 	return found, nil
 }
 
-// RequestTimeout applies ctx's deadline to a librdkafka request, which would otherwise run for a
-// minute.
+// RequestTimeout returns the option that applies ctx's deadline to a librdkafka request. Without
+// the option, the request may run for a minute.
 func RequestTimeout(ctx context.Context) ck.AdminOptionRequestTimeout {
 	return ck.SetAdminRequestTimeout(timeUntilDeadline(ctx))
 }

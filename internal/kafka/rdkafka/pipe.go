@@ -109,8 +109,8 @@ func NewRecordWaiter() (*RecordWaiter, error) {
 	return &RecordWaiter{pipe}, nil
 }
 
-// Watch makes Wait return when records arrive in the partition's empty queue. The caller must read
-// the partition afterwards, because records that arrived before Watch signal nothing.
+// Watch makes Wait return when records arrive in the partition's empty queue. Records that are
+// already queued do not wake Wait, so the caller must read the partition once after Watch.
 func (w *RecordWaiter) Watch(p *Partition) { w.pipe.watch(p.queue.queue) }
 
 // Wait blocks until records arrive, Wake is called, or the timeout expires.

@@ -123,10 +123,10 @@ func (t *Topic) AckedEndOffsets() (ends []int64) {
 	}
 }
 
-// MergeEndOffset copies what another producer knows about a partition into t: its acknowledged end
-// offset if that is higher, or the fact that the log was truncated (see AckedEndOffsets). from is
-// the other producer's handle of the same topic. MergeEndOffset must not run concurrently with
-// Produce.
+// MergeEndOffset updates t's end offset of a partition from another producer's handle of the same
+// topic. It takes the other producer's acknowledged end offset if that is higher. If the other
+// producer has seen the log truncated, it copies that fact (see AckedEndOffsets). MergeEndOffset
+// must not run concurrently with Produce.
 func (t *Topic) MergeEndOffset(from *Topic, partition int32) {
 	C.ks_merge_end(t.handle, from.handle, C.int32_t(partition))
 }

@@ -51,11 +51,11 @@ const addBrokersTries = 5
 
 // addBrokers adds the bootstrap brokers again after librdkafka has lost all brokers.
 //
-// A broker that has just started briefly reports a cluster without brokers. librdkafka 2.15 then
-// forgets all brokers and schedules a re-bootstrap. But if the thread that handles the response is
-// slower than the last broker's thread, it cancels the re-bootstrap (rd_kafka_rebootstrap_tmr_stop
-// in rd_kafka_handle_Metadata) and never schedules another. Without addBrokers the client would
-// never connect again.
+// A newly started broker briefly reports that the cluster has no brokers. librdkafka 2.15 then
+// forgets all brokers and schedules a re-bootstrap. But a race can cancel the re-bootstrap: if the
+// thread that handles the response is slower than the last broker's thread,
+// rd_kafka_handle_Metadata calls rd_kafka_rebootstrap_tmr_stop too late. No other re-bootstrap is
+// scheduled, so without addBrokers the client would never connect again.
 func (c *client) addBrokers() {
 	if c.addingBrokers.Swap(true) {
 		return

@@ -63,9 +63,9 @@ func (p *Partition) ReadFetchedRecords(dst *Records, maxRecords, maxBytes int) e
 // Len is the number of records.
 func (r *Records) Len() int { return r.count }
 
-// PartitionEndOffset returns the partition's end offset if the last read reached it, meaning that
-// all records before it have been taken. It may be well above the last record's offset, because
-// transaction markers take offsets too. It requires enable.partition.eof.
+// PartitionEndOffset returns the partition's end offset, if the last read has taken all records up
+// to that end. The end may be well above the last record's offset, because transaction markers also
+// occupy offsets. The consumer must have `enable.partition.eof` set.
 func (r *Records) PartitionEndOffset() (offset int64, reached bool) { return r.end, r.ended }
 
 // Size returns the size of r's byte buffer.

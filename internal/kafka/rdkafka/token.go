@@ -49,9 +49,9 @@ type TokenClient interface {
 	SetOAuthBearerTokenFailure(reason string) error
 }
 
-// RenewTokens gives client a token, and a new one whenever half of the token's lifetime has passed.
-// A failure becomes an error event of the client, which keeps its last token. stop must be called
-// before the client is closed. With a nil token, RenewTokens does nothing.
+// RenewTokens gives the client a token, and renews the token halfway through each lifetime. If a
+// renewal fails, the client gets an error event and keeps its last token. Call stop before closing
+// the client. If the TokenFunc is nil, RenewTokens does nothing.
 //
 // It uses a timer and not librdkafka's refresh event, because nothing reads the events of an admin
 // client.

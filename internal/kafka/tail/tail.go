@@ -81,7 +81,8 @@ func consumerConfig(opts Options) *ck.ConfigMap {
 	maps.Copy(m, ck.ConfigMap{"bootstrap.servers": strings.Join(opts.Brokers, ",")})
 	switch {
 	case opts.Group == "":
-		// Assign sets the offsets. An automatic reset would silently skip or repeat records.
+		// assignAllPartitions sets explicit offsets. An automatic reset would silently skip or
+		// repeat records.
 		m["auto.offset.reset"] = "error"
 	case opts.FromBeginning:
 		m["group.id"], m["auto.offset.reset"] = opts.Group, "earliest"
@@ -171,7 +172,7 @@ func deliverRecord(consumer *ck.Consumer, opts Options, record *ck.Message, fn f
 		return nil
 	}
 	if _, err := consumer.StoreMessage(record); err != nil && !rdkafka.IsCode(err, ck.ErrState) {
-		// ErrState means that the partition has been reassigned meanwhile.
+		// ErrState is ignored: it means that the partition has been reassigned meanwhile.
 		return fmt.Errorf("storing the consumer offset %s: %w", record.TopicPartition, err)
 	}
 	return nil

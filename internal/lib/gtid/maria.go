@@ -132,9 +132,9 @@ func (p *MariaPosition) Add(id MariaID) {
 	p.newest[id.Domain] = id
 }
 
-// RewindDomainTo replaces p's GTID in the domain current.Domain with target's GTID in that domain,
-// and reports whether it did. It does nothing if target has no such GTID, or if that GTID's
-// sequence number is not below current.Sequence.
+// RewindDomainTo moves p back to target in one replication domain, current.Domain, and reports
+// whether it did. It does so only if target has a GTID in that domain whose sequence number is
+// below current.Sequence.
 func (p *MariaPosition) RewindDomainTo(target MariaPosition, current MariaID) bool {
 	id, known := target.newest[current.Domain]
 	if !known || id.Sequence >= current.Sequence {
@@ -200,8 +200,8 @@ func (h MariaHistory) HasServerAndDomain(id MariaID) bool {
 	return known
 }
 
-// TransactionsBehind estimates from the sequence numbers how many transactions of id's domain lie
-// between p and id.
+// TransactionsBehind estimates how many transactions p is behind id, by comparing their sequence
+// numbers in id's domain.
 func (p MariaPosition) TransactionsBehind(id MariaID) uint64 {
 	return id.Sequence - min(p.newest[id.Domain].Sequence, id.Sequence)
 }

@@ -161,7 +161,7 @@ func Abbreviate(text string, maxRunes int) string {
 	return text
 }
 
-// Indent indents every line of text except the first, with blanks as the prefix.
+// Indent adds a prefix to every line of text except the first.
 func Indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }
 
 // Nodes formats node IDs as "node a", or "nodes a and b".

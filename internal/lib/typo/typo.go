@@ -2,8 +2,8 @@
 // mean" hints for the config file and the commands.
 package typo
 
-// DidYouMean returns a "did you mean" hint with the name nearest to written. If no name is similar
-// enough, it returns the fallback text in the last argument.
+// DidYouMean returns a "did you mean" hint with the name that is closest to the mistyped word. If
+// no name is similar enough, it returns the fallback text in the last argument.
 func DidYouMean(written string, names []string, otherwise string) string {
 	if near := Nearest(written, names); near != "" {
 		return "did you mean " + near + "?"
@@ -11,8 +11,8 @@ func DidYouMean(written string, names []string, otherwise string) string {
 	return otherwise
 }
 
-// Nearest returns the name that is most similar to written, or "" if none is similar enough for a
-// typing error.
+// Nearest returns the name that is closest to the mistyped word, or "" if no name is close enough
+// to be a typo.
 func Nearest(written string, names []string) string {
 	return NearestWithin(min(len(written)/2, 2), written, names)
 }

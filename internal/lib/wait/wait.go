@@ -59,9 +59,9 @@ func Poll(ctx context.Context, interval time.Duration, done func() bool) bool {
 	return true
 }
 
-// ClockAlignedPause returns a pause of about d that ends on a multiple of d, or on a whole second
-// if d exceeds a second. Periodic tasks that use it wake up together, which saves CPU: an idle
-// process spends most of its CPU time on wakeups.
+// ClockAlignedPause returns a pause of about d, adjusted to end when the clock reaches a multiple
+// of d. If d exceeds a second, the pause ends on a whole second. Periodic tasks that use it wake up
+// together, which saves CPU: an idle process spends most of its CPU time on wakeups.
 func ClockAlignedPause(d time.Duration) time.Duration {
 	now := time.Now()
 	return now.Add(d).Round(min(d, time.Second)).Sub(now)
@@ -106,8 +106,8 @@ func (s *Signal) Broadcast() {
 	}
 }
 
-// WithGracePeriod returns a context that ends when d has passed since ctx ended, or when cancel is
-// called.
+// WithGracePeriod returns a context that outlives ctx by the duration d. Calling cancel ends it
+// immediately.
 func WithGracePeriod(ctx context.Context, d time.Duration) (late context.Context, cancel context.CancelFunc) {
 	late, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {

@@ -9,9 +9,9 @@ const (
 	entryOverhead = 128
 )
 
-// cache holds the recent vectors, keyed by the hash of model and text (source). It also knows the
-// texts in flight, so that concurrent writes of one text, as to the old and the new index of a
-// reindex, need only one provider request.
+// cache holds recent vectors, keyed by the hash of model and text (text.source). It also tracks the
+// texts that are being embedded, so that concurrent writes of the same text share one provider
+// request. During a reindex, for example, each text is written to both the old and the new index.
 type cache struct {
 	mu           sync.Mutex
 	fresh, stale map[string][]byte

@@ -23,7 +23,8 @@ import (
 
 const (
 	requestTimeout = 30 * time.Second
-	// maxBytesPerVector bounds a response. It fits 8,192 dimensions as indented JSON numbers.
+	// maxBytesPerVector limits the size of a response, per vector. It is enough for 8,192
+	// dimensions as indented JSON numbers.
 	maxBytesPerVector = 256 << 10
 	maxRetryAfter     = time.Hour
 	maxMessageBytes   = 200
@@ -67,7 +68,8 @@ func (e *statusError) Error() string {
 	return strings.TrimSuffix(fmt.Sprintf("status %d: %s", e.status, e.message), ": ")
 }
 
-// httpStatusOf returns 0 unless err is a statusError.
+// httpStatusOf returns the HTTP status and the Retry-After delay of a statusError. For any other
+// error, it returns zeros.
 func httpStatusOf(err error) (status int, retryAfter time.Duration) {
 	if e, ok := errors.AsType[*statusError](err); ok {
 		return e.status, e.retryAfter
@@ -219,7 +221,7 @@ func (f *floats) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// bytesPerValue is about the size of one dimension in JSON.
+// bytesPerValue is the approximate size of one vector element in JSON.
 const bytesPerValue = 13
 
 // encodeVector returns a vector as a JSON array. Every number has a fraction or an exponent, so

@@ -17,9 +17,9 @@ const (
 	// requestsPerMinute is how many requests of the maximum size fit into the tokens_per_minute
 	// limit. With a limit of 100,000 tokens, for example, one request may have 5,000 tokens.
 	requestsPerMinute = 20
-	// smallWriteHeadStart is how much earlier the rate limiter admits a write of only a few
-	// documents. It is twice the delay that a full-size request causes, so a small write never
-	// waits behind bulk writes.
+	// smallWriteHeadStart lets a write of only a few documents pass the rate limiter this much
+	// earlier than a bulk write. It is twice the delay that one full-size request causes, so a
+	// small write never waits behind bulk writes.
 	smallWriteHeadStart = 2 * time.Minute / requestsPerMinute
 	// maxRequestTokens is a third of OpenAI's limit, because tokens are only estimated.
 	maxRequestTokens = 100_000
@@ -41,7 +41,8 @@ type rateLimiter struct {
 	outage      error // if set, only the probe is sent, until it succeeds
 }
 
-// tokensPerMinuteShare returns this process's share of tokens_per_minute; 0 if there is no limit.
+// tokensPerMinuteShare returns this process's share of the `tokens_per_minute` limit, or 0 if there
+// is no limit.
 func (l *rateLimiter) tokensPerMinuteShare(leader store.Leader) float64 {
 	return float64(l.cfg.TokensPerMinute) / float64(max(leader.CachedState().Processes, 1))
 }

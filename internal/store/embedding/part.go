@@ -17,7 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// documentChunk is a chunk of one write's documents, whose vectors are in memory together.
+// documentChunk is a subset of the documents of one write. The vectors of a chunk are held in
+// memory at the same time.
 type documentChunk struct {
 	embedder   *Embedder
 	call       writeContext
@@ -73,7 +74,8 @@ func (p *documentChunk) embedAndWriteToTarget(ctx context.Context, loadedAt time
 	return err
 }
 
-// findMissingVectors extracts the texts, and takes their vectors from the cache where it can.
+// findMissingVectors fills in the documents' vectors from the cache, and lists those that are not
+// cached in p.missing.
 func (p *documentChunk) findMissingVectors() {
 	for i := range p.docs {
 		doc := &p.docs[i]

@@ -25,7 +25,8 @@ const (
 
 var errModelChanged = errors.New("the vectors are from another model than the stored vectors")
 
-// fingerprint returns the length of a vector, followed by its first values scaled to one byte each.
+// fingerprint encodes a vector compactly: the number of dimensions, followed by the first
+// fingerprintValues values, each scaled to one byte.
 func fingerprint(vector []float32) []byte {
 	out := binary.BigEndian.AppendUint32(nil, uint32(len(vector)))
 	vector = vector[:min(len(vector), fingerprintValues)]

@@ -88,8 +88,9 @@ func (p *provider) embed(ctx context.Context, c writeContext, texts []*text) {
 	}
 }
 
-// embedBatch sends texts in one request. If the request fails while the known-good Probe text alone
-// succeeds, it halves the batch to find the text that the provider refuses.
+// embedBatch sends texts in one request. If the request fails, one of the texts may be the cause,
+// so embedBatch sends the known-good Probe text alone. If that succeeds, it bisects the batch to
+// find the text that the provider rejects.
 func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text) {
 	for attempt := 1; ; attempt++ {
 		err := p.sendWithinLimits(ctx, c, texts)

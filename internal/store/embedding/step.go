@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// requestWindow is the time from the start of a write in which requests to the embedding API
-	// may begin. requestWindow plus requestTimeout must be less than maxLoadToWriteDelay, so that
-	// the documents can still be written after the last request.
+	// requestWindow is how long a write may keep starting requests to the embedding API.
+	// requestWindow plus requestTimeout must be less than maxLoadToWriteDelay, so that the
+	// documents can still be written after the last request.
 	requestWindow = 20 * time.Second
 	// maxLoadToWriteDelay is the longest allowed time between loading a document and writing it. A
 	// later write could resurrect a deleted document. Package store has the same limit.

@@ -155,8 +155,8 @@ func (o *storeCommand) approveRiskyAction(ctx context.Context) (api.Result, erro
 	})
 }
 
-// pendingApprovalFault returns the error of an action, such as a mass delete, that waits
-// for an operator to confirm it with 'store adopt'; nil if there is none.
+// pendingApprovalFault returns the error that explains why an action, such as a mass delete, is
+// blocked until an operator runs 'store adopt'. It returns nil if no action is blocked.
 func (s *Leader) pendingApprovalFault(name string, known *record.Record) *kafkasync.Fault {
 	h, live := s.storeStateAndLiveReports(name, nil)
 	s.mu.Lock()

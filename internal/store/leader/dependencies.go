@@ -92,10 +92,10 @@ func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Gene
 	return err
 }
 
-// dropQueryDepsIfUnsupported discards the reported query dependencies (e.Trace) while any
-// node runs a release that does not support them. As leader, such a node would stall on the tables
-// that are captured only for a store, because no table rule matches them. Until all nodes are
-// upgraded, periodic reconciliation keeps a new index up to date.
+// dropQueryDepsIfUnsupported discards the reported query dependencies (e.Trace) while any node runs
+// a release that does not support them. Dependencies make the pipeline capture tables that no table
+// rule matches. If such an old node became the leader, it would stall on those tables. Until all
+// nodes are upgraded, periodic reconciliation keeps a new index up to date.
 func (s *Leader) dropQueryDepsIfUnsupported(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
@@ -140,8 +140,9 @@ func (s *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r 
 	covered := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered)
 	joins := func(table string) bool { return m.Captures(table) && !slices.Contains(covered, table) }
 	joining := joins(gen.Definition.Table) || slices.ContainsFunc(gen.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
-	// Also wait until the store's Raft state shows that the tables are captured. If loading began
-	// first, that update would trigger a needless reconciliation (see MarkDependenciesTracked).
+	// Also wait until the store's Raft state is updated to show that the tables are captured. If
+	// that update came after loading had begun, it would trigger a needless reconciliation (see
+	// MarkDependenciesTracked).
 	outdated := gen.Passes.Regular != dependency.WhyResultMayChangeUnnoticed(gen.Trace, s.classifyQueryTables(gen, m))
 	return (joining || outdated) && time.Since(since) < tableCaptureTimeout
 }

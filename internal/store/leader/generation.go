@@ -152,8 +152,8 @@ func (d *storeCoordinator) markSentIfBackfillDone(ctx context.Context, gen *reco
 // deleted. rows is the number of rows sent. If that is less than half of the previous backfill's
 // count, an operator must confirm the deletes.
 //
-// For an in-place reindex, the baseline is the lower of that count and the target's current
-// document count. The latter is lower after a TRUNCATE that the store has already applied.
+// For an in-place reindex, rows is compared with the target's current document count instead, if
+// that is lower. It is lower after a TRUNCATE that the store has already applied.
 func (d *storeCoordinator) mayPurgeStaleDocuments(gen *record.Generation, rows int64) (bool, error) {
 	had, minimum := d.known.Rows, int64(0)
 	p, runs := d.report.Generations[gen.Name]

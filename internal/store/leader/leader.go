@@ -273,9 +273,9 @@ func storeDefinitionsDiffer(live []record.Report) bool {
 	return slices.ContainsFunc(live, func(r record.Report) bool { return r.Definition.Hash != live[0].Definition.Hash })
 }
 
-// chooseProcessInCharge returns the process that is in charge of the store: it runs the
-// tasks that only one process should run, such as reconciliation. The first choice is a process
-// whose config matches the newest index, then a process that is ready, then the first by name.
+// chooseProcessInCharge returns the process that runs the store's singleton tasks, such as
+// reconciliation. It prefers a process whose config matches the newest index, and then one that is
+// ready. Among equals, it takes the first by name.
 func chooseProcessInCharge(live []record.Report, known *record.Record) string {
 	rank := func(r record.Report) (n int) {
 		if newest := known.NewestIndex(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
@@ -302,8 +302,8 @@ func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *re
 		}
 	}
 	if out := m.Outlet.Load(); out != nil && reserveSeq {
-		// The error can be ignored, because it also stops the pipeline. answer.Seq then stays 0,
-		// and the store process requests a number again.
+		// Ignore the error, because the same failure also stops the pipeline. answer.Seq stays 0,
+		// so the store process asks for a sequence number again.
 		answer.Seq, _ = out.ReserveSequenceNumbers(ctx, 1)
 	}
 }

@@ -15,9 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// startFullBackfill starts a backfill of the whole table that only gen's consumer group
-// applies. It is used for a reindex, after too many rejected documents, and to repair a write-only
-// target. recordBackfill saves the backfill's ID in the index's Raft state.
+// startFullBackfill starts a backfill of the whole table for the index gen. Other consumer groups
+// do not apply its messages. Such a backfill serves a reindex, retries a large number of rejected
+// documents, or repairs a write-only target. recordBackfill saves the backfill's ID in the index's
+// Raft state.
 func (d *storeCoordinator) startFullBackfill(ctx context.Context, gen *record.Generation, recordBackfill func(*record.Generation, uint64)) error {
 	if err := d.pipeline.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return err
@@ -96,8 +97,9 @@ const (
 	// resendInterval is the minimum time between two periodic resends of all rows. Only a target
 	// whose documents cannot be read back, such as an HTTP endpoint, gets such resends.
 	resendInterval = time.Hour
-	// maxWorkPerRow caps the time per row that counts toward the duration of a resend of all rows.
-	// The pause before the next resend is proportional to that duration.
+	// maxWorkPerRow limits the pause between two resends of all rows. The pause is proportional to
+	// the duration of the last resend, and at most maxWorkPerRow of that duration counts for each
+	// row.
 	maxWorkPerRow = time.Millisecond
 	// caughtUpLag is the consumer lag below which the store is taken to have written all rows of a
 	// finished backfill.
@@ -116,9 +118,10 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 		if !isTimeToResendAllRows(gen, cmp.Or(r.PassShare, record.DefaultReconcileShare), now) {
 			return nil
 		}
-		// Record the reconciliation as running first; the next call starts the backfill. A backfill
-		// ends with a purge of the documents that were not resent, and a running reconciliation
-		// postpones that purge until the deletes have been checked against the mass delete limit.
+		// Mark the reconciliation as running now, and start the backfill in the next call. The
+		// order matters, because a backfill ends by deleting the documents that were not resent. A
+		// running reconciliation postpones those deletes until they have been checked against the
+		// mass delete limit.
 		return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Passes.Apply(event, now) })
 	}
 	b, err := d.checkOrRestartBackfill(ctx, gen, gen.Passes.Current.Backfill, func(gen *record.Generation, id uint64) {
@@ -141,9 +144,9 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 }
 
 // isTimeToResendAllRows reports whether all rows may be resent to a write-only target again.
-// timeShare is the fraction of the time that such resends may take. A backfill cannot be slowed to
-// that fraction, so the pause after it is made long enough: at 5%, a resend of one minute is
-// followed by a pause of 19 minutes.
+// Resends may run for at most the fraction timeShare of the time. A backfill cannot be slowed to
+// meet that limit, so a pause follows each resend instead. At 5%, for example, a resend of one
+// minute is followed by a pause of 19 minutes.
 func isTimeToResendAllRows(gen *record.Generation, timeShare float64, now time.Time) bool {
 	p := &gen.Passes
 	// After all rows were resent, the store deletes the documents whose rows no longer exist. Wait

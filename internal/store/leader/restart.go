@@ -24,8 +24,9 @@ import (
 //   - Otherwise a backfill resends all rows.
 
 // RecordBrokerRestart records a restart of the embedded broker in each store's Raft state, and
-// decides whether the store can resume without a repair. It must return before a pipeline acquires
-// its lease, because the lease's new epoch would invalidate every record.CleanStop.
+// decides whether the store can resume without a repair. It must finish before any pipeline
+// acquires its lease. Acquiring the lease starts a new epoch, which would invalidate the stores'
+// records of a clean shutdown (record.CleanStop).
 func (s *Leader) RecordBrokerRestart(ctx context.Context) error {
 	return s.forEachStore(func(name string) error { return s.lockAndUpdateStoreRaftState(ctx, name, s.resetStateIfBrokerChanged) })
 }
@@ -68,9 +69,9 @@ func (s *Leader) lockAndUpdateStoreRaftState(ctx context.Context, name string, e
 // messages may have been lost. The store then compares all documents with the query. If the target
 // cannot be read, all rows are resent instead.
 func (d *storeCoordinator) recoverIndexOnNewBroker(ctx context.Context, gen *record.Generation) error {
-	// The kind of recovery depends on d.report.Verifiable, which describes the target in the
-	// reporting process's config file. If this index has a different target, wait for another
-	// report.
+	// The kind of recovery depends on whether the target can be read back (d.report.Verifiable). A
+	// process reports that only for the target in its own config file. If this index has a
+	// different target, wait for another report.
 	if d.report.Definition.Place != gen.Definition.Place {
 		return nil
 	}
@@ -108,8 +109,8 @@ func topicHasExpiredMessages(lags []consumer.PartitionLag) bool {
 	return slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Begin > 0 })
 }
 
-// StoppedBroker is the embedded broker during a shutdown, after the pipelines and the senders of
-// delayed redeliveries have stopped.
+// StoppedBroker is the embedded broker during a shutdown, once nothing publishes to it any more:
+// the pipelines have stopped, and so has the sending of delayed redeliveries.
 type StoppedBroker interface {
 	// HasPendingDelays reports whether a topic has delayed redeliveries that were not sent yet.
 	HasPendingDelays(topic string) bool
@@ -162,10 +163,9 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	})
 }
 
-// mayLoadStaleRows reports whether the store may load a changed row before its
-// transaction is visible. The store would then write a stale document, which only the delayed
-// redelivery repairs. That can happen with fan-out (the touches setting), for example, because the
-// fan-out query does not wait for the transaction.
+// mayLoadStaleRows reports whether the store may read a changed row before the change is visible to
+// queries. The store would then write a stale document, which only the delayed redelivery repairs.
+// One cause is fan-out (the `touches` setting), whose query does not wait for the transaction.
 func (s *Leader) mayLoadStaleRows(gen *record.Generation) bool {
 	m := s.pipelines.Find(gen.Definition.Pipeline)
 	if m == nil || m.Router.HasFanOutRules() && m.Router.RepublishesUnchangedRows(gen.Definition.Table) {

@@ -22,7 +22,8 @@ func (s *Leader) SetStores(stores []config.Store) {
 	s.reloadedAt = time.Now()
 }
 
-// currentConfig returns the config whose Stores and StoresProblem are in effect.
+// currentConfig returns the config from the latest reload, or else from startup. Use it only for
+// the fields Stores and StoresProblem.
 func (s *Leader) currentConfig() *config.Config { return cmp.Or(s.reloaded.Load(), s.cfg) }
 
 func (s *Leader) inConfig(name string) bool {

@@ -23,8 +23,9 @@ import (
 // do not repeat each other's work. Leader.mu guards all fields except the turn channel.
 type sharedWaitState struct {
 	turn chan struct{} // a lock, held by the call that runs a phase of Leader.Wait
-	// When the last successful run of each phase of Leader.Wait began. The phases wait for changes
-	// to be published to Kafka, and to be searchable.
+	// publishPhaseBegan and searchablePhaseBegan are the start times of the last successful run of
+	// two phases of Leader.Wait. The first phase waits until changes are published to Kafka, and
+	// the second until they are searchable.
 	publishPhaseBegan, searchablePhaseBegan time.Time
 	step                                    string // what the running phase is waiting for
 
@@ -61,7 +62,8 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitForStore) (api.Result, erro
 	switch {
 	case err == nil:
 		return w.result()
-	// A dial can time out at the deadline before the context reports that the deadline has passed.
+	// Check the clock rather than limited.Err(): a dial can time out at the deadline just before
+	// the context expires.
 	case !time.Now().Before(deadline) && ctx.Err() == nil:
 		return api.Result{}, w.timeoutError((timeout + o.TimeSinceFirstAttempt()).Round(min(timeout, time.Second)))
 	}
@@ -103,9 +105,9 @@ func (w *catchUpWaiter) run(ctx context.Context) error {
 	return w.runSharedPhase(ctx, &w.state.searchablePhaseBegan, time.Now(), func() error { return w.awaitChangesSearchable(ctx) })
 }
 
-// runSharedPhase runs one phase of 'store wait', unless a concurrent request has already
-// covered it. Requests run their phases one at a time. *lastStart is when the phase's last
-// successful run began; if that is after notBefore, the phase is skipped.
+// runSharedPhase runs one phase of 'store wait', unless a concurrent request has already done the
+// work. *lastStart is the start time of the phase's last successful run; the phase is skipped if
+// that time is after notBefore. Only one request runs a phase at a time.
 func (w *catchUpWaiter) runSharedPhase(ctx context.Context, lastStart *time.Time, notBefore time.Time, phase func() error) error {
 	covered := func() bool {
 		w.mu.Lock()

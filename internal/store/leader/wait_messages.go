@@ -67,9 +67,10 @@ func (w *catchUpWaiter) awaitChangesPublished(ctx context.Context, m *supervisor
 	return w.awaitBackfills(ctx, m, w.served.Definition.Table)
 }
 
-// sendRequestToProcesses asks the store's processes to analyze the query, catch up or drain,
-// depending on which field of w.state requestField points to. It stores a new request ID there and
-// returns the ID, which a process echoes in its status report when done.
+// sendRequestToProcesses asks the store's processes to analyze the query, catch up or drain.
+// requestField selects the request: it points to w.state.analyze, catchUp or drain. The function
+// stores a new request ID in that field, and returns the ID. A process that has finished echoes the
+// ID in its status report.
 func (w *catchUpWaiter) sendRequestToProcesses(requestField *int64) int64 {
 	w.mu.Lock()
 	w.state.lastRequestID = max(time.Now().UnixNano(), w.state.lastRequestID+1)
@@ -80,10 +81,10 @@ func (w *catchUpWaiter) sendRequestToProcesses(requestField *int64) int64 {
 	return token
 }
 
-// awaitQueryAnalysis waits until a store process has analyzed the query in response to
-// requestID. The analysis is needed because the WAL does not show that a view was replaced. After a
-// schema change, awaitQueryAnalysis also waits until the pipeline tracks the query's new tables
-// and a reconciliation has been requested.
+// awaitQueryAnalysis waits until a store process has analyzed which tables the query reads, in
+// response to requestID. The analysis is needed because the WAL does not show that a view was
+// replaced. If the schema has changed, the wait continues until the pipeline tracks the query's new
+// tables and a reconciliation has been requested.
 func (w *catchUpWaiter) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
 	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
 		r := w.reportOfProcessInCharge(known)
@@ -111,9 +112,9 @@ func (w *catchUpWaiter) reportOfProcessInCharge(known *record.Record) *record.Re
 	return &live[slices.IndexFunc(live, func(r record.Report) bool { return r.Process == process })]
 }
 
-// updateLiveIndexRecord applies edit to the live index's Raft state. It also records whether the
-// pipeline now tracks the query's tables, so that 'store wait' need not wait for the next status
-// report to do that.
+// updateLiveIndexRecord applies edit to the live index's Raft state. In the same write, it records
+// whether the pipeline now tracks the query's tables. Otherwise 'store wait' would have to wait
+// until the next status report records that.
 func (w *catchUpWaiter) updateLiveIndexRecord(ctx context.Context, edit func(*record.Generation)) error {
 	h, _ := w.storeStateAndLiveReports(w.name, nil)
 	h.recordMu.Lock()
@@ -209,9 +210,9 @@ func (w *catchUpWaiter) awaitChangesSearchable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// If Served.Sweep has changed, the store has read a backfill's final message while catching
-		// up, and will purge stale documents. Those deletes need another index refresh, so repeat
-		// the wait.
+		// Repeat the wait if the store has read a backfill's final message while catching up, which
+		// changes Served.Sweep. The store then purges stale documents, and searches see those
+		// deletes only after another index refresh.
 		known, err := decodeStoreRaftState(w.records.EncodedStoreState(w.name))
 		if err != nil || known.Served == nil {
 			return cmp.Or(err, errIndexReplaced)

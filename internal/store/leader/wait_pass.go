@@ -19,9 +19,9 @@ const (
 	// maxQuickReconciliationRows is the largest table, in rows, whose reconciliation counts as
 	// quick if no duration has been measured.
 	maxQuickReconciliationRows = 10_000
-	// maxAwaitedReconciliations is how many reconciliations requested by 'store wait' are
-	// remembered: the running one, the next one, and the last finished one, so that a client's
-	// retry does not start another.
+	// maxAwaitedReconciliations is how many reconciliations the leader remembers for 'store wait':
+	// the running one, the next one, and the last finished one. A client that retries then finds
+	// its earlier reconciliation, and does not start another.
 	maxAwaitedReconciliations = 3
 )
 
@@ -93,8 +93,8 @@ func (w *catchUpWaiter) whyReconciliationNeeded(gen *record.Generation, m *super
 	case polls && poller.LastCatalogPollTime().Before(traced):
 		return "a table that the query reads may have been replaced", true
 	case gen.Trace != nil && dependency.WhyResultMayChangeUnnoticed(gen.Trace, w.classifyQueryTables(gen, m)) != "":
-		// A table that the query reads has just stopped being captured, and gen.Passes.Regular does
-		// not show that yet.
+		// The pipeline has just stopped capturing a table that the query reads. The Raft state
+		// (gen.Passes.Regular) does not show that yet.
 		return "a table that the query reads is not captured", true
 	}
 	return gen.Passes.RequestedRunReason(), false
@@ -128,9 +128,9 @@ func (w *catchUpWaiter) requestedReconciliationID() int {
 	return 0
 }
 
-// requestReconciliation makes sure that an expedited comparison of all documents with the query
-// runs, and returns its ID. The comparison sees all changes that the pipeline has published. It
-// reuses a comparison that is already requested or running, unless needsNewRun is set.
+// requestReconciliation requests an unthrottled comparison of all documents with the query, and
+// returns the comparison's ID. The comparison sees all changes that the pipeline has published.
+// Unless needsNewRun is set, a comparison that is already requested or running is reused.
 func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1
@@ -142,8 +142,8 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun b
 		covers = w.state.publishPhaseBegan
 		w.mu.Unlock()
 		p := &gen.Passes
-		// Abort a throttled reconciliation, which may be pausing for minutes. A target that cannot
-		// be read back is reconciled by a backfill, which cannot be aborted.
+		// Abort a throttled reconciliation, because it may be in a pause that lasts minutes. The
+		// exception is a write-only target: a backfill reconciles it, and cannot be aborted.
 		if r := w.reportOfProcessInCharge(&record.Record{Served: gen}); p.Current != nil && p.Current.ID > hurried && r != nil && r.Verifiable {
 			p.AbortCurrentRun()
 		}

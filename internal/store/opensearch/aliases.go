@@ -25,8 +25,8 @@ const aliasesKey = "kafkasync_aliases"
 // index is loading, searches would return hits from both the old and the new index.
 type aliasPlan struct {
 	Aliases aliases `json:"aliases"` // from the settings file and from index templates
-	// Unchecked is set until Create has moved the aliases that index templates put on the new index
-	// into this plan.
+	// Unchecked means that the new index may still have aliases from index templates. Create clears
+	// it after moving those aliases into this plan.
 	Unchecked bool `json:"unchecked,omitempty"`
 }
 

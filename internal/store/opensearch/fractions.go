@@ -16,8 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxFractionFields caps the number of fields in probeDynamicMapping's test document, because the
-// engine allows only 1,000.
+// maxFractionFields caps the number of fields in probeDynamicMapping's test document, to stay well
+// below the search engine's limit of 1,000 fields.
 const maxFractionFields = 100
 
 // numberSamples summarizes the numbers that sample documents have in one field.
@@ -114,9 +114,9 @@ func collectNumberSamplesByField(all map[string]numberSamples, path string, valu
 	}
 }
 
-// probeDynamicMapping finds out which types the engine would guess for the fields in the worst
-// case. It writes one document to a temporary index, and returns that index's mapping. The document
-// has an integer in each field in which any sample document had one. A real index is needed,
+// probeDynamicMapping finds out which types the engine would guess for the fields. It writes one
+// document to a temporary index, and returns that index's mapping. To get the worst case, it gives
+// a field an integer value if any sample document has an integer there. A real index is needed,
 // because only the engine knows the effect of its index templates.
 func (x *Index) probeDynamicMapping(ctx context.Context, fields map[string]numberSamples) (index *indexInfo, err error) {
 	document := map[string]any{}

@@ -27,7 +27,7 @@ type kind struct {
 	start     func(ctx context.Context) (*database, error)
 }
 
-// databaseKindByName returns the kind that -source names.
+// databaseKindByName returns the database system for a value of the -source flag.
 func databaseKindByName(source string) (kind, error) {
 	switch source {
 	case "postgres":

@@ -32,8 +32,8 @@ func runWithSharedServers(ctx context.Context, serverNames string, commandLine [
 		return err
 	}
 	defer func() { err = errors.Join(err, share.Close()) }()
-	// The servers are downloaded while the tests compile. After a failure, the first test that
-	// needs the server retries and reports the error.
+	// Download the servers while the tests compile. Ignore a failure: the first test that needs the
+	// server retries the download, and reports the error.
 	var installing sync.WaitGroup
 	defer installing.Wait()
 	installing.Go(func() { _ = installForTests(ctx, os.Stderr) })

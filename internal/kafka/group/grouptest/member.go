@@ -167,8 +167,8 @@ func (x *Member) Poll(limit time.Duration) (event any, err error) {
 	return event, nil
 }
 
-// revokePartitionsIfExpelled queues the lost-partition event for a member that was expelled. k.mu
-// is held.
+// revokePartitionsIfExpelled queues an rdkafka.Revoked event if the group has expelled the member.
+// k.mu is held.
 func (x *Member) revokePartitionsIfExpelled() {
 	x.heartbeat()
 	if !x.expelled {
