@@ -49,16 +49,17 @@ type Message struct {
 	// Pos is the transaction's position in the WAL or binlog, for consumers that wait for a
 	// replica; "" if unknown.
 	Pos string
-	// Delay, if not 0, announces that kafkasync sends this message again after that time. The
-	// second copy, called the delay message, repairs a consumer that loaded an outdated row.
+	// Delay is the time after which kafkasync sends this message a second time; 0 if it does not.
+	// The second copy is called the delay message. It lets a consumer that loaded an outdated row
+	// load the row again.
 	Delay   time.Duration
 	Delayed time.Duration // on a delay message: the delay that has passed; else 0
 
 	// Sweep lets consumers purge rows that were deleted without a message. It is set only on the
 	// last message of a backfill (snapshot) of a whole table, and holds the Seq at which the
-	// backfill started. Every existing row was sent with a higher Seq. A row whose Seq in the
-	// consumer's data is still below Sweep may therefore be deleted in the database, and should be
-	// checked.
+	// backfill started. Every existing row was sent with a higher Seq. If a consumer still holds a
+	// row with a Seq below Sweep, the row may have been deleted from the database. The consumer
+	// should check such rows.
 	Sweep int64
 	// For names the consumer that a backfill is meant for; all others skip the message. "" means
 	// all consumers.
@@ -75,9 +76,9 @@ type Header struct {
 	Value []byte
 }
 
-// AppendHeaders appends the message's headers to dst: first those that the messages of one
-// transaction have in common, then seq, then Extra. It appends their values to buf and returns both
-// slices. The headers refer to buf, so the caller must not reuse it while they are in use.
+// AppendHeaders appends the message's headers to dst and their values to buf, and returns both
+// slices. The headers that all messages of a transaction share come first, then "seq", then Extra.
+// The headers point into buf, so the caller must not reuse buf while they are in use.
 func (m *Message) AppendHeaders(dst []Header, buf []byte) ([]Header, []byte) {
 	add := func(key string, from int) {
 		// The slice has no spare capacity, so that an append to it cannot overwrite the next value.

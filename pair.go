@@ -2,8 +2,9 @@ package kafkasync
 
 import "time"
 
-// Pair registers that messages in Topic are to be sent a second time after Delay. It is committed
-// to Raft before the first message with that delay is published to the topic.
+// Pair is a topic and a redelivery delay: messages in Topic are to be sent a second time after
+// Delay. A Pair is committed to Raft before the first message with that delay is published to the
+// topic.
 type Pair struct {
 	Topic string
 	Delay time.Duration

@@ -28,9 +28,9 @@ const (
 	snapshotInterval         = 2 * time.Minute
 )
 
-// defaultDiskTimeout is far longer than a write to a busy disk takes. It is also short enough that
-// a pipeline, which keeps publishing while Raft commits stall, does not run out of reserved message
-// sequence numbers.
+// defaultDiskTimeout is the default Config.DiskTimeout. It is far longer than a write to a busy
+// disk takes. It must not be much longer: a pipeline keeps publishing while Raft commits stall, and
+// would run out of reserved message sequence numbers.
 const defaultDiskTimeout = 10 * time.Second
 
 // Peer is the ID and advertised address of a node.
@@ -62,8 +62,8 @@ type Config struct {
 	// TLS secures the connections between nodes; if it is nil, every machine that reaches Listen
 	// can connect.
 	TLS *TLS
-	// ElectionTimeout is how long a leader may be silent before the others vote; a leader without a
-	// quorum steps down after four fifths of that time. Default 500 ms.
+	// ElectionTimeout is how long a leader may be silent before the other nodes start an election.
+	// A leader without a quorum steps down after four fifths of that time. Default 500 ms.
 	ElectionTimeout time.Duration
 	// SnapshotThreshold is the number of log entries after which the log is replaced by a snapshot.
 	// Default 4096.
@@ -165,8 +165,8 @@ func (c Config) raftConfig(dataDirID string) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = serverID(c.ID, dataDirID)
 	timeout := c.ElectionTimeout
-	// Use a longer timeout for a single node. It elects itself at once anyway, and frequent checks
-	// of its leader lease would only cause idle wakeups.
+	// Use a longer timeout for a single node. Such a node elects itself at once anyway. With a
+	// short timeout, Raft would needlessly wake an idle process to check its leader lease.
 	if c.Address == "" {
 		timeout *= 10
 	}

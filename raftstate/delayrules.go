@@ -16,8 +16,10 @@ import (
 )
 
 // ruleMatchesTopicAndDelay reports whether a redelivery rule (a topic glob and a delay) matches a
-// topic and its delay. Do not call this function from the Raft state machine. The state machine
-// must behave the same in every release, so the glob syntax could then never be changed.
+// topic and its delay.
+//
+// Do not call this function from the Raft state machine, which must behave the same in every
+// release. Such a call would freeze the glob syntax forever.
 func ruleMatchesTopicAndDelay(rule RedeliveryRule, topic kafkasync.Pair) bool {
 	return rule.Delay == topic.Delay && glob.Match(rule.Topics, topic.Topic)
 }

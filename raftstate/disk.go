@@ -114,9 +114,11 @@ func (d *disk) write(fn func() error) error {
 }
 
 // writeWithTimeout runs write and returns its result. It returns errWriteTimeout if the write
-// exceeds the timeout and the other nodes have a quorum without this one: a leader blocked on its
-// disk still sends heartbeats, so no other node would take over. A timed-out write may still
-// succeed, which is equivalent to a crash between a write and its acknowledgment.
+// exceeds the timeout and the other nodes have a quorum without this node.
+//
+// The timeout is needed because a leader with a hung disk still sends heartbeats, so no other node
+// would take over. A timed-out write may still succeed later. That is equivalent to a crash between
+// a write and its acknowledgment.
 func (d *disk) writeWithTimeout(write func() error) error {
 	d.mu.Lock()
 	expendable := d.othersHaveQuorum
@@ -177,7 +179,7 @@ func (d *disk) hasRaftStarted() bool {
 	return d.running
 }
 
-// unblockFailedTermWrite lets SetUint64 return if it is blocked after failing to store the Raft
-// term. Blocking keeps the node from talking to its peers in a term that is not on disk. Call this
+// unblockFailedTermWrite wakes up a SetUint64 call that has failed to store the Raft term. That
+// call blocks, so that the node does not talk to its peers in a term that is not on disk. Call this
 // method once, after the node has been disconnected or Raft has stopped.
 func (d *disk) unblockFailedTermWrite() { close(d.released) }

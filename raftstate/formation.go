@@ -36,7 +36,8 @@ func (f *clusterFormation) mayBootstrap(found pollResult) bool {
 
 func (info nodeInfo) hasNoCluster() bool { return info.empty && info.cluster == "" }
 
-// checkPeerConflicts returns a Fault if the poll found a problem that only an operator can resolve.
+// checkPeerConflicts returns a Fault if the other nodes' replies show a problem that only an
+// operator can resolve, such as two different clusters.
 func (f *clusterFormation) checkPeerConflicts(found pollResult, now time.Time, timeout time.Duration) error {
 	var known *reply // the cluster member with the longest log
 	for i, r := range found.replies {

@@ -18,11 +18,12 @@ import (
 // joinPollInterval is the interval at which a node without a cluster polls the other nodes.
 const joinPollInterval = 100 * time.Millisecond
 
-// bootstrapWaitTimeouts is how many election timeouts a node waits before it creates a cluster, if
-// its data directory is empty and its config file lists no other node. The node may have lost its
-// data and still belong to a cluster, in which case a member connects during the wait. That takes
-// longest if this node was the leader: up to three timeouts, until the others request its vote.
-// Otherwise the leader dials it several times per timeout.
+// bootstrapWaitTimeouts is how many election timeouts a node waits before it creates a single-node
+// cluster. The wait applies if the data directory is empty and the config file lists no other node.
+//
+// Such a node may have lost its data and still belong to a cluster. A member of that cluster then
+// connects during the wait. A leader dials several times per timeout. If this node was the leader,
+// the others take up to three timeouts to request its vote.
 const bootstrapWaitTimeouts = 4
 
 // discovery finds the node's cluster when the data directory is empty, and whenever no leader has
@@ -35,9 +36,9 @@ type discovery struct {
 	address          string // this node's advertised address
 	processID        string // see Node.process
 
-	// seen holds each node's latest reply since the leader was lost. The replies are kept because a
-	// node with an empty data directory exits once it finds that a majority has lost its data, and
-	// this node must keep reporting that loss.
+	// seen holds each node's latest reply since the leader was lost. A node with an empty data
+	// directory exits when it finds that a majority of the nodes have lost their data. Keeping its
+	// last reply lets this node continue to report that loss.
 	seen map[Peer]nodeInfo
 
 	admitted     <-chan struct{} // see Node.admitted
@@ -118,9 +119,11 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 }
 
 // checkNoExistingCluster waits briefly, and fails if a member of an existing cluster dials this
-// node. It is for an empty node whose config file lists no other node. Nodes may have been added
-// since the file was written, so their connections are the only sign that a cluster exists.
-// Bootstrapping a second cluster would run the same pipelines twice.
+// node. Bootstrapping a second cluster would run the same pipelines twice.
+//
+// The check is for a node with an empty data directory whose config file lists no other node. Nodes
+// may have been added since the file was written. An incoming connection is then the only sign that
+// a cluster exists.
 func (s *discovery) checkNoExistingCluster(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -194,9 +197,9 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 		return err
 	}
 	if leader := leaderAddress(found); leader != "" {
-		// The leader sends heartbeats to every member that it can reach. So this node is not a
-		// member, its address has changed, or the leader cannot connect to it, for example because
-		// of a firewall.
+		// A leader exists, but this node gets no heartbeats from it. So this node is not a member,
+		// its address has changed, or the leader cannot connect to it, for example because of a
+		// firewall.
 		err := s.askToJoin(ctx, leader)
 		if kafkasync.ClassOf(err) == kafkasync.Stop {
 			return err
@@ -219,9 +222,10 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 }
 
 // checkNoDuplicateOfThisNode returns a Fault if a second process runs with a copy of this node's
-// data directory. With two such processes, the leader would replicate to the one that most recently
-// asked to join. The check asks for the process ID at every address known for this node. It misses
-// a duplicate that runs an older release, which does not support that request.
+// data directory. The leader would replicate to whichever of the two processes last asked to join.
+//
+// The check contacts every address known for this node, and asks for the process ID. It misses a
+// duplicate that runs an older release, which does not support that request.
 func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []raft.Server, found pollResult) error {
 	self, addresses := serverID(s.cfg.ID, s.storage.incarnation), map[string]bool{}
 	for _, r := range found.replies {

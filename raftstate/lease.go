@@ -56,8 +56,8 @@ func newLease(n *Node, pipeline string, r state.PipelineState) *Lease {
 	}
 }
 
-// Position returns the position that was committed last, under any lease; "" before the first
-// commit.
+// Position returns the last position committed by this lease or an earlier one. It is "" before the
+// first commit.
 func (l *Lease) Position() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -89,8 +89,8 @@ func (l *Lease) HasSkippedChanges() bool { return l.skippedChanges }
 // earlier leases used are lower.
 func (l *Lease) FirstMessageSequenceNumber() int64 { return l.firstSequence }
 
-// ReservedSequenceNumbersEnd returns the first sequence number that may not be used yet. It starts
-// at FirstMessageSequenceNumber.
+// ReservedSequenceNumbersEnd returns the first sequence number that is not reserved yet. In a new
+// lease, it equals FirstMessageSequenceNumber.
 func (l *Lease) ReservedSequenceNumbersEnd() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -124,8 +124,8 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 	return nil
 }
 
-// MarkServerSetupStarted returns once a quorum has recorded that the database setup is about to
-// start.
+// MarkServerSetupStarted records that the setup of the source database is about to start, and waits
+// for a quorum.
 func (l *Lease) MarkServerSetupStarted(ctx context.Context) error {
 	if _, err := l.node.propose(ctx, state.MarkDatabaseSetupStarted{Pipeline: l.pipeline, Epoch: l.epoch}); err != nil {
 		return fmt.Errorf("recording that the database setup of pipeline %q has started: %w", l.pipeline, err)
@@ -134,9 +134,8 @@ func (l *Lease) MarkServerSetupStarted(ctx context.Context) error {
 }
 
 // ReserveSequenceNumbersUpTo reserves the sequence numbers below limit for this pipeline's messages
-// (their seq header), and returns once a quorum has stored that. The next leader starts at the
-// limit, so it never reuses a number. The call does nothing unless limit is higher than the current
-// one.
+// (their "seq" header), and waits for a quorum. The next leader starts at limit, so it never reuses
+// a number. The call does nothing if those numbers are already reserved.
 func (l *Lease) ReserveSequenceNumbersUpTo(ctx context.Context, limit int64) error {
 	if limit <= l.ReservedSequenceNumbersEnd() {
 		return nil
@@ -161,8 +160,8 @@ func (l *Lease) CapturedTables() []source.Coverage {
 	return slices.Clone(l.capturedTables)
 }
 
-// SaveCapturedTables returns once a quorum has atomically stored the new list of captured tables
-// and the additional gaps (ranges of missed changes).
+// SaveCapturedTables atomically replaces the list of captured tables and adds gaps (ranges of
+// missed changes). It waits for a quorum.
 func (l *Lease) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	covered = slices.Clone(covered) // it becomes part of the state
 	r, err := l.node.propose(ctx, state.SetCapturedTables{Pipeline: l.pipeline, Epoch: l.epoch, Covered: covered, Gaps: slices.Clone(gaps)})
@@ -189,7 +188,8 @@ func (l *Lease) RegisterTopicForRedelivery(ctx context.Context, p kafkasync.Pair
 	return nil
 }
 
-// TopicsWithRedelivery returns the registered topics of all pipelines.
+// TopicsWithRedelivery returns the topics of all pipelines that are registered for delayed
+// redelivery.
 func (l *Lease) TopicsWithRedelivery() []kafkasync.Pair {
 	topics, _ := l.node.TopicsWithRedelivery()
 	return topics
@@ -242,9 +242,9 @@ func (l *Lease) SkipChangesUpTo(ctx context.Context, resumeAt source.Position, c
 	return nil
 }
 
-// SetPipelinePausedSince returns once a quorum has stored the time at which the pipeline was
-// paused. The zero time resumes the pipeline. The change takes effect with the next lease. A node
-// on an old release (feature Level below PausesSince) would ignore the pause.
+// SetPipelinePausedSince pauses the pipeline by storing the start time of the pause, and waits for
+// a quorum. The zero time resumes the pipeline. The change takes effect with the next lease. A node
+// that runs an old release (its feature Level is below PausesSince) would ignore the pause.
 func (l *Lease) SetPipelinePausedSince(ctx context.Context, since time.Time) error {
 	if _, err := l.node.propose(ctx, state.PauseTimesBucket().CommandToPut(l.pipeline, since)); err != nil {
 		return fmt.Errorf("recording whether pipeline %q is paused: %w", l.pipeline, err)
@@ -252,14 +252,14 @@ func (l *Lease) SetPipelinePausedSince(ctx context.Context, since time.Time) err
 	return nil
 }
 
-// WALLimitExceededTimes returns the times at which the pipeline resumed, on any node, after its
-// replication slot had exceeded the WAL retention limit.
+// WALLimitExceededTimes returns one time for each restart of the pipeline that followed its
+// replication slot exceeding the WAL retention limit. It covers all nodes.
 func (l *Lease) WALLimitExceededTimes() []time.Time {
 	return bucketValue(l.node.machine, state.WALLimitExceededTimesBucket(), l.pipeline)
 }
 
-// SaveWALLimitExceededTimes returns once a quorum has stored the times at which the pipeline
-// resumed after its slot exceeded the WAL retention limit.
+// SaveWALLimitExceededTimes stores the list that WALLimitExceededTimes returns, and waits for a
+// quorum.
 func (l *Lease) SaveWALLimitExceededTimes(ctx context.Context, times []time.Time) error {
 	if _, err := l.node.propose(ctx, state.WALLimitExceededTimesBucket().CommandToPut(l.pipeline, times)); err != nil {
 		return fmt.Errorf("recording that pipeline %q resumes after its slot exceeded the WAL retention limit: %w", l.pipeline, err)
@@ -267,14 +267,15 @@ func (l *Lease) SaveWALLimitExceededTimes(ctx context.Context, times []time.Time
 	return nil
 }
 
-// Topics returns the entries that SaveTopicOffsets stored last, under any lease, such as the
-// acknowledged Kafka offsets of each topic. See pipeline.TopicStateStore for their format.
+// Topics returns the entries that were last saved with SaveTopicOffsets, by this lease or an
+// earlier one. They include the offsets that Kafka has acknowledged for each topic. See
+// pipeline.TopicStateStore for their format.
 func (l *Lease) Topics() []string {
 	return bucketValue(l.node.machine, state.TopicOffsetsBucket(), l.pipeline)
 }
 
-// SaveTopicOffsets returns once a quorum has stored the offsets that Kafka has acknowledged for the
-// pipeline's topics. See pipeline.TopicStateStore.
+// SaveTopicOffsets stores the offsets that Kafka has acknowledged for the pipeline's topics, and
+// waits for a quorum. See pipeline.TopicStateStore.
 func (l *Lease) SaveTopicOffsets(ctx context.Context, topics []string) error {
 	if _, err := l.node.propose(ctx, state.TopicOffsetsBucket().CommandToPut(l.pipeline, topics)); err != nil {
 		return fmt.Errorf("storing the offsets that Kafka has acknowledged for pipeline %q: %w", l.pipeline, err)
@@ -288,7 +289,8 @@ func (l *Lease) SaveTopicOffsets(ctx context.Context, topics []string) error {
 func (l *Lease) DeletePipelineState(ctx context.Context) error {
 	l.SetSourceSpecificState("")
 	commands := []state.Command{state.DropPipeline{Pipeline: l.pipeline, Epoch: l.epoch}}
-	// A later pipeline with the same name must not start paused.
+	// Also delete the pipeline's entries in the state buckets, such as its pause time. Otherwise a
+	// later pipeline with the same name could start paused.
 	for _, note := range state.CommandsToDeletePipeline(l.pipeline) {
 		if len(l.node.machine.redeliveryRulesOfMember(note.Member)) > 0 {
 			commands = append(commands, note)
@@ -323,9 +325,10 @@ func (n *Node) SaveBackfill(ctx context.Context, pipeline string, f Backfill, re
 // historyInterval is the interval between the positions that a positionHistory keeps.
 const historyInterval = 5 * time.Minute
 
-// positionHistory remembers the pipeline's position from a few minutes ago. A server that has lost
-// only its newest WAL or binlog still has that position in its history, whereas a stale copy of the
-// server does not. The position therefore tells the two cases apart.
+// positionHistory remembers the pipeline's position from a few minutes ago. That position
+// distinguishes two kinds of database server that are behind the checkpoint. A server that has lost
+// only its newest WAL or binlog still has the position in its history. A stale copy of the server
+// does not.
 type positionHistory struct {
 	earlier source.Position // between one and two historyIntervals old
 	next    source.Position // replaces earlier after another historyInterval
@@ -344,10 +347,12 @@ func (t *positionHistory) recordPosition(p source.Position, now time.Time) (minu
 	return t.earlier
 }
 
-// encodeCheckpointExtras packs Lease.SourceSpecificState and Lease.PositionMinutesAgo into the
-// single field state.Commit.Intact, because older releases could not decode an additional field. On
-// MySQL, those releases ignore what follows the space. On Postgres they ignore the whole value,
-// which only makes them overestimate missed changes.
+// encodeCheckpointExtras joins Lease.SourceSpecificState and Lease.PositionMinutesAgo with a space.
+// They share the field state.Commit.Intact, because older releases could not decode an additional
+// field.
+//
+// With a MySQL source, older releases ignore what follows the space. With a Postgres source they
+// ignore the whole value, which only makes them overestimate missed changes.
 func encodeCheckpointExtras(sourceState, minutesAgo source.Position) source.Position {
 	return sourceState + " " + minutesAgo
 }

@@ -51,8 +51,8 @@ func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx conte
 	}
 }
 
-// claimPipeline registers a HoldLease call for a pipeline, or fails if there is one
-// already.
+// claimPipeline records that a HoldLease call is running for a pipeline. It fails if another such
+// call is running already.
 func (n *Node) claimPipeline(pipeline string) (leave func(), err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -123,9 +123,9 @@ func (n *Node) acquireLease(ctx context.Context, t *leadershipTerm, pipeline str
 	return newLease(n, pipeline, r), nil
 }
 
-// assignClusterID stores the cluster ID before the first lease is granted. It waits until a
-// majority of the members are voters: while this node is the only voter, losing its disk would lose
-// the lease.
+// assignClusterID stores the cluster ID before the first lease is granted. It first waits until a
+// majority of the members are voters. If this node were the only voter, the lease would be stored
+// only on its disk, and be lost with that disk.
 func (n *Node) assignClusterID(ctx context.Context, t *leadershipTerm) error {
 	for {
 		r, err := n.raftIfLeader()
@@ -149,15 +149,17 @@ func (n *Node) assignClusterID(ctx context.Context, t *leadershipTerm) error {
 		case <-time.After(maintainInterval):
 		}
 	}
-	// This Raft log entry follows the promotions to voter, so it commits only once a quorum of all
-	// the voters has stored it. The cluster ID therefore survives the loss of this node's disk.
+	// The loop above has waited for nodes to be promoted to voters. This entry follows those
+	// promotions in the Raft log, so a quorum of all the voters must store it. The cluster ID
+	// therefore survives the loss of this node's disk.
 	if _, err := n.propose(ctx, state.SetClusterID{ClusterID: n.localClusterID()}); err != nil {
 		return fmt.Errorf("storing the cluster id: %w", err)
 	}
 	return nil
 }
 
-// callWithLease calls fn with a context that is canceled when ctx is or when the term ends.
+// callWithLease calls fn with a context that ends when ctx ends, or when this node's term as leader
+// ends.
 func callWithLease(ctx context.Context, t *leadershipTerm, l *Lease, fn func(context.Context, *Lease) error) error {
 	held, cancel := context.WithCancelCause(ctx)
 	watched := make(chan struct{})

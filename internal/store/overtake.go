@@ -21,7 +21,7 @@ const (
 	// maxQueuedSmallTxnMessages such messages.
 	smallTxnMessages, maxQueuedSmallTxnMessages = 10, 100
 	// tailDuration is how long the store keeps tailing the topic for small transactions after the
-	// last large batch, which is the last sign that the consumer lags.
+	// consumer was last seen to lag, that is, after the last large batch.
 	tailDuration = 10 * time.Second
 	// smallTxnVisibleTimeout is how long a prioritized change waits for its transaction to become
 	// visible to queries in the source database. After that, the change loses its priority, and the
@@ -162,8 +162,8 @@ func (gen *generation) isReadByApplications() bool {
 // moves on, so that a document never has two writers. Otherwise the goroutine could load a row,
 // stall while the handler applies a truncate, and then write the deleted row back.
 func (gen *generation) startPrioritizingSmallTxns(ctx context.Context, batch []kafkasync.Message, beingWritten []Document) (stop func()) {
-	// Shortly after a large batch, a medium-sized one also counts as lag: it may be the tail of a
-	// bulk change, and competes with other partitions' large batches for a writer slot.
+	// Shortly after a large batch, a medium-sized batch also counts as lag. It may be the end of a
+	// bulk change, and must compete with other partitions' large batches for the writer semaphore.
 	behind := isBacklog(batch) || len(batch) > smallTxnMessages && gen.smallTxns.hasLaggedRecently()
 	if !behind || !gen.isReadByApplications() {
 		return func() {}

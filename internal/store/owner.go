@@ -40,9 +40,9 @@ func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer)
 		return nil, nil
 	}
 	claims, err := s.cfg.Target.Owners.ListIndexOwners(ctx)
-	// Keep only the indexes that conflict with this store. Once the target has a live index, other
-	// stores' non-live indexes are no conflict. Otherwise an index left by the previous owner would
-	// block every reindex after a takeover with 'store adopt'.
+	// Keep only the indexes that conflict with this store. Once the target has a live index, ignore
+	// other stores' indexes that are not live. Otherwise, after a takeover with 'store adopt', the
+	// previous owner's leftover index would block every reindex.
 	established := known.Served != nil || slices.ContainsFunc(claims, func(c IndexOwnership) bool { return c.Served })
 	return slices.DeleteFunc(claims, func(c IndexOwnership) bool {
 		if c.Generation == "" { // rows without metadata; ours if the store has a live index
@@ -68,8 +68,8 @@ func (s *Store) checkMayTakeOverIndexes(answer *record.Answer, foreign []IndexOw
 	return nil
 }
 
-// OwnershipConflictFault returns the error for a store whose target already belongs to c.Owner. The
-// parameter place names the target, and the parameter "to" is the store that is refused.
+// OwnershipConflictFault returns the error for a store whose target already belongs to c.Owner.
+// `place` names the target, and `to` is the store that wanted to write to it.
 func (c IndexOwnership) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
 	whose := fmt.Sprintf("store %s of another kafkasync installation", c.Owner.Store)
 	switch c.Owner.Installation {
@@ -114,9 +114,9 @@ func (gen *generation) createIndexIfTargetIsOurs(ctx context.Context, answer *re
 		return gen.ownerConflict
 	}
 	if gen.def.InPlace && len(foreign) > 0 && foreign[0].Generation > gen.name {
-		// The store is taking over a target that is overwritten in place. Such a target refuses a
-		// generation that is older than its current generation, and gen is older (the names are
-		// start times). ErrDataLost makes the leader start a new generation.
+		// This store is taking over a target that is reindexed in place. The target's current
+		// generation is newer than gen (the names are start times), so the target would refuse
+		// gen's writes. Return ErrDataLost, which makes the leader start a new generation.
 		return ErrDataLost
 	}
 	gen.removeEphemeralIndexes(ctx, slices.DeleteFunc(foreign, func(c IndexOwnership) bool { return c.Served }))

@@ -109,11 +109,13 @@ func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *
 	}
 	current := passes.Current
 	if gen.reconciliation == nil || gen.reconciliation.isAbortedOrReassigned() {
-		// An interrupted reconciliation is aborted instead of resumed in two cases: it is a
-		// background reconciliation and those are now disabled, or its table scan is complete. In
-		// the second case the remaining phase, listing the target's IDs, starts over after each
-		// restart. With frequent deployments, a large store might never finish that phase, and so
-		// never scan its table again.
+		// Abort an interrupted reconciliation instead of resuming it in two cases.
+		//
+		// The first is a background reconciliation, if those are now disabled.
+		//
+		// The second is a reconciliation whose table scan is complete. Its remaining phase, listing
+		// the target's IDs, starts over after each restart. With frequent deployments, a large
+		// store might never finish that phase, and so never scan its table again.
 		if current.Walked || current.IsRoutineDriftCheck() && gen.store.backgroundPacer == nil {
 			end := &record.ReconciliationEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
 			return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Pass: end, RequestPass: current.Why})
@@ -204,10 +206,10 @@ func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error
 	if err := p.generation.documents.AwaitVisible(ctx, p.stored.CommitsToAwait()); err != nil {
 		return err
 	}
-	// Wait for the writes in flight if a change has requested this reconciliation. A consumer may
-	// have loaded a document before that change, and not written it yet. The table scan would find
-	// the document correct, and the stale write would land afterwards. Periodic reconciliations
-	// need not wait, because the next one repairs such a document.
+	// If a change has triggered this reconciliation, first wait for the writes in flight. A
+	// consumer may have loaded a document before the change, and not written it yet. That stale
+	// write could land after the table scan has found the document correct. Periodic
+	// reconciliations need not wait, because their next run repairs such a document.
 	if !p.stored.IsRoutineDriftCheck() && p.stored.Why != p.generation.cachedRaftState().Passes.Regular {
 		if err := p.generation.awaitMessagesHandled(ctx); err != nil {
 			return err
@@ -219,9 +221,9 @@ func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error
 	if err := p.recheckAndRepairMismatches(ctx); err != nil {
 		return err
 	}
-	// The next phase lists all IDs in the target. Save the progress first only if it is worth a
-	// Raft write: the store is large, so that the listing takes long, or there are stale documents
-	// to report.
+	// The next phase lists all IDs in the target. Saving the progress costs a Raft write, so save
+	// it first only if the store is large, and the listing will take long, or if there are stale
+	// documents to report.
 	if p.progress.Checked > maxSuspects || p.drift != nil {
 		if err := p.saveProgress(ctx, false); err != nil {
 			return err
@@ -260,8 +262,9 @@ func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string
 		if one.want.exists && !p.tableScanned {
 			p.progress.Checked++
 		}
-		// Background reconciliation leaves other programs' documents to the weekly verification,
-		// unless the store is meant to be the target's only writer (it has a Watcher).
+		// Background reconciliation ignores documents that other programs have written; the weekly
+		// verification handles them. The exception is a target with a Watcher, to which only this
+		// store is meant to write.
 		leave := one.changedByOtherProgram() && p.stored.IsRoutineDriftCheck() && p.generation.target.Watcher == nil
 		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.blockedDeletes[id] && !leave {
 			p.suspects[id] = one

@@ -23,11 +23,11 @@ type drift struct {
 	fields    []string
 }
 
-// findDriftedDocuments rechecks the mismatched documents in p.suspects, and returns those that
-// no pending Kafka message will update. It removes from p.suspects those that need no repair.
+// findDriftedDocuments rechecks the mismatched documents in p.suspects, and returns the ones that
+// no pending Kafka message will update. It also removes the false alarms from p.suspects.
 //
-// The result triggers a warning, so it omits doubtful documents: a false alarm costs more than a
-// missed alarm. The omitted documents are still repaired.
+// The result triggers a warning, so it omits doubtful documents: a wrong warning costs more than a
+// missing warning. The omitted documents are still repaired.
 func (p *reconciliation) findDriftedDocuments(ctx context.Context) (found drift, err error) {
 	// Compare again: most mismatches were changes in flight, which have been applied by now.
 	if found.documents, err = p.compareAgain(ctx, p.suspects); err != nil {
@@ -83,8 +83,9 @@ func (p *reconciliation) staleDocumentsAreExpected() bool {
 		known.HasUnhandledSchemaChange() || passes.Regular != "" || passes.Requested != nil || p.progress.Held > 0
 }
 
-// readVersions returns the versions of documents in the target. It removes from the documents map
-// those that another program has deleted, so that they are not reported as missed changes.
+// readVersions returns the version that each document has in the target. If another program has
+// deleted a document, readVersions removes it from the documents map, so that it is not reported as
+// a missed change.
 func (p *reconciliation) readVersions(ctx context.Context, documents map[string]comparison) (map[string]int64, error) {
 	versions := map[string]int64{}
 	return versions, p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d Document) {
@@ -182,8 +183,8 @@ func (p *reconciliation) recordDrift(ctx context.Context, found drift) error {
 	return nil
 }
 
-// mergeExamples returns up to maxExamples distinct strings, sorted and cut to maxReasonBytes
-// bytes.
+// mergeExamples returns up to maxExamples distinct strings from the lists, in sorted order. Each
+// string is truncated to maxReasonBytes bytes.
 func mergeExamples(lists ...[]string) []string {
 	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 	all = all[:min(len(all), maxExamples)]

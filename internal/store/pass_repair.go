@@ -38,11 +38,13 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// Wait until the consumers have handled their messages. A consumer waits until a message's
+	// transaction is visible, so the repair then sees those transactions too.
+	//
 	// A transaction can reach Kafka before queries see it, as while a synchronous standby is down.
-	// The repair could then load the old row, and write it with a higher version than that of the
-	// transaction's message. The target would ignore the consumer's later write of the new row.
-	// Consumers wait until a message's transaction is visible, so waiting for the consumers
-	// prevents that.
+	// Without the wait, the repair could load the old row, and write it with a higher version than
+	// the transaction's message has. The target would then ignore the consumer's write of the new
+	// row.
 	if err := p.generation.awaitMessagesHandled(ctx); err != nil {
 		return err
 	}
@@ -78,9 +80,10 @@ func (p *reconciliation) recountDocumentsInTarget(ctx context.Context) error {
 	return err
 }
 
-// repair loads the documents again, and writes those that still differ from the target. If this
-// load also differs from the table scan's load, then either the row has changed or the query is
-// nondeterministic. repairChangingDocuments tells the two cases apart with a third load.
+// repair loads the documents a second time, and writes those that still differ from the target. A
+// document may also differ from its first load, in the table scan. Then either its row has changed
+// or the query is nondeterministic. repairChangingDocuments tells the two cases apart with a third
+// load.
 func (p *reconciliation) repair(ctx context.Context, docs []Document) error {
 	var changed []Document // their bodies are kept only up to maxBytes
 	size := 0
@@ -111,9 +114,10 @@ func (p *reconciliation) repair(ctx context.Context, docs []Document) error {
 	return p.repairChangingDocuments(ctx, changed)
 }
 
-// repairChangingDocuments loads and writes the documents whose content changed between the table
-// scan and the reload by repair. A document whose content changes again in this third load is
-// nondeterministic, as with now(), and is written only if ReconciliationRun.Rewrite is set.
+// repairChangingDocuments loads documents a third time and writes them. changed holds the documents
+// that differed between their first two loads, in the table scan and in repair. If a document
+// differs yet again, it is nondeterministic, as with now(). Such a document is written only if
+// ReconciliationRun.Rewrite is set.
 func (p *reconciliation) repairChangingDocuments(ctx context.Context, changed []Document) error {
 	bodies, stored := make(map[string][]byte, len(changed)), make(map[string]documentState, len(changed))
 	for i := range changed {

@@ -65,10 +65,9 @@ func (s *Store) whyQueryMustNotRun(query string) error {
 	if query != s.cfg.Definition.Query {
 		return nil
 	}
-	// A query must normally pass checkQuery first. But the stores are checked one at a time, so
-	// after a restart a store may wait for seconds. With the embedded broker, no other process can
-	// apply changes meanwhile. So in that setup, run the query before its check if the live index
-	// was built from the same definition.
+	// Skip the wait for checkQuery if the broker is embedded and the live index was built from the
+	// same definition. The stores are checked one at a time, so after a restart that wait can take
+	// seconds. With the embedded broker, no other process can apply changes meanwhile.
 	known := &s.answer.Load().Record
 	if errors.Is(s.queryErr, errNotAnalyzed) && known.Broker != "" && known.Served != nil && known.Served.Definition.Hash == s.cfg.Definition.Hash {
 		return nil
@@ -85,9 +84,9 @@ const (
 	analysisRetryInterval = 5 * time.Second
 )
 
-// refreshDependencies determines which tables the query reads and reports them to the leader,
-// periodically and for each 'store wait' command. The leader makes the pipeline track those tables:
-// see leader/dependencies.go.
+// refreshDependencies determines which tables the query reads, and reports them to the leader. It
+// does so periodically, and for each 'store wait' command. The leader makes the pipeline track
+// those tables: see leader/dependencies.go.
 func (gen *generation) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	s, age := gen.store, time.Since(gen.analyzedAt)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()

@@ -53,10 +53,10 @@ func (s *Store) mayReindexWithChangedQuery() (allowed, wouldDeleteMost bool) {
 	return compared && s.queryChangeCheck.blockedErr == nil, compared && s.queryChangeCheck.blockedErr != nil
 }
 
-// blockDestructiveQueryChange prevents a wrong WHERE clause in a changed query from emptying a
-// target that is reindexed in place. Such a reindex starts to delete documents right away, so this
-// function counts the new query's results beforehand. If there are too few, it returns an error,
-// and the previous query keeps the target up to date.
+// blockDestructiveQueryChange blocks a changed query that returns too few documents, for example
+// because of a wrong WHERE clause. An in-place reindex starts to delete documents right away, so
+// this function counts the new query's results beforehand. If it returns an error, the previous
+// query keeps the target up to date.
 func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 	known := &s.answer.Load().Record
 	if err := s.checkEmbeddingModelChange(known); err != nil {

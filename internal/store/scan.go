@@ -104,10 +104,10 @@ func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) e
 	defer cancel()
 	pages, cursor := make(chan tablePage, pagesAhead), s.cursor
 	helpers.Go(func() { s.loadPages(ctx, cursor, pages) })
-	// Checksums of the IDs in the table and in the target reveal documents without a row (see
-	// idChecksums). A fast scan computes the target's checksums now, in parallel. A throttled scan
-	// does so at its end, because rows inserted during its long run would make the checksums
-	// differ, which costs extra queries.
+	// Compute the checksums of the target's IDs now, in parallel, if this scan is fast. They reveal
+	// documents without a row (see idChecksums). A throttled scan computes them at its end instead.
+	// Otherwise the rows inserted during its long run would make the checksums differ, which costs
+	// extra queries.
 	if s.pacer().isAtFullSpeed() && s.targetSums == nil {
 		// An error can be ignored: s.targetSums stays nil, so findOrphanedDocuments computes the
 		// checksums later.
@@ -255,9 +255,8 @@ func (gen *generation) listIDsBelowVersion(ctx context.Context, below int64, eac
 	}
 }
 
-// rechecks is how many more times a document that differs from its row is compared before it counts
-// as wrong. Once would be enough, except for a row that is changed and changed back between two
-// comparisons.
+// rechecks is how many times a mismatched document is compared again before it counts as wrong. One
+// recheck could be misled by a row that is changed and changed back between two comparisons.
 const rechecks = 2
 
 // recheckMismatches removes the false alarms from suspects, the documents that differed from their

@@ -30,8 +30,8 @@ func NewBudgets(backgroundShare float64) *Budgets {
 }
 
 const (
-	// Reconciliation passes that the command 'store wait' waits for run at full speed for
-	// waitBurst, and then use waitShare of the time.
+	// While a 'store wait' command waits for a reconciliation, the reconciliation runs at full
+	// speed for the duration waitBurst. It is then throttled to the fraction waitShare of the time.
 	waitShare, waitBurst = 0.5, 5 * time.Second
 	// backgroundBurst is how long a background reconciliation may work before its first pause, so
 	// that a small store is reconciled without any pause.
@@ -96,8 +96,8 @@ func (b *timeBudget) recordQueryTime(p *pacer, cost time.Duration) {
 	}
 }
 
-// requiredPause returns how long p must pause until its debt (the query time that it has not yet
-// made up for) falls to allowedDebt.
+// requiredPause returns how long p must pause until its debt falls to allowedDebt. The debt is the
+// query time that p has not yet made up for by pausing.
 func (b *timeBudget) requiredPause(p *pacer, allowedDebt time.Duration) time.Duration {
 	b.recordQueryTime(p, 0)
 	b.mu.Lock()

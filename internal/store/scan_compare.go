@@ -17,8 +17,8 @@ type documentState struct {
 	hash   uint64
 }
 
-// rejectedHash stands for the hash of a document that cannot be built. Hash returns only odd
-// numbers, so such a document never matches the target's copy.
+// rejectedHash is the placeholder hash of a document that cannot be built. Real hashes are odd (see
+// Hash), so such a document never matches the target's copy.
 const rejectedHash = 2
 
 func stateOfLoadedDocument(d *Document, rejected map[string]error) documentState {
@@ -74,8 +74,9 @@ func (gen *generation) readTargetHashes(ctx context.Context, pairs map[string]co
 	return err
 }
 
-// findDocsWithMatchingHash returns the documents that had their expected hash (want, by ID) at
-// the target's last refresh. It is cheap but may miss some, so the caller must look up the others.
+// findDocsWithMatchingHash returns the documents whose hash in the target equals their entry in
+// want, which is keyed by ID. It is cheap, but sees the target only as of its last refresh. The
+// caller must look up the documents that it does not return.
 //
 // The target returns hashes without IDs. A hash identifies its document, because the body contains
 // the key. If two documents have the same hash nevertheless, both are omitted.

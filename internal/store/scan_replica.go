@@ -47,8 +47,8 @@ type replicaFailure struct {
 }
 
 // queryPreferringReplica runs a throttled query on the read replica if possible, and otherwise on
-// the primary. step must run the query through its parameter from, a generation that reads the
-// chosen server. step may be called several times, and must not write.
+// the primary. The callback step runs the query. It must use the generation that it is passed,
+// which reads from the chosen server. step may be called several times, and must not write.
 func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *generation) (rows int, err error)) error {
 	r := &s.replica
 	for replicated, ok := s.generation.documents.(source.Replicated); ok && r.mayWait != nil; {
@@ -119,16 +119,16 @@ func (gen *generation) replicaWarnings() []kafkasync.Fault {
 }
 
 // shouldWaitForReplica reports whether this reconciliation should wait while the read replica is
-// down or lags, instead of reading the primary. Only a routine background reconciliation waits, and
-// only if neither the store's freshness nor a 'store wait' command depends on it.
+// down or lags, instead of reading the primary. Only a routine background reconciliation waits.
+// Even that does not wait if the store needs continuous reconciliation, or if a 'store wait'
+// command is waiting for the result.
 func (p *reconciliation) shouldWaitForReplica() bool {
 	return p.stored.IsRoutineDriftCheck() && p.generation.cachedRaftState().Passes.Regular == "" && p.generation.store.answer.Load().Hurry < p.stored.ID
 }
 
-// recountDocumentsOnPrimary counts the query's documents again on the primary if the count from the
-// replica would trip the safety limit on mass deletes. The limit assumes that every document that
-// the table scan has not seen will be deleted, but the replica may merely have lacked the latest
-// inserts.
+// recountDocumentsOnPrimary counts the query's documents on the primary, if the count from the
+// replica would trip the mass delete limit. The replica may lack the latest inserts. The limit
+// would mistake the documents of those rows for documents to delete.
 func (p *reconciliation) recountDocumentsOnPrimary(ctx context.Context) error {
 	if !p.tableScanned || !p.replica.used {
 		return nil

@@ -41,10 +41,10 @@ type Config struct {
 	// comparing the target with the query (reconciliation). 0 means record.DefaultReconcileShare.
 	PassShare float64
 	Budgets   *Budgets // shared by the stores of a pipeline
-	// CheckQuery checks the definition's query. While a finding has error severity, the query loads
-	// no documents. See also ErrUnknownTables.
+	// CheckQuery returns the problems of the store's query. As long as any of them is an error, the
+	// store loads no documents with that query. See also ErrUnknownTables.
 	CheckQuery func(ctx context.Context) ([]kafkasync.Finding, error)
-	// Trace derives the dependencies of a query.
+	// Trace determines which tables a query depends on.
 	Trace func(ctx context.Context, q source.Query) (*source.Trace, error)
 	// Report sends the store's status to the cluster's leader, which responds with the store's
 	// current state. Calls never overlap.
@@ -247,7 +247,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 		switch {
 		case err == nil:
 		case errors.Is(err, ErrDataLost) || errors.Is(err, errNotAnalyzed):
-			// The leader and checkQuery report these errors in more detail.
+			// Skip this error: the leader or checkQuery reports it in more detail.
 		case errors.As(err, &queryError) && s.generations[name].def.Query != s.cfg.Definition.Query:
 			// The config file already has a new query, so the user has nothing to fix.
 			lastError = &kafkasync.Fault{What: "the previous query fails, so the documents are stale until the reindex with the " +
@@ -355,10 +355,10 @@ func (s *Store) probeTarget(ctx context.Context) error {
 // Raft state.
 func (s *Store) removeReplacedIndexes(ctx context.Context) error {
 	answer := s.answer.Load()
-	// Do nothing while an in-place reindex is planned but has not started. Until it starts, the
-	// data in the target is still tagged with the old index name, so the Raft state must keep that
-	// name. If the target does not record which store owns it, that name is the only proof that the
-	// data is this store's (see indexesOfOtherStores).
+	// Do nothing while an in-place reindex is planned but has not started. The data in the target
+	// is still tagged with the old generation's name, so that name must stay in the Raft state. If
+	// the target records no owner, only that name proves that the data belongs to this store (see
+	// indexesOfOtherStores).
 	if next := answer.Record.Next; !answer.InCharge || next != nil && next.Definition.InPlace && next.Stage == record.Planned {
 		return nil
 	}

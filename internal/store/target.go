@@ -50,7 +50,7 @@ type Writer interface {
 	// equal version is written again. The map holds, by ID, the reason for each document that the
 	// target rejects; all other documents were applied.
 	Write(ctx context.Context, generation string, docs []Document) (refused map[string]error, err error)
-	// DeleteBelowVersion deletes all documents with a lower version.
+	// DeleteBelowVersion deletes all documents whose version is lower than the given version.
 	DeleteBelowVersion(ctx context.Context, generation string, version int64) error
 	// TryWrite returns an error if the target is unreachable or would reject doc. It leaves no data
 	// behind. If doc has no body, TryWrite tests only the address and the credentials.
@@ -108,10 +108,10 @@ type Reader interface {
 	// DocumentHashes returns the content hash (see Hash) of each of the given documents that
 	// exists. The hash is 0 if another program wrote or changed the document.
 	DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error)
-	// List returns one page of the IDs of the documents that have no version, or a lower one than
-	// belowVersion. Pass an empty cursor for the first page, and the returned cursor for each
-	// further page. The last page returns an empty cursor. A document that is not written during
-	// the listing is returned at least once.
+	// List returns one page of document IDs. It lists the documents whose version is missing or
+	// lower than belowVersion. Pass an empty cursor for the first page, and the returned cursor for
+	// each further page. The last page returns an empty cursor. Every matching document is returned
+	// at least once, unless it is written during the listing.
 	List(ctx context.Context, generation string, belowVersion int64, cursor string) (ids []string, nextCursor string, err error)
 	// Count returns the number of documents.
 	Count(ctx context.Context, generation string) (int64, error)
@@ -131,7 +131,8 @@ type VersionReader interface {
 	DocumentVersions(ctx context.Context, generation string, ids []string) (map[string]Stored, error)
 }
 
-// HashLister is a Reader that can read versions and hashes more cheaply by omitting the IDs.
+// HashLister is a Reader that can return the versions and hashes of documents without their IDs,
+// which is cheaper than returning the IDs too.
 type HashLister interface {
 	// ListHashes returns the version and hash of each listed document that exists, in any order. It
 	// may miss writes that a Refresher has not yet made searchable. It returns nothing if the index

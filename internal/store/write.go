@@ -66,10 +66,10 @@ func (gen *generation) planWritesForMessages(batch []kafkasync.Message) batchWor
 			}
 			continue
 		}
-		// A backfill's last message requests a purge of the documents that were not resent. But a
-		// backfill for all consumers omits child tables (INHERITS). A write-only target purges
-		// without checking the database, and would lose the child tables' documents. Reconcile
-		// instead.
+		// A backfill's last message requests a purge of the documents that were not resent.
+		// Reconcile instead if that purge would delete too much: a backfill for all consumers does
+		// not resend the rows of child tables (INHERITS), and a write-only target purges without
+		// checking the database.
 		if m.Sweep > 0 && m.For == "" && gen.target.Reader == nil && gen.cachedRaftState().QueryReadsChildTables() {
 			w.reconcileReason = m.Table + " was backfilled without its inheriting tables"
 		} else {
@@ -97,8 +97,10 @@ func (gen *generation) applyBatch(ctx context.Context, batch []kafkasync.Message
 	}
 	w := gen.planWritesForMessages(batch)
 	// A transaction can reach Kafka before queries see it, so wait until the batch's transactions
-	// are visible. A write-only target is reconciled by a backfill, whose messages do not name the
-	// transaction that caused the reconciliation, so wait for that transaction too.
+	// are visible.
+	//
+	// Also wait for the transaction that has triggered the reconciliation of a write-only target.
+	// Such a reconciliation is a backfill, and its messages do not name that transaction.
 	if pass := gen.cachedRaftState().Passes.Current; pass != nil && gen.target.Reader == nil {
 		w.commits = append(w.commits, pass.CommitsToAwait()...)
 	}
@@ -122,12 +124,12 @@ func (gen *generation) applyBatch(ctx context.Context, batch []kafkasync.Message
 	return nil
 }
 
-// loadAndWriteBatch loads docs, the documents that the batch's messages refer to, and
-// writes them to the target.
+// loadAndWriteBatch loads docs, the documents that the batch's messages refer to, and writes them
+// to the target.
 //
-// A large batch spends most of its time waiting for a writer slot. During that wait, newer small
-// transactions may overtake the batch. Once the batch has its slot, small transactions may write
-// only documents that are not in the batch.
+// A large batch spends most of its time waiting for the writer semaphore. During that wait, newer
+// small transactions may be written ahead of the batch. Once the batch holds the semaphore, they
+// may still write documents that are not in the batch.
 func (gen *generation) loadAndWriteBatch(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
 	if len(docs) == 0 {
 		return nil
@@ -288,9 +290,9 @@ var errBatchTooLarge = errors.New("the batch of documents is too large to load i
 // loadDocumentBodies sets the bodies of docs, and returns their size.
 func (gen *generation) loadDocumentBodies(ctx context.Context, docs []Document) (rejected map[string]error, size int, err error) {
 	rejected = map[string]error{}
-	// Recover from a panic, which would crash this process, and then every process that receives
-	// the same messages. errBatchTooLarge makes the caller retry with half of the documents, until
-	// the one that causes the panic is loaded alone and can be rejected.
+	// Recover from a panic. It would crash this process, and then every process that receives the
+	// same messages. Return errBatchTooLarge instead, so that the caller retries with half of the
+	// documents. The document that causes the panic is eventually loaded alone, and is rejected.
 	defer func() {
 		switch cause := recover(); {
 		case cause == nil:

@@ -19,13 +19,12 @@ func isRedundantWrite(d *Document, stored Stored) bool {
 	return stored.Version >= d.Version-1 && stored.Hash == Hash(d.Body)
 }
 
-// dropRedundantWrites returns docs without the delayed redeliveries that would change nothing in
-// the target. Deletes are always written, because they leave their version in the target.
+// dropRedundantWrites removes from docs the delayed redeliveries that would change nothing in the
+// target. Deletes are always kept, because the target must record their version.
 //
-// It checks the documents with a cheap search first, and then fetches the remaining ones by ID. The
-// search sees the target as of its last index refresh, so it can miss another process's recent
-// write. That adds no risk, because the other process could just as well write right after the
-// check.
+// It looks the documents up with a cheap search first, and then fetches the remaining ones by ID.
+// The search sees the target as of its last index refresh, so it can miss another process's recent
+// write. That adds no risk: the same write could also arrive right after the check.
 func (gen *generation) dropRedundantWrites(ctx context.Context, docs []Document) ([]Document, error) {
 	reader, ok := gen.target.Reader.(VersionReader)
 	if !ok {

@@ -18,7 +18,7 @@ type Vector struct {
 	Source string // a hash, in hex, of the model and the text that Values was computed from
 }
 
-// Dimensions returns the length of a vector that has Values.
+// Dimensions returns the number of elements in v.Values, which must not be empty.
 func (v Vector) Dimensions() int { return bytes.Count(v.Values, []byte(",")) + 1 }
 
 // VectorState says whether the vectors of a document were computed from its current texts.
@@ -31,9 +31,11 @@ const (
 	VectorsRefused             // the provider has refused a text, so its vector is missing
 )
 
-// ContentHashForTarget returns the hash that a target keeps for the document. It excludes the
-// vectors, so that comparisons need no embedding provider. If the provider has rejected the text,
-// the hash is altered, so that the document never matches the query, like any rejected document.
+// ContentHashForTarget returns the hash that a target stores for the document. The hash excludes
+// the vectors, so that comparisons need no embedding provider.
+//
+// If the provider has rejected the document's text, the result is deliberately a different hash.
+// The document then never matches the query, just like any other rejected document.
 func (d *Document) ContentHashForTarget() uint64 {
 	if d.VectorState == VectorsRefused {
 		return Hash(d.Body) ^ 2
@@ -88,8 +90,9 @@ type Leader interface {
 
 // Embedder is the step between loading and writing that adds vectors to documents.
 type Embedder interface {
-	// EmbedAndWrite adds vectors to documents, and passes them to the target's Writer. A failure of
-	// the provider is no error: the documents are written with VectorsPending.
+	// EmbedAndWrite adds vectors to documents, and passes the documents to the target's Writer. If
+	// the embedding provider fails, it returns no error, and writes the documents with the state
+	// VectorsPending.
 	EmbedAndWrite(ctx context.Context, leader Leader, generation string, embeds []record.Embed, docs []Document) (refused map[string]error, err error)
 	// CheckProvidersAndSaveUsage is called every few seconds. It records in Raft how many model
 	// tokens were used, and tests whether an embedding API that has failed works again. It returns
@@ -188,10 +191,12 @@ func (gen *generation) recountDocsAwaitingEmbedding(ctx context.Context) error {
 	return err
 }
 
-// hasDocsAwaitingEmbedding reports whether any document, other than a rejected one, still lacks a
-// current embedding. It is called several times a second, so it returns true without asking the
-// target if the cached count of pending documents exceeds the number of rejected ones. That count
-// may be too high.
+// hasDocsAwaitingEmbedding reports whether any document still lacks a current embedding. Rejected
+// documents do not count.
+//
+// It is called several times a second, so it first checks the cached count of pending documents. If
+// that count exceeds the number of rejected documents, it returns true without asking the target.
+// The cached count may be too high.
 func (gen *generation) hasDocsAwaitingEmbedding(ctx context.Context) (bool, error) {
 	known := gen.cachedRaftState()
 	if len(gen.embedSettings()) == 0 {

@@ -17,8 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// Index is the alias that applications search, with its indexes: one for each initial load or
-// reindex.
+// Index is a store's search index. It consists of the alias that applications search, and one
+// engine index for each initial load or reindex.
 type Index struct {
 	client   *client
 	alias    string
@@ -111,9 +111,10 @@ func (x *Index) Create(ctx context.Context, generation string, owner store.Owner
 	}
 }
 
-// createIndex creates the index with gc_deletes raised from a minute to an hour, unless the user
-// sets it or the engine forbids it, as Elastic Serverless does. gc_deletes is how long the engine
-// keeps a deleted document's version, which stops an older write from resurrecting the document.
+// createIndex creates the index, and raises its gc_deletes setting from a minute to an hour.
+// gc_deletes is how long the engine keeps a deleted document's version, which stops an older write
+// from resurrecting the document. The setting is not raised if the user has set it, or if the
+// engine forbids it, as Elastic Serverless does.
 func (x *Index) createIndex(ctx context.Context, generation string, body map[string]any) error {
 	const gcDeletes = "index.gc_deletes"
 	path := indexPath(x.indexName(generation), "")
@@ -140,8 +141,9 @@ func (x *Index) indexCreationError(err error) error {
 	return fault
 }
 
-// NameAvoidingDataStreams returns the alias name, with a prefix if the alias's indexes would
-// otherwise match one of Elasticsearch's built-in templates for data streams.
+// NameAvoidingDataStreams returns name, with the prefix "search_" if needed. Without the prefix,
+// the indexes of an alias such as "logs" would match one of Elasticsearch's built-in templates for
+// data streams.
 func NameAvoidingDataStreams(name string) string {
 	first, _, _ := strings.Cut(name, "-")
 	if slices.Contains([]string{"logs", "metrics", "synthetics", "traces"}, first) {

@@ -45,9 +45,11 @@ func fieldMapping(t source.BaseType) string {
 }
 
 // addColumnTypeTemplates adds dynamic templates that map fields by their SQL type. Otherwise the
-// engine would guess from the first value: long for the price 10, float for 9.90, date for the text
-// "2024-01-15", text for the date "infinity". The templates come last, so the user's properties,
-// dynamic templates and "dynamic": false take precedence, even in an index template.
+// engine would guess each type from the first value. It would map the price 10 as long, 9.90 as
+// float, the text "2024-01-15" as date, and the date "infinity" as text.
+//
+// The added templates come last. The user's properties, dynamic templates and "dynamic": false
+// therefore take precedence, even if they come from an index template.
 func addColumnTypeTemplates(mappings map[string]any, columns []source.ResultColumn) {
 	templates, _ := mappings["dynamic_templates"].([]any)
 	for _, c := range columns {

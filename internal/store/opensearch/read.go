@@ -158,8 +158,8 @@ func (x *Index) DocumentHashes(ctx context.Context, generation string, ids []str
 	return hashes, err
 }
 
-// ListHashes implements store.HashLister. It omits _id, a stored field that costs the engine twice
-// as much to read as everything else.
+// ListHashes implements store.HashLister. It does not fetch _id. That is a stored field, and
+// reading it costs the engine twice as much as the rest of the request.
 func (x *Index) ListHashes(ctx context.Context, generation string, ids []string) ([]store.Stored, error) {
 	found, _, err := x.searchDocValues(ctx, generation, ids, map[string]any{"stored_fields": "_none_"})
 	stored := make([]store.Stored, len(found))
@@ -203,7 +203,7 @@ func parseStoredVersionAndHash(engineVersion, ownVersion int64, hash string) sto
 }
 
 // searchDocValues reads the versions and hashes of documents from doc values, as of the last
-// refresh. request holds additional keys for the search body, with which the caller turns off
+// refresh. The entries of request are added to the search body. Callers use them to turn off
 // _source or all stored fields. ok is false if the index has no doc values for the hash, or the
 // engine rejects the search.
 func (x *Index) searchDocValues(ctx context.Context, generation string, ids []string, request map[string]any) (found []hit, ok bool, err error) {

@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// maxSettingsBytes leaves room for inline synonyms. The engine keeps the settings in its cluster
-// state, on every node.
+// maxSettingsBytes limits the size of the settings file, because the engine keeps the settings in
+// its cluster state, on every node. The limit leaves room for inline synonyms.
 const maxSettingsBytes = 16 << 20
 
 // readSettings returns the settings file without whitespace and with sorted keys, so that
@@ -84,9 +84,9 @@ func ensureChildObject(of map[string]any, key string) map[string]any {
 // dynamic templates for column types.
 func (x *Index) Settings() string { return string(x.settings) }
 
-// buildCreateIndexBody returns a copy of the settings file as the body of a create index
-// request. The file may be the response to GET /index, which wraps the body in the name of the
-// index, and includes what the engine and kafkasync have added to that index.
+// buildCreateIndexBody returns the body of a create index request, built from the settings file.
+// The file may be a saved response to GET /index. Such a response is nested under the index's name,
+// and includes entries that the engine and kafkasync have added.
 func (x *Index) buildCreateIndexBody() map[string]any {
 	body, _ := decodeObject(x.settings) // readSettings has validated it
 	for key, value := range body {

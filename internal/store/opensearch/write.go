@@ -91,8 +91,9 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []store.D
 	return x.writeBulk(ctx, generation, docs[len(docs)/2:], rejections)
 }
 
-// modelError is a rejection by a remote model. OpenSearch reports an overloaded model and a bad
-// text alike, with status 400 (opensearch-project/ml-commons issue 2249).
+// modelError means that a remote machine learning model has rejected a document. OpenSearch returns
+// status 400 both if the model is overloaded and if the text is invalid
+// (opensearch-project/ml-commons issue 2249).
 type modelError struct{ error }
 
 // retryDocsRejectedByMLModel resends, one per request, the documents that a remote model has
@@ -149,7 +150,8 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 	if err := x.client.send(ctx, http.MethodPost, indexPath(alias, bulk), body, &answer); err != nil {
 		return err
 	}
-	// Fast path: decoding the items would take as long as building the documents.
+	// Skip decoding a response that reports no problem. Decoding its items would take as long as
+	// building the documents.
 	if bytes.HasPrefix(answer, []byte(`{"errors":false`)) && !bytes.Contains(answer, []byte(`"_index":"`+alias+`"`)) {
 		return nil
 	}

@@ -60,8 +60,8 @@ func (p *schemaProblems) add(what, sql string, args ...any) {
 	p.what, p.sql = append(p.what, what), append(p.sql, fmt.Sprintf(sql, args...)+";")
 }
 
-// checkSchema returns the layout for the configured query, or a Fault with the SQL that makes the
-// table and the privileges fit that query.
+// checkSchema checks that the table and the role's privileges suit the configured query, and
+// returns the column layout. If they do not, it returns a Fault with the SQL that fixes them.
 func (t *target) checkSchema(ctx context.Context, sample ...store.Vector) (l *columnLayout, err error) {
 	query, err := t.cfg.Columns(ctx)
 	if err != nil {
@@ -253,8 +253,8 @@ func canStoreType(c column, sqlType string) bool {
 
 // constraintsSQL lists the constraints that can block the store's writes: the primary key, foreign
 // keys that reference the table, exclusion indexes, and unique indexes that do not include the
-// primary key. Rows are written one by one in any order, so two rows could never swap their values
-// in such a unique index.
+// primary key. Such a unique index fails when two rows swap their values, because the store writes
+// rows one by one, in any order.
 const constraintsSQL = `SELECT CASE WHEN contype = 'f' THEN 'f' WHEN condeferrable THEN 'd' ELSE 'p' END, conname::text,
 		format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
 	FROM pg_constraint WHERE conparentid = 0 AND (contype = 'f' AND confrelid = $1::text::regclass OR contype = 'p' AND conrelid = $1::text::regclass)

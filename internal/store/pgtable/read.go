@@ -18,7 +18,7 @@ import (
 const (
 	// listBlocks is how many blocks of the table one List call reads: a few thousand rows at most.
 	listBlocks = 16
-	// countTimeout replaces timeout for Count, which scans the table.
+	// countTimeout is the timeout of Count, which scans the whole table.
 	countTimeout = 5 * time.Minute
 )
 
@@ -31,7 +31,8 @@ type storedRow struct {
 	sources []byte    // see sourcesField
 }
 
-// readSQL looks up each key separately: OFFSET 0 keeps the planner from scanning the tables.
+// readSQL reads the rows and versions for a list of keys. OFFSET 0 makes the planner look up each
+// key separately, instead of scanning the tables.
 const readSQL = `SELECT d.n, coalesce(s.version, 0), CASE WHEN s.digest = t.digest THEN s.hash ELSE 0 END, t.digest IS NOT NULL, t.texts, s.sources
 	FROM ROWS FROM (%s) WITH ORDINALITY d (%s, n)
 	LEFT JOIN LATERAL (SELECT %s AS digest, ARRAY[%s]::text[] AS texts FROM %s t WHERE %s OFFSET 0) t ON true
@@ -156,7 +157,8 @@ func (t *target) List(ctx context.Context, _ string, belowVersion int64, pageTok
 	return ids, next, t.wrapWithRemedy(doing, err)
 }
 
-// documentIDOfKey returns the document ID for the text output of the key columns.
+// documentIDOfKey returns the document ID of a row. key holds the values of the row's key columns
+// in Postgres's text format.
 func (t *target) documentIDOfKey(l *columnLayout, key []string) (_ string, err error) {
 	var buffer source.Batch
 	values := make([]source.Value, len(key))

@@ -235,9 +235,14 @@ func isBadValueError(err error) bool {
 	return strings.HasPrefix(sqlState(err), "22") || errors.As(err, new(badKeyError))
 }
 
-// isBadRowError reports whether one document can have caused an error. The SQLSTATEs mean, in
-// order: two IDs for one key, a constraint, a trigger's exception, a value that is too large for an
-// index, and the codes with which tsvector and extensions such as PostGIS reject their input.
+// isBadRowError reports whether an error can have been caused by a single document. Besides bad
+// values, these SQLSTATEs count:
+//
+//	21            two IDs for one key
+//	23            a constraint violation
+//	P0            an exception from a trigger
+//	54000         a value that is too large for an index
+//	42601, XX000  input that tsvector or an extension such as PostGIS rejects
 func isBadRowError(err error) bool {
 	return isBadValueError(err) || slices.ContainsFunc([]string{"21", "23", "P0", "54000", "42601", "XX000"}, func(class string) bool {
 		return strings.HasPrefix(sqlState(err), class)
@@ -252,9 +257,9 @@ func rejectionReason(err error) error {
 	return err
 }
 
-// DeleteBelowVersion implements store.Writer. It first raises the lowest writable version (floor),
-// so that a late, older write cannot insert a row into the part of the table that is already
-// scanned.
+// DeleteBelowVersion implements store.Writer. Before it scans the table, it raises the floor, the
+// lowest version that may be written. Otherwise a delayed older write could insert a row into the
+// part of the table that was already scanned.
 func (t *target) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {

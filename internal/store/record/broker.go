@@ -9,8 +9,9 @@ import (
 // CleanStop records that a node with the embedded Kafka broker shut down without losing a store's
 // messages: the node first stopped the pipeline, and the store then applied every message.
 type CleanStop struct {
-	// Epoch is the pipeline's lease epoch at the shutdown. Every run of the pipeline raises the
-	// epoch, which invalidates this CleanStop even if an older release ran and did not clear it.
+	// Epoch is the pipeline's lease epoch at the shutdown. The CleanStop is valid only until the
+	// pipeline runs again, which raises the epoch. The epoch is needed because an older release
+	// would run the pipeline without clearing the CleanStop.
 	Epoch uint64 `json:"epoch"`
 	// Delayed is set if the broker still held unsent delayed redeliveries at the shutdown. They are
 	// lost with the broker, so the store must be reconciled with its query after the restart.
@@ -20,9 +21,9 @@ type CleanStop struct {
 // The reasons for comparing all documents with the query after a restart of the embedded broker.
 const (
 	whyDelayed = "delay messages were pending when the node stopped"
-	// WhyRepair is the reason that is given when the restart may have lost messages. The store's
-	// status shows this text during the repair, even if the target cannot be read and is repaired
-	// by resending all rows.
+	// WhyRepair is the reason for a repair after a broker restart that may have lost messages. The
+	// store's status shows this text during the repair. That includes the repair of a write-only
+	// target, which resends all rows.
 	WhyRepair = "the embedded broker was restarted or replaced before the store had applied all messages"
 )
 
@@ -78,9 +79,9 @@ func (gen *Generation) RequestRepairAfterMessageLoss() {
 
 // RecordBackfillStarted records the ID of the backfill that sends all rows to this index.
 //
-// For a write-only target, this backfill supersedes any earlier one that was reconciling the
-// target, and gets its own mass delete check. The earlier reconciliation is therefore dropped,
-// along with any of its deletes that await approval.
+// A write-only target is also reconciled by backfills. The new backfill supersedes such a
+// reconciliation, so this method drops the reconciliation and any of its deletes that await
+// approval. The new backfill gets its own mass delete check.
 func (gen *Generation) RecordBackfillStarted(backfill uint64) {
 	gen.Stage, gen.Backfill, gen.Resuming = Backfilling, backfill, false
 	if pass := gen.Passes.Current; pass != nil && pass.Backfill != 0 {

@@ -10,7 +10,8 @@ import (
 )
 
 // HasStartedLoading reports whether the index's backfill has started, or the index is resuming
-// after a clean shutdown. It may then hold documents that no upcoming backfill will rewrite.
+// after a clean shutdown. In both cases, the index may hold documents that no future backfill will
+// rewrite.
 func (gen *Generation) HasStartedLoading() bool {
 	return gen.Stage != Planned && gen.Stage != Created || gen.Resuming
 }

@@ -21,8 +21,8 @@ type Embedding struct {
 	// Probes holds a fingerprint of each embedding model, keyed by Embed.Model. The fingerprint is
 	// computed from the vector that the model returned for a fixed text when it was first used.
 	Probes map[string][]byte `json:"probes,omitempty"`
-	// Spent holds the embedding provider's tokens that were used on Day, by vector field. Only the
-	// tokens of fields with a daily limit are counted.
+	// Spent counts the embedding tokens that were used on the date Day, by vector field. Only
+	// fields with a daily limit are counted.
 	Spent map[string]int64 `json:"spent,omitempty"`
 	Day   string           `json:"day,omitempty"`
 }

@@ -6,14 +6,14 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// MinDocsForDeleteLimit is how many documents a store must have before deleting more than half of
-// them needs an operator's approval. A smaller table can halve in ordinary use. A reindex is
-// checked whatever the store's size.
+// MinDocsForDeleteLimit is the number of documents from which the mass delete limit applies. That
+// limit requires an operator's approval to delete more than half of a store's documents. A smaller
+// table can halve in ordinary use. For a reindex, the limit applies to stores of any size.
 const MinDocsForDeleteLimit = 100
 
-// WouldDeleteOverHalf is the delete guard: it reports whether a store would shrink to less than
-// half of the documents that it had, which needs an operator's consent. A store that had fewer
-// documents than minimum is exempt.
+// WouldDeleteOverHalf reports whether a store would be left with less than half of the documents
+// that it had. Such a mass delete needs an operator's approval. The result is always false if had
+// is below minimum.
 func WouldDeleteOverHalf(had, left, minimum int64) bool { return had >= minimum && 2*left < had }
 
 // NeedsApprovalError is the error of a store that waits for an operator to confirm a risky action,

@@ -10,8 +10,8 @@ import (
 // table, and writes or deletes the documents that differ from the query. Only the live index is
 // reconciled, so a request for an index that is still loading waits until it goes live.
 type ReconciliationState struct {
-	// Regular is the reason why the index must be reconciled continuously; "" if the index needs
-	// only requested passes.
+	// Regular is the reason why the index must be reconciled continuously. It is "" if the index
+	// does not need that.
 	Regular string `json:"regular,omitempty"`
 	// Requested is the pending request for a reconciliation; nil if there is none. A reconciliation
 	// that is already running does not satisfy the request.
@@ -63,8 +63,7 @@ type ReconciliationRun struct {
 	PassProgress
 }
 
-// PassProgress is how far a comparison of all documents with the query has got. The store process
-// that runs the comparison reports it.
+// PassProgress is the progress of a reconciliation, as reported by the store process that runs it.
 type PassProgress struct {
 	Cursor string `json:"cursor,omitempty"` // where the scan resumes: see source.Documents.Keys
 	Walked bool   `json:"walked,omitempty"` // the scan has reached the end of the table

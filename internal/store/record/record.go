@@ -105,8 +105,9 @@ type Generation struct {
 	CleanStop *CleanStop `json:"clean_stop,omitempty"`
 	// Outdated is the reason why this index must be rebuilt; "" if it need not be.
 	Outdated string `json:"outdated,omitempty"`
-	// Losses counts how many times in a row the target has lost data within an hour after an
-	// initial load or reindex began. The higher the count, the longer the next reindex is delayed.
+	// Losses counts consecutive data losses in the target. A loss counts if it happens within an
+	// hour of the start of an initial load or reindex. The higher the count, the longer the next
+	// reindex is delayed.
 	Losses int `json:"losses,omitempty"`
 
 	// Mark is the data loss counter (see store.DataLossDetector) that the target last confirmed,
@@ -114,9 +115,9 @@ type Generation struct {
 	Mark   int64     `json:"mark,omitempty"`
 	Marked time.Time `json:"marked,omitzero"`
 
-	// A backfill ends with a message (a sweep) that tells consumers to delete the documents that
-	// were not resent. Sweep is the highest sequence number of such a message that this index's
-	// consumers have read. Swept is the highest one whose deletes are complete.
+	// A backfill ends with a sweep message, which tells consumers to delete the documents that were
+	// not resent. Sweep is the sequence number of the latest sweep that this index's consumers have
+	// read. Swept is the sequence number of the latest sweep whose deletes are complete.
 	Sweep int64 `json:"sweep,omitempty"`
 	Swept int64 `json:"swept,omitempty"`
 
@@ -139,12 +140,12 @@ type Generation struct {
 	// Trace describes the tables that the query reads. It is nil until a store process has analyzed
 	// the query. A leader of an earlier release drops this field when it saves the store's state.
 	Trace *source.Trace `json:"trace,omitempty"`
-	// Followed is the Trace.Fingerprint of the dependencies that the pipeline tracks; "" until it
-	// tracks any. If Trace.Fingerprint differs from Followed, a view or another dependency has been
-	// redefined.
+	// Followed is the Trace.Fingerprint for which the pipeline last set up its tracking of the
+	// query's dependencies; "" before the first time. If the current Trace.Fingerprint differs, a
+	// view or another dependency has been redefined.
 	Followed string `json:"followed,omitempty"`
-	// Identity is the last saved fingerprint of the definitions of the query's tables, or "". If
-	// Trace.Identity differs, DDL has run since. A leader of an earlier release drops this field.
+	// Identity is the last saved hash of the schema of the query's tables, or "". If Trace.Identity
+	// differs, DDL has run since. A leader of an earlier release drops this field.
 	Identity string `json:"identity,omitempty"`
 }
 
@@ -228,8 +229,8 @@ func IsStoreGroup(group, cluster, store string) bool {
 	return found && err == nil
 }
 
-// StartReindexIfNeeded starts a new index generation, unless the newest generation has this
-// definition and is intact. Every reindex starts here.
+// StartReindexIfNeeded starts a new index generation, unless the newest generation has the
+// definition d and needs no rebuild. Every reindex starts here.
 func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 	next := &Generation{Name: now.UTC().Format(nameLayout), Definition: d, Stage: Planned}
 	if newest := r.NewestIndex(); newest != nil {
@@ -237,9 +238,9 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 		case newest.Definition.Hash != d.Hash:
 			next.Why = "its query or its settings have changed"
 		case newest.Outdated == ReasonManualRebuild:
-			// If the reindex overwrites the existing documents, 'store rebuild' also counts as
-			// consent to a mass delete. If it builds a separate index, a much smaller result still
-			// needs confirmation before it replaces the live index.
+			// For an in-place reindex, 'store rebuild' also approves a mass delete. A reindex into
+			// a separate index still needs approval before a much smaller result replaces the live
+			// index.
 			next.Why, next.Adopt = ReasonManualRebuild, d.InPlace
 		case newest.HasLostData() && !now.Before(newest.EarliestReindexTime()):
 			next.Why = newest.Outdated
@@ -249,7 +250,8 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 		default:
 			return
 		}
-		// Two generations may start within one second, and a new leader's clock may be behind.
+		// Keep the names increasing: two generations may start within the same second, and a new
+		// leader's clock may be behind.
 		if next.Name <= newest.Name {
 			next.Name = newest.LoadStartTime().Add(time.Second).Format(nameLayout)
 		}

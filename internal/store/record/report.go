@@ -63,7 +63,8 @@ type Report struct {
 	// Generation.Name.
 	Generations map[string]Progress `json:"fills,omitempty"`
 
-	// Event is stored in Raft before the leader answers. It may be nil.
+	// Event is an optional change to the store's state. The leader commits it to Raft before it
+	// answers.
 	Event *Event `json:"event,omitempty"`
 	// CaughtUp acknowledges the leader's request to catch up for a 'store wait' command. The
 	// process copies the request's ID (Answer.CatchUp) here once all messages in Kafka are applied
@@ -77,8 +78,8 @@ type Report struct {
 	// a process of an earlier release, which also does not support Answer.Hurry.
 	Analyzed *int64 `json:"analyzed,omitempty"`
 	// Number asks the leader to reserve one of the pipeline's message sequence numbers, and to
-	// return it in Answer.Seq. The process derives from it the version of documents that it writes
-	// without a message, as in a repair.
+	// return it in Answer.Seq. A document's version normally comes from its message. The process
+	// uses the reserved number for writes that have no message, such as repairs.
 	Number bool `json:"number,omitempty"`
 }
 
@@ -167,11 +168,12 @@ type Answer struct {
 	// return the ID in Report.Drained. The documents need not be searchable yet, or have their
 	// embedding vectors.
 	Drain int64 `json:"drain,omitempty"`
-	// Analyze is a request ID. It is not 0 while a 'store wait' command needs a new analysis of
-	// which tables the live index's query reads.
+	// Analyze asks the process to determine again which tables the live index's query reads. It
+	// holds the request's ID while a 'store wait' command needs that analysis, and is 0 otherwise.
 	Analyze int64 `json:"analyze,omitempty"`
-	// Hurry asks the process to run all reconciliations up to this ID at full speed (within a limit
-	// for the whole pipeline), because a 'store wait' command is waiting for them.
+	// Hurry is the ID of the last reconciliation that a 'store wait' command is waiting for. The
+	// process runs all reconciliations up to that ID at full speed, within a limit for the whole
+	// pipeline.
 	Hurry int `json:"hurry,omitempty"`
 	// Background is set if the leader supports background reconciliation, the slow routine
 	// comparison of all documents with the query.
@@ -190,9 +192,9 @@ type Answer struct {
 // LongPollResponse is the leader's response to the long poll with which a 'kafkasync stores'
 // process waits for changes to the state of its stores (api.AllStoresLongPoll).
 type LongPollResponse struct {
-	// News maps the name of each store whose state has changed to the new revision number of that
-	// state (see Answer.News). As a special case, 0 means that the leader has no recent status
-	// report for the store from the polling process.
+	// News holds the new revision number (see Answer.News) of each store whose state has changed,
+	// by store name. The value 0 means that the leader has no recent status report for that store
+	// from the polling process.
 	News      map[string]int64           `json:"news,omitempty"`
 	Positions map[string]source.Position `json:"positions"` // Answer.Position, by pipeline
 }

@@ -27,8 +27,8 @@ func FormatOwnerField(generation string, owner store.Owner) string {
 // after their start time, so two installations can choose the same name. If the name already has
 // another owner, the script returns "", which the caller treats as data loss.
 //
-// KEYS[1] is the metadata hash, and ARGV[1] is the generation's name. The Lua variable "mine" must
-// hold the index in ARGV of the caller's FormatOwnerField value.
+// KEYS[1] is the metadata hash, and ARGV[1] is the generation's name. ARGV[mine] is the result of
+// FormatOwnerField. The script must define the Lua variable "mine" before this prelude.
 const OwnerCheckLua = `
 local named, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if named == ARGV[1] and ARGV[mine] ~= '' and owner and owner ~= ARGV[mine] and owner:sub(1, #named) == named then return '' end

@@ -44,7 +44,7 @@ type Config struct {
 }
 
 const (
-	// metadataKeyPrefix comes after Config.Prefix in the store's metadata keys:
+	// metadataKeyPrefix follows Config.Prefix in the store's metadata keys, as in
 	// products:kafkasync:versions.
 	metadataKeyPrefix = "kafkasync:"
 	// connections is the pool size per store and process. Redis runs one script at a time, so more

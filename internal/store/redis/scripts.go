@@ -116,8 +116,9 @@ redis.call('GET', KEYS[1])
 return 0`
 
 const (
-	// A script blocks other clients, so each call writes at most maxDocuments documents, and gets
-	// no further documents once it has reached maxBytes. Such a call takes a few milliseconds.
+	// maxDocuments and maxBytes limit the size of one script call, because a script blocks other
+	// clients. The last document of a call may take it over maxBytes. Such a call takes a few
+	// milliseconds.
 	maxDocuments = 250
 	maxBytes     = 1 << 20
 	// tombstoneTTL is how long the version of a deleted document keeps an older write from
@@ -140,9 +141,9 @@ type writeCounter struct {
 	highest    int64
 }
 
-// recordCount records a write count that Redis has returned, and returns the
-// generation's highest count so far, or 0 for a replaced generation. A newer generation resets the
-// count, because it may have started in an empty Redis.
+// recordCount records a write count that Redis has returned, and returns the generation's highest
+// count so far. It returns 0 if the generation has been replaced. The count restarts with each new
+// generation, because Redis may have been emptied before that generation began.
 func (w *writeCounter) recordCount(generation string, count int64) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -139,8 +139,8 @@ func (s *streams) Write(ctx context.Context, generation string, docs []store.Doc
 	return nil, err
 }
 
-// truncateWarningFor is how long the status warns that the source table was truncated. It matches
-// how long the status shows other cases in which consumers may have missed deletes.
+// truncateWarningFor is how long the status warns that the source table was truncated. Other
+// warnings that consumers may have missed deletes last equally long.
 const truncateWarningFor = 24 * time.Hour
 
 // DeleteBelowVersion implements store.Writer. For a stream, it is called when the source table was

@@ -151,8 +151,8 @@ func (gen generation) listIDsBelowVersion(t *testing.T, below int64, onPage func
 	}
 }
 
-// requireDataLossError fails the test unless the target reports data loss (ErrDataLost) when it is
-// told that its counter (see store.DataLossDetector) should be at least wantMark.
+// requireDataLossError checks the target's data loss counter (see store.DataLossDetector) against
+// the minimum wantMark. It fails the test unless that check returns ErrDataLost.
 func (gen generation) requireDataLossError(t *testing.T, wantMark int64, why string) {
 	t.Helper()
 	if err := gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, wantMark, wantMark+1); !errors.Is(err, store.ErrDataLost) {

@@ -11,8 +11,8 @@ import (
 // VectorField is the field in which RunVectorTests stores vectors with three dimensions.
 const VectorField = "embedding"
 
-// RunVectorTests tests an empty target whose Reader is a store.VectorReader. document returns a
-// document for the IDs "1" to "4".
+// RunVectorTests tests an empty target whose Reader is a store.VectorReader. The callback
+// `document` must build a test document for each of the IDs "1" to "4".
 func RunVectorTests(t *testing.T, target store.Target, document func(id string, version int64) store.Document) {
 	t.Helper()
 	gen := createIndexGeneration(t, target, older)

@@ -88,7 +88,7 @@ func checkAWSRegion(path, name, quoted string) (what, fix string) {
 	return path + " cannot be " + quoted, "set the AWS region of the service, such as eu-west-1"
 }
 
-// StarterSchema is the schema of the table that init proposes for a postgres target.
+// StarterSchema is the schema of the table that `kafkasync init` proposes for a Postgres target.
 const StarterSchema = "search"
 
 func postgresTargetKind() Kind {

@@ -24,8 +24,8 @@ type Kind struct {
 	Purpose, LocalURL string
 	// IDsOnly is set if the target receives messages instead of documents. Its store has no query.
 	IDsOnly bool
-	// Vectors is set if the target's Reader is a store.VectorReader, which the embed setting
-	// (vector embeddings) needs.
+	// Vectors is set if the target can store vector embeddings: its Reader is a store.VectorReader.
+	// The `embed` setting requires that.
 	Vectors bool
 	// Exact is set if the target needs each column value in Postgres's lossless text format,
 	// instead of as JSON: see source.Query.Exact.
@@ -34,23 +34,23 @@ type Kind struct {
 	// documents are kept. Two stores with the same url must differ in one of these settings.
 	// Namespace is empty if stores may share a url.
 	Namespace []string
-	// Template holds the lines that init writes below url, as a text/template. .Name is the name of
-	// the store.
+	// Template is a text/template for the config lines that `kafkasync init` writes below "url".
+	// .Name is the name of the store.
 	Template string
 	// Destination is a text/template that completes the sentence "The documents appear ..." of
 	// `kafkasync init`. .Name is the name of the store.
 	Destination string
-	// Settings returns the text of the settings file that init writes. It is nil if the target has
-	// no such file.
+	// Settings returns the text of the settings file that `kafkasync init` writes. It is nil if the
+	// target has no such file.
 	Settings func(columns []source.ResultColumn, vectors []Vector) string
-	// Rename adapts a store name that init derives from a table, so that the target accepts the
-	// name. It is nil if the target accepts any name.
+	// Rename turns a store name that `kafkasync init` has derived from a table name into a name
+	// that the target accepts. It is nil if the target accepts any name.
 	Rename func(name string) string
 	// Open builds the target. It may read files, and connects to nothing.
 	Open func(cfg Config, storeName string) (Opened, error)
 }
 
-// Vector is an embedding field from the store's embed setting, with the number of dimensions that
+// Vector is an embedding field from the store's `embed` setting, with the number of dimensions that
 // its provider returns.
 type Vector struct {
 	Name       string

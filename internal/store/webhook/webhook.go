@@ -31,7 +31,8 @@ const (
 	// connections is how many requests a process sends concurrently. It is low because each request
 	// occupies a thread of the receiving web application, which may have only a few.
 	connections = 4
-	// timeout bounds a request, from when it gets a slot to the end of the response.
+	// timeout limits the duration of a request, including reading the response. Waiting for a free
+	// connection slot does not count.
 	timeout = 30 * time.Second
 	// maxResponseBytes is how much of a response is read. It suffices even if the receiver rejects
 	// every document of a request, and gives a long reason for each.
@@ -94,8 +95,9 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 		return nil, fmt.Errorf("%s: %w", doing, stripURLFromError(err))
 	}
 	request.Header = http.Header{"Content-Type": {"application/json"}, "Accept": {"application/json"}, "User-Agent": {"kafkasync"}}
-	// A nil header is not sent, but lets net/http retry the request if the receiver has just closed
-	// the connection: see the documentation of http.Transport.
+	// Mark the request as idempotent, so that net/http retries it if the receiver has just closed
+	// the connection. A header with a nil value is not sent: see the documentation of
+	// http.Transport.
 	request.Header["Idempotency-Key"] = nil
 	if r.cfg.Token != "" {
 		request.Header.Set("Authorization", "Bearer "+r.cfg.Token)
@@ -140,7 +142,7 @@ func (r *rejections) UnmarshalJSON(text []byte) error {
 // statusError returns the error for a response whose status is not 2xx.
 func statusError(status int, responseBody []byte) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the receiver responds with %d %s", status, http.StatusText(status))}
-	// The beginning of an HTML page says nothing useful.
+	// Quote the start of the body, unless it is HTML, whose start says nothing useful.
 	if text := truncateToOneLine(string(responseBody), 200); text != "" && text[0] != '<' {
 		fault.What += ": " + text
 	}

@@ -43,8 +43,8 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 	o.Target, d.Place, d.Booleans = opened.Target, opened.Place, opened.Booleans
 	d.InPlace, d.Queue = o.Target.Switch == nil, o.Target.Queue != nil
 	rule, _ := o.Router.Rule(o.Table)
-	// List each part explicitly: a new field in one of these structs must not reindex all stores
-	// after an upgrade.
+	// Hash individual fields rather than whole structs. Otherwise a release that adds a struct
+	// field would change the hash, and reindex all stores.
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %t %t", []string{d.Pipeline, d.Table, d.Topic, d.Query, d.Place, opened.Settings}, rule.Key,
 		o.Encoding.BigintAsString, o.Encoding.BinaryAsBase64))
 	for _, e := range d.Embeds {
@@ -58,7 +58,7 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 	return err
 }
 
-// CheckEmbeddingColumns returns an error if the query's columns do not fit the store's embed
+// CheckEmbeddingColumns returns an error if the query's columns do not fit the store's `embed`
 // setting.
 func (o *Store) CheckEmbeddingColumns(ctx context.Context) error {
 	if len(o.Embed) == 0 {

@@ -17,9 +17,10 @@ import (
 // pollTimeout bounds a long poll, which the leader answers within record.ReportEvery.
 const pollTimeout = 2*record.ReportEvery + record.ReportEvery/2
 
-// leaderPoller long-polls the leader for changes of the stores' state, with one request for all
-// stores of a process. While that request fails, as it does with a node or leader of an earlier
-// release, each store polls by itself and reports every second.
+// leaderPoller long-polls the leader for changes to the stores' state, with one request for all
+// stores of a process. That request can fail, for example because the node or the leader runs an
+// earlier release. As long as it fails, each store polls separately, and reports its status every
+// second.
 type leaderPoller struct {
 	process string
 	node    *client.Client // a template for copies
@@ -119,9 +120,9 @@ func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision 
 		switch {
 		case timedOut:
 			return polled == knownRevision && !failed, nil
-		// Return for a newer revision, but only once per revision. Each leader numbers revisions
-		// independently, so a revision from the previous leader can stay higher than knownRevision.
-		// Returning for that revision every time would make the caller spin.
+		// Return when the poll has seen a newer revision, but only once for each revision. Each
+		// leader numbers its revisions independently, so the previous leader's last revision can
+		// stay above knownRevision. Without the limit, the caller would then spin.
 		case polled > knownRevision && polled != s.delivered:
 			s.delivered = polled
 			return false, nil

@@ -139,9 +139,8 @@ func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalS
 }
 
 // checkQuery returns the errors in a store's query, and the warnings that its documents may be
-// wrong or missing. It omits the findings about individual source tables, such as a missing
-// database index, unless they are errors. The store's status already shows those next to each
-// table.
+// wrong or missing. It omits warnings about individual source tables, such as a missing database
+// index, because the store's status already shows them next to each table.
 func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	if o.Definition.Queue { // the target is a message queue, so the store runs no query
 		return nil, nil

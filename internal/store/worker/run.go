@@ -28,7 +28,8 @@ type storeRunner struct {
 	running map[string]*runningStore
 }
 
-// runningStore is a store, or the task that reports why the store cannot be set up.
+// runningStore is a store that the runner has started. If the store could not be set up, only a
+// task that reports the error is running.
 type runningStore struct {
 	settings settings
 	store    *store.Store // nil after a setup error
