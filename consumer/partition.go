@@ -104,6 +104,9 @@ func (p *partition) nextBatch() *batch {
 		if reached {
 			p.done.Store(max(p.done.Load(), end))
 		}
+		if p.buffer != nil { // an idle partition must not keep the memory of its largest batch
+			p.buffer, p.rows = nil, group.NewMessageIndexByRow()
+		}
 		return nil
 	}
 	if reached {

@@ -5,7 +5,7 @@ import (
 )
 
 // minArenaBytes is the minimum size of a batch's arenas.
-const minArenaBytes = 64 << 10
+const minArenaBytes = 4 << 10
 
 // Batch is a sequence of changes in commit order. If Pos is set, the stream may be reopened at Pos
 // once this batch and all earlier ones are stored durably. Pos is the end of the batch's last

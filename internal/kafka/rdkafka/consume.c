@@ -70,8 +70,8 @@ static int32_t lay_out(writer *w, const rd_kafka_message_t *m) {
   return count;
 }
 
-ks_take_result ks_take(ks_partition *p, ks_taken *records, int most, char *bytes, uint64_t capacity) {
-  ks_take_result done = {0, 0, 0, -1, 0};
+ks_take_result ks_take(ks_partition *p, ks_take_result done, ks_taken *records, int most, char *bytes, uint64_t capacity) {
+  done.need = 0;
   while (done.records < most) {
     rd_kafka_message_t *m = next_message(p);
     if (!m)

@@ -43,6 +43,7 @@ void ks_signal(rd_kafka_queue_t *queue, int fd);
 void ks_close(ks_partition *p);
 
 // ks_take copies records that have arrived, in order: at most `most`, and as many as fit. It does not wait.
-ks_take_result ks_take(ks_partition *p, ks_taken *records, int most, char *bytes, uint64_t capacity);
+// It continues after done, the result of an earlier call with the same or smaller buffers.
+ks_take_result ks_take(ks_partition *p, ks_take_result done, ks_taken *records, int most, char *bytes, uint64_t capacity);
 
 #endif

@@ -157,6 +157,15 @@ func TestReadFetchedRecords_OnlyFirstRecordMayExceedByteLimit(t *testing.T) {
 	}
 }
 
+func TestReadFetchedRecords_GrowsBufferOnDemand(t *testing.T) {
+	c := join(t, filled(t, 3), nil)
+	var r rdkafka.Records
+	take(t, c, assigned(t, c)[0], &r, 1000, 1<<20)
+	if r.Size() > 1<<10 {
+		t.Errorf("got a buffer of %d bytes for %d small records, want at most 1 KiB", r.Size(), r.Len())
+	}
+}
+
 func TestConsumer_BoundsPrefetch(t *testing.T) {
 	const n = 20000
 	c := join(t, filled(t, n), map[string]string{

@@ -38,26 +38,33 @@ type Records struct {
 // record, however large. An error is a ck.Error that librdkafka queued in place of a record;
 // earlier calls have returned all records before it.
 func (p *Partition) ReadFetchedRecords(dst *Records, maxRecords, maxBytes int) error {
-	if len(dst.taken) < maxRecords {
-		dst.taken = make([]C.ks_taken, maxRecords)
+	// The buffers grow on demand, because a process may have thousands of nearly idle partitions.
+	if dst.bytes == nil {
+		dst.taken, dst.bytes = make([]C.ks_taken, 1), make([]byte, 1)
 	}
-	if len(dst.bytes) < maxBytes {
-		dst.bytes = make([]byte, maxBytes)
-	}
-	dst.ended = false
+	done := C.ks_take_result{end: -1}
 	for {
-		done := C.ks_take(p.queue, &dst.taken[0], C.int(maxRecords), (*C.char)(unsafe.Pointer(&dst.bytes[0])), C.uint64_t(maxBytes))
-		dst.count = int(done.records)
-		if done.end >= 0 {
-			dst.end, dst.ended = int64(done.end), true
-		}
-		if dst.count > 0 || done.need == 0 {
+		done = C.ks_take(p.queue, done, &dst.taken[0], C.int(min(len(dst.taken), maxRecords)),
+			(*C.char)(unsafe.Pointer(&dst.bytes[0])), C.uint64_t(min(len(dst.bytes), maxBytes)))
+		count, neededBytes := int(done.records), int(done.bytes+done.need)
+		switch {
+		case done.need > 0 && (neededBytes <= maxBytes || count == 0):
+			maxBytes = max(maxBytes, neededBytes)
+			dst.bytes = grow(dst.bytes, neededBytes, maxBytes)
+		case count == len(dst.taken) && count < maxRecords:
+			dst.taken = grow(dst.taken, count+1, maxRecords)
+		default:
+			dst.count, dst.end, dst.ended = count, int64(done.end), done.end >= 0
 			return errorFromCode(done.err)
 		}
-		if maxBytes = int(done.need); len(dst.bytes) < maxBytes { // the first record alone is larger
-			dst.bytes = make([]byte, maxBytes)
-		}
 	}
+}
+
+// grow returns a copy of s whose length is four times minLen, but at most maxLen.
+func grow[T any](s []T, minLen, maxLen int) []T {
+	grown := make([]T, min(4*minLen, maxLen))
+	copy(grown, s)
+	return grown
 }
 
 // Len is the number of records.
