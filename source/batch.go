@@ -5,7 +5,7 @@ import (
 )
 
 // minArenaBytes is the minimum size of a batch's arenas.
-const minArenaBytes = 64 << 10
+const minArenaBytes = 4 << 10
 
 // Batch is a sequence of changes in commit order.
 //
