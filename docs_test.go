@@ -82,7 +82,7 @@ func TestDocs_TestingPageQuotesExampleFilesUnchanged(t *testing.T) {
 
 // A file name without its directory must be unique, or be in a directory that its section has named
 // before.
-func TestDocs_ArchitectureNamesExistingFiles(t *testing.T) {
+func TestDocs_FilesOnArchitecturePageExist(t *testing.T) {
 	var paths []string
 	err := filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.IsDir() && (entry.Name() == "node_modules" || len(path) > 1 && entry.Name()[0] == '.') {
@@ -123,7 +123,7 @@ func TestDocs_ArchitectureNamesExistingFiles(t *testing.T) {
 
 // "go test -run" passes if its pattern matches no test, so a renamed test would silently stop
 // running.
-func TestDocs_RunPatternsMatchExistingTests(t *testing.T) {
+func TestDocs_GoTestCommandsNameExistingTests(t *testing.T) {
 	documents, _ := filepath.Glob("docs/*.md")
 	command := regexp.MustCompile(`(?m)go test .*-run '?([^\s'/` + "`" + `]+).*$`)
 	checked := 0

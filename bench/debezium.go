@@ -172,6 +172,6 @@ func (b *bench) warmDebezium(ctx context.Context, p *publisherRun) error {
 	}
 	b.progressf("Debezium was ready after %.1f s", time.Since(began).Seconds())
 	n := min(b.o.rows, debeziumWarmUp)
-	_, err = b.measureCommitToKafka(ctx, p, n, updateProductsSQL(fmt.Sprintf("WHERE id <= %d", n)))
+	_, err = b.measureTimeToPublish(ctx, p, n, updateProductsSQL(fmt.Sprintf("WHERE id <= %d", n)))
 	return err
 }

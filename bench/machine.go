@@ -109,10 +109,10 @@ const tick = 10 * time.Millisecond
 
 // cpuTime returns the CPU time of a process, including threads that have exited.
 func cpuTime(pid int) (time.Duration, error) {
-	return readProcStatCPUTime(fmt.Sprintf("/proc/%d/stat", pid))
+	return readCPUTimeFromStatFile(fmt.Sprintf("/proc/%d/stat", pid))
 }
 
-func readProcStatCPUTime(path string) (time.Duration, error) {
+func readCPUTimeFromStatFile(path string) (time.Duration, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return 0, fmt.Errorf("reading processor times: %w", err)
@@ -182,7 +182,7 @@ func librdkafkaCPUTime(pid int) (time.Duration, error) {
 		if err != nil || !strings.HasPrefix(string(name), "rdk:") {
 			continue // the thread may have exited
 		}
-		used, err := readProcStatCPUTime(filepath.Join(task, "stat"))
+		used, err := readCPUTimeFromStatFile(filepath.Join(task, "stat"))
 		if err != nil {
 			return 0, err
 		}
@@ -212,7 +212,7 @@ func peakMemory(pid int) (int64, error) {
 // replicationSenderCPUTime returns the CPU time of the WAL sender or binlog dump thread, or 0 if it
 // has exited.
 func replicationSenderCPUTime(tid int) time.Duration {
-	used, err := readProcStatCPUTime(fmt.Sprintf("/proc/%d/task/%[1]d/stat", tid))
+	used, err := readCPUTimeFromStatFile(fmt.Sprintf("/proc/%d/task/%[1]d/stat", tid))
 	if err != nil {
 		return 0
 	}

@@ -43,21 +43,21 @@ func benchmarkNames() []string {
 func (o options) selectedBenchmarks() []benchmarkPart {
 	var parts []benchmarkPart
 	for _, p := range pipelineBenchmarks() {
-		if o.matchesOnlyFlag(p.name) && (p.name != partLatency || o.latency > 0) {
+		if o.isSelectedByFlag(p.name) && (p.name != partLatency || o.latency > 0) {
 			parts = append(parts, p)
 		}
 	}
 	return parts
 }
 
-func (o options) matchesOnlyFlag(name string) bool {
+func (o options) isSelectedByFlag(name string) bool {
 	return o.only == "" || slices.Contains(strings.Split(o.only, ","), name)
 }
 
 // shouldRunBenchmark reports whether the named benchmark runs with these command-line flags.
 func (o options) shouldRunBenchmark(name string) bool {
 	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts}, name) {
-		return o.matchesOnlyFlag(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
+		return o.isSelectedByFlag(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.selectedBenchmarks(), func(p benchmarkPart) bool { return p.name == name })
 }
@@ -166,7 +166,7 @@ func (b *bench) measureBulkUpdate(ctx context.Context, p publisher) (s sample, e
 	if err := b.awaitIdle(ctx); err != nil {
 		return s, err
 	}
-	return b.measureCommitToKafka(ctx, run, b.o.rows, updateProductsSQL(""))
+	return b.measureTimeToPublish(ctx, run, b.o.rows, updateProductsSQL(""))
 }
 
 func (b *bench) measureLatencyRound(ctx context.Context, round int, r *benchReport) error {

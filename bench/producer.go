@@ -64,7 +64,7 @@ func (b *bench) measurePlainCProducer(ctx context.Context, topic string) (s samp
 		return s, err
 	}
 	began := time.Now()
-	if err := b.produceRecordPerRow(ctx, p); err != nil {
+	if err := b.produceOneRecordPerRow(ctx, p); err != nil {
 		return s, fmt.Errorf("producing: %w", err)
 	}
 	s.rows, s.took = b.o.rows, time.Since(began)
@@ -73,10 +73,10 @@ func (b *bench) measurePlainCProducer(ctx context.Context, topic string) (s samp
 	return s, err
 }
 
-// produceRecordPerRow writes a record for each row of the table, with the same key, value and
+// produceOneRecordPerRow writes a record for each row of the table, with the same key, value and
 // headers as kafkasync's, and waits until all are acknowledged.
-func (b *bench) produceRecordPerRow(ctx context.Context, p *C.producer) error {
-	headers, free := b.allocCMessageHeaders()
+func (b *bench) produceOneRecordPerRow(ctx context.Context, p *C.producer) error {
+	headers, free := b.allocHeadersInC()
 	defer free()
 	const step = 10_000 // ctx is checked between steps
 	seq := time.Now().UnixMicro()
@@ -93,8 +93,8 @@ func (b *bench) produceRecordPerRow(ctx context.Context, p *C.producer) error {
 	return nil
 }
 
-// allocCMessageHeaders returns the headers that kafkasync writes, in C memory.
-func (b *bench) allocCMessageHeaders() (headers *[C.MAX_HEADERS]C.header, free func()) {
+// allocHeadersInC returns the headers that kafkasync writes, in C memory.
+func (b *bench) allocHeadersInC() (headers *[C.MAX_HEADERS]C.header, free func()) {
 	labels := b.db.labelsAndSampleHeaders()
 	m := kafkasync.Message{Op: kafkasync.Updated, Pipeline: databaseName, Table: labels.table, Committed: time.Now(), Pos: labels.pos, Delay: longRedeliveryDelay}
 	all, _ := m.AppendHeaders(nil, nil)

@@ -55,7 +55,7 @@ func (b *bench) startKafkasync(ctx context.Context) (*publisherRun, error) {
 	}
 	target, err := b.db.logEndPosition(ctx)
 	if err == nil {
-		err = b.awaitRestartPositionPast(ctx, run, target)
+		err = b.waitUntilRestartPositionPasses(ctx, run, target)
 	}
 	if err != nil {
 		return nil, errors.Join(err, run.stop())
@@ -63,11 +63,11 @@ func (b *bench) startKafkasync(ctx context.Context) (*publisherRun, error) {
 	return &publisherRun{run, databaseName, topic, func(context.Context) error { return run.stop() }}, nil
 }
 
-// measureCommitToKafka runs a statement while a CDC program is streaming. It measures the time from
+// measureTimeToPublish runs a statement while a CDC program is streaming. It measures the time from
 // the acknowledgment of the COMMIT until Kafka has a message for each row. The program's CPU time
 // counts from the start of the statement, because kafkasync reads a large transaction while it is
 // being written.
-func (b *bench) measureCommitToKafka(ctx context.Context, p *publisherRun, rows int, change string) (s sample, err error) {
+func (b *bench) measureTimeToPublish(ctx context.Context, p *publisherRun, rows int, change string) (s sample, err error) {
 	server, err := b.db.replicationSenderThreadID(ctx, p.pipeline)
 	if err != nil {
 		return s, err

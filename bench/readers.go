@@ -110,15 +110,15 @@ func (b *bench) skipReadersToLogEnd(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(b.awaitRestartPositionPast(ctx, run, target), run.stop()); err != nil {
+	if err := errors.Join(b.waitUntilRestartPositionPasses(ctx, run, target), run.stop()); err != nil {
 		return err
 	}
 	return b.db.discardOldLog(ctx)
 }
 
-// awaitRestartPositionPast waits until the running kafkasync has advanced so far that a restart
-// would skip all WAL or binlog before target.
-func (b *bench) awaitRestartPositionPast(ctx context.Context, run process, target logPosition) error {
+// waitUntilRestartPositionPasses waits until the running kafkasync has advanced so far that a
+// restart would skip all WAL or binlog before target.
+func (b *bench) waitUntilRestartPositionPasses(ctx context.Context, run process, target logPosition) error {
 	if _, err := b.awaitReplicationConn(ctx, databaseName, run.checkAlive); err != nil {
 		return err
 	}

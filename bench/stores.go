@@ -92,7 +92,7 @@ type shop struct {
 func (b *bench) storeScenarios() []scenario {
 	changes := []measureStep{(*shop).measureVariantUpdates, (*shop).measurePriceUpdate, (*shop).measureCategoryRename, (*shop).measurePeakMemory}
 	operations := []measureStep{(*shop).measureIdleCPU, (*shop).measureStoreWaitCommand, (*shop).measureSmallCategoryRename}
-	plain := b.newKafkasyncStartFunc(storeSetup{delay: longRedeliveryDelay})
+	plain := b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay})
 	// Reindex between the two bulk updates, so that each starts from a fresh index. Otherwise the
 	// second would be slowed by segment merges that purge the documents replaced by the first.
 	edits := scenario{"edits", b.newIndexerMeasurement(plain, (*shop).measureBulkUpdateBaseline, (*shop).measureLatencyDuringReindex, (*shop).measureLatencyDuringBulkUpdate)}
@@ -108,9 +108,9 @@ func (b *bench) storeScenarios() []scenario {
 	sides := []scenario{
 		{"kafkasync", b.newIndexerMeasurement(plain, slices.Concat([]measureStep{(*shop).measureStoreVerifyCommand}, changes, operations)...)},
 		edits,
-		{"`kafka: embedded`", b.newIndexerMeasurement(b.newKafkasyncStartFunc(storeSetup{delay: longRedeliveryDelay, embedded: true}), changes...)},
-		{"`delay: " + shortDelay.String() + "`", b.newIndexerMeasurement(b.newKafkasyncStartFunc(storeSetup{delay: shortDelay}), (*shop).measureUnusedColumnUpdate, (*shop).measureRedeliveryCost)},
-		{"two joins", b.newIndexerMeasurement(b.newKafkasyncStartFunc(storeSetup{delay: longRedeliveryDelay, stock: true}), (*shop).measureNestedJoinTableUpdate)},
+		{"`kafka: embedded`", b.newIndexerMeasurement(b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay, embedded: true}), changes...)},
+		{"`delay: " + shortDelay.String() + "`", b.newIndexerMeasurement(b.kafkasyncStarter(storeSetup{delay: shortDelay}), (*shop).measureUnusedColumnUpdate, (*shop).measureRedeliveryCost)},
+		{"two joins", b.newIndexerMeasurement(b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay, stock: true}), (*shop).measureStockUpdate)},
 		{"`_bulk` alone", b.measureBulkAPIBaseline},
 		{"the database alone", b.measureDatabaseBaseline},
 	}
@@ -228,7 +228,7 @@ func (b *bench) newIndexerMeasurement(start func(context.Context, *shop) (*index
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, p.end()) }()
-		if err := s.awaitMatchCount(ctx, p, "*", s.products); err != nil {
+		if err := s.waitUntilDocumentsMatch(ctx, p, "*", s.products); err != nil {
 			return nil, fmt.Errorf("filling: %w", err)
 		}
 		f := metricValues{initialLoadRate: float64(s.products) / time.Since(p.began).Seconds()}
@@ -300,7 +300,7 @@ func (s *shop) measureCategoryRename(ctx context.Context, p *indexer, f metricVa
 		return fmt.Errorf("renaming a category: %w", err)
 	}
 	committed := time.Now()
-	if err := s.awaitMatchCount(ctx, p, "category:renamed", s.products/100); err != nil {
+	if err := s.waitUntilDocumentsMatch(ctx, p, "category:renamed", s.products/100); err != nil {
 		return fmt.Errorf("waiting for a renamed category: %w", err)
 	}
 	f[categoryTime] = time.Since(committed).Seconds()

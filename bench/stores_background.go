@@ -30,7 +30,7 @@ const (
 func (b *bench) throttledReconcileScenarios() (scenarios []scenario) {
 	for share := range strings.SplitSeq(b.o.shares, ",") {
 		setup := storeSetup{delay: longRedeliveryDelay, backgroundShare: share}
-		scenarios = append(scenarios, scenario{"`background_share: " + share + "`", b.newIndexerMeasurement(b.newKafkasyncStartFunc(setup), (*shop).measureBackgroundReconcile)})
+		scenarios = append(scenarios, scenario{"`background_share: " + share + "`", b.newIndexerMeasurement(b.kafkasyncStarter(setup), (*shop).measureBackgroundReconcile)})
 	}
 	return scenarios
 }

@@ -34,22 +34,22 @@ const embedConfig = "embed: [{from: name, to: embedding, url: %q, model: bench}]
 
 func (b *bench) embeddingScenarios() []scenario {
 	return []scenario{
-		{fmt.Sprint(smallVectors, " dimensions"), b.newVectorLoadMeasurement(smallVectors)},
+		{fmt.Sprint(smallVectors, " dimensions"), b.newEmbeddingsBenchmark(smallVectors)},
 		{"the same documents by `_bulk` alone", b.measureDirectVectorIndexing},
 		{fmt.Sprintf("%d dimensions, 1/%d of the products", largeVectors, largeShare), func(ctx context.Context, s *shop) (metricValues, error) {
 			s.products /= largeShare
 			if err := s.exec(ctx, fmt.Sprintf("TRUNCATE variants; DELETE FROM products WHERE id > %d", s.products)); err != nil {
 				return nil, fmt.Errorf("deleting products: %w", err)
 			}
-			return b.newVectorLoadMeasurement(largeVectors)(ctx, s)
+			return b.newEmbeddingsBenchmark(largeVectors)(ctx, s)
 		}},
-		{"without `embed`", b.newVectorLoadMeasurement(0)},
+		{"without `embed`", b.newEmbeddingsBenchmark(0)},
 	}
 }
 
-// newVectorLoadMeasurement returns a function that measures an initial load with embeddings, or
+// newEmbeddingsBenchmark returns a function that measures an initial load with embeddings, or
 // without them if dimensions is 0.
-func (b *bench) newVectorLoadMeasurement(dimensions int) func(context.Context, *shop) (metricValues, error) {
+func (b *bench) newEmbeddingsBenchmark(dimensions int) func(context.Context, *shop) (metricValues, error) {
 	return func(ctx context.Context, s *shop) (metricValues, error) {
 		provider, setup := &devembed.Provider{Dimensions: dimensions}, storeSetup{delay: longRedeliveryDelay}
 		server := httptest.NewServer(provider)
@@ -67,7 +67,7 @@ func (b *bench) newVectorLoadMeasurement(dimensions int) func(context.Context, *
 			f[storeCPU], f[engineCPU] = s.microsecondsPerProduct(own), s.microsecondsPerProduct(engine-before)
 			return errors.Join(ownErr, err)
 		}
-		f, err := b.newIndexerMeasurement(b.newKafkasyncStartFunc(setup), cpu, (*shop).measurePeakMemory)(ctx, s)
+		f, err := b.newIndexerMeasurement(b.kafkasyncStarter(setup), cpu, (*shop).measurePeakMemory)(ctx, s)
 		if texts, _ := provider.ReadAndResetRequestCounts(); err == nil && dimensions > 0 && texts != s.products {
 			err = fmt.Errorf("got %d texts embedded, want %d", texts, s.products)
 		}

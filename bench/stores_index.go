@@ -89,8 +89,8 @@ func pollUntilDone(ctx context.Context, p *indexer, minPause time.Duration, done
 	return fmt.Errorf("no result within %s", storeTimeout)
 }
 
-// awaitMatchCount waits until the wanted number of documents match a query.
-func (x index) awaitMatchCount(ctx context.Context, p *indexer, query string, want int) error {
+// waitUntilDocumentsMatch waits until the wanted number of documents match a query.
+func (x index) waitUntilDocumentsMatch(ctx context.Context, p *indexer, query string, want int) error {
 	return pollUntilDone(ctx, p, 20*time.Millisecond, func() (bool, error) {
 		got, err := x.count(ctx, query)
 		if err == nil && got > want {
@@ -129,8 +129,8 @@ type bulkChange struct {
 }
 
 // awaitBulkChangeIndexed returns how many seconds after the commit all documents of a bulk change
-// could be searched. It watches the engine's write counter first, because awaitMatchCount forces a
-// refresh for each count, and dozens of refreshes slow down the writes.
+// could be searched. It watches the engine's write counter first, because waitUntilDocumentsMatch
+// forces a refresh for each count, and dozens of refreshes slow down the writes.
 func (x index) awaitBulkChangeIndexed(ctx context.Context, p *indexer, c bulkChange) (float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
@@ -139,7 +139,7 @@ func (x index) awaitBulkChangeIndexed(ctx context.Context, p *indexer, c bulkCha
 		return writes-c.writesBefore >= c.documents, errors.Join(err, p.alive())
 	})
 	if err == nil {
-		err = x.awaitMatchCount(ctx, p, c.query, c.documents)
+		err = x.waitUntilDocumentsMatch(ctx, p, c.query, c.documents)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("waiting for the documents with %s: %w", c.query, err)

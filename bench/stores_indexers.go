@@ -48,8 +48,8 @@ type storeSetup struct {
 	embed           string // embedConfig, or ""
 }
 
-// newKafkasyncStartFunc returns a function that starts a node and its store process.
-func (b *bench) newKafkasyncStartFunc(setup storeSetup) func(context.Context, *shop) (*indexer, error) {
+// kafkasyncStarter returns a function that starts a node and its store process.
+func (b *bench) kafkasyncStarter(setup storeSetup) func(context.Context, *shop) (*indexer, error) {
 	return func(ctx context.Context, s *shop) (*indexer, error) {
 		address, err := devstack.FreeAddress(ctx)
 		if err != nil {

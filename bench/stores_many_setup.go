@@ -157,7 +157,7 @@ func (f *manyStores) awaitInitialLoad(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return all.awaitMatchCount(ctx, f.indexer, "*", f.stores*f.rows)
+	return all.waitUntilDocumentsMatch(ctx, f.indexer, "*", f.stores*f.rows)
 }
 
 // awaitTextInAllStores polls one document of every store until each contains text.

@@ -129,9 +129,9 @@ func (s *shop) measureUpdateLatency(ctx context.Context, p *indexer, statement s
 	return time.Since(committed).Seconds(), err
 }
 
-// maxUpdateLatencyUntil makes four edits per second until done reports true, and returns the
+// measureMaxLatencyUntil makes four edits per second until done reports true, and returns the
 // longest latency in seconds.
-func (s *shop) maxUpdateLatencyUntil(ctx context.Context, p *indexer, done func() (bool, error)) (slowest float64, err error) {
+func (s *shop) measureMaxLatencyUntil(ctx context.Context, p *indexer, done func() (bool, error)) (slowest float64, err error) {
 	err = pollEvery(ctx, 250*time.Millisecond, func() (bool, error) {
 		took, err := s.measureUpdateLatency(ctx, p, "UPDATE products SET name = '%s' WHERE id = %d", 1+rand.IntN(s.products))
 		if slowest = max(slowest, took); err != nil {
@@ -190,7 +190,7 @@ func (s *shop) measureLatencyDuringBulkUpdate(ctx context.Context, p *indexer, f
 		took, err = s.awaitBulkChangeIndexed(counting, p, change)
 		indexed <- err
 	}()
-	f[bulkEdit], err = s.maxUpdateLatencyUntil(ctx, p, func() (bool, error) {
+	f[bulkEdit], err = s.measureMaxLatencyUntil(ctx, p, func() (bool, error) {
 		select {
 		case err := <-indexed:
 			f[bulkTime], f[bulkSlowdown] = took, took/f[bulkBaseline]
@@ -206,7 +206,7 @@ func (s *shop) measureLatencyDuringReindex(ctx context.Context, p *indexer, f me
 	if err := p.sendStoreCommand(ctx, "rebuild"); err != nil {
 		return err
 	}
-	f[rebuildEdit], err = s.maxUpdateLatencyUntil(ctx, p, func() (bool, error) {
+	f[rebuildEdit], err = s.measureMaxLatencyUntil(ctx, p, func() (bool, error) {
 		var stores []api.Store
 		_, err := p.node.callHTTPAPI(ctx, http.MethodGet, "/api/stores", nil, &stores)
 		return len(stores) == 1 && stores[0].Filling == nil, err
@@ -220,9 +220,9 @@ type engineWork struct {
 	cpu    time.Duration
 }
 
-// sleepThenReadEngineWork pauses, waits for the store to catch up, and returns the search
+// readEngineWorkAfterPause pauses, waits for the store to catch up, and returns the search
 // engine's cumulative work.
-func (s *shop) sleepThenReadEngineWork(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
+func (s *shop) readEngineWorkAfterPause(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
 	if err := errors.Join(sleep(ctx, pause), p.sendStoreCommand(ctx, "wait")); err != nil {
 		return engineWork{}, err
 	}
@@ -236,7 +236,7 @@ func (s *shop) sleepThenReadEngineWork(ctx context.Context, p *indexer, pause ti
 // after a delay, and the engine's work is measured for both.
 func (s *shop) measureRedeliveryCost(ctx context.Context, p *indexer, f metricValues) error {
 	// The pause lets OpenSearch merge the segments of the initial load.
-	before, err := s.sleepThenReadEngineWork(ctx, p, shortDelay/2)
+	before, err := s.readEngineWorkAfterPause(ctx, p, shortDelay/2)
 	if err != nil {
 		return err
 	}
@@ -247,27 +247,27 @@ func (s *shop) measureRedeliveryCost(ctx context.Context, p *indexer, f metricVa
 	committed := time.Now()
 	// Wait for the segment merges and garbage collection that follow the writes. Otherwise their
 	// cost would be attributed to the second delivery of the messages instead of the first.
-	first, err := s.sleepThenReadEngineWork(ctx, p, shortDelay-time.Second)
+	first, err := s.readEngineWorkAfterPause(ctx, p, shortDelay-time.Second)
 	if err != nil {
 		return err
 	}
-	both, err := s.sleepThenReadEngineWork(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
+	both, err := s.readEngineWorkAfterPause(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
 	f[writesPerChange] = float64(both.writes-before.writes) / float64(changed)
 	f[delayCost] = float64(both.cpu-first.cpu) / float64(first.cpu-before.cpu)
 	return err
 }
 
 func (s *shop) measureUnusedColumnUpdate(ctx context.Context, p *indexer, f metricValues) error {
-	before, err := s.sleepThenReadEngineWork(ctx, p, 0)
+	before, err := s.readEngineWorkAfterPause(ctx, p, 0)
 	if err = errors.Join(err, s.exec(ctx, "UPDATE categories SET visits = visits + 1")); err != nil {
 		return fmt.Errorf("changing an unread column: %w", err)
 	}
-	after, err := s.sleepThenReadEngineWork(ctx, p, 0)
+	after, err := s.readEngineWorkAfterPause(ctx, p, 0)
 	f[unreadWrites] = float64(after.writes - before.writes)
 	return err
 }
 
-func (s *shop) measureNestedJoinTableUpdate(ctx context.Context, p *indexer, f metricValues) error {
+func (s *shop) measureStockUpdate(ctx context.Context, p *indexer, f metricValues) error {
 	var newest struct {
 		Hits struct{ Hits [1]struct{ Sort [1]int64 } }
 	}
@@ -276,7 +276,7 @@ func (s *shop) measureNestedJoinTableUpdate(ctx context.Context, p *indexer, f m
 		return fmt.Errorf("changing the stock: %w", err)
 	}
 	committed, affected := time.Now(), s.products/5
-	if err := errors.Join(s.awaitMatchCount(ctx, p, "stock:>=1", affected), p.sendStoreCommand(ctx, "wait")); err != nil {
+	if err := errors.Join(s.waitUntilDocumentsMatch(ctx, p, "stock:>=1", affected), p.sendStoreCommand(ctx, "wait")); err != nil {
 		return fmt.Errorf("waiting for the changed stock: %w", err)
 	}
 	f[stockTime] = time.Since(committed).Seconds()

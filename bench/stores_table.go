@@ -107,7 +107,7 @@ func (b *bench) measureMaterializedView(ctx context.Context, s *shop, f metricVa
 	if err != nil {
 		return err
 	}
-	if f[plainSingle], _, err = s.measureSingleSKUUpdates(ctx, func(int, string) error { return nil }); err != nil {
+	if f[plainSingle], _, err = s.measureUpdatesOneByOne(ctx, func(int, string) error { return nil }); err != nil {
 		return err
 	}
 	if err := s.exec(ctx, "REFRESH MATERIALIZED VIEW refreshed; UPDATE variants SET sku = 'changed' WHERE id = 1"); err != nil {
@@ -127,7 +127,7 @@ func (b *bench) measureTableStore(ctx context.Context, s *shop, f metricValues) 
 	if err := s.exec(ctx, fmt.Sprintf(copyTable, "stored")); err != nil {
 		return fmt.Errorf("creating the target: %w", err)
 	}
-	p, err := b.newKafkasyncStartFunc(storeSetup{delay: longRedeliveryDelay, table: "public.stored"})(ctx, s)
+	p, err := b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay, table: "public.stored"})(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (b *bench) measureTableStore(ctx context.Context, s *shop, f metricValues) 
 		return fmt.Errorf("waiting for the end of the initial load: %w", err)
 	}
 	var took []time.Duration
-	f[storeSingle], took, err = s.measureSingleSKUUpdates(ctx, func(product int, sku string) error {
+	f[storeSingle], took, err = s.measureUpdatesOneByOne(ctx, func(product int, sku string) error {
 		return s.pollUntilQueryTrue(ctx, p, 500*time.Microsecond, "SELECT strpos(skus::text, $2) > 0 FROM stored WHERE id = $1", product, sku)
 	})
 	if err := errors.Join(err, b.awaitIdle(ctx)); err != nil {
@@ -156,10 +156,10 @@ func (b *bench) measureTableStore(ctx context.Context, s *shop, f metricValues) 
 	return err
 }
 
-// measureSingleSKUUpdates updates product variants one at a time, and calls await after each
+// measureUpdatesOneByOne updates product variants one at a time, and calls await after each
 // update. It returns the median duration of the UPDATE statements in milliseconds, and the sorted
 // durations of the await calls.
-func (s *shop) measureSingleSKUUpdates(ctx context.Context, await func(product int, sku string) error) (float64, []time.Duration, error) {
+func (s *shop) measureUpdatesOneByOne(ctx context.Context, await func(product int, sku string) error) (float64, []time.Duration, error) {
 	var updates, waits []time.Duration
 	for n := range min(singleUpdates, s.products/20) {
 		if err := sleep(ctx, rand.N(50*time.Millisecond)); err != nil {

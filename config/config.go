@@ -196,7 +196,7 @@ func (c *Config) NodeNumber() int {
 }
 
 func (c *Config) nodeNames() string {
-	return human.Nodes(slicesx.Map(c.Cluster.Nodes, func(n Node) string { return strconv.Quote(n.ID) }))
+	return human.FormatNodeIDs(slicesx.Map(c.Cluster.Nodes, func(n Node) string { return strconv.Quote(n.ID) }))
 }
 
 func (r *reader) readConfig(root field) *Config {
@@ -234,6 +234,6 @@ func (r *reader) readConfig(root field) *Config {
 	r.readRegistry(o, &c.Registry)
 	c.Pipelines = r.readPipelines(o, c)
 	r.readStores(o, c)
-	r.checkStoreKeyFormats(o, c)
+	r.rejectStoresWithKeyFormat(o, c)
 	return c
 }

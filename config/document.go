@@ -89,7 +89,7 @@ func (r *reader) reportSyntaxError(err error) {
 	if known, ok := errors.AsType[yaml.Error](err); ok {
 		at = known.GetToken()
 		switch message := known.GetMessage(); {
-		case at != nil && r.redacted.unredactIfPropertiesFile(r.redacted.line(at.Position.Line)):
+		case at != nil && r.redacted.tryUnredactAsPropertiesFile(r.redacted.line(at.Position.Line)):
 			what = "this line has the syntax of a .properties file, not of YAML"
 			fix = "write \"key: value\""
 		case at != nil && strings.Contains(r.redacted.line(at.Position.Line)+r.redacted.line(at.Position.Line-1), "\u00a0"):
@@ -258,13 +258,13 @@ func tokenize(source string) token.Tokens {
 	for _, tk := range tokens {
 		tk.Value, tk.Origin = unescape.Replace(tk.Value), unescape.Replace(tk.Origin)
 	}
-	return padValuelessYAMLTags(joinBrokerAddressTokens(tokens))
+	return addEmptyValueAfterBareTags(joinBrokerAddressTokens(tokens))
 }
 
-// padValuelessYAMLTags adds an empty value after a YAML tag that has none, as in `password:
+// addEmptyValueAfterBareTags adds an empty value after a YAML tag that has none, as in `password:
 // !Secret1`. Otherwise the parser would take the following keys as the tag's value, and they would
 // be reported as missing.
-func padValuelessYAMLTags(tokens token.Tokens) token.Tokens {
+func addEmptyValueAfterBareTags(tokens token.Tokens) token.Tokens {
 	var ended token.Tokens
 	for i, tk := range tokens {
 		ended.Add(tk)

@@ -39,7 +39,7 @@ func (r *reader) readKafka(o *yamlMapping, c *kafka.Config) {
 		c.Brokers = r.readBrokers(f)
 	}
 	if f, ok := k.get("config"); ok {
-		c.Properties = r.readKafkaProperties(f, kafka.WhyPropertyForbidden)
+		c.Properties = r.readKafkaProperties(f, kafka.WhyPropertyIsForbidden)
 	}
 	k.readKafkaIAM(c)
 	if f, ok := k.get("topics"); ok {

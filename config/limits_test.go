@@ -33,7 +33,7 @@ func TestParse_RejectsPathologicalFiles(t *testing.T) {
 	}
 }
 
-func TestLoad_RejectsEndlessFile(t *testing.T) {
+func TestLoad_RejectsInfinitelyLongFile(t *testing.T) {
 	if _, err := config.Load("/dev/zero"); err == nil || !strings.Contains(err.Error(), "larger than 1 MiB") {
 		t.Errorf("got %v, want the size limit", err)
 	}

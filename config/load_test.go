@@ -303,7 +303,7 @@ func TestParse_ReadsDelayInAllDurationUnits(t *testing.T) {
 	}
 }
 
-func TestParse_SetsKafkaTopicsDelayToLongestDelayOfAnyTableRule(t *testing.T) {
+func TestParse_RecordsLongestDelay(t *testing.T) {
 	const more = `
   - name: crm
     source: {postgres: {url: "postgres://cdc@db/crm"}}
@@ -387,7 +387,7 @@ func TestProblem_LineAndColumnAreOneBased(t *testing.T) {
 	}
 }
 
-func TestUseNode_NodeIDMustBeListedOnlyIfConfigHasClusterSection(t *testing.T) {
+func TestUseNode_ValidatesNodeID(t *testing.T) {
 	c := mustParse(t, minimal)
 	if err := c.UseNode("b"); err != nil || c.NodeID != "b" {
 		t.Errorf("without cluster: got %v and node %q, want node b", err, c.NodeID)
@@ -516,7 +516,7 @@ pipelines:
 }
 
 // The file is valid once all of its references are expanded.
-func TestLoadPart_ReportsNoConflictsBetweenOmittedValues(t *testing.T) {
+func TestLoadPart_UnsetEnvVarsCauseNoFalseConflicts(t *testing.T) {
 	const text = `
 kafka: {brokers: ["127.0.0.1:9092"], topics: {config: {cleanup.policy: compact}}}
 pipelines:

@@ -38,10 +38,10 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 		var c Pipeline
 		c.Name = name.value
 		r.readSource(p, name, cfg.Name, &c, &taken)
-		c.Encoding.BigintAsString = p.readBinaryChoice("bigint", "number", "string")
-		c.Encoding.BinaryAsBase64 = p.readBinaryChoice("binary", "hex", "base64")
+		c.Encoding.BigintAsString = p.readOneOfTwoValues("bigint", "number", "string")
+		c.Encoding.BinaryAsBase64 = p.readOneOfTwoValues("binary", "hex", "base64")
 		c.Backfill, c.BackgroundShare = p.readBackfill(), p.readBackgroundShare()
-		c.ByHand = p.readBinaryChoice("recover", "auto", "manual")
+		c.ByHand = p.readOneOfTwoValues("recover", "auto", "manual")
 		c.Encoding.MySQL = c.MySQL.Flavour != ""
 		const fix = "list the tables to capture, such as - match: public.*"
 		if !hasStores { // stores need no rules

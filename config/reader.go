@@ -40,9 +40,9 @@ type field struct {
 	node ast.Node
 }
 
-// errorPositionToken returns the token at which a problem with the value is reported: the key, if
+// tokenToReportErrorAt returns the token at which a problem with the value is reported: the key, if
 // there is no value.
-func (f field) errorPositionToken() *token.Token {
+func (f field) tokenToReportErrorAt() *token.Token {
 	if _, empty := f.node.(*ast.NullNode); (empty || f.node == nil) && f.key != nil {
 		return f.key
 	}
@@ -61,7 +61,7 @@ type yamlMapping struct {
 // readMapping reads a mapping and reports keys that are not in known. An empty value is an
 // empty mapping.
 func (r *reader) readMapping(f field, known ...string) *yamlMapping {
-	o := &yamlMapping{r: r, path: f.path, at: f.errorPositionToken(), fields: map[string]field{}}
+	o := &yamlMapping{r: r, path: f.path, at: f.tokenToReportErrorAt(), fields: map[string]field{}}
 	if f.key != nil {
 		o.at = f.key
 	}
@@ -94,14 +94,14 @@ func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
 		if len(known) > 0 {
 			fix += "; the valid keys here are " + strings.Join(known, ", ")
 		}
-		if text, ok := node.(*ast.StringNode); ok && r.redacted.unredactIfPropertiesFile(text.Value) {
+		if text, ok := node.(*ast.StringNode); ok && r.redacted.tryUnredactAsPropertiesFile(text.Value) {
 			fix = "this is the syntax of a .properties file: write each line as \"key: value\""
 		} else if ok && missingSpace.MatchString(text.Value) {
 			fix = "put a space after the colon: \"key: value\""
 		} else if ok && strings.Contains(f.path, ".tables[") {
 			fix = "put the key match: before the table name, such as - match: public.*"
 		}
-		r.reportProblem(f.errorPositionToken(), fmt.Sprintf("%s must be a mapping, but is %s", describeKeyPath(f.path), describeNodeType(node)), fix)
+		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s must be a mapping, but is %s", describeKeyPath(f.path), describeNodeType(node)), fix)
 		return nil, false
 	}
 	var pairs []field
@@ -198,11 +198,11 @@ func (r *reader) readList(f field, fix string) ([]field, bool) {
 	}
 	list, ok := node.(*ast.SequenceNode)
 	if !ok {
-		r.reportProblem(f.errorPositionToken(), fmt.Sprintf("%s must be a list, but is %s", f.path, describeNodeType(node)), fix)
+		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s must be a list, but is %s", f.path, describeNodeType(node)), fix)
 		return nil, false
 	}
 	if len(list.Values) == 0 {
-		r.reportProblem(f.errorPositionToken(), fmt.Sprintf("%s must not be an empty list", f.path), fix)
+		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s must not be an empty list", f.path), fix)
 		return nil, false
 	}
 	entries := make([]field, len(list.Values))

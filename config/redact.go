@@ -37,7 +37,7 @@ func redactionClassOf(key string) redactionClass {
 	case "payload", "ignore", "touches":
 		return classColumns
 	}
-	if kafka.WhyPropertyForbidden(key) != "" || key != "api_key" && slices.Contains(embeddingConfigKeys(), key) {
+	if kafka.WhyPropertyIsForbidden(key) != "" || key != "api_key" && slices.Contains(embeddingConfigKeys(), key) {
 		return classPlain
 	}
 	c, _ := redactionClassOfStoreKey(key)
@@ -114,7 +114,7 @@ func (s *redactor) visitToken(before, tk, after *token.Token) {
 		} else {
 			s.hideValueAfter(tk)
 		}
-	case s.subtree != nil && s.subtree.class == classSecret && !isColonOfSubtreeKey(s.subtree, before, tk):
+	case s.subtree != nil && s.subtree.class == classSecret && !isColonAfterSubtreeKey(s.subtree, before, tk):
 		if isEnvOrFileReference(tk.Value) {
 			s.unredactToken(tk)
 		}
@@ -220,7 +220,7 @@ func isMappingKey(before, tk *token.Token) bool {
 	}
 }
 
-func isColonOfSubtreeKey(s *keySubtree, before, tk *token.Token) bool {
+func isColonAfterSubtreeKey(s *keySubtree, before, tk *token.Token) bool {
 	return tk.Type == token.MappingValueType && before != nil &&
 		before.Position.Line == s.line && before.Position.Column == s.column
 }
@@ -289,10 +289,10 @@ var (
 	propertyOfAuth = regexp.MustCompile(`^(bootstrap|security|sasl|ssl)(\.[a-z]+)+`)
 )
 
-// unredactIfPropertiesFile reports whether the file's text looks like a Java .properties
+// tryUnredactAsPropertiesFile reports whether the file's text looks like a Java .properties
 // file. If so, it allows error messages to quote the names of Kafka's connection and authentication
 // settings, such as sasl.mechanism. The values stay hidden.
-func (v *redactedFile) unredactIfPropertiesFile(text string) bool {
+func (v *redactedFile) tryUnredactAsPropertiesFile(text string) bool {
 	if !properties.MatchString(text) {
 		return false
 	}

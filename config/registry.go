@@ -43,8 +43,8 @@ func (r *reader) readRegistry(o *yamlMapping, c *schema.Config) {
 func (r *reader) readKeyAndValueFormats(o *yamlMapping, one *parsedRule) {
 	rule := &one.rule
 	r.readKeyFormat(o, rule)
-	rule.Format.Bare = o.readBinaryChoice("schema_id", "prefix", "none")
-	rule.Format.Nullable = o.readBinaryChoice("avro_unions", "text_fallback", "nullable")
+	rule.Format.Bare = o.readOneOfTwoValues("schema_id", "prefix", "none")
+	rule.Format.Nullable = o.readOneOfTwoValues("avro_unions", "text_fallback", "nullable")
 	rule.Format.Subject = o.readEnum("subject", route.SubjectTopic, route.SubjectRecord, route.SubjectTopicRecord)
 	name := o.readEnum("format", "json", route.Avro, route.Protobuf, route.JSONSchema)
 	at := func(key string) *token.Token { return o.fields[key].key }
@@ -67,7 +67,7 @@ func (r *reader) readKeyAndValueFormats(o *yamlMapping, one *parsedRule) {
 		r.reportProblem(at("format"), fmt.Sprintf("format %s needs a schema registry", name), "add a top-level key registry: {url: https://registry:8081}")
 	}
 	if rule.Format.Bare {
-		r.checkSchemaIDNoneRule(o, rule)
+		r.checkRuleWithoutSchemaID(o, rule)
 		return
 	}
 	// Consumers of Avro and Protobuf take the row id from the message key, so the key must contain
@@ -86,10 +86,10 @@ func (r *reader) readKeyAndValueFormats(o *yamlMapping, one *parsedRule) {
 	}
 }
 
-// checkSchemaIDNoneRule validates a table rule that has `schema_id: none`. The rule must use Avro,
-// have a `key_format` such as "products#{id}", and have no `subject`. Its messages carry no schema
-// ID, so consumers take the registry subject from the message key: the text before the #.
-func (r *reader) checkSchemaIDNoneRule(o *yamlMapping, rule *route.Rule) {
+// checkRuleWithoutSchemaID validates a table rule that has `schema_id: none`. The rule must use
+// Avro, have a `key_format` such as "products#{id}", and have no `subject`. Its messages carry no
+// schema ID, so consumers take the registry subject from the message key: the text before the #.
+func (r *reader) checkRuleWithoutSchemaID(o *yamlMapping, rule *route.Rule) {
 	at := o.fields["schema_id"].key
 	event, _, found := strings.Cut(rule.KeyFormat, "#")
 	_, hasColumn := route.ColumnsInKeyTemplate(event)
@@ -133,9 +133,9 @@ func (o *yamlMapping) readEnum(key string, words ...string) string {
 	return ""
 }
 
-// checkStoreKeyFormats rejects stores of tables with a key_format, because a store uses the message
-// key as the row id.
-func (r *reader) checkStoreKeyFormats(o *yamlMapping, c *Config) {
+// rejectStoresWithKeyFormat rejects stores of tables with a key_format, because a store uses the
+// message key as the row id.
+func (r *reader) rejectStoresWithKeyFormat(o *yamlMapping, c *Config) {
 	before := len(r.problems)
 	for _, s := range c.Stores {
 		at := slices.IndexFunc(c.Pipelines, func(p Pipeline) bool { return p.Name == s.Pipeline })

@@ -27,7 +27,7 @@ func TestParse_SetsMessageFormatsOfTables(t *testing.T) {
 	expect(t, "the password is printed", strings.Contains(fmt.Sprint(c), "hunter2"), false)
 }
 
-func TestParse_RejectsAvroUnionsSettingUnlessFormatIsAvro(t *testing.T) {
+func TestParse_AvroOptionRequiresAvroFormat(t *testing.T) {
 	const registry = "registry: {url: 'https://registry'}\n"
 	c := mustParse(t, registry+withRules("{match: public.a, format: avro, avro_unions: nullable}"))
 	expect(t, "format", c.Pipelines[0].Rules[0].Format, route.Format{Name: route.Avro, Nullable: true})

@@ -58,7 +58,7 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 	o := r.readMapping(f, append([]string{"match", "skip"}, unlessSkipped...)...)
 	one := parsedRule{pipeline: pipeline, path: f.path, at: o.at}
 	one.rule.Topic = "{table}"
-	one.badMatch = !r.readMatchPattern(o, &one)
+	one.badMatch = !r.readTablePattern(o, &one)
 	if skip, _ := o.readBool("skip"); skip {
 		one.rule.Skip = true
 		for _, key := range unlessSkipped {
@@ -86,7 +86,7 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 		one.rule.Payload = r.readPayloadColumns(f)
 	}
 	r.readKeyAndValueFormats(o, &one)
-	if o.readBinaryChoice("truncate", "send", "skip") {
+	if o.readOneOfTwoValues("truncate", "send", "skip") {
 		one.rule.Truncate = route.SkipTruncate
 	}
 	one.rule.Refresh, _ = o.readDuration("refresh", minRefresh, maxRefresh, "write a duration from 1m to 366d, such as 7d, "+
@@ -95,10 +95,10 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 	return one
 }
 
-func (r *reader) readMatchPattern(o *yamlMapping, one *parsedRule) bool {
+func (r *reader) readTablePattern(o *yamlMapping, one *parsedRule) bool {
 	o.requireKey("match", "name the tables as schema.table, such as match: public.products")
 	if f, ok := o.get("match"); ok && f.node != nil && f.node.Type() == ast.SequenceType {
-		r.reportProblem(f.errorPositionToken(), f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
+		r.reportProblem(f.tokenToReportErrorAt(), f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
 		return false
 	}
 	t, ok := o.readString("match")
@@ -130,7 +130,7 @@ func (r *reader) readDelayAndTombstoneSettings(o *yamlMapping, one *parsedRule, 
 			if len(routes.delays) == maxDelays+1 {
 				at := o.at
 				if f, ok := o.get("delay"); ok {
-					at = f.errorPositionToken()
+					at = f.tokenToReportErrorAt()
 				}
 				r.reportProblem(at, fmt.Sprintf("the config file has too many distinct delays (this is the %dth): each delay needs its own consumer group",
 					maxDelays+1),
@@ -165,7 +165,7 @@ func (r *reader) readPayloadColumns(f field) []route.Column {
 	seen := map[string]bool{}
 	add := func(at field, name, column scalarValue) {
 		if seen[name.value] {
-			r.reportProblem(at.errorPositionToken(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove the duplicate, or give the "+
+			r.reportProblem(at.tokenToReportErrorAt(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove the duplicate, or give the "+
 				"column another name in the payload, as {new_name: column}")
 		}
 		seen[name.value] = true
@@ -181,7 +181,7 @@ func (r *reader) readPayloadColumns(f field) []route.Column {
 		}
 		pairs, _ := r.readMappingEntries(entry)
 		if len(pairs) == 0 {
-			r.reportProblem(entry.errorPositionToken(), entry.path+" names no column", fix)
+			r.reportProblem(entry.tokenToReportErrorAt(), entry.path+" names no column", fix)
 		}
 		for _, pair := range pairs {
 			if t, ok := r.readScalar(pair, false); ok {
@@ -224,12 +224,12 @@ func (r *reader) readFanOutRules(o *yamlMapping, one *parsedRule) {
 	}
 	entries, _ := r.readList(f, fanOutFix)
 	if len(entries) > route.MaxFanOutRules {
-		r.reportProblem(f.errorPositionToken(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxFanOutRules))
+		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxFanOutRules))
 	}
 	for _, entry := range entries {
 		if node, _ := r.resolveAliases(entry.node); node != nil {
 			if _, ok := node.(ast.MapNode); !ok {
-				r.reportProblem(entry.errorPositionToken(), entry.path+" is not a mapping from a related table to its key columns", fanOutFix)
+				r.reportProblem(entry.tokenToReportErrorAt(), entry.path+" is not a mapping from a related table to its key columns", fanOutFix)
 				continue
 			}
 		}
@@ -251,7 +251,7 @@ func (r *reader) readFanOutRule(f field) route.FanOutRule {
 		columns = slices.Delete(columns, at, at+1)
 	}
 	if ok && len(columns) == 0 {
-		r.reportProblem(f.errorPositionToken(), f.path+" does not say which related rows to publish", fanOutFix)
+		r.reportProblem(f.tokenToReportErrorAt(), f.path+" does not say which related rows to publish", fanOutFix)
 	}
 	for _, column := range columns {
 		text, ok := r.readScalar(column, false)

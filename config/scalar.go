@@ -69,14 +69,14 @@ func (r *reader) readScalar(f field, secret bool) (scalarValue, bool) {
 	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.InfinityNode, *ast.NanNode:
 		raw = node.GetToken().Value
 	case *ast.NullNode:
-		r.reportProblem(f.errorPositionToken(), f.path+" has no value", "write a value, or remove the key; put a value that starts with # in quotes")
+		r.reportProblem(f.tokenToReportErrorAt(), f.path+" has no value", "write a value, or remove the key; put a value that starts with # in quotes")
 		return scalarValue{}, false
 	case ast.MapNode:
-		r.reportProblem(f.errorPositionToken(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
+		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
 			"put a value that contains a colon or starts with { in quotes")
 		return scalarValue{}, false
 	default:
-		r.reportProblem(f.errorPositionToken(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
+		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
 			"put a value that starts with [ in quotes")
 		return scalarValue{}, false
 	}
@@ -84,7 +84,7 @@ func (r *reader) readScalar(f field, secret bool) (scalarValue, bool) {
 	// value for them, so an existing directory or publication may have such quotes in its name.
 	anyName := f.path == "data_dir" || strings.HasSuffix(f.path, ".publication")
 	if !secret && typographic.MatchString(raw) && !anyName {
-		r.reportProblem(f.errorPositionToken(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
+		r.reportProblem(f.tokenToReportErrorAt(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
 		return scalarValue{}, false
 	}
 	value, ok := r.expandReferences(f, raw, secret)
@@ -96,10 +96,10 @@ func (r *reader) readScalar(f field, secret bool) (scalarValue, bool) {
 		if raw != "" {
 			fix = "put a value in the referenced variable or file, or remove the key"
 		}
-		r.reportProblem(f.errorPositionToken(), f.path+" is empty", fix)
+		r.reportProblem(f.tokenToReportErrorAt(), f.path+" is empty", fix)
 		return scalarValue{}, false
 	}
-	t := scalarValue{value: value, quoted: strconv.Quote(raw), plain: value == raw && !aliased, at: f.errorPositionToken()}
+	t := scalarValue{value: value, quoted: strconv.Quote(raw), plain: value == raw && !aliased, at: f.tokenToReportErrorAt()}
 	if aliased { // the anchor may be at a key whose value is a secret
 		t.quoted = `"*..."`
 		if alias, ok := f.node.(*ast.AliasNode); ok && anchorName.MatchString(alias.Value.GetToken().Value) {
@@ -143,9 +143,9 @@ func (o *yamlMapping) readBool(key string) (value, ok bool) {
 	return false, false
 }
 
-// readBinaryChoice reads a key that has two allowed values, defaultValue and alternative. It
+// readOneOfTwoValues reads a key that has two allowed values, defaultValue and alternative. It
 // returns true for alternative. Any other value is reported as a config error.
-func (o *yamlMapping) readBinaryChoice(key, defaultValue, alternative string) bool {
+func (o *yamlMapping) readOneOfTwoValues(key, defaultValue, alternative string) bool {
 	t, ok := o.readString(key)
 	word := strings.ToLower(t.value)
 	if ok && word != defaultValue && word != alternative {
@@ -248,7 +248,7 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 				what = "a ${ } reference in the value cannot be expanded"
 				fix = "check the names inside ${ }, or write $${ for a literal ${"
 			}
-			r.reportProblem(f.errorPositionToken(), f.path+": "+what, fix)
+			r.reportProblem(f.tokenToReportErrorAt(), f.path+": "+what, fix)
 			return "", false
 		}
 		out.WriteString(value)

@@ -94,7 +94,7 @@ func TestParse_AcceptsEmbeddedKafkaOnlyWithoutCluster(t *testing.T) {
 	}
 }
 
-func TestParse_PipelineMayOmitTablesKeyIfConfigHasAStore(t *testing.T) {
+func TestParse_TablesAreOptionalIfStoreIsConfigured(t *testing.T) {
 	const store = "  - {name: s, table: public.products, http: {url: http://r}}\n"
 	const tables = "    tables: [{match: public.products}]\n"
 	for text, legal := range map[string]bool{

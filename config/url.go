@@ -230,7 +230,7 @@ func parseMySQLURL(s string) (databaseURL, string) {
 	case given.Has("ssl-cert") && given.Get("tls") == "disabled":
 		return db, "has an ssl-cert parameter, which has no effect with tls=disabled"
 	}
-	if name := firstUnknownURLParamName(s); name != "" {
+	if name := firstUnknownURLParam(s); name != "" {
 		return db, "has the unknown parameter " + name + ": the supported parameters are " + strings.Join(allowedMySQLURLParams(), ", ")
 	}
 	for name, values := range given {
@@ -247,11 +247,11 @@ func parseMySQLURL(s string) (databaseURL, string) {
 // parameterName matches text that looks like the name of a URL query parameter.
 var parameterName = regexp.MustCompile(`^[a-zA-Z][a-zA-Z_-]*$`)
 
-// firstUnknownURLParamName returns the name of the first unsupported parameter of a MySQL URL, for
+// firstUnknownURLParam returns the name of the first unsupported parameter of a MySQL URL, for
 // an error message. It returns "" if that name could really be part of a password that contains ?
 // or &. Later parameters are never named: the first unsupported one may hold a password, and
 // whatever follows may be the rest of that password.
-func firstUnknownURLParamName(mysqlURL string) string {
+func firstUnknownURLParam(mysqlURL string) string {
 	authority, query, _ := strings.Cut(mysqlURL, "?")
 	if strings.Count(authority, "@") != 1 || strings.Contains(query, "@") {
 		return ""

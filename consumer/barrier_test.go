@@ -134,7 +134,7 @@ func TestBarrier_BlocksUntilMessagesAreHandledEvenIfConsumerRestarts(t *testing.
 	}
 }
 
-func TestLagAndReset_ReadAndSetCommittedOffsets(t *testing.T) {
+func TestOffsets_CanBeReadAndReset(t *testing.T) {
 	t.Run("own clients", func(t *testing.T) { testLagAndReset(t, nil) })
 	t.Run("pool", func(t *testing.T) { testLagAndReset(t, group.NewPool()) })
 }

@@ -87,19 +87,19 @@ func deduplicateByRow(rows *group.MessageIndexByRow, messages []kafkasync.Messag
 	for i := range messages {
 		newer := &messages[i]
 		if newer.Op == kafkasync.Truncated {
-			rows.IgnoreMessagesSoFar()
+			rows.IgnoreEarlierMessages()
 			continue
 		}
 		at, found := rows.Find(messages, newer)
 		if !found {
-			rows.RecordNewestMessageIndex(i)
+			rows.SetNewestIndex(i)
 			continue
 		}
 		older := &messages[at]
 		if Version(older) > Version(newer) {
 			older, newer = newer, older
 		} else {
-			rows.RecordNewestMessageIndex(i)
+			rows.SetNewestIndex(i)
 		}
 		newer.Sweep = max(newer.Sweep, older.Sweep)
 		older.Topic, folded = "", true // marks it for removal below

@@ -45,7 +45,7 @@ func TestConfig_InvalidSettingsAreExplained(t *testing.T) {
 	}
 }
 
-func TestRun_EndsOnUnknownProperty(t *testing.T) {
+func TestRun_FailsOnUnknownKafkaProperty(t *testing.T) {
 	c, err := consumer.New(consumer.Config{
 		Brokers: []string{"127.0.0.1:1"}, Topics: []string{"b"}, Name: "a", Kafka: map[string]string{"no.such.thing": "1"},
 	})

@@ -165,7 +165,7 @@ func TestRun_DoesNotSkipUndecodableRecord(t *testing.T) {
 	eventually(t, "what lies before it is committed", func() bool { return s.committed(t, 1)[0] == 2 })
 }
 
-func TestDeadLetters_MissingTopicEndsRun(t *testing.T) {
+func TestRun_FailsIfDeadLetterTopicIsMissing(t *testing.T) {
 	s := newKafkaFixture(t, 1)
 	cfg := s.config()
 	cfg.DeadLetters = s.topic + "-dead"

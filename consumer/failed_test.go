@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-func TestFailedMessages_ReturnsNilUnlessAllErrorsArePerMessage(t *testing.T) {
+func TestFailedMessages_ExtractsPerMessageErrors(t *testing.T) {
 	msgs := []kafkasync.Message{{Topic: "a", Offset: 3}, {Topic: "a", Offset: 4}, {Topic: "a", Offset: 5}}
 	other := errors.New("the index is away")
 	tests := []struct {

@@ -22,7 +22,7 @@ func isAuthOrTLSError(err error) bool {
 
 // grantACLCommand returns the command that grants ACLs to this consumer's principal.
 func (c Config) grantACLCommand(rights string) string {
-	return rdkafka.GrantACLCommand(c.Brokers, c.Kafka, rights)
+	return rdkafka.FormatACLGrantCommand(c.Brokers, c.Kafka, rights)
 }
 
 // explainProducerError is explainKafkaError for errors of the producer that writes to topic.

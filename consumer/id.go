@@ -103,23 +103,23 @@ func parseColumnValue(into reflect.Value, raw json.RawMessage) error {
 			err = errors.New("NaN cannot be an id")
 		}
 		into.SetFloat(f)
-		return unwrapNumError(err)
+		return unwrapStrconvError(err)
 	case reflect.Array:
 		return parseHexColumn(into, s)
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		n, err := strconv.ParseUint(s, 10, into.Type().Bits()) // `bigint: string` adds quotes
 		into.SetUint(n)
-		return unwrapNumError(err)
+		return unwrapStrconvError(err)
 	default:
 		n, err := strconv.ParseInt(s, 10, into.Type().Bits())
 		into.SetInt(n)
-		return unwrapNumError(err)
+		return unwrapStrconvError(err)
 	}
 }
 
-// unwrapNumError strips the function name and input from a strconv error. decodeColumn's error
+// unwrapStrconvError strips the function name and input from a strconv error. decodeColumn's error
 // already quotes the input.
-func unwrapNumError(err error) error {
+func unwrapStrconvError(err error) error {
 	if e, ok := errors.AsType[*strconv.NumError](err); ok {
 		return e.Err
 	}

@@ -116,7 +116,7 @@ func (m *groupMember) run(ctx context.Context) error {
 // runEventLoopIteration does the work that is due, then waits for the next event of the group and
 // handles it.
 func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
-	if err := m.handleWorkerExitsAndOffsetPolls(ctx); err != nil {
+	if err := m.handlePendingEvents(ctx); err != nil {
 		return err
 	}
 	limit, err := m.startWorkers(ctx)
@@ -126,16 +126,16 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	if err := m.Commit(false); err != nil {
 		return err
 	}
-	kafkaErr, err := m.ApplyRebalanceAndPoll(ctx, limit)
+	kafkaErr, err := m.PollGroup(ctx, limit)
 	if err != nil || kafkaErr == nil {
 		return err
 	}
 	return m.reportKafkaError(ctx, kafkaErr)
 }
 
-// handleWorkerExitsAndOffsetPolls processes the workers that have exited, and the result of the
+// handlePendingEvents processes the workers that have exited, and the result of the
 // last offset poll.
-func (m *groupMember) handleWorkerExitsAndOffsetPolls(ctx context.Context) error {
+func (m *groupMember) handlePendingEvents(ctx context.Context) error {
 	for {
 		select {
 		case p := <-m.workerExits:
@@ -158,7 +158,7 @@ func (m *groupMember) handleWorkerExit(ctx context.Context, p *partition) error 
 	p.cancel(nil)
 	if m.lingering[p.PartitionKey] == p {
 		delete(m.lingering, p.PartitionKey)
-		m.status.clearStuckHandlerFlag(p.PartitionKey)
+		m.status.markPartitionNotStuck(p.PartitionKey)
 		return nil
 	}
 	if p.gap == nil {
@@ -254,7 +254,7 @@ func (m *groupMember) reportKafkaError(ctx context.Context, kafkaErr error) erro
 	}
 	m.log.Log(ctx, level, "Kafka reported an error", "err", err)
 	m.status.setError(err)
-	if renewed := m.files.ErrorIfChangedOnDisk(err); renewed != nil {
+	if renewed := m.files.CheckUnchanged(err); renewed != nil {
 		return &rejoinError{renewed}
 	}
 	return nil

@@ -59,7 +59,7 @@ func (m *groupMember) applyOffsetPoll(s offsetPoll) error {
 	if s.lost != nil {
 		return &rejoinError{s.lost}
 	}
-	if err := m.status.errorSetBefore(s.began); err != nil && m.canClearErrorAfterOffsetPoll(s, err) {
+	if err := m.status.errorIfOlderThan(s.began); err != nil && m.pollShowsErrorIsResolved(s, err) {
 		m.status.setError(nil)
 	}
 	if s.recommit {
@@ -95,9 +95,9 @@ func (m *groupMember) applyOffsetPoll(s offsetPoll) error {
 	return nil
 }
 
-// canClearErrorAfterOffsetPoll reports whether the successful offset poll s proves that err, the
+// pollShowsErrorIsResolved reports whether the successful offset poll s proves that err, the
 // error shown in Status, no longer applies.
-func (m *groupMember) canClearErrorAfterOffsetPoll(s offsetPoll, err error) bool {
+func (m *groupMember) pollShowsErrorIsResolved(s offsetPoll, err error) bool {
 	if !m.HasNoPendingAssignOrCommit() {
 		return false // the pending requests clear the error once they succeed
 	}

@@ -180,15 +180,15 @@ func positionReached(position, pos string) (bool, error) {
 	var example string
 	switch kind {
 	case "mysql":
-		compare, example = reachedMySQLGTIDSet, "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"
+		compare, example = hasReachedMySQLGTIDSet, "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"
 	case "mariadb":
-		compare, example = reachedMariaDBGTID, "0-1-100"
+		compare, example = hasReachedMariaDBGTID, "0-1-100"
 	case "file":
 		_, at, _ = strings.Cut(at, ":") // the server's id comes first
-		compare, example = reachedBinlogOffset, "binlog.000003:157"
+		compare, example = hasReachedBinlogOffset, "binlog.000003:157"
 	default: // system:timeline:LSN
 		at = position[strings.LastIndexByte(position, ':')+1:]
-		compare, example = reachedLSN, "0/16B3748"
+		compare, example = hasReachedLSN, "0/16B3748"
 	}
 	passed, ok := compare(at, pos)
 	if !ok {
@@ -198,9 +198,9 @@ func positionReached(position, pos string) (bool, error) {
 	return passed, nil
 }
 
-// reachedLSN reports whether current is past target. current is the end of a transaction and target
-// is the start of a commit record, so equal LSNs mean that target is not reached yet.
-func reachedLSN(current, target string) (reached, ok bool) {
+// hasReachedLSN reports whether current is past target. current is the end of a transaction and
+// target is the start of a commit record, so equal LSNs mean that target is not reached yet.
+func hasReachedLSN(current, target string) (reached, ok bool) {
 	ours, ok := parseLSN(current)
 	theirs, fits := parseLSN(target)
 	return ours > theirs, ok && fits
@@ -213,10 +213,10 @@ func parseLSN(text string) (uint64, bool) {
 	return h<<32 | l, err == nil && err2 == nil
 }
 
-// reachedBinlogOffset reports whether current is at or after target. Both are the end of a
+// hasReachedBinlogOffset reports whether current is at or after target. Both are the end of a
 // transaction on the same server, such as "binlog.000003:157". ok is false if the two cannot be
 // compared.
-func reachedBinlogOffset(current, target string) (reached, ok bool) {
+func hasReachedBinlogOffset(current, target string) (reached, ok bool) {
 	base, ours, ok := parseBinlogPosition(current)
 	other, theirs, fits := parseBinlogPosition(target)
 	order := cmp.Or(cmp.Compare(ours[0], theirs[0]), cmp.Compare(ours[1], theirs[1]))
@@ -234,17 +234,17 @@ func parseBinlogPosition(text string) (base string, position [2]uint64, ok bool)
 	return text[:dot], [2]uint64{number, offset}, err == nil && err2 == nil
 }
 
-// reachedMariaDBGTID reports whether the MariaDB GTID position current is at or after target. ok is
-// false if either is invalid.
-func reachedMariaDBGTID(current, target string) (reached, ok bool) {
+// hasReachedMariaDBGTID reports whether the MariaDB GTID position current is at or after target. ok
+// is false if either is invalid.
+func hasReachedMariaDBGTID(current, target string) (reached, ok bool) {
 	ours, err := gtid.ParseMariaPosition(current)
 	theirs, err2 := gtid.ParseMariaPosition(target)
 	return ours.Reached(theirs), err == nil && err2 == nil && !theirs.Empty()
 }
 
-// reachedMySQLGTIDSet reports whether the MySQL GTID set current contains all of target. ok is
+// hasReachedMySQLGTIDSet reports whether the MySQL GTID set current contains all of target. ok is
 // false if either is invalid.
-func reachedMySQLGTIDSet(current, target string) (reached, ok bool) {
+func hasReachedMySQLGTIDSet(current, target string) (reached, ok bool) {
 	ours, err := gtid.ParseSet(current)
 	theirs, err2 := gtid.ParseSet(target)
 	return ours.Contains(theirs), err == nil && err2 == nil && !theirs.Empty()

@@ -71,7 +71,7 @@ func (o *offsetClient) readAllDeadLetters(ctx context.Context, positions []rdkaf
 		return 0, err
 	}
 	for i, p := range partitions {
-		n, err := o.readPartitionDeadLetters(ctx, positions[i], p, each)
+		n, err := o.readDeadLettersInPartition(ctx, positions[i], p, each)
 		others += n
 		if err != nil {
 			return others, err
@@ -80,7 +80,7 @@ func (o *offsetClient) readAllDeadLetters(ctx context.Context, positions []rdkaf
 	return others, nil
 }
 
-func (o *offsetClient) readPartitionDeadLetters(ctx context.Context, position rdkafka.Position, p *rdkafka.Partition, each func(*DeadLetter) error) (others int, err error) {
+func (o *offsetClient) readDeadLettersInPartition(ctx context.Context, position rdkafka.Position, p *rdkafka.Partition, each func(*DeadLetter) error) (others int, err error) {
 	defer p.Close()
 	var records rdkafka.Records
 	for {

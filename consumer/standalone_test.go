@@ -147,7 +147,7 @@ func TestStandalone_RestoresExpiredOffsetsWhileIdle(t *testing.T) {
 }
 
 // The member stands for a killed process, whose session has not expired yet.
-func TestStandalone_ConsumesImmediatelyButCommitsOnlyAfterOldMemberLeaves(t *testing.T) {
+func TestStandalone_ConsumesWhileDeadMemberIsStillInGroup(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, 1)
 	stuckCfg, called := s.config(), make(chan struct{}, 1)

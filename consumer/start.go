@@ -62,11 +62,11 @@ func commitMetadataByTopic(found []group.Partition) map[string]offsetCommitMetad
 	return known
 }
 
-// choosePartitionStartPoint decides where to start reading a partition. Normally that is the
+// chooseStartPoint decides where to start reading a partition. Normally that is the
 // committed offset. If the group has never read the topic, Config.Start decides. A partition that
 // was added to the topic later is read from its oldest message. metadataByTopic comes from
 // commitMetadataByTopic.
-func choosePartitionStartPoint(p *group.Partition, metadataByTopic map[string]offsetCommitMetadata, partitionCount int64, start Start, now time.Time) startPoint {
+func chooseStartPoint(p *group.Partition, metadataByTopic map[string]offsetCommitMetadata, partitionCount int64, start Start, now time.Time) startPoint {
 	origin, found := metadataByTopic[p.Topic]
 	b := startPoint{offset: p.Committed, meta: offsetCommitMetadata{id: p.ID, count: origin.count, from: origin.from}}
 	if p.Committed >= 0 {
@@ -185,7 +185,7 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 		if err != nil {
 			return nil, nil, err
 		}
-		b := choosePartitionStartPoint(f, known, counts[f.Topic], m.cfg.Start, time.Now())
+		b := chooseStartPoint(f, known, counts[f.Topic], m.cfg.Start, time.Now())
 		last := m.lastRead[f.Key()]
 		if b.gap == nil && f.Committed >= 0 {
 			b.since = last.timestampToRereadFrom(f)

@@ -118,7 +118,7 @@ func (s *kafkaFixture) deleteBefore(t testing.TB, partition int32, offset int64)
 }
 
 // The committed offset is before the oldest record.
-func TestLostMessages_ErrorReportsTheirCount(t *testing.T) {
+func TestRun_ReportsNumberOfLostMessages(t *testing.T) {
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 10)
 	var r recorder

@@ -72,8 +72,8 @@ func (s *status) setError(err error) {
 	s.err, s.errAt = rdkafka.MoreInformativeError(s.err, err), time.Now()
 }
 
-// errorSetBefore returns the error shown in Status, or nil if that error was set after t.
-func (s *status) errorSetBefore(t time.Time) error {
+// errorIfOlderThan returns the error shown in Status, or nil if that error was set after t.
+func (s *status) errorIfOlderThan(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.errAt.After(t) {
@@ -94,9 +94,9 @@ func (s *status) removePartition(p *partition) {
 	delete(s.partitions, p)
 }
 
-// clearStuckHandlerFlag clears a partition's Stuck flag, once the handler call left over from the
+// markPartitionNotStuck clears a partition's Stuck flag, once the handler call left over from the
 // partition's previous assignment has returned.
-func (s *status) clearStuckHandlerFlag(at rdkafka.PartitionKey) {
+func (s *status) markPartitionNotStuck(at rdkafka.PartitionKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for p, one := range s.partitions {

@@ -107,7 +107,7 @@ func TestStaleRowCleanup_RemovesRowsDeletedWithoutMessage(t *testing.T) {
 
 // A row has changed since the backfill began, and the message about that waits in another
 // partition. The sweep loads the row from a replica that does not show the change yet.
-func TestStaleRowCleanup_LaterUpdateOverwritesRowReadFromLaggingReplica(t *testing.T) {
+func TestStaleRowCleanup_DoesNotLoseUpdateIfReplicaLags(t *testing.T) {
 	v := newVersioned()
 	v.hold(7, 20, "before")
 	v.primary[7] = "before"
@@ -168,7 +168,7 @@ func TestPlantedBug_DetectsDeduplicationThatLosesEndOfBackfill(t *testing.T) {
 
 // Other consumers skip a message addressed to one consumer, so deduplication must never let it
 // replace a message that they need.
-func TestBackfill_ForOneConsumerIsSkippedByOthers(t *testing.T) {
+func TestConsumer_SkipsBackfillMeantForAnotherConsumer(t *testing.T) {
 	for name, want := range map[string]int64{"indexer": 220, "cache": 200} {
 		t.Run(name, func(t *testing.T) {
 			v := newVersioned()

@@ -145,7 +145,7 @@ func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error 
 	if err != nil {
 		return err
 	}
-	if again := rows.missingIDsToLoadAgain(func(id K) bool { _, ok := loaded[id]; return ok }); len(again) > 0 {
+	if again := rows.idsToLoadAgain(func(id K) bool { _, ok := loaded[id]; return ok }); len(again) > 0 {
 		if !wait.For(ctx, reloadAfter) {
 			return context.Cause(ctx)
 		}
@@ -263,10 +263,10 @@ func (r *changedRows[K]) add(id K, m *kafkasync.Message) {
 	}
 }
 
-// missingIDsToLoadAgain returns the ids of inserted or recently updated rows that Load did not
+// idsToLoadAgain returns the ids of inserted or recently updated rows that Load did not
 // find. These rows may exist after all, because a commit can reach WAL and binlog readers slightly
 // before other sessions see it.
-func (r *changedRows[K]) missingIDsToLoadAgain(loaded func(id K) bool) []K {
+func (r *changedRows[K]) idsToLoadAgain(loaded func(id K) bool) []K {
 	var ids []K
 	for _, id := range r.ids {
 		m := r.newest[id]
@@ -289,7 +289,7 @@ func (s Sync[K, Row]) syncChangedAndStaleRows(ctx context.Context, rows *changed
 		return err
 	}
 	if s.Stale == nil {
-		warnStaleRowsRemain(ctx, s.Table)
+		warnAboutStaleRows(ctx, s.Table)
 		return err
 	}
 	return errors.Join(err, s.reloadRowsOlderThanBackfill(ctx, *rows.sweep))
@@ -305,7 +305,7 @@ type staleRowWarner struct {
 
 type staleRowWarnerKey struct{}
 
-func warnStaleRowsRemain(ctx context.Context, table string) {
+func warnAboutStaleRows(ctx context.Context, table string) {
 	u, ok := ctx.Value(staleRowWarnerKey{}).(*staleRowWarner)
 	if !ok { // Sync was not called by a Consumer
 		return

@@ -165,7 +165,7 @@ func TestSync_ReportsUnusableMessagesInsteadOfSkippingThem(t *testing.T) {
 
 // The primary key has a case-insensitive collation, as is the default in MySQL. An update has
 // changed Bob to bob.
-func TestSync_KeepsOldSpellingOfKeyUntilDeleteOrBackfill(t *testing.T) {
+func TestSync_HandlesKeyWhoseCaseChanged(t *testing.T) {
 	for _, tt := range []struct {
 		message kafkasync.Message
 		want    string
@@ -196,7 +196,7 @@ func TestSync_KeepsOldSpellingOfKeyUntilDeleteOrBackfill(t *testing.T) {
 }
 
 // database/sql scans a date into a string as a time.
-func TestSync_DeletesNothingIfLoadReturnsIDsInOtherFormat(t *testing.T) {
+func TestSync_DeletesNothingIfLoadReformatsIDs(t *testing.T) {
 	type sales struct {
 		Day  string `json:"day"`
 		Shop int64  `json:"shop"`
@@ -242,7 +242,7 @@ func textSync[K comparable](store map[K]bool, find func(id K) []K) consumer.Sync
 	}
 }
 
-func TestSyncHandler_UpsertErrorAbortsBatchButPerMessageErrorDoesNot(t *testing.T) {
+func TestSync_UpsertErrorAbortsBatch(t *testing.T) {
 	readOnly := errors.New("the index is read-only")
 	batch := []kafkasync.Message{change('u', 1, 10), change('u', 3, 11), change('t', 0, 12), change('u', 2, 13)}
 	tb := &table{primary: map[int64]string{1: "one", 2: "two"}}
@@ -267,7 +267,7 @@ func TestSyncHandler_UpsertErrorAbortsBatchButPerMessageErrorDoesNot(t *testing.
 	}
 }
 
-func TestSyncHandler_RunReportsEveryMissingRequiredField(t *testing.T) {
+func TestRun_ReportsAllMissingFieldsOfSync(t *testing.T) {
 	c, err := consumer.New(consumer.Config{Brokers: []string{"127.0.0.1:1"}, Topics: []string{"b"}, Name: "a"})
 	if err != nil {
 		t.Fatal(err)

@@ -47,7 +47,7 @@ func (b *batch) reset(brokerClockUnknown bool) {
 // addDueMessages appends the messages of a partition that are due, until the batch is full.
 func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 	first := len(b.messages)
-	b.rows.IgnoreMessagesSoFar() // deduplicate only within a partition
+	b.rows.IgnoreEarlierMessages() // deduplicate only within a partition
 	for h, c := p.firstUnbatchedMessage(); h != nil; h, c = p.firstUnbatchedMessage() {
 		due, ok := h.dueTime(c.readAt, delay, now)
 		if !ok || !b.add(h, due) {
@@ -72,7 +72,7 @@ func (b *batch) add(msg *waitingMessage, at dueTimestamp) bool {
 		return false
 	}
 	if msg.afterTruncate {
-		b.rows.IgnoreMessagesSoFar()
+		b.rows.IgnoreEarlierMessages()
 	}
 	b.size += size
 	b.hasProbe = b.hasProbe || msg.isLogAppendTime
@@ -84,7 +84,7 @@ func (b *batch) add(msg *waitingMessage, at dueTimestamp) bool {
 			}
 			b.messages[other].Topic = "" // marks it for removal by removeOlderDuplicates
 		}
-		b.rows.RecordNewestMessageIndex(len(b.messages))
+		b.rows.SetNewestIndex(len(b.messages))
 	}
 	b.messages, b.due = append(b.messages, msg.Message), append(b.due, at)
 	return true

@@ -64,10 +64,10 @@ func (c *Clock) readNodeAndBrokerTime() clockReading {
 	return clockReading{node: node.UnixMilli(), broker: node.Add(max(c.newest, c.previous)).UnixMilli(), known: c.known}
 }
 
-// nowForTimestampType returns the time to compare a record's timestamp with. For LogAppendTime that
+// nowOnRecordClock returns the time to compare a record's timestamp with. For LogAppendTime that
 // is the brokers' time. A CreateTime timestamp comes from the unknown clock of another node, so the
 // result is the earlier of the brokers' time and this node's time.
-func (r clockReading) nowForTimestampType(isLogAppendTime bool) int64 {
+func (r clockReading) nowOnRecordClock(isLogAppendTime bool) int64 {
 	if isLogAppendTime {
 		return r.broker
 	}

@@ -121,8 +121,8 @@ func TestClockReading_SelectsClockByTimestampType(t *testing.T) {
 		{200, 100, 100, 100},
 	} {
 		r := clockReading{node: tt.node, broker: tt.broker, known: true}
-		if r.nowForTimestampType(true) != tt.appended || r.nowForTimestampType(false) != tt.created {
-			t.Errorf("node %d, brokers %d: got %d and %d, want %d and %d", tt.node, tt.broker, r.nowForTimestampType(true), r.nowForTimestampType(false), tt.appended, tt.created)
+		if r.nowOnRecordClock(true) != tt.appended || r.nowOnRecordClock(false) != tt.created {
+			t.Errorf("node %d, brokers %d: got %d and %d, want %d and %d", tt.node, tt.broker, r.nowOnRecordClock(true), r.nowOnRecordClock(false), tt.appended, tt.created)
 		}
 	}
 }

@@ -31,7 +31,7 @@ func (d *decoder) decodeIntoChunk(c *messageChunk, topic string, partition int32
 		written = min(r.Written.UnixMilli(), farFutureTimestamp)
 		c.newest = written
 	}
-	hasDelay, truncated := d.peekDelayAndOpHeaders(r)
+	hasDelay, truncated := d.peekHeaders(r)
 	if truncated {
 		c.afterTruncate = true
 	}
@@ -53,10 +53,10 @@ func (d *decoder) decodeIntoChunk(c *messageChunk, topic string, partition int32
 	return nil
 }
 
-// peekDelayAndOpHeaders reports whether a record's `delay` header equals this decoder's delay, and
+// peekHeaders reports whether a record's `delay` header equals this decoder's delay, and
 // whether the record is a table truncate. This saves decoding most records, which are already
 // resent copies or have another delay.
-func (d *decoder) peekDelayAndOpHeaders(r *group.Record) (hasDelay, truncated bool) {
+func (d *decoder) peekHeaders(r *group.Record) (hasDelay, truncated bool) {
 	for i := range r.Headers {
 		switch h := &r.Headers[i]; string(h.Name) {
 		case "delay":

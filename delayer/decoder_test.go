@@ -154,7 +154,7 @@ func TestDecoder_FlagsMessageThatFollowsTableTruncate(t *testing.T) {
 	}
 }
 
-func TestResendTime_CountsFromReadTimeIfRecordTimestampIsMissingOrInFuture(t *testing.T) {
+func TestDueTime_UsesReadTimeIfTimestampIsUnusable(t *testing.T) {
 	const delay, seen = 300, 10_000
 	tests := []struct {
 		name     string

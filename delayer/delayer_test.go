@@ -60,7 +60,7 @@ func TestRun_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 // The node's clock and the brokers' clock are skewed. Before the first acknowledgement the node has
 // only its own clock, so one message may be sent too early. That message's acknowledgement reveals
 // the skew.
-func TestDelayer_CorrectsForBrokerClockSkewAfterFirstResentMessage(t *testing.T) {
+func TestDelayer_LearnsClockSkewFromFirstAck(t *testing.T) {
 	const off, delay = 10 * time.Minute, 5 * time.Minute
 	tests := []struct {
 		name         string
@@ -98,7 +98,7 @@ func TestDelayer_CorrectsForBrokerClockSkewAfterFirstResentMessage(t *testing.T)
 	}
 }
 
-func TestStatus_NextDueUsesBrokerClock(t *testing.T) {
+func TestStatus_ReportsNextDueTimeOnBrokerClock(t *testing.T) {
 	const off, delay = 10 * time.Minute, 5 * time.Minute
 	for _, by := range []time.Duration{0, off, -off} {
 		simulate(t, func(t *testing.T, w *simulation) {
@@ -119,7 +119,7 @@ func TestStatus_NextDueUsesBrokerClock(t *testing.T) {
 
 // The broker sets the timestamps of only one topic. Messages of the other one do not show the
 // brokers' clock.
-func TestClockSkew_CreateTimeMessageIsNotUsedToMeasureBrokerClock(t *testing.T) {
+func TestClockSkew_IsNotMeasuredFromProducerTimestamps(t *testing.T) {
 	const off, delay = 10 * time.Minute, 5 * time.Minute
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.CreateTopic("created", 1, true)
@@ -193,7 +193,7 @@ func TestClockSkew_WallClockJumpHasNoEffect(t *testing.T) {
 
 // The brokers' clock is set back while no records are written. After one message, the old
 // observations must not count any more.
-func TestClockSkew_FollowsBrokerClockSetBack(t *testing.T) {
+func TestDelayer_AdaptsWhenBrokerClockJumpsBack(t *testing.T) {
 	const delay = 5 * time.Minute
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.SetClockSkew(10 * time.Minute)
@@ -308,7 +308,7 @@ func TestRun_LimitsMemoryOfBufferedMessages(t *testing.T) {
 	})
 }
 
-func TestRun_DoesNotResendTruncatesOrRecordsOfOtherProducers(t *testing.T) {
+func TestRun_SkipsRecordsThatNeedNoRedelivery(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)

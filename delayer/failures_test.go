@@ -147,7 +147,7 @@ func TestFrozenMember_ResendsNothingAfterSessionTimeout(t *testing.T) {
 }
 
 // A member is frozen while it publishes a batch.
-func TestProcessPause_PastSessionTimeoutDuplicatesOnlyBatchInFlight(t *testing.T) {
+func TestFrozenMember_DuplicatesOnlyInFlightBatch(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 4, delay)
@@ -380,7 +380,7 @@ func TestKafkaLogTruncation_RunningConsumerResumesByTimestamp(t *testing.T) {
 
 // The partition moves to another member after the first has sent some of its held messages, so the
 // committed offset is above the truncation point.
-func TestKafkaLogTruncation_ConsumerTakingOverPartitionResumesByTimestamp(t *testing.T) {
+func TestLogTruncation_NewOwnerResumesByTimestamp(t *testing.T) {
 	const delay = 30 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("orders", 1, delay)
@@ -438,7 +438,7 @@ func TestRun_ResendsBufferedMessagesEvenIfKafkaHasDeletedThem(t *testing.T) {
 	})
 }
 
-func TestRun_FollowsChangesToListOfDelayedTopics(t *testing.T) {
+func TestRun_ResubscribesWhenConfiguredTopicsChange(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)

@@ -17,10 +17,10 @@ func (c Config) explainKafkaError(err error) error {
 	switch {
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
 		fault.What = "Kafka does not allow kafkasync to use the consumer group " + ConsumerGroupName(c.Name, c.Delay)
-		fault.Fix = rdkafka.GrantACLCommand(c.Brokers, c.Properties, "--group "+c.Name+"-delayer- --resource-pattern-type prefixed --operation Read")
+		fault.Fix = rdkafka.FormatACLGrantCommand(c.Brokers, c.Properties, "--group "+c.Name+"-delayer- --resource-pattern-type prefixed --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow kafkasync to read at least one of the topics that have a delay of " + c.Delay.String()
-		fault.Fix = rdkafka.GrantACLCommand(c.Brokers, c.Properties, "--topic TOPIC --operation Describe --operation Read")
+		fault.Fix = rdkafka.FormatACLGrantCommand(c.Brokers, c.Properties, "--topic TOPIC --operation Describe --operation Read")
 	default:
 		client := rdkafka.ClientSettings{Brokers: c.Brokers, Properties: c.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
 		if fault = client.ExplainConnectionError(err); fault == nil {

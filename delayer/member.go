@@ -123,7 +123,7 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	if err := m.Commit(!m.isMembershipConfirmed() && m.hasDueMessage(now)); err != nil {
 		return err
 	}
-	kafkaErr, err := m.ApplyRebalanceAndPoll(ctx, wait)
+	kafkaErr, err := m.PollGroup(ctx, wait)
 	if err != nil || kafkaErr == nil {
 		return err
 	}
@@ -242,7 +242,7 @@ func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 func (m *groupMember) handleBatchAck(b *batch) {
 	now := m.clock.readNodeAndBrokerTime()
 	m.inFlight, m.brokerClockProbed = false, m.brokerClockProbed || b.hasProbe
-	m.status.countAcked(b, now)
+	m.status.countResentMessages(b, now)
 	for _, p := range b.partitions {
 		for _, c := range p.releaseAckedChunks() {
 			m.recycleChunk(c)

@@ -299,7 +299,7 @@ func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 	}
 }
 
-func TestDelayer_WithoutCommittedOffsetStartsWhereRedeliveryWasEnabled(t *testing.T) {
+func TestDelayer_SkipsRecordsWrittenBeforeDelayWasEnabled(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 2, time.Second)
 	s.publish(t, 0, 100) // before the pair exists: these messages get no delay messages

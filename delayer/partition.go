@@ -154,7 +154,7 @@ func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) 
 	if ok {
 		return due.at, 0
 	}
-	return due.at, max(1, min(h.written+delay-now.nowForTimestampType(h.isLogAppendTime), c.readAt+delay-now.node))
+	return due.at, max(1, min(h.written+delay-now.nowOnRecordClock(h.isLogAppendTime), c.readAt+delay-now.node))
 }
 
 // offsetToCommit returns the offset to commit, with its metadata. topicHasDelay is false if the
@@ -193,7 +193,7 @@ func (c *messageChunk) reset(afterTruncate bool) {
 }
 
 // dueTimestamp is a message's due time in Unix milliseconds. The record's timestamp type determines
-// which clock it refers to: see nowForTimestampType.
+// which clock it refers to: see nowOnRecordClock.
 type dueTimestamp struct {
 	at              int64
 	isLogAppendTime bool
@@ -218,7 +218,7 @@ const farFutureTimestamp = 1 << 60
 // record was certainly written before this node read it, so the message is also due once the delay
 // has passed since readAt.
 func (h *waitingMessage) dueTime(readAt, delay int64, now clockReading) (dueTimestamp, bool) {
-	clock := now.nowForTimestampType(h.isLogAppendTime)
+	clock := now.nowOnRecordClock(h.isLogAppendTime)
 	at := h.written + delay
 	if clock >= at {
 		return dueTimestamp{at, h.isLogAppendTime}, true

@@ -114,7 +114,7 @@ func hasMessageToResend(p group.Partition) bool {
 // librdkafka does not reload them. Or the Kafka consumer may have permanently lost its brokers,
 // although a separate admin client still reaches them.
 func (s *offsetPoller) stopMemberIfClientUnusable(ctx context.Context, err error) {
-	if renewed := s.files.ErrorIfChangedOnDisk(s.cfg.explainKafkaError(err)); renewed != nil {
+	if renewed := s.files.CheckUnchanged(s.cfg.explainKafkaError(err)); renewed != nil {
 		s.stopMember(renewed)
 		return
 	}

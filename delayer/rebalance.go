@@ -38,7 +38,7 @@ func (m *groupMember) reportKafkaError(ctx context.Context, kafkaErr error) erro
 	}
 	err := m.cfg.explainKafkaError(kafkaErr)
 	m.status.SetError(err)
-	return m.files.ErrorIfChangedOnDisk(err)
+	return m.files.CheckUnchanged(err)
 }
 
 // openPartition starts reading a partition.

@@ -83,7 +83,7 @@ func TestStalledPartition_MakesDelayerRejoinGroup(t *testing.T) {
 }
 
 // A client never reads a renewed certificate.
-func TestGroupMember_StopsOnTLSErrorOnlyIfClientCertificateFileHasChanged(t *testing.T) {
+func TestGroupMember_StopsOnTLSErrorAfterCertificateRenewal(t *testing.T) {
 	cert := filepath.Join(t.TempDir(), "cert.pem")
 	write := func(text string) {
 		t.Helper()

@@ -108,7 +108,7 @@ func chooseStartOffset(p group.Partition, pair *kafkasync.Pair, outOfRange bool)
 		// offset at which it was last enabled, but never move backwards. A node with an outdated
 		// config may briefly own the partition, and that node knows only the much older offset at
 		// which redelivery was first enabled.
-		p.Committed = max(p.Committed, endOffsetWhenDelayWasConfigured(&p, pair))
+		p.Committed = max(p.Committed, offsetWhenDelayWasEnabled(&p, pair))
 	}
 	switch {
 	case group.TopicRecreated(n.id, p.ID):
@@ -131,7 +131,7 @@ func startOffsetIfNoneCommitted(p group.Partition, pair *kafkasync.Pair) startPo
 		// The brokers deleted the committed offsets along with the old topic.
 		return startPoint{offset: p.Begin, cause: recreated}
 	}
-	from := endOffsetWhenDelayWasConfigured(&p, pair)
+	from := offsetWhenDelayWasEnabled(&p, pair)
 	switch {
 	case from < 0:
 		return startPoint{offset: p.Begin}
@@ -144,9 +144,9 @@ func startOffsetIfNoneCommitted(p group.Partition, pair *kafkasync.Pair) startPo
 	}
 }
 
-// endOffsetWhenDelayWasConfigured returns the end offset that the partition had when the topic's
+// offsetWhenDelayWasEnabled returns the end offset that the partition had when the topic's
 // delay was configured, or -1 if that is unknown. No earlier record needs to be resent.
-func endOffsetWhenDelayWasConfigured(p *group.Partition, pair *kafkasync.Pair) int64 {
+func offsetWhenDelayWasEnabled(p *group.Partition, pair *kafkasync.Pair) int64 {
 	if pair == nil || pair.ID != p.ID || int(p.Number) >= len(pair.Ends) || pair.Ends[p.Number] > p.End {
 		return -1
 	}

@@ -103,7 +103,7 @@ func TestChooseStartOffset_FallsBackIfCommittedOffsetIsMissingOrInvalid(t *testi
 	}
 }
 
-func TestStartPoint_UsesTimestampLookupAfterLogTruncationOrOffsetExpiry(t *testing.T) {
+func TestStartPoint_SeeksByTimeIfOffsetIsInvalid(t *testing.T) {
 	tests := []struct {
 		name   string
 		start  startPoint

@@ -102,8 +102,8 @@ func (s *Status) countsFor(topic string) *Counts {
 	return c
 }
 
-// countAcked counts the messages of a batch that was acknowledged just now.
-func (s *Status) countAcked(b *batch, now clockReading) {
+// countResentMessages counts the messages of a batch that was acknowledged just now.
+func (s *Status) countResentMessages(b *batch, now clockReading) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var c *Counts
@@ -112,7 +112,7 @@ func (s *Status) countAcked(b *batch, now clockReading) {
 			c = s.countsFor(b.messages[i].Topic)
 		}
 		c.Resent++
-		c.Late.Observe(float64(max(0, now.nowForTimestampType(b.due[i].isLogAppendTime)-b.due[i].at))/1000, 1)
+		c.Late.Observe(float64(max(0, now.nowOnRecordClock(b.due[i].isLogAppendTime)-b.due[i].at))/1000, 1)
 	}
 	for topic, n := range b.collapsed {
 		s.countsFor(topic).Collapsed += n

@@ -121,7 +121,7 @@ func TestLossChecker_ResolvesTransactionsWithUnknownCommitOutcome(t *testing.T) 
 	}
 }
 
-func TestLossChecker_AcceptsMissedChangesOnlyInDeliberatelyDisruptedTables(t *testing.T) {
+func TestLossChecker_AcceptsOnlyExpectedGaps(t *testing.T) {
 	l := newLoad("", "t", 1)
 	l.interrupt("swapped", 0x5)
 	gap := func(table, from, to string) []api.Gap {

@@ -235,7 +235,7 @@ func TestCommands_RejectHarmfulRequests(t *testing.T) {
 	s.end()
 }
 
-func TestTableForgetAndPipelineDrop_CleanUpPublicationAndSlot(t *testing.T) {
+func TestForgetAndDropCommands_CleanUpPublicationAndSlot(t *testing.T) {
 	t.Parallel()
 	s := newScenario(t, devtest.Postgres(t), "dropped")
 	s.begin()

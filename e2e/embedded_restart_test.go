@@ -140,7 +140,7 @@ func TestEmbeddedBroker_RestartRewritesOnlyChangedDocuments(t *testing.T) {
 	}
 }
 
-func TestEmbeddedBroker_StoresRecheckAllDocumentsIfRestartLostRedeliveries(t *testing.T) {
+func TestEmbeddedBroker_LostRedeliveriesTriggerReconciliation(t *testing.T) {
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)
 	w.site.write(t, withoutBackgroundPasses(strings.ReplaceAll(w.site.text(t), "delay: 0", "delay: 10m")))
@@ -166,7 +166,7 @@ func TestEmbeddedBroker_StoresRecheckAllDocumentsIfRestartLostRedeliveries(t *te
 	}
 }
 
-func TestUpgrade_WithEmbeddedBrokerRebuildsNoIndex(t *testing.T) {
+func TestEmbeddedBroker_UpgradeNeedsNoReindex(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)

@@ -125,7 +125,7 @@ func newMySQLFailoverDB(t *testing.T, flavour string) *failoverDB {
 			catchUp: func() {
 				executed, err := old.ExecutedGTIDs(t.Context())
 				must(t, err)
-				must(t, replica.WaitExecuted(t.Context(), executed))
+				must(t, replica.WaitForGTIDs(t.Context(), executed))
 			},
 			promote:  func() { must(t, replica.Promote(t.Context())) },
 			takeOver: func() { must(t, old.Kill()); primary.Store(replica) },

@@ -21,7 +21,7 @@ type outage struct {
 	site     *site
 }
 
-func TestOutage_OfKafkaOrPostgresLosesNothing(t *testing.T) {
+func TestKafkaOrPostgresOutage_LosesNothing(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	o := newOutage(t)

@@ -12,7 +12,7 @@ import (
 )
 
 // Each loss leaves deleted rows in the mirror until the backfill removes them.
-func TestAutoRepair_ResyncsConsumerAfterDropOfTableOrPublicationOrSlot(t *testing.T) {
+func TestAutoRepair_ResyncsConsumerAfterDBObjectIsDropped(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	p := newPostgresDB(t)
@@ -89,7 +89,7 @@ func TestAutoRepair_ResyncsConsumerAfterChangesMissingFromBinlog(t *testing.T) {
 }
 
 // Every repair must happen without a command.
-func TestAutoRepair_ResyncsConsumerAfterLostTopicUnreadableRowsAndFailover(t *testing.T) {
+func TestAutoRepair_ResyncsConsumerAfterSeriesOfFaults(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	onEachDatabase(t, "", func(t *testing.T, flavour string, l *failoverDB) {

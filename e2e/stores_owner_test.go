@@ -140,7 +140,7 @@ func TestStore_TakesOverTargetOfOtherInstallationOnlyAfterConfirmation(t *testin
 	x.show("undisturbed")
 }
 
-func TestUpgrade_TagsExistingIndexAndCacheWithTheStoreThatWritesThem(t *testing.T) {
+func TestUpgrade_RecordsOwnerOfExistingIndexAndCache(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	x := newSharedTargets(t)

@@ -66,8 +66,8 @@ func ownCache(t *testing.T) (cache *goredis.Client, target string) {
 
 const productsRule = "- {match: %s.products, topic: '%s', delay: 0}"
 
-func TestStore_FollowsMaterializedViewAndBlocksMassDelete(t *testing.T) {
-	// in simulated time: TestStore_PicksUpMaterializedViewRefreshButMassDeleteNeedsApproval
+func TestStore_StaysInSyncWithMaterializedView(t *testing.T) {
+	// in simulated time: TestStore_PicksUpMaterializedViewRefresh
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	db := newPostgresDB(t)
@@ -181,7 +181,7 @@ func TestWaitEndpoint_ReturnsOnlyOnceCommittedChangesAreSearchable(t *testing.T)
 	}
 }
 
-func TestStore_SingleRowEditOvertakesBulkUpdate(t *testing.T) {
+func TestStore_BulkUpdateDoesNotDelaySingleEdit(t *testing.T) {
 	t.Parallel()
 	const rows = 60_000
 	db := newPostgresDB(t)
@@ -221,7 +221,7 @@ func TestStore_NewQueryUpdatesLiveIndexAfterColumnRename(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			if name != "postgres" {
 				// in simulated time:
-				// TestReindex_UpdatesOldIndexWithNewQueryIfColumnRenameBrokeOldQuery
+				// TestReindex_KeepsOldIndexCurrentAfterColumnRename
 				tier.Set(t, tier.Soak)
 			}
 			db := start(t)

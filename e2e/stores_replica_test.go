@@ -26,7 +26,7 @@ type replicaFixture struct {
 
 // For an unrelated server and a load balancer, see
 // TestReadReplica_IsUsedOnlyIfCaughtUpAndNotDivergedFromPrimary.
-func TestReadReplica_IsUsedToVerifyCacheButItsStaleRowsAreNeverWritten(t *testing.T) {
+func TestReadReplica_StaleRowsNeverReachCache(t *testing.T) {
 	t.Parallel()
 	onEachDatabase(t, devtest.DefaultPostgresVersion(), func(t *testing.T, flavour string, db *failoverDB) {
 		db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES " +

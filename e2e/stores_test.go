@@ -278,7 +278,7 @@ func (s *searchFixture) isDropped() {
 // At its first start the pipeline sends all rows anyway. A store that requested its own backfill
 // would load each row twice.
 func TestStore_InitialLoadReusesPipelineBackfill(t *testing.T) {
-	tier.Set(t, tier.Soak) // in simulated time: TestStore_ReusesInitialSnapshotOfPipelineInsteadOfStartingSecondBackfill
+	tier.Set(t, tier.Soak) // in simulated time: TestStore_ReusesInitialSnapshotOfPipeline
 	t.Parallel()
 	s := newSearchFixture(t)
 	s.plain = strings.Replace(s.plain, "backfill: all", "backfill: all\n    backfill_rate: 1", 1)

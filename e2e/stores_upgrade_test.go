@@ -188,7 +188,7 @@ func TestUpgrade_StoresMatchQueryAcrossRollingUpgrade(t *testing.T) {
 	}
 }
 
-func TestUpgrade_NeedsNoReindexAndFirstFullComparisonFindsNoDifference(t *testing.T) {
+func TestUpgrade_NeedsNoReindex(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	old, w := release(t, "445db8a8"), newStoreCluster(t, newPostgresDB(t))

@@ -39,8 +39,8 @@ type Peer struct {
 	Address string
 }
 
-// MemberAddCommandLine returns the CLI command that adds the node to a cluster.
-func (p Peer) MemberAddCommandLine() string {
+// CommandToAddMember returns the CLI command that adds the node to a cluster.
+func (p Peer) CommandToAddMember() string {
 	return "kafkasync member add " + p.ID + " " + p.Address + " --yes"
 }
 

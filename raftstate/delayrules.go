@@ -75,12 +75,12 @@ func (n *Node) saveRedeliveryRules(ctx context.Context, c state.SetRedeliveryRul
 	return err
 }
 
-// RedeliveryTopicsWithoutRule returns the topics that are still registered for delayed redelivery,
+// UnusedRedeliveryTopics returns the topics that are still registered for delayed redelivery,
 // but match no redelivery rule of any node in the cluster. They are sorted by topic and delay. The
 // second result is the current revision of the registrations and rules, which
 // UnregisterTopicForRedelivery requires. The caller may modify the slice, but not the end offsets
 // (Ends) of its entries.
-func (n *Node) RedeliveryTopicsWithoutRule() (pairs []kafkasync.Pair, revision uint64) {
+func (n *Node) UnusedRedeliveryTopics() (pairs []kafkasync.Pair, revision uint64) {
 	all, named, revision := n.machine.redeliveryTopicsAndRules()
 	for _, p := range all {
 		if !slices.ContainsFunc(named, func(of RedeliveryRule) bool { return ruleMatchesTopicAndDelay(of, p) }) {
@@ -94,7 +94,7 @@ func (n *Node) RedeliveryTopicsWithoutRule() (pairs []kafkasync.Pair, revision u
 // redelivery, and returns once a quorum has stored that. Removing an entry that is not listed
 // succeeds.
 //
-// revision must come from RedeliveryTopicsWithoutRule. If the list or any member's redelivery rules
+// revision must come from UnusedRedeliveryTopics. If the list or any member's redelivery rules
 // have changed since, the call fails with ErrChanged, because a new rule may need the topic. A
 // removal is itself such a change, so get a new revision before each call.
 func (n *Node) UnregisterTopicForRedelivery(ctx context.Context, topic string, delay time.Duration, revision uint64) error {

@@ -81,7 +81,7 @@ func TestRegisterTopicForRedelivery_RejectsInvalidDelay(t *testing.T) {
 	}
 }
 
-func TestTopicsRegisteredForRedelivery_CanBeUnregisteredOnceNoRuleMatches(t *testing.T) {
+func TestUnregisterTopicForRedelivery_RemovesUnusedTopic(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return errors.Join(
@@ -89,7 +89,7 @@ func TestTopicsRegisteredForRedelivery_CanBeUnregisteredOnceNoRuleMatches(t *tes
 			l.RegisterTopicForRedelivery(ctx, products), l.RegisterTopicForRedelivery(ctx, prices), l.RegisterTopicForRedelivery(ctx, soon),
 		)
 	})
-	unnamed, revision := n.RedeliveryTopicsWithoutRule()
+	unnamed, revision := n.UnusedRedeliveryTopics()
 	if !reflect.DeepEqual(unnamed, []kafkasync.Pair{soon}) {
 		t.Fatalf("got %v, want the pair with a delay that no rule has", unnamed)
 	}
@@ -99,7 +99,7 @@ func TestTopicsRegisteredForRedelivery_CanBeUnregisteredOnceNoRuleMatches(t *tes
 	if err := n.UnregisterTopicForRedelivery(t.Context(), soon.Topic, soon.Delay, revision); !errors.Is(err, raftstate.ErrChanged) {
 		t.Errorf("got %v, want ErrChanged: a rule names the pair by now", err)
 	}
-	unnamed, revision = n.RedeliveryTopicsWithoutRule()
+	unnamed, revision = n.UnusedRedeliveryTopics()
 	if !reflect.DeepEqual(unnamed, []kafkasync.Pair{prices, products}) {
 		t.Fatalf("got %v, want what the new rules do not name", unnamed)
 	}
@@ -125,7 +125,7 @@ func TestRegisterRedeliveryRules_SameRulesInOtherOrderChangeNothing(t *testing.T
 		if err := n.RegisterRedeliveryRules(t.Context(), delayRules); err != nil {
 			t.Fatal(err)
 		}
-		if _, revision := n.RedeliveryTopicsWithoutRule(); revision != 1 {
+		if _, revision := n.UnusedRedeliveryTopics(); revision != 1 {
 			t.Errorf("got revision %d after %v, want 1", revision, delayRules)
 		}
 	}
@@ -136,7 +136,7 @@ func TestRegisterRedeliveryRules_SameRulesInOtherOrderChangeNothing(t *testing.T
 		if err := n.RegisterRedeliveryRules(t.Context(), none); err != nil {
 			t.Fatal(err)
 		}
-		if _, revision := n.RedeliveryTopicsWithoutRule(); revision != 2 {
+		if _, revision := n.UnusedRedeliveryTopics(); revision != 2 {
 			t.Errorf("got revision %d after naming nothing, want 2", revision)
 		}
 	}
@@ -150,7 +150,7 @@ func TestRegisterRedeliveryRules_WritesOnlyIfStoredRulesDiffer(t *testing.T) {
 	for i, delayRules := range [][]raftstate.RedeliveryRule{nil, before, between, nil, before} {
 		n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 		eventually(t, "the node to name its pairs", func() bool { return n.RegisterRedeliveryRules(t.Context(), delayRules) == nil })
-		if _, revision := n.RedeliveryTopicsWithoutRule(); revision != uint64(i) {
+		if _, revision := n.UnusedRedeliveryTopics(); revision != uint64(i) {
 			t.Errorf("got revision %d at start %d, want %d", revision, i, i)
 		}
 		stop()
@@ -166,7 +166,7 @@ func TestRegisterRedeliveryRules_SucceedsOnFollowersToo(t *testing.T) {
 		}
 		for id, n := range c.nodes {
 			awaitPairs(t, n, []kafkasync.Pair{products})
-			unnamed, revision := n.RedeliveryTopicsWithoutRule()
+			unnamed, revision := n.UnusedRedeliveryTopics()
 			if id != leader.node {
 				if len(unnamed) != 1 {
 					t.Errorf("got %v, want the pair that nobody names", unnamed)
@@ -183,7 +183,7 @@ func TestRegisterRedeliveryRules_SucceedsOnFollowersToo(t *testing.T) {
 		}
 		for id, n := range c.nodes {
 			eventually(t, "node "+id+" to know what all name", func() bool {
-				_, revision := n.RedeliveryTopicsWithoutRule()
+				_, revision := n.UnusedRedeliveryTopics()
 				return revision == 4
 			})
 		}
@@ -192,7 +192,7 @@ func TestRegisterRedeliveryRules_SucceedsOnFollowersToo(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, "the pair to be named", func() bool {
-			unnamed, _ := c.nodes[leader.node].RedeliveryTopicsWithoutRule()
+			unnamed, _ := c.nodes[leader.node].UnusedRedeliveryTopics()
 			return len(unnamed) == 0
 		})
 	})

@@ -36,9 +36,9 @@ func (f *clusterFormation) mayBootstrap(found pollResult) bool {
 
 func (info nodeInfo) hasNoCluster() bool { return info.empty && info.cluster == "" }
 
-// checkPeerConflicts returns a Fault if the other nodes' replies show a problem that only an
+// checkForConflictingPeers returns a Fault if the other nodes' replies show a problem that only an
 // operator can resolve, such as two different clusters.
-func (f *clusterFormation) checkPeerConflicts(found pollResult, now time.Time, timeout time.Duration) error {
+func (f *clusterFormation) checkForConflictingPeers(found pollResult, now time.Time, timeout time.Duration) error {
 	var known *reply // the cluster member with the longest log
 	for i, r := range found.replies {
 		switch {

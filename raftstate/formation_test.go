@@ -77,9 +77,9 @@ func TestBootstrap_FailsIfPeersDisagreeOnIDsOrCluster(t *testing.T) {
 	} {
 		f := clusterFormation{first: true, self: nodeInfo{id: "a", incarnation: "new", empty: true, configuredPeers: file}}
 		now := time.Now()
-		err := f.checkPeerConflicts(pollResult{replies: tt.found}, now, time.Second)
+		err := f.checkForConflictingPeers(pollResult{replies: tt.found}, now, time.Second)
 		if err == nil {
-			err = f.checkPeerConflicts(pollResult{replies: tt.found}, now.Add(time.Second), time.Second)
+			err = f.checkForConflictingPeers(pollResult{replies: tt.found}, now.Add(time.Second), time.Second)
 		}
 		switch {
 		case tt.want == "" && err != nil:

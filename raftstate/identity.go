@@ -66,9 +66,9 @@ func newDataDirID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// claimForNode stores the node ID in an empty data directory. It fails if another node owns the
-// directory.
-func (s *storage) claimForNode(id string) error {
+// storeOrCheckNodeID stores the node ID in an empty data directory. It fails if another node owns
+// the directory.
+func (s *storage) storeOrCheckNodeID(id string) error {
 	owner, err := s.log.Get([]byte(keyNode))
 	switch {
 	case errors.Is(err, raftboltdb.ErrKeyNotFound):

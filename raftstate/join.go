@@ -92,7 +92,7 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 			}
 			return raft.Configuration{Servers: servers}, nil
 		}
-		err := f.checkPeerConflicts(found, time.Now(), leaderlessTimeouts*s.cfg.ElectionTimeout)
+		err := f.checkForConflictingPeers(found, time.Now(), leaderlessTimeouts*s.cfg.ElectionTimeout)
 		if err != nil {
 			return raft.Configuration{}, err
 		}

@@ -38,7 +38,7 @@ type Lease struct {
 }
 
 func newLease(n *Node, pipeline string, r state.PipelineState) *Lease {
-	intact, earlier := decodeCheckpointExtras(r.Intact)
+	intact, earlier := splitStateAndOldPosition(r.Intact)
 	return &Lease{
 		node:              n,
 		pipeline:          pipeline,
@@ -89,9 +89,9 @@ func (l *Lease) HasSkippedChanges() bool { return l.skippedChanges }
 // earlier leases used are lower.
 func (l *Lease) FirstMessageSequenceNumber() int64 { return l.firstSequence }
 
-// ReservedSequenceNumbersEnd returns the first sequence number that is not reserved yet. In a new
+// SequenceNumberLimit returns the first sequence number that is not reserved yet. In a new
 // lease, it equals FirstMessageSequenceNumber.
-func (l *Lease) ReservedSequenceNumbersEnd() int64 {
+func (l *Lease) SequenceNumberLimit() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.sequenceLimit
@@ -109,7 +109,7 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 		return nil
 	}
 	l.lastStartedCommit++
-	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.lastStartedCommit, Position: p, Intact: encodeCheckpointExtras(l.sourceState, l.history.recordPosition(p, time.Now()))}
+	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.lastStartedCommit, Position: p, Intact: joinStateAndOldPosition(l.sourceState, l.history.recordPosition(p, time.Now()))}
 	l.mu.Unlock()
 
 	start := time.Now()
@@ -137,7 +137,7 @@ func (l *Lease) MarkServerSetupStarted(ctx context.Context) error {
 // (their "seq" header), and waits for a quorum. The next leader starts at limit, so it never reuses
 // a number. The call does nothing if those numbers are already reserved.
 func (l *Lease) ReserveSequenceNumbersUpTo(ctx context.Context, limit int64) error {
-	if limit <= l.ReservedSequenceNumbersEnd() {
+	if limit <= l.SequenceNumberLimit() {
 		return nil
 	}
 	r, err := l.node.propose(ctx, state.ReserveSequenceNumbers{Pipeline: l.pipeline, Epoch: l.epoch, Ceiling: limit})
@@ -246,22 +246,22 @@ func (l *Lease) SkipChangesUpTo(ctx context.Context, resumeAt source.Position, c
 // a quorum. The zero time resumes the pipeline. The change takes effect with the next lease. A node
 // that runs an old release (its feature Level is below PausesSince) would ignore the pause.
 func (l *Lease) SetPipelinePausedSince(ctx context.Context, since time.Time) error {
-	if _, err := l.node.propose(ctx, state.PauseTimesBucket().CommandToPut(l.pipeline, since)); err != nil {
+	if _, err := l.node.propose(ctx, state.PauseTimesBucket().BuildPutCommand(l.pipeline, since)); err != nil {
 		return fmt.Errorf("recording whether pipeline %q is paused: %w", l.pipeline, err)
 	}
 	return nil
 }
 
-// WALLimitExceededTimes returns one time for each restart of the pipeline that followed its
+// SlotOverflowTimes returns one time for each restart of the pipeline that followed its
 // replication slot exceeding the WAL retention limit. It covers all nodes.
-func (l *Lease) WALLimitExceededTimes() []time.Time {
-	return bucketValue(l.node.machine, state.WALLimitExceededTimesBucket(), l.pipeline)
+func (l *Lease) SlotOverflowTimes() []time.Time {
+	return bucketValue(l.node.machine, state.SlotOverflowsBucket(), l.pipeline)
 }
 
-// SaveWALLimitExceededTimes stores the list that WALLimitExceededTimes returns, and waits for a
+// SaveSlotOverflowTimes stores the list that SlotOverflowTimes returns, and waits for a
 // quorum.
-func (l *Lease) SaveWALLimitExceededTimes(ctx context.Context, times []time.Time) error {
-	if _, err := l.node.propose(ctx, state.WALLimitExceededTimesBucket().CommandToPut(l.pipeline, times)); err != nil {
+func (l *Lease) SaveSlotOverflowTimes(ctx context.Context, times []time.Time) error {
+	if _, err := l.node.propose(ctx, state.SlotOverflowsBucket().BuildPutCommand(l.pipeline, times)); err != nil {
 		return fmt.Errorf("recording that pipeline %q resumes after its slot exceeded the WAL retention limit: %w", l.pipeline, err)
 	}
 	return nil
@@ -277,7 +277,7 @@ func (l *Lease) Topics() []string {
 // SaveTopicOffsets stores the offsets that Kafka has acknowledged for the pipeline's topics, and
 // waits for a quorum. See pipeline.TopicStateStore.
 func (l *Lease) SaveTopicOffsets(ctx context.Context, topics []string) error {
-	if _, err := l.node.propose(ctx, state.TopicOffsetsBucket().CommandToPut(l.pipeline, topics)); err != nil {
+	if _, err := l.node.propose(ctx, state.TopicOffsetsBucket().BuildPutCommand(l.pipeline, topics)); err != nil {
 		return fmt.Errorf("storing the offsets that Kafka has acknowledged for pipeline %q: %w", l.pipeline, err)
 	}
 	return nil
@@ -347,17 +347,17 @@ func (t *positionHistory) recordPosition(p source.Position, now time.Time) (minu
 	return t.earlier
 }
 
-// encodeCheckpointExtras joins Lease.SourceSpecificState and Lease.PositionMinutesAgo with a space.
-// They share the field state.Commit.Intact, because older releases could not decode an additional
-// field.
+// joinStateAndOldPosition joins Lease.SourceSpecificState and Lease.PositionMinutesAgo with a
+// space. They share the field state.Commit.Intact, because older releases could not decode an
+// additional field.
 //
 // With a MySQL source, older releases ignore what follows the space. With a Postgres source they
 // ignore the whole value, which only makes them overestimate missed changes.
-func encodeCheckpointExtras(sourceState, minutesAgo source.Position) source.Position {
+func joinStateAndOldPosition(sourceState, minutesAgo source.Position) source.Position {
 	return sourceState + " " + minutesAgo
 }
 
-func decodeCheckpointExtras(stored source.Position) (sourceState, minutesAgo source.Position) {
+func splitStateAndOldPosition(stored source.Position) (sourceState, minutesAgo source.Position) {
 	first, second, _ := strings.Cut(string(stored), " ")
 	return source.Position(first), source.Position(second)
 }

@@ -22,7 +22,7 @@ func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx conte
 	if pipeline == "" {
 		return errors.New("acquiring a pipeline's lease: the pipeline has no name")
 	}
-	leave, err := n.claimPipeline(pipeline)
+	leave, err := n.registerHoldLeaseCall(pipeline)
 	if err != nil {
 		return fmt.Errorf("acquiring the lease of pipeline %q: %w", pipeline, err)
 	}
@@ -51,9 +51,9 @@ func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx conte
 	}
 }
 
-// claimPipeline records that a HoldLease call is running for a pipeline. It fails if another such
-// call is running already.
-func (n *Node) claimPipeline(pipeline string) (leave func(), err error) {
+// registerHoldLeaseCall records that a HoldLease call is running for a pipeline. It fails if
+// another such call is running already.
+func (n *Node) registerHoldLeaseCall(pipeline string) (leave func(), err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.phase >= closing {

@@ -96,7 +96,7 @@ func TestLease_SourceMetadataIsPersistedWithNextCheckpoint(t *testing.T) {
 	hold(t, n, "shop", intact(t, ""))
 }
 
-func TestLease_DroppedPipelineRestartsUnderNextEpoch(t *testing.T) {
+func TestLease_EpochKeepsIncreasingAfterPipelineIsDropped(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	var floor int64
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
@@ -143,7 +143,7 @@ func TestLease_SupersededLeaseCannotWrite(t *testing.T) {
 	}
 }
 
-func TestLease_VerifyNeedsQuorum(t *testing.T) {
+func TestVerifyLease_FailsWithoutQuorum(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("web")

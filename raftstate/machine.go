@@ -50,7 +50,7 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 	}
 	c, err := state.Decode(entry.Data)
 	if err != nil {
-		m.haltOnUndecodable(fmt.Sprintf("entry %d of the Raft log", entry.Index), err)
+		m.haltOnDecodeError(fmt.Sprintf("entry %d of the Raft log", entry.Index), err)
 		return outcome{err: m.err}
 	}
 	revision := m.state.RedeliveryRevision()
@@ -67,9 +67,9 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 	return out
 }
 
-// haltOnUndecodable halts the machine because this version of kafkasync cannot decode an entry or
+// haltOnDecodeError halts the machine because this version of kafkasync cannot decode an entry or
 // snapshot. m.mu must be held, and m.err must be nil.
-func (m *stateMachine) haltOnUndecodable(what string, cause error) {
+func (m *stateMachine) haltOnDecodeError(what string, cause error) {
 	m.err = &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  what + " cannot be read by this version of kafkasync",
@@ -113,7 +113,7 @@ func (m *stateMachine) Restore(from io.ReadCloser) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.err == nil && errors.Is(err, state.ErrNewer) {
-		m.haltOnUndecodable("a snapshot of the cluster's state", err)
+		m.haltOnDecodeError("a snapshot of the cluster's state", err)
 	}
 	if err := cmp.Or(m.err, err); err != nil {
 		return fmt.Errorf("restoring snapshot: %w", err)

@@ -310,13 +310,13 @@ func (n *Node) removeMember(ctx context.Context, r *raft.Raft, id string) error 
 		if err := n.requestLeadershipTransfer(ctx, ""); err != nil {
 			return err
 		}
-		return n.askNextLeaderToRemoveSelf(ctx, id)
+		return n.askNextLeaderToRemoveThisNode(ctx, id)
 	}
 	return n.membership.remove(ctx, r, id)
 }
 
-// askNextLeaderToRemoveSelf asks the next leader to remove this node.
-func (n *Node) askNextLeaderToRemoveSelf(ctx context.Context, id string) error {
+// askNextLeaderToRemoveThisNode asks the next leader to remove this node.
+func (n *Node) askNextLeaderToRemoveThisNode(ctx context.Context, id string) error {
 	for {
 		_, err := n.runOnLeader(ctx, askRemove, codec.PutString(nil, id), func(*raft.Raft) ([]byte, error) {
 			return nil, errors.New("this node became the leader again before it could be removed: retry the removal")

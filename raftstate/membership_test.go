@@ -49,11 +49,11 @@ func TestMembership_NodeCanBeAddedToAndRemovedFromRunningCluster(t *testing.T) {
 		if err := c.nodes[gone].RegisterRedeliveryRules(t.Context(), []raftstate.RedeliveryRule{{Topics: "x", Delay: time.Second}}); err != nil {
 			t.Fatal(err)
 		}
-		_, revision := c.nodes[first.node].RedeliveryTopicsWithoutRule()
+		_, revision := c.nodes[first.node].UnusedRedeliveryTopics()
 		if err := d.RemoveMember(t.Context(), gone); err != nil {
 			t.Fatal(err)
 		}
-		if _, after := c.nodes[first.node].RedeliveryTopicsWithoutRule(); gone != first.node && after == revision {
+		if _, after := c.nodes[first.node].UnusedRedeliveryTopics(); gone != first.node && after == revision {
 			t.Error("what the removed node named is still there")
 		}
 		if err := d.RemoveMember(t.Context(), gone); !errors.Is(err, raftstate.ErrNotMember) {

@@ -38,8 +38,8 @@ func TestCommit_SurvivesRestart(t *testing.T) {
 		if l.Position() != "" || l.LeaseEpoch() != 1 || l.ServerSetupStarted() {
 			t.Errorf("got %q, epoch %d, declared %t, want a fresh pipeline", l.Position(), l.LeaseEpoch(), l.ServerSetupStarted())
 		}
-		if now := time.Now().UnixMicro(); l.FirstMessageSequenceNumber() > now || l.FirstMessageSequenceNumber() < now-patience.Microseconds() || l.ReservedSequenceNumbersEnd() != l.FirstMessageSequenceNumber() {
-			t.Errorf("got floor %d, ceiling %d, want both at about %d", l.FirstMessageSequenceNumber(), l.ReservedSequenceNumbersEnd(), now)
+		if now := time.Now().UnixMicro(); l.FirstMessageSequenceNumber() > now || l.FirstMessageSequenceNumber() < now-patience.Microseconds() || l.SequenceNumberLimit() != l.FirstMessageSequenceNumber() {
+			t.Errorf("got floor %d, ceiling %d, want both at about %d", l.FirstMessageSequenceNumber(), l.SequenceNumberLimit(), now)
 		}
 		ceiling = l.FirstMessageSequenceNumber() + time.Hour.Microseconds() // ahead of the clock of the next lease
 		return errors.Join(l.MarkServerSetupStarted(ctx), l.ReserveSequenceNumbersUpTo(ctx, ceiling), l.Commit(ctx, "p1"), l.Commit(ctx, "p2"))
@@ -52,8 +52,8 @@ func TestCommit_SurvivesRestart(t *testing.T) {
 		if l.Position() != "p2" || l.LeaseEpoch() != 2 || !l.ServerSetupStarted() {
 			t.Errorf("got %q, epoch %d, declared %t, want p2, epoch 2, declared", l.Position(), l.LeaseEpoch(), l.ServerSetupStarted())
 		}
-		if l.FirstMessageSequenceNumber() != ceiling || l.ReservedSequenceNumbersEnd() != ceiling {
-			t.Errorf("got floor %d, ceiling %d, want both at the old ceiling %d", l.FirstMessageSequenceNumber(), l.ReservedSequenceNumbersEnd(), ceiling)
+		if l.FirstMessageSequenceNumber() != ceiling || l.SequenceNumberLimit() != ceiling {
+			t.Errorf("got floor %d, ceiling %d, want both at the old ceiling %d", l.FirstMessageSequenceNumber(), l.SequenceNumberLimit(), ceiling)
 		}
 		return nil
 	})
@@ -76,7 +76,7 @@ func TestLease_FencedByNewerGrant(t *testing.T) {
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		for name, err := range map[string]error{
 			"Commit":  old.Commit(ctx, "p3"),
-			"Raise":   old.ReserveSequenceNumbersUpTo(ctx, old.ReservedSequenceNumbersEnd()+1),
+			"Raise":   old.ReserveSequenceNumbersUpTo(ctx, old.SequenceNumberLimit()+1),
 			"Declare": old.MarkServerSetupStarted(ctx),
 			"Use":     old.RegisterTopicForRedelivery(ctx, kafkasync.Pair{Topic: "t", Delay: time.Second}),
 		} {

@@ -52,7 +52,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, n.shutdown(alive, r)) }()
 	defer n.startLeaderLossWatcher(alive, r, w, disc)()
 	n.advanceLifecyclePhase(opening, open)
-	n.electSoleVoter(r, transport)
+	n.startElectionIfSoleVoter(r, transport)
 	return n.trackLeadership(ctx, r.LeaderCh())
 }
 
@@ -122,7 +122,7 @@ func (n *Node) openRaft(s *storage, rc *raft.Config, transport raft.Transport, f
 	}
 	s.log.markRaftStarted()
 	var r *raft.Raft
-	err := s.catchCorruptionPanic(func() (err error) {
+	err := s.convertPanicToError(func() (err error) {
 		r, err = raft.NewRaft(rc, n.machine, s.log, s.log, s.snaps, transport)
 		if err != nil {
 			// A snapshot from a newer release does not mean that the directory is damaged.
@@ -183,9 +183,9 @@ func (n *Node) stopWithError(err error) {
 	}
 }
 
-// electSoleVoter starts an election at once if this node is the only voter, instead of waiting an
-// election timeout for a leader that cannot exist.
-func (n *Node) electSoleVoter(r *raft.Raft, transport raft.Transport) {
+// startElectionIfSoleVoter starts an election at once if this node is the only voter, instead of
+// waiting an election timeout for a leader that cannot exist.
+func (n *Node) startElectionIfSoleVoter(r *raft.Raft, transport raft.Transport) {
 	for _, m := range r.GetConfiguration().Configuration().Servers {
 		if (m.Suffrage == raft.Voter) != (m.ID == n.memberID()) {
 			return

@@ -206,7 +206,7 @@ func foreignClusterFault(node Peer, memberID string) error {
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q already belongs to a cluster that does not include node %q", memberID, node.ID),
 		Fix: fmt.Sprintf("to make this node a member, run %s on that cluster and restart this node; to form a new cluster instead, rename the data "+
-			"directory of node %q", node.MemberAddCommandLine(), memberID),
+			"directory of node %q", node.CommandToAddMember(), memberID),
 	}
 }
 
@@ -228,7 +228,7 @@ func nodeRemovedFault(node Peer) error {
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q is no longer a member of the cluster: it was removed", node.ID),
 		Fix: fmt.Sprintf("leave the node stopped and rename its data directory; to add the node again, "+
-			"run %s on the cluster first", node.MemberAddCommandLine()),
+			"run %s on the cluster first", node.CommandToAddMember()),
 	}
 }
 

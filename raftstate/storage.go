@@ -58,14 +58,14 @@ func openStorage(c Config) (_ *storage, err error) {
 			err = errors.Join(err, s.close())
 		}
 	}()
-	err = s.catchCorruptionPanic(func() error {
+	err = s.convertPanicToError(func() error {
 		if err := s.open(c); err != nil {
 			return err
 		}
-		if err := s.claimForNode(c.ID); err != nil {
+		if err := s.storeOrCheckNodeID(c.ID); err != nil {
 			return err
 		}
-		if err := s.checkNoRaftLogEntriesLost(); err != nil {
+		if err := s.checkRaftLogIsComplete(); err != nil {
 			return err
 		}
 		return s.loadIdentity()
@@ -104,9 +104,9 @@ func (s *storage) open(c Config) error {
 	return nil
 }
 
-// checkNoRaftLogEntriesLost detects a log or snapshots that were lost while the node was down. Raft
+// checkRaftLogIsComplete detects a log or snapshots that were lost while the node was down. Raft
 // itself would start with a hole in its log, or vote as if it were new.
-func (s *storage) checkNoRaftLogEntriesLost() error {
+func (s *storage) checkRaftLogIsComplete() error {
 	first, err := s.log.FirstIndex()
 	if err != nil {
 		return fmt.Errorf("reading Raft log: %w", err)
@@ -157,10 +157,10 @@ func (s *storage) bootstrap(rc *raft.Config, transport raft.Transport, first raf
 	return nil
 }
 
-// catchCorruptionPanic calls readFiles and converts a panic to an error. bbolt and the
+// convertPanicToError calls readFiles and converts a panic to an error. bbolt and the
 // Raft library panic on a damaged file, and reading a truncated file through its memory map causes
 // a fault.
-func (s *storage) catchCorruptionPanic(readFiles func() error) (err error) {
+func (s *storage) convertPanicToError(readFiles func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {

@@ -54,7 +54,7 @@ func TestStorage_SnapshotCompactsLog(t *testing.T) {
 		if pairs, _ := n.TopicsWithRedelivery(); !reflect.DeepEqual(pairs, []kafkasync.Pair{testPair("t", time.Second)}) {
 			t.Errorf("got pairs %v, want the one from before the snapshot", pairs)
 		}
-		if unnamed, revision := n.RedeliveryTopicsWithoutRule(); len(unnamed) > 0 || revision != 2 {
+		if unnamed, revision := n.UnusedRedeliveryTopics(); len(unnamed) > 0 || revision != 2 {
 			t.Errorf("got %v unnamed at revision %d, want none at 2", unnamed, revision)
 		}
 		return nil

@@ -33,7 +33,7 @@ func (n *Node) UpdateStoreState(ctx context.Context, name string, change func(re
 	if err != nil {
 		return err
 	}
-	if _, err := n.propose(ctx, state.StoreRecordsBucket().CommandToPut(name, changed)); err != nil {
+	if _, err := n.propose(ctx, state.StoreRecordsBucket().BuildPutCommand(name, changed)); err != nil {
 		return fmt.Errorf("saving the replicated state of store %s: %w", name, err)
 	}
 	return nil
@@ -54,7 +54,7 @@ func (n *Node) UpdateIndexOwnershipValue(ctx context.Context, key string, change
 	if err := n.barrier(ctx); err != nil {
 		return fmt.Errorf("reading the ownership of the stores' targets: %w", err)
 	}
-	if _, err := n.propose(ctx, state.IndexOwnershipBucket().CommandToPut(key, change(n.IndexOwnershipValue(key)))); err != nil {
+	if _, err := n.propose(ctx, state.IndexOwnershipBucket().BuildPutCommand(key, change(n.IndexOwnershipValue(key)))); err != nil {
 		return fmt.Errorf("saving the ownership of the stores' targets: %w", err)
 	}
 	return nil

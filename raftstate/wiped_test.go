@@ -51,7 +51,7 @@ func TestWipedNode_RejoinsAsNewMember(t *testing.T) {
 }
 
 // The other nodes were added later, and the first node's config file was never updated.
-func TestWipedNode_WithoutPeersFormsNoSecondCluster(t *testing.T) {
+func TestWipedNode_DoesNotFormSecondCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		all := c.peers
@@ -115,7 +115,7 @@ func TestWipedNode_RestoresFromSnapshot(t *testing.T) {
 	})
 }
 
-func TestMajorityLost_FormsNoNewCluster(t *testing.T) {
+func TestMajorityLost_WipedNodesDoNotFormNewCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		first := receive(t, c.compete("shop"))

@@ -46,14 +46,14 @@ func ChooseColumnsToDecode(s Selector, table string, logDefinition Definition, c
 	}
 	for _, name := range slices.Concat(s.Key(table, logDefinition.PrimaryKey), now.PrimaryKey) {
 		if slices.Contains(added, name) && slices.Contains(wanted, name) {
-			return nil, nil, keyColumnAddedLaterFault(table, name, logDefinition, now)
+			return nil, nil, rowsPredateKeyColumnFault(table, name, logDefinition, now)
 		}
 	}
 	return wanted, logDefinition.PrimaryKey, nil
 }
 
-// keyColumnAddedLaterFault returns the Fault for rows written before a key column was added.
-func keyColumnAddedLaterFault(table, column string, logged, now Definition) *kafkasync.Fault {
+// rowsPredateKeyColumnFault returns the Fault for rows written before a key column was added.
+func rowsPredateKeyColumnFault(table, column string, logged, now Definition) *kafkasync.Fault {
 	fix := "remove key: and payload: from the rule for " + table + " until the pipeline has published these older changes; " +
 		"their messages will identify each row by the table's previous primary key: " + strings.Join(logged.PrimaryKey, ", ")
 	if len(logged.PrimaryKey) == 0 {

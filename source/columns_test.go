@@ -72,7 +72,7 @@ func TestChooseColumns_AppliesCurrentConfigToRowsLoggedBeforeDDL(t *testing.T) {
 	}
 }
 
-func TestChooseColumns_QueriesCatalogOnlyIfSchemaInWALDoesNotMatchConfig(t *testing.T) {
+func TestChooseColumns_QueriesCatalogOnlyWhenNeeded(t *testing.T) {
 	router, err := route.New("shop", []route.Rule{{Match: "public.posts"}}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)

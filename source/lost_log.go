@@ -19,9 +19,9 @@ func (e *LostError) Error() string { return e.Err.Error() }
 // Unwrap returns the Fault.
 func (e *LostError) Unwrap() error { return e.Err }
 
-// WrapAsLostLog wraps err in a LostError that has no position to resume at (After is ""). It
+// WrapInLostError wraps err in a LostError that has no position to resume at (After is ""). It
 // returns nil for nil.
-func WrapAsLostLog(err error) error {
+func WrapInLostError(err error) error {
 	if err == nil {
 		return nil
 	}

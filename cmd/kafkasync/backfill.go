@@ -52,7 +52,7 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 			}
 			request.Pipeline = args[0]
 			if !follow {
-				return r.executeAndPrint(cmd, "/api/backfills", request)
+				return r.sendRequestAndPrintResult(cmd, "/api/backfills", request)
 			}
 			node, err := r.newClient(cmd, "http.token")
 			if err != nil {
@@ -124,8 +124,8 @@ func newBackfillActionCmd(action, short, long string) *cobra.Command {
 	}, nil, func(args []string) (string, any) { return "/api/backfills/" + args[0] + "/" + action, struct{}{} })
 }
 
-// progressLine formats a backfill as one line, with a progress bar if the row count is known.
-func progressLine(b *api.Backfill, now time.Time) string {
+// formatProgressLine formats a backfill as one line, with a progress bar if the row count is known.
+func formatProgressLine(b *api.Backfill, now time.Time) string {
 	const width = 24
 	share := b.Share()
 	line := fmt.Sprintf("%s  %s  %s", b.Table, b.State, b.Progress())
@@ -133,7 +133,7 @@ func progressLine(b *api.Backfill, now time.Time) string {
 		full := int(share * width)
 		line = fmt.Sprintf("%s  [%s%s] %3.0f%%  %s", b.Table, strings.Repeat("#", full), strings.Repeat(".", width-full), 100*share, b.Progress())
 	}
-	if left := rateAndTimeLeftText(b, now); left != "" {
+	if left := formatRateAndTimeLeft(b, now); left != "" {
 		line += "  " + left
 	}
 	if b.Error != "" {
@@ -142,9 +142,9 @@ func progressLine(b *api.Backfill, now time.Time) string {
 	return line
 }
 
-// rateAndTimeLeftText returns the average rate and the estimated remaining time; "" if they are
+// formatRateAndTimeLeft returns the average rate and the estimated remaining time; "" if they are
 // unknown.
-func rateAndTimeLeftText(b *api.Backfill, now time.Time) string {
+func formatRateAndTimeLeft(b *api.Backfill, now time.Time) string {
 	pace, left := b.RateAndTimeLeft(now)
 	if left == 0 {
 		return ""
@@ -158,7 +158,7 @@ func writeBackfills(w io.Writer, s *api.Status, now time.Time) error {
 	if len(s.Backfills) > 0 {
 		appendTable(&text, backfillTableRows(s.Backfills, now))
 	}
-	text.WriteString(unstartedBackfillsLine(s))
+	text.WriteString(formatUnstartedBackfills(s))
 	if text.Len() == 0 {
 		text.WriteString("There are no backfills.\n")
 	}
@@ -166,10 +166,10 @@ func writeBackfills(w io.Writer, s *api.Status, now time.Time) error {
 	return err
 }
 
-// unstartedBackfillsLine returns a line that names the tables whose backfill has not started yet;
+// formatUnstartedBackfills returns a line that names the tables whose backfill has not started yet;
 // "" if there are none. A backfill is listed only once it has started, and an open transaction can
 // delay that for hours.
-func unstartedBackfillsLine(s *api.Status) string {
+func formatUnstartedBackfills(s *api.Status) string {
 	seen := map[[2]string]bool{}
 	for i := range s.Backfills {
 		if b := &s.Backfills[i]; b.State == "running" && b.Where == "" && b.For == "" && b.Why != "refresh" {
@@ -192,7 +192,7 @@ func backfillTableRows(all []api.Backfill, now time.Time) [][]string {
 	rows := [][]string{{"BACKFILL", "PIPELINE", "TABLE", "WHY", "STATE", "ROWS", ""}}
 	for i := range all {
 		b := &all[i]
-		note := rateAndTimeLeftText(b, now)
+		note := formatRateAndTimeLeft(b, now)
 		if b.Error != "" {
 			note = wrapText(b.Error, 72)
 		}
@@ -274,7 +274,7 @@ func (f *backfillWatcher) showStatus(s *api.Status) (ended bool, err error) {
 	if s.Cluster.Leader == "" { // a node that has just started may not know the backfills yet
 		return false, f.printProgress(nil, "The cluster has no leader, and only the leader can list backfills.\n")
 	}
-	all, rest := s.Backfills, unstartedBackfillsLine(s)
+	all, rest := s.Backfills, formatUnstartedBackfills(s)
 	if f.ids != nil {
 		all, rest = slices.DeleteFunc(all, func(b api.Backfill) bool { return !slices.Contains(f.ids, b.ID) }), ""
 	}
@@ -288,7 +288,7 @@ func (f *backfillWatcher) printProgress(all []api.Backfill, footer string) error
 	var text strings.Builder
 	redrawn := isTerminal(f.out)
 	if redrawn && f.drawn > 0 {
-		if _, err := fmt.Fprintf(unwrapControlCharEscaper(f.out), "\x1b[%dA\x1b[J", f.drawn); err != nil {
+		if _, err := fmt.Fprintf(unescapedWriter(f.out), "\x1b[%dA\x1b[J", f.drawn); err != nil {
 			return err
 		}
 	}
@@ -308,7 +308,7 @@ func (f *backfillWatcher) printProgress(all []api.Backfill, footer string) error
 			text.WriteString(string(line) + "\n")
 		} else {
 			escapeNewlines(b)
-			text.WriteString(progressLine(b, time.Now()) + "\n")
+			text.WriteString(formatProgressLine(b, time.Now()) + "\n")
 		}
 	}
 	if !f.asJSON && (redrawn || f.printed[footerKey] != footer) {

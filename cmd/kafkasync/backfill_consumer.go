@@ -64,7 +64,7 @@ func watchConsumerLag(ctx context.Context, out io.Writer, name string, lag func(
 			continue
 		}
 		if printed != "" && isTerminal(out) {
-			_, _ = io.WriteString(unwrapControlCharEscaper(out), "\x1b[A\x1b[J") // the next write reports an error
+			_, _ = io.WriteString(unescapedWriter(out), "\x1b[A\x1b[J") // the next write reports an error
 		}
 		if _, err := fmt.Fprintln(out, now); err != nil {
 			return err

@@ -22,7 +22,7 @@ func (h writerFunc) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-func TestConsumerRebuild_WatchFlagWaitsUntilConsumerCatchesUp(t *testing.T) {
+func TestRebuildCommand_WatchesUntilConsumerCatchesUp(t *testing.T) {
 	t.Parallel()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products"))
 	if err != nil {

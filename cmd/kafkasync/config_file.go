@@ -66,13 +66,13 @@ func loadPartialConfig(cmd *cobra.Command, file string, keys ...string) (*config
 	return config.LoadPart(path, keys...)
 }
 
-// systemConfigListsNode reports whether the system-wide config file at path lists the node at
+// isNodeInSystemConfig reports whether the system-wide config file at path lists the node at
 // address. The user did not ask for that file, so its token and certificate must not be used for
 // any other node.
 //
 // For an admin command (admin is true), the error explains why the file's token cannot be used.
 // Read-only commands get no error, because they may work without a token.
-func systemConfigListsNode(path, address string, admin bool) (bool, error) {
+func isNodeInSystemConfig(path, address string, admin bool) (bool, error) {
 	cfg, err := config.LoadPart(path, "cluster.nodes", "http.listen")
 	switch {
 	case err == nil && isConfiguredNodeAddress(cfg, address):

@@ -101,7 +101,7 @@ func topicsWithCommittedOffsets(ctx context.Context, c consumer.Config) ([]strin
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
 		return nil, &kafkasync.Fault{
 			What: "Kafka does not allow kafkasync to describe the consumer group " + c.Name, Err: err,
-			Fix: rdkafka.GrantACLCommand(c.Brokers, c.Kafka, "--group "+c.Name+" --operation Describe"),
+			Fix: rdkafka.FormatACLGrantCommand(c.Brokers, c.Kafka, "--group "+c.Name+" --operation Describe"),
 		}
 	case err != nil && !rdkafka.IsCode(err, ck.ErrGroupIDNotFound):
 		return nil, err

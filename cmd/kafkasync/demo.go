@@ -39,7 +39,7 @@ Missing servers are installed, and all servers stop when the demo exits.`,
 			if err != nil {
 				return fmt.Errorf("locating the kafkasync executable: %w", err)
 			}
-			cfg.Executable, cfg.Out = executable, unwrapControlCharEscaper(cmd.OutOrStdout())
+			cfg.Executable, cfg.Out = executable, unescapedWriter(cmd.OutOrStdout())
 			return demo.Run(cmd.Context(), cfg)
 		},
 	}

@@ -37,9 +37,9 @@ func isTerminalControlChar(r rune) bool {
 	return r != '\n' && r != '\t' && (unicode.IsControl(r) || r >= utf8.RuneSelf && unicode.Is(unicode.Bidi_Control, r))
 }
 
-// unwrapControlCharEscaper returns the writer underneath a controlCharEscaper, or else w. It is for
+// unescapedWriter returns the writer underneath a controlCharEscaper, or else w. It is for
 // output that must not be escaped: cursor movements, and logs, which already quote their values.
-func unwrapControlCharEscaper(w io.Writer) io.Writer {
+func unescapedWriter(w io.Writer) io.Writer {
 	if e, ok := w.(controlCharEscaper); ok {
 		return e.raw
 	}

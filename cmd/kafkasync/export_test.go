@@ -22,7 +22,7 @@ var (
 	WriteMessageJSON = writeMessageJSON
 	ReadBuild        = readBuildInfo
 	FirstFile        = firstExistingFile
-	UseInstalled     = systemConfigListsNode
+	UseInstalled     = isNodeInSystemConfig
 )
 
 type Finding = setup.Finding

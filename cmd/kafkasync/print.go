@@ -52,10 +52,10 @@ func formatError(err error) string {
 func riskAndFixLines(risk, fix string) []string {
 	var lines []string
 	if risk != "" {
-		lines = append(lines, human.Indent("  ", withLabel("at risk", risk)))
+		lines = append(lines, human.IndentAfterFirstLine("  ", withLabel("at risk", risk)))
 	}
 	if fix != "" {
-		lines = append(lines, human.Indent("  ", withLabel("to fix", fix)))
+		lines = append(lines, human.IndentAfterFirstLine("  ", withLabel("to fix", fix)))
 	}
 	return lines
 }
@@ -63,7 +63,7 @@ func riskAndFixLines(risk, fix string) []string {
 // withLabel returns "label: text", with the later lines of text aligned under its first line.
 func withLabel(label, text string) string {
 	label += ": "
-	return label + human.Indent(strings.Repeat(" ", len(label)), text)
+	return label + human.IndentAfterFirstLine(strings.Repeat(" ", len(label)), text)
 }
 
 // writeJSONLine prints v as one line of JSON.
@@ -105,7 +105,7 @@ func appendTable(text *strings.Builder, rows [][]string) {
 		for i, cell := range row[:len(row)-1] {
 			fmt.Fprintf(&line, "%-*s  ", widths[i], cell)
 		}
-		last := human.Indent(strings.Repeat(" ", utf8.RuneCountInString(line.String())), row[len(row)-1])
+		last := human.IndentAfterFirstLine(strings.Repeat(" ", utf8.RuneCountInString(line.String())), row[len(row)-1])
 		text.WriteString(strings.TrimRight(line.String()+last, " ") + "\n")
 	}
 }
@@ -175,6 +175,6 @@ func truncateToScreen(text string, columns, rows int) string {
 }
 
 func isTerminal(out io.Writer) bool {
-	file, ok := unwrapControlCharEscaper(out).(*os.File)
+	file, ok := unescapedWriter(out).(*os.File)
 	return ok && term.IsTerminal(int(file.Fd()))
 }

@@ -41,7 +41,7 @@ func (f *processFlags) configPath() string {
 
 // newLogger returns the logger that everything in the process writes to.
 func (f *processFlags) newLogger(cmd *cobra.Command) (*slog.Logger, error) {
-	w, options := unwrapControlCharEscaper(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: f.level}
+	w, options := unescapedWriter(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: f.level}
 	switch f.format {
 	case "text":
 		return slog.New(slog.NewTextHandler(w, options)), nil

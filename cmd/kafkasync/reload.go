@@ -38,7 +38,7 @@ first. In a cluster, also send SIGHUP to each 'kafkasync stores' process.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if r.address != "" {
-				return r.executeAndPrint(cmd, reloadPath, api.Reload{})
+				return r.sendRequestAndPrintResult(cmd, reloadPath, api.Reload{})
 			}
 			return r.reloadAllNodes(cmd)
 		},

@@ -75,7 +75,7 @@ func asAdminAPICommand(cmd *cobra.Command, completeArgs completion, buildRequest
 	r.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, request := buildRequest(args)
-		return r.executeAndPrint(cmd, path, request)
+		return r.sendRequestAndPrintResult(cmd, path, request)
 	}
 	cmd.ValidArgsFunction = cobra.NoFileCompletions
 	if completeArgs != nil {
@@ -94,9 +94,9 @@ func asDestructiveAdminCommand(cmd *cobra.Command, complete completion, build fu
 	return asAdminAPICommand(cmd, complete, func(args []string) (string, any) { return build(args, !yes) })
 }
 
-// executeAndPrint sends a request to the node and prints the result. After a dry run it returns an
-// error, because the request has not been carried out.
-func (r *nodeClientFlags) executeAndPrint(cmd *cobra.Command, path string, request any) error {
+// sendRequestAndPrintResult sends a request to the node and prints the result. After a dry run it
+// returns an error, because the request has not been carried out.
+func (r *nodeClientFlags) sendRequestAndPrintResult(cmd *cobra.Command, path string, request any) error {
 	node, err := r.newClient(cmd, "http.token")
 	if err != nil {
 		return err

@@ -82,7 +82,7 @@ func TestAdminCommand_SendsExpectedRequest(t *testing.T) {
 	}
 }
 
-func TestDestructiveCommand_WithoutYesFlagChangesNothingAndExits1(t *testing.T) {
+func TestDestructiveCommand_IsDryRunUnlessConfirmed(t *testing.T) {
 	var path, body string
 	address := node(t, recordingHandler(t, api.Result{Text: "Will do it.", Left: []string{"DROP;"}}, &path, &body))
 	file := configFile(t, "http: {listen: '"+address+"', token: s3cret}")

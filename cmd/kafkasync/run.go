@@ -90,7 +90,7 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 	}
 	p := &nodeProcess{cfg: cfg, log: log, hangups: hangups, file: r.file}
 	if r.stores && len(cfg.Cluster.Nodes) < 2 {
-		p.child = &storesSupervisor{args: r.childArgs(), stderr: unwrapControlCharEscaper(cmd.ErrOrStderr()), log: log, reloads: make(chan struct{}, 1)}
+		p.child = &storesSupervisor{args: r.childArgs(), stderr: unescapedWriter(cmd.ErrOrStderr()), log: log, reloads: make(chan struct{}, 1)}
 	}
 	p.watcher = reload.New(loaded, reload.Config{Path: r.configPath, Apply: p.reload, Logger: log})
 	withBroker := func(ctx context.Context) error { return withEmbeddedBroker(ctx, cfg, log, p.run) }

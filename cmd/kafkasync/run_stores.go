@@ -21,7 +21,7 @@ type storesSupervisor struct {
 	log     *slog.Logger
 	reloads chan struct{} // capacity 1
 	// drains is set if the child process must keep running during shutdown, until the node's
-	// pipelines have stopped: see childProcessShutdownContext.
+	// pipelines have stopped: see newContextForChildProcess.
 	drains bool
 }
 
@@ -108,13 +108,13 @@ func (c *storesSupervisor) runChildForwardingReloads(ctx context.Context, progra
 // The timeout exceeds the time that a node needs to stop its pipelines and drain its stores.
 const shutdownTimeout = 15 * time.Second
 
-// childProcessShutdownContext returns the context for 'kafkasync stores' when it runs as the child
+// newContextForChildProcess returns the context for 'kafkasync stores' when it runs as the child
 // process of a node. Normally the context ends with the shutdown signal.
 //
 // Ctrl-C and systemd signal the parent and the child at once. But a parent with the embedded broker
 // needs the child to consume the remaining messages first. That parent passes a pipe as stdin. The
 // context then ends when the pipe is closed, or shutdownTimeout after the signal.
-func childProcessShutdownContext(signaled context.Context, stdin *os.File) (context.Context, context.CancelFunc) {
+func newContextForChildProcess(signaled context.Context, stdin *os.File) (context.Context, context.CancelFunc) {
 	if info, err := stdin.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
 		return context.WithCancel(signaled)
 	}

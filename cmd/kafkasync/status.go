@@ -69,7 +69,7 @@ func newNodeClient(cmd *cobra.Command, file, address string, keys ...string) (*c
 	}
 	unnamed := address != "" && path == installedFile && !cmd.Flags().Changed("config")
 	if unnamed {
-		use, err := systemConfigListsNode(path, address, len(keys) > 0)
+		use, err := isNodeInSystemConfig(path, address, len(keys) > 0)
 		if err != nil {
 			return nil, err
 		}
@@ -105,7 +105,7 @@ func newClusterClient(cfg *config.Config) (*client.Client, error) {
 // and keeps polling.
 func watchStatus(ctx context.Context, node *client.Client, s statusPrinter) error {
 	if !s.asJSON && isTerminal(s.out) {
-		t := &terminal{out: unwrapControlCharEscaper(s.out)}
+		t := &terminal{out: unescapedWriter(s.out)}
 		defer t.close()
 		s.out = controlCharEscaper{t}
 	}
@@ -174,7 +174,7 @@ func (s statusPrinter) showError(problem error) error {
 // timestampHeader returns the time to print above each update of --watch. It returns "" without
 // --watch, and on a terminal, where each update replaces the previous one.
 func (s statusPrinter) timestampHeader() string {
-	if _, redrawn := unwrapControlCharEscaper(s.out).(*terminal); redrawn || !s.follow {
+	if _, redrawn := unescapedWriter(s.out).(*terminal); redrawn || !s.follow {
 		return ""
 	}
 	return time.Now().Format(time.TimeOnly) + "\n"

@@ -235,7 +235,7 @@ func TestStatus_StaysShortWithThousandsOfTables(t *testing.T) {
 	}
 }
 
-func TestStatus_ShowsCauseAndRemedyOfMissedChangesOnce(t *testing.T) {
+func TestStatus_ExplainsMissedChangesOnlyOnce(t *testing.T) {
 	for _, closing := range []bool{false, true} {
 		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}, Gaps: []api.Gap{
 			{Pipeline: "shop", Table: "public.a", From: "0/1", To: "0/2", Cause: "a lost slot", Fix: "send it again", Closing: closing},

@@ -30,10 +30,10 @@ func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	if len(s.Consumers) == 0 && !s.ConsumersKnown {
 		text.WriteString("\nconsumers: unknown until the leader has read the consumer groups from Kafka\n")
 	}
-	appendRedeliveryStatusTable(&text, s.Delays, now)
+	appendRedeliveryTable(&text, s.Delays, now)
 	appendTableIfNotEmpty(&text, backfillTableRows(activeBackfills(s.Backfills), now))
 	appendTableIfNotEmpty(&text, gapTableRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.IsInitialSnapshot() || g.ShouldListAsProblem() })))
-	appendTableIfNotEmpty(&text, repairBackfillTableRows(s.Repairs))
+	appendTableIfNotEmpty(&text, repairTableRows(s.Repairs))
 	appendCluster(&text, s.Cluster)
 	_, err := io.WriteString(w, text.String())
 	return err
@@ -67,7 +67,7 @@ func appendUnappliedConfigEdits(text *strings.Builder, c api.Cluster) {
 func appendProblem(text *strings.Builder, p *health.Problem) {
 	lines := []string{p.What}
 	if p.Detail != "" {
-		lines = append(lines, human.Indent("  ", withLabel("details", p.Detail)))
+		lines = append(lines, human.IndentAfterFirstLine("  ", withLabel("details", p.Detail)))
 	}
 	if len(p.Also) > 0 {
 		lines = append(lines, withLabel("also affects", human.ListUpTo(p.Also, 5)))
@@ -157,7 +157,7 @@ func pipelineTableRows(s *api.Status) [][]string {
 func appendPipelineDetails(text *strings.Builder, s *api.Status, p *api.Pipeline, now time.Time) {
 	fmt.Fprintf(text, "\n%s\n  tables: %s\n", p.Name, cmp.Or(human.AbridgedList(p.Tables, maxListedTables), "none yet"))
 	if p.MessagesPerSecond != nil {
-		fmt.Fprintf(text, "  published: %s\n", human.PerSecond(*p.MessagesPerSecond))
+		fmt.Fprintf(text, "  published: %s\n", human.FormatRate(*p.MessagesPerSecond))
 	}
 	for _, a := range health.PipelineProgressLines(s, p, now) {
 		line := a.Text
@@ -171,7 +171,7 @@ func appendPipelineDetails(text *strings.Builder, s *api.Status, p *api.Pipeline
 	}
 	for _, u := range p.Uncovered[:min(maxListedTables, len(p.Uncovered))] {
 		why := health.UncapturedTableProblem(u)
-		fmt.Fprintf(text, "  %s\n", human.Indent("  ", withLabel("not captured", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
+		fmt.Fprintf(text, "  %s\n", human.IndentAfterFirstLine("  ", withLabel("not captured", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
 	}
 	if more := len(p.Uncovered) - maxListedTables; more > 0 {
 		fmt.Fprintf(text, "  and %d more tables that are not captured\n", more)
@@ -181,24 +181,24 @@ func appendPipelineDetails(text *strings.Builder, s *api.Status, p *api.Pipeline
 // appendLastError prints a component's last error, with its risk and fix.
 func appendLastError(text *strings.Builder, t api.LastError) {
 	fault := t.AsFault()
-	lines := append([]string{human.Indent("  ", withLabel("error", fault.What))}, riskAndFixLines(fault.Risk, fault.Fix)...)
+	lines := append([]string{human.IndentAfterFirstLine("  ", withLabel("error", fault.What))}, riskAndFixLines(fault.Risk, fault.Fix)...)
 	fmt.Fprintf(text, "  %s\n", strings.Join(lines, "\n  "))
 }
 
 // maxListedTables is the maximum number of table names in each list of a pipeline's status.
 const maxListedTables = 100
 
-// appendRedeliveryStatusTable appends the status table of delayed redeliveries. It has a row for
+// appendRedeliveryTable appends the status table of delayed redeliveries. It has a row for
 // each topic and delay, with the shortest delay first.
-func appendRedeliveryStatusTable(text *strings.Builder, all []api.Delay, now time.Time) {
+func appendRedeliveryTable(text *strings.Builder, all []api.Delay, now time.Time) {
 	var shown []api.Delay
 	for _, sum := range health.SummarizeRedeliveriesByDelay(all) {
 		shown = append(shown, sum.Worst()...)
 	}
-	appendTableIfNotEmpty(text, redeliveryStatusTableRows(shown, now))
+	appendTableIfNotEmpty(text, redeliveryTableRows(shown, now))
 }
 
-func redeliveryStatusTableRows(delays []api.Delay, now time.Time) [][]string {
+func redeliveryTableRows(delays []api.Delay, now time.Time) [][]string {
 	rows := [][]string{{"DELAYED TOPIC", "DELAY", "WAITING, AT MOST", "NEXT DUE", "LATE"}}
 	lossy := slices.ContainsFunc(delays, func(d api.Delay) bool { return d.Lost > 0 })
 	if lossy {
@@ -267,9 +267,9 @@ func gapTableRows(gaps []api.Gap) [][]string {
 	return rows
 }
 
-// repairBackfillTableRows returns the rows of the status table that lists the last day's repairs. A
+// repairTableRows returns the rows of the status table that lists the last day's repairs. A
 // repair is a backfill that makes up for missed changes.
-func repairBackfillTableRows(repairs []api.Repair) [][]string {
+func repairTableRows(repairs []api.Repair) [][]string {
 	rows := [][]string{{"REPAIRED IN", "TABLES", "ROWS", "STATE", "ENDED", "CAUSE"}}
 	for _, s := range health.SummarizeRepairs(repairs) {
 		rows = append(rows, []string{s.Pipeline, human.ListUpTo(s.Tables, 3), human.WithCommas(s.Rows), s.State, s.Ended.UTC().Format("2006-01-02 15:04 UTC"), wrapText(s.Cause, 72)})

@@ -211,7 +211,7 @@ func writeVerification(w io.Writer, s *api.Store, asJSON bool) (err error) {
 	if !asJSON {
 		escapeNewlines(v)
 	}
-	switch text := "Store " + name + ": " + health.FormatStoreVerifyResult(&v.Counts) + ".\n"; {
+	switch text := "Store " + name + ": " + health.FormatVerificationResult(&v.Counts) + ".\n"; {
 	case asJSON:
 		err = writeJSON(w, v)
 	case v.Differences() > v.Repaired && !repairable:

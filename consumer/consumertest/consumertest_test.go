@@ -71,7 +71,7 @@ func TestConsumer_RetriesFailedBatchWithBackoffUntilItSucceeds(t *testing.T) {
 	})
 }
 
-func TestRebalance_WaitsForHandlerOfRevokedButNotOfLostPartition(t *testing.T) {
+func TestRebalance_WaitsForHandlerUnlessPartitionIsLost(t *testing.T) {
 	type call struct {
 		ended time.Duration
 		cause error
@@ -296,7 +296,7 @@ func TestOnGap_SlowCallDoesNotBlockOtherPartitions(t *testing.T) {
 	}
 }
 
-func TestSyncHandler_MessageResentAfterDelayRepairsOutdatedRow(t *testing.T) {
+func TestSync_RedeliveryRepairsOutdatedRow(t *testing.T) {
 	var mu sync.Mutex // partitions are handled at the same time
 	primary, store := map[int64]string{1: "old"}, map[int64]string{}
 	h := consumer.Sync[int64, string]{

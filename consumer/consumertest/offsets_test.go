@@ -91,7 +91,7 @@ func (l *ledger) want(t *testing.T, from, to int64) {
 	})
 }
 
-func TestOffsetsInAppDatabase_EachMessageTakesEffectOnceDespiteFailures(t *testing.T) {
+func TestStoredOffset_GivesExactlyOnceProcessing(t *testing.T) {
 	for seed := range uint64(5) {
 		faults, random := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2))
 		l := &ledger{fault: func() (stall time.Duration, before, after error) {
@@ -171,7 +171,7 @@ func TestLoadOffset_SkipsNoMessagesAfterTopicIsRecreated(t *testing.T) {
 	})
 }
 
-func TestAppManagedOffset_AdvancesPastSkippedRecordButStopsAtUndecodableOne(t *testing.T) {
+func TestStoredOffset_StopsAtUndecodableRecord(t *testing.T) {
 	l := &ledger{}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
 		private := inOne(0)
@@ -192,7 +192,7 @@ func TestAppManagedOffset_AdvancesPastSkippedRecordButStopsAtUndecodableOne(t *t
 	})
 }
 
-func TestAppManagedOffset_ConsumerFailsIfOffsetIsOutOfRange(t *testing.T) {
+func TestStoredOffset_StopsConsumerIfOutOfRange(t *testing.T) {
 	for _, offset := range []int64{1, 9} { // deleted by the retention; after an end that Kafka has lost
 		l := &ledger{}
 		consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
@@ -210,7 +210,7 @@ func TestAppManagedOffset_ConsumerFailsIfOffsetIsOutOfRange(t *testing.T) {
 
 // A former owner stores an offset after the new owner has fetched the partition's end offset, but
 // before it loads the stored offset.
-func TestLoadOffset_AcceptsOffsetBeyondOutdatedEndOffset(t *testing.T) {
+func TestLoadOffset_AcceptsOffsetJustStoredByPreviousOwner(t *testing.T) {
 	l, loading := &ledger{}, time.Second
 	cfg := l.config()
 	load := cfg.LoadOffset

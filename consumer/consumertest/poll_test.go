@@ -113,7 +113,7 @@ func (s *shared) Join(ctx context.Context) (group.Client, []string, error) {
 }
 
 // The group assigns the new topic's partitions differently from the old topic's.
-func TestRecreatedTopic_IsDetectedOnPartitionThatMemberDidNotOwnBefore(t *testing.T) {
+func TestRecreatedTopic_IsDetectedOnNewlyAssignedPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gaps, handled := 0, 0
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test", Start: consumer.Latest(), OnGap: func(context.Context, consumer.Gap) error {
@@ -273,7 +273,7 @@ func TestLogTruncation_DeliversNewMessagesAtReusedOffsets(t *testing.T) {
 
 // After an outage longer than the session timeout, the brokers mistake this process's late commit
 // for another process's.
-func TestStaticMembership_FencingErrorIsFatalUnlessSessionHadExpired(t *testing.T) {
+func TestStaticMember_RejoinsIfFencedAfterSessionExpired(t *testing.T) {
 	fenced := ck.NewError(ck.ErrFencedInstanceID, "", true)
 	cfg := consumer.Config{Topics: []string{"products"}, Instance: "pod-1"}
 	n := 0

@@ -104,7 +104,7 @@ func (gen *generation) backgroundTasks() []task {
 	if gen.target.Queue != nil {
 		tasks = append(tasks, task{"trim", time.Second, true, []step{gen.trimConsumedQueueEntries}})
 	}
-	return append(tasks, gen.vectorTasks()...)
+	return append(tasks, gen.embeddingTasks()...)
 }
 
 func (gen *generation) runBackgroundTasks(ctx context.Context) {

@@ -46,7 +46,7 @@ func (gen *generation) purgeStaleDocsAndGoLive(ctx context.Context, answer *reco
 	// The exception is recovery from a restart of the embedded broker (known.Resending):
 	// reconciliation waits for the recovery, which waits for the purge, so postponing the purge
 	// would deadlock.
-	if gen.target.Reader == nil && !known.Resending && known.Passes.BlocksStaleDocumentPurge() {
+	if gen.target.Reader == nil && !known.Resending && known.Passes.MustPostponePurge() {
 		return nil
 	}
 	if err := gen.awaitConsumerGroupCaughtUp(ctx); err != nil {
@@ -118,7 +118,7 @@ func (gen *generation) makeLive(ctx context.Context, answer *record.Answer) erro
 		return err
 	}
 	if gen.target.Switch != nil {
-		if err := gen.checkNewIndexMayReplaceOld(ctx, next, former); err != nil {
+		if err := gen.checkIndexSwitchIsSafe(ctx, next, former); err != nil {
 			return err
 		}
 		// Point the alias at the new index only once all embeddings are computed, or vector
@@ -138,9 +138,9 @@ func (gen *generation) makeLive(ctx context.Context, answer *record.Answer) erro
 	return nil
 }
 
-// checkNewIndexMayReplaceOld prevents a mistake in a changed query or mapping from replacing a
+// checkIndexSwitchIsSafe prevents a mistake in a changed query or mapping from replacing a
 // working index with a mostly empty one.
-func (gen *generation) checkNewIndexMayReplaceOld(ctx context.Context, next, former *record.Generation) error {
+func (gen *generation) checkIndexSwitchIsSafe(ctx context.Context, next, former *record.Generation) error {
 	if former == nil || next.Adopt || gen.store.isEphemeral() {
 		return nil
 	}

@@ -80,7 +80,7 @@ func TestListDocumentIDs_ReleasesCursorOfUnfinishedListing(t *testing.T) {
 	}
 }
 
-func TestDataLossCheck_IdleIntervalGrowsWithStoreCount(t *testing.T) {
+func TestDataLossCheck_RunsLessOftenWithManyIdleStores(t *testing.T) {
 	for name, test := range map[string]struct {
 		stores       int
 		writes, want time.Duration

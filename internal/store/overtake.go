@@ -214,5 +214,5 @@ func (gen *generation) writeSmallTxnsAheadOfBacklog(ctx context.Context, message
 	if err := gen.documents.AwaitVisible(visible, w.commits); err != nil {
 		return err
 	}
-	return gen.writeDocumentsWithSlotHeld(ctx, w.docs)
+	return gen.writeHoldingSemaphore(ctx, w.docs)
 }

@@ -83,7 +83,7 @@ func bulkMessages(n int) (batch []kafkasync.Message) {
 	return batch
 }
 
-func TestConsumerLag_SmallTransactionIsIndexedWhileBulkBatchWaitsForWriter(t *testing.T) {
+func TestConsumerLag_SmallTransactionOvertakesWaitingBatch(t *testing.T) {
 	for name, tt := range map[string]struct {
 		batch []kafkasync.Message
 		edit  kafkasync.Message

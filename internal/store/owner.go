@@ -55,9 +55,9 @@ func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer)
 	}), err
 }
 
-// checkMayTakeOverIndexes returns an error unless the store may replace all the given indexes,
+// checkTakeoverAllowed returns an error unless the store may replace all the given indexes,
 // which belong to other stores.
-func (s *Store) checkMayTakeOverIndexes(answer *record.Answer, foreign []IndexOwnership) error {
+func (s *Store) checkTakeoverAllowed(answer *record.Answer, foreign []IndexOwnership) error {
 	for _, c := range foreign {
 		sibling := c.Owner.Installation == answer.Installation
 		renamed := sibling && !slices.Contains(s.loaded.Load().siblings, c.Owner.Store)
@@ -110,7 +110,7 @@ func (gen *generation) createIndexIfTargetIsOurs(ctx context.Context, answer *re
 	if err != nil {
 		return err
 	}
-	if gen.ownerConflict = gen.store.checkMayTakeOverIndexes(answer, foreign); gen.ownerConflict != nil {
+	if gen.ownerConflict = gen.store.checkTakeoverAllowed(answer, foreign); gen.ownerConflict != nil {
 		return gen.ownerConflict
 	}
 	if gen.def.InPlace && len(foreign) > 0 && foreign[0].Generation > gen.name {
@@ -131,7 +131,7 @@ func (gen *generation) moveAliasIfTargetIsOurs(ctx context.Context, answer *reco
 		return err
 	}
 	foreign = slices.DeleteFunc(foreign, func(c IndexOwnership) bool { return !c.Served })
-	if err := gen.store.checkMayTakeOverIndexes(answer, foreign); err != nil {
+	if err := gen.store.checkTakeoverAllowed(answer, foreign); err != nil {
 		return err
 	}
 	if err := gen.target.Switch.MakeLive(ctx, gen.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {

@@ -84,7 +84,7 @@ func TestCreateIndex_OwnerConflictPersistsAfterTargetIsEmptied(t *testing.T) {
 	}
 }
 
-func TestCreateIndex_TakeoverOfNewerGenerationForcesReindex(t *testing.T) {
+func TestCreateIndex_TakingOverNewerIndexForcesReindex(t *testing.T) {
 	gen, _, answer := plannedGeneration(IndexOwnership{"6", Owner{Installation: "theirs"}, true})
 	gen.def.InPlace, answer.TakeOver = true, true
 	if err := gen.createIndexIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrDataLost) {
@@ -92,7 +92,7 @@ func TestCreateIndex_TakeoverOfNewerGenerationForcesReindex(t *testing.T) {
 	}
 }
 
-func TestReindex_KeepsIndexThatAnotherOwnerCreatedMeanwhile(t *testing.T) {
+func TestReindex_LeavesIndexOfAnotherOwnerAlone(t *testing.T) {
 	gen, target, answer := plannedGeneration(IndexOwnership{"4", Owner{Installation: "theirs"}, true})
 	if _, waits := errors.AsType[ownershipConflictError](gen.moveAliasIfTargetIsOurs(t.Context(), answer)); !waits {
 		t.Error("got the alias moved, want the store to wait")

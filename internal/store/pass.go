@@ -61,10 +61,10 @@ func (gen *generation) reconcileTargetWithQuery(ctx context.Context, answer *rec
 		return nil
 	}
 	passes := &known.Passes
-	hurried := passes.Requested != nil && answer.Hurry >= passes.NextRunID()
+	hurried := passes.Requested != nil && answer.Hurry >= passes.CurrentOrNextRunID()
 	// Start no reconciliation right after the embedded broker has started, so that the changes made
 	// during the downtime are applied at full speed.
-	if answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.MinReconciliationPause && !passes.Repair && answer.Hurry < passes.NextRunID() {
+	if answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.MinReconciliationPause && !passes.Repair && answer.Hurry < passes.CurrentOrNextRunID() {
 		return nil
 	}
 	if passes.Current == nil && !hurried && !passes.IsRunDue(answer.Now) && !gen.mayStartBackgroundReconcile(ctx, answer) {
@@ -99,7 +99,7 @@ func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *
 	}
 	counting := time.Since(began)
 	if passes.Current == nil {
-		if err := gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Pass: &record.ReconciliationEvent{ID: passes.NextRunID(), Documents: count}}); err != nil {
+		if err := gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Pass: &record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Documents: count}}); err != nil {
 			return err
 		}
 		if passes = &gen.cachedRaftState().Passes; passes.Current == nil { // the leader runs an earlier release
@@ -122,7 +122,7 @@ func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *
 		}
 		gen.reconciliation = newReconciliation(gen, passes, count)
 	}
-	gen.reconciliation.recordTargetRequestTime(time.Now().Add(-counting))
+	gen.reconciliation.recordTimeSpentOnTarget(time.Now().Add(-counting))
 	if err := gen.reconciliation.runUntilDoneOrAborted(ctx); err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *
 // the stores run.
 func (b *Budgets) SetRepairRowsPerSecond(rows int) {
 	if rows > 0 {
-		b.repairs = newRatePacer(rows)
+		b.repairs = newRowRateLimiter(rows)
 	}
 }
 

@@ -27,7 +27,7 @@ func withBackgroundPasses(t *testing.T, rows int, test func(*testing.T, *passFix
 func (r *passFixture) awaitNextPass() record.ReconciliationRun {
 	r.t.Helper()
 	passes := &r.record.Served.Passes
-	for id, began := passes.NextRunID(), time.Now(); passes.NextRunID() == id; wait.For(r.t.Context(), time.Second) {
+	for id, began := passes.CurrentOrNextRunID(), time.Now(); passes.CurrentOrNextRunID() == id; wait.For(r.t.Context(), time.Second) {
 		if err := r.run(r.t.Context(), r.generation.reconcileTargetWithQuery); err != nil || time.Since(began) > 24*time.Hour {
 			r.t.Fatalf("got %v and %+v, want a pass", err, passes)
 		}
@@ -60,7 +60,7 @@ func TestBackgroundReconcile_RepairsAndReportsStaleDocuments(t *testing.T) {
 	})
 }
 
-func TestBackgroundReconcile_RunsLessOftenUntilItFindsStaleDocuments(t *testing.T) {
+func TestBackgroundReconcile_BacksOffWhileNoDocumentsAreStale(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		gapsFor := func(d time.Duration) (first, last time.Duration) {
 			for before, end := r.awaitNextPass(), time.Now().Add(d); time.Now().Before(end); {
@@ -128,7 +128,7 @@ func TestBackgroundReconcile_RaisesNoAlarmForStaleDocumentsWithKnownCause(t *tes
 	}
 }
 
-func TestBackgroundReconcile_IgnoresExternalWritesAndQueryResultsThatVaryRandomly(t *testing.T) {
+func TestBackgroundReconcile_IgnoresWritesByOtherPrograms(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		r.setRows(5, 6, "random")
 		for _, id := range []string{key(0), "added"} {
@@ -141,7 +141,7 @@ func TestBackgroundReconcile_IgnoresExternalWritesAndQueryResultsThatVaryRandoml
 	})
 }
 
-func TestBackgroundReconcile_RevertsManualEditsOfTargetTableWithoutAlarm(t *testing.T) {
+func TestBackgroundReconcile_SilentlyRevertsManualEditsOfTargetTable(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		r.generation.target.Watcher = struct{ Watcher }{} // a pass does not call it
 		for _, id := range []string{key(0), "added"} {
@@ -154,7 +154,7 @@ func TestBackgroundReconcile_RevertsManualEditsOfTargetTableWithoutAlarm(t *test
 	})
 }
 
-func TestBackgroundReconcile_ReportsUnfixableDocumentButDoesNotRunMoreOften(t *testing.T) {
+func TestBackgroundReconcile_ReportsDocumentThatCannotBeRepaired(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		r.docs[key(0)] = Document{ID: key(0), Version: 1 << 50, Body: body("from the future")}
 		r.awaitNextPass()
@@ -164,7 +164,7 @@ func TestBackgroundReconcile_ReportsUnfixableDocumentButDoesNotRunMoreOften(t *t
 	})
 }
 
-func TestBackgroundReconcile_IsAbortedWhenSchemaChangeTriggersUrgentReconcile(t *testing.T) {
+func TestBackgroundReconcile_IsAbortedBySchemaChange(t *testing.T) {
 	withBackgroundPasses(t, 10*maxKeys, func(t *testing.T, r *passFixture) {
 		r.loading = 2 * time.Second // a pause of minutes follows each page
 		wait.For(t.Context(), 2*time.Minute)

@@ -69,7 +69,7 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 // number of deletes. An old count would include documents deleted since, as by a truncate, and
 // could trip the limit needlessly.
 func (p *reconciliation) recountDocumentsInTarget(ctx context.Context) error {
-	defer p.recordTargetRequestTime(time.Now())
+	defer p.recordTimeSpentOnTarget(time.Now())
 	if err := p.generation.makeWritesSearchable(ctx); err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (p *reconciliation) repair(ctx context.Context, docs []Document) error {
 	var changed []Document // their bodies are kept only up to maxBytes
 	size := 0
 	err := p.generation.loadDocumentsFromDB(ctx, docs, func(loaded []Document, rejected map[string]error) error {
-		stored, err := p.generation.readTargetStates(ctx, idsOf(loaded))
+		stored, err := p.generation.readDocumentStates(ctx, idsOf(loaded))
 		if err != nil {
 			return err
 		}

@@ -147,7 +147,7 @@ func TestReconcile_RunsAgainIfRequestedWhileAlreadyRunning(t *testing.T) {
 	})
 }
 
-func TestReconcile_DoesNotWriteStaleDocumentsOverConcurrentRowChanges(t *testing.T) {
+func TestReconcile_DoesNotOverwriteConcurrentChanges(t *testing.T) {
 	withPassFixture(t, 2, func(t *testing.T, r *passFixture) {
 		r.setRows(0, 2, "untraced")
 		r.record.Served.Passes.Regular = "now()"

@@ -19,11 +19,11 @@ type queryChangeCheck struct {
 	blockedErr   error // nil if the new query has passed
 }
 
-// indexAtRiskFromQueryChange returns the existing index if a change of the store's query or table
+// indexOverwrittenByNewQuery returns the existing index if a change of the store's query or table
 // in the config file would overwrite it. That happens in a target without aliases, where a reindex
 // writes in place. It returns nil if nothing would be overwritten, or if an operator has approved
 // the change with 'store adopt'.
-func (s *Store) indexAtRiskFromQueryChange(known *record.Record) *record.Generation {
+func (s *Store) indexOverwrittenByNewQuery(known *record.Record) *record.Generation {
 	own, newest := &s.cfg.Definition, known.NewestIndex()
 	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.isEphemeral() {
 		return nil
@@ -34,10 +34,10 @@ func (s *Store) indexAtRiskFromQueryChange(known *record.Record) *record.Generat
 	return newest
 }
 
-// mayReindexWithChangedQuery reports whether the leader may start a reindex with the config file's
+// mayReindexWithNewQuery reports whether the leader may start a reindex with the config file's
 // query. wouldDeleteMost is set if the query is blocked because it would delete more than half of
 // the documents. The caller holds s.mu.
-func (s *Store) mayReindexWithChangedQuery() (allowed, wouldDeleteMost bool) {
+func (s *Store) mayReindexWithNewQuery() (allowed, wouldDeleteMost bool) {
 	answer := s.answer.Load()
 	if s.cfg.Definition.InPlace && answer.Now.IsZero() { // the record is not known yet
 		return false, false
@@ -45,7 +45,7 @@ func (s *Store) mayReindexWithChangedQuery() (allowed, wouldDeleteMost bool) {
 	if s.checkEmbeddingModelChange(&answer.Record) != nil {
 		return false, false
 	}
-	former := s.indexAtRiskFromQueryChange(&answer.Record)
+	former := s.indexOverwrittenByNewQuery(&answer.Record)
 	if former == nil {
 		return true, false
 	}
@@ -62,7 +62,7 @@ func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 	if err := s.checkEmbeddingModelChange(known); err != nil {
 		return err
 	}
-	former := s.indexAtRiskFromQueryChange(known)
+	former := s.indexOverwrittenByNewQuery(known)
 	// There is nothing to count if no documents would be overwritten, or if checkQuery has
 	// forbidden the query to run. checkQuery reports that error itself.
 	if mayRun := s.whyQueryMustNotRun(s.cfg.Definition.Query) == nil; former == nil || !mayRun {
@@ -113,7 +113,7 @@ func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.G
 // countDocuments counts the documents that d's query returns. It reads page by page, and stops
 // early once it has counted at least max(stopAt, 1) documents.
 func (s *Store) countDocuments(ctx context.Context, d record.Definition, stopAt int64) (n int64, err error) {
-	pace := newRatePacer(requestedRate)
+	pace := newRowRateLimiter(requestedRate)
 	counter := scan{generation: newGeneration(s, &record.Generation{Definition: d}, nil), pacer: func() *pacer { return pace }}
 	for cursor := ""; ; {
 		page := counter.loadPage(ctx, cursor)

@@ -22,7 +22,7 @@ func (r *passFixture) nextReport() (report record.Report) {
 	return report
 }
 
-func TestGuardQueryChange_BlocksQueryThatWouldEmptyTarget(t *testing.T) {
+func TestQueryChange_IsBlockedIfItWouldEmptyTarget(t *testing.T) {
 	for name, test := range map[string]struct {
 		http          bool
 		before, after int // documents, of 3000 rows

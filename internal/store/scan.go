@@ -47,9 +47,9 @@ func (s *scan) runRecheckQuery(ctx context.Context, query func() (rows int, err 
 	return err
 }
 
-// recordTargetRequestTime counts the time since began, which was spent waiting for the target, as
+// recordTimeSpentOnTarget counts the time since began, which was spent waiting for the target, as
 // the scan's work time.
-func (s *scan) recordTargetRequestTime(began time.Time) {
+func (s *scan) recordTimeSpentOnTarget(began time.Time) {
 	took := min(time.Since(began), maxCountedFailureTime)
 	if s.work.Add(int64(took)); s.pacer().background {
 		s.pacer().budget.recordQueryTime(s.pacer(), took)
@@ -95,7 +95,7 @@ func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) e
 	}
 	began := time.Now()
 	err := s.generation.makeWritesSearchable(ctx) // Reader.DocumentHashes may see only refreshed writes
-	if s.recordTargetRequestTime(began); err != nil {
+	if s.recordTimeSpentOnTarget(began); err != nil {
 		return err
 	}
 	var helpers sync.WaitGroup
@@ -111,7 +111,7 @@ func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) e
 	if s.pacer().isAtFullSpeed() && s.targetSums == nil {
 		// An error can be ignored: s.targetSums stays nil, so findOrphanedDocuments computes the
 		// checksums later.
-		helpers.Go(func() { s.targetSums, _ = s.checksumTargetIDs(ctx) })
+		helpers.Go(func() { s.targetSums, _ = s.computeTargetIDChecksums(ctx) })
 	}
 	for !s.tableScanned {
 		var page tablePage
@@ -125,7 +125,7 @@ func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) e
 		}
 		began := time.Now()
 		err := s.generation.readTargetHashes(ctx, page.comparisons)
-		if s.recordTargetRequestTime(began); err != nil {
+		if s.recordTimeSpentOnTarget(began); err != nil {
 			return err
 		}
 		if err := each(page.comparisons); err != nil {
@@ -165,7 +165,7 @@ func (s *scan) loadPage(ctx context.Context, cursor string) (page tablePage) {
 func (page *tablePage) load(ctx context.Context, from *generation, cursor string) (rows int, err error) {
 	var keys []string
 	if keys, page.next, err = from.documents.Keys(ctx, cursor, maxKeys); err == nil {
-		page.comparisons, err = from.hashDocumentsFromQuery(ctx, keys)
+		page.comparisons, err = from.loadExpectedHashes(ctx, keys)
 	}
 	return len(keys), err
 }
@@ -174,7 +174,7 @@ func (page *tablePage) load(ctx context.Context, from *generation, cursor string
 func (s *scan) listTargetIDs(ctx context.Context, each func(ids []string) error) error {
 	began := time.Now()
 	return s.generation.listIDsBelowVersion(ctx, math.MaxInt64, func(ids []string) error {
-		s.recordTargetRequestTime(began)
+		s.recordTimeSpentOnTarget(began)
 		err := each(ids)
 		if err == nil && s.pacer().background {
 			err = s.pacer().awaitTurn(ctx)
@@ -184,8 +184,8 @@ func (s *scan) listTargetIDs(ctx context.Context, each func(ids []string) error)
 	})
 }
 
-// checksumTargetIDs returns the checksum of the IDs in the target, or nil and an error.
-func (s *scan) checksumTargetIDs(ctx context.Context) (*idChecksums, error) {
+// computeTargetIDChecksums returns the checksum of the IDs in the target, or nil and an error.
+func (s *scan) computeTargetIDChecksums(ctx context.Context) (*idChecksums, error) {
 	var sums idChecksums
 	err := s.listTargetIDs(ctx, func(ids []string) error {
 		for _, id := range ids {
@@ -204,7 +204,7 @@ func (s *scan) checksumTargetIDs(ctx context.Context) (*idChecksums, error) {
 // each candidate's hashes, from the query and from the target, to the callback.
 func (s *scan) findOrphanedDocuments(ctx context.Context, each func(map[string]comparison) error) (err error) {
 	if s.targetSums == nil {
-		s.targetSums, err = s.checksumTargetIDs(ctx)
+		s.targetSums, err = s.computeTargetIDChecksums(ctx)
 	}
 	if err != nil || *s.targetSums == s.matchedSums {
 		return err
@@ -219,15 +219,15 @@ func (s *scan) findOrphanedDocuments(ctx context.Context, each func(map[string]c
 		}
 		var pairs map[string]comparison
 		err := s.queryPreferringReplica(ctx, func(from *generation) (_ int, err error) {
-			pairs, err = from.hashDocumentsFromQuery(ctx, ids)
+			pairs, err = from.loadExpectedHashes(ctx, ids)
 			return len(ids), err
 		})
 		if err != nil {
 			return err
 		}
 		began := time.Now()
-		stored, err := s.generation.readTargetStates(ctx, ids)
-		if s.recordTargetRequestTime(began); err != nil {
+		stored, err := s.generation.readDocumentStates(ctx, ids)
+		if s.recordTimeSpentOnTarget(began); err != nil {
 			return err
 		}
 		for id, got := range stored {

@@ -24,7 +24,7 @@ type Budgets struct {
 func NewBudgets(backgroundShare float64) *Budgets {
 	b := &Budgets{waits: newScanPacer(waitShare)}
 	if b.waits.burst = waitBurst; backgroundShare > 0 {
-		b.background = newScanTimeBudget(backgroundShare)
+		b.background = newTimeBudget(backgroundShare)
 	}
 	return b
 }
@@ -64,7 +64,7 @@ type timeBudget struct {
 	nextStart time.Time
 }
 
-func newScanTimeBudget(timeFraction float64) *timeBudget {
+func newTimeBudget(timeFraction float64) *timeBudget {
 	return &timeBudget{share: timeFraction, debts: map[*pacer]time.Duration{}}
 }
 
@@ -132,11 +132,11 @@ type pacer struct {
 // newScanPacer returns a throttle that lets one scan spend the given fraction of the time in
 // queries, regardless of other scans.
 func newScanPacer(timeFraction float64) *pacer {
-	return &pacer{budget: newScanTimeBudget(timeFraction)}
+	return &pacer{budget: newTimeBudget(timeFraction)}
 }
 
-// newRatePacer returns a pacer that limits only the rows per second.
-func newRatePacer(rows int) *pacer { return &pacer{budget: newScanTimeBudget(1), rate: rows} }
+// newRowRateLimiter returns a pacer that limits only the rows per second.
+func newRowRateLimiter(rows int) *pacer { return &pacer{budget: newTimeBudget(1), rate: rows} }
 
 // isAtFullSpeed reports whether the scan's queries follow each other without a noticeable pause.
 func (p *pacer) isAtFullSpeed() bool {

@@ -36,7 +36,7 @@ func TestTimeBudget_IsSharedEquallyByScansWithLongAndShortQueries(t *testing.T) 
 		for range 4 {
 			steps = append(steps, 20*time.Millisecond)
 		}
-		for i, got := range keepBusy(t, newScanTimeBudget(0.01), total, steps...) {
+		for i, got := range keepBusy(t, newTimeBudget(0.01), total, steps...) {
 			if want := total / 100 / 5; got < want*95/100 || got > want*101/100 {
 				t.Errorf("store %d: got %s of work, want about %s", i, got, want)
 			}
@@ -44,9 +44,9 @@ func TestTimeBudget_IsSharedEquallyByScansWithLongAndShortQueries(t *testing.T) 
 	})
 }
 
-func TestTimeBudget_ScanNeverPausesAtShareOf100Percent(t *testing.T) {
+func TestTimeBudget_UnlimitedBudgetNeverPausesScan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if got := keepBusy(t, newScanTimeBudget(1), time.Minute, time.Second)[0]; got != time.Minute {
+		if got := keepBusy(t, newTimeBudget(1), time.Minute, time.Second)[0]; got != time.Minute {
 			t.Errorf("got %s of work in a minute, want no pause", got)
 		}
 	})
@@ -62,7 +62,7 @@ func TestTimeBudget_DoesNotCountOutageAsScanTime(t *testing.T) {
 	})
 }
 
-func TestTimeBudget_StoreWaitGetsBurstThenHalfSpeed(t *testing.T) {
+func TestTimeBudget_UrgentScanStartsAtFullSpeedThenSlowsToHalf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, began := NewBudgets(0).waits, time.Now()
 		for n := 1; n <= 600; n++ {

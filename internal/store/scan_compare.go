@@ -31,9 +31,9 @@ func stateOfLoadedDocument(d *Document, rejected map[string]error) documentState
 	return documentState{}
 }
 
-// hashDocumentsFromQuery runs the store's query for the given IDs, and returns comparisons in which
+// loadExpectedHashes runs the store's query for the given IDs, and returns comparisons in which
 // only the field want is set.
-func (gen *generation) hashDocumentsFromQuery(ctx context.Context, ids []string) (map[string]comparison, error) {
+func (gen *generation) loadExpectedHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
 	return pairs, gen.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
 		for i := range loaded {
@@ -108,7 +108,7 @@ func (gen *generation) findDocsWithMatchingHash(ctx context.Context, want map[st
 func (gen *generation) compareQueryWithTarget(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
 	return pairs, gen.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
-		stored, err := gen.readTargetStates(ctx, idsOf(loaded))
+		stored, err := gen.readDocumentStates(ctx, idsOf(loaded))
 		for i := range loaded {
 			pairs[loaded[i].ID] = comparison{want: stateOfLoadedDocument(&loaded[i], rejected), got: stored[loaded[i].ID]}
 		}
@@ -116,8 +116,9 @@ func (gen *generation) compareQueryWithTarget(ctx context.Context, ids []string)
 	})
 }
 
-// readTargetStates returns the state of documents in the target, and sees every acknowledged write.
-func (gen *generation) readTargetStates(ctx context.Context, ids []string) (map[string]documentState, error) {
+// readDocumentStates returns the state of documents in the target, and sees every acknowledged
+// write.
+func (gen *generation) readDocumentStates(ctx context.Context, ids []string) (map[string]documentState, error) {
 	states := make(map[string]documentState, len(ids))
 	if reader, ok := gen.target.Reader.(VersionReader); ok {
 		versions, err := reader.DocumentVersions(ctx, gen.name, ids)

@@ -92,7 +92,7 @@ func forEachScan(t *testing.T, test func(t *testing.T, r *replicaFixture, waits 
 	}
 }
 
-func TestReplica_FullScanReadsReplicaAndOnlyMismatchesAreReadFromPrimary(t *testing.T) {
+func TestReplica_ScanReadsOnlyMismatchesFromPrimary(t *testing.T) {
 	forEachScan(t, func(t *testing.T, r *replicaFixture, _ bool, scan func()) {
 		r.setRows(0, 1, "new")
 		r.setRows(1, 2, "")
@@ -103,7 +103,7 @@ func TestReplica_FullScanReadsReplicaAndOnlyMismatchesAreReadFromPrimary(t *test
 	})
 }
 
-func TestReplica_LagCausesNoWriteAndNoStaleDocumentAlarm(t *testing.T) {
+func TestReplica_LagIsNotMistakenForStaleDocuments(t *testing.T) {
 	forEachScan(t, func(t *testing.T, r *replicaFixture, _ bool, scan func()) {
 		r.afterReplay = func() {
 			r.setRows(0, 10, "new")
@@ -148,7 +148,7 @@ func TestReplica_NoWarningIfQueryAlsoFailsOnPrimary(t *testing.T) {
 		withReplica(t, 10, func(t *testing.T, r *replicaFixture) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			pace := newRatePacer(requestedRate)
+			pace := newRowRateLimiter(requestedRate)
 			s := scan{generation: r.generation, pacer: func() *pacer { return pace }, replica: replicaScan{mayWait: func() bool { return true }}}
 			var invalid error = &source.QueryError{Err: errors.New("no such column")}
 			primaryQueries := 0

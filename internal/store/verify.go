@@ -52,7 +52,7 @@ func (gen *generation) verifyTargetAgainstQuery(ctx context.Context, answer *rec
 	// completely.
 	if wanted := answer.Record.Verification; gen.verifier == nil || gen.verifier.result.ID != wanted.ID {
 		gen.verifier = &verifier{generation: gen, result: *wanted, suspects: map[string]comparison{}, orphans: map[string]bool{}}
-		pace := newRatePacer(requestedRate)
+		pace := newRowRateLimiter(requestedRate)
 		if wanted.Automatic {
 			pace.rate = automaticRate
 		}
@@ -157,7 +157,7 @@ func (v *verifier) confirmMismatches(ctx context.Context) error {
 	// The mass delete limit needs the total number of documents without a row. Estimate it as the
 	// target's count minus the query's count. That misses rows deleted after the table scan, so use
 	// at least r.Extra, the number confirmed so far.
-	extra, guard := max(r.Extra, v.targetCount-r.Checked), v.cachedRaftState().Passes.DeleteGuardForNewScan(time.Now(), v.targetCount)
+	extra, guard := max(r.Extra, v.targetCount-r.Checked), v.cachedRaftState().Passes.CurrentDeleteGuard(time.Now(), v.targetCount)
 	if v.withheld = r.Automatic && r.Extra > 0 && !guard.AllowsDeleting(extra, v.targetCount-extra); v.withheld {
 		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
 	}

@@ -18,7 +18,7 @@ func (r *passFixture) verifyWeekly() record.Counts {
 	return r.record.Verification.Counts
 }
 
-func TestWeeklyVerification_DoesNotDeleteOrphanedDocumentsBeyondMassDeleteLimit(t *testing.T) {
+func TestWeeklyVerification_RespectsMassDeleteLimit(t *testing.T) {
 	withPassFixture(t, 4000, func(t *testing.T, r *passFixture) {
 		r.loading, r.record.Served.Passes.Regular = time.Second, "a materialized view"
 		r.setRows(0, 2800, "hidden")
@@ -31,7 +31,7 @@ func TestWeeklyVerification_DoesNotDeleteOrphanedDocumentsBeyondMassDeleteLimit(
 	})
 }
 
-func TestWeeklyVerification_DeletesOrphanedDocumentsUnlessTheyAreOverHalfOfIndex(t *testing.T) {
+func TestWeeklyVerification_DeletesOrphanedDocuments(t *testing.T) {
 	for missing, want := range map[int]int{2000: 2001, 2500: 4001} {
 		withPassFixture(t, 4000, func(t *testing.T, r *passFixture) {
 			r.setRows(0, missing, "")

@@ -147,7 +147,7 @@ func (gen *generation) loadAndWriteBatch(ctx context.Context, batch []kafkasync.
 	}
 	defer gen.startPrioritizingSmallTxns(ctx, batch, docs)()
 	defer release()
-	return gen.writeDocumentsWithSlotHeld(ctx, docs)
+	return gen.writeHoldingSemaphore(ctx, docs)
 }
 
 // acquireEitherSemaphore takes a token from whichever semaphore has one first. others may be nil.
@@ -178,10 +178,10 @@ func (gen *generation) write(ctx context.Context, docs []Document) error {
 	})
 }
 
-// writeDocumentsWithSlotHeld is like write, for a caller that already holds a slot of the writer
+// writeHoldingSemaphore is like write, for a caller that already holds a slot of the writer
 // semaphore.
-func (gen *generation) writeDocumentsWithSlotHeld(ctx context.Context, docs []Document) error {
-	return gen.loadDocumentsWithSlotHeld(ctx, docs, func(loaded []Document, rejected map[string]error) error {
+func (gen *generation) writeHoldingSemaphore(ctx context.Context, docs []Document) error {
+	return gen.loadHoldingSemaphore(ctx, docs, func(loaded []Document, rejected map[string]error) error {
 		return gen.writeLoadedDocuments(ctx, loaded, rejected)
 	})
 }
@@ -220,18 +220,18 @@ func (gen *generation) loadDocumentsFromDB(ctx context.Context, docs []Document,
 		return err
 	}
 	defer release()
-	return gen.loadDocumentsWithSlotHeld(ctx, docs, use)
+	return gen.loadHoldingSemaphore(ctx, docs, use)
 }
 
-// loadDocumentsWithSlotHeld is like loadDocumentsFromDB, for a caller that already holds a slot of
+// loadHoldingSemaphore is like loadDocumentsFromDB, for a caller that already holds a slot of
 // the writer semaphore.
-func (gen *generation) loadDocumentsWithSlotHeld(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
+func (gen *generation) loadHoldingSemaphore(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
 	if err := gen.store.whyQueryMustNotRun(gen.def.Query); err != nil {
 		return err
 	}
 	listed := rejectionReasons(gen.cachedRaftState())
 	for maxDocs := gen.docsPerLoad.Load(); len(docs) > 0; {
-		part, began := nextLoadChunk(docs, int(maxDocs), listed), time.Now()
+		part, began := nextChunkToLoad(docs, int(maxDocs), listed), time.Now()
 		rejected, size, err := gen.loadDocumentBodies(ctx, part)
 		// Use the wall clock: the monotonic clock stops while the machine is suspended.
 		age := time.Now().Round(0).Sub(began)
@@ -260,11 +260,11 @@ func (gen *generation) loadDocumentsWithSlotHeld(ctx context.Context, docs []Doc
 	return nil
 }
 
-// nextLoadChunk returns a copy of the documents to load with the next SQL statement. A previously
+// nextChunkToLoad returns a copy of the documents to load with the next SQL statement. A previously
 // rejected document is loaded alone, because its query may time out again. In a shared statement,
 // that would fail the other documents too, and repeated timeouts would be blamed on the whole
 // query.
-func nextLoadChunk(docs []Document, maxDocs int, rejectedBefore map[string]string) []Document {
+func nextChunkToLoad(docs []Document, maxDocs int, rejectedBefore map[string]string) []Document {
 	docs = docs[:min(len(docs), maxDocs)]
 	for i := range docs {
 		if _, rejected := rejectedBefore[docs[i].ID]; rejected {

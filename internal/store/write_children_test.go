@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestChildTables_ParentTruncateOrBackfillRequestsReconcile(t *testing.T) {
+func TestChildTables_TruncatingParentTriggersReconciliation(t *testing.T) {
 	for name, c := range map[string]struct {
 		message        kafkasync.Message
 		children, pass bool

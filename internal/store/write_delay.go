@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// isFromDelayedRedelivery reports whether d's version comes from a delay message: the second copy
+// isRedelivered reports whether d's version comes from a delay message: the second copy
 // of a change, sent minutes later. Such versions are odd (see consumer.Version).
-func isFromDelayedRedelivery(d *Document) bool { return d.Version%2 == 1 }
+func isRedelivered(d *Document) bool { return d.Version%2 == 1 }
 
 // isRedundantWrite reports whether the write for a delayed redelivery (the second copy of a
 // message, sent minutes later) can be skipped. The target must have the same content, and at least
@@ -32,7 +32,7 @@ func (gen *generation) dropRedundantWrites(ctx context.Context, docs []Document)
 	}
 	candidates := map[string]uint64{}
 	for i := range docs {
-		if d := &docs[i]; isFromDelayedRedelivery(d) && d.Body != nil {
+		if d := &docs[i]; isRedelivered(d) && d.Body != nil {
 			candidates[d.ID] = Hash(d.Body)
 		}
 	}

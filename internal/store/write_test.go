@@ -165,7 +165,7 @@ func TestHandleMessages_TruncateKeepsRowsWrittenAfterIt(t *testing.T) {
 	s.requireDocuments(t, `1={"name":"again"}@26 3={"name":"new"}@28`)
 }
 
-func TestHandleMessages_AwaitsCommitVisibilityOncePerTransaction(t *testing.T) {
+func TestHandleMessages_WaitsOnceForEachTransactionToBecomeVisible(t *testing.T) {
 	s := newWriteFixture(nil)
 	batch := []kafkasync.Message{message("1", 'u', 1), message("2", 'u', 2), message("3", 'r', 3), message("4", 'u', 4)}
 	batch[0].Pos, batch[0].Xid, batch[1].Pos, batch[1].Xid, batch[3].Pos, batch[3].Xid = "0/1", 7, "0/1", 7, "0/2", 8
@@ -264,7 +264,7 @@ func TestLoad_SlowRowsDoNotBlockOtherRows(t *testing.T) {
 }
 
 // The fixture's target has no Reader, like an HTTP target.
-func TestPurgeStale_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
+func TestStaleDocumentPurge_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 	s := newWriteFixture(map[string]string{})
 	var batch []kafkasync.Message
 	for n := range record.MaxListedRejections + 1 {
@@ -287,7 +287,7 @@ func TestPurgeStale_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 	}
 }
 
-func TestRun_PausesWritesWhileLeaderIsUnreachableIfTargetHasNoFencing(t *testing.T) {
+func TestRun_PausesWritesWhileLeaderIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cut := newWriteFixture(nil), atomic.Bool{}
 		store := s.generation.store
@@ -356,7 +356,7 @@ func TestReconcile_WaitsUntilTriggeringTransactionIsVisible(t *testing.T) {
 	}
 }
 
-func TestPurgeStale_WaitsForReconcileExceptAfterBrokerRestart(t *testing.T) {
+func TestStaleDocumentPurge_WaitsForRunningReconciliation(t *testing.T) {
 	for resending, want := range map[bool]int64{false: 0, true: 5} {
 		s := newWriteFixture(nil)
 		s.generation.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }

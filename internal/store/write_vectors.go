@@ -116,9 +116,9 @@ func (s storeLeader) Send(ctx context.Context, e record.Event) error {
 	return s.commitEventViaLeader(ctx, e)
 }
 
-// embedSettings returns the settings of each vector field that this process computes for the index,
-// or nil if there are none.
-func (gen *generation) embedSettings() []record.Embed {
+// embeddingSettings returns the settings of each vector field that this process computes for the
+// index, or nil if there are none.
+func (gen *generation) embeddingSettings() []record.Embed {
 	switch own := &gen.store.cfg.Definition; {
 	case gen.target.Embedder == nil:
 		return nil
@@ -131,14 +131,14 @@ func (gen *generation) embedSettings() []record.Embed {
 // writeToTarget writes loaded documents to the target. If the index has vector fields, it computes
 // the embeddings first.
 func (gen *generation) writeToTarget(ctx context.Context, docs []Document) (refused map[string]error, err error) {
-	if embeds := gen.embedSettings(); len(embeds) > 0 {
+	if embeds := gen.embeddingSettings(); len(embeds) > 0 {
 		return gen.target.Embedder.EmbedAndWrite(ctx, storeLeader{gen.store}, gen.name, embeds, docs)
 	}
 	return gen.target.Writer.Write(ctx, gen.name, docs)
 }
 
-// vectorTasks returns the background tasks for vector embeddings, or nil if the store has none.
-func (gen *generation) vectorTasks() []task {
+// embeddingTasks returns the background tasks for vector embeddings, or nil if the store has none.
+func (gen *generation) embeddingTasks() []task {
 	if gen.target.Embedder == nil {
 		return nil
 	}
@@ -160,7 +160,7 @@ func (gen *generation) checkEmbeddingProviders(ctx context.Context, answer *reco
 // computed yet. It stores the total number of such documents in gen.pendingVectors.
 func (gen *generation) listDocsAwaitingEmbedding(ctx context.Context, limit int) ([]string, error) {
 	reader, ok := gen.target.Reader.(VectorReader)
-	if !ok || len(gen.embedSettings()) == 0 {
+	if !ok || len(gen.embeddingSettings()) == 0 {
 		return nil, nil
 	}
 	gen.countingVectors.Lock()
@@ -199,7 +199,7 @@ func (gen *generation) recountDocsAwaitingEmbedding(ctx context.Context) error {
 // The cached count may be too high.
 func (gen *generation) hasDocsAwaitingEmbedding(ctx context.Context) (bool, error) {
 	known := gen.cachedRaftState()
-	if len(gen.embedSettings()) == 0 {
+	if len(gen.embeddingSettings()) == 0 {
 		return false, nil
 	}
 	if gen.pendingVectors.Load() > int64(len(known.Refused)) {
@@ -214,7 +214,7 @@ func (gen *generation) hasDocsAwaitingEmbedding(ctx context.Context) (bool, erro
 }
 
 func (gen *generation) isEmbeddingAPIAvailable() bool {
-	embeds := gen.embedSettings()
+	embeds := gen.embeddingSettings()
 	return len(embeds) > 0 && gen.target.Embedder.CanEmbedNow(storeLeader{gen.store}, embeds)
 }
 

@@ -26,10 +26,10 @@ type Bucket[T any] struct {
 	decode func([]RedeliveryRule) T // never called with an empty slice
 }
 
-// CommandToPut returns the Raft command that stores a value under a key. Storing the zero value
+// BuildPutCommand returns the Raft command that stores a value under a key. Storing the zero value
 // deletes the key. The write is disguised as a SetRedeliveryRules command, so that nodes of older
 // releases can decode it during a rolling upgrade.
-func (b Bucket[T]) CommandToPut(key string, value T) SetRedeliveryRules {
+func (b Bucket[T]) BuildPutCommand(key string, value T) SetRedeliveryRules {
 	return SetRedeliveryRules{Member: b.prefix + key, DelayRules: b.encode(value)}
 }
 
@@ -66,9 +66,9 @@ func PauseTimesBucket() Bucket[time.Time] {
 	}
 }
 
-// WALLimitExceededTimesBucket records when each pipeline resumed after an overflow. An overflow
+// SlotOverflowsBucket records when each pipeline resumed after an overflow. An overflow
 // means that the pipeline's replication slot exceeded the WAL retention limit.
-func WALLimitExceededTimesBucket() Bucket[[]time.Time] {
+func SlotOverflowsBucket() Bucket[[]time.Time] {
 	return newSliceBucket("overflows/", packTimeIntoRule, unpackTimeFromRule)
 }
 
@@ -106,7 +106,7 @@ func newStringBucket(prefix string) Bucket[string] {
 // CommandsToDeletePipeline returns the Raft commands that delete a pipeline's pause time, its
 // acknowledged Kafka offsets, and the times at which its slot exceeded the WAL retention limit.
 func CommandsToDeletePipeline(pipeline string) []SetRedeliveryRules {
-	return []SetRedeliveryRules{PauseTimesBucket().CommandToPut(pipeline, time.Time{}), TopicOffsetsBucket().CommandToPut(pipeline, nil), WALLimitExceededTimesBucket().CommandToPut(pipeline, nil)}
+	return []SetRedeliveryRules{PauseTimesBucket().BuildPutCommand(pipeline, time.Time{}), TopicOffsetsBucket().BuildPutCommand(pipeline, nil), SlotOverflowsBucket().BuildPutCommand(pipeline, nil)}
 }
 
 // newSliceBucket returns a Bucket whose values are slices. To stay readable by older releases, a

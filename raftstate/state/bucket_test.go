@@ -13,12 +13,12 @@ import (
 // pause nor keep a pair in use because of it.
 func TestPauseCommand_CanBeDecodedByOldestKafkasyncVersion(t *testing.T) {
 	since := time.Date(2026, 12, 1, 8, 30, 0, 123000, time.UTC)
-	data := Encode(PauseTimesBucket().CommandToPut("shop", since))
+	data := Encode(PauseTimesBucket().BuildPutCommand("shop", since))
 	if want := append([]byte{10, 1, 0, 0, 0, 11}, "paused/shop"...); !bytes.HasPrefix(data, want) {
 		t.Errorf("got the command %q, want one that begins with %q", data, want)
 	}
 	s := New()
-	for _, c := range []Command{GrantLease{Pipeline: "shop", Holder: "a"}, GrantLease{Pipeline: "other", Holder: "a"}, PauseTimesBucket().CommandToPut("shop", since)} {
+	for _, c := range []Command{GrantLease{Pipeline: "shop", Holder: "a"}, GrantLease{Pipeline: "other", Holder: "a"}, PauseTimesBucket().BuildPutCommand("shop", since)} {
 		decoded, err := Decode(Encode(c))
 		if err != nil {
 			t.Fatal(err)
@@ -42,19 +42,19 @@ func TestPauseCommand_CanBeDecodedByOldestKafkasyncVersion(t *testing.T) {
 			t.Errorf("%+v names a topic", n)
 		}
 	}
-	if _, err := restored.Apply(PauseTimesBucket().CommandToPut("shop", time.Time{})); err != nil || len(restored.RedeliveryRules()) != 0 {
+	if _, err := restored.Apply(PauseTimesBucket().BuildPutCommand("shop", time.Time{})); err != nil || len(restored.RedeliveryRules()) != 0 {
 		t.Errorf("got %v and %v, want nothing left of the pause", err, restored.RedeliveryRules())
 	}
 }
 
 func TestTopicOffsets_EncodingIsBackwardCompatible(t *testing.T) {
 	texts := []string{"products 5f2XQw 12,0", "variants  7"}
-	data := Encode(TopicOffsetsBucket().CommandToPut("shop", texts))
+	data := Encode(TopicOffsetsBucket().BuildPutCommand("shop", texts))
 	if want := append([]byte{10, 1, 0, 0, 0, 11}, "topics/shop"...); !bytes.HasPrefix(data, want) {
 		t.Errorf("got the command %q, want one that begins with %q", data, want)
 	}
 	s := New()
-	for _, c := range []Command{TopicOffsetsBucket().CommandToPut("shop", []string{"products 5f2XQw 11,0"}), TopicOffsetsBucket().CommandToPut("shop", texts)} {
+	for _, c := range []Command{TopicOffsetsBucket().BuildPutCommand("shop", []string{"products 5f2XQw 11,0"}), TopicOffsetsBucket().BuildPutCommand("shop", texts)} {
 		if _, err := s.Apply(c); err != nil {
 			t.Fatal(err)
 		}
@@ -81,15 +81,15 @@ func TestTopicOffsets_EncodingIsBackwardCompatible(t *testing.T) {
 	}
 }
 
-func TestWALLimitExceededTimes_SurviveRaftSnapshot(t *testing.T) {
+func TestSlotOverflows_SurviveRaftSnapshot(t *testing.T) {
 	times := []time.Time{time.Date(2026, 12, 1, 8, 0, 0, 0, time.UTC), time.Date(2026, 12, 1, 9, 0, 0, 5, time.UTC)}
 	s := New()
-	if _, err := s.Apply(WALLimitExceededTimesBucket().CommandToPut("shop", times)); err != nil {
+	if _, err := s.Apply(SlotOverflowsBucket().BuildPutCommand("shop", times)); err != nil {
 		t.Fatal(err)
 	}
 	restored, err := DecodeSnapshot(EncodeSnapshot(s))
-	if err != nil || !slices.Equal(WALLimitExceededTimesBucket().Get(&restored, "shop"), times) {
-		t.Errorf("got %v, %v, want %v", WALLimitExceededTimesBucket().Get(&restored, "shop"), err, times)
+	if err != nil || !slices.Equal(SlotOverflowsBucket().Get(&restored, "shop"), times) {
+		t.Errorf("got %v, %v, want %v", SlotOverflowsBucket().Get(&restored, "shop"), err, times)
 	}
 	for _, forget := range CommandsToDeletePipeline("shop") {
 		if _, err := restored.Apply(forget); err != nil {
@@ -102,12 +102,12 @@ func TestWALLimitExceededTimes_SurviveRaftSnapshot(t *testing.T) {
 }
 
 func TestStores_EncodingIsBackwardCompatible(t *testing.T) {
-	put := StoreRecordsBucket().CommandToPut("search", `{"rows":3}`)
+	put := StoreRecordsBucket().BuildPutCommand("search", `{"rows":3}`)
 	if want := []RedeliveryRule{{Topics: ` {"rows":3}`}}; put.Member != "stores/search" || !slices.Equal(put.DelayRules, want) {
 		t.Errorf("got %+v, want the namings %+v of stores/search", put, want)
 	}
 	s := New()
-	for _, c := range []Command{put, StoreRecordsBucket().CommandToPut("cache", "{}"), TopicOffsetsBucket().CommandToPut("search", []string{"t 1"}), StoreRecordsBucket().CommandToPut("cache", "")} {
+	for _, c := range []Command{put, StoreRecordsBucket().BuildPutCommand("cache", "{}"), TopicOffsetsBucket().BuildPutCommand("search", []string{"t 1"}), StoreRecordsBucket().BuildPutCommand("cache", "")} {
 		if _, err := s.Apply(c); err != nil {
 			t.Fatal(err)
 		}

@@ -123,9 +123,9 @@ func isTableDropped(c source.Coverage) bool {
 	return dropped
 }
 
-// gapsExceptDroppedTables returns all ranges of missed changes, including those whose end is
+// gapsOfExistingTables returns all ranges of missed changes, including those whose end is
 // not known yet. It omits those of dropped tables, which no backfill can repair.
-func (r *PipelineState) gapsExceptDroppedTables() []source.Gap {
+func (r *PipelineState) gapsOfExistingTables() []source.Gap {
 	dropped := map[string]bool{}
 	for _, c := range r.Covered {
 		if isTableDropped(c) {

@@ -189,7 +189,7 @@ func TestSkipChanges_RecordsMissedChangesPerCapturedTable(t *testing.T) {
 	}
 }
 
-func TestSkipChanges_RecordsGapFromTableStartIfNoCheckpointExists(t *testing.T) {
+func TestSkipChanges_GapHasNoStartIfThereIsNoCheckpoint(t *testing.T) {
 	s := New()
 	mustApply(t, &s, GrantLease{"shop", "a", 100})
 	mustApply(t, &s, SkipChanges{"shop", 1, "", "adopted"})
@@ -201,7 +201,7 @@ func TestSkipChanges_RecordsGapFromTableStartIfNoCheckpointExists(t *testing.T) 
 	}
 }
 
-func TestCapturedTables_RemovedTableLosesRecordOfMissedChanges(t *testing.T) {
+func TestCapturedTables_RemovingTableDeletesItsGaps(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, SkipChanges{"shop", 1, "p5", "x"})
 	shared := s.pipelines["shop"].gaps

@@ -31,7 +31,7 @@ func (s *State) Pipelines() []Pipeline {
 		present := slices.DeleteFunc(slices.Clone(r.Covered), isTableDropped)
 		all = append(all, Pipeline{
 			Name: name, Holder: r.holder, Epoch: r.Epoch, Position: r.Position, Ceiling: r.Ceiling, Declared: r.Declared,
-			Covered: present, Gaps: r.gapsExceptDroppedTables(), Backfills: r.Backfills,
+			Covered: present, Gaps: r.gapsOfExistingTables(), Backfills: r.Backfills,
 			Paused: PauseTimesBucket().Get(s, name),
 		})
 	}

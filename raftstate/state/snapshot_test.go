@@ -94,7 +94,7 @@ func restored(t *testing.T, text string) State {
 	return s
 }
 
-func TestSnapshot_RestoreEqualsReplay(t *testing.T) {
+func TestSnapshot_RestoresSameStateAsReplayingCommands(t *testing.T) {
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		replayed, restored := New(), New()

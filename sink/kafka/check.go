@@ -114,7 +114,7 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 	if what, why := findMissingACL(described.AuthorizedOperations, t); what != "" {
 		return []kafkasync.Finding{{
 			ID: "K02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("Kafka does not allow kafkasync to %s the topic %s", what, t.Name),
-			Why: why, Fix: s.formatGrantTopicACLsCommand(t.Name),
+			Why: why, Fix: s.commandToGrantTopicAccess(t.Name),
 		}}
 	}
 	findings := []kafkasync.Finding{{

@@ -228,7 +228,7 @@ func (s *Sink) checkRetentionBytes(ctx context.Context, t Topic, described ck.To
 			DefaultInFlight)
 		return found
 	}
-	trimmed, err := s.countPartitionsExpiringTooSoon(ctx, t, described, settings, limit)
+	trimmed, err := s.countPartitionsTrimmedEarly(ctx, t, described, settings, limit)
 	if trimmed > 0 {
 		found.What += fmt.Sprintf(", and %d of %s already retain messages for less than the delay of %s",
 			trimmed, human.PluralizeWithoutCommas(len(described.Partitions), "partition"), t.Delay)
@@ -243,9 +243,9 @@ func (s *Sink) checkRetentionBytes(ctx context.Context, t Topic, described ck.To
 	return found
 }
 
-// countPartitionsExpiringTooSoon counts the partitions where retention.bytes has deleted records
+// countPartitionsTrimmedEarly counts the partitions where retention.bytes has deleted records
 // too early: their start offset is above 0, and their oldest record is younger than the delay.
-func (s *Sink) countPartitionsExpiringTooSoon(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string, limit int64) (int, error) {
+func (s *Sink) countPartitionsTrimmedEarly(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string, limit int64) (int, error) {
 	since := ck.NewOffsetSpecForTimestamp(time.Now().Add(-t.Delay).UnixMilli())
 	var offsets [3][]int64
 	for i, wanted := range []ck.OffsetSpec{ck.EarliestOffsetSpec, since, ck.LatestOffsetSpec} {

@@ -25,7 +25,7 @@ func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []To
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	topics = slices.DeleteFunc(slices.Clone(topics), func(t Topic) bool { return t.Pipelines == nil })
-	writers := pipelinesOfLastRecords(ctx, cfg, largestPartitions(ctx, cfg, topicNames(topics)))
+	writers := findRecentWriters(ctx, cfg, largestPartitions(ctx, cfg, topicNames(topics)))
 	shared := map[string][]string{} // the topics of each other pipeline
 	for _, t := range topics {
 		for pipeline := range writers[t.Name] {
@@ -81,9 +81,9 @@ func largestPartitions(ctx context.Context, cfg Config, topics []string) []rdkaf
 	return slices.Collect(maps.Values(found))
 }
 
-// pipelinesOfLastRecords reads the last records of the given partitions. For each topic, it returns
+// findRecentWriters reads the last records of the given partitions. For each topic, it returns
 // the set of pipelines that wrote these records.
-func pipelinesOfLastRecords(ctx context.Context, cfg Config, partitions []rdkafka.PartitionOffsets) map[string]map[string]bool {
+func findRecentWriters(ctx context.Context, cfg Config, partitions []rdkafka.PartitionOffsets) map[string]map[string]bool {
 	if len(partitions) == 0 {
 		return nil
 	}

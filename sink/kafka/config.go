@@ -23,7 +23,7 @@ const (
 // Config holds the settings in the `kafka` section of the config file.
 type Config struct {
 	Brokers    []string
-	Properties map[string]string // librdkafka properties; see WhyPropertyForbidden
+	Properties map[string]string // librdkafka properties; see WhyPropertyIsForbidden
 	Topics     Topics
 
 	AWSRegion string // kafka.aws_iam_region; "" disables IAM authentication
@@ -50,8 +50,8 @@ type Topics struct {
 	Delay       time.Duration     // the longest configured delay, added to new topics' retention
 }
 
-// WhyPropertyForbidden returns why a librdkafka property cannot be set, or "" if it can.
-func WhyPropertyForbidden(property string) string {
+// WhyPropertyIsForbidden returns why a librdkafka property cannot be set, or "" if it can.
+func WhyPropertyIsForbidden(property string) string {
 	switch property {
 	case "bootstrap.servers", "metadata.broker.list":
 		return "use kafka.brokers instead"
@@ -88,7 +88,7 @@ func (c Config) Validate() error {
 		errs = append(errs, errors.New("kafka.brokers: must list at least one host:port"))
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Properties)) {
-		if why := WhyPropertyForbidden(name); why != "" {
+		if why := WhyPropertyIsForbidden(name); why != "" {
 			errs = append(errs, fmt.Errorf("kafka.config.%s: cannot be set: %s", name, why))
 		}
 	}
@@ -115,7 +115,7 @@ func (c Config) kafkaCLICommand(tool string) string {
 
 // formatGrantACLCommand returns the command that grants ACLs to kafkasync's principal.
 func (c Config) formatGrantACLCommand(rights string) string {
-	return rdkafka.GrantACLCommand(c.Brokers, c.Properties, rights)
+	return rdkafka.FormatACLGrantCommand(c.Brokers, c.Properties, rights)
 }
 
 func (c Config) partitions() int { return cmp.Or(c.Topics.Partitions, DefaultPartitions) }

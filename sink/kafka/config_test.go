@@ -26,7 +26,7 @@ func TestConfig_AllowsTuningAndSecurityProperties(t *testing.T) {
 	for _, name := range []string{
 		"linger.ms", "compression.type", "batch.size", "security.protocol", "ssl.ca.location", "sasl.username", "client.id",
 	} {
-		if why := kafka.WhyPropertyForbidden(name); why != "" {
+		if why := kafka.WhyPropertyIsForbidden(name); why != "" {
 			t.Errorf("%s: got refused because %q, want it to pass", name, why)
 		}
 	}

@@ -43,7 +43,7 @@ func (c Config) defaultTopicSettings() map[string]string {
 	return defaults
 }
 
-// topicSettingsToOmitPerRetry lists, for each attempt to create a topic, the default settings to
+// settingsToOmitByAttempt lists, for each attempt to create a topic, the default settings to
 // leave out. Hosted Kafka services reject some settings without saying which. The attempts omit as
 // few as possible, the least important first.
 //
@@ -52,7 +52,7 @@ func (c Config) defaultTopicSettings() map[string]string {
 //     redelivery then waits until both this node's clock and the broker's clock say that it is due.
 //   - If retention.ms or retention.bytes is omitted, the brokers' default applies, usually a
 //     week with no size limit.
-func topicSettingsToOmitPerRetry() [][]string {
+func settingsToOmitByAttempt() [][]string {
 	return [][]string{
 		nil,
 		{timestampType},
@@ -70,7 +70,7 @@ func topicSettingsToOmitPerRetry() [][]string {
 // the user has configured are sent in every attempt.
 func (s *Sink) createMissingTopic(ctx context.Context, name string) error {
 	var refused error
-	for _, names := range topicSettingsToOmitPerRetry() {
+	for _, names := range settingsToOmitByAttempt() {
 		given, left := s.cfg.defaultTopicSettings(), make(map[string]string)
 		for _, setting := range names {
 			if value, ok := given[setting]; ok {

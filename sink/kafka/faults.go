@@ -175,7 +175,7 @@ func (s *Sink) explainTopicError(name string, err error) error {
 	switch e.Code() {
 	case ck.ErrTopicAuthorizationFailed, ck.ErrClusterAuthorizationFailed, ck.ErrPolicyViolation:
 		fault.What = fmt.Sprintf("Kafka does not allow kafkasync to use the topic %s", name)
-		fault.Fix = s.formatGrantTopicACLsCommand(name)
+		fault.Fix = s.commandToGrantTopicAccess(name)
 		if e.Code() == ck.ErrPolicyViolation {
 			fault.What = fmt.Sprintf("a broker policy forbids creating the topic %s with the settings that kafkasync uses", name)
 			fault.Fix = s.formatCreateTopicCommand(name)
@@ -226,6 +226,6 @@ func (s *Sink) adviceForTruncateOnCompactedTopic(topic string) string {
 	return "set truncate: skip in the table rule, or run: " + s.formatAlterTopicCommand(topic, cleanupPolicy+"=delete")
 }
 
-func (s *Sink) formatGrantTopicACLsCommand(name string) string {
+func (s *Sink) commandToGrantTopicAccess(name string) string {
 	return s.cfg.formatGrantACLCommand("--topic " + name + " --operation Describe --operation Write --operation Create --operation Read")
 }

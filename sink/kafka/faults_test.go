@@ -106,7 +106,7 @@ func TestPublish_WaitsAndNotifiesWhileUnreachable(t *testing.T) {
 	}
 }
 
-func TestPublish_BlocksAndReportsStallToCallbackWhileKafkaSendsNoAcks(t *testing.T) {
+func TestPublish_ReportsStallIfKafkaSendsNoAcks(t *testing.T) {
 	// A stalled machine delays the first notification of one attempt, whereas a slow sink is late
 	// in every attempt.
 	eventually(t, "a first word that nothing is acknowledged for 1s, and where to look", func() bool {
@@ -195,7 +195,7 @@ func TestTLS_ReadsRenewedCertificateAfterBrokerRejectsOldOne(t *testing.T) {
 	}
 }
 
-func TestPublish_MissingACLGivesRetryableErrorWithGrantCommand(t *testing.T) {
+func TestPublish_SuggestsCommandToGrantMissingACL(t *testing.T) {
 	grant := func(resource kmsg.ACLResourceType, name string, operation kmsg.ACLOperation) kfake.ACL {
 		return kfake.ACL{
 			Resource: resource, Name: name, Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: operation, Allow: true,

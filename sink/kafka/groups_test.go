@@ -127,7 +127,7 @@ func commit(t *testing.T, cfg kafka.Config, group, topic string, offset ck.Offse
 	t.Fatalf("topic %s has no records", topic)
 }
 
-func TestConsumerGroups_CannotBeListedWithoutKafka(t *testing.T) {
+func TestConsumerGroups_ListingFailsIfKafkaDoesNotRespond(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	groups := kafka.NewGroups(kafka.Config{Brokers: []string{mute(t)}})

@@ -83,7 +83,7 @@ func TestGroups_RequestTimeoutDoesNotCrashProcess(t *testing.T) {
 	}
 }
 
-func TestGroups_FindFollowsMovedCoordinator(t *testing.T) {
+func TestGroups_KeepWorkingAfterCoordinatorMoves(t *testing.T) {
 	cluster, cfg := withGroups(t, 12)
 	groups := kafka.NewGroups(cfg)
 	defer groups.Close()

@@ -43,9 +43,9 @@ func TestIAM_SinkKeepsPublishingAfterCredentialsRotate(t *testing.T) {
 		}
 	}
 	use()
-	first := account.UsedAccessKeyCount()
+	first := account.CountUsedAccessKeys()
 	<-time.After(lifetime)
-	for until := time.Now().Add(time.Minute); account.UsedAccessKeyCount() == first; use() {
+	for until := time.Now().Add(time.Minute); account.CountUsedAccessKeys() == first; use() {
 		if time.Now().After(until) {
 			t.Fatalf("no client has logged in with new credentials; refused: %v", account.SignatureErrors())
 		}

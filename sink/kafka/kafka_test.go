@@ -211,7 +211,7 @@ func TestPublish_TruncateOnCompactedTopicFailsWithAdvice(t *testing.T) {
 	}
 }
 
-func TestPublish_MissingTopicIsNeitherCreatedNorSkipped(t *testing.T) {
+func TestPublish_FailsOnMissingTopicIfCreationIsOff(t *testing.T) {
 	// The broker would create it: auto.create.topics.enable is true by default.
 	topic := devtest.Topic(t)
 	cfg := settings(t)

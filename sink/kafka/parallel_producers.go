@@ -53,10 +53,10 @@ type partitionMessages struct {
 	messages []*kafkasync.Message
 }
 
-// partitionsForParallelSend groups a batch by partition, or returns nil if the main producer should
+// splitBatchForParallelSend groups a batch by partition, or returns nil if the main producer should
 // send the whole batch. Only live changes are sent in parallel: the latency of backfills and
 // delayed redeliveries does not matter.
-func (s *Sink) partitionsForParallelSend(msgs []kafkasync.Message) (partitions []partitionMessages) {
+func (s *Sink) splitBatchForParallelSend(msgs []kafkasync.Message) (partitions []partitionMessages) {
 	if len(msgs) < minParallelPartitions || len(msgs) > maxParallelMessages {
 		return nil
 	}
@@ -180,7 +180,7 @@ func (s *Sink) publishInParallel(ctx context.Context, l *parallelProducers, part
 			return err
 		}
 	}
-	return s.awaitInFlightAtMost(ctx, 0)
+	return s.waitForInFlightBytesToDrop(ctx, 0)
 }
 
 // close frees the producers. The Sink's in-flight window must be closed first, which stops the

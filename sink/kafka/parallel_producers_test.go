@@ -96,7 +96,7 @@ func TestParallelProducers_PreserveOrderAndReportCorrectEndOffsets(t *testing.T)
 	}
 }
 
-func TestParallelProducers_AreNotUsedForBulkOrBackfill(t *testing.T) {
+func TestParallelProducers_AreNotUsedForLargeBatchOrBackfill(t *testing.T) {
 	f := newLaneFixture(t)
 	if got := f.publish(t, f.changes(1000)); got != 1 {
 		t.Errorf("a large batch: got %d producers, want 1", got)
@@ -126,7 +126,7 @@ func (f *laneFixture) secondPartition(msgs []kafkasync.Message) int32 {
 	return f.Partition(&msgs[slices.IndexFunc(msgs, func(m kafkasync.Message) bool { return f.Partition(&m) != first })])
 }
 
-func TestParallelProducers_WaitAndReportStallWhileOnePartitionRejectsWrites(t *testing.T) {
+func TestParallelProducers_ReportStalledPartition(t *testing.T) {
 	f := newLaneFixture(t)
 	msgs, done := f.changes(100), make(chan error, 1)
 	for len(f.notified) > 0 { // a slow start

@@ -84,7 +84,7 @@ func (j *logForwarder) forward(line ck.LogEvent) {
 	const message = "librdkafka"
 	args := []any{"tag", line.Tag, "text", line.Message}
 	switch {
-	case line.Tag == cacheTag, line.Tag == pidTag && j.inProducerIDGracePeriod(line.Timestamp):
+	case line.Tag == cacheTag, line.Tag == pidTag && j.shouldIgnoreProducerIDWarning(line.Timestamp):
 		j.log.Debug(message, args...)
 	case line.Level <= 4: // syslog's warning, error, ...
 		j.log.Warn(message, args...)
@@ -95,7 +95,7 @@ func (j *logForwarder) forward(line ck.LogEvent) {
 	}
 }
 
-// inProducerIDGracePeriod reports whether a librdkafka warning about acquiring the idempotent
+// shouldIgnoreProducerIDWarning reports whether a librdkafka warning about acquiring the idempotent
 // producer's ID can be ignored. That is the case for the first 10 seconds (pidGrace) of a series of
 // such warnings. librdkafka retries twice a second, so a real problem keeps producing warnings
 // after that.
@@ -104,7 +104,7 @@ func (j *logForwarder) forward(line ck.LogEvent) {
 // drops that connection once it knows the broker by ID, and warns "Broker handle destroyed without
 // termination: retrying". If the broker has just started too, librdkafka warns "Coordinator load in
 // progress".
-func (j *logForwarder) inProducerIDGracePeriod(at time.Time) bool {
+func (j *logForwarder) shouldIgnoreProducerIDWarning(at time.Time) bool {
 	if at.Sub(j.pidLatest) > pidGrace {
 		j.pidFirst = at
 	}

@@ -51,7 +51,7 @@ func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
 	s.batch.reset() // a failed call may have left records in it
 	s.openExistingTopics(ctx, s.unopenedTopics(msgs))
-	partitions := s.partitionsForParallelSend(msgs)
+	partitions := s.splitBatchForParallelSend(msgs)
 	if l := s.parallelProducersIfConnected(partitions); l != nil {
 		return s.publishInParallel(ctx, l, partitions)
 	}
@@ -74,7 +74,7 @@ func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 	if err := s.produceBatch(ctx); err != nil {
 		return err
 	}
-	return s.awaitInFlightAtMost(ctx, 0)
+	return s.waitForInFlightBytesToDrop(ctx, 0)
 }
 
 // sendToAllPartitions sends a table's TRUNCATE message to every partition of the topic. It fetches
@@ -110,7 +110,7 @@ func (s *Sink) enqueueRecord(ctx context.Context, topic *rdkafka.Topic, partitio
 		// Wait until half of the in-flight limit is free. Otherwise every delivery report would
 		// wake this goroutine to send a single record. A record larger than the limit waits until
 		// nothing is in flight.
-		if err := s.awaitInFlightAtMost(ctx, max(0, min(s.maxInFlightBytes/2, s.maxInFlightBytes-charge))); err != nil {
+		if err := s.waitForInFlightBytesToDrop(ctx, max(0, min(s.maxInFlightBytes/2, s.maxInFlightBytes-charge))); err != nil {
 			return err
 		}
 	}
@@ -144,7 +144,7 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 			if held == 0 { // no acknowledgement is pending that the record could wait for
 				b.producer.UnblockAllPartitions()
 			}
-			if err := s.awaitInFlightAtMost(ctx, max(0, held-1)); err != nil {
+			if err := s.waitForInFlightBytesToDrop(ctx, max(0, held-1)); err != nil {
 				return err
 			}
 			continue
@@ -155,16 +155,17 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		}
 		// librdkafka's queue is full (Config.producerProperties sets its size). Wait until Kafka
 		// has acknowledged half of the bytes in flight, and then try again.
-		if err := s.awaitInFlightAtMost(ctx, held/2); err != nil {
+		if err := s.waitForInFlightBytesToDrop(ctx, held/2); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// awaitInFlightAtMost blocks until at most maxBytes are in flight, or publishing fails. It flushes
-// the records that librdkafka holds back for linger.ms, because no more are added during the wait.
-func (s *Sink) awaitInFlightAtMost(ctx context.Context, maxBytes int64) error {
+// waitForInFlightBytesToDrop blocks until at most maxBytes are in flight, or publishing fails. It
+// flushes the records that librdkafka holds back for linger.ms, because no more are added during
+// the wait.
+func (s *Sink) waitForInFlightBytesToDrop(ctx context.Context, maxBytes int64) error {
 	w := s.window
 	for {
 		// Load the counter of in-flight bytes first, and check for a failure second. A delivery
@@ -212,7 +213,7 @@ func (s *Sink) checkForStalledAcks(now time.Time) error {
 		return nil
 	}
 	why := s.noResponseFault(silent)
-	if err := s.files.ErrorIfChangedOnDisk(why); err != nil {
+	if err := s.files.CheckUnchanged(why); err != nil {
 		return err
 	}
 	s.stall.notified = now

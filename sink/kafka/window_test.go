@@ -12,7 +12,7 @@ import (
 
 // A message that is alike gets the headers of the one before it, so it must have the same value in
 // each field that a header holds.
-func TestHeaderReuse_RequiresAllHeadersButSequenceNumberToMatch(t *testing.T) {
+func TestHeaderComparison_IgnoresOnlySequenceNumber(t *testing.T) {
 	before := kafkasync.Message{
 		Topic: "products", Key: []byte("1"), Value: []byte(`{"id":1}`), Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products",
 		Seq: 1, Committed: time.UnixMilli(1), Pos: "0/1", Delay: time.Minute,

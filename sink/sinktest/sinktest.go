@@ -47,14 +47,14 @@ func Run(t *testing.T, h Harness) {
 		name string
 		run  func(*testing.T, Harness)
 	}{
-		{"what Publish returned nil for is durable", testPublishedIsDurable},
+		{"what Publish returned nil for is durable", testPublishedMessagesAreDurable},
 		{"messages of one key keep their order", testKeepsOrderPerKey},
-		{"a truncate reaches every partition, in its place", testTruncateToAllPartitions},
+		{"a truncate reaches every partition, in its place", testTruncateReachesAllPartitions},
 		{"a tombstone has no value, a message without key no key", testKeepsTombstoneAndEmptyKey},
 		{"publishing nothing succeeds", testEmptyPublishSucceeds},
 		{"the messages are the caller's after Publish", testCallerMayReuseMessages},
 		{"a batch above the bound in flight passes", testPublishesBatchAboveInFlightLimit},
-		{"the end of the context returns promptly", testCancelEndsPublish},
+		{"the end of the context returns promptly", testCancellationStopsPublish},
 		{"a sink that failed is of no further use, and a new one goes on", testUnusableAfterFailure},
 		{"a closed sink refuses, and closes twice", testUnusableAfterClose},
 		{"what is published lies behind where the topic was located", testReportsEndOffsets},
@@ -66,7 +66,7 @@ func Run(t *testing.T, h Harness) {
 	}
 }
 
-func testPublishedIsDurable(t *testing.T, h Harness) {
+func testPublishedMessagesAreDurable(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
 	want := Messages(topic, 1, 100)
@@ -123,7 +123,7 @@ func testKeepsOrderPerKey(t *testing.T, h Harness) {
 	}
 }
 
-func testTruncateToAllPartitions(t *testing.T, h Harness) {
+func testTruncateReachesAllPartitions(t *testing.T, h Harness) {
 	const before, after = 200, 200
 	topic, partitions := h.Topic(t)
 	s := h.Open(t)
@@ -210,7 +210,7 @@ func testPublishesBatchAboveInFlightLimit(t *testing.T, h Harness) {
 	}
 }
 
-func testCancelEndsPublish(t *testing.T, h Harness) {
+func testCancellationStopsPublish(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Stuck(t)
 	ctx, cancel := context.WithCancel(t.Context())

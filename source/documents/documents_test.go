@@ -175,7 +175,7 @@ func TestLoad_TimesOutOnALockedTable(t *testing.T) {
 
 // The load holds a and waits for b, and then for c. The application holds c and waits for a.
 // Postgres aborts the session whose deadlock_timeout expires while the cycle exists.
-func TestLoad_GivesUpOnLockSoThatApplicationIsNotTheDeadlockVictim(t *testing.T) {
+func TestLoad_DoesNotAbortApplicationInDeadlock(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.run(t, "CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int)", "CREATE TABLE c (id int)")

@@ -187,7 +187,7 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	for from := 0; from < len(keys) && err == nil; {
 		maxBatch, began := d.maxBatch.Load(), time.Now()
 		to := min(from+int(maxBatch), len(keys))
-		if err = l.loadKeysBisectingOnError(ctx, from, to); err == nil && to-from == int(maxBatch) && time.Since(began) < Timeout/4 {
+		if err = l.loadKeysOrBisect(ctx, from, to); err == nil && to-from == int(maxBatch) && time.Since(began) < Timeout/4 {
 			d.maxBatch.CompareAndSwap(maxBatch, min(2*maxBatch, maxKeys))
 		}
 		from = to
@@ -195,11 +195,11 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	return err
 }
 
-// loadKeysBisectingOnError loads keys[start:end]. If that fails with a RowError, it bisects the
+// loadKeysOrBisect loads keys[start:end]. If that fails with a RowError, it bisects the
 // range, down to a single key.
-func (l *load[C]) loadKeysBisectingOnError(ctx context.Context, start, end int) error {
+func (l *load[C]) loadKeysOrBisect(ctx context.Context, start, end int) error {
 	var failed *RowError
-	err := l.withConnSmallQueriesFirst(ctx, end-start, func(ctx context.Context, k *pooledConn[C]) error {
+	err := l.withPrioritizedConn(ctx, end-start, func(ctx context.Context, k *pooledConn[C]) error {
 		err := l.runStatement(ctx, k, start, end)
 		if !errors.As(err, &failed) {
 			return err
@@ -221,10 +221,10 @@ func (l *load[C]) loadKeysBisectingOnError(ctx context.Context, start, end int) 
 		if failed.Slow {
 			l.maxBatch.Store(int64(half))
 		}
-		if err := l.loadKeysBisectingOnError(ctx, start, start+half); err != nil {
+		if err := l.loadKeysOrBisect(ctx, start, start+half); err != nil {
 			return err
 		}
-		return l.loadKeysBisectingOnError(ctx, start+half, end)
+		return l.loadKeysOrBisect(ctx, start+half, end)
 	case failed.Slow:
 		if l.slow++; l.slow >= maxSlowKeysInARow {
 			return &kafkasync.Fault{

@@ -120,10 +120,10 @@ var (
 	errServerChanged = errors.New("the pipeline has switched to a different database server")
 )
 
-// withConnSmallQueriesFirst is like withPooledConn, but gives priority to a statement with few
+// withPrioritizedConn is like withPooledConn, but gives priority to a statement with few
 // keys. Large statements wait in a queue of their own before they wait for a connection, so a small
 // statement gets the next free connection.
-func (l *Loader[C]) withConnSmallQueriesFirst(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
+func (l *Loader[C]) withPrioritizedConn(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
 	if keyCount > maxSmallKeys {
 		select {
 		case l.bulkSlots <- struct{}{}:

@@ -105,7 +105,7 @@ func TestLoad_ShrinksBatchesAfterTimeout(t *testing.T) {
 	})
 }
 
-func TestLoad_QueryForFewKeysOvertakesQueuedBulkQueries(t *testing.T) {
+func TestLoad_SmallQueriesRunBeforeLargeOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		each := time.Millisecond
 		d := (&fakeDatabase{run: slowStatement(&each, new(int))}).loader(t).NewDocumentReader(source.Query{})
@@ -126,7 +126,7 @@ func TestLoad_QueryForFewKeysOvertakesQueuedBulkQueries(t *testing.T) {
 	})
 }
 
-func TestLoad_GivesUpAfterSeveralDocumentQueriesTimeOutInSuccession(t *testing.T) {
+func TestLoad_FailsAfterConsecutiveTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		each, timeouts := time.Minute, 0
 		_, refused, err := count(t.Context(), (&fakeDatabase{run: slowStatement(&each, &timeouts)}).loader(t).NewDocumentReader(source.Query{}), 1000)

@@ -143,11 +143,11 @@ func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primary
 	}
 }
 
-// withReplicaCaughtUpCheck wraps a function so that it first checks that the read replica has
+// wrapWithReplicaCheck wraps a function so that it first checks that the read replica has
 // caught up. Every statement needs this check, for two reasons. A new connection may lead to a
 // different replica. And a replica may be promoted and stop following the primary, without closing
 // its connections.
-func (d *documents[C]) withReplicaCaughtUpCheck(do func(context.Context, *pooledConn[C]) error) func(context.Context, *pooledConn[C]) error {
+func (d *documents[C]) wrapWithReplicaCheck(do func(context.Context, *pooledConn[C]) error) func(context.Context, *pooledConn[C]) error {
 	if d.checkCaughtUp == nil {
 		return do
 	}
@@ -161,11 +161,11 @@ func (d *documents[C]) withReplicaCaughtUpCheck(do func(context.Context, *pooled
 
 // withPooledConn is like Loader.withPooledConn, but first checks that a read replica has caught up.
 func (d *documents[C]) withPooledConn(ctx context.Context, do func(context.Context, *pooledConn[C]) error) error {
-	return d.Loader.withPooledConn(ctx, d.withReplicaCaughtUpCheck(do))
+	return d.Loader.withPooledConn(ctx, d.wrapWithReplicaCheck(do))
 }
 
-// withConnSmallQueriesFirst is like Loader.withConnSmallQueriesFirst, but first checks that a read
+// withPrioritizedConn is like Loader.withPrioritizedConn, but first checks that a read
 // replica has caught up.
-func (d *documents[C]) withConnSmallQueriesFirst(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
-	return d.Loader.withConnSmallQueriesFirst(ctx, keyCount, d.withReplicaCaughtUpCheck(do))
+func (d *documents[C]) withPrioritizedConn(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
+	return d.Loader.withPrioritizedConn(ctx, keyCount, d.wrapWithReplicaCheck(do))
 }

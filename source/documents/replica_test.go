@@ -192,7 +192,7 @@ func TestReaderOnReplica_DoesNotWaitForWALThatPrimaryHasNotFlushed(t *testing.T)
 	}
 }
 
-func TestReaderOnReplica_RecoveryConflictRejectsNoDocuments(t *testing.T) {
+func TestReaderOnReplica_DoesNotBlameDocumentForRecoveryConflict(t *testing.T) {
 	t.Parallel()
 	p := newReplicaPair(t, pg, nil)
 	server, _ := p.replica()

@@ -109,7 +109,7 @@ func wantWaiting(t *testing.T, d source.Documents, commits []source.Commit) {
 	}
 }
 
-func TestAwaitVisible_BlocksUntilQueriesSeeCommitAndSwitchesToNewPrimary(t *testing.T) {
+func TestAwaitVisible_BlocksUntilCommitIsVisible(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
 		t.Run(kind, func(t *testing.T) {

@@ -39,7 +39,7 @@ func TestLoad_UnionQueryYieldsDocumentsOnlyForKeysInConfiguredTable(t *testing.T
 	})
 }
 
-func TestDocumentKeys_IncludeRowsOfChildTablesUnlessQueryUsesFromOnly(t *testing.T) {
+func TestDocumentKeys_IncludeRowsOfChildTables(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (4)")

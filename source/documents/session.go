@@ -43,7 +43,7 @@ func (l *Loader[C]) DiffSessionFromDefaults(ctx context.Context, q source.Query,
 		all[i] = source.SessionDifference{Setting: o.Name, Value: o.Value, Default: o.Default, Fix: o.Fix}
 		for _, value := range append([]string{o.Default}, o.Trials...) {
 			err := l.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) (err error) {
-				all[i].Effect, err = d.diffDocumentsUnderSetting(ctx, k, &o, value, keys)
+				all[i].Effect, err = d.describeEffectOfSetting(ctx, k, &o, value, keys)
 				return err
 			})
 			if err != nil {
@@ -61,10 +61,10 @@ func (l *Loader[C]) DiffSessionFromDefaults(ctx context.Context, q source.Query,
 // document.
 type documentTexts [][]string
 
-// diffDocumentsUnderSetting temporarily changes a session setting, and describes how the documents
+// describeEffectOfSetting temporarily changes a session setting, and describes how the documents
 // change as a result. If it fails, the connection is closed, so that no later load runs with the
 // changed setting.
-func (d *documents[C]) diffDocumentsUnderSetting(ctx context.Context, k *pooledConn[C], o *OverriddenSetting, value string, keys []string) (string, error) {
+func (d *documents[C]) describeEffectOfSetting(ctx context.Context, k *pooledConn[C], o *OverriddenSetting, value string, keys []string) (string, error) {
 	before, columns, err := d.loadDocumentsAsText(ctx, k, keys)
 	if err != nil {
 		return "", err

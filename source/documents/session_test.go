@@ -71,7 +71,7 @@ func effects(t *testing.T, db database, l source.Loader, sql string) string {
 	return strings.Join(found, "; ")
 }
 
-func TestLoader_ReportsSessionSettingsThatChangeQueryResultFromServerDefault(t *testing.T) {
+func TestLoader_ReportsSessionSettingsThatAffectResults(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
 		t.Run(kind, func(t *testing.T) {

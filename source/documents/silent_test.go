@@ -52,7 +52,7 @@ func startProxy(t *testing.T, server string, silent *atomic.Bool) string {
 
 // The loader's own timeout is also a context; see
 // TestLoad_TimesOutOnUnresponsiveServerAndOpensAtMostTwoConnections.
-func TestLoader_HonorsContextOnSilentServer(t *testing.T) {
+func TestLoader_HonorsContextIfServerDoesNotRespond(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		var silent atomic.Bool

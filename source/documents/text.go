@@ -55,7 +55,7 @@ type openParen struct {
 // ParseQueryTemplate finds the IN lists of a query that contain the comment /*ids*/. It reports a
 // misplaced /*ids*/, and leaves all other errors to the database.
 func ParseQueryTemplate(q source.Query, syntax Syntax) (QueryTemplate, error) {
-	sql := syntax.eraseMySQLSelectModifiers(q.SQL)
+	sql := syntax.blankOutSelectOptions(q.SQL)
 	var t QueryTemplate
 	var open []openParen
 	// last is the latest token other than a comment, and end is the offset at which the query ends.
@@ -87,10 +87,10 @@ func ParseQueryTemplate(q source.Query, syntax Syntax) (QueryTemplate, error) {
 	return t, nil
 }
 
-// eraseMySQLSelectModifiers blanks out the SELECT options that MySQL or MariaDB reject in a derived
+// blankOutSelectOptions blanks out the SELECT options that MySQL or MariaDB reject in a derived
 // table. These options do not affect the result. They are replaced with spaces, so that the offsets
 // in error messages stay correct.
-func (s Syntax) eraseMySQLSelectModifiers(sql string) string {
+func (s Syntax) blankOutSelectOptions(sql string) string {
 	result, options := []byte(sql), false
 	for at := 0; at < len(sql) && s == MySQL; {
 		token, comment := s.nextToken(sql[at:])
@@ -124,10 +124,10 @@ func (s Syntax) nextToken(sql string) (token string, comment bool) {
 	mysql := s == MySQL
 	switch c := sql[0]; {
 	case mysql && c == '#', strings.HasPrefix(sql, "--") && (!mysql || len(sql) == 2 || sql[2] <= ' '):
-		return prefixThroughDelimiter(sql, 1, "\n"), true
+		return scanToDelimiter(sql, 1, "\n"), true
 	case strings.HasPrefix(sql, "/*") && mysql:
 		// The server executes /*! and /*M! comments, so they count as SQL.
-		return prefixThroughDelimiter(sql, 2, "*/"), !strings.HasPrefix(sql, "/*!") && !strings.HasPrefix(sql, "/*M!")
+		return scanToDelimiter(sql, 2, "*/"), !strings.HasPrefix(sql, "/*!") && !strings.HasPrefix(sql, "/*M!")
 	case strings.HasPrefix(sql, "/*"):
 		return scanNestedBlockComment(sql), true
 	case c == '\'', c == '"':
@@ -138,14 +138,14 @@ func (s Syntax) nextToken(sql string) (token string, comment bool) {
 		return scanQuotedToken(sql, 1, true), false
 	case !mysql && dollarTag.MatchString(sql):
 		tag := dollarTag.FindString(sql)
-		return prefixThroughDelimiter(sql, len(tag), tag), false
+		return scanToDelimiter(sql, len(tag), tag), false
 	}
 	return sql[:max(1, len(word.FindString(sql)))], false
 }
 
-// prefixThroughDelimiter searches sql[from:] for the delimiter `end`, and returns sql up to and
+// scanToDelimiter searches sql[from:] for the delimiter `end`, and returns sql up to and
 // including the delimiter. It returns all of sql if the delimiter is not found.
-func prefixThroughDelimiter(sql string, from int, end string) string {
+func scanToDelimiter(sql string, from int, end string) string {
 	if n := strings.Index(sql[from:], end); n >= 0 {
 		return sql[:from+n+len(end)]
 	}

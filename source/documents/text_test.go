@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestParseQueryTemplate_FindsEachListIntoWhichIDsAreSubstituted(t *testing.T) {
+func TestParseQueryTemplate_FindsAllIDPlaceholders(t *testing.T) {
 	for _, c := range []struct {
 		syntax    Syntax
 		sql, want string // want is "" if the SQL is unchanged

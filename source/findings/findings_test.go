@@ -25,7 +25,7 @@ func TestNearestName_PicksSmallestEditDistance(t *testing.T) {
 	}
 }
 
-func TestList_ProblemReplacesPassedCheckWithSameID(t *testing.T) {
+func TestList_CheckWithProblemIsNotListedAsPassed(t *testing.T) {
 	var l findings.List
 	l.Okf("A1", "all is well")
 	l.Okf("A2", "%s is well", "this")
@@ -47,7 +47,7 @@ func TestList_ProblemReplacesPassedCheckWithSameID(t *testing.T) {
 	}
 }
 
-func TestReportFailure_UsesFieldsOfFault(t *testing.T) {
+func TestReportFailure_ConvertsErrorToFinding(t *testing.T) {
 	var l findings.List
 	command := func(fix string) string { return strings.ReplaceAll(fix, "PIPELINE", "shop") }
 	l.ReportFailure("A1", errors.New("no route"), command)

@@ -218,10 +218,10 @@ func (l binlogServer) probeTablesForRows(ctx context.Context, tables []string, l
 	return nil
 }
 
-// whyMayChangeOtherTables returns the reason why a write to an uncaptured table could also change a
+// describeSideEffects returns the reason why a write to an uncaptured table could also change a
 // captured table. It returns "" if that is impossible. If the statement used temporary tables, a
 // table that does not exist is assumed to be temporary.
-func (q *catalogClient) whyMayChangeOtherTables(ctx context.Context, table string, usesTempTables bool) (why string, err error) {
+func (q *catalogClient) describeSideEffects(ctx context.Context, table string, usesTempTables bool) (why string, err error) {
 	schema, name := source.SplitName(table)
 	if schema == "mysql" { // tables of this schema cannot have triggers
 		return "", nil

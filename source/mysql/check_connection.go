@@ -122,13 +122,13 @@ func (c *checker) checkNetwork(ctx context.Context) {
 			"set tls=verify-full and ssl-ca=/path/to/ca.pem in source."+c.cfg.Flavour+".url", "the connection is not encrypted")
 	}
 	c.Okf("M26", "the connection is encrypted")
-	c.checkNoLoadBalancer(ctx)
+	c.checkForLoadBalancer(ctx)
 	c.checkClock(ctx)
 }
 
-// checkNoLoadBalancer checks that a second connection leads to the same server. Behind a load
+// checkForLoadBalancer checks that a second connection leads to the same server. Behind a load
 // balancer it may not.
-func (c *checker) checkNoLoadBalancer(ctx context.Context) {
+func (c *checker) checkForLoadBalancer(ctx context.Context) {
 	first, err := c.source.identifyServer(ctx, c.conn, c.server.host)
 	if err != nil {
 		return // checkBinlogAccess reports this error

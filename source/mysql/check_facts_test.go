@@ -154,7 +154,7 @@ func TestCheckRetention_ReportsServerThatDeletesBinlogFilesTooSoon(t *testing.T)
 	}
 }
 
-func TestRetention_WarnsOfFullDiskIfServerNeverPurges(t *testing.T) {
+func TestRetention_WarnsIfServerNeverPurgesBinlog(t *testing.T) {
 	f := serverFacts{variables: map[string]string{"binlog_space_limit": "5242880", "slave_connections_needed_for_purge": "1"}}
 	for _, want := range []string{"older than 10 days or more than 5 MiB behind the end of the binlog", "The server's disk may also fill up"} {
 		if got := f.describeChangesAtRisk(240 * time.Hour); !strings.Contains(got, want) {

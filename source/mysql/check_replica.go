@@ -52,7 +52,7 @@ func replicationStatusQueries(mariaDB bool, f serverFacts) (status, readers stri
 }
 
 func (c *checker) replicaStatusPrivilege() string {
-	return c.byFlavour("REPLICATION CLIENT", "REPLICA MONITOR")
+	return c.chooseByFlavour("REPLICATION CLIENT", "REPLICA MONITOR")
 }
 
 // disabledReplicaLoggingVariable returns the name of the variable log_replica_updates (or

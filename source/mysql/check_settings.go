@@ -26,11 +26,11 @@ func (c *checker) checkBinlogSettings(f serverFacts) {
 	}
 	c.Okf("M04", "the binlog is in row format")
 	if image := f.variables["binlog_row_metadata"]; !f.variableIs("binlog_row_metadata", "FULL") {
-		c.WarnWithSQLFixf(c.byFlavour("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
+		c.WarnWithSQLFixf(c.chooseByFlavour("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
 			"Changes that are still unread when an ALTER TABLE runs are recorded as a gap (missed changes)",
 			f.adviceToSetVariables("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
 	}
-	c.Okf(c.byFlavour("M06", "R02"), "the binlog includes column names")
+	c.Okf(c.chooseByFlavour("M06", "R02"), "the binlog includes column names")
 	if f.variableIs("server_id", "0") {
 		c.Errorf("M09", "a server with server_id 0 refuses to send its binlog",
 			f.adviceToSetVariables("instead of 1, you can use any positive number that no other server uses", "server_id = 1").Text, "server_id of %s is 0", of)
@@ -55,9 +55,9 @@ func (f serverFacts) displayName() string {
 	return "the server at " + f.host
 }
 
-// byFlavour returns ofMariaDB for a MariaDB server, and ofMySQL otherwise. Some checks have a
+// chooseByFlavour returns ofMariaDB for a MariaDB server, and ofMySQL otherwise. Some checks have a
 // different id for each flavour.
-func (c *checker) byFlavour(ofMySQL, ofMariaDB string) string {
+func (c *checker) chooseByFlavour(ofMySQL, ofMariaDB string) string {
 	if c.mariaDB() {
 		return ofMariaDB
 	}

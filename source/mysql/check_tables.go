@@ -207,7 +207,7 @@ func (c *checker) checkKeyColumn(t *checkedTable, column *checkedColumn) {
 	case column.dataType == "float":
 		c.Warnf("M22", "a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.quotedName(), quoteName(column.name)), "the key column %q of %s is a %s", column.name, t.fullName(), column.dataType)
-	case column.keepsClientSpelling() && isCaseInsensitive(column.collation):
+	case column.preservesLetterCase() && isCaseInsensitive(column.collation):
 		c.Warnf("M22", "'A' and 'a' are the same key in the database, but different keys in Kafka and in a consumer's store. "+
 			"An update that changes only the case leaves a stale row under the old key",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.quotedName(), quoteName(column.name), column.columnType, column.charset)+binary,
@@ -220,9 +220,9 @@ func (c *checker) isTransactionalEngine(engine string) bool {
 	return slices.ContainsFunc(c.transactionalEngines, func(name string) bool { return strings.EqualFold(name, engine) })
 }
 
-// keepsClientSpelling reports whether the column stores a value as the client wrote it, including
+// preservesLetterCase reports whether the column stores a value as the client wrote it, including
 // its letter case. ENUM and SET columns do not: they use the spelling in the column definition.
-func (f *checkedColumn) keepsClientSpelling() bool {
+func (f *checkedColumn) preservesLetterCase() bool {
 	return f.dataType != "enum" && f.dataType != "set"
 }
 
@@ -237,7 +237,7 @@ const cascadesLoggedMajor, cascadesLoggedMinor = 9, 6
 
 // checkCascades reports the tables whose rows a foreign key changes without a binlog event.
 func (c *checker) checkCascades() {
-	id := c.byFlavour("M23", "R09")
+	id := c.chooseByFlavour("M23", "R09")
 	logged := !c.mariaDB() && c.server.versionAtLeast(cascadesLoggedMajor, cascadesLoggedMinor) && !c.server.isEnabled("innodb_native_foreign_keys")
 	if logged {
 		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")

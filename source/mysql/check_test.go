@@ -381,7 +381,7 @@ func TestCheck_SuggestedSQLGrantsAccessToHiddenColumns(t *testing.T) {
 	})
 }
 
-func TestCheck_WarnsIfConfiguredWhereClauseIsInvalidOrLacksPrivileges(t *testing.T) {
+func TestCheck_WarnsIfWhereClauseCannotRun(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		other := devtest.DatabaseOnMySQL(t, server)

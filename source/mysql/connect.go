@@ -130,10 +130,10 @@ func (s *Source) connectTo(ctx context.Context, host string) (*session, error) {
 // that was used, or nil for an unencrypted connection.
 func (s *Source) authenticate(ctx context.Context, host string) (conn *client.Conn, secure *tls.Config, err error) {
 	secure = s.tls.Reload().config(host)
-	conn, err = s.dial(ctx, host, secure, leaveConnUnwrapped)
+	conn, err = s.dial(ctx, host, secure, noConnWrapper)
 	if err != nil && s.address.tls.mode == tlsPreferred && isTLSUnsupported(err) {
 		secure = nil
-		conn, err = s.dial(ctx, host, secure, leaveConnUnwrapped)
+		conn, err = s.dial(ctx, host, secure, noConnWrapper)
 	}
 	if err != nil {
 		return nil, nil, s.classifyConnectError(err, host)
@@ -153,8 +153,8 @@ const sessionSettings = "NAMES utf8mb4 /*!80030 , show_gipk_in_create_table_and_
 // isTLSUnsupported reports whether err is the library's untyped error for a server without TLS.
 func isTLSUnsupported(err error) bool { return strings.Contains(err.Error(), "does not support TLS") }
 
-// leaveConnUnwrapped returns the connection unchanged. Pass it to dial if no wrapper is needed.
-func leaveConnUnwrapped(c net.Conn) (net.Conn, error) { return c, nil }
+// noConnWrapper returns the connection unchanged. Pass it to dial if no wrapper is needed.
+func noConnWrapper(c net.Conn) (net.Conn, error) { return c, nil }
 
 // dial connects and authenticates. go-mysql ignores ctx during the handshake, so dial closes the
 // connection itself if ctx is canceled.

@@ -120,9 +120,9 @@ func isDropped(capturedTable source.Coverage) bool {
 	return dropped
 }
 
-// isPendingCapture reports whether a table exists on the server, but is not in the stored
+// isWaitingToBeCaptured reports whether a table exists on the server, but is not in the stored
 // list of captured tables yet.
-func (c *capturedTableTracker) isPendingCapture(table string) bool {
+func (c *capturedTableTracker) isWaitingToBeCaptured(table string) bool {
 	_, ok := c.notStoredYet[table]
 	return ok
 }
@@ -144,12 +144,12 @@ func (c *capturedTableTracker) saveTablesAndGaps(ctx context.Context, covered []
 func (c *capturedTableTracker) startOrResumeCapturingTable(ctx context.Context, table string, at position) error {
 	known, _ := c.storedEntryForTable(table)
 	switch {
-	case c.isPendingCapture(table):
+	case c.isWaitingToBeCaptured(table):
 		c.notStoredYet[table] = true
 		return nil
 	case c.isStoredAsCaptured(table):
 		return c.resumePublishingTable(ctx, table, at)
-	case isDropped(known) && isReplayingBinlogBefore(known.Until, at):
+	case isDropped(known) && isRereadingEventsBefore(known.Until, at):
 		return nil
 	}
 	return c.captureTableSeenInBinlog(ctx, table)
@@ -160,18 +160,18 @@ func (c *capturedTableTracker) startOrResumeCapturingTable(ctx context.Context, 
 // tables lacked this table, the recorded cause is that the database user cannot see it.
 func (c *capturedTableTracker) captureTableSeenInBinlog(ctx context.Context, table string) error {
 	cause := causeUnseen
-	if c.isPendingCapture(table) {
+	if c.isWaitingToBeCaptured(table) {
 		delete(c.notStoredYet, table)
 		cause = causeLate
 	}
 	return c.storeTablesAsCaptured(ctx, []string{table}, nil, c.from, cause)
 }
 
-// syncTablesOnceCaughtUp updates the stored list of captured tables once the stream has reached
+// updateTablesIfCaughtUp updates the stored list of captured tables once the stream has reached
 // c.binlogEndAtListing, and does nothing before that. It adds the tables in c.notStoredYet. It also
 // resumes publishing a skipped table that has been fixed, for example by adding a key. The
 // parameter `at` is the end of the last complete transaction.
-func (c *capturedTableTracker) syncTablesOnceCaughtUp(ctx context.Context, at position) error {
+func (c *capturedTableTracker) updateTablesIfCaughtUp(ctx context.Context, at position) error {
 	if c.caughtUp || !c.readPosition().hasReached(c.binlogEndAtListing) {
 		return nil
 	}
@@ -184,10 +184,10 @@ func (c *capturedTableTracker) syncTablesOnceCaughtUp(ctx context.Context, at po
 	return c.storeNewTablesAsCaptured(ctx, tables, c.from, causeLate)
 }
 
-// didSkippedTableReappear reports whether a skipped (unpublishable) table is new in the listing l,
-// compared with the previous listing. That happens, for example, when the database user is granted
-// access to the table. The function also saves l for the next comparison.
-func (c *capturedTableTracker) didSkippedTableReappear(l *tableListing) bool {
+// isSkippedTableNewlyVisible reports whether a skipped (unpublishable) table is new in the listing
+// l, compared with the previous listing. That happens, for example, when the database user is
+// granted access to the table. The function also saves l for the next comparison.
+func (c *capturedTableTracker) isSkippedTableNewlyVisible(l *tableListing) bool {
 	before := c.listed
 	c.listed = l.tables
 	return slices.ContainsFunc(c.memory.CapturedTables(), func(known source.Coverage) bool {
@@ -210,7 +210,7 @@ func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l 
 	}
 	changed := false
 	for _, table := range l.tables {
-		if c.isStoredAsCaptured(table) || c.isPendingCapture(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
+		if c.isStoredAsCaptured(table) || c.isWaitingToBeCaptured(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
 			continue
 		}
 		c.notStoredYet[table], changed = false, true
@@ -219,7 +219,7 @@ func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l 
 		return nil
 	}
 	c.binlogEndAtListing, c.caughtUp = l.end, false
-	return c.syncTablesOnceCaughtUp(ctx, at)
+	return c.updateTablesIfCaughtUp(ctx, at)
 }
 
 // storeNewTablesAsCaptured adds tables to the stored list of captured tables. The tables must never

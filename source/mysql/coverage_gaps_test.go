@@ -250,7 +250,7 @@ func TestPlantedBug_CheckpointBeforeSavingGapsIsDetected(t *testing.T) {
 }
 
 // Without SELECT on a table, no backfill could resend it.
-func TestStream_StopsAtStatementFormatInsertIfUserCannotSelectFromTable(t *testing.T) {
+func TestStream_StopsIfMissedChangeCannotBeBackfilled(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		user := fmt.Sprintf("reader%d", serial.Add(1))
@@ -402,7 +402,7 @@ func TestStream_DeletedGTIDDomainIsNotDataLoss(t *testing.T) {
 
 // MariaDB with log_slave_updates=OFF is a replica for a while, as during an upgrade, and is
 // promoted again.
-func TestFailover_StopsIfNewPrimaryDidNotLogTransactionsAfterTheCheckpoint(t *testing.T) {
+func TestFailover_StopsIfNewPrimaryBinlogLacksTransactions(t *testing.T) {
 	t.Parallel()
 	db, p := readOne(t, ownServer(t, "MariaDB", map[string]string{"log_slave_updates": "OFF"}))
 	if err := p.stream.Close(); err != nil {

@@ -52,7 +52,7 @@ func TestMonitor_KeepsMeasuringLagWhileQueryForTableNamesIsBlocked(t *testing.T)
 // MySQL lists a new table a moment before the GTID of its CREATE TABLE is in gtid_executed. No
 // statement can stop a commit there, so the test builds the same state: one session owns a GTID,
 // and another one creates the table outside the binlog.
-func TestCapture_WaitsForUncommittedCreateOfListedTable(t *testing.T) {
+func TestCapture_WaitsForCreateTableToFinishCommitting(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, "MySQL", nil)
 	const create = "CREATE TABLE made (id int PRIMARY KEY); INSERT INTO made VALUES (1)"

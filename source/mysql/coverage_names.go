@@ -24,9 +24,9 @@ func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string,
 	return c.storeTablesAsCaptured(ctx, []string{table}, []string{table}, at.encode(), source.CauseRecreated)
 }
 
-// tableNamesBeforeRenames returns each table's original name, under which it was first captured.
+// originalTableNames returns each table's original name, under which it was first captured.
 // The name is "" for a table that is not being published, or whose topic belongs to another table.
-func (c *capturedTableTracker) tableNamesBeforeRenames(tables []string) []string {
+func (c *capturedTableTracker) originalTableNames(tables []string) []string {
 	first := make([]string, len(tables))
 	for i, table := range tables {
 		if known, ok := c.storedEntryForTable(table); ok && known.Until == "" && reserveTopicForTable(c.selector, table) == nil {

@@ -114,7 +114,7 @@ func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at posit
 	if err := c.reserveTopicsForAllTables(ctx, at); err != nil {
 		return err
 	}
-	return c.syncTablesOnceCaughtUp(ctx, at)
+	return c.updateTablesIfCaughtUp(ctx, at)
 }
 
 // willSkipTable reports whether a table's changes will not be published. Either the table is
@@ -152,7 +152,7 @@ func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table 
 	}
 	covered := c.memory.CapturedTables()
 	i := slices.IndexFunc(covered, func(known source.Coverage) bool { return known.Table == table })
-	if isReplayingBinlogBefore(covered[i].Until, at) {
+	if isRereadingEventsBefore(covered[i].Until, at) {
 		return nil
 	}
 	c.skipped.deleteIf(func(name string) bool { return name == table })
@@ -165,11 +165,11 @@ func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table 
 	return c.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
-// isReplayingBinlogBefore reports whether the stream is rereading events from before stoppedAt.
+// isRereadingEventsBefore reports whether the stream is rereading events from before stoppedAt.
 // stoppedAt is the position at which a table was dropped or stopped being published. The result is
 // false if the two positions cannot be compared, because they come from different kinds of database
 // or from unrelated servers, as after `recover --new-slot`.
-func isReplayingBinlogBefore(stoppedAt source.Position, current position) bool {
+func isRereadingEventsBefore(stoppedAt source.Position, current position) bool {
 	from, err := parsePosition(stoppedAt)
 	return err == nil && from.hasReached(current) && !current.hasReached(from)
 }

@@ -84,7 +84,7 @@ func TestCapture_SkipsUnpublishableTableAndContinuesWithOthers(t *testing.T) {
 
 // When the stream reaches the binlog position at which it was opened, it reads the key from the
 // catalog. Later rows in the binlog may still lack that key.
-func TestCapture_RecordsMissedChangesFromBeforeTableHadPrimaryKey(t *testing.T) {
+func TestCapture_RecordsGapWhileTableHasNoPrimaryKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY)", "CREATE TABLE log (v int)")
 		s := db.open(t, db.everything(t))
@@ -258,7 +258,7 @@ func TestCapture_TableRecreatedAfterRenameTakesOverTheKafkaTopic(t *testing.T) {
 	})
 }
 
-func TestCapture_JoinTableNeedsNoPrimaryKeyIfItOnlyRepublishesParentRows(t *testing.T) {
+func TestCapture_AcceptsJoinTableWithoutPrimaryKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE products (id int PRIMARY KEY)", "CREATE TABLE pairs (category_id int, product_id int)")
 		file := newRouter(t, route.Rule{Match: db.prefix() + "products"}, route.Rule{

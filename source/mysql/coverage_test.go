@@ -99,7 +99,7 @@ func TestCapture_RecordsMissedChangesIfExistingTableIsCapturedLater(t *testing.T
 	})
 }
 
-func TestCapture_RecordsMissedChangesForTableRenamedToCapturedName(t *testing.T) {
+func TestCapture_RecordsGapIfTableIsCapturedAfterRename(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE old (id int PRIMARY KEY)", "INSERT INTO old VALUES (1)")
 		p := db.begin(t, columns{"t": nil, "renamed": nil})
@@ -485,7 +485,7 @@ func TestPrepareFirstStart_RepeatedCallKeepsListOfCapturedTables(t *testing.T) {
 	})
 }
 
-func TestValidateSeek_ChecksPositionAndReportsWhetherChangesAreSkipped(t *testing.T) {
+func TestValidateSeek_ReportsWhetherSeekSkipsChanges(t *testing.T) {
 	t.Parallel()
 	test := func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)

@@ -28,7 +28,7 @@ type decoder struct {
 	log            *slog.Logger
 
 	at               position       // the end of the last complete transaction
-	moved            bool           // at has changed since takeNewPosition
+	moved            bool           // at has changed since takeNextCheckpoint
 	advanced         bool           // the current event has moved the position
 	ended            transactionEnd // file and offset of the last complete transaction's end
 	file             string         // the current binlog file; "" if unknown
@@ -44,7 +44,7 @@ type decoder struct {
 	domains             []uint32                // MariaDB's GTID domains, as listed at the start of the file
 	deletedDomainGTIDs  []gtid.MariaID          // the last GTID of each domain that the server has deleted
 	guesses             map[string]catalogGuess // by table
-	// sideEffects caches the results of whyMayChangeOtherTables for uncaptured tables.
+	// sideEffects caches the results of describeSideEffects for uncaptured tables.
 	sideEffects map[uncapturedTable]string
 }
 
@@ -66,12 +66,12 @@ func (dec *decoder) processEvent(ctx context.Context, b *source.Batch, e *events
 func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *events.Event) error {
 	switch kind := e.Header.EventType; kind {
 	case replication.TABLE_MAP_EVENT:
-		return dec.runOrBufferForXA(e, func() error { return dec.tables.handleTableMap(ctx, e) })
+		return dec.processOrBufferEvent(e, func() error { return dec.tables.handleTableMap(ctx, e) })
 	case replication.WRITE_ROWS_EVENTv1, replication.UPDATE_ROWS_EVENTv1, replication.DELETE_ROWS_EVENTv1,
 		replication.WRITE_ROWS_EVENTv2, replication.UPDATE_ROWS_EVENTv2, replication.DELETE_ROWS_EVENTv2,
 		replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, replication.MARIADB_UPDATE_ROWS_COMPRESSED_EVENT_V1,
 		replication.MARIADB_DELETE_ROWS_COMPRESSED_EVENT_V1, replication.PARTIAL_UPDATE_ROWS_EVENT:
-		return dec.runOrBufferForXA(e, func() error { return dec.handleRowsEvent(ctx, b, e) })
+		return dec.processOrBufferEvent(e, func() error { return dec.handleRowsEvent(ctx, b, e) })
 	case replication.GTID_EVENT, replication.ANONYMOUS_GTID_EVENT, replication.GTID_TAGGED_LOG_EVENT:
 		return dec.beginMySQLTransaction(e)
 	case replication.MARIADB_GTID_EVENT:
@@ -228,10 +228,10 @@ func (dec *decoder) handleGTIDList(e *events.Event) error {
 	return nil
 }
 
-// runOrBufferForXA handles an event that is valid only inside a transaction. In an ordinary
+// processOrBufferEvent handles an event that is valid only inside a transaction. In an ordinary
 // transaction, it calls the given function. In an XA transaction, it buffers the event until the
 // commit.
-func (dec *decoder) runOrBufferForXA(e *events.Event, do func() error) error {
+func (dec *decoder) processOrBufferEvent(e *events.Event, do func() error) error {
 	if !dec.tx.open {
 		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
@@ -370,9 +370,9 @@ func copyRow(b *source.Batch, row []source.Value) []source.Value {
 	return copied
 }
 
-// takeNewPosition returns the end of the last complete transaction. It returns false if that
+// takeNextCheckpoint returns the end of the last complete transaction. It returns false if that
 // position was already returned, or if a prepared XA transaction blocks the checkpoint.
-func (dec *decoder) takeNewPosition() (transactionEnd, bool) {
+func (dec *decoder) takeNextCheckpoint() (transactionEnd, bool) {
 	if !dec.moved || dec.preparedXABlocksCheckpoint() {
 		return transactionEnd{}, false
 	}

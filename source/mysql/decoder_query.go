@@ -53,7 +53,7 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 		if dec.tx.xid != "" { // buffered along with the transaction's rows
 			return dec.bufferXAEvent(e)
 		}
-		dec.handleRollbackTo(ctx, b, s.Savepoint)
+		dec.handleRollbackToSavepoint(ctx, b, s.Savepoint)
 		return nil
 	case ddl.Savepoint:
 		if dec.tx.xid != "" {
@@ -66,7 +66,7 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 	default:
 	}
 	if s.Edit != nil {
-		if err := dec.handleStatementDML(ctx, b, e, s.Edit, vars, sql); err != nil {
+		if err := dec.handleStatementBasedDML(ctx, b, e, s.Edit, vars, sql); err != nil {
 			return err
 		}
 	}
@@ -111,7 +111,7 @@ func (dec *decoder) handleLoadData(ctx context.Context, b *source.Batch, e *even
 	vars := parseStatusVars(rest[:variables], dec.tables.mariaDB)
 	sql := vars.statementToUTF8(rest[variables+schema+1:])
 	if s := ddl.Parse(sql, string(rest[variables:variables+schema]), vars.dialect); s.Edit != nil {
-		return dec.handleStatementDML(ctx, b, e, s.Edit, vars, sql)
+		return dec.handleStatementBasedDML(ctx, b, e, s.Edit, vars, sql)
 	}
 	return nil
 }
@@ -222,7 +222,7 @@ func (dec *decoder) requestBackfillIfKeyChanged(ctx context.Context, table strin
 	if formerKey == nil {
 		return nil
 	}
-	if changed, err := dec.tables.didPrimaryKeyChangeIDs(ctx, table, formerKey, reusedNames); err != nil || !changed {
+	if changed, err := dec.tables.didNewPrimaryKeyAlterMessages(ctx, table, formerKey, reusedNames); err != nil || !changed {
 		return err
 	}
 	return dec.coverage.requestBackfillForNewPrimaryKey(ctx, table, dec.at)
@@ -260,7 +260,7 @@ func (dec *decoder) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement
 	}
 	maps.DeleteFunc(dec.tables.published, func(table string, _ *source.Table) bool { return gone.has(table) })
 	maps.DeleteFunc(dec.guesses, func(table string, _ catalogGuess) bool { return gone.has(table) })
-	first := dec.coverage.tableNamesBeforeRenames(old)
+	first := dec.coverage.originalTableNames(old)
 	if err := dec.coverage.markTablesAsDropped(ctx, gone, dec.at); err != nil {
 		return err
 	}
@@ -302,7 +302,7 @@ func isOnlineSchemaChangeCopyOf(name, table string) bool {
 // name of a captured table. If the captured table is empty now, publishing a truncate is correct
 // either way. Otherwise the table needs a backfill.
 func (dec *decoder) handleAmbiguousTruncate(ctx context.Context, b *source.Batch, table string) error {
-	if !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.isPendingCapture(table) {
+	if !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.isWaitingToBeCaptured(table) {
 		return nil
 	}
 	empty, err := dec.coverage.catalog.findEmptyTables(ctx, []string{table})

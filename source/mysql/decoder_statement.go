@@ -26,14 +26,14 @@ type uncapturedTable struct {
 	temporary bool // the statement used temporary tables, and this may be one
 }
 
-// handleStatementDML handles DML that was logged as a statement instead of as rows. A DELETE of all
-// rows is published as a truncate. For any other statement, a gap (missed changes) is recorded for
-// each captured table that the statement may have changed, directly or through a trigger, a view or
-// a function.
-func (dec *decoder) handleStatementDML(ctx context.Context, b *source.Batch, e *events.Event, edit *ddl.Edit, vars statusVars, sql string) error {
+// handleStatementBasedDML handles DML that was logged as a statement instead of as rows. A DELETE
+// of all rows is published as a truncate. For any other statement, a gap (missed changes) is
+// recorded for each captured table that the statement may have changed, directly or through a
+// trigger, a view or a function.
+func (dec *decoder) handleStatementBasedDML(ctx context.Context, b *source.Batch, e *events.Event, edit *ddl.Edit, vars statusVars, sql string) error {
 	temporary := mayUseTemporaryTable(e)
 	for _, table := range edit.Tables {
-		if table = dec.normalizeName(table); !dec.selector.Captures(table) || temporary && !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.isPendingCapture(table) {
+		if table = dec.normalizeName(table); !dec.selector.Captures(table) || temporary && !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.isWaitingToBeCaptured(table) {
 			continue
 		}
 		if !edit.Empties || temporary || dec.tx.xid != "" {
@@ -55,7 +55,7 @@ func (dec *decoder) handleStatementDML(ctx context.Context, b *source.Batch, e *
 	if len(within) == 0 {
 		return nil
 	}
-	why, err := dec.whyMayChangeOtherTables(ctx, edit, temporary)
+	why, err := dec.describeSideEffects(ctx, edit, temporary)
 	if err != nil || why == "" {
 		return err
 	}
@@ -97,9 +97,9 @@ func statementBasedBinlogFault(table, redactedSQL string) *kafkasync.Fault {
 	}
 }
 
-// whyMayChangeOtherTables returns why a statement may have changed tables that it does not name, or
+// describeSideEffects returns why a statement may have changed tables that it does not name, or
 // "" if it cannot have.
-func (dec *decoder) whyMayChangeOtherTables(ctx context.Context, edit *ddl.Edit, usesTempTables bool) (why string, err error) {
+func (dec *decoder) describeSideEffects(ctx context.Context, edit *ddl.Edit, usesTempTables bool) (why string, err error) {
 	switch {
 	case edit.Unclear:
 		return "kafkasync does not recognize this kind of statement", nil
@@ -110,7 +110,7 @@ func (dec *decoder) whyMayChangeOtherTables(ctx context.Context, edit *ddl.Edit,
 		one := uncapturedTable{dec.normalizeName(table), usesTempTables}
 		why, known := dec.sideEffects[one]
 		if !known {
-			if why, err = dec.tables.catalog.whyMayChangeOtherTables(ctx, one.table, usesTempTables); err != nil {
+			if why, err = dec.tables.catalog.describeSideEffects(ctx, one.table, usesTempTables); err != nil {
 				return "", err
 			}
 			if len(dec.sideEffects) >= maxCached {

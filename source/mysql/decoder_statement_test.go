@@ -45,7 +45,7 @@ func TestStatementFormatDML_IsIgnoredForUncapturedTables(t *testing.T) {
 	})
 }
 
-func TestStatementFormatDML_RecordsMissedChangesIfSideEffectsArePossible(t *testing.T) {
+func TestStatementFormatDML_RecordsGapForIndirectlyChangedTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 		audit := devtest.DatabaseOnMySQL(t, server)
@@ -113,7 +113,7 @@ func TestStatementFormatDML_RecordsMissedChangesIfUserCannotSeeTable(t *testing.
 	})
 }
 
-func TestLoggedStatement_IsParsedDespiteMariaDBSetStatementPrefix(t *testing.T) {
+func TestLoggedStatement_MariaDBPrefixIsIgnored(t *testing.T) {
 	db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN (20))")
 	p := db.begin(t, columns{"t": nil})
 	db.run(t, "SET STATEMENT lock_wait_timeout = 500 FOR TRUNCATE TABLE t", "SET STATEMENT lock_wait_timeout = 500, max_statement_time = 900 FOR ALTER TABLE t DROP PARTITION a", "INSERT INTO t VALUES (11)")

@@ -140,9 +140,9 @@ func TestXA_WarnsOnceIfTransactionStaysPreparedTooLong(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(preparedXAWarnAfter / 2) //nolint:forbidigo // the bubble's time
-			dec.warnOfLongPreparedXA(t.Context())
+			dec.warnIfXAStaysPrepared(t.Context())
 		}
-		dec.warnOfLongPreparedXA(t.Context())
+		dec.warnIfXAStaysPrepared(t.Context())
 		if got := said.String(); strings.Count(got, "XA ROLLBACK") != 1 || !strings.Contains(got, "'first'") || strings.Contains(got, "'second'") {
 			t.Errorf("got the log %q, want the first transaction once", got)
 		}
@@ -151,7 +151,7 @@ func TestXA_WarnsOnceIfTransactionStaysPreparedTooLong(t *testing.T) {
 
 // A server may purge files whose last events are still in transit, or that hold a prepared XA
 // transaction.
-func TestStream_AddsPurgedGTIDsToPositionOnlyAfterReadingToEndOfBinlog(t *testing.T) {
+func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 	set := func(text string) gtid.Set {
 		parsed, err := gtid.ParseSet(text)
 		if err != nil {
@@ -220,7 +220,7 @@ func TestDecoder_EmitsTruncateWhenServerRestartEmptiesMemoryTable(t *testing.T) 
 	var b source.Batch
 	const sql = "DELETE FROM " + table
 	edit := ddl.Parse(sql, "", ddl.Dialect{MariaDB: true}).Edit
-	if err := dec.handleStatementDML(t.Context(), &b, newEvent(t, replication.QUERY_EVENT, 0, nil), edit, statusVars{}, sql); err != nil {
+	if err := dec.handleStatementBasedDML(t.Context(), &b, newEvent(t, replication.QUERY_EVENT, 0, nil), edit, statusVars{}, sql); err != nil {
 		t.Fatal(err)
 	}
 	if len(b.Changes) != 1 || b.Changes[0].Op != kafkasync.Truncated || len(dec.coverage.pendingGaps) != 0 {
@@ -229,7 +229,7 @@ func TestDecoder_EmitsTruncateWhenServerRestartEmptiesMemoryTable(t *testing.T) 
 }
 
 // MariaDB 11.4 and later omit the end offset of most events.
-func TestDecoder_TracksOffsetWithoutLogPos(t *testing.T) {
+func TestDecoder_ComputesOffsetIfEventOmitsIt(t *testing.T) {
 	dec := newDecoder(kindMariaDB)
 	dec.file, dec.offset = "binlog.000001", 1000
 	gtid := make([]byte, 19)
@@ -257,7 +257,7 @@ func TestDecoder_TracksOffsetWithoutLogPos(t *testing.T) {
 			t.Fatalf("%s: %v", step.what, err)
 		}
 		pos := source.Position("")
-		if at, moved := dec.takeNewPosition(); moved {
+		if at, moved := dec.takeNextCheckpoint(); moved {
 			pos = at.at.encode()
 		}
 		if dec.offset != step.want || pos != step.pos {
@@ -339,7 +339,7 @@ func TestIsReadOnly_ParsesBooleanAndEnumValues(t *testing.T) {
 }
 
 // The test servers are single-node Galera clusters.
-func TestMariaDBStatus_RunningReplicaOrMultiNodeGaleraCountsAsReplicating(t *testing.T) {
+func TestMariaDBStatus_ShowsWhetherServerIsReplicating(t *testing.T) {
 	for _, c := range []struct {
 		counter, value string
 		want           bool

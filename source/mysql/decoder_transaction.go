@@ -300,9 +300,9 @@ func (dec *decoder) setSavepoint(b *source.Batch, name string) {
 	dec.tx.savepoints[name] = dec.returnedChangeCount + len(b.Changes)
 }
 
-// handleRollbackTo handles a ROLLBACK TO. If the savepoint is unknown, any change of the
+// handleRollbackToSavepoint handles a ROLLBACK TO. If the savepoint is unknown, any change of the
 // transaction may have been rolled back.
-func (dec *decoder) handleRollbackTo(ctx context.Context, b *source.Batch, savepoint string) {
+func (dec *decoder) handleRollbackToSavepoint(ctx context.Context, b *source.Batch, savepoint string) {
 	last, known := dec.tx.savepoints[savepoint]
 	if known {
 		truncateBatch(b, max(0, last-dec.returnedChangeCount))

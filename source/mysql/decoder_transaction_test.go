@@ -58,7 +58,7 @@ func TestXA_PublishedAtCommit(t *testing.T) {
 }
 
 // An application may have died, and left its transaction prepared for good.
-func TestXA_PreparedTransactionDoesNotDelayCaptureOfNewlyConfiguredTable(t *testing.T) {
+func TestXA_PreparedTransactionDoesNotBlockNewTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)")
 		p := db.begin(t, columns{"t": nil})
@@ -134,7 +134,7 @@ func TestXA_StreamStopsIfPreparedTransactionExceedsBufferLimit(t *testing.T) {
 const manyRows = "INSERT INTO t (id) WITH RECURSIVE some AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM some WHERE n < 900) SELECT a.n * 1000 + b.n FROM some a JOIN some b ON b.n < 20"
 
 // MariaDB logs these transactions, with a ROLLBACK.
-func TestRollback_DiscardsChangesOrRequiresBackfillIfAlreadyPublished(t *testing.T) {
+func TestRollback_ChangesAreDiscardedOrRepairedByBackfill(t *testing.T) {
 	for _, c := range []struct {
 		name      string
 		run       []string

@@ -131,9 +131,9 @@ func (p *preparedXA) freeBufferedEvents(b *xaBranch) {
 // preparedXAWarnAfter is how long an XA transaction may stay prepared before a warning is logged.
 const preparedXAWarnAfter = time.Minute
 
-// warnIfXAHoldsCheckpoint warns once when a prepared XA transaction has blocked the checkpoint for
+// warnIfXABlocksCheckpoint warns once when a prepared XA transaction has blocked the checkpoint for
 // preparedXAWarnAfter. A restart would reread the whole binlog after that checkpoint.
-func (dec *decoder) warnIfXAHoldsCheckpoint(ctx context.Context) {
+func (dec *decoder) warnIfXABlocksCheckpoint(ctx context.Context) {
 	if !dec.preparedXABlocksCheckpoint() || dec.prepared.warned || time.Since(dec.prepared.since) < preparedXAWarnAfter {
 		return
 	}
@@ -142,10 +142,10 @@ func (dec *decoder) warnIfXAHoldsCheckpoint(ctx context.Context) {
 		"xids", strings.Join(slices.Sorted(maps.Keys(dec.prepared.byXID)), " "))
 }
 
-// warnOfLongPreparedXA warns once about each MySQL XA transaction that has stayed prepared for
+// warnIfXAStaysPrepared warns once about each MySQL XA transaction that has stayed prepared for
 // preparedXAWarnAfter, because its application may have died. The checkpoint still advances, but a
 // restart rereads the transaction, so the server must keep its binlog file.
-func (dec *decoder) warnOfLongPreparedXA(ctx context.Context) {
+func (dec *decoder) warnIfXAStaysPrepared(ctx context.Context) {
 	if dec.at.kind != kindMySQL {
 		return
 	}

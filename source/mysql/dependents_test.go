@@ -55,7 +55,7 @@ func TestStream_ReportsAlteredTableBeforeCheckpointPassesTheDDL(t *testing.T) {
 	})
 }
 
-func TestStream_FlagsUpdateWhoseOldAndNewValuesDifferButDecodeToSameText(t *testing.T) {
+func TestStream_FlagsChangeThatDecodedValuesHide(t *testing.T) {
 	onOwn(t, map[string]string{"binlog_row_metadata": "MINIMAL"}, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "SET NAMES utf8mb4",
 			"CREATE TABLE t (id int PRIMARY KEY, vote enum('👍', '👎') COLLATE utf8mb4_bin, n int)",

@@ -64,7 +64,7 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 		// MariaDB would turn a long IN list into a subquery, and might then scan the whole table.
 		own = fmt.Sprintf("max_statement_time = %g, in_predicate_conversion_threshold = 0", documents.Timeout.Seconds())
 	}
-	for _, setting := range append(c.source.sessionSettingsForSelects(), "SESSION "+groupConcatSetting+", "+sqlModeAssignmentSQL()+", "+own) {
+	for _, setting := range append(c.source.sessionSettingsForSelects(), "SESSION "+groupConcatSetting+", "+sqlToSetSQLMode()+", "+own) {
 		if _, err := execSQL(ctx, c.session.conn, "preparing to load documents", "SET "+setting); err != nil {
 			return err
 		}
@@ -135,17 +135,17 @@ func (s *Source) newCommitVisibilityCheck(commits []source.Commit) documents.Vis
 		case s.mariaDB():
 			return w.pollVisibilityOnMariaDB(ctx, c.session)
 		case c.session.server.gtid:
-			return w.pollGTIDs(ctx, c.session)
+			return w.pollVisibilityByGTID(ctx, c.session)
 		}
-		return w.pollSemiSyncWaits(ctx, c.session)
+		return w.pollVisibilityWithoutGTIDs(ctx, c.session)
 	}
 }
 
-// pollGTIDs checks whether the awaited commits are visible on MySQL, by looking for their GTIDs in
-// gtid_executed. If some are not there, a second query checks whether they are still committing
-// (gtid_owned). A transaction that commits between these two queries is in neither result, and
-// appears to be missing until the next poll.
-func (w *commitWatch) pollGTIDs(ctx context.Context, c *session) (a documents.Visibility, err error) {
+// pollVisibilityByGTID checks whether the awaited commits are visible on MySQL, by looking for
+// their GTIDs in gtid_executed. If some are not there, a second query checks whether they are still
+// committing (gtid_owned). A transaction that commits between these two queries is in neither
+// result, and appears to be missing until the next poll.
+func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *session) (a documents.Visibility, err error) {
 	done, err := c.queryLastCommittedPosition(ctx, false)
 	if err != nil {
 		return a, err
@@ -167,10 +167,10 @@ func (w *commitWatch) pollGTIDs(ctx context.Context, c *session) (a documents.Vi
 	return a, err
 }
 
-// pollSemiSyncWaits checks whether the awaited commits have become visible to queries. It is for
-// MySQL servers that have GTIDs turned off. Such a server shows only how many commit groups are
-// waiting for a semi-sync replica.
-func (w *commitWatch) pollSemiSyncWaits(ctx context.Context, c *session) (documents.Visibility, error) {
+// pollVisibilityWithoutGTIDs checks whether the awaited commits have become visible to queries. It
+// is for MySQL servers that have GTIDs turned off. Such a server shows only how many commit groups
+// are waiting for a semi-sync replica.
+func (w *commitWatch) pollVisibilityWithoutGTIDs(ctx context.Context, c *session) (documents.Visibility, error) {
 	now, err := c.querySemiSyncCounters(ctx)
 	if err != nil {
 		return documents.Visibility{}, err

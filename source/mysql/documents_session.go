@@ -20,12 +20,12 @@ import (
 // the size overflowed to 0, and the aggregate came back as "".
 const groupConcatSetting = "group_concat_max_len = 250000000"
 
-// sqlModeAssignmentSQL returns the assignment that copies some flags of the server's global
+// sqlToSetSQLMode returns the assignment that copies some flags of the server's global
 // sql_mode into the session. These flags, such as ANSI_QUOTES, change what the user's query means,
 // and are harmless to the SQL that kafkasync generates. The other flags are not copied:
 // NO_ZERO_DATE would hide rows whose key is a zero date, and PAD_CHAR_TO_FULL_LENGTH would change
 // keys.
-func sqlModeAssignmentSQL() string {
+func sqlToSetSQLMode() string {
 	modes := []string{"@@sql_mode"}
 	for _, mode := range []string{
 		"ANSI_QUOTES", "PIPES_AS_CONCAT", "REAL_AS_FLOAT", "NO_UNSIGNED_SUBTRACTION", "TIME_TRUNCATE_FRACTIONAL", "TIME_ROUND_FRACTIONAL",

@@ -203,7 +203,7 @@ func (s *Source) classifyBinlogDumpError(d *dump, from server, err error) error 
 	err = classifyError(err, "reading the binlog of "+from.host)
 	if serverErr != nil && serverErr.Code == mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG {
 		if _, lost := faultForBinlogReadError(serverErr.Message); lost {
-			return source.WrapAsLostLog(err)
+			return source.WrapInLostError(err)
 		}
 	}
 	return err

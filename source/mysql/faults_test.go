@@ -142,7 +142,7 @@ func TestOpen_RecordsMissedChangesIfBinlogWasTruncated(t *testing.T) {
 }
 
 // Local writes do not count as catching up with another server's transactions.
-func TestOpen_WaitForMissingGTIDsTimesOutDespiteUnrelatedWritesOnServer(t *testing.T) {
+func TestOpen_DoesNotCountLocalWritesAsCatchingUp(t *testing.T) {
 	db, p := readOne(t, devtest.MariaDB(t))
 	s := db.open(t, db.selector(columns{"t": nil}))
 	s.SetPatience(200 * time.Millisecond)
@@ -370,7 +370,7 @@ func eventually(t *testing.T, done func() bool) {
 }
 
 // A replica restored from a backup has no binlog entries for a domain that has been idle since.
-func TestFailover_MariaDBResumesIfGTIDDomainMissingFromBinlogHasNoNewWrites(t *testing.T) {
+func TestFailover_ResumesIfMariaDBBinlogLacksIdleGTIDDomain(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, "MariaDB", nil)
 	db, p := readOne(t, server)

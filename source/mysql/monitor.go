@@ -317,12 +317,12 @@ func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error)
 	}
 	m.semiSync.setWaitsForReplica(r.semiSync)
 	switch {
-	case r.isReadOnlyAndUnlogged():
+	case r.isReadOnlyNonLoggingReplica():
 		return r, m.endStreamWithFault(unloggedChangesFault(c.server.host, r.disabledLogVariable))
 	case r.readOnly && len(m.server.source.address.hosts) > 1:
 		return r, m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the server at %s no longer accepts writes", c.server.host)})
 	}
-	m.server.source.warnIfReplicationUnlogged(ctx, c.server.host, r)
+	m.server.source.warnIfReplicaDoesNotLog(ctx, c.server.host, r)
 	return r, nil
 }
 

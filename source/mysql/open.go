@@ -37,7 +37,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.PipelineSt
 	at.readFromServer = savedFilePosition(memory).server
 	c, err := s.connectForResume(ctx, at)
 	checkpoint := at
-	if err = s.catchUp.makeRetryableWhileCatchingUp(err); err != nil {
+	if err = s.catchUp.asRetryableIfCatchingUp(err); err != nil {
 		if c, at, err = s.skipLostTransactions(ctx, err, at, memory); err != nil {
 			return nil, s.recordGapsIfBinlogLost(ctx, err, memory, at)
 		}
@@ -47,7 +47,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.PipelineSt
 	if err != nil {
 		return nil, err
 	}
-	if r.isReadOnlyAndUnlogged() {
+	if r.isReadOnlyNonLoggingReplica() {
 		return nil, unloggedChangesFault(c.server.host, r.disabledLogVariable)
 	}
 	if err := s.detectBinlogTruncation(ctx, c, memory, at); err != nil {
@@ -101,7 +101,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err != nil {
 		return "", err
 	}
-	if r.isReadOnlyAndUnlogged() {
+	if r.isReadOnlyNonLoggingReplica() {
 		return "", unloggedChangesFault(c.server.host, r.disabledLogVariable)
 	}
 	// Read the position before listing the tables, so that all rows of a table created in between

@@ -29,7 +29,7 @@ func TestFilePosition_OrdersInnoDBBinlogFiles(t *testing.T) {
 
 // A large transaction is sent with the name of the file in which it ends. Its size would look like
 // an offset past the end of the binlog.
-func TestMonitor_InfersStreamOffsetFromGTIDForInnoDBBasedBinlog(t *testing.T) {
+func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 	const file = "binlog-000003.ibb"
 	at := func(position source.Position) position {
 		p, err := parsePosition(position)
@@ -63,7 +63,7 @@ func TestMonitor_InfersStreamOffsetFromGTIDForInnoDBBasedBinlog(t *testing.T) {
 	}
 }
 
-func TestCheckpoint_DoesNotAwaitReplicaAckIfMariaDBBinlogFileIsUnknown(t *testing.T) {
+func TestSemiSync_DoesNotDelayMariaDBPositionWithoutFileName(t *testing.T) {
 	if _, ok := newSemiSync(true).takeCommittedPosition(func() (transactionEnd, bool) { return transactionEnd{at: position{kind: kindMariaDB}}, true }); !ok {
 		t.Error("got no position, and no answer of the server could release it")
 	}

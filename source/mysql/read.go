@@ -97,7 +97,7 @@ func (r *reader) disconnect() {
 // Next implements source.Reader.
 func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	var progress source.Progress
-	err := r.runWithTableReadPlan(ctx, page.Table, b, func(p *readPlan) (err error) {
+	err := r.withReadPlan(ctx, page.Table, b, func(p *readPlan) (err error) {
 		progress, err = r.readPage(ctx, p, page, b)
 		return err
 	})
@@ -110,7 +110,7 @@ func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (s
 // BuildRowWithZeroKey implements source.Reader. It fills b with one row whose key columns have zero
 // values, for a message about an empty table.
 func (r *reader) BuildRowWithZeroKey(ctx context.Context, table string, b *source.Batch) error {
-	return r.runWithTableReadPlan(ctx, table, b, func(p *readPlan) error {
+	return r.withReadPlan(ctx, table, b, func(p *readPlan) error {
 		if err := r.initRowDecoder(ctx, p); err != nil {
 			return err
 		}
@@ -133,10 +133,10 @@ func (r *reader) initRowDecoder(ctx context.Context, p *readPlan) error {
 	return stmt.Close()
 }
 
-// runWithTableReadPlan calls read with a table's readPlan, which says which columns to select and
+// withReadPlan calls read with a table's readPlan, which says which columns to select and
 // which index to scan. If the table was altered after the plan was cached, read runs again with a
 // new plan. On failure the connection is closed, because part of a result may still be in flight.
-func (r *reader) runWithTableReadPlan(ctx context.Context, table string, b *source.Batch, read func(*readPlan) error) error {
+func (r *reader) withReadPlan(ctx context.Context, table string, b *source.Batch, read func(*readPlan) error) error {
 	b.Reset()
 	err := r.connect(ctx)
 	if err != nil {
@@ -179,7 +179,7 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 			return progress, r.classifyPageReadError(ctx, p, page, err)
 		}
 	}
-	after, err := p.afterCursorSQL(page.After, r.utcOffset)
+	after, err := p.conditionAfterCursor(page.After, r.utcOffset)
 	if err != nil {
 		return progress, fmt.Errorf("reading rows of %s after %q: %w", page.Table, page.After, err)
 	}
@@ -191,7 +191,7 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 		if after != "" {
 			after = "(" + after + ") AND "
 		}
-		if err = r.fetchRows(ctx, p, p.pageSQLWithTableRef(p.nameForFilteredRead, "SELECT "+list, page.Limit, after+"("+page.Where+"\n)"), b, &progress); err != nil {
+		if err = r.fetchRows(ctx, p, p.pageSQLFromTable(p.nameForFilteredRead, "SELECT "+list, page.Limit, after+"("+page.Where+"\n)"), b, &progress); err != nil {
 			return progress, r.classifyPageReadError(ctx, p, page, err)
 		}
 		if progress.Read > 0 {

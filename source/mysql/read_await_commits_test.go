@@ -2,7 +2,7 @@ package mysql
 
 import "testing"
 
-func TestSemiSyncCounters_AlsoAwaitQueuedCommitGroup(t *testing.T) {
+func TestSemiSync_WaitsForQueuedCommitGroup(t *testing.T) {
 	before := semiSyncCounters{waiting: 1, ended: 10}
 	for now, want := range map[semiSyncCounters]bool{
 		{waiting: 1, ended: 10}: false,

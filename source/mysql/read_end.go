@@ -15,7 +15,7 @@ var _ source.EndReader = (*reader)(nil)
 // rows up to the table's current last key.
 func (r *reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error) {
 	b := new(source.Batch)
-	err = r.runWithTableReadPlan(ctx, table, b, func(p *readPlan) error {
+	err = r.withReadPlan(ctx, table, b, func(p *readPlan) error {
 		// Switch the session to UTC. The returned condition may contain TIMESTAMP literals, and the
 		// backfill evaluates it in UTC later.
 		if err := r.setSchemaAndTimeZone(ctx, p, source.Page{}); err != nil {
@@ -34,7 +34,7 @@ func (r *reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (whe
 		if err != nil {
 			return err
 		}
-		behind, err := p.afterCursorSQL(last, 0)
+		behind, err := p.conditionAfterCursor(last, 0)
 		where, shape = "NOT ("+behind+")", p.schemaHash
 		return err
 	})

@@ -65,9 +65,9 @@ func (o sortKey) orderBySQL() string {
 	return strings.Join(parts, ", ")
 }
 
-// afterKeySQL returns the SQL condition for the rows that sort after lastKey. The condition
+// conditionAfterKey returns the SQL condition for the rows that sort after lastKey. The condition
 // compares the columns one by one, because the server cannot seek in an index with (a, b) > (1, 2).
-func (o sortKey) afterKeySQL(lastKey []string) (string, error) {
+func (o sortKey) conditionAfterKey(lastKey []string) (string, error) {
 	if len(lastKey) != len(o) {
 		return "", errors.New("the table's key now has a different number of columns")
 	}
@@ -144,10 +144,10 @@ func (p *readPlan) encodeCursor(b *rows.Buffer) (string, error) {
 	return string(text), nil
 }
 
-// afterCursorSQL returns the condition for the rows that follow the cursor last (see encodeCursor).
-// It returns "" if the table's key or columns have changed since the cursor was made. The argument
-// ahead is the session's offset from UTC.
-func (p *readPlan) afterCursorSQL(last string, ahead time.Duration) (string, error) {
+// conditionAfterCursor returns the condition for the rows that follow the cursor last (see
+// encodeCursor). It returns "" if the table's key or columns have changed since the cursor was
+// made. The argument ahead is the session's offset from UTC.
+func (p *readPlan) conditionAfterCursor(last string, ahead time.Duration) (string, error) {
 	parts := strings.Split(last, ",")
 	if parts[0] != p.schemaHash {
 		return "", nil
@@ -164,5 +164,5 @@ func (p *readPlan) afterCursorSQL(last string, ahead time.Duration) (string, err
 		}
 		parts[i+1] = text
 	}
-	return p.order.afterKeySQL(parts[1:])
+	return p.order.conditionAfterKey(parts[1:])
 }

@@ -105,7 +105,7 @@ func (s *Source) buildReadPlan(table string, facts *tableFacts) (*readPlan, erro
 	}
 	index := facts.chooseScanIndex(s.selector.Key(table, primary))
 	if index == nil {
-		return nil, noUsableIndexFault(table, p.name, names, facts.columnsIfIndexable(s.selector.Key(table, primary)))
+		return nil, noUsableIndexFault(table, p.name, names, facts.indexableColumnsOrNil(s.selector.Key(table, primary)))
 	}
 	p.table = &source.Table{Name: table, Columns: wanted, PrimaryKey: primary}
 	p.nameWithForceIndex, p.order = p.name+" FORCE INDEX ("+quoteName(index.name)+")", slices.Clone(index.parts)
@@ -169,9 +169,9 @@ func (f *tableFacts) chooseScanIndex(key []string) *indexFacts {
 	return best
 }
 
-// columnsIfIndexable returns the columns if an index can hold all of their values in full,
+// indexableColumnsOrNil returns the columns if an index can hold all of their values in full,
 // else nil.
-func (f *tableFacts) columnsIfIndexable(columns []string) []string {
+func (f *tableFacts) indexableColumnsOrNil(columns []string) []string {
 	// maxKeyBytes is InnoDB's limit for an index key. The constant named other is an upper bound
 	// for the size in bytes of a non-string column.
 	const maxKeyBytes, other = 3072, 32
@@ -238,11 +238,11 @@ func (r *reader) queryTableFacts(ctx context.Context, operation string, f *table
 // pageSQL returns the statement that reads up to limit rows in key order. after is the condition
 // for the start of the page.
 func (p *readPlan) pageSQL(selects string, limit int, after string) string {
-	return p.pageSQLWithTableRef(p.nameWithForceIndex, selects, limit, after)
+	return p.pageSQLFromTable(p.nameWithForceIndex, selects, limit, after)
 }
 
-// pageSQLWithTableRef is like pageSQL, with an explicit table reference.
-func (p *readPlan) pageSQLWithTableRef(table, selects string, limit int, after string) string {
+// pageSQLFromTable is like pageSQL, with an explicit table reference.
+func (p *readPlan) pageSQLFromTable(table, selects string, limit int, after string) string {
 	if after != "" {
 		after = " WHERE " + after
 	}

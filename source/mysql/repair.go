@@ -108,12 +108,12 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
 	defer cancel()
 	if s.mariaDB() { // MariaDB reveals a purge only to a dump request
-		if err := s.catchUp.makeRetryableWhileCatchingUp(s.validateSeek(ctx, at)); err != nil {
+		if err := s.catchUp.asRetryableIfCatchingUp(s.validateSeek(ctx, at)); err != nil {
 			return kept, s.withPipelineName(err)
 		}
 	}
 	c, err := s.connectForResume(ctx, at)
-	if err := s.catchUp.makeRetryableWhileCatchingUp(err); err != nil {
+	if err := s.catchUp.asRetryableIfCatchingUp(err); err != nil {
 		return kept, s.withPipelineName(err)
 	}
 	defer c.close()

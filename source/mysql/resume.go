@@ -68,7 +68,7 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 	if never, err := c.werePurgedGTIDsNeverLogged(ctx, from, gone); err != nil || never {
 		return err
 	}
-	return source.WrapAsLostLog(binlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
+	return source.WrapInLostError(binlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
 }
 
 // verifyResumeMariaDB checks that MariaDB's binlog has reached every GTID of a position. It cannot
@@ -93,7 +93,7 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	fault := lostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
 	case from.readFromServer == c.server.uuid && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
-		return &binlogLostError{source.WrapAsLostLog(fault), true} // domains deleted, or binlog reset
+		return &binlogLostError{source.WrapInLostError(fault), true} // domains deleted, or binlog reset
 	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
 		return newBinlogLostError(fault) // as in verifyResumeMySQL
 	case foreign && len(lacks) == at.DomainCount():
@@ -182,12 +182,12 @@ func (s *Source) verifyResumeAtFilePosition(ctx context.Context, c *session, at 
 	if slices.ContainsFunc(files, func(f binlogFile) bool { return f.name == at.file }) {
 		return nil
 	}
-	return source.WrapAsLostLog(binlogPurgedFault(errors.New("missing file: " + at.file)))
+	return source.WrapInLostError(binlogPurgedFault(errors.New("missing file: " + at.file)))
 }
 
-// hasOwnGTIDsInPosition reports whether a position contains transactions that originated on this
+// positionHasLocalGTIDs reports whether a position contains transactions that originated on this
 // server. It applies only to GTID positions; verifyResumeAtFilePosition checks file positions.
-func (c *session) hasOwnGTIDsInPosition(ctx context.Context, at position) (bool, error) {
+func (c *session) positionHasLocalGTIDs(ctx context.Context, at position) (bool, error) {
 	if at.kind != kindMariaDB {
 		return at.set.HasTransactionFrom(c.server.uuid), nil
 	}

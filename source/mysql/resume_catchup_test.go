@@ -33,11 +33,11 @@ func TestCatchUpTimer_WaitsWhileServerProgresses(t *testing.T) {
 			if step.lacks > 0 {
 				err = &behindError{lostTransactionsFault(nil), "db2:3306", step.lacks, position{}}
 			}
-			if got := p.makeRetryableWhileCatchingUp(err); kafkasync.ClassOf(got) != step.want {
+			if got := p.asRetryableIfCatchingUp(err); kafkasync.ClassOf(got) != step.want {
 				t.Errorf("step %d: got the error %v, want one of class %v", i+1, got, step.want)
 			}
 		}
-		if err := p.makeRetryableWhileCatchingUp(nil); err != nil {
+		if err := p.asRetryableIfCatchingUp(nil); err != nil {
 			t.Errorf("a server that has all: got %v", err)
 		}
 	})

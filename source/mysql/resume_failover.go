@@ -127,10 +127,10 @@ type catchUpTimer struct {
 // database failover.
 const catchUpTimerExpiry = 5 * time.Minute
 
-// makeRetryableWhileCatchingUp makes the error of verifyResume retryable if the server lacks
+// asRetryableIfCatchingUp makes the error of verifyResume retryable if the server lacks
 // transactions but may still be applying them. It returns err unchanged for any other error, or
 // once the server has made no progress for p.limit.
-func (p *catchUpTimer) makeRetryableWhileCatchingUp(err error) error {
+func (p *catchUpTimer) asRetryableIfCatchingUp(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	pause := time.Since(p.last)

@@ -28,7 +28,7 @@ type binlogLostError struct {
 func (e *binlogLostError) Unwrap() error { return e.error }
 
 func newBinlogLostError(fault error) error {
-	return &binlogLostError{source.WrapAsLostLog(fault), false}
+	return &binlogLostError{source.WrapInLostError(fault), false}
 }
 
 // recordGapsIfBinlogLost records a gap (missed changes) for all tables if err is a
@@ -84,7 +84,7 @@ func (s *Source) detectBinlogTruncation(ctx context.Context, c *session, memory 
 	if read.file == "" || read.server != c.server.uuid || !slices.ContainsFunc(memory.CapturedTables(), since) {
 		return nil
 	}
-	if own, err := c.hasOwnGTIDsInPosition(ctx, at); err != nil || !own {
+	if own, err := c.positionHasLocalGTIDs(ctx, at); err != nil || !own {
 		return err
 	}
 	files, err := c.binlogFiles(ctx)

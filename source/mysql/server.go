@@ -247,9 +247,9 @@ func statusShowsReplication(variable, value string) bool {
 	return err == nil && (n > 1 || n == 1 && variable == "Slaves_running")
 }
 
-// isReadOnlyAndUnlogged reports whether the server is read-only and does not log the changes that
-// it replicates. No change can then reach its binlog.
-func (r role) isReadOnlyAndUnlogged() bool { return r.appliesUnlogged && r.readOnly }
+// isReadOnlyNonLoggingReplica reports whether the server is read-only and does not log the changes
+// that it replicates. No change can then reach its binlog.
+func (r role) isReadOnlyNonLoggingReplica() bool { return r.appliesUnlogged && r.readOnly }
 
 // unloggedChangesFault returns the fault for a server that applies replicated changes without
 // logging them.
@@ -265,9 +265,9 @@ func unloggedChangesFault(host, setting string) *kafkasync.Fault {
 // the changes that it has already applied stay missing from the binlog.
 const backfillHint = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
 
-// warnIfReplicationUnlogged warns once if replicated changes are missing from the binlog,
+// warnIfReplicaDoesNotLog warns once if replicated changes are missing from the binlog,
 // and saves the result for the pipeline's status.
-func (s *Source) warnIfReplicationUnlogged(ctx context.Context, host string, r role) {
+func (s *Source) warnIfReplicaDoesNotLog(ctx context.Context, host string, r role) {
 	var why error
 	if r.appliesUnlogged {
 		why = s.withPipelineName(unloggedChangesFault(host, r.disabledLogVariable))

@@ -22,7 +22,7 @@ func wantWritableRead(t *testing.T, primary, replica *devstack.MySQL) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := replica.WaitExecuted(t.Context(), executed); err != nil {
+		if err := replica.WaitForGTIDs(t.Context(), executed); err != nil {
 			t.Fatal(err)
 		}
 	}

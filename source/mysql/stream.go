@@ -53,18 +53,18 @@ func (s *stream) startMonitor(ctx context.Context) {
 
 // Next implements source.Stream.
 func (s *stream) Next(ctx context.Context, b *source.Batch) error {
-	if err := s.gatherBatch(ctx, b); err != nil {
+	if err := s.awaitBatch(ctx, b); err != nil {
 		return err
 	}
 	s.decoder.trackPublishedChanges(b)
 	return nil
 }
 
-func (s *stream) gatherBatch(ctx context.Context, b *source.Batch) error {
+func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 	b.Reset()
 	var g source.BatchLinger
 	for {
-		if err := s.fillBatch(ctx, b); err != nil {
+		if err := s.addQueuedEventsToBatch(ctx, b); err != nil {
 			return s.source.withPipelineName(s.classifyDumpEnd(err))
 		}
 		b.Behind = max(0, s.monitor.lagBytes())
@@ -103,8 +103,8 @@ func (s *stream) awaitInput(ctx context.Context, until time.Time) error {
 	return nil
 }
 
-// fillBatch reads the events that have arrived, up to the limit of a batch.
-func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
+// addQueuedEventsToBatch reads the events that have arrived, up to the limit of a batch.
+func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) error {
 	defer s.catalog.close()
 	ended, err := s.readEvents(ctx, b)
 	if err != nil {
@@ -112,24 +112,24 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 	}
 	s.monitor.setStreamPosition(s.decoder.file, s.decoder.offset, s.decoder.at)
 	s.addUnloggedGTIDsToPosition(ctx)
-	s.decoder.warnIfXAHoldsCheckpoint(ctx)
-	s.decoder.warnOfLongPreparedXA(ctx)
+	s.decoder.warnIfXABlocksCheckpoint(ctx)
+	s.decoder.warnIfXAStaysPrepared(ctx)
 	if err := s.syncWithServerTableList(ctx); err != nil {
 		return err
 	}
 	if stored, err := s.decoder.coverage.flushQueuedGaps(ctx, ended != nil); err != nil || !stored {
 		return err
 	}
-	if e, ok := s.semiSync.takeCommittedPosition(s.decoder.takeNewPosition); ok {
+	if e, ok := s.semiSync.takeCommittedPosition(s.decoder.takeNextCheckpoint); ok {
 		b.Pos = e.at.encode()
 		s.saveBinlogFileAndOffset(e)
-		return s.decoder.coverage.syncTablesOnceCaughtUp(ctx, e.at)
+		return s.decoder.coverage.updateTablesIfCaughtUp(ctx, e.at)
 	}
 	if !s.decoder.tx.open {
 		// The checkpoint is held back, for example by a prepared XA transaction or by a transaction
 		// that no replica has acknowledged. The capturedTableTracker must still learn how far the
 		// stream has read.
-		if err := s.decoder.coverage.syncTablesOnceCaughtUp(ctx, s.decoder.at); err != nil {
+		if err := s.decoder.coverage.updateTablesIfCaughtUp(ctx, s.decoder.at); err != nil {
 			return err
 		}
 	}
@@ -149,7 +149,7 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 //
 // The added transactions are recorded as a gap (missed changes). The exception is a replica that
 // does not log replicated changes, which would get a new gap every second. There, the pipeline's
-// status reports the problem instead (see warnIfReplicationUnlogged).
+// status reports the problem instead (see warnIfReplicaDoesNotLog).
 func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 	gone := s.monitor.purged.Load()
 	if gone == nil || s.decoder.tx.open || s.decoder.isCurrentEventBefore(&gone.asOf) {
@@ -172,7 +172,7 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 	// Reconnect the catalog client: an older connection may not see a listed table that became
 	// visible through a recent GRANT.
 	s.catalog.close()
-	if s.decoder.coverage.didSkippedTableReappear(l) {
+	if s.decoder.coverage.isSkippedTableNewlyVisible(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables
 		if s.decoder.coverage.caughtUp {
 			if err := s.decoder.coverage.resumeFixedTables(ctx, s.decoder.at, matchEveryTable); err != nil {

@@ -204,7 +204,7 @@ func readUntilTimeout(t *testing.T, server *devstack.MySQL) time.Duration {
 }
 
 // A server that is silent on one connection may still be alive.
-func TestStream_KeepsIdleBinlogConnectionOpenWhileServerAnswersQueries(t *testing.T) {
+func TestStream_DoesNotTimeOutWhileServerAnswersQueries(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
@@ -335,7 +335,7 @@ func TestFailover_StreamsFromWritableServer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := replica.WaitExecuted(t.Context(), executed); err != nil {
+		if err := replica.WaitForGTIDs(t.Context(), executed); err != nil {
 			t.Fatal(err)
 		}
 		if err := primary.Exec(t.Context(), "", "SET GLOBAL read_only = ON"); err != nil {

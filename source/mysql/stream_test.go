@@ -321,7 +321,7 @@ func TestStream_PublishesCascadedDeletesOnMySQL(t *testing.T) {
 	p.wants(t, "child d <- id=10", "child d <- id=11")
 }
 
-func TestStream_DecodesMariaDBCompressedAndVersionedTablesAndSkipsSequences(t *testing.T) {
+func TestStream_HandlesMariaDBSpecificTables(t *testing.T) {
 	server := devtest.MariaDB(t)
 	for _, tt := range []struct {
 		name  string

@@ -64,7 +64,7 @@ type tableObserver interface {
 type catalog interface {
 	describe(ctx context.Context, schema, table string) (*rows.TableInfo, error)
 	describeWithBinlogEnd(ctx context.Context, schema, table string) (*rows.TableInfo, *transactionEnd, error)
-	whyMayChangeOtherTables(ctx context.Context, table string, temporary bool) (why string, err error)
+	describeSideEffects(ctx context.Context, table string, temporary bool) (why string, err error)
 }
 
 // sizeOffset is the offset of the event size in an event header. The size includes the checksum.
@@ -178,7 +178,7 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	}
 	rekeyed := false
 	if former := t.published[name]; former != nil && !slices.Equal(former.PrimaryKey, d.table.PrimaryKey) {
-		if rekeyed, err = t.didUniqueKeyChangeIDs(ctx, name, former.PrimaryKey); err != nil {
+		if rekeyed, err = t.didNewUniqueKeyAlterMessages(ctx, name, former.PrimaryKey); err != nil {
 			return nil, err
 		}
 	}

@@ -20,35 +20,35 @@ func containsAny(columns, others []string) bool {
 	})
 }
 
-// didPrimaryKeyChangeIDs reports whether the table's Kafka messages contain different columns now
-// that its primary key was replaced. It returns true if the table is missing from the catalog. It
-// records the new key for the next comparison.
+// didNewPrimaryKeyAlterMessages reports whether the table's Kafka messages contain different
+// columns now that its primary key was replaced. It returns true if the table is missing from the
+// catalog. It records the new key for the next comparison.
 //
 // reusedNames lists the column names that now refer to a different column, as after dropping a
 // column and adding one of the same name. A key with such a column counts as a new key.
-func (t *tableCache) didPrimaryKeyChangeIDs(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
+func (t *tableCache) didNewPrimaryKeyAlterMessages(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil || info == nil {
 		return true, err
 	}
-	return t.messageIDColumnsChanged(info, name, formerKey, reusedNames), nil
+	return t.didNewKeyAlterMessages(info, name, formerKey, reusedNames), nil
 }
 
-// didUniqueKeyChangeIDs reports whether different columns now identify a table's rows in Kafka
-// messages. It is called when the names of the key columns change, but no statement replaced the
-// primary key. If the table has a primary key, a column was merely renamed, and the result is
+// didNewUniqueKeyAlterMessages reports whether different columns now identify a table's rows in
+// Kafka messages. It is called when the names of the key columns change, but no statement replaced
+// the primary key. If the table has a primary key, a column was merely renamed, and the result is
 // false. If the table has none, a different unique index may now serve as the key.
-func (t *tableCache) didUniqueKeyChangeIDs(ctx context.Context, name string, formerKey []string) (bool, error) {
+func (t *tableCache) didNewUniqueKeyAlterMessages(ctx context.Context, name string, formerKey []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil || info == nil || !info.Substitute {
 		return false, err
 	}
-	return t.messageIDColumnsChanged(info, name, formerKey, nil), nil
+	return t.didNewKeyAlterMessages(info, name, formerKey, nil), nil
 }
 
-func (t *tableCache) messageIDColumnsChanged(info *rows.TableInfo, name string, formerKey, reusedNames []string) bool {
+func (t *tableCache) didNewKeyAlterMessages(info *rows.TableInfo, name string, formerKey, reusedNames []string) bool {
 	delete(t.published, name)
 	if d, err := t.buildDefinitionFromCatalog(info, name); err == nil {
 		t.published[name] = d.table

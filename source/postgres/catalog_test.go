@@ -224,7 +224,7 @@ func TestFindSlot_ReadsStateOrReturnsNil(t *testing.T) {
 	if err != nil || s == nil {
 		t.Fatalf("got %v, %v, want the slot", s, err)
 	}
-	if s.Plugin != "pgoutput" || s.Database != name || s.Temporary || s.TwoPhase || s.ActivePID != 0 || s.WALStatus != "reserved" || s.lostReason() != "" {
+	if s.Plugin != "pgoutput" || s.Database != name || s.Temporary || s.TwoPhase || s.ActivePID != 0 || s.WALStatus != "reserved" || s.whyUnreadable() != "" {
 		t.Errorf("got %+v, want a healthy slot of ours", s)
 	}
 	if s.Restart == 0 || s.ConfirmedFlush < s.Restart {
@@ -319,7 +319,7 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.clearUnsentFlags(found)
+			p.allowPublishedGeneratedColumns(found)
 			for i := range found {
 				// Compare with the result of an UPDATE by the application.
 				refused := run("UPDATE " + found[i].quotedName() + " SET id = id")

@@ -84,7 +84,7 @@ func (c *checker) run(ctx context.Context) {
 	c.checkTables()
 	c.checkInheritanceChildren(ctx, conn)
 	c.checkSelectPrivilege(ctx, conn)
-	c.checkKeyOrderIndex()
+	c.checkPaginationIndexes()
 	c.checkPublication()
 	c.hintIfCannotPublishNewTables(ctx, conn)
 	c.checkSlot()
@@ -116,7 +116,7 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 		c.reportFailure("P07", err)
 		return false
 	}
-	c.pub.clearUnsentFlags(c.tables) // before the tables are copied to c.captured
+	c.pub.allowPublishedGeneratedColumns(c.tables) // before the tables are copied to c.captured
 	for _, t := range c.tables {
 		if c.sel.Captures(t.Name) {
 			c.captured = append(c.captured, t)

@@ -46,7 +46,7 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 		c.reportSlotWithoutFailover(primary, len(standbys) > 0)
 	}
 	if c.slot == nil || c.slot.Failover {
-		c.checkSynchronizedSlots(replicated, physical, listed)
+		c.checkSynchronizedStandbySlots(replicated, physical, listed)
 	}
 	for _, s := range standbys {
 		c.checkStandby(s)
@@ -101,10 +101,10 @@ func physicalSlots(ctx context.Context, conn *pgx.Conn) ([]physicalSlot, []strin
 	return found, listed, nil
 }
 
-// checkSynchronizedSlots checks synchronized_standby_slots, which lists the standbys that must
-// receive a change before the server sends it to us. An unlisted standby may lack published changes
-// when it is promoted. While a listed standby is down, the server sends nothing.
-func (c *checker) checkSynchronizedSlots(replicated bool, physical []physicalSlot, listed []string) {
+// checkSynchronizedStandbySlots checks synchronized_standby_slots, which lists the standbys that
+// must receive a change before the server sends it to us. An unlisted standby may lack published
+// changes when it is promoted. While a listed standby is down, the server sends nothing.
+func (c *checker) checkSynchronizedStandbySlots(replicated bool, physical []physicalSlot, listed []string) {
 	var alive []string
 	for _, p := range physical {
 		if p.Active {
@@ -222,7 +222,7 @@ func (c *checker) warnOfAbandonedSlot(id string, s standby) bool {
 // hasDurableSlotCopy reports whether the standby has a copy of the slot that survives a promotion.
 // A new copy is temporary at first.
 func (s *standby) hasDurableSlotCopy() bool {
-	return s.Slot != nil && !s.Slot.Temporary && s.Slot.lostReason() == ""
+	return s.Slot != nil && !s.Slot.Temporary && s.Slot.whyUnreadable() == ""
 }
 
 func (s *standby) lacksSlotSyncSettings() bool {

@@ -73,9 +73,9 @@ func (c *checker) checkFanOutQueryPrivileges(ctx context.Context, found []table)
 	}
 }
 
-// checkKeyOrderIndex checks that each table in tablesToRead has an index for reading its rows in
-// key order.
-func (c *checker) checkKeyOrderIndex() {
+// checkPaginationIndexes checks that each table in tablesToRead has an index for reading its rows
+// in key order.
+func (c *checker) checkPaginationIndexes() {
 	found := c.tablesToRead()
 	if len(found) == 0 {
 		return

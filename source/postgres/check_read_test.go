@@ -118,7 +118,7 @@ func TestCheck_AcceptsColumnLevelSelectPrivileges(t *testing.T) {
 
 // Rows of two partitions with the same seq have different keys, and a page that ends between them
 // would skip one.
-func TestBackfill_RefusesToPaginateByColumnThatIsUniqueOnlyPerTablePartition(t *testing.T) {
+func TestBackfill_RejectsKeyThatIsUniqueOnlyWithinPartitions(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, `CREATE TABLE items (id int NOT NULL, seq int, day int) PARTITION BY LIST (day);
 		CREATE TABLE items_1 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (1); CREATE TABLE items_2 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (2);
@@ -144,7 +144,7 @@ func TestCheck_TreatsUnvalidatedNotNullAsNullable(t *testing.T) {
 
 // The join table has no key, and its rows are never read: it needs neither a key, nor an index, nor
 // SELECT.
-func TestCheck_RunningSuggestedSQLClearsProblemsOfJoinAndLookupTables(t *testing.T) {
+func TestCheck_SuggestedFixesResolveFanOutProblems(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.options.Backfill = true
 	p.do(t, `CREATE TABLE pairs (category_id int, product_id int); CREATE TABLE categories (id int PRIMARY KEY, name text);

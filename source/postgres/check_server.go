@@ -172,7 +172,7 @@ func (c *checker) checkReplicationLimits() {
 // checkRetention checks how much WAL the server retains for an inactive slot, and for how long.
 func (c *checker) checkRetention() {
 	s := c.server
-	p, keep := s.detectProvider(), s.adviseWALRetention(50<<10, "choose the largest size that the disk has room for")
+	p, keep := s.detectProvider(), s.adviceToSetWALRetention(50<<10, "choose the largest size that the disk has room for")
 	if p.dropsSlotWhen != "" {
 		c.Hintf("P20", "if the slot is dropped, changes are missed, and all tables have to be resent",
 			"do not leave the pipeline paused or stopped for long; see "+hostedDocsPath,
@@ -200,8 +200,8 @@ func (c *checker) checkRetention() {
 	c.Okf("P21", "the server keeps an inactive slot for at least a day")
 }
 
-// adviseWALRetention returns the advice for the operator to set max_slot_wal_keep_size.
-func (s *serverFacts) adviseWALRetention(megabytes int, remark string) string {
+// adviceToSetWALRetention returns the advice for the operator to set max_slot_wal_keep_size.
+func (s *serverFacts) adviceToSetWALRetention(megabytes int, remark string) string {
 	return s.adviseSettingChange(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "the size is in MB; " + remark}).Text
 }
 
@@ -238,7 +238,7 @@ func (c *checker) checkReplicationConnection(ctx context.Context) bool {
 	}
 	if left := c.server.PasswordLeft; left < minPasswordLeft && c.source.conn.Password != "" {
 		c.Warnf("P04", "once the password expires, new connections are rejected: backfills cannot run, and the pipeline cannot reconnect",
-			noPasswordExpirySQL(c.server.Role)+" -- or, before the password expires, set a new password and a later VALID UNTIL date", "the password of role %s expires in %s",
+			sqlToDisablePasswordExpiry(c.server.Role)+" -- or, before the password expires, set a new password and a later VALID UNTIL date", "the password of role %s expires in %s",
 			c.server.Role, human.PluralizeWithoutCommas(int(left.Hours()), "hour"))
 	}
 	c.Okf("P04", "role %s has the replication privilege", c.server.Role)

@@ -96,7 +96,7 @@ func eventually(t *testing.T, done func() bool) {
 	devtest.Until(t, 2*time.Minute, "a condition", done)
 }
 
-func TestCheck_FollowingItsAdviceResolvesHBAAndPasswordErrors(t *testing.T) {
+func TestCheck_SuggestedFixesResolveLoginErrors(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
 	p := newCheckFixture(t, s.url("postgres"))
@@ -246,7 +246,7 @@ func TestCheck_GivesHintIfRoleIsSuperuser(t *testing.T) {
 
 // A message can be published while its commit still waits for a standby and is not visible yet.
 // That is unavoidable, so Check reports it. Our own commits do not wait.
-func TestSyncStandbyDown_RowIsStreamedBeforeQueriesSeeItAndCheckReportsRisk(t *testing.T) {
+func TestCheck_ReportsThatSyncReplicationStreamsRowsBeforeTheyAreVisible(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
 	connectTo(t, s.url("postgres"), "CREATE TABLE t (id int PRIMARY KEY)", "ALTER SYSTEM SET synchronous_standby_names = 'away'")

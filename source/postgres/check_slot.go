@@ -28,9 +28,9 @@ func (c *checker) checkSlot() {
 		c.Okf("P15", "slot %s will be created", c.source.cfg.Slot)
 		return
 	}
-	c.reportFaultIfAny("P15", s.rejectTwoPhase())
+	c.reportFaultIfAny("P15", s.requireTwoPhaseDisabled())
 	c.Okf("P15", "slot %s is compatible with this pipeline (plugin pgoutput, database %s)", s.Name, s.Database)
-	if err := s.requireValid(); err != nil {
+	if err := s.requireNotInvalidated(); err != nil {
 		c.reportFailure("P16", err)
 	} else {
 		c.checkWALHeadroom()
@@ -52,7 +52,7 @@ func (c *checker) checkSlot() {
 func (c *checker) checkWALHeadroom() {
 	s := c.slot
 	raise := func(megabytes int) string {
-		return c.server.adviseWALRetention(megabytes, "then let kafkasync catch up")
+		return c.server.adviceToSetWALRetention(megabytes, "then let kafkasync catch up")
 	}
 	switch slotRiskOf(s, int64(c.server.SlotKeepMB)<<20) {
 	case unreserved:

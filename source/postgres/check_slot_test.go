@@ -224,7 +224,7 @@ func TestCheck_ReportsSlotInUseByAnotherClient(t *testing.T) {
 }
 
 // A temporary slot always has a reader: the session that made it.
-func TestCheck_AttributesTemporarySlotToSessionThatCreatedIt(t *testing.T) {
+func TestCheck_NamesProcessThatHoldsTemporarySlot(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	conn, err := pgx.Connect(t.Context(), p.adminURL)
 	if err != nil {

@@ -85,7 +85,7 @@ func TestCheck_ReportsUnreadableSlotAfterPublicationIsDroppedAndRecreated(t *tes
 	}
 }
 
-func TestCheck_WritesHeartbeatAndWarnsIfRunningPipelineDoesNotConfirmIt(t *testing.T) {
+func TestCheck_WarnsIfPipelineDoesNotConfirmHeartbeat(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.withSlot(t)
 	p.options.Checkpoint = func(context.Context) (source.Position, error) {

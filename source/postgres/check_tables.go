@@ -50,20 +50,20 @@ func (c *checker) checkTables() {
 	}
 	for i := range c.captured {
 		t := &c.captured[i]
-		for _, found := range append(c.source.tableProblems(p, t), c.source.findPublicationFilterProblems(p, t)...) {
-			c.reportFaultIfAny(found.id, c.withTableRisk(t, found.fault))
+		for _, found := range append(c.source.tableProblems(p, t), c.source.checkPublicationFilters(p, t)...) {
+			c.reportFaultIfAny(found.id, c.setFaultRisk(t, found.fault))
 		}
 		c.checkForeignPartitions(t)
 		c.checkKeyNotNull(t)
 		c.checkFanOutColumnsHaveOldValues(t)
 		c.checkIgnoredColumnsHaveOldValues(t)
-		c.checkOldRowForTouchesChanged(t)
+		c.checkFanOutFilterHasOldRow(t)
 		c.checkPartitionedTableHasKey(t)
 	}
 	for i := range c.tables {
 		// The publication may contain tables that no table rule captures.
 		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.hasUsableReplicaIdentity() {
-			c.reportFaultIfAny("P11", c.withTableRisk(t, c.source.failingDMLFault(c.pub, t)))
+			c.reportFaultIfAny("P11", c.setFaultRisk(t, c.source.updatesAndDeletesFailFault(c.pub, t)))
 		}
 	}
 	c.hintIfPostgres18BreaksDML()
@@ -74,10 +74,10 @@ func (c *checker) checkTables() {
 	c.Okf("P14", "the tables are WAL-logged")
 }
 
-// withTableRisk sets f.Risk, the consequence shown to the operator, which depends on
+// setFaultRisk sets f.Risk, the consequence shown to the operator, which depends on
 // whether the table is already published. A table's problem does not keep the pipeline from
 // starting, as long as another table can be published.
-func (c *checker) withTableRisk(t *table, f *kafkasync.Fault) *kafkasync.Fault {
+func (c *checker) setFaultRisk(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 	switch {
 	case c.isInPublication(t) && !t.hasUsableReplicaIdentity():
 		f.Risk = "the application's UPDATE and DELETE statements fail, because the table is in publication " + c.pub.Name
@@ -179,10 +179,10 @@ func (c *checker) checkIgnoredColumnsHaveOldValues(t *table) {
 	}
 }
 
-// checkOldRowForTouchesChanged checks that the WAL contains the full old row if the table's rule
+// checkFanOutFilterHasOldRow checks that the WAL contains the full old row if the table's rule
 // sets `touches[].changed`. That setting limits fan-out to updates of certain columns, so the old
 // and new values must be compared.
-func (c *checker) checkOldRowForTouchesChanged(t *table) {
+func (c *checker) checkFanOutFilterHasOldRow(t *table) {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok || len(rules.ColumnsNeedingOldValue(t.Name)) == 0 {
 		return
@@ -246,7 +246,7 @@ func (c *checker) checkInheritanceChildren(ctx context.Context, conn *pgx.Conn) 
 	}
 	for i := range c.captured {
 		t := &c.captured[i]
-		filled, err := c.nonEmptyChildOfEmptyParent(ctx, conn, t, children[t.OID])
+		filled, err := c.findUncapturedChildWithRows(ctx, conn, t, children[t.OID])
 		if err != nil {
 			c.reportFailure("P14", err)
 			return
@@ -259,9 +259,9 @@ func (c *checker) checkInheritanceChildren(ctx context.Context, conn *pgx.Conn) 
 	}
 }
 
-// nonEmptyChildOfEmptyParent returns the name of the newest inheritance child of t that has rows.
+// findUncapturedChildWithRows returns the name of the newest inheritance child of t that has rows.
 // It returns "" if all children are empty, if t itself has rows, or if a rule captures any child.
-func (c *checker) nonEmptyChildOfEmptyParent(ctx context.Context, conn *pgx.Conn, t *table, children []childTable) (string, error) {
+func (c *checker) findUncapturedChildWithRows(ctx context.Context, conn *pgx.Conn, t *table, children []childTable) (string, error) {
 	for _, h := range children {
 		if c.sel.Captures(source.FullName(h.Schema, h.Rel)) {
 			return "", nil
@@ -304,7 +304,7 @@ func (c *checker) checkPublication() {
 	missing := slices.DeleteFunc(publishable, func(t table) bool { return p.includesTable(&t) })
 	if len(missing) == 0 {
 		c.Okf("P08", "publication %s includes the captured tables", name)
-	} else if !c.reportFaultIfAny("P08", p.requireCanAddTables(missing)) {
+	} else if !c.reportFaultIfAny("P08", p.requirePermissionToAddTables(missing)) {
 		c.Okf("P08", "publication %s lacks %s, which kafkasync will add", name, findings.JoinNames(tableNames(missing)))
 	}
 	for _, found := range p.problems() {

@@ -109,7 +109,7 @@ func TestCheck_HintsThatGeneratedColumnsBreakUpdatesOnPostgres18(t *testing.T) {
 }
 
 // All rows of a TimescaleDB hypertable are in inheritance children.
-func TestCheck_WarnsIfAllRowsOfTableAreInUncapturedInheritanceChildren(t *testing.T) {
+func TestCheck_WarnsIfOnlyChildTablesHaveRows(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE archive (PRIMARY KEY (id)) INHERITS (products);")
 	p.requireNoProblems(t) // nothing is missing yet
@@ -166,7 +166,7 @@ func TestCheck_ReportsEachTableMisconfigurationOnlyOnce(t *testing.T) {
 	}
 }
 
-func TestCheck_RiskOfMissingKeyDependsOnWhetherTableIsPublished(t *testing.T) {
+func TestCheck_ExplainsConsequenceOfEachTableProblem(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	why := func(what, want string) {
 		t.Helper()

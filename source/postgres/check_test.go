@@ -386,7 +386,7 @@ func TestCheck_ReportsErrorAndRemedyForEachMisconfiguredTable(t *testing.T) {
 	}
 }
 
-func TestCheck_SuggestedSQLRepairsUpdatesBrokenByAllTablesPublication(t *testing.T) {
+func TestCheck_SuggestedSQLFixesUpdatesBrokenByPublishingAllTables(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, `CREATE TABLE audit (line text); INSERT INTO audit VALUES ('x');
 		CREATE PUBLICATION shop FOR ALL TABLES WITH (publish_via_partition_root = true);`)

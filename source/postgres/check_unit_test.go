@@ -80,10 +80,10 @@ func TestCheck_ReportsUnreachableStandbyAsConnectionError(t *testing.T) {
 
 // patronictl edit-config gives all members one value. After a switchover, the new primary would
 // wait for its own slot, and send nothing.
-func TestCheck_AdvisesConfiguringSynchronizedStandbySlotsOnEachPatroniMember(t *testing.T) {
+func TestCheck_AdvisesConfiguringEachPatroniMemberSeparately(t *testing.T) {
 	for _, listed := range [][]string{nil, {"db1"}} {
 		checks := &checker{server: serverFacts{Version: 180000, Patroni: true}}
-		checks.checkSynchronizedSlots(true, []physicalSlot{{Name: "db2", Active: true}}, listed)
+		checks.checkSynchronizedStandbySlots(true, []physicalSlot{{Name: "db2", Active: true}}, listed)
 		got := checks.All()
 		if len(got) != 1 || strings.Contains(got[0].Fix, "edit-config") || !strings.Contains(got[0].Fix, "each member") || !strings.Contains(got[0].Fix, "'db2'") {
 			t.Errorf("with %q listed: got %+v, want a setting in the file of each member, 'db2' on this one", listed, got)

@@ -211,11 +211,11 @@ func enforcedConnParameters(application string) map[string]string {
 	}
 }
 
-// removeIgnorableLibpqOptions removes options from the URL that only libpq understands, if
+// removeUnneededLibpqOptions removes options from the URL that only libpq understands, if
 // kafkasync does not need them or they request the default behavior. pgx would otherwise send them
 // to the server as settings. Any other such option stays, so that the server rejects it with an
 // error that names the option.
-func removeIgnorableLibpqOptions(conn *pgx.ConnConfig) {
+func removeUnneededLibpqOptions(conn *pgx.ConnConfig) {
 	for name, value := range conn.RuntimeParams {
 		switch name {
 		// These TCP options are not needed, because the stream's watchdog detects a dead

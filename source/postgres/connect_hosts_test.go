@@ -198,7 +198,7 @@ func withoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postg
 
 // A database may set timeouts for all sessions. Reading a large transaction may take longer,
 // because it waits for Kafka.
-func TestStream_SlowReadOfLargeTransactionSurvivesDatabaseWideTimeouts(t *testing.T) {
+func TestStream_OverridesTimeoutsSetOnDatabase(t *testing.T) {
 	const limit, rows = 500 * time.Millisecond, 60_000
 	db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, newest)), "CREATE TABLE t (id int PRIMARY KEY, pad text)")
 	name := quoted(db.conn.Config().Database)

@@ -140,7 +140,7 @@ func tlsServer(t *testing.T) (*devstack.Postgres, map[string]*checkFixture) {
 	return s, fixtures
 }
 
-func TestConnect_VerifiesTLSAndPasswordAndReportsOneCausePerFailure(t *testing.T) {
+func TestConnect_ReportsCauseOfTLSOrPasswordFailure(t *testing.T) {
 	t.Parallel()
 	s, fixtures := tlsServer(t)
 	t.Run("TLS", func(t *testing.T) { verifyTLS(t, s, fixtures) })

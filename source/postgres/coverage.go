@@ -223,7 +223,7 @@ func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Con
 // tablesOrPublicationChanged reports whether the tables or the publication have changed since the
 // last comparison. It also returns true if the publication is missing or omits operations.
 func (ct *captureTracker) tablesOrPublicationChanged(inv *tableInventory) bool {
-	return inv.publication == nil || inv.publication.requireAllOperations() != nil || inv.schemaHash != ct.schemaHash || !slices.Equal(inv.entries, ct.comparedTables)
+	return inv.publication == nil || inv.publication.requireValidOptions() != nil || inv.schemaHash != ct.schemaHash || !slices.Equal(inv.entries, ct.comparedTables)
 }
 
 // shouldRetryAddingToPublication reports whether configured tables are missing from the publication
@@ -241,7 +241,7 @@ func (ct *captureTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn
 	if inv.publication == nil {
 		return missingPublicationError(ct.source.cfg.Publication)
 	}
-	incomplete := inv.publication.requireAllOperations()
+	incomplete := inv.publication.requireValidOptions()
 	before := ct.undoRenamesIfOldNameReused(inv, ct.memory.CapturedTables())
 	var after []source.Coverage
 	var errs []error

@@ -54,7 +54,7 @@ type primaryKeyHistory struct {
 	attnums map[uint32]string // keyColumns.Numbers by table
 }
 
-func (o *primaryKeyHistory) setNewest(tableOID uint32, key []string) {
+func (o *primaryKeyHistory) setCurrentKey(tableOID uint32, key []string) {
 	if len(key) == 0 {
 		return
 	}
@@ -69,10 +69,11 @@ func (o *primaryKeyHistory) setNewest(tableOID uint32, key []string) {
 }
 
 // addIfUnknown adds a primary key to a table's history, unless a key with the same columns is
-// there. Unlike setNewest, it never reorders the history, so it suits a key that may be outdated.
+// there. Unlike setCurrentKey, it never reorders the history, so it suits a key that may be
+// outdated.
 func (o *primaryKeyHistory) addIfUnknown(table uint32, key []string) {
 	if o.newestMatchingKey(table, func(known []string) bool { return sameSet(known, key) }) == nil {
-		o.setNewest(table, key)
+		o.setCurrentKey(table, key)
 	}
 }
 
@@ -99,7 +100,7 @@ func (ct *captureTracker) loadPrimaryKeys() {
 	ct.source.keys.forgetKeyColumnNumbers()
 	for _, c := range ct.memory.CapturedTables() {
 		_, key := decodeCapturedTableID(c.ID)
-		ct.source.keys.setNewest(parseOIDFromCapturedTableID(c.ID), key)
+		ct.source.keys.setCurrentKey(parseOIDFromCapturedTableID(c.ID), key)
 	}
 }
 
@@ -117,7 +118,7 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 		byOID[t.OID] = t
 		// If a key column was renamed, older rows in the WAL still use its original name.
 		ct.source.keys.addIfUnknown(t.OID, keys[t.OID].Names)
-		ct.source.keys.setNewest(t.OID, t.primaryKey())
+		ct.source.keys.setCurrentKey(t.OID, t.primaryKey())
 	}
 	before := ct.memory.CapturedTables()
 	after := slices.Clone(before)
@@ -132,7 +133,7 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 		if c.ID, err = encodeCapturedTableID(membership, t.primaryKey()); err != nil {
 			return err
 		}
-		if ct.source.keys.keyColumnsChanged(t, old, keys[t.OID]) && ct.source.keyChangeAltersMessages(t, old) {
+		if ct.source.keys.keyColumnsChanged(t, old, keys[t.OID]) && ct.source.doesNewKeyAlterMessages(t, old) {
 			if gaps, err = ct.appendGapUnlessTableEmpty(ctx, conn, gaps, *c, causeKeyChanged); err != nil {
 				return err
 			}
@@ -236,9 +237,9 @@ func (o *primaryKeyHistory) forgetKeyColumnNumbers() {
 	o.attnums = nil
 }
 
-// keyChangeAltersMessages reports whether the table's messages have different columns or values now
+// doesNewKeyAlterMessages reports whether the table's messages have different columns or values now
 // that its primary key is no longer oldKey.
-func (s *Source) keyChangeAltersMessages(t *table, oldKey []string) bool {
+func (s *Source) doesNewKeyAlterMessages(t *table, oldKey []string) bool {
 	columns, now := attributeNames(t.Columns), t.primaryKey()
 	is, err := s.selector.WantedColumns(t.Name, columns, now)
 	if err != nil {

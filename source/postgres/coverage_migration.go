@@ -61,8 +61,8 @@ func (ct *captureTracker) withoutTopicConflicts(inv *tableInventory, before, aft
 	if !ok || len(renamed) == 0 {
 		return after
 	}
-	first := slices.DeleteFunc(namesOfTablesOwningTopics(before, inv.hasTable), func(name string) bool { return !inv.hasTable(name) })
-	refused := known.TablesWithUnusableTopic(append(first, namesOfTablesOwningTopics(after, inv.hasTable)...))
+	first := slices.DeleteFunc(tablesWithAssignedTopics(before, inv.hasTable), func(name string) bool { return !inv.hasTable(name) })
+	refused := known.TablesWithUnusableTopic(append(first, tablesWithAssignedTopics(after, inv.hasTable)...))
 	return slices.DeleteFunc(after, func(c source.Coverage) bool { return renamed[c.Table] == c.ID && refused[c.Table] != nil })
 }
 

@@ -39,7 +39,7 @@ func selectorFromRules(t *testing.T, rules ...string) source.Selector {
 
 // A deployment migrates the database, often in one transaction, while no stream is open. Then the
 // WAL is older than the tables and the config file.
-func TestMigration_WALWrittenBeforeSchemaChangeIsFullyRead(t *testing.T) {
+func TestStream_ReadsWALFromBeforeMigration(t *testing.T) {
 	const region = "CREATE TABLE t (id int, region text, PRIMARY KEY (region, id)) PARTITION BY LIST (region)"
 	for _, c := range []struct {
 		name          string
@@ -122,7 +122,7 @@ func TestMigration_WALWrittenBeforeSchemaChangeIsFullyRead(t *testing.T) {
 
 // The first start after a migration stores the new key column names. A later start may still have
 // to read rows with the old names.
-func TestStream_DecodesRowsWrittenBeforeKeyColumnRenameAfterTwoRestarts(t *testing.T) {
+func TestStream_DecodesOldRowsAfterKeyColumnRename(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE whole (id int PRIMARY KEY)", "ALTER TABLE whole REPLICA IDENTITY FULL",
 		"CREATE TABLE pair (line int, tenant text, PRIMARY KEY (tenant, line))")
 	p := db.begin(t, selectorFromRules(t, "public.* - -"))
@@ -218,7 +218,7 @@ func TestMigration_DetectsPartitionWhoseReplicaIdentityLacksKey(t *testing.T) {
 
 // The error must list the table's current columns. With the columns from the WAL, the corrected
 // config would be wrong again for later changes.
-func TestRenamedColumn_ErrorAboutOutdatedConfigListsCurrentColumnNames(t *testing.T) {
+func TestStream_ListsCurrentColumnsInErrorAfterColumnRename(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, slug text)")
 	p := db.begin(t, selectorFromRules(t, "public.t - id,slug"))
 	db.run(t, "INSERT INTO t VALUES (1, 'a'); ALTER TABLE t RENAME slug TO permalink; INSERT INTO t VALUES (2, 'b')")
@@ -258,7 +258,7 @@ func TestStream_DeliversRemainingChangesOfDroppedTable(t *testing.T) {
 	}
 }
 
-func TestCapturedTableList_RecordsPrimaryKeyColumnOrderAndItsChanges(t *testing.T) {
+func TestCapture_TracksOrderOfPrimaryKeyColumns(t *testing.T) {
 	db := newDatabase(t, `CREATE TABLE pair (b int, "a""[b" int, PRIMARY KEY ("a""[b", b))`)
 	p := db.begin(t, columns{"public.pair": nil})
 	order := func(want string) func() bool {

@@ -41,7 +41,7 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 	}
 	// Allocate a transaction ID only now that the catalog shows the tables in the publication.
 	// Every transaction that wrote to them before they were added then has a lower ID.
-	oldest, own, err := ct.queryOldestAndBarrierXIDs(ctx, conn, pending)
+	oldest, own, err := ct.queryXIDsForPendingTables(ctx, conn, pending)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 		return err
 	}
 	for _, e := range ready {
-		empty[e.OID] = !ct.skipped.takeRowsSkippedFlag(e.OID) && empty[e.OID]
+		empty[e.OID] = !ct.skipped.testAndClearSkippedFlag(e.OID) && empty[e.OID]
 	}
 	ct.skipped.invalidateSkipDecisions()
 	// The transactions that were open when the tables were added have now ended. So the server
@@ -98,7 +98,7 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 // the table's capture was starting. That happens if the table loses its primary key at that moment.
 func (ct *captureTracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn *pgx.Conn, newTables []inventoryEntry) error {
 	ct.skipped.invalidateSkipDecisions()
-	newTables = slices.DeleteFunc(newTables, func(e inventoryEntry) bool { return !ct.skipped.takeRowsSkippedFlag(e.OID) })
+	newTables = slices.DeleteFunc(newTables, func(e inventoryEntry) bool { return !ct.skipped.testAndClearSkippedFlag(e.OID) })
 	if len(newTables) == 0 {
 		return nil
 	}
@@ -276,10 +276,10 @@ func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []
 	return nil
 }
 
-// queryOldestAndBarrierXIDs returns the ID of the oldest open transaction. If a table has just
+// queryXIDsForPendingTables returns the ID of the oldest open transaction. If a table has just
 // appeared in the publication, it also allocates a transaction ID, newXID. Capture of that table
 // must wait for all transactions below newXID. If no table is new, newXID is 0.
-func (ct *captureTracker) queryOldestAndBarrierXIDs(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
+func (ct *captureTracker) queryXIDsForPendingTables(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
 	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return ct.awaitingCapture[e.Membership] == nil }) {
 		return queryOldestAndNewXID(ctx, conn)
 	}

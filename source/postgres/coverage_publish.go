@@ -13,7 +13,7 @@ import (
 func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []table) error {
 	clear(ct.uncapturable)
 	registered := ct.memory.CapturedTables()
-	uncoverable, covered := ct.source.uncapturableTables(inv.publication, namesOfTablesOwningTopics(registered, inv.hasTable), found), capturedTableMembershipIDs(registered)
+	uncoverable, covered := ct.source.uncapturableTables(inv.publication, tablesWithAssignedTopics(registered, inv.hasTable), found), capturedTableMembershipIDs(registered)
 	fit, added := map[uint32]bool{}, false
 	for i := range found {
 		t := &found[i]

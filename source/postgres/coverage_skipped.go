@@ -133,8 +133,8 @@ func (o *skippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *p
 	if err != nil {
 		return false, err
 	}
-	p.clearUnsentFlags(found)
-	why := o.source.uncapturableTables(p, append(namesOfTablesOwningTopics(o.memory.CapturedTables(), func(other string) bool { return exist[other] }), others...), found)[name]
+	p.allowPublishedGeneratedColumns(found)
+	why := o.source.uncapturableTables(p, append(tablesWithAssignedTopics(o.memory.CapturedTables(), func(other string) bool { return exist[other] }), others...), found)[name]
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }
 
@@ -147,7 +147,7 @@ func (o *skippedTables) requireNoTopicConflict(name string, exist map[string]boo
 		return nil
 	}
 	exists := func(other string) bool { return exist[other] }
-	others := slices.DeleteFunc(namesOfTablesOwningTopics(o.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
+	others := slices.DeleteFunc(tablesWithAssignedTopics(o.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
 	if why := known.TablesWithUnusableTopic(append(others, name))[name]; why != nil {
 		// Use %s and not %w: a wrapped Fault would keep the pipeline from restarting.
 		return fmt.Errorf("a table was renamed to %s and cannot be published under that name; "+
@@ -182,7 +182,7 @@ func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string
 	o.mu.Unlock()
 	covered := o.capturedNamesByOID()[oid] != ""
 	if covered && first {
-		o.takeRowsSkippedFlag(oid)
+		o.testAndClearSkippedFlag(oid)
 	}
 	if covered {
 		return false
@@ -200,8 +200,8 @@ func (o *skippedTables) DecisionVersion() uint64 { return o.decisionVersion.Load
 // invalidateSkipDecisions makes the decoder decide again about the tables that it skips.
 func (o *skippedTables) invalidateSkipDecisions() { o.decisionVersion.Add(1) }
 
-// takeRowsSkippedFlag reports whether rows of a table were skipped, and clears the record.
-func (o *skippedTables) takeRowsSkippedFlag(oid uint32) bool {
+// testAndClearSkippedFlag reports whether rows of a table were skipped, and clears the record.
+func (o *skippedTables) testAndClearSkippedFlag(oid uint32) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	missed := o.skipped[oid]

@@ -271,7 +271,7 @@ func TestUndecodableRow_IsRecordedAsMissedBeforePositionMovesPastIt(t *testing.T
 	}
 }
 
-func TestSuite_DetectsPlantedBugThatDropsUndecodableRowWithoutRecordingTheLoss(t *testing.T) {
+func TestSuite_DetectsPlantedBugThatSilentlyDropsRow(t *testing.T) {
 	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestUndecodableRow_IsRecordedAsMissedBeforePositionMovesPastIt")
 }
 

@@ -148,7 +148,7 @@ func olderTransaction(t *testing.T, read bool) {
 
 // On an idle server, the end of a snapshot (pg_snapshot_xmax) is the id of the open transaction
 // itself, not a higher one. So this test needs a server of its own.
-func TestNewTable_CaptureWaitsForOpenTransactionOnOtherwiseIdleServer(t *testing.T) {
+func TestCapture_NewTableWaitsForOpenTransactionOnIdleServer(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, map[string]string{"autovacuum": "off"})
 	if err := server.CreateDatabase(t.Context(), "shop"); err != nil {

@@ -19,11 +19,11 @@ const childrenSQL = `WITH RECURSIVE tree (oid) AS (SELECT inhrelid FROM pg_inher
 		UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
 	SELECT n.nspname, c.relname FROM tree JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = c.relnamespace`
 
-// resolveChildTableScope decides whether the query that lists all document keys also reads t's
+// excludeUnreadChildTables decides whether the query that lists all document keys also reads t's
 // inheritance children. It excludes the children if the user's query reads none of them, as with
 // FROM ONLY, because listing their keys could scan a large table without an index. If t has no
 // children yet, future children are included.
-func (s *documentStatement) resolveChildTableScope(ctx context.Context, t *table) error {
+func (s *documentStatement) excludeUnreadChildTables(ctx context.Context, t *table) error {
 	if s.scope.Children = true; t.Kind == 'p' {
 		return nil
 	}
@@ -36,7 +36,7 @@ func (s *documentStatement) resolveChildTableScope(ctx context.Context, t *table
 	if err != nil || len(children) == 0 {
 		return err
 	}
-	plan, err := (&traceCatalog{conn: s.c.conn}).explainTableAccesses(ctx, s.buildEmptyKeysExecuteSQL())
+	plan, err := (&traceCatalog{conn: s.c.conn}).explainTableAccesses(ctx, s.sqlToExecuteWithNoKeys())
 	s.scope.Children = slices.ContainsFunc(plan, func(a trace.Access) bool { return slices.Contains(children, a.Table) })
 	if list, ok := strings.CutSuffix(s.scope.KeysSQL, t.quotedName()); ok && !s.scope.Children {
 		s.scope.KeysSQL = list + "ONLY " + t.quotedName()
@@ -44,8 +44,8 @@ func (s *documentStatement) resolveChildTableScope(ctx context.Context, t *table
 	return err
 }
 
-// buildEmptyKeysExecuteSQL returns an EXECUTE of the prepared statement with empty key arrays, for
+// sqlToExecuteWithNoKeys returns an EXECUTE of the prepared statement with empty key arrays, for
 // EXPLAIN.
-func (s *documentStatement) buildEmptyKeysExecuteSQL() string {
+func (s *documentStatement) sqlToExecuteWithNoKeys() string {
 	return "EXECUTE " + s.name + "('{}'" + strings.Repeat(", '{}'", len(s.key)-1) + ")"
 }

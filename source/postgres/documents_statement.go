@@ -77,7 +77,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 		}
 		return nil, err
 	}
-	if err := s.resolveChildTableScope(ctx, t); err != nil {
+	if err := s.excludeUnreadChildTables(ctx, t); err != nil {
 		return nil, s.classifyError(err)
 	}
 	return s, nil

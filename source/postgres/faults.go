@@ -20,7 +20,7 @@ const (
 	fixAdoptSlot        = "kafkasync recover " + pipelinePlaceholder + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
 		"the affected tables are then resent, unless backfills are disabled"
 	// fixSkipTransaction is the advice to skip a single transaction; see
-	// stream.classifyUnsendableTxError.
+	// stream.explainIfServerCannotSendTx.
 	fixSkipTransaction = "kafkasync recover " + pipelinePlaceholder + " --skip-to %s --accept-gap # skips this one transaction; " +
 		"the affected tables are then resent, unless backfills are disabled"
 	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to names that are not in use"
@@ -54,7 +54,7 @@ func firstFault(found ...*kafkasync.Fault) error {
 func classifyError(err error, doing string) error {
 	gone := lostWALFault(err) != nil && !source.IsLostLog(err)
 	if err = faults.Classify(err, doing, diagnoseKnownError); gone {
-		return source.WrapAsLostLog(err)
+		return source.WrapInLostError(err)
 	}
 	return err
 }
@@ -112,7 +112,7 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 	}
 	switch pg.Code {
 	case "55000":
-		return notInPrerequisiteStateFault(pg)
+		return faultForSQLState55000(pg)
 	case "53200":
 		if isLockTableFull(pg) {
 			// Retry, because locks may be released in a moment.
@@ -250,10 +250,10 @@ func faultForSQLState(code string) kafkasync.Fault {
 	return kafkasync.Fault{}
 }
 
-// notInPrerequisiteStateFault distinguishes the causes of SQLSTATE 55000 (object not in
+// faultForSQLState55000 distinguishes the causes of SQLSTATE 55000 (object not in
 // prerequisite state). The message may be translated, so it looks for setting names and protocol
 // terms. An unknown cause gives a Fault of class Wait.
-func notInPrerequisiteStateFault(pg *pgconn.PgError) *kafkasync.Fault {
+func faultForSQLState55000(pg *pgconn.PgError) *kafkasync.Fault {
 	text := pg.Message + " " + pg.Detail
 	has := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
@@ -281,6 +281,6 @@ func walOlderThanPublicationFault() *kafkasync.Fault {
 
 // missingPublicationError returns the error for a slot whose publication does not exist.
 func missingPublicationError(name string) error {
-	return source.WrapAsLostLog(newStopClassFault("changes made after the publication was dropped are not published", fixNewSlot,
+	return source.WrapInLostError(newPipelineStoppingFault("changes made after the publication was dropped are not published", fixNewSlot,
 		"the publication %s no longer exists", name))
 }

@@ -59,7 +59,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 		}
 		// The server does not tell the client whether the password is wrong or expired.
 		return faults.NewRetryableFault(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
-			fix+" -- if it has expired: "+noPasswordExpirySQL(cfg.User))
+			fix+" -- if it has expired: "+sqlToDisablePasswordExpiry(cfg.User))
 	case "28000":
 		return authorizationFault(pg, cfg)
 	case "3D000":
@@ -74,7 +74,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	return nil
 }
 
-func noPasswordExpirySQL(role string) string {
+func sqlToDisablePasswordExpiry(role string) string {
 	return "ALTER ROLE " + quoteName(role) + " VALID UNTIL 'infinity';"
 }
 

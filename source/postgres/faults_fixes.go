@@ -9,9 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// adviseReplicaIdentityRepair returns the cheapest statement that makes UPDATE and DELETE work
+// adviseHowToUnblockUpdates returns the cheapest statement that makes UPDATE and DELETE work
 // while the table or partition is in publication p.
-func (h *relation) adviseReplicaIdentityRepair(p *publication) faults.Fix {
+func (h *relation) adviseHowToUnblockUpdates(p *publication) faults.Fix {
 	if h.Unsent == 's' && p.OID != 0 {
 		return faults.Fix{Text: publishGeneratedColumnsSQL(p.Name) + otherPublicationsNote}
 	}

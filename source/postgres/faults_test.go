@@ -21,7 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
-func TestClassifyError_MapsServerErrorsToRetryWaitOrStop(t *testing.T) {
+func TestClassifyError_ClassifiesServerErrorsBySQLState(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		err   pgconn.PgError
@@ -120,7 +120,7 @@ func TestRowThatServerCannotSend_ErrorSuggestsSkippingItsTransaction(t *testing.
 		{170005, pgconn.PgError{Code: "57P01"}, kafkasync.Retry, "shutting down", ""},
 	} {
 		s := &stream{serverVersion: test.version}
-		err := s.classifyUnsendableTxError(classifyError(&test.err, "reading the WAL"))
+		err := s.explainIfServerCannotSendTx(classifyError(&test.err, "reading the WAL"))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class != test.class || !strings.Contains(fault.What, test.what) || !strings.Contains(fault.Fix, test.fix) {
 			t.Errorf("%d, %v: got %v, want %v, %q and %q", test.version, &test.err, err, test.class, test.what, test.fix)
@@ -128,7 +128,7 @@ func TestRowThatServerCannotSend_ErrorSuggestsSkippingItsTransaction(t *testing.
 	}
 }
 
-func TestServerWarning_AboutSkippedPublicationIsRecognizedInGerman(t *testing.T) {
+func TestSkippedChangesWarning_IsRecognizedWhenLocalized(t *testing.T) {
 	skipped := pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "Laden der Publikation »p« übersprungen", Routine: "LoadPublications"} //nolint:misspell // German
 	if err := errorIfServerSkippedChanges(&skipped); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
@@ -147,7 +147,7 @@ func TestCheck_WarnsOfPostgresVersionsWithKnownLogicalDecodingBug(t *testing.T) 
 	}
 }
 
-func TestClassifyError_MapsNetworkAndTLSErrorsToRetryOrWaitWithReason(t *testing.T) {
+func TestClassifyError_ExplainsNetworkAndTLSErrors(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		err   error

@@ -79,7 +79,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineSt
 	// Store the list of captured tables before creating the slot. If this run crashes and a table
 	// is published before the next run, that table is missing from the list. The next run then
 	// treats the table as new, which is correct because the slot may lack its earlier changes.
-	if err := s.storeInitialCapturedTables(ctx, conn, memory, found, server); err != nil {
+	if err := s.saveInitialCapturedTables(ctx, conn, memory, found, server); err != nil {
 		return "", err
 	}
 	server.lsn, err = createSlot(ctx, replication, s.cfg.Slot)
@@ -103,7 +103,7 @@ func tablesToPublishBeforeSlot(configured []table, alreadyCaptured []source.Cove
 	return configured
 }
 
-// storeInitialCapturedTables saves the list of captured tables before the slot is created. At the
+// saveInitialCapturedTables saves the list of captured tables before the slot is created. At the
 // very first start, the list consists of the given tables that are in the publication.
 //
 // A list may already exist after a crash, or after `kafkasync recover` has skipped some WAL. No
@@ -111,7 +111,7 @@ func tablesToPublishBeforeSlot(configured []table, alreadyCaptured []source.Cove
 // unlisted table is instead added later as a new table, which records all its earlier changes as
 // missed. A listed table that was dropped, or whose capture was interrupted, keeps that state until
 // it is added again.
-func (s *Source) storeInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []table, server walPosition) error {
+func (s *Source) saveInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []table, server walPosition) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {
 		names[found[i].Name] = true
@@ -135,7 +135,7 @@ func (s *Source) storeInitialCapturedTables(ctx context.Context, conn *pgx.Conn,
 
 // buildCapturedTableList builds the new list of captured tables from the previous list and the
 // publication. It leaves out the tables that the filter function rejects. If a previous list
-// exists, no table is added to it; storeInitialCapturedTables explains why.
+// exists, no table is added to it; saveInitialCapturedTables explains why.
 func (s *Source) buildCapturedTableList(ctx context.Context, conn *pgx.Conn, previous []source.Coverage, filter func(table string) bool) (covered []source.Coverage, err error) {
 	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
 	if err != nil {
@@ -209,9 +209,9 @@ func (s *Source) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn
 	if err != nil {
 		return nil, err
 	}
-	p.clearUnsentFlags(found)
+	p.allowPublishedGeneratedColumns(found)
 	exists := func(name string) bool { return slices.ContainsFunc(all, func(t table) bool { return t.Name == name }) }
-	uncoverable := s.uncapturableTables(p, namesOfTablesOwningTopics(covered, exists), found)
+	uncoverable := s.uncapturableTables(p, tablesWithAssignedTopics(covered, exists), found)
 	fit := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return uncoverable[t.Name] != nil })
 	if len(fit) == 0 {
 		for i := range found {
@@ -309,16 +309,16 @@ func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState,
 	if len(memory.CapturedTables()) > 0 {
 		return at.position(), nil
 	}
-	return at.position(), s.storeTablesAsNotYetCaptured(ctx, conn, memory, at)
+	return at.position(), s.saveTablesAsNotYetCaptured(ctx, conn, memory, at)
 }
 
-// storeTablesAsNotYetCaptured saves the configured tables of the publication, each marked as not
+// saveTablesAsNotYetCaptured saves the configured tables of the publication, each marked as not
 // being captured yet. The running stream later starts to capture each one like a new table, and
 // records all its earlier changes as missed.
 //
 // This is needed when taking over an existing slot. A table may have joined the publication after
 // the slot's position, and the server sends none of the changes from before it joined.
-func (s *Source) storeTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, at walPosition) error {
+func (s *Source) saveTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, at walPosition) error {
 	covered, err := s.buildCapturedTableList(ctx, conn, nil, s.selector.Captures)
 	if err != nil {
 		return err

@@ -187,7 +187,7 @@ func copied(t *testing.T, from, to string) {
 }
 
 // If a new slot were created, the abandoned old slot would fill the server's disk.
-func TestOpen_NewSlotNameIsNotWALLossIfOldSlotExists(t *testing.T) {
+func TestOpen_SuggestsOldSlotAfterSlotSettingChanges(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil})
 	db.closeRecorder(t, p)

@@ -88,7 +88,7 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err != nil {
 		return nil, err
 	}
-	s.storePublishedTableNames(published)
+	s.setPublishedTableNames(published)
 	binary, err := s.canStreamInBinaryFormat(ctx, conn, published)
 	if err != nil {
 		return nil, err

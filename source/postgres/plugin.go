@@ -29,7 +29,7 @@ func (s *Source) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, pu
 	}
 	var userDefined []uint32 // OIDs of user-defined and extension types
 	for i := range published {
-		for _, oid := range s.wantedColumnTypes(&published[i]) {
+		for _, oid := range s.typesOfWantedColumns(&published[i]) {
 			switch {
 			case pgoutput.HasBinaryDecoder(oid):
 			case oid < firstUserTypeOID:
@@ -54,9 +54,9 @@ func (s *Source) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, pu
 	return true, nil
 }
 
-// wantedColumnTypes returns the type OIDs of the columns that must be decoded: those that the
+// typesOfWantedColumns returns the type OIDs of the columns that must be decoded: those that the
 // table's config rule selects, and those that the queries of stores read.
-func (s *Source) wantedColumnTypes(t *table) []uint32 {
+func (s *Source) typesOfWantedColumns(t *table) []uint32 {
 	// The error can be ignored here: the decoder reports a config rule that does not fit the table.
 	wanted, err := s.selector.WantedColumns(t.Name, attributeNames(t.Columns), t.primaryKey())
 	if err != nil {
@@ -197,11 +197,11 @@ func (s *stream) retryWithoutStreaming(err error) error {
 	}
 }
 
-// classifyUnsendableTxError returns a Fault if the error means that the server can never send a
+// explainIfServerCannotSendTx returns a Fault if the error means that the server can never send a
 // transaction. Other errors are returned unchanged. The Fault suggests resuming one byte after the
 // start of the transaction's commit record. The server then skips this transaction, but still sends
 // every later one.
-func (s *stream) classifyUnsendableTxError(err error) error {
+func (s *stream) explainIfServerCannotSendTx(err error) error {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) || whyServerCannotSendRow(pg) == "" {
 		return err
@@ -219,7 +219,7 @@ func (s *stream) classifyUnsendableTxError(err error) error {
 	}
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + "a changed row " + whyServerCannotSendRow(pg), Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLineError{pg}}
 	if !s.decoder.Open {
-		return source.WrapAsLostLog(fault)
+		return source.WrapInLostError(fault)
 	}
 	after := s.at
 	after.lsn = s.decoder.CommitLSN + 1

@@ -150,7 +150,7 @@ func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
 	requirePrimaryIfMultiHost(conn)
 	conn.ValidateConnect = withSessionSettings(conn.ValidateConnect)
 	splitTimeoutAmongHosts(conn, connectTimeout)
-	removeIgnorableLibpqOptions(conn)
+	removeUnneededLibpqOptions(conn)
 	maps.Copy(conn.RuntimeParams, enforcedConnParameters(application))
 	// Poolers in transaction mode cannot keep prepared statements.
 	conn.DefaultQueryExecMode = pgx.QueryExecModeExec

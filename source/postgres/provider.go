@@ -36,9 +36,9 @@ const (
 	patroni = "Patroni"
 )
 
-// providers returns the providers that can be detected by a role or a host name. See
+// knownProviders returns the providers that can be detected by a role or a host name. See
 // serverFacts.detectProvider for Aurora and Patroni.
-func providers() []provider {
+func knownProviders() []provider {
 	return []provider{
 		{
 			name: rds, role: "rds_superuser", domain: ".rds.amazonaws.com", settingsLocation: "in the parameter group of the instance",
@@ -64,7 +64,7 @@ func providers() []provider {
 // hostingProviderRoleNames returns the names of the database roles by which a hosting provider can
 // be recognized, such as rds_superuser for Amazon RDS.
 func hostingProviderRoleNames() (roles []string) {
-	for _, p := range providers() {
+	for _, p := range knownProviders() {
 		roles = append(roles, p.role)
 	}
 	return roles
@@ -73,7 +73,7 @@ func hostingProviderRoleNames() (roles []string) {
 // providerForHost detects the provider from the host name, which is all we know of a server that
 // rejects the connection.
 func providerForHost(host string) provider {
-	for _, p := range providers() {
+	for _, p := range knownProviders() {
 		if p.domain != "" && strings.HasSuffix(host, p.domain) {
 			return p
 		}
@@ -84,7 +84,7 @@ func providerForHost(host string) provider {
 // detectProvider detects the server's provider. Provider roles are ignored if we are a superuser:
 // no managed service allows that, so the roles must have been restored from a dump.
 func (s *serverFacts) detectProvider() provider {
-	all := providers()
+	all := knownProviders()
 	byRole := slices.IndexFunc(all, func(p provider) bool { return slices.Contains(s.ProviderRoles, p.role) })
 	switch {
 	case s.Patroni:

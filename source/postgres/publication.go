@@ -197,7 +197,7 @@ func tablesNotOwned(all []table) []table {
 
 // addMissingTables adds the tables that the publication does not have yet.
 func (s *Source) addMissingTables(ctx context.Context, conn *pgx.Conn, p *publication, found []table) error {
-	if err := errors.Join(p.requireAllOperations(), s.requireNoPublicationFilters(p, found)); err != nil {
+	if err := errors.Join(p.requireValidOptions(), s.requireNoPublicationFilters(p, found)); err != nil {
 		return err
 	}
 	missing := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return p.includesTable(&t) })
@@ -210,14 +210,15 @@ func (s *Source) addMissingTables(ctx context.Context, conn *pgx.Conn, p *public
 // extendPublication adds tables to the publication. It checks the privileges first, to keep failing
 // statements out of the server log.
 func extendPublication(ctx context.Context, conn *pgx.Conn, p *publication, missing []table) error {
-	if err := firstFault(p.requireCanAddTables(missing)); err != nil {
+	if err := firstFault(p.requirePermissionToAddTables(missing)); err != nil {
 		return err
 	}
 	return execPublicationDDLStatements(ctx, conn, addTablesSQL(p.Name, missing))
 }
 
-// requireCanAddTables returns a Fault if the role cannot add the tables to the publication.
-func (p *publication) requireCanAddTables(missing []table) *kafkasync.Fault {
+// requirePermissionToAddTables returns a Fault if the role cannot add the tables to the
+// publication.
+func (p *publication) requirePermissionToAddTables(missing []table) *kafkasync.Fault {
 	if p.canAddTables(missing) {
 		return nil
 	}
@@ -244,15 +245,15 @@ func withAddTableAdvice(err error, p *publication, t *table) error {
 	return &both
 }
 
-// storePublishedTableNames saves the list that the method Source.Tables returns.
-func (s *Source) storePublishedTableNames(found []table) {
+// setPublishedTableNames saves the list that the method Source.Tables returns.
+func (s *Source) setPublishedTableNames(found []table) {
 	published := tableNames(found)
 	s.published.Store(&published)
 }
 
-// requireAllOperations rejects a publication that leaves out operations, or publishes partitions
+// requireValidOptions rejects a publication that leaves out operations, or publishes partitions
 // under their own names.
-func (p *publication) requireAllOperations() error {
+func (p *publication) requireValidOptions() error {
 	if found := p.problems(); len(found) > 0 {
 		return found[0].fault
 	}

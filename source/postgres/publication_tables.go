@@ -38,7 +38,7 @@ type topicAssigner interface {
 // If several tables map to one Kafka topic, only one of them can be captured. A table that is
 // already captured (listed in `before`) has priority, then the oldest table.
 func (s *Source) uncapturableTables(p *publication, before []string, found []table) map[string]error {
-	fit, why := s.splitPublishable(p, found)
+	fit, why := s.filterPublishableTables(p, found)
 	if known, ok := s.selector.(topicAssigner); ok {
 		slices.SortFunc(fit, func(a, b table) int { return cmp.Compare(a.OID, b.OID) })
 		maps.Copy(why, known.TablesWithUnusableTopic(slices.Concat(before, tableNames(fit))))
@@ -46,10 +46,10 @@ func (s *Source) uncapturableTables(p *publication, before []string, found []tab
 	return why
 }
 
-// splitPublishable returns the tables that can be published, and a map from the name of every other
-// table to the reason. It does not check whether two tables need the same Kafka topic. p is nil if
-// there is no publication yet.
-func (s *Source) splitPublishable(p *publication, found []table) (fit []table, why map[string]error) {
+// filterPublishableTables returns the tables that can be published, and a map from the name of
+// every other table to the reason. It does not check whether two tables need the same Kafka topic.
+// p is nil if there is no publication yet.
+func (s *Source) filterPublishableTables(p *publication, found []table) (fit []table, why map[string]error) {
 	if p == nil {
 		p = &publication{Name: s.cfg.Publication}
 	}
@@ -69,10 +69,10 @@ func (s *Source) splitPublishable(p *publication, found []table) (fit []table, w
 	return fit, why
 }
 
-// namesOfTablesOwningTopics returns the names of the captured tables. These tables keep their Kafka
+// tablesWithAssignedTopics returns the names of the captured tables. These tables keep their Kafka
 // topics if a new table maps to the same topic. A dropped table is omitted, unless a table with its
 // name exists again.
-func namesOfTablesOwningTopics(captured []source.Coverage, tableExists func(name string) bool) []string {
+func tablesWithAssignedTopics(captured []source.Coverage, tableExists func(name string) bool) []string {
 	names := make([]string, 0, len(captured))
 	for _, c := range captured {
 		if _, dropped := c.DroppedAt(); !dropped || tableExists(c.Table) {
@@ -95,7 +95,7 @@ func (s *Source) requirePublishable(p *publication, t *table) error {
 func (s *Source) requireNoPublicationFilters(p *publication, found []table) error {
 	var errs []error
 	for i := range found {
-		for _, hidden := range s.findPublicationFilterProblems(p, &found[i]) {
+		for _, hidden := range s.checkPublicationFilters(p, &found[i]) {
 			errs = append(errs, hidden.fault)
 		}
 	}
@@ -123,7 +123,7 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 		// Do not report the replica identity if its only problem is a missing primary key that the
 		// config needs anyway. The missing key is reported below, and adding it fixes both.
 		if why := h.replicaIdentityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
-			add("P11", h, "adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, h.adviseReplicaIdentityRepair(p))
+			add("P11", h, "adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, h.adviseHowToUnblockUpdates(p))
 		}
 	}
 	primary := t.primaryKey()
@@ -162,9 +162,9 @@ func invalidTableRuleFault(t *table, err error, keyFix string) *kafkasync.Fault 
 	return fault
 }
 
-// findPublicationFilterProblems returns the problems of a publication that filters out rows or
+// checkPublicationFilters returns the problems of a publication that filters out rows or
 // columns that the table's config rule needs.
-func (s *Source) findPublicationFilterProblems(p *publication, t *table) (found []problem) {
+func (s *Source) checkPublicationFilters(p *publication, t *table) (found []problem) {
 	m, unfilter := p.member(t.OID), removePublicationFiltersSQL(p.Name, t)
 	if m != nil && m.Filter != "" {
 		found = append(found, problem{"P09", &kafkasync.Fault{
@@ -227,20 +227,20 @@ func (p *publication) omittedColumns(t *table, columns []string) []string {
 	return hidden
 }
 
-// clearUnsentFlags corrects relation.Unsent for the given tables and their partitions. That field
-// warns that a generated column of the replica identity may not be published. It is cleared if
-// publication p does send those columns. p may be nil.
-func (p *publication) clearUnsentFlags(found []table) {
+// allowPublishedGeneratedColumns corrects relation.Unsent for the given tables and their
+// partitions. That field warns that a generated column of the replica identity may not be
+// published. It is cleared if publication p does send those columns. p may be nil.
+func (p *publication) allowPublishedGeneratedColumns(found []table) {
 	for i := range found {
 		t := &found[i]
-		p.clearUnsentFlag(t.OID, &t.relation)
+		p.allowGeneratedColumnsOfTable(t.OID, &t.relation)
 		for j := range t.Leaves {
-			p.clearUnsentFlag(t.OID, &t.Leaves[j])
+			p.allowGeneratedColumnsOfTable(t.OID, &t.Leaves[j])
 		}
 	}
 }
 
-func (p *publication) clearUnsentFlag(rootTableOID uint32, h *relation) {
+func (p *publication) allowGeneratedColumnsOfTable(rootTableOID uint32, h *relation) {
 	if p == nil {
 		return
 	}
@@ -278,7 +278,7 @@ func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv
 	}
 	clear(ct.problems)
 	if p := inv.publication; p != nil {
-		p.clearUnsentFlags(all)
+		p.allowPublishedGeneratedColumns(all)
 		if failing := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.hasUsableReplicaIdentity() || !p.includesTable(&t) }); len(failing) > 0 {
 			if err := ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing); err != nil {
 				return nil, err
@@ -326,7 +326,7 @@ func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint s
 		why = map[string]error{}
 	}
 	// Do not check whether two tables map to the same topic: that is known only while streaming.
-	_, uncoverable := s.splitPublishable(inv.publication, found)
+	_, uncoverable := s.filterPublishableTables(inv.publication, found)
 	maps.Copy(why, uncoverable)
 	maps.Copy(why, ct.problems)
 	s.captureProblems.Store(&why)
@@ -374,18 +374,18 @@ func (s *Source) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Con
 	// publication, or if another role owns the publication and we do not capture the table. In the
 	// last case, the table may be there for another subscriber.
 	if !p.canRemoveTableIndividually(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
-		return s.failingDMLFault(p, t)
+		return s.updatesAndDeletesFailFault(p, t)
 	}
 	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.quotedName()))
 }
 
-// failingDMLFault returns the Fault for a table whose UPDATE and DELETE fail because it
+// updatesAndDeletesFailFault returns the Fault for a table whose UPDATE and DELETE fail because it
 // is published.
-func (s *Source) failingDMLFault(p *publication, t *table) *kafkasync.Fault {
+func (s *Source) updatesAndDeletesFailFault(p *publication, t *table) *kafkasync.Fault {
 	h := t.relationWithBadIdentity()
 	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.quotedName()) + " -- run this as a superuser, or as the owner of the publication"}
 	if !p.canRemoveTableIndividually(t) {
-		fix = h.adviseReplicaIdentityRepair(p)
+		fix = h.adviseHowToUnblockUpdates(p)
 	}
 	return fix.ToRetryableFault(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
 		h.Name, p.Name, h.replicaIdentityProblem()))

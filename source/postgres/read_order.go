@@ -19,10 +19,10 @@ func (t *table) paginationColumns(key []string) []string {
 	if order := t.columnOrderOfUniqueIndex(key); order != nil || t.Kind != 'p' || len(key) == 0 {
 		return order
 	}
-	return t.commonPartitionIndexColumns(key)
+	return t.uniqueKeyOfAllPartitions(key)
 }
 
-// commonPartitionIndexColumns returns the columns of a unique index that every partition has, or
+// uniqueKeyOfAllPartitions returns the columns of a unique index that every partition has, or
 // nil. The server can then read the whole table in that order by merging the scans of these
 // indexes.
 //
@@ -30,7 +30,7 @@ func (t *table) paginationColumns(key []string) []string {
 // columns. If a page ends between them, the next page skips the second row. The columns must
 // therefore include the Kafka message key, so that the skipped row has the same key as the sent
 // one.
-func (t *table) commonPartitionIndexColumns(key []string) []string {
+func (t *table) uniqueKeyOfAllPartitions(key []string) []string {
 	heaps := t.leafPartitionsOrSelf()
 	if len(heaps) == 0 {
 		return key

@@ -121,7 +121,7 @@ func (k keyed) Key(_ string, primary []string) []string {
 	return k.key
 }
 
-func TestReader_PageLimitCountsRowsThatConditionFiltersOut(t *testing.T) {
+func TestReader_FilteredRowsCountTowardPageLimit(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, stock int)`, `INSERT INTO items SELECT n, n % 10 FROM generate_series(1, 40) n`)
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
 	var b source.Batch
@@ -274,7 +274,7 @@ func TestReader_AdvisesRaisingMaxLocksWhenPostgresRunsOutOfLocks(t *testing.T) {
 	}
 }
 
-func TestReader_NamesTableOfUnsendableRow(t *testing.T) {
+func TestReader_EncodingErrorNamesTheTable(t *testing.T) {
 	r := newDualFormatReader(t)
 	name := r.cfg.Slot + "_ascii"
 	r.run(t, "CREATE DATABASE "+quoteName(name)+" ENCODING 'SQL_ASCII' TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C'")

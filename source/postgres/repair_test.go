@@ -27,7 +27,7 @@ func (db *database) prepared(t *testing.T, selector source.Selector) (*postgres.
 	return s, memory, head
 }
 
-func TestValidateSeek_RejectsUnreadablePositionAndReportsIfChangesAreSkipped(t *testing.T) {
+func TestValidateSeek_ChecksTargetPosition(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
@@ -227,7 +227,7 @@ func TestDropServerObjects_ReportsWhatRoleCannotDrop(t *testing.T) {
 
 // After the loss of a slot, the gap of a covered table begins where reading ended. A table that was
 // never covered has a gap from its beginning.
-func TestSlotLoss_GapOfNewTableCoversItsWholeHistory(t *testing.T) {
+func TestSlotLoss_RecordsAllEarlierChangesOfNewTableAsMissed(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	_, memory, _ := db.prepared(t, wanted)
@@ -249,7 +249,7 @@ func TestSlotLoss_GapOfNewTableCoversItsWholeHistory(t *testing.T) {
 
 // A lost slot is replaced although the role may not publish the tables that are new, or that
 // somebody took out of the publication.
-func TestRecover_NotBlockedByUnpublishableTables(t *testing.T) {
+func TestRecover_ReplacesSlotEvenIfSomeTablesCannotBePublished(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE removed (id int PRIMARY KEY)")
 	limited, role := db.withLimitedRole(t, "FOR TABLE t, removed")
 	wanted := columns{"public.t": nil, "public.removed": nil, "public.late": nil, "public.keyless": {"id"}}
@@ -281,7 +281,7 @@ func TestRecover_NotBlockedByUnpublishableTables(t *testing.T) {
 }
 
 // `recover --new-slot` leaves the coverage of the earlier MySQL source, and no position.
-func TestSwitchFromMySQLToPostgres_StreamsAndRecordsMissedChangesOfAllTables(t *testing.T) {
+func TestSwitchFromMySQLToPostgres_RecordsMissedChanges(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 	const before = "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"
 	memory := sourcetest.NewStateAfterCrashInSetup()

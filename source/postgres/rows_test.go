@@ -94,7 +94,7 @@ func scenarios() []scenario {
 	}
 }
 
-func TestDecode_RowsInTextAndBinary(t *testing.T) {
+func TestDecode_ReturnsExpectedRowsInTextAndBinaryFormat(t *testing.T) {
 	all := scenarios()
 	schema := make([]string, len(all))
 	for i := range all {
@@ -192,7 +192,7 @@ func TestDecode_FollowsColumnTypeChange(t *testing.T) {
 	wants(t, rules, route.Encoding{}, text, want)
 }
 
-func TestBinaryFormat_ChoiceIgnoresTypesOfUnselectedColumns(t *testing.T) {
+func TestBinaryFormat_IsChosenByTypesOfWantedColumnsOnly(t *testing.T) {
 	conn := catalogConn(t, "CREATE TABLE a (id int PRIMARY KEY, v inet)", "CREATE TABLE b (id uuid PRIMARY KEY, v int[])", "CREATE TABLE c (id inet PRIMARY KEY)")
 	found, err := listTables(t.Context(), conn, all)
 	if err != nil {

@@ -69,9 +69,9 @@ func (s *Source) requireCompatibleSlot(slot *slotState) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Stop, What: "the replication slot " + slot.Name + " " + what, Fix: fixOtherSlot}
 }
 
-// rejectTwoPhase rejects a two_phase slot, which sends prepared transactions even to a reader that
-// does not ask for them.
-func (s *slotState) rejectTwoPhase() *kafkasync.Fault {
+// requireTwoPhaseDisabled rejects a two_phase slot, which sends prepared transactions even to a
+// reader that does not ask for them.
+func (s *slotState) requireTwoPhaseDisabled() *kafkasync.Fault {
 	if !s.TwoPhase {
 		return nil
 	}
@@ -129,8 +129,8 @@ func querySlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, er
 	return s, nil
 }
 
-// lostReason returns why the slot cannot be read any more, or "".
-func (s *slotState) lostReason() string {
+// whyUnreadable returns why the slot cannot be read any more, or "".
+func (s *slotState) whyUnreadable() string {
 	switch {
 	case s.InvalidationReason != "":
 		return s.InvalidationReason
@@ -144,17 +144,17 @@ func (s *slotState) lostReason() string {
 
 // requireUsableSlot rejects a slot that cannot be read.
 func (s *Source) requireUsableSlot(slot *slotState) error {
-	if err := slot.requireValid(); err != nil {
+	if err := slot.requireNotInvalidated(); err != nil {
 		return err
 	}
-	return firstFault(s.requireCompatibleSlot(slot), slot.rejectTwoPhase())
+	return firstFault(s.requireCompatibleSlot(slot), slot.requireTwoPhaseDisabled())
 }
 
-// requireValid rejects a slot that was invalidated.
-func (s *slotState) requireValid() error {
-	if why := s.lostReason(); why != "" {
+// requireNotInvalidated rejects a slot that was invalidated.
+func (s *slotState) requireNotInvalidated() error {
+	if why := s.whyUnreadable(); why != "" {
 		return &source.LostError{
-			Err:      newStopClassFault(riskSlotGone, fixNewSlot, "the replication slot %s was invalidated: %s", s.Name, why),
+			Err:      newPipelineStoppingFault(riskSlotGone, fixNewSlot, "the replication slot %s was invalidated: %s", s.Name, why),
 			Overflow: s.WALStatus == "lost" && !s.Conflicting,
 		}
 	}
@@ -229,7 +229,7 @@ const failoverVersion = 170000
 // failover option, so that standbys that synchronize slots keep a copy from which streaming resumes
 // after a promotion.
 func createSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrepl.LSN, error) {
-	version, err := queryVersion(ctx, conn)
+	version, err := queryServerVersion(ctx, conn)
 	if err != nil {
 		return 0, err
 	}
@@ -249,8 +249,8 @@ func createSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrep
 	return lsn, nil
 }
 
-// queryVersion reads server_version_num over a replication connection.
-func queryVersion(ctx context.Context, conn *pgconn.PgConn) (int, error) {
+// queryServerVersion reads server_version_num over a replication connection.
+func queryServerVersion(ctx context.Context, conn *pgconn.PgConn) (int, error) {
 	n, err := queryInt(ctx, conn, "SELECT current_setting('server_version_num')")
 	return n, classifyError(err, "reading the server version")
 }

@@ -93,7 +93,7 @@ func (s *Source) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *
 		return slot.slotInUseFault(memory.ClusterID())
 	}
 	if slot.ConfirmedFlush > at.lsn {
-		return newStopClassFault("changes that the other reader consumes are not sent to kafkasync", "stop the other instance, or give it its own slot and data_dir",
+		return newPipelineStoppingFault("changes that the other reader consumes are not sent to kafkasync", "stop the other instance, or give it its own slot and data_dir",
 			"the replication slot %s is being read by %s, which is ahead of this pipeline: "+
 				"the reader is another kafkasync instance that runs with a copy of this instance's data_dir",
 			slot.Name, slot.describeActiveWalsender())

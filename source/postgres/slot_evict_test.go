@@ -114,7 +114,7 @@ func TestEvict_TerminatesLiveWalsenderOfEarlierRun(t *testing.T) {
 	second.wants(t, "public.t c id=1", "public.t c id=2")
 }
 
-func TestEvict_KeepsSlotReaderThatMayHoldTheLease(t *testing.T) {
+func TestEvict_DoesNotTerminateUnrelatedOrNewerWalsender(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	for _, application := range []string{

@@ -36,7 +36,7 @@ func TestApplicationName_TruncationPreservesClusterIDAndLeaseNumber(t *testing.T
 	}
 }
 
-func TestSlotReader_CountsAsStaleOnlyIfSamePipelineWithOlderLease(t *testing.T) {
+func TestIsEarlierRunOfPipeline_RequiresSamePipelineAndOlderLease(t *testing.T) {
 	long := "kafkasync " + strings.Repeat("x", 60)
 	ours := applicationName("kafkasync shop/orders", someCluster, 10)
 	for _, c := range []struct {

@@ -81,7 +81,7 @@ func (w *slotWatch) check(ctx context.Context, conn *pgx.Conn) error {
 		return fmt.Errorf("inspecting slot %s: the slot does not exist on this server", w.source.cfg.Slot)
 	}
 	w.retained.Store(slot.Retained)
-	if slot.lostReason() != "" {
+	if slot.whyUnreadable() != "" {
 		return w.source.requireUsableSlot(slot)
 	}
 	keep, err := maxSlotWALKeepSize(ctx, conn)

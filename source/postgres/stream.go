@@ -321,7 +321,7 @@ func (s *stream) handleMessage(ctx context.Context, b *source.Batch, kind byte, 
 			s.source.textOnly.Store(true)
 			return &kafkasync.Fault{What: "the server cannot send a column in binary form, so kafkasync switches to the pgoutput text format", Err: err}
 		}
-		return s.retryWithoutStreaming(s.classifyUnsendableTxError(err))
+		return s.retryWithoutStreaming(s.explainIfServerCannotSendTx(err))
 	case 'c', 'C': // CopyDone; CommandComplete alone if the server is shutting down
 		return &kafkasync.Fault{What: "the server has ended the replication stream"}
 	case 'N':

@@ -33,7 +33,7 @@ const (
 // Two slots read the same WAL. One reader gets large transactions streamed while in progress, and
 // restarts at random. The other gets each transaction after its COMMIT. Both must see the same
 // changes.
-func TestStreaming_InProgressTransactionYieldsSameChangesAsAfterCommit(t *testing.T) {
+func TestStream_DeliversSameChangesWithStreamingOptionOnOrOff(t *testing.T) {
 	for _, c := range []struct {
 		version, setting string
 		// all allows schema changes in savepoints that are rolled back. The server cannot always
@@ -216,7 +216,7 @@ func TestStreaming_DetectsSavepointRollbackThatServerFailsToReport(t *testing.T)
 
 // Changes that exceed the memory limit are spooled to a file. Without a directory for it, the
 // transaction is read after it ends.
-func TestLargeTransaction_IsBufferedOnDiskOrRereadAfterCommitIfDiskFails(t *testing.T) {
+func TestLargeTransaction_IsDeliveredWithOrWithoutTempDir(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, note text)")
 	s, missing := db.open(t, columns{"public.t": {"id", "note"}}), db.openIn(t, columns{"public.t": {"id", "note"}}, filepath.Join(t.TempDir(), "missing"))
 	memory := sourcetest.NewState()
@@ -380,7 +380,7 @@ func (w *workload) step(s *workSession) string {
 }
 
 // If the form were chosen by the catalog alone, each attempt would fail at the same position.
-func TestStreaming_RetriesAsTextAfterUndecodableBinary(t *testing.T) {
+func TestStreaming_SwitchesToTextIfBinaryValueCannotBeDecoded(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v text)")
 	reader, memory := db.open(t, columns{"public.t": {"id", "v"}}), sourcetest.NewState()
 	head, err := reader.PrepareFirstStart(t.Context(), memory)
@@ -433,7 +433,7 @@ func TestStreaming_FallsBackToTextIfColumnTypeHasNoBinaryFormat(t *testing.T) {
 	openRecorder(t, reader, p.pos, memory.AfterPipelineRestart()).wants(t, "public.t c id=1")
 }
 
-func TestRowThatServerCannotSend_ResumingAtSuggestedLSNSkipsOnlyThatTransaction(t *testing.T) {
+func TestRowThatServerCannotSend_SuggestedFixSkipsOnlyItsTransaction(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
 	for _, c := range []struct {

@@ -107,16 +107,16 @@ func requireCheckpointInWAL(server walPosition, slot *slotState, at walPosition)
 	case server.system != at.system:
 		return systemIDMismatchFault(server.system, slot, at)
 	case server.timeline < at.timeline:
-		return newStopClassFault(fmt.Sprintf("the changes written on timeline %d are missing from this server", at.timeline),
+		return newPipelineStoppingFault(fmt.Sprintf("the changes written on timeline %d are missing from this server", at.timeline),
 			"stop this server and point source.postgres.url at the current primary; or, to stay on this server, run: "+fixNewSlot,
 			"the server is on timeline %d, but the pipeline's checkpoint at %s is on timeline %d: "+
 				"the server is the old primary from before a failover, or was restored to an earlier point",
 			server.timeline, at.lsn, at.timeline)
 	case server.lsn < at.lsn:
-		return source.WrapAsLostLog(newStopClassFault("changes made after the restore point were published, but are no longer in the database", fixNewSlot,
+		return source.WrapInLostError(newPipelineStoppingFault("changes made after the restore point were published, but are no longer in the database", fixNewSlot,
 			"the server's WAL ends before the pipeline's checkpoint at %s: the server was restored to an earlier point", at.lsn))
 	case slot.ConfirmedFlush > at.lsn:
-		return source.WrapAsLostLog(newStopClassFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
+		return source.WrapInLostError(newPipelineStoppingFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
 			"the replication slot %s has moved to %s, beyond the pipeline's checkpoint at %s: "+
 				"another client has read the slot, or the slot was recreated", slot.Name, slot.ConfirmedFlush, at.lsn))
 	}
@@ -126,7 +126,7 @@ func requireCheckpointInWAL(server walPosition, slot *slotState, at walPosition)
 // systemIDMismatchFault returns the Fault for a server whose system identifier differs from the one
 // in the checkpoint.
 func systemIDMismatchFault(system string, slot *slotState, at walPosition) error {
-	return newStopClassFault("changes since the checkpoint are not published", systemIDMismatchAdvice(slot),
+	return newPipelineStoppingFault("changes since the checkpoint are not published", systemIDMismatchAdvice(slot),
 		"the pipeline's checkpoint is from a different server: "+
 			"this server has system identifier %s, but the checkpoint has %s", system, at.system)
 }
@@ -153,7 +153,7 @@ func systemIDMismatchAdvice(slot *slotState) string {
 func timelineSwitchPoint(history []timelineAncestor, server walPosition, slot *slotState, at walPosition) (pglogrepl.LSN, error) {
 	i := slices.IndexFunc(history, func(a timelineAncestor) bool { return a.timeline == at.timeline })
 	if i < 0 {
-		return 0, newStopClassFault("changes made since the two timelines diverged may be lost",
+		return 0, newPipelineStoppingFault("changes made since the two timelines diverged may be lost",
 			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: %s", at.timeline, fixNewSlot),
 			"the server is on timeline %d, which does not descend from timeline %d, "+
 				"the timeline of the pipeline's checkpoint", server.timeline, at.timeline)
@@ -161,12 +161,12 @@ func timelineSwitchPoint(history []timelineAncestor, server walPosition, slot *s
 	end := history[i].end
 	switch {
 	case slot.ConfirmedFlush > at.lsn:
-		return 0, source.WrapAsLostLog(newStopClassFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
+		return 0, source.WrapInLostError(newPipelineStoppingFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
 			"the server was promoted to timeline %d, and its replication slot %s is at %s, beyond the pipeline's checkpoint at %s on timeline %d: "+
 				"another client has read the slot, or the slot was recreated",
 			server.timeline, slot.Name, slot.ConfirmedFlush, at.lsn, at.timeline))
 	case slot.ConfirmedFlush > end:
-		return 0, source.WrapAsLostLog(newStopClassFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
+		return 0, source.WrapInLostError(newPipelineStoppingFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
 			"the server's history branched off from timeline %d at %s, but the replication slot %s has moved past that point, to %s: "+
 				"another client has read the slot, or the slot was recreated",
 			at.timeline, end, slot.Name, slot.ConfirmedFlush))
@@ -187,9 +187,9 @@ func queryTimelineHistory(ctx context.Context, replication *pgconn.PgConn, timel
 	return history, nil
 }
 
-// newStopClassFault returns a Fault that stops the pipeline until an operator intervenes. The
-// description is formatted as by fmt.Sprintf.
-func newStopClassFault(risk, fix, format string, args ...any) error {
+// newPipelineStoppingFault returns a Fault that stops the pipeline until an operator intervenes.
+// The description is formatted as by fmt.Sprintf.
+func newPipelineStoppingFault(risk, fix, format string, args ...any) error {
 	return &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf(format, args...), Risk: risk, Fix: fix}
 }
 
@@ -280,8 +280,8 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 	if err := s.ensurePublication(ctx, conn, tablesToPublishBeforeSlot(found, memory.CapturedTables())); err != nil {
 		return "", err
 	}
-	if slot != nil && slot.lostReason() == "" {
-		server.lsn, err = s.resumeLSNOnExistingSlot(ctx, conn, replication, slot, server, from, memory)
+	if slot != nil && slot.whyUnreadable() == "" {
+		server.lsn, err = s.findResumeLSNOnExistingSlot(ctx, conn, replication, slot, server, from, memory)
 		if err == nil || lostWALFault(err) == nil {
 			return server.position(), err
 		}
@@ -293,9 +293,9 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 	return server.position(), err
 }
 
-// resumeLSNOnExistingSlot returns the LSN at which to resume on a slot that has not been
+// findResumeLSNOnExistingSlot returns the LSN at which to resume on a slot that has not been
 // invalidated.
-func (s *Source) resumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, server walPosition, from source.Position, memory source.PipelineState) (pglogrepl.LSN, error) {
+func (s *Source) findResumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, server walPosition, from source.Position, memory source.PipelineState) (pglogrepl.LSN, error) {
 	at, err := parseCheckpoint(from)
 	if err != nil {
 		return 0, err
@@ -336,7 +336,7 @@ func requireDescendantTimeline(ctx context.Context, replication *pgconn.PgConn, 
 		}
 	}
 	if reached && end < at.lsn || end == 0 {
-		return newStopClassFault("changes since the checkpoint are not published", "point source.postgres.url at the previous server; or, to stay on this server, run: "+fixNewSlot,
+		return newPipelineStoppingFault("changes since the checkpoint are not published", "point source.postgres.url at the previous server; or, to stay on this server, run: "+fixNewSlot,
 			"the server on timeline %d never received the WAL at %s, which the pipeline has already read: "+
 				"the server is an older copy of the database", server.timeline, p)
 	}

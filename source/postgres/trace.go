@@ -90,7 +90,7 @@ func (s *Source) explainPrepareError(ctx context.Context, catalog *traceCatalog,
 const preferIndexesSQL = "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off"
 
 func (c *traceCatalog) analyzeQueryDependencies(ctx context.Context, s *documentStatement) (*source.Trace, error) {
-	plan, err := c.explainTableAccesses(ctx, s.buildEmptyKeysExecuteSQL())
+	plan, err := c.explainTableAccesses(ctx, s.sqlToExecuteWithNoKeys())
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.A
 	// Plan the query with empty arrays in place of the changed rows' values. The subquery keeps the
 	// planner from seeing that they are empty and optimizing the table accesses away.
 	plan, err := c.explainTableAccesses(ctx, affectedDocumentKeysSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''"))
-	return plan, classifyAffectedDocsQueryError(err)
+	return plan, classifyLookupError(err)
 }
 
 // planStep is a node of EXPLAIN (VERBOSE, FORMAT JSON).
@@ -249,7 +249,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 	sql := affectedDocumentKeysSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, len(page.Rows), fmt.Sprintf("$%d", len(params)))
 	result := c.conn.PgConn().ExecParams(ctx, sql, params, nil, nil, nil).Read()
 	if result.Err != nil {
-		if err = classifyAffectedDocsQueryError(result.Err); !errors.Is(err, source.ErrLookupFailed) {
+		if err = classifyLookupError(result.Err); !errors.Is(err, source.ErrLookupFailed) {
 			err = classifyError(err, "looking up documents of "+page.Table)
 		}
 		return nil, "", err
@@ -290,10 +290,10 @@ func encodeNullableTextArray(rows [][]source.Value, column int) []byte {
 	return append(array, '}')
 }
 
-// classifyAffectedDocsQueryError classifies an error of the query for the affected documents. It
+// classifyLookupError classifies an error of the query for the affected documents. It
 // returns a *trace.LookupError if that query itself is at fault. An error caused by the connection,
 // a lock or the server's state is returned unchanged.
-func classifyAffectedDocsQueryError(err error) error {
+func classifyLookupError(err error) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" || refused.Code == lockNotAvailable || strings.HasPrefix(refused.Code, "40") {
 		return err

@@ -22,7 +22,7 @@ import (
 // once, and carries other advice for the query's tables, such as missing indexes.
 func (s *Source) missingGrantsFault(ctx context.Context, catalog *traceCatalog, q source.Query, refused *pgconn.PgError) error {
 	c := &catalogForDeniedQuery{traceCatalog: catalog}
-	in, err := s.dependencyInputForDeniedQuery(ctx, catalog.conn, q)
+	in, err := s.analysisInputForDeniedQuery(ctx, catalog.conn, q)
 	if err != nil {
 		return err
 	}
@@ -38,9 +38,9 @@ func (s *Source) missingGrantsFault(ctx context.Context, catalog *traceCatalog, 
 	return fault
 }
 
-// dependencyInputForDeniedQuery returns the input for the dependency analysis of a query that the
+// analysisInputForDeniedQuery returns the input for the dependency analysis of a query that the
 // server refuses to prepare, so that there is no query plan.
-func (s *Source) dependencyInputForDeniedQuery(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
+func (s *Source) analysisInputForDeniedQuery(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
 	in := trace.Input{Table: q.Table}
 	t, err := findTable(ctx, conn, q.Table, fixDroppedTable)
 	if err != nil {

@@ -58,7 +58,7 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 	// ForEachRow also returns the error of Query.
 	rows, _ := conn.Query(ctx, relationRowsSQL, schemas, names, maxNewPartitions)
 	_, err := pgx.ForEachRow(rows, []any{&relation, &isEmpty}, func() error {
-		if sum.toggleMember(relation); isEmpty {
+		if sum.addOrRemoveRelation(relation); isEmpty {
 			empty = append(empty, relation)
 		}
 		return nil
@@ -68,7 +68,7 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 	}
 	t.Identity = sum.String()
 	for _, partition := range empty {
-		sum.toggleMember(partition)
+		sum.addOrRemoveRelation(partition)
 		t.Earlier = append(t.Earlier, sum.String())
 	}
 	return nil
@@ -78,8 +78,8 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 // relation can also be removed.
 type relationSetHash [8]byte
 
-// toggleMember adds the relation to the set, or removes it if it is already in the set.
-func (s *relationSetHash) toggleMember(relation string) {
+// addOrRemoveRelation adds the relation to the set, or removes it if it is already in the set.
+func (s *relationSetHash) addOrRemoveRelation(relation string) {
 	hash := sha256.Sum256([]byte(relation))
 	for i := range s {
 		s[i] ^= hash[i]

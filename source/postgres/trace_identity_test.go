@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestTrace_SchemaFingerprintChangesUnlessDDLIsHarmless(t *testing.T) {
+func TestTrace_SchemaFingerprintDetectsRelevantDDL(t *testing.T) {
 	const brands = `CREATE TABLE "Brands" (id int PRIMARY KEY, name text)`
 	r := newDualFormatReader(t, brands, `CREATE TABLE local_brands () INHERITS ("Brands")`,
 		`CREATE TABLE things (id int PRIMARY KEY, brand int) PARTITION BY RANGE (id)`,

@@ -156,7 +156,7 @@ func errorIfServerSkippedChanges(m *pgproto3.NoticeResponse) error {
 	}
 	fault := walOlderThanPublicationFault()
 	fault.What, fault.Err = "reading the WAL: "+fault.What, fmt.Errorf("%s: %s", m.Severity, m.Message)
-	return source.WrapAsLostLog(fault)
+	return source.WrapInLostError(fault)
 }
 
 // parseErrorResponse returns the error in an ErrorResponse.

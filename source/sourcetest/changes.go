@@ -70,7 +70,7 @@ func testRollbackIsNotDelivered(t *testing.T, h Harness) {
 	w.openStream(t, w.startPosition).expectChanges(t, before, after)
 }
 
-func testKeyChangeHasOldKey(t *testing.T, h Harness) {
+func testKeyUpdateIncludesOldKey(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	txs := []Tx{
 		{{Kind: Insert, Row: ItemRow(1, "one")}, {Kind: Insert, Row: OrderLineRow(7, 1, "line")}},
@@ -95,7 +95,7 @@ func testTruncateIsDelivered(t *testing.T, h Harness) {
 
 // A change has the columns that the table had when the row was written, even if it is read after a
 // schema change.
-func testChangeKeepsSchemaOfWriteTime(t *testing.T, h Harness) {
+func testOldChangeKeepsOldSchema(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	txs := []Tx{
 		{{Kind: Insert, Row: ItemRow(1, "narrow")}},

@@ -234,7 +234,7 @@ func (m *Memory) attachStream(from source.Position) (*memoryStream, error) {
 	defer m.mu.Unlock()
 	switch {
 	case !m.slotExists:
-		return nil, source.WrapAsLostLog(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist"})
+		return nil, source.WrapInLostError(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist"})
 	case m.stream != nil:
 		return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: "the slot is in use"}
 	case number < m.confirmed || number > len(m.log):

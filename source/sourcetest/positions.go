@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func testFirstStartIsAtLogEnd(t *testing.T, h Harness) {
+func testFirstStartSkipsOlderChanges(t *testing.T, h Harness) {
 	w := fixture{h: h, db: h.New(t)}
 	w.commitTransactions(t, Tx{{Kind: Insert, Row: ItemRow(1, "before")}})
 	w.startPosition = w.prepareFirstStart(t, NewState())
@@ -91,7 +91,7 @@ func testReopenAtEveryPosition(t *testing.T, h Harness) {
 	end.expectChanges(t, last)
 }
 
-func testUnconfirmedIsResent(t *testing.T, h Harness) {
+func testResendsUnconfirmedChanges(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	confirmed := Tx{{Kind: Insert, Row: ItemRow(1, "confirmed")}}
 	read := Tx{{Kind: Insert, Row: ItemRow(2, "only read")}, {Kind: Insert, Row: ItemRow(3, "only read")}}

@@ -46,18 +46,18 @@ func Run(t *testing.T, h Harness) {
 		name string
 		run  func(*testing.T, Harness)
 	}{
-		{"HeadIsNow", testFirstStartIsAtLogEnd},
+		{"HeadIsNow", testFirstStartSkipsOlderChanges},
 		{"HeadResumedAdoptsAndFreshRefuses", testInterruptedFirstStartReusesSlot},
 		{"HeadRegistersWhatItCovers", testFirstStartRegistersTables},
 		{"ChangesArriveInCommitOrder", testChangesInCommitOrder},
 		{"RolledBackDoesNotArrive", testRollbackIsNotDelivered},
-		{"KeyChangeHasTheOldKey", testKeyChangeHasOldKey},
+		{"KeyChangeHasTheOldKey", testKeyUpdateIncludesOldKey},
 		{"TruncateArrives", testTruncateIsDelivered},
-		{"AddedColumnArrives", testChangeKeepsSchemaOfWriteTime},
+		{"AddedColumnArrives", testOldChangeKeepsOldSchema},
 		{"LargeTransactionComesInBoundedBatches", testLargeTransaction},
 		{"BatchIsResetAndReusable", testNextClearsReusedBatch},
 		{"ReopeningReplaysExactlyWhatFollowed", testReopenAtEveryPosition},
-		{"UnconfirmedIsSentAgain", testUnconfirmedIsResent},
+		{"UnconfirmedIsSentAgain", testResendsUnconfirmedChanges},
 		{"ConfirmedIsNotNeededAgain", testResumeAfterConfirm},
 		{"ConfirmRunsBesideNext", testConfirmDuringNext},
 		{"ForeignPositionIsRefused", testInvalidPositionRejected},

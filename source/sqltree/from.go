@@ -47,7 +47,7 @@ func (p *parser) parseFromList(tokens []Token) (list []*From) {
 		p.fail(sub.err)
 	}
 	if len(list) == 0 || len(list) > maxJoins {
-		p.failUnsupported()
+		p.failOnUnexpectedToken()
 	}
 	return list
 }
@@ -61,7 +61,7 @@ func (p *parser) parseJoins() *From {
 			p.next()
 		}
 		if !p.accept("join") && !p.accept("straight_join") {
-			p.failUnsupported()
+			p.failOnUnexpectedToken()
 		}
 		j.Right = p.parseTableFactor()
 		switch {
@@ -73,7 +73,7 @@ func (p *parser) parseJoins() *From {
 		case p.joinBeginsAt(0):
 			p.fail(errors.New("unsupported nested join without parentheses"))
 		default:
-			p.failUnsupported()
+			p.failOnUnexpectedToken()
 		}
 		left = &From{Join: j}
 	}
@@ -119,7 +119,7 @@ func (p *parser) parseTableFactor() *From {
 	case t.Kind == Name:
 		f.Table = p.next().Path
 	default:
-		p.failUnsupported()
+		p.failOnUnexpectedToken()
 	}
 	p.parseAlias(f)
 	for p.MySQL && p.peek(0).Is("use", "force", "ignore") && p.peek(1).Is("index", "key") {

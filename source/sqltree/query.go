@@ -107,7 +107,7 @@ func (p *parser) fail(err error) {
 	}
 }
 
-func (p *parser) failUnsupported() {
+func (p *parser) failOnUnexpectedToken() {
 	if len(p.rest) == 0 {
 		p.fail(errors.New("unexpected end of a clause"))
 		return
@@ -117,14 +117,14 @@ func (p *parser) failUnsupported() {
 
 func (p *parser) expectEnd() {
 	if len(p.rest) > 0 {
-		p.failUnsupported()
+		p.failOnUnexpectedToken()
 	}
 }
 
 // parseParens consumes a group in parentheses, and returns its tokens.
 func (p *parser) parseParens() []Token {
 	if !p.peek(0).IsParenGroup() {
-		p.failUnsupported()
+		p.failOnUnexpectedToken()
 	}
 	return p.next().Inner
 }
@@ -137,7 +137,7 @@ func (p *parser) parseSubquery() *Query {
 
 func (p *parser) parseIdentifier() string {
 	if len(p.peek(0).Path) != 1 {
-		p.failUnsupported()
+		p.failOnUnexpectedToken()
 		return ""
 	}
 	return p.next().Path[0]
@@ -192,7 +192,7 @@ func (p *parser) parseCTE() CTE {
 		c.Columns = p.parseColumnList()
 	}
 	if !p.accept("as", "materialized") && !p.accept("as", "not", "materialized") && !p.accept("as") {
-		p.failUnsupported()
+		p.failOnUnexpectedToken()
 	}
 	c.Query = p.parseSubquery()
 	return c
@@ -207,7 +207,7 @@ func (p *parser) parseSetOperand() *Query {
 	case p.peek(0).IsParenGroup():
 		return p.parseSubquery()
 	}
-	p.failUnsupported()
+	p.failOnUnexpectedToken()
 	return &Query{}
 }
 

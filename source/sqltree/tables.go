@@ -46,14 +46,14 @@ func (w *tableNameCollector) collect(tokens []Token, inFrom bool) {
 			if !slices.ContainsFunc(w.tables, func(known []string) bool { return slices.Equal(known, t.Path) }) {
 				w.tables = append(w.tables, t.Path)
 			}
-		case previous.Is("with", "recursive", ",") && !inQuery && len(t.Path) == 1 && continuesAsCTEDefinition(p):
+		case previous.Is("with", "recursive", ",") && !inQuery && len(t.Path) == 1 && isAfterCTEName(p):
 			w.ctes = append(w.ctes, strings.ToLower(t.Path[0]))
 		}
 		previous = t
 	}
 }
 
-// continuesAsCTEDefinition reports whether the tokens after a name continue as "[(columns)] AS".
-func continuesAsCTEDefinition(p *parser) bool {
+// isAfterCTEName reports whether the tokens after a name continue as "[(columns)] AS".
+func isAfterCTEName(p *parser) bool {
 	return p.peek(0).Is("as") || p.peek(0).IsParenGroup() && p.peek(1).Is("as")
 }

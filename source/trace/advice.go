@@ -147,11 +147,11 @@ func (a *analysis) createIndexSQL(r *Relation, columns string) string {
 	return "CREATE INDEX CONCURRENTLY ON " + r.SQL + " " + columns + ";"
 }
 
-// unsafeIDsFilterWarnings returns a warning for each /*ids*/ filter that changes the query's
+// warnOfUnsafeIDsFilters returns a warning for each /*ids*/ filter that changes the query's
 // result. Such a filter, `x IN (42 /*ids*/)`, restricts a table to the keys of the documents being
 // loaded. It is wrong if a document also depends on rows with other values of x, as when it
 // contains a rank among all rows.
-func (a *analysis) unsafeIDsFilterWarnings() (warnings []source.Advice) {
+func (a *analysis) warnOfUnsafeIDsFilters() (warnings []source.Advice) {
 	for _, holder := range a.items {
 		if holder.query == nil || holder.inCopy {
 			continue

@@ -304,7 +304,7 @@ func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
 		blk.tail = append(blk.tail, keywordNode("with rollup"))
 	}
 	blk.tail = slices.Concat(blk.tail, buildOptionalClause("having", b.bindExpr(b.scope, sel.Having)), buildOptionalClause("window", windows), buildOptionalClause("order by", orderBy...),
-		markSpaceBeforeFirstToken(b.bindExpr(b.scope.parent, parsed.Limit)))
+		withLeadingSpace(b.bindExpr(b.scope.parent, parsed.Limit)))
 	computed := slices.Concat(joinExprs(blk.outputs, ","), blk.head, blk.tail)
 	blk.rollup = sel.WithRollup || slices.ContainsFunc(groupBy, isGroupingSet)
 	blk.synthetic = blk.rollup || len(groups) == 0 && (len(sel.Having) > 0 && !b.MySQL || computed.hasAggregate())
@@ -320,7 +320,7 @@ func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
 	blk.partitions = append(blk.partitions, computed.windowPartitions(windows.split(","))...)
 }
 
-func markSpaceBeforeFirstToken(e expr) expr {
+func withLeadingSpace(e expr) expr {
 	if len(e) > 0 {
 		e[0].Space = true
 	}

@@ -138,10 +138,10 @@ func (b *binder) bindJoin(blk *selectBlock, outer *scope, earlier namespace, j *
 	blk.ids = slices.Concat(blk.ids, lefts.ids, rights.ids)
 	lefts.ids, rights.ids = nil, nil
 	if j.Kind == sqltree.Right || j.Kind == sqltree.Full {
-		lefts, left = b.collapseNullableSideOfJoin(lefts, left)
+		lefts, left = b.wrapNullableSideOfJoin(lefts, left)
 	}
 	if j.Kind == sqltree.Left || j.Kind == sqltree.Full {
-		rights, right = b.collapseNullableSideOfJoin(rights, right)
+		rights, right = b.wrapNullableSideOfJoin(rights, right)
 	}
 	all, on := b.bindUsing(j, left, right)
 	on = append(on, b.resolveAndSplitCondition(blk, outer.withNamespace(all), j.On)...)
@@ -161,8 +161,8 @@ func (b *binder) bindJoin(blk *selectBlock, outer *scope, earlier namespace, j *
 	return all
 }
 
-// collapseNullableSideOfJoin turns the nullable side of an outer join into a single FROM item.
-func (b *binder) collapseNullableSideOfJoin(side *selectBlock, n namespace) (*selectBlock, namespace) {
+// wrapNullableSideOfJoin turns the nullable side of an outer join into a single FROM item.
+func (b *binder) wrapNullableSideOfJoin(side *selectBlock, n namespace) (*selectBlock, namespace) {
 	if len(side.items) != 1 || len(side.where) > 0 {
 		side, n = b.wrapInDerivedTable(side, n)
 	}

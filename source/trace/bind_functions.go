@@ -81,7 +81,7 @@ func (b *binder) isImpureFunctionBody(tokens []sqltree.Token, called *sqltree.To
 		switch {
 		case t.Is("from"):
 			found = found || !before.Is("distinct") && !called.Is("extract", "substring", "trim", "overlay")
-		case t.Is("table", "execute", "call", "fetch", "show"), b.nondeterminismReason(t, after) != "":
+		case t.Is("table", "execute", "call", "fetch", "show"), b.describeIfVolatile(t, after) != "":
 			found = true
 		case t.IsParenGroup() && before.Is("operator") && !b.MySQL:
 			found = b.describeFunction(qualifiedOperator(t)).Volatile || found
@@ -99,16 +99,16 @@ func (b *binder) isImpureFunctionBody(tokens []sqltree.Token, called *sqltree.To
 // markQueryIfTokenIsVolatile reports whether a token's value can change without a change to a
 // table. If so, it marks the query as volatile.
 func (b *binder) markQueryIfTokenIsVolatile(t, after *sqltree.Token) bool {
-	what := b.nondeterminismReason(t, after)
+	what := b.describeIfVolatile(t, after)
 	if what != "" {
 		b.markQueryVolatile("the query uses " + what)
 	}
 	return what != ""
 }
 
-// nondeterminismReason returns a description of a token that stands for the current time, a
+// describeIfVolatile returns a description of a token that stands for the current time, a
 // random value or a variable, or "" for any other token.
-func (b *binder) nondeterminismReason(t, after *sqltree.Token) string {
+func (b *binder) describeIfVolatile(t, after *sqltree.Token) string {
 	name := ""
 	if t.Kind == sqltree.Name && after.IsParenGroup() {
 		name = strings.ToLower(t.Path[len(t.Path)-1])

@@ -215,7 +215,7 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 		case after.IsParenGroup():
 			b.setFunctionFlagsFromCatalog(&n)
 		case before.Is(".") && !b.MySQL: // (p).f is a field, or a call of f(p)
-			n.opaque = !b.selectsColumnOfTable(s, tokenAt(tokens, i-2), t) && b.markQueryIfCallIsVolatile(t)
+			n.opaque = !b.isColumnOfTableRow(s, tokenAt(tokens, i-2), t) && b.markQueryIfCallIsVolatile(t)
 		case t.Is("null") && before.Is("is", "<=>") && i > 1:
 			n.opaque = e[i-2 : i-1].isMySQLNotNullDateColumn()
 		default:
@@ -228,9 +228,9 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 	return e
 }
 
-// selectsColumnOfTable reports whether `(p).f` selects a column: p is a table, and f is one of its
+// isColumnOfTableRow reports whether `(p).f` selects a column: p is a table, and f is one of its
 // columns. row is the token p, with or without parentheses, and name is the token f.
-func (b *binder) selectsColumnOfTable(s *scope, row, name *sqltree.Token) bool {
+func (b *binder) isColumnOfTableRow(s *scope, row, name *sqltree.Token) bool {
 	if len(row.Inner) == 1 {
 		row = &row.Inner[0]
 	}

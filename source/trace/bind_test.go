@@ -142,7 +142,7 @@ func TestTrace_QueryDependsOnAllColumnsIfPartitionRedefinesGeneratedColumn(t *te
 	}
 }
 
-func TestAnalyze_CannotMapRowsToDocumentsIfQueryReadsPostgresSystemColumn(t *testing.T) {
+func TestAnalyze_GivesUpOnQueryThatReadsSystemColumn(t *testing.T) {
 	t.Parallel()
 	const aliased = " FROM (SELECT id, x AS xmin FROM r) j"
 	cases := map[string]string{

@@ -58,7 +58,7 @@ func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, row
 		return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
 	}
 	for maxRows := maxBatchRows; len(rows) > 0; {
-		n := batchSize(rows, maxRows)
+		n := countRowsInNextBatch(rows, maxRows)
 		var failure *LookupError
 		switch err := f.findAllPages(ctx, Page{Table: table, Lookup: l, Rows: rows[:n]}, found); {
 		case err == nil:
@@ -100,8 +100,8 @@ func (f Finder[C]) findAllPages(ctx context.Context, page Page, found func([][]s
 	}
 }
 
-// batchSize returns how many of the leading rows fit into one statement.
-func batchSize(rows [][]source.Value, maxRows int) int {
+// countRowsInNextBatch returns how many of the leading rows fit into one statement.
+func countRowsInNextBatch(rows [][]source.Value, maxRows int) int {
 	size := 0
 	for n, row := range rows {
 		if n == maxRows || size > maxBatchBytes {

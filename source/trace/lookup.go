@@ -32,10 +32,10 @@ func (a *analysis) generatedColumnExpr(it *fromItem, column int) expr {
 	return a.resolveNamesInTokens(&scope{namespace: namespace{fields: relationFields(it, it.relation)}}, tokens, nil)
 }
 
-// loggedInputColumns returns the columns in the WAL or binlog from which a column's value can be
-// derived. Normally that is the column itself. For a generated column that is not logged, it is the
-// columns in its expression.
-func (a *analysis) loggedInputColumns(it *fromItem, column int) []int {
+// underlyingLoggedColumns returns the columns in the WAL or binlog from which a column's value can
+// be derived. Normally that is the column itself. For a generated column that is not logged, it is
+// the columns in its expression.
+func (a *analysis) underlyingLoggedColumns(it *fromItem, column int) []int {
 	e := a.generatedColumnExpr(it, column)
 	if e == nil {
 		return []int{column}
@@ -54,14 +54,14 @@ func (a *analysis) columnsRead(it *fromItem) source.Reads {
 	}
 	var names []string
 	for _, read := range slices.Collect(maps.Keys(it.reads)) {
-		for _, column := range a.loggedInputColumns(it, read) {
+		for _, column := range a.underlyingLoggedColumns(it, read) {
 			names = append(names, it.relation.Columns[column].Name)
 		}
 	}
-	return unionColumnsRead(source.Reads{All: it.readsAll}, source.Reads{Columns: names})
+	return mergeColumnSets(source.Reads{All: it.readsAll}, source.Reads{Columns: names})
 }
 
-func unionColumnsRead(a, b source.Reads) source.Reads {
+func mergeColumnSets(a, b source.Reads) source.Reads {
 	if a.All || b.All {
 		return source.Reads{All: true}
 	}
@@ -74,7 +74,7 @@ func (a *analysis) findJoinPathsUsingColumns(it *fromItem, canUseColumn func(nam
 	return findJoinPathsToDocumentKey(it, a.key, func(term expr, column int) bool {
 		columns := it.relation.Columns
 		return columns[column].Type != "" && !a.generatedColumnExpr(it, column).isUnsafeInGeneratedSQL() && (!columns[column].Enum || comparesText(term)) &&
-			!slices.ContainsFunc(a.loggedInputColumns(it, column), func(i int) bool { return columns[i].Type == "" || !canUseColumn(columns[i].Name) })
+			!slices.ContainsFunc(a.underlyingLoggedColumns(it, column), func(i int) bool { return columns[i].Type == "" || !canUseColumn(columns[i].Name) })
 	})
 }
 
@@ -152,7 +152,7 @@ func (a *analysis) buildAffectedDocumentsQuery(it *fromItem, canUseColumn func(n
 		}
 		l.Step = p.printRecursiveStep(it)
 	} else if len(l.paths) == 1 {
-		l.Equals = a.mainTableEquijoinColumns(l.paths[0], p.inputs)
+		l.Equals = a.joinedColumnsOfMainTable(l.paths[0], p.inputs)
 	}
 	for _, input := range p.inputs {
 		c := &it.relation.Columns[input]
@@ -161,11 +161,11 @@ func (a *analysis) buildAffectedDocumentsQuery(it *fromItem, canUseColumn func(n
 	return l
 }
 
-// mainTableEquijoinColumns recognizes a plain equality join between the changed rows and the
+// joinedColumnsOfMainTable recognizes a plain equality join between the changed rows and the
 // store's main table, such as `products.brand_id = brands.id`. For each of changedColumns (here
 // id), it returns the main table's column that must equal it (here brand_id). It returns nil if the
 // join has any other condition.
-func (a *analysis) mainTableEquijoinColumns(p *joinPath, changedColumns []int) (names []string) {
+func (a *analysis) joinedColumnsOfMainTable(p *joinPath, changedColumns []int) (names []string) {
 	root, others := a.key, 0
 	if len(p.items) == 3 && sameTable(p.items[1], a.key) {
 		// The join contains the store's main table twice: as items[1], which the user's query

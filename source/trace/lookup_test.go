@@ -238,7 +238,7 @@ func TestFind_RetriesOnceWithFewerRowsAfterTimeout(t *testing.T) {
 	}
 }
 
-func TestFind_TellsBrokenLookupFromLockedTable(t *testing.T) {
+func TestFind_DoesNotReportLockedTableAsBrokenQuery(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "INSERT INTO r VALUES (1, 1)")
 		l := db.onlyLookup(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
@@ -266,7 +266,7 @@ func TestFind_TellsBrokenLookupFromLockedTable(t *testing.T) {
 	})
 }
 
-func TestLookup_IsDirectIfChangedRowHoldsDocumentKey(t *testing.T) {
+func TestLookup_NeedsNoQueryIfChangedRowHoldsDocumentKey(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE TABLE c (id int PRIMARY KEY, small smallint, big bigint, n decimal(9,2))")
 		for on, want := range map[string]string{

@@ -19,7 +19,7 @@ func identifiersIn(tokens []sqltree.Token) (names []string) {
 // mistake. It also records the generated columns that use the current time.
 func (a *analysis) recordColumnsNamedInQuery() {
 	for _, it := range a.tableReferences() {
-		a.markQueryIfColumnsAreVolatile(it)
+		a.checkGeneratedColumnVolatility(it)
 		for _, table := range it.tables() {
 			d := a.getOrCreateDependency(table.Name)
 			for _, c := range a.columnsAndTheirInputs(table, a.mentioned) {
@@ -32,9 +32,9 @@ func (a *analysis) recordColumnsNamedInQuery() {
 	}
 }
 
-// markQueryIfColumnsAreVolatile marks the query as volatile if it reads a generated column that
+// checkGeneratedColumnVolatility marks the query as volatile if it reads a generated column that
 // uses the current time. MariaDB allows that in a virtual column, which it computes at each read.
-func (a *analysis) markQueryIfColumnsAreVolatile(it *fromItem) {
+func (a *analysis) checkGeneratedColumnVolatility(it *fromItem) {
 	var read []string
 	for i := range it.relation.Columns {
 		if it.reads[i] || it.readsAll {
@@ -52,7 +52,7 @@ func (a *analysis) markQueryIfColumnsAreVolatile(it *fromItem) {
 
 func (a *analysis) firstVolatileToken(tokens []sqltree.Token) string {
 	for i := range tokens {
-		if what := a.nondeterminismReason(&tokens[i], tokenAt(tokens, i+1)); what != "" {
+		if what := a.describeIfVolatile(&tokens[i], tokenAt(tokens, i+1)); what != "" {
 			return what
 		}
 		if what := a.firstVolatileToken(tokens[i].Inner); what != "" {

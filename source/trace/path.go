@@ -68,15 +68,15 @@ func findJoinPathsToDocumentKey(changed, key *fromItem, available func(expr, int
 		if all = append(all, p); !slices.Contains(p.items, key) || len(all) > maxPaths {
 			return nil
 		}
-		choices = p.nextUnionBranchCombination()
+		choices = p.nextChoiceOfUnionBranches()
 	}
 	return all
 }
 
-// nextUnionBranchCombination enumerates the ways to choose one branch from each inlined UNION or
+// nextChoiceOfUnionBranches enumerates the ways to choose one branch from each inlined UNION or
 // other set operation. It returns the combination after p.chosenBranches, or nil after the last
 // one.
-func (p *joinPath) nextUnionBranchCombination() []int {
+func (p *joinPath) nextChoiceOfUnionBranches() []int {
 	for i, options := range slices.Backward(p.branchCounts) {
 		if p.chosenBranches[i]+1 < options {
 			return append(slices.Clone(p.chosenBranches[:i]), p.chosenBranches[i]+1)
@@ -248,7 +248,7 @@ func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRej
 	if q.recursion != nil || len(blocks) > maxInlined ||
 		len(blocks) > 1 && slices.ContainsFunc(usedColumns, func(i int) bool { return q.outputColumnInfo(i) == nil }) ||
 		slices.ContainsFunc(blocks, func(b *selectBlock) bool {
-			return b.selectListWithMinMaxUnwrapped(usedColumns, outerRejectsNull) == nil
+			return b.rewriteOutputsWithoutGrouping(usedColumns, outerRejectsNull) == nil
 		}) {
 		return nil
 	}
@@ -261,14 +261,14 @@ func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRej
 		p.inlinedItems[it] = true
 	}
 	p.deferredConditions = append(p.deferredConditions, b.where...)
-	return b.selectListWithMinMaxUnwrapped(usedColumns, outerRejectsNull)
+	return b.rewriteOutputsWithoutGrouping(usedColumns, outerRejectsNull)
 }
 
-// selectListWithMinMaxUnwrapped rewrites the given columns of a select list so that the SELECT
+// rewriteOutputsWithoutGrouping rewrites the given columns of a select list so that the SELECT
 // needs no GROUP BY or aggregate. For example, min(y) becomes y, because some input row holds the
 // minimum. The rewritten SELECT may return extra rows, but must return every row that the original
 // returns. The result is nil if no such rewrite exists, as for sum(y).
-func (b *selectBlock) selectListWithMinMaxUnwrapped(usedColumns []int, outerRejectsNull bool) []expr {
+func (b *selectBlock) rewriteOutputsWithoutGrouping(usedColumns []int, outerRejectsNull bool) []expr {
 	if b.full || b.rollup {
 		return nil
 	}

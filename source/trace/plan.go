@@ -109,17 +109,17 @@ func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope
 		p.addSubqueriesToJoinOrder(joinExprs(b.items[1].on, "and"), false, v)
 		return
 	}
-	bp := &selectPlanner{planner: p, visibility: v, conditions: newConjuncts(b.where, false), on: map[*fromItem][]*term{}, unplaced: slices.Clone(b.items)}
-	bp.conditions = append(bp.conditions, newConjuncts(pushed, true)...)
+	bp := &selectPlanner{planner: p, visibility: v, conditions: newTerms(b.where, false), on: map[*fromItem][]*term{}, unplaced: slices.Clone(b.items)}
+	bp.conditions = append(bp.conditions, newTerms(pushed, true)...)
 	for _, it := range slices.Backward(b.items) {
 		// A left join acts as an inner join if a condition rejects its rows of NULLs. Its ON clause
 		// can then reject an earlier left join's rows of NULLs, so visit the joins last to first.
 		switch {
 		case !it.outer:
 		case slices.ContainsFunc(bp.conditions, func(t *term) bool { return t.rejectsNull(it) }):
-			it.actsAsInnerJoin, bp.conditions = true, append(bp.conditions, newConjuncts(it.on, false)...)
+			it.actsAsInnerJoin, bp.conditions = true, append(bp.conditions, newTerms(it.on, false)...)
 		default:
-			bp.on[it] = newConjuncts(it.on, false)
+			bp.on[it] = newTerms(it.on, false)
 		}
 	}
 	for len(bp.unplaced) > 0 {
@@ -128,7 +128,7 @@ func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope
 	bp.planConditionSubqueries(bp.conditions, v)
 }
 
-func newConjuncts(exprs []expr, subqueriesPlanned bool) (terms []*term) {
+func newTerms(exprs []expr, subqueriesPlanned bool) (terms []*term) {
 	for _, e := range exprs {
 		terms = append(terms, &term{e, subqueriesPlanned || !e.hasSubquery()})
 	}
@@ -206,12 +206,12 @@ const (
 	rankWaiting
 )
 
-// rankAsNextInJoinOrder rates a FROM item as the next one in the join order; lower is better. The
+// joinOrderRank rates a FROM item as the next one in the join order; lower is better. The
 // order starts at the main table r, and prefers items that an equality joins to r, directly or
 // through earlier items. The order in FROM does not matter. This query gets the order r, a, b, c:
 //
 //	SELECT r.id, c.z FROM c, b, a, r WHERE a.x = r.id AND b.id = a.y AND c.id = b.y
-func (p *selectPlanner) rankAsNextInJoinOrder(it *fromItem) int {
+func (p *selectPlanner) joinOrderRank(it *fromItem) int {
 	if p.referencesUnplannedItem(it, it.subqueryOrFunctionExpr()) || it.staysOuterJoined() && p.referencesUnplannedItem(it, joinExprs(it.on, "and")) {
 		return rankWaiting
 	}
@@ -273,7 +273,7 @@ func (p *selectPlanner) rankAsNextInJoinOrder(it *fromItem) int {
 //	SELECT r.id, a.z FROM r LEFT JOIN a
 //	  ON a.x = r.id AND NOT EXISTS (SELECT 1 FROM b WHERE b.x = coalesce(a.y, 0))
 func (p *selectPlanner) planNextFromItem() {
-	it := slices.MinFunc(p.unplaced, func(a, b *fromItem) int { return p.rankAsNextInJoinOrder(a) - p.rankAsNextInJoinOrder(b) })
+	it := slices.MinFunc(p.unplaced, func(a, b *fromItem) int { return p.joinOrderRank(a) - p.joinOrderRank(b) })
 	terms := p.applicableConditions(it)
 	linked := it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(terms, func(t *term) bool { return t.subqueriesPlanned && t.referencesAny(isJoinedToDocumentKey) })
 	var guards []expr

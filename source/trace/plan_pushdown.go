@@ -84,7 +84,7 @@ func (p *planner) addSelectToJoinOrder(b *selectBlock, subquery *fromItem, outer
 	}
 	linked := func(e expr) bool { return e.referencesAny(isJoinedToDocumentKey) }
 	if !slices.ContainsFunc(passed, linked) && !slices.ContainsFunc(b.where, linked) {
-		passed = append(passed, p.joinToCopyOnGroupingColumns(b, subquery, outerConditions, v)...)
+		passed = append(passed, p.addSelfJoinOnGroupingColumns(b, subquery, outerConditions, v)...)
 	}
 	p.planFromClause(b, passed, v)
 	for _, e := range append([]expr{b.head, b.tail}, b.outputs...) {
@@ -140,7 +140,7 @@ func (b *selectBlock) commonGroupingExprs() []expr {
 	})
 }
 
-// joinToCopyOnGroupingColumns maps the rows of a SELECT to documents when the outer query's
+// addSelfJoinOnGroupingColumns maps the rows of a SELECT to documents when the outer query's
 // conditions cannot be pushed below its GROUP BY, DISTINCT ON or windows. For example:
 //
 //	SELECT r.id FROM r JOIN (SELECT DISTINCT ON (x) x, y FROM a ORDER BY x, id) l ON l.y = r.id
@@ -157,7 +157,7 @@ func (b *selectBlock) commonGroupingExprs() []expr {
 //	SELECT r.id, l.n FROM r JOIN (
 //	  SELECT y, rank() OVER w AS n FROM a WINDOW w AS (PARTITION BY x ORDER BY id)
 //	) l ON l.y = r.id
-func (p *planner) joinToCopyOnGroupingColumns(b *selectBlock, subquery *fromItem, outerConditions []expr, v conditionScope) (terms []expr) {
+func (p *planner) addSelfJoinOnGroupingColumns(b *selectBlock, subquery *fromItem, outerConditions []expr, v conditionScope) (terms []expr) {
 	common := b.commonGroupingExprs()
 	if len(common) == 0 || !slices.ContainsFunc(outerConditions, func(g expr) bool {
 		_, ok := g.inlineDerivedTableColumns(subquery, b.outputs)

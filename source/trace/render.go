@@ -261,7 +261,7 @@ func (p *sqlPrinter) printOneSelectPerOrBranch(documentKey []expr, maxSelects in
 		var next [][]expr
 		for _, variant := range variants {
 			for _, alternative := range alternatives {
-				next = append(next, slices.Concat(variant, []expr{alternative}, p.impliedGINIndexConditions(alternative)))
+				next = append(next, slices.Concat(variant, []expr{alternative}, p.conditionsForGINIndex(alternative)))
 			}
 		}
 		variants = next
@@ -273,9 +273,9 @@ func (p *sqlPrinter) printOneSelectPerOrBranch(documentKey []expr, maxSelects in
 	return all
 }
 
-// impliedGINIndexConditions returns `array @> ARRAY[element]` for a condition such as
+// conditionsForGINIndex returns `array @> ARRAY[element]` for a condition such as
 // `element = ANY (array)`. Only the @> form can use a GIN index.
-func (p *sqlPrinter) impliedGINIndexConditions(term expr) (implied []expr) {
+func (p *sqlPrinter) conditionsForGINIndex(term expr) (implied []expr) {
 	if array, element, ok := p.path.asArrayMembership(term); ok {
 		list := node{Token: sqltree.Token{Kind: sqltree.Group, Text: "["}, inner: element}
 		implied = append(implied, expr{parenthesizeUnlessColumn(columnExpr(array)), keywordNode("@>"), keywordNode("ARRAY"), list})

@@ -6,9 +6,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// readsTableInheritingFromMain reports whether a FROM item reads a table that inherits from the
+// readsChildOfMainTable reports whether a FROM item reads a table that inherits from the
 // store's main table (Postgres table inheritance).
-func (a *analysis) readsTableInheritingFromMain(it *fromItem) bool {
+func (a *analysis) readsChildOfMainTable(it *fromItem) bool {
 	return it != a.key && it.relation != nil && slices.ContainsFunc(it.tables(), func(table *Relation) bool {
 		return slices.ContainsFunc(a.key.relation.Children, func(child *Relation) bool { return child.Name == table.Name })
 	})
@@ -33,7 +33,7 @@ func (a *analysis) addLookupsForInheritingTables(key []string) bool {
 		}
 		l := source.Lookup{Reads: source.Reads{Columns: key}, Inputs: key, Direct: true, KeyColumns: len(key)}
 		l.LacksOld = !child.WholeRow && slices.ContainsFunc(key, func(name string) bool { return !slices.Contains(child.Identity, name) })
-		d.Reads, d.Lookups = unionColumnsRead(d.Reads, l.Reads), append(d.Lookups, l)
+		d.Reads, d.Lookups = mergeColumnSets(d.Reads, l.Reads), append(d.Lookups, l)
 	}
 	return true
 }
@@ -45,11 +45,11 @@ type documentKeySource struct {
 	merged  bool // a UNION or a FULL JOIN combines them from several tables
 }
 
-// keysOutsideMainTableWarnings returns a warning if a UNION or FULL JOIN can produce document keys
+// warnOfKeysNotInMainTable returns a warning if a UNION or FULL JOIN can produce document keys
 // that are not in the store's main table. There is no warning if the query takes all keys from a
 // single other table, as in `SELECT product_id AS id FROM prices`. Such a column is usually a
 // foreign key to the main table.
-func (a *analysis) keysOutsideMainTableWarnings(key []string) []source.Advice {
+func (a *analysis) warnOfKeysNotInMainTable(key []string) []source.Advice {
 	root := a.key.relation.Name
 	for _, name := range key {
 		at := slices.IndexFunc(a.top.names, func(other string) bool { return a.sameColumn(other, name) })
@@ -109,7 +109,7 @@ func (a *analysis) sourceTablesOfExpr(b *selectBlock, e expr, key string) docume
 func (a *analysis) sourceTablesOfColumn(r columnRef, key string) documentKeySource {
 	switch it := r.item; {
 	case it.relation != nil:
-		own := it.relation.Name == a.key.relation.Name || a.readsTableInheritingFromMain(it)
+		own := it.relation.Name == a.key.relation.Name || a.readsChildOfMainTable(it)
 		return documentKeySource{foreign: !own || !a.sameColumn(it.relation.Columns[r.column].Name, key)}
 	case it.query != nil:
 		return a.sourceTablesOfResultColumn(it.query, r.column, key)

@@ -262,7 +262,7 @@ var ruleCases = []ruleCase{
 	},
 }
 
-func TestAffectedDocuments_AreFoundForEachKindOfJoinAndSubqueryOnRealServers(t *testing.T) {
+func TestAffectedDocuments_AreFoundForEachKindOfJoinAndSubquery(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		w := newTestSchema(t, db)
 		for _, c := range ruleCases {

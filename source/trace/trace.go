@@ -85,12 +85,12 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 				return nil, err
 			}
 		}
-		t.Warnings = append(a.unsafeIDsFilterWarnings(), a.keysOutsideMainTableWarnings(in.Key)...)
+		t.Warnings = append(a.warnOfUnsafeIDsFilters(), a.warnOfKeysNotInMainTable(in.Key)...)
 		a.recordColumnsNamedInQuery()
 	}
 	a.recordFullScansFromExplain(in.Plan)
 	t.Children = a.addLookupsForInheritingTables(in.Key)
-	a.checkCascadesMissingFromBinlog(in.Key)
+	a.checkForeignKeyCascades(in.Key)
 	for _, name := range slices.Sorted(maps.Keys(a.tables)) {
 		t.Tables = append(t.Tables, *a.tables[name])
 	}
@@ -121,7 +121,7 @@ func (a *analysis) bindAndPlan(in Input) {
 		return
 	}
 	a.top, a.key.linked = top.query, true
-	a.key.only = len(a.key.relation.Children) > 0 && !slices.ContainsFunc(a.items, a.readsTableInheritingFromMain)
+	a.key.only = len(a.key.relation.Children) > 0 && !slices.ContainsFunc(a.items, a.readsChildOfMainTable)
 	top.query.markAllOutputsRead()
 	var guards []expr
 	for _, name := range in.Key {
@@ -169,7 +169,7 @@ func (a *analysis) markQueryUnanalyzable() {
 func (a *analysis) addTableDependencies(ctx context.Context, catalog Catalog, it *fromItem) error {
 	for _, table := range it.tables() {
 		d := a.getOrCreateDependency(table.Name)
-		d.Reads = unionColumnsRead(d.Reads, a.columnsRead(it))
+		d.Reads = mergeColumnSets(d.Reads, a.columnsRead(it))
 		if table.Unlogged != "" {
 			d.Unlogged, d.Untraced = true, "the table is "+table.Unlogged
 			a.markQueryVolatile("the query reads " + table.Name + ", " + table.Unlogged)
@@ -221,7 +221,7 @@ func (a *analysis) addAffectedDocumentsQuery(ctx context.Context, catalog Catalo
 	}
 	for i := range d.Lookups {
 		if known := &d.Lookups[i]; known.Direct && l.Direct && slices.Equal(known.Inputs, l.Inputs) || reflect.DeepEqual(known, &l.Lookup) {
-			known.Reads = unionColumnsRead(known.Reads, l.Reads)
+			known.Reads = mergeColumnSets(known.Reads, l.Reads)
 			return nil
 		}
 	}
@@ -250,7 +250,7 @@ func (a *analysis) recordFullScansFromExplain(plan []Access) {
 			continue
 		}
 		if a.tables[step.Table] == nil {
-			a.addTableSeenOnlyInExplain(step.Table)
+			a.addTableFoundOnlyInQueryPlan(step.Table)
 		}
 		d := a.tables[step.Table]
 		d.Scanned = max(d.Scanned, step.Scanned)
@@ -262,7 +262,7 @@ func (a *analysis) recordFullScansFromExplain(plan []Access) {
 	}
 }
 
-func (a *analysis) addTableSeenOnlyInExplain(table string) {
+func (a *analysis) addTableFoundOnlyInQueryPlan(table string) {
 	d := a.getOrCreateDependency(table)
 	d.Untraced, d.Reads = "the table appears in the query plan, but not in the query's SQL", source.Reads{All: true}
 	schema, name := source.SplitName(table)
@@ -274,10 +274,10 @@ func (a *analysis) addTableSeenOnlyInExplain(table string) {
 	}
 }
 
-// checkCascadesMissingFromBinlog marks the query as volatile (source.Trace.Volatile) if a foreign
+// checkForeignKeyCascades marks the query as volatile (source.Trace.Volatile) if a foreign
 // key action, such as ON DELETE CASCADE, can change its rows. The binlog omits such changes. An
 // action is ignored if it changes only rows that belong to the document of the changed parent row.
-func (a *analysis) checkCascadesMissingFromBinlog(key []string) {
+func (a *analysis) checkForeignKeyCascades(key []string) {
 	for _, it := range a.tableReferences() {
 		d := a.tables[it.relation.Name]
 		for _, c := range it.relation.Cascades {

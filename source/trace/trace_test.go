@@ -162,7 +162,7 @@ func TestAdvice_DisappearsAfterSuggestedIndexIsCreated(t *testing.T) {
 	})
 }
 
-func TestAnalyzeDependencies_RejectsViewAsStoresMainTable(t *testing.T) {
+func TestAnalyzeDependencies_RejectsViewAsMainTable(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, shopTables+";CREATE VIEW v AS SELECT * FROM r")
 		if _, err := db.source.AnalyzeDependencies(t.Context(), source.Query{Table: db.table("v")}); err == nil || !strings.Contains(err.Error(), "is a view") {
@@ -176,7 +176,7 @@ func TestAnalyzeDependencies_RejectsViewAsStoresMainTable(t *testing.T) {
 	})
 }
 
-func TestAnalyzeDependencies_WarnsOnlyIfFilteringQueryByIDsCanChangeDocuments(t *testing.T) {
+func TestAnalyzeDependencies_WarnsIfIDsFilterChangesQueryResult(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, shopTables)
 		tr := db.trace(t, "SELECT r.id, g.n FROM r JOIN (SELECT unread, count(*) AS n FROM p WHERE unread IN (42 /*ids*/) GROUP BY unread) g ON g.unread = r.id")

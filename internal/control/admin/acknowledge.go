@@ -24,7 +24,7 @@ func (op *Operator) acknowledgeLostMessages(ctx context.Context, _ api.Acknowled
 		result.Text = "The loss of " + human.Pluralize(int(lost), "delay message") + " is acknowledged."
 	}
 	if slices.Sort(unreachable); len(unreachable) > 0 {
-		result.Text += " Losses on " + human.Nodes(unreachable) + " will still be reported: " +
+		result.Text += " Losses on " + human.FormatNodeIDs(unreachable) + " will still be reported: " +
 			"a node that is unreachable or runs an older release cannot acknowledge its losses."
 	}
 	return result, nil

@@ -112,7 +112,7 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackf
 			continue
 		}
 		result.Backfills = []api.Backfill{status.BackfillOf(m.Name, &stored)}
-		return result, cluster.MapNoLeaderToUnavailable(err)
+		return result, cluster.RefusalIfNoLeader(err)
 	}
 }
 
@@ -158,5 +158,5 @@ func (op *Operator) closeGaps(ctx context.Context, cmd api.CloseGap) (api.Result
 		return api.Result{}, err
 	}
 	_, err = m.Backfills.Save(ctx, backfill.Backfill{}, closed)
-	return api.Result{Done: true, Text: fmt.Sprintf("The gaps of %s are closed.", cmd.Table)}, cluster.MapNoLeaderToUnavailable(err)
+	return api.Result{Done: true, Text: fmt.Sprintf("The gaps of %s are closed.", cmd.Table)}, cluster.RefusalIfNoLeader(err)
 }

@@ -19,7 +19,7 @@ import (
 // not hold the address of its server, so the slot is searched for on all configured servers.
 func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raftstate.Pipeline) (api.Result, error) {
 	for _, c := range p.Covered {
-		if err := op.requireNoPeerCapturesTable(ctx, api.ForgetTable{Pipeline: p.Name, Table: c.Table}); err != nil {
+		if err := op.rejectIfPeerCapturesTable(ctx, api.ForgetTable{Pipeline: p.Name, Table: c.Table}); err != nil {
 			return api.Result{}, err
 		}
 	}
@@ -113,7 +113,7 @@ func (op *Operator) deletePipelineFromRaft(ctx context.Context, pipeline string,
 	if len(unreachable) > 0 {
 		slices.Sort(unreachable)
 		result.Text += fmt.Sprintf(" There was no response from %s. Remove the pipeline from every config file; "+
-			"otherwise a node that missed the drop starts the pipeline from scratch when it becomes the leader.", human.Nodes(unreachable))
+			"otherwise a node that missed the drop starts the pipeline from scratch when it becomes the leader.", human.FormatNodeIDs(unreachable))
 	}
 	return l.DeletePipelineState(ctx)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 )
 
-func TestDropPipeline_ReturnsSQLToDropSlotIfLastPositionWasFromPostgres(t *testing.T) {
+func TestDropPipeline_ReturnsSQLToDropLeftoverSlot(t *testing.T) {
 	const at = "7380012345678901234:1:0/16B3748"
 	want := []string{"SELECT pg_drop_replication_slot('kafkasync_shop');", `DROP PUBLICATION IF EXISTS "kafkasync_shop";`}
 	if got := database.DropSlotAndPublicationSQL("shop", at); len(got) != 3 || !reflect.DeepEqual(got[:2], want) || !strings.HasPrefix(got[2], "SELECT slot_name") {

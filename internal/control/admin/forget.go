@@ -14,18 +14,18 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// removeFromCapturedTables removes a table from a pipeline's list of captured tables, and deletes
+// forgetTable removes a table from a pipeline's list of captured tables, and deletes
 // the records of the table's missed changes.
-func (op *Operator) removeFromCapturedTables(ctx context.Context, cmd api.ForgetTable) (api.Result, error) {
+func (op *Operator) forgetTable(ctx context.Context, cmd api.ForgetTable) (api.Result, error) {
 	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
 	cmd.Table = restoreShellStrippedQuotes(cmd.Table)
-	if err := op.checkCapturedTableRemovable(m, cmd.Table); err != nil {
+	if err := op.checkCanForgetTable(m, cmd.Table); err != nil {
 		return api.Result{}, err
 	}
-	if err := op.requireNoPeerCapturesTable(ctx, cmd); err != nil {
+	if err := op.rejectIfPeerCapturesTable(ctx, cmd); err != nil {
 		return api.Result{}, err
 	}
 	result := api.Result{Done: !cmd.DryRun, Left: buildUnpublishTableSQL(m, cmd.Table)}
@@ -41,9 +41,9 @@ func (op *Operator) removeFromCapturedTables(ctx context.Context, cmd api.Forget
 	})
 }
 
-// checkCapturedTableRemovable returns an error if the table is not in the pipeline's list of
+// checkCanForgetTable returns an error if the table is not in the pipeline's list of
 // captured tables, or if this node's rules would add it back immediately after its removal.
-func (op *Operator) checkCapturedTableRemovable(m *supervisor.Pipeline, table string) error {
+func (op *Operator) checkCanForgetTable(m *supervisor.Pipeline, table string) error {
 	covered := cluster.PipelineState(op.Peers, m.Name).Covered
 	names := make([]string, len(covered))
 	for i, c := range covered {
@@ -64,9 +64,9 @@ func (op *Operator) checkCapturedTableRemovable(m *supervisor.Pipeline, table st
 	return nil
 }
 
-// requireNoPeerCapturesTable rejects a table that another node's rules capture, because that node
+// rejectIfPeerCapturesTable rejects a table that another node's rules capture, because that node
 // would capture the table again on becoming the leader.
-func (op *Operator) requireNoPeerCapturesTable(ctx context.Context, cmd api.ForgetTable) error {
+func (op *Operator) rejectIfPeerCapturesTable(ctx context.Context, cmd api.ForgetTable) error {
 	for id, r := range cluster.PollNodes[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskCapturesTable, cmd) {
 		if r.Err == nil && r.Answer {
 			return api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, "+

@@ -56,7 +56,7 @@ func (op *Operator) addMember(ctx context.Context, cmd api.ChangeMembers) (api.R
 		return api.Result{Text: fmt.Sprintf("Node %s will be added to the cluster with the Raft address %s. %s", cmd.Add, cmd.Raft, start)}, nil
 	}
 	if err := op.Membership.AddMember(ctx, raftstate.Peer{ID: cmd.Add, Address: cmd.Raft}); err != nil {
-		return api.Result{}, cluster.MapNoLeaderToUnavailable(err)
+		return api.Result{}, cluster.RefusalIfNoLeader(err)
 	}
 	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was added to the cluster with the Raft address %s. %s", cmd.Add, cmd.Raft, start)}, nil
 }
@@ -76,7 +76,7 @@ func (op *Operator) removeMember(ctx context.Context, cmd api.ChangeMembers) (ap
 		return api.Result{Text: fmt.Sprintf("Node %s will be removed from the cluster, and will exit if it is running.%s %s", cmd.Remove, before, after)}, nil
 	}
 	if err := op.Membership.RemoveMember(ctx, cmd.Remove); err != nil {
-		return api.Result{}, cluster.MapNoLeaderToUnavailable(err)
+		return api.Result{}, cluster.RefusalIfNoLeader(err)
 	}
 	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was removed from the cluster, and exits if it is running. %s", cmd.Remove, after)}, nil
 }
@@ -149,7 +149,7 @@ func (op *Operator) transferLeadership(ctx context.Context, cmd api.Transfer) (a
 			"The pipelines shut down gracefully and resume on the new leader. Nothing is published twice.", state.Leader, to)}, nil
 	}
 	if err := op.Membership.TransferLeadership(ctx, cmd.To); err != nil {
-		return api.Result{}, cluster.MapNoLeaderToUnavailable(err)
+		return api.Result{}, cluster.RefusalIfNoLeader(err)
 	}
 	return api.Result{Done: true, Text: fmt.Sprintf("Leadership was transferred from "+
 		"node %s to %s.", state.Leader, op.awaitNewLeader(ctx, state.Leader, to))}, nil

@@ -154,9 +154,9 @@ func positionText(p source.Position) string {
 	return string(p)
 }
 
-// formatSkipStartPhrase returns " after <p> and", or "" if p is empty. The phrase is part of a
+// formatAfterPositionPhrase returns " after <p> and", or "" if p is empty. The phrase is part of a
 // message such as "Changes after <p> and before that position are skipped".
-func formatSkipStartPhrase(p source.Position) string {
+func formatAfterPositionPhrase(p source.Position) string {
 	if p == "" {
 		return ""
 	}

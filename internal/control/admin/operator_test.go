@@ -308,7 +308,7 @@ func TestAdminCommand_SuggestsNameForUnknownPipeline(t *testing.T) {
 	}
 }
 
-func TestCloseGap_DryRunListsMissedChangeRangesAndRealRunDeletesThem(t *testing.T) {
+func TestCloseGap_DeletesGapsUnlessDryRun(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	if got := n.MustExecute(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")[:1]) {

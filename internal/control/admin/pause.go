@@ -48,7 +48,7 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 			"To resume, run '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server retains the WAL or binlog. " +
 			"'kafkasync status' shows whether the WAL or binlog is at risk."
 		if len(unreachable) > 0 {
-			text += " There was no response from " + human.Nodes(unreachable) + ". Older releases ignore the pause, " +
+			text += " There was no response from " + human.FormatNodeIDs(unreachable) + ". Older releases ignore the pause, " +
 				"so do not let a node that runs an older release become the leader."
 		}
 		since = time.Now()
@@ -78,8 +78,8 @@ func (op *Operator) checkPauseSupport(ctx context.Context) (unreachable []string
 	slices.Sort(unreachable)
 	slices.Sort(older)
 	if len(older) > 0 {
-		return nil, api.Refuse(api.Unavailable, "the release on "+human.Nodes(older)+" does not support pausing", "",
-			"upgrade "+human.Nodes(older)+", so that all nodes run the same release")
+		return nil, api.Refuse(api.Unavailable, "the release on "+human.FormatNodeIDs(older)+" does not support pausing", "",
+			"upgrade "+human.FormatNodeIDs(older)+", so that all nodes run the same release")
 	}
 	return unreachable, nil
 }

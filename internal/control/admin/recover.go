@@ -36,7 +36,7 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 			"to start from scratch at the current position: kafkasync recover "+m.Name+" --new-slot; or, to resume at a known position, "+
 				"use --skip-to POSITION --accept-gap")
 	}
-	cause, err := validateRecoveryState(m.Status.Snapshot(time.Now()), cmd.AcceptGap)
+	cause, err := checkCanRecover(m.Status.Snapshot(time.Now()), cmd.AcceptGap)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -80,11 +80,11 @@ func validateRecoverFlags(cmd api.Recover) error {
 	return nil
 }
 
-// validateRecoveryState returns an error if the pipeline has nothing to recover from. It also
+// checkCanRecover returns an error if the pipeline has nothing to recover from. It also
 // returns an error if the pipeline may still resume by itself without loss, unless acceptDataLoss
 // is set. Otherwise it returns why the pipeline is not running, shortened to be stored with the
 // gaps.
-func validateRecoveryState(s pipeline.Snapshot, acceptDataLoss bool) (cause string, err error) {
+func checkCanRecover(s pipeline.Snapshot, acceptDataLoss bool) (cause string, err error) {
 	if s.Err != nil {
 		_, fault := kafkasync.FaultOf(s.Err)
 		cause = fault.What
@@ -146,10 +146,10 @@ func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstat
 	if m.Slotless {
 		return fmt.Sprintf("Pipeline %s will start from scratch at the end of the binlog. "+
 			"Unpublished changes%s before that position are skipped. %s",
-			m.Name, formatSkipStartPhrase(from), backfillsStartLaterText), cleanupSQL, nil
+			m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), cleanupSQL, nil
 	}
 	return fmt.Sprintf("Pipeline %s starts from scratch with a new slot, once all currently open transactions have ended. "+
-		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, formatSkipStartPhrase(from), backfillsStartLaterText), cleanupSQL, nil
+		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), cleanupSQL, nil
 }
 
 // resumeFromExistingSlot makes the next run resume at the position of the existing slot. It is a
@@ -161,7 +161,7 @@ func resumeFromExistingSlot(ctx context.Context, m *supervisor.Pipeline, l *raft
 	}
 	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. "+
 		"Changes%s before that position are skipped, and recorded as a gap (missed changes). %s",
-		m.Name, formatSkipStartPhrase(from), backfillsStartLaterText), nil
+		m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), nil
 }
 
 func skipToPosition(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to source.Position, cause string) (string, error) {
@@ -178,7 +178,7 @@ func skipToPosition(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Le
 	if err := l.SkipChangesUpTo(ctx, to, cause); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, formatSkipStartPhrase(from)), nil
+	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, formatAfterPositionPhrase(from)), nil
 }
 
 // setPosition moves a pipeline backward or forward in the WAL or binlog.
@@ -211,7 +211,7 @@ func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.R
 			result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes between that position and %s are published again.", m.Name, to, positionText(from))
 			return l.Commit(ctx, to)
 		}
-		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, formatSkipStartPhrase(from))
+		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, formatAfterPositionPhrase(from))
 		if err := l.SkipChangesUpTo(ctx, to, "an operator moved the pipeline's position forward"); err != nil {
 			return err
 		}

@@ -31,10 +31,10 @@ type Reconciliation struct {
 // NewReconciliationStatus returns the API status of an index's full comparisons with its query. It
 // returns nil if the index needs no such comparison and has never completed one.
 func NewReconciliationStatus(p *record.ReconciliationState, now time.Time) *Reconciliation {
-	if p.Regular == "" && p.RequestedRunReason() == "" && p.Last == nil {
+	if p.Regular == "" && p.ReasonForRequestedRun() == "" && p.Last == nil {
 		return nil
 	}
-	r := &Reconciliation{Regular: p.Regular, Pending: p.RequestedRunReason(), AgeSeconds: -1, HeldDeletes: p.DeletesAwaitingApproval()}
+	r := &Reconciliation{Regular: p.Regular, Pending: p.ReasonForRequestedRun(), AgeSeconds: -1, HeldDeletes: p.DeletesAwaitingApproval()}
 	if last := p.Last; last != nil {
 		r.AgeSeconds, r.DurationSeconds = max(0, now.Sub(last.Began).Seconds()), last.Ended.Sub(last.Began).Seconds()
 		r.Checked, r.Written, r.Deleted, r.WorkSeconds = last.Checked, last.Written, last.Deleted, last.Work.Seconds()

@@ -194,9 +194,9 @@ type AllStoresLongPoll struct {
 // MaxBenchmarkedStores is the largest number of stores with which kafkasync has been measured.
 const MaxBenchmarkedStores = 200
 
-// StoreCountWarning returns a warning if there are more than MaxBenchmarkedStores stores, and
+// TooManyStoresWarning returns a warning if there are more than MaxBenchmarkedStores stores, and
 // otherwise nil.
-func StoreCountWarning(stores int) *kafkasync.Fault {
+func TooManyStoresWarning(stores int) *kafkasync.Fault {
 	if stores <= MaxBenchmarkedStores {
 		return nil
 	}

@@ -98,9 +98,9 @@ const (
 	PollTimeout = time.Second
 )
 
-// NewNodeRequestSender returns a function that sends a request to one node, for use with
+// NewSenderToNode returns a function that sends a request to one node, for use with
 // SendRequest.
-func NewNodeRequestSender(p Peers, nodeID string) func(context.Context, []byte) ([]byte, error) {
+func NewSenderToNode(p Peers, nodeID string) func(context.Context, []byte) ([]byte, error) {
 	return func(ctx context.Context, payload []byte) ([]byte, error) { return p.AskNode(ctx, nodeID, payload) }
 }
 
@@ -137,7 +137,7 @@ func PollNodesWithTimeout[T any](ctx context.Context, timeout time.Duration, p P
 	replies := make(map[string]Reply[T], len(nodes))
 	for _, id := range nodes {
 		group.Go(func() {
-			answer, err := SendRequest[T](ctx, NewNodeRequestSender(p, id), kind, body)
+			answer, err := SendRequest[T](ctx, NewSenderToNode(p, id), kind, body)
 			mu.Lock()
 			defer mu.Unlock()
 			replies[id] = Reply[T]{Answer: answer, Err: err}

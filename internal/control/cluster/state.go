@@ -32,9 +32,9 @@ func OtherNodeIDs(s raftstate.Status) (ids []string) {
 	return ids
 }
 
-// MapNoLeaderToUnavailable converts an error caused by a missing or changing leader to an
+// RefusalIfNoLeader converts an error caused by a missing or changing leader to an
 // api.Refusal with the code Unavailable. It returns other errors unchanged.
-func MapNoLeaderToUnavailable(err error) error {
+func RefusalIfNoLeader(err error) error {
 	if errors.Is(err, raftstate.ErrNoLeader) || errors.Is(err, raftstate.ErrLeadershipLost) || errors.Is(err, raftstate.ErrStopped) {
 		return api.Refuse(api.Unavailable, "the cluster has no leader", "", "retry after the election; 'kafkasync status' shows the leader")
 	}

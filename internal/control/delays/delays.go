@@ -20,7 +20,7 @@ import (
 // by *raftstate.Node.
 type Registry interface {
 	TopicsWithRedelivery() (pairs []kafkasync.Pair, changed <-chan struct{})
-	RedeliveryTopicsWithoutRule() (pairs []kafkasync.Pair, revision uint64)
+	UnusedRedeliveryTopics() (pairs []kafkasync.Pair, revision uint64)
 	UnregisterTopicForRedelivery(ctx context.Context, topic string, delay time.Duration, revision uint64) error
 }
 
@@ -50,7 +50,7 @@ func New(registry Registry, newDelayer func(delay time.Duration) (*delayer.Delay
 // configured, until ctx ends. It returns when all redelivery workers have stopped.
 func (d *Runner) Run(ctx context.Context) {
 	var releasing sync.WaitGroup
-	releasing.Go(func() { d.runUnusedRedeliveryCleanup(ctx) })
+	releasing.Go(func() { d.runUnregisterLoop(ctx) })
 	d.runDelayers(ctx)
 	releasing.Wait()
 }

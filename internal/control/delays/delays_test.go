@@ -47,7 +47,7 @@ func (b *memoryRegistry) set(pairs ...kafkasync.Pair) {
 	b.changed = make(chan struct{})
 }
 
-func (b *memoryRegistry) RedeliveryTopicsWithoutRule() ([]kafkasync.Pair, uint64) {
+func (b *memoryRegistry) UnusedRedeliveryTopics() ([]kafkasync.Pair, uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.unnamed {
@@ -269,7 +269,7 @@ func TestRunner_RunsOneDelayerPerRegisteredDelay(t *testing.T) {
 	w.awaitOnlyDelayer(2 * time.Second)
 }
 
-func TestRunner_KeepsCountOfLostRedeliveriesAfterOperatorAcknowledgesThem(t *testing.T) {
+func TestRunner_AcknowledgingDoesNotResetLossCount(t *testing.T) {
 	w := newRunnerFixture(t)
 	pair := w.pair("t", time.Hour)
 	w.publish("t", time.Hour)

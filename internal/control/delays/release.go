@@ -22,10 +22,10 @@ type topicAndDelay struct {
 	delay time.Duration
 }
 
-// runUnusedRedeliveryCleanup periodically unregisters unused pairs of topic and delay from Raft. A
+// runUnregisterLoop periodically unregisters unused pairs of topic and delay from Raft. A
 // pair is unused if no node's rules configure it, and no message is waiting to be resent. The loop
 // runs on every node, but has an effect only on the leader.
-func (d *Runner) runUnusedRedeliveryCleanup(ctx context.Context) {
+func (d *Runner) runUnregisterLoop(ctx context.Context) {
 	since := map[topicAndDelay]time.Time{} // since when each pair has been unused
 	for range wait.Ticks(ctx, d.unregisterAfter/checksBeforeUnregister) {
 		d.unregisterUnusedRedeliveries(ctx, since, time.Now())
@@ -33,7 +33,7 @@ func (d *Runner) runUnusedRedeliveryCleanup(ctx context.Context) {
 }
 
 func (d *Runner) unregisterUnusedRedeliveries(ctx context.Context, unusedSince map[topicAndDelay]time.Time, now time.Time) {
-	unnamed, revision := d.registry.RedeliveryTopicsWithoutRule()
+	unnamed, revision := d.registry.UnusedRedeliveryTopics()
 	seen := map[topicAndDelay]bool{}
 	for _, p := range unnamed {
 		key := topicAndDelay{p.Topic, p.Delay}

@@ -62,7 +62,7 @@ func TestFanOutBackfill_WaitsUntilReachableNodesAreUpgraded(t *testing.T) {
 	})
 }
 
-func TestStatus_SaysThatRepairOfMissedChangesNeedsNodeUpgrade(t *testing.T) {
+func TestStatus_ReportsThatOutdatedNodeBlocksBackfill(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.covered["shop"], f.gaps = []string{"t"}, []source.Gap{{Table: "t", From: "1", To: "2", Cause: "a lost slot"}}
 	f.older["b"], f.older["c"] = true, true

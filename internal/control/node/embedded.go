@@ -25,14 +25,14 @@ type Broker interface {
 	Err() error
 }
 
-// attachEmbeddedBroker tells the stores that the embedded broker has restarted and is empty. It
-// returns once their clean-stop markers are cleared, or ctx has ended. Such a marker in Raft says
-// that a store had applied all messages at the last shutdown.
+// notifyStoresOfBrokerRestart tells the stores that the embedded broker has restarted and is empty.
+// It returns once their clean-stop markers are cleared, or ctx has ended. Such a marker in Raft
+// says that a store had applied all messages at the last shutdown.
 //
 // The markers must be cleared before a pipeline commits a checkpoint. If the node crashes after a
 // checkpoint, the broker loses its messages, and the pipeline does not publish them again. An old
 // marker would then wrongly tell the next start that the store had applied those messages.
-func (n *Node) attachEmbeddedBroker(ctx context.Context) {
+func (n *Node) notifyStoresOfBrokerRestart(ctx context.Context) {
 	if n.deps.Broker == nil {
 		return
 	}
@@ -93,7 +93,7 @@ func withStaleOffsetsCleared(run func(context.Context, pipeline.Lease) error) fu
 	forgotten := false // the runs of a pipeline never overlap
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if !forgotten && len(lease.Topics()) > 0 {
-			if err := lease.SaveTopicOffsets(ctx, pipeline.FilterQueryOnlyEntries(lease.Topics())); err != nil {
+			if err := lease.SaveTopicOffsets(ctx, pipeline.KeepQueryOnlyTableEntries(lease.Topics())); err != nil {
 				return fmt.Errorf("clearing the saved topic offsets after a restart of the embedded broker: %w", err)
 			}
 		}

@@ -238,7 +238,7 @@ func TestStatus_ShowsLocalReadinessErrorAndRemedyWhenThereIsNoLeader(t *testing.
 }
 
 // A partitioned node does not know of later Raft entries.
-func TestStatus_MeasuresEachNodesRaftLagAgainstLeadersCommitIndex(t *testing.T) {
+func TestStatus_ReportsHowFarEachNodeIsBehindLeader(t *testing.T) {
 	tests := []struct {
 		name, leader       string
 		applied, committed map[string]uint64

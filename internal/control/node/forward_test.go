@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-func TestStatus_WithoutLeaderReportsLocalView(t *testing.T) {
+func TestStatus_ReportsLocalViewIfThereIsNoLeader(t *testing.T) {
 	tests := []struct {
 		name, leader, role, state string
 		gone                      []string

@@ -168,7 +168,7 @@ func (h *leadershipHandover) transferToFirstEligible(ctx context.Context, voters
 func (h *leadershipHandover) transferTo(ctx context.Context, to string, why handoverReason) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	if _, err := cluster.SendRequest[bool](ctx, cluster.NewNodeRequestSender(h.report.Peers, to), cluster.AskTakeOver, why); err != nil {
+	if _, err := cluster.SendRequest[bool](ctx, cluster.NewSenderToNode(h.report.Peers, to), cluster.AskTakeOver, why); err != nil {
 		return err
 	}
 	timeout := transferTimeout

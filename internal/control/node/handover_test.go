@@ -76,7 +76,7 @@ func TestLeadership_MovesToNodeWhoseConfigListsMoreCapturedTables(t *testing.T) 
 	}
 }
 
-func TestRemoveCapturedTable_RejectedIfAnotherNodesRulesStillCaptureIt(t *testing.T) {
+func TestForgetTable_IsRejectedIfAnotherNodeCapturesTable(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {}, "b": {"t"}})
 	f.covered["shop"] = []string{"t"}
 	f.leader = "a"

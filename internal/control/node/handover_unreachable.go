@@ -83,7 +83,7 @@ func (h *leadershipHandover) stepDownIfDisconnected(ctx context.Context, state r
 func (h *leadershipHandover) stalledPipelines() (names []string) {
 	now, since := time.Now(), map[string]time.Time{}
 	for _, p := range h.report.PipelineSnapshots() {
-		if !status.CouldBeBlockedOnKafkaOrDB(p.State) {
+		if !status.MayBeWaitingForServer(p.State) {
 			continue
 		}
 		first, known := h.probes.since[p.Name]

@@ -126,7 +126,7 @@ func (n *Node) Run(ctx context.Context) error {
 
 	var pipelines, services sync.WaitGroup
 	pipelines.Go(func() {
-		n.attachEmbeddedBroker(ctx)
+		n.notifyStoresOfBrokerRestart(ctx)
 		for _, m := range n.pipelines {
 			pipelines.Go(func() { m.Supervisor.Run(ctx) })
 		}

@@ -56,7 +56,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 	pipe, err = pipeline.New(pipeline.Config{
 		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withPublisherTracking(outlet, withPeriodicTableSchemaReload(beside, router, source, log)),
-		QueueTouchQuery: newFanOutBackfillEnqueuer(stored, router, wake), Dependents: tracker,
+		QueueTouchQuery: newQueueFanOutFunc(stored, router, wake), Dependents: tracker,
 		Topics: func(ctx context.Context) ([]string, error) {
 			if err := loadTableSchemasForFanOut(ctx, router, source); err != nil {
 				return nil, err

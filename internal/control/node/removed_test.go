@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestRenamedPipeline_RecordsMissedChangesAndListsOldNameUntilDropped(t *testing.T) {
+func TestRenamedPipeline_RecordsMissedChanges(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	n.CommitRow(t, 1, true)

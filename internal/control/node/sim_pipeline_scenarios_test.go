@@ -26,7 +26,7 @@ func TestAutoRecovery_ReplacesLostSlotAfterOneMinute(t *testing.T) {
 }
 
 // Runbooks from before the automatic recovery give these commands as soon as the alert fires.
-func TestRecoverCommand_IsAllowedAfterSlotLossBeforeAutomaticRecoveryStarts(t *testing.T) {
+func TestRecoverCommand_WorksWhileAutoRecoveryIsPending(t *testing.T) {
 	for name, tt := range map[string]struct {
 		options   string
 		wait      time.Duration
@@ -121,7 +121,7 @@ func TestPause_SurvivesFailoverAndFullRestart(t *testing.T) {
 	})
 }
 
-func TestStatus_ReportsLossOfMostDataDirectories(t *testing.T) {
+func TestStatus_ReportsThatMostNodesLostTheirData(t *testing.T) {
 	simulate(t, "", func(s *simCluster) {
 		for _, id := range []string{"b", "c"} {
 			s.network.Isolate(id, true)

@@ -160,7 +160,7 @@ func TestRestart_StoreResumesAfterCleanStop(t *testing.T) {
 	}
 }
 
-func TestRestart_AfterCrashWritesOnlyChangedDocuments(t *testing.T) {
+func TestCrashRecovery_WritesOnlyChangedDocuments(t *testing.T) {
 	for kind, want := range map[targetKind]int{index: changedRows, cache: changedRows, receiver: storeRows + 2} {
 		simulateEmbedded(t, kind, "max", func(s *simEmbedded) {
 			s.terminate() // leaves a mark, which the next start must use up
@@ -180,7 +180,7 @@ func TestRestart_AfterCrashWritesOnlyChangedDocuments(t *testing.T) {
 	}
 }
 
-func TestRestart_IgnoresCleanStopMarkerIfOlderReleaseRanSince(t *testing.T) {
+func TestRestart_IgnoresStaleCleanStopMarker(t *testing.T) {
 	simulateEmbedded(t, index, "max", func(s *simEmbedded) {
 		s.terminate()
 		s.startNode(nil) // no process reports, so the record keeps its mark
@@ -197,7 +197,7 @@ func TestPlantedBug_TrustingStaleCleanStopMarkerIsDetected(t *testing.T) {
 		"TestRestart_AfterCrashWritesOnlyChangedDocuments", "TestRestart_IgnoresCleanStopMarkerIfOlderReleaseRanSince")
 }
 
-func TestRestart_ReconcilesStoreIfEmbeddedBrokerFailedOrMessagesExpired(t *testing.T) {
+func TestRestart_ReconcilesStoreIfMessagesWereLost(t *testing.T) {
 	for _, restart := range []func(*simEmbedded){
 		func(s *simEmbedded) {
 			s.failure = errors.New("no space left on device")
@@ -224,7 +224,7 @@ func TestRestart_ReconcilesStoreIfEmbeddedBrokerFailedOrMessagesExpired(t *testi
 }
 
 // The second stop is clean, and interrupts the pass.
-func TestRestart_RateLimitedStoreRepairContinuesAfterGracefulRestart(t *testing.T) {
+func TestRestart_ContinuesInterruptedStoreRepair(t *testing.T) {
 	simulateEmbedded(t, index, "10", func(s *simEmbedded) {
 		s.stopWithUnappliedChanges(func() { s.change(6) })
 		for range 2 {
@@ -238,7 +238,7 @@ func TestRestart_RateLimitedStoreRepairContinuesAfterGracefulRestart(t *testing.
 	})
 }
 
-func TestRestart_MassDeleteNeedsConfirmationUnlessReplayedFromWAL(t *testing.T) {
+func TestRestart_MassDeleteNeedsConfirmation(t *testing.T) {
 	simulateEmbedded(t, index, "max", func(s *simEmbedded) {
 		before := s.documents(allItems)
 		s.stopWithUnappliedChanges(func() { s.db.Commit(steps(sourcetest.Delete, 11, storeRows, "")) })

@@ -106,7 +106,7 @@ func TestReload_KeepsUnchangedStoresRunning(t *testing.T) {
 	})
 }
 
-func TestStore_JoinsConsumerGroupOnlyWhileSeveralProcessesRunIt(t *testing.T) {
+func TestStore_UsesConsumerGroupOnlyWithMultipleProcesses(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		expectNewConsumers := func(after string, within time.Duration, wantStandalone ...bool) {
 			s.t.Helper()

@@ -26,7 +26,7 @@ func TestStore_LoadsTableAndAppliesChanges(t *testing.T) {
 
 // At its first start the pipeline sends all rows anyway. A store that requested them again would
 // load each row twice.
-func TestStore_ReusesInitialSnapshotOfPipelineInsteadOfStartingSecondBackfill(t *testing.T) {
+func TestStore_ReusesInitialSnapshotOfPipeline(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 10, loading: true}, func(s *simStoreCluster) {
 		s.shows(time.Minute, "a part of the rows", func(one api.Store) bool { return one.Filling != nil && one.Documents > 0 })
 		s.change(6)
@@ -208,7 +208,7 @@ func TestStore_NewQueryThatDropsMostDocumentsWaitsForOperatorApproval(t *testing
 	})
 }
 
-func TestReindex_UpdatesOldIndexWithNewQueryIfColumnRenameBrokeOldQuery(t *testing.T) {
+func TestReindex_KeepsOldIndexCurrentAfterColumnRename(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		s.db.renameColumn()
 		s.db.Commit(steps(sourcetest.Update, 1, 1, "teapot"))
@@ -221,7 +221,7 @@ func TestReindex_UpdatesOldIndexWithNewQueryIfColumnRenameBrokeOldQuery(t *testi
 	})
 }
 
-func TestStore_PicksUpMaterializedViewRefreshButMassDeleteNeedsApproval(t *testing.T) {
+func TestStore_PicksUpMaterializedViewRefresh(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *simStoreCluster) {
 		s.change(6)
 		// Drain the topic, so that no pending message can pick up the refresh.

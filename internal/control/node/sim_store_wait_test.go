@@ -65,7 +65,7 @@ func TestStoreWait_WaitsForReconciliationIfChangeCannotBeMappedToDocuments(t *te
 	}
 }
 
-func TestStoreWait_WaitsForFullResyncOfHTTPTargetOnlyWithStrictFlag(t *testing.T) {
+func TestStoreWait_StrictModeWaitsForReconciliation(t *testing.T) {
 	simulateStore(t, storeSetup{kind: receiver, query: itemsAndLine}, func(s *simStoreCluster) {
 		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.OrderLineRow(1, 2, "another line")}})
 		if got := s.waits(api.WaitForStore{}); len(got) != 1 {
@@ -78,7 +78,7 @@ func TestStoreWait_WaitsForFullResyncOfHTTPTargetOnlyWithStrictFlag(t *testing.T
 	})
 }
 
-func TestStoreWait_ClientRetryWaitsForRunningResyncInsteadOfStartingAnother(t *testing.T) {
+func TestStoreWait_RetryReusesRunningReconciliation(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems, latency: 30 * time.Second, loading: true}, func(s *simStoreCluster) {
 		s.follows(10*time.Minute, viewedItems)
 		s.db.refreshView(storeRows - 1)

@@ -21,10 +21,10 @@ import (
 // changes.
 const schemaChangeCheckInterval = 10 * time.Second
 
-// newFanOutBackfillEnqueuer returns a function that queues a fan-out backfill and wakes the
+// newQueueFanOutFunc returns a function that queues a fan-out backfill and wakes the
 // backfill runner. A fan-out backfill republishes the rows that a change to another table affects
 // (`touches` in the config file).
-func newFanOutBackfillEnqueuer(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.FanOutQuery) error {
+func newQueueFanOutFunc(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.FanOutQuery) error {
 	return func(ctx context.Context, l route.FanOutQuery) error {
 		if err := backfill.QueueFanOutBackfill(ctx, store, router, l); err != nil {
 			return err

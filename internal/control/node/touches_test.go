@@ -13,7 +13,7 @@ import (
 
 // The error of the wrapped function is what ends the run, so the wrapper must not wait for the run
 // to end.
-func TestTableSchemaReloadWrapper_ReturnsAsSoonAsBackfillRunnerFails(t *testing.T) {
+func TestSchemaReload_StopsWhenBackfillRunnerFails(t *testing.T) {
 	router, err := route.New("shop", []route.Rule{
 		{Match: "public.variants", Touches: []route.FanOutRule{{Table: "public.products", Where: "id = $product_id"}}}, {Match: "public.*"},
 	}, route.Encoding{})

@@ -70,7 +70,7 @@ func (w *Watcher) Run(ctx context.Context, hangups <-chan os.Signal) error {
 		case <-time.After(wait.ClockAlignedPause(pollInterval)):
 			if w.filesChanged() {
 				w.refused = nil
-				w.updateUnappliedWarnings()
+				w.updateConfigWarnings()
 			}
 		case <-hangups:
 			w.reloadAndLog(ctx)
@@ -88,7 +88,7 @@ func (w *Watcher) reloadAndLog(ctx context.Context) outcome {
 	} else {
 		w.cfg.Logger.InfoContext(ctx, "config reloaded", "stores_changed", o.storesChanged, "needs_restart", o.needsRestart)
 	}
-	w.updateUnappliedWarnings()
+	w.updateConfigWarnings()
 	return o
 }
 
@@ -136,8 +136,8 @@ func (w *Watcher) reload(ctx context.Context) outcome {
 	return outcome{storesChanged: changed, needsRestart: changedKeys(&w.running, loaded)}
 }
 
-// updateUnappliedWarnings updates the list that UnappliedConfigWarnings returns.
-func (w *Watcher) updateUnappliedWarnings() {
+// updateConfigWarnings updates the list that UnappliedConfigWarnings returns.
+func (w *Watcher) updateConfigWarnings() {
 	var pending []kafkasync.Fault
 	defer func() { w.pending.Store(&pending) }()
 	loaded, err := w.load()

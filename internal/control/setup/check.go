@@ -52,7 +52,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		if answers {
 			opts.Checkpoint = checkpointFetcher(cfg.HTTP, p.Name)
 		}
-		for _, f := range reviseSlotFindingFromDataDir(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
+		for _, f := range correctSlotFinding(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
 			findings = append(findings, Finding{f, p.Name})
 		}
 		for _, f := range database.CheckSchemas(ctx, cfg, p, router, seen.tables) {
@@ -68,7 +68,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	for _, f := range append(wanted.sharedTopicWarnings(), checkKafka(ctx, cfg, wanted.all)...) {
 		findings = append(findings, Finding{Finding: f})
 	}
-	return slices.Concat(findings, checkStores(ctx, cfg, running), measuredLatencyFindings(running)), nil
+	return slices.Concat(findings, checkStores(ctx, cfg, running), storeLagFindings(running)), nil
 }
 
 // checkKafka checks the brokers and topics. It does not contact the embedded broker, which has no

@@ -47,14 +47,14 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 		rows = estimateRows(ctx, cfg, one)
 	}
 	for _, e := range one.Embed {
-		found = append(append(found, checkEmbeddedTextIsStable(e, keys, loads)...), estimateEmbeddingTokens(e, loads[0], rows))
+		found = append(append(found, checkTextToEmbedIsStable(e, keys, loads)...), estimateEmbeddingTokens(e, loads[0], rows))
 	}
 	return found
 }
 
-// checkEmbeddedTextIsStable reports an error if a document's text to embed differs each time the
+// checkTextToEmbedIsStable reports an error if a document's text to embed differs each time the
 // document is loaded.
-func checkEmbeddedTextIsStable(e embedding.Config, keys []string, loads [3][][]byte) []kafkasync.Finding {
+func checkTextToEmbedIsStable(e embedding.Config, keys []string, loads [3][][]byte) []kafkasync.Finding {
 	for i, key := range keys {
 		var texts [len(loads)]string
 		for n := range loads {

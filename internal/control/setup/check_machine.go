@@ -70,7 +70,7 @@ func checkDataDirAndAddresses(ctx context.Context, cfg *config.Config) (_ []kafk
 			Why: "the node would fail to start", Fix: "stop that process, or set data_dir to an unused directory",
 		}
 	}
-	return append([]kafkasync.Finding{dirFinding, address}, checkRaftAddressTLSAndPeers(ctx, cfg, nodeRunning)...), nodeRunning
+	return append([]kafkasync.Finding{dirFinding, address}, checkClusterNetwork(ctx, cfg, nodeRunning)...), nodeRunning
 }
 
 // nodeDirs returns the state directories of all nodes that have used dataDir. It does not filter by
@@ -144,9 +144,9 @@ func httpAddressFinding(err error) kafkasync.Finding {
 // peerTimeout is how long 'kafkasync check' waits for another node.
 const peerTimeout = 2 * time.Second
 
-// checkRaftAddressTLSAndPeers checks whether this node could listen for its peers, and can reach
+// checkClusterNetwork checks whether this node could listen for its peers, and can reach
 // them. If nodeIsRunning is set, the node's Raft address is expected to be in use.
-func checkRaftAddressTLSAndPeers(ctx context.Context, cfg *config.Config, nodeIsRunning bool) []kafkasync.Finding {
+func checkClusterNetwork(ctx context.Context, cfg *config.Config, nodeIsRunning bool) []kafkasync.Finding {
 	if cfg.RaftAddress == "" {
 		return nil
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// reviseSlotFindingFromDataDir corrects the finding about the replication slot by looking at
+// correctSlotFinding corrects the finding about the replication slot by looking at
 // data_dir, because Postgres does not know who owns a slot. Two cases need a correction:
 //
 // The slot exists, but no node has ever used data_dir. The slot may belong to another client, so
@@ -24,7 +24,7 @@ import (
 //
 // The slot is missing, but data_dir has been used. If the pipeline has run before, its unread
 // changes were lost with the slot.
-func reviseSlotFindingFromDataDir(found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error)) []kafkasync.Finding {
+func correctSlotFinding(found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error)) []kafkasync.Finding {
 	at := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P15" && f.Severity == kafkasync.SeverityOK })
 	if at < 0 {
 		return found
@@ -202,7 +202,7 @@ func gapFindings(status *api.Status, pipeline string) []Finding {
 		if len(gaps) == 0 {
 			return
 		}
-		tables, fixes := formatGapTablesAndFixes(gaps)
+		tables, fixes := describeGapsAndFixes(gaps)
 		found = append(found, Finding{kafkasync.Finding{ID: "C08", Severity: severity, What: what + tables, Why: why, Fix: fixes}, pipeline})
 	}
 	add(kafkasync.SeverityWarning, "changes to these tables were missed, and will not be backfilled automatically: ", "consumers lack "+
@@ -212,9 +212,9 @@ func gapFindings(status *api.Status, pipeline string) []Finding {
 	return found
 }
 
-// formatGapTablesAndFixes returns the distinct tables of the gaps, and the commands that backfill
+// describeGapsAndFixes returns the distinct tables of the gaps, and the commands that backfill
 // them.
-func formatGapTablesAndFixes(gaps []api.Gap) (tables, fixes string) {
+func describeGapsAndFixes(gaps []api.Gap) (tables, fixes string) {
 	const maxListed = 20
 	var names, commands []string
 	for _, g := range gaps {

@@ -38,7 +38,7 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	if len(cfg.Stores) > 0 && cfg.HTTP.Token == "" {
 		found = append(found, kafkasync.FindingOf("S01", worker.MissingHTTPTokenFault()))
 	}
-	if many := api.StoreCountWarning(len(cfg.Stores)); many != nil {
+	if many := api.TooManyStoresWarning(len(cfg.Stores)); many != nil {
 		found = append(found, kafkasync.Finding{ID: "S01", Severity: kafkasync.SeverityWarning, What: many.What, Why: many.Risk, Fix: many.Fix})
 	}
 	opened, err := worker.Open(cfg, slog.New(slog.DiscardHandler))
@@ -59,9 +59,9 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	return all
 }
 
-// measuredLatencyFindings reports, for each table that a running store reads, how long a change
+// storeLagFindings reports, for each table that a running store reads, how long a change
 // takes to reach the store.
-func measuredLatencyFindings(running *api.Status) (found []Finding) {
+func storeLagFindings(running *api.Status) (found []Finding) {
 	for i := range running.Stores {
 		s := &running.Stores[i]
 		var tables []string

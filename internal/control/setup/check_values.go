@@ -44,7 +44,7 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 	maps.DeleteFunc(votes, func(_ string, n int) bool { return n <= 0 })
 	var found []kafkasync.Finding
 	if len(votes) > 0 {
-		found = append(found, findingForTextInBinaryColumns(slices.Sorted(maps.Keys(votes)), one.Target.Mapper != nil))
+		found = append(found, textInBinaryColumnFinding(slices.Sorted(maps.Keys(votes)), one.Target.Mapper != nil))
 	}
 	if target, ok := one.Target.Mapper.(fractionChecker); ok {
 		documents, _ := loadSampleDocuments(ctx, one, keys)
@@ -54,10 +54,10 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 	return found
 }
 
-// findingForTextInBinaryColumns returns the finding for fields that hold text in a binary column.
+// textInBinaryColumnFinding returns the finding for fields that hold text in a binary column.
 // For a search index it is a warning, because searches will miss the text. For other targets it is
 // merely a hint, because the application that reads the documents can decode the text.
-func findingForTextInBinaryColumns(fields []string, isSearchIndex bool) kafkasync.Finding {
+func textInBinaryColumnFinding(fields []string, isSearchIndex bool) kafkasync.Finding {
 	f := okFinding("S20", "these fields come from binary columns, but contain text: "+joinFirstFewNames(fields))
 	f.Why = "documents hold binary values encoded, usually as hex digits, so a search for a word does not find the text"
 	f.Fix = "decode the columns in the store's query: CONVERT(column USING utf8mb4) on MySQL and MariaDB, " +

@@ -12,13 +12,13 @@ import (
 var (
 	CheckDataDir   = checkDataDir
 	CheckHTTP      = checkHTTPListenAddress
-	CheckSlotOwner = reviseSlotFindingFromDataDir
+	CheckSlotOwner = correctSlotFinding
 	StatusOfOthers = fetchStatusFromPeers
 	CheckpointOf   = checkpointFetcher
 	GapFindings    = gapFindings
 	Scalar         = yamlScalar
 	PipelineName   = pipelineName
-	NextCommands   = formatCheckAndRunSteps
+	NextCommands   = formatNextCommands
 )
 
 // StateFile exists in every directory that a node has used.

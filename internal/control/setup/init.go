@@ -83,7 +83,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	if _, err := os.Lstat(i.File); err == nil && store != nil {
 		return i.instructionsForAddingStore(ctx, store)
 	}
-	if err := requireNewFile(i.File); err != nil {
+	if err := checkCanCreateFile(i.File); err != nil {
 		return nil, err
 	}
 	d, err := i.newDraft(ctx, store)
@@ -107,7 +107,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	if at := slices.IndexFunc(findings, func(f Finding) bool { return f.ID == "K01" && f.Severity == kafkasync.SeverityError }); at >= 0 {
 		return nil, configNotWrittenError(findings[at].Finding)
 	}
-	if err := d.writeStoreIndexMapping(ctx, cfg, i.File); err != nil {
+	if err := d.writeMappingForNewStore(ctx, cfg, i.File); err != nil {
 		return nil, err
 	}
 	text, err := d.renderYAML()
@@ -173,9 +173,9 @@ func (i *Init) chooseTablePatterns(ctx context.Context, d *configDraft, found ca
 	return patterns, nil
 }
 
-// requireNewFile returns an error if the file exists, or cannot be created because its directory is
-// missing.
-func requireNewFile(file string) error {
+// checkCanCreateFile returns an error if the file exists, or cannot be created because its
+// directory is missing.
+func checkCanCreateFile(file string) error {
 	if _, err := os.Lstat(file); err == nil {
 		return fmt.Errorf("%s already exists, and init never overwrites a file: move the file away, or choose another path with -c FILE", file)
 	} else if !errors.Is(err, fs.ErrNotExist) {
@@ -238,9 +238,9 @@ func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # type the database password; it is not in the config file\n", d.passwordEnvVar)
 	}
 	if d.store == nil {
-		text.WriteString(formatCheckAndRunSteps(file))
+		text.WriteString(formatNextCommands(file))
 	} else {
-		result.Problems = replaceSQLWithReference(problems)
+		result.Problems = replaceSQLWithSeeBelow(problems)
 		text.WriteString(d.store.nextSteps(file, problems, d.unmapped))
 	}
 	result.Next = text.String()
@@ -261,8 +261,8 @@ func errorsAndWarnings(findings []Finding) (problems []Finding) {
 	return problems
 }
 
-// formatCheckAndRunSteps returns the shell commands that check the config file and start the node.
-func formatCheckAndRunSteps(file string) string {
+// formatNextCommands returns the shell commands that check the config file and start the node.
+func formatNextCommands(file string) string {
 	switch file {
 	case LocalFile:
 		return "  kafkasync check\n  kafkasync run\n"

@@ -196,7 +196,7 @@ func (d *configDraft) setDatabase(address string) error {
 	rest, query, _ := strings.Cut(rest, "?")
 	if at := strings.LastIndex(rest, "@"); at >= 0 {
 		user, password, _ := strings.Cut(rest[:at], ":")
-		d.takePasswordFromURL(password, url.PathUnescape)
+		d.setPasswordFromURL(password, url.PathUnescape)
 		rest = user + rest[at:]
 	}
 	if d.Kind != "postgres" {
@@ -214,9 +214,9 @@ func (d *configDraft) setDatabase(address string) error {
 	return nil
 }
 
-// takePasswordFromURL stores the password that was part of a database URL. A reference such as
+// setPasswordFromURL stores the password that was part of a database URL. A reference such as
 // ${NAME} goes into the config file as it is. A literal password is only kept in memory.
-func (d *configDraft) takePasswordFromURL(text string, unescape func(string) (string, error)) {
+func (d *configDraft) setPasswordFromURL(text string, unescape func(string) (string, error)) {
 	if strings.HasPrefix(text, "${") {
 		d.Password = text
 		return
@@ -238,7 +238,7 @@ func (d *configDraft) extractPasswordParam(query string) (string, error) {
 		}
 		switch {
 		case name == "password":
-			d.takePasswordFromURL(value, url.QueryUnescape)
+			d.setPasswordFromURL(value, url.QueryUnescape)
 		case name == "sslpassword" && !strings.HasPrefix(value, "${"):
 			return "", usageErrorf("--database contains an sslpassword, which would be written to the config file: " +
 				"put the password into an environment variable, and refer to it with 'sslpassword=${SSL_PASSWORD}'")

@@ -31,7 +31,7 @@ func (s *scriptedAsker) Secret(ctx context.Context, question string) (string, er
 	return s.Text(ctx, question, "")
 }
 
-func TestInit_OnFailureReturnsCommandLineThatRepeatsThePromptAnswers(t *testing.T) {
+func TestInit_ErrorIncludesCommandToRetry(t *testing.T) {
 	nobody, file := devtest.FreeAddress(t), filepath.Join(t.TempDir(), "my file.yaml")
 	t.Setenv("MYSQL_PASSWORD", "hunter2")
 	ask := &scriptedAsker{answers: []string{"solr", "redis", "redis://" + nobody, "products", "", "mysql://cdc:hunter2@" + nobody + "/shop"}}
@@ -47,7 +47,7 @@ func TestInit_OnFailureReturnsCommandLineThatRepeatsThePromptAnswers(t *testing.
 	}
 }
 
-func TestChooseKafka_DefaultsToEmbeddedUnlessKafkaListens(t *testing.T) {
+func TestInit_DefaultsToEmbeddedBrokerIfNoKafkaIsRunning(t *testing.T) {
 	kafka, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -124,7 +124,7 @@ func TestCollectSQLToRun_OmitsRedundantTablesFromGrantStatements(t *testing.T) {
 	}
 }
 
-func TestInit_RemediesReferToSQLListInsteadOfRepeatingIt(t *testing.T) {
+func TestInit_DoesNotRepeatSQLInSuggestedFixes(t *testing.T) {
 	for fix, want := range map[string]string{
 		"ALTER TABLE v REPLICA IDENTITY FULL; -- writes more WAL":        "run the SQL below -- writes more WAL",
 		"GRANT a TO cdc; GRANT b TO cdc;\nCREATE INDEX ON a (b);":        "run the SQL below",
@@ -135,7 +135,7 @@ func TestInit_RemediesReferToSQLListInsteadOfRepeatingIt(t *testing.T) {
 		const sql = "ALTER TABLE v REPLICA IDENTITY FULL; GRANT a TO cdc; GRANT b TO cdc; CREATE INDEX ON a (b); " +
 			"ALTER SYSTEM SET wal_level = logical; GRANT SELECT ON v TO cdc;"
 		problems := []Finding{{Finding: kafkasync.Finding{Fix: fix, SQL: sql}}}
-		if got := replaceSQLWithReference(problems)[0].Fix; got != want || problems[0].Fix != fix {
+		if got := replaceSQLWithSeeBelow(problems)[0].Fix; got != want || problems[0].Fix != fix {
 			t.Errorf("%q: got %q, want %q", fix, got, want)
 		}
 	}

@@ -39,11 +39,11 @@ func (i *Init) loadExistingConfig() (*config.Config, error) {
 func (i *Init) resumeEarlierInit(ctx context.Context) (*Result, error) {
 	info, err := os.Stat(i.File)
 	if err != nil || !info.Mode().IsRegular() || i.Store+i.Table+i.QueryFile+i.Index != "" || len(i.Tables) > 0 {
-		return nil, nil //nolint:nilerr // requireNewFile reports a file that cannot be examined
+		return nil, nil //nolint:nilerr // checkCanCreateFile reports a file that cannot be examined
 	}
 	text, err := os.ReadFile(i.File)
 	if err != nil || !strings.Contains(string(text), commentedOutSettingsKey) {
-		return nil, nil //nolint:nilerr // requireNewFile reports that the file exists
+		return nil, nil //nolint:nilerr // checkCanCreateFile reports that the file exists
 	}
 	cfg, err := i.loadExistingConfig()
 	if err != nil {
@@ -59,7 +59,7 @@ func (i *Init) resumeEarlierInit(ctx context.Context) (*Result, error) {
 // could not write the mapping.
 func (i *Init) storesWithoutMapping(cfg *config.Config, text []byte) (stores []*config.Store) {
 	for n := range cfg.Stores {
-		if s := &cfg.Stores[n]; pathForNewIndexMapping(s, i.File) != "" && commentedOutMappingPathRegexp(s).Match(text) {
+		if s := &cfg.Stores[n]; pathForNewIndexMapping(s, i.File) != "" && settingsCommentRegexp(s).Match(text) {
 			stores = append(stores, s)
 		}
 	}
@@ -70,7 +70,7 @@ func (i *Init) storesWithoutMapping(cfg *config.Config, text []byte) (stores []*
 // writes that line for a store while it cannot generate the store's index mapping.
 const commentedOutSettingsKey = "# settings: "
 
-func commentedOutMappingPathRegexp(s *config.Store) *regexp.Regexp {
+func settingsCommentRegexp(s *config.Store) *regexp.Regexp {
 	return regexp.MustCompile(`(?m)^( +)` + commentedOutSettingsKey + regexp.QuoteMeta(s.Name) + `\.json\b`)
 }
 
@@ -111,12 +111,12 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 		if path == "" {
 			summary += fmt.Sprintf("%s already has the store %s, and was not changed\n", i.File, s.Name)
 			if pathForNewIndexMapping(s, i.File) != "" {
-				again = formatRerunInitStep(i.File)
+				again = formatRerunInstruction(i.File)
 			}
 			continue
 		}
 		summary += fmt.Sprintf("wrote %s: the index mapping, which you can edit\n", path)
-		if err := addIndexMappingPathToConfig(i.File, s, path); err != nil {
+		if err := setMappingPathInConfig(i.File, s, path); err != nil {
 			summary += fmt.Sprintf("%s was not changed (%v): add 'settings: %s' to the %s section of the store %s\n",
 				i.File, err, path, s.Target.Kind, s.Name)
 		} else {
@@ -126,14 +126,14 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 	}
 	problems := errorsAndWarnings(findings)
 	return &Result{
-		Summary: summary, Heading: serverProblems, Problems: replaceSQLWithReference(problems),
-		Next: "Next:\n" + collectSQLToRun(problems) + again + formatCheckAndRunSteps(i.File),
+		Summary: summary, Heading: serverProblems, Problems: replaceSQLWithSeeBelow(problems),
+		Next: "Next:\n" + collectSQLToRun(problems) + again + formatNextCommands(i.File),
 	}, nil
 }
 
-// formatRerunInitStep returns the instruction to run init again once the user has granted the
+// formatRerunInstruction returns the instruction to run init again once the user has granted the
 // missing privileges.
-func formatRerunInitStep(file string) string {
+func formatRerunInstruction(file string) string {
 	command := "kafkasync init"
 	if file != LocalFile {
 		command += " -c " + shellQuote(file)
@@ -141,14 +141,14 @@ func formatRerunInitStep(file string) string {
 	return "  " + command + "   # again, after the SQL: writes the index mapping\n"
 }
 
-// addIndexMappingPathToConfig replaces the store's commented-out "# settings:" line in the config
+// setMappingPathInConfig replaces the store's commented-out "# settings:" line in the config
 // file with "settings: path", and changes nothing else.
-func addIndexMappingPathToConfig(file string, s *config.Store, path string) error {
+func setMappingPathInConfig(file string, s *config.Store, path string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
-	matches := commentedOutMappingPathRegexp(s).FindAllSubmatchIndex(text, 2)
+	matches := settingsCommentRegexp(s).FindAllSubmatchIndex(text, 2)
 	if len(matches) != 1 {
 		return errors.New("the file has been edited")
 	}

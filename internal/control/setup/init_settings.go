@@ -12,9 +12,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// writeStoreIndexMapping writes the index mapping file for the store that init is creating, and
+// writeMappingForNewStore writes the index mapping file for the store that init is creating, and
 // puts the file's path into that store's entry in the new config.
-func (d *configDraft) writeStoreIndexMapping(ctx context.Context, cfg *config.Config, configFile string) (err error) {
+func (d *configDraft) writeMappingForNewStore(ctx context.Context, cfg *config.Config, configFile string) (err error) {
 	if d.store == nil {
 		return nil
 	}

@@ -43,7 +43,7 @@ func collectSQLToRun(problems []Finding) string {
 		for _, sql := range statements {
 			if !slices.Contains(seen, sql) {
 				seen = append(seen, sql)
-				text.WriteString(heading + "    " + sql + manualStepSQLComment(sql) + "\n")
+				text.WriteString(heading + "    " + sql + formatFollowUpComment(sql) + "\n")
 				heading = ""
 			}
 		}
@@ -53,9 +53,9 @@ func collectSQLToRun(problems []Finding) string {
 	return text.String()
 }
 
-// manualStepSQLComment returns an SQL comment that names the manual step needed after a statement,
+// formatFollowUpComment returns an SQL comment that names the manual step needed after a statement,
 // such as restarting Postgres. It returns "" if no step is needed.
-func manualStepSQLComment(sql string) string {
+func formatFollowUpComment(sql string) string {
 	switch {
 	case strings.HasPrefix(sql, "ALTER SYSTEM"):
 		return " -- then restart Postgres"
@@ -89,10 +89,10 @@ func withoutRepeatedGrants(statements []string) (kept []string) {
 	return kept
 }
 
-// replaceSQLWithReference returns the findings with "run the SQL below" in place of their SQL
+// replaceSQLWithSeeBelow returns the findings with "run the SQL below" in place of their SQL
 // statements. init prints the statements in a separate list (see collectSQLToRun), so that each
 // appears only once.
-func replaceSQLWithReference(problems []Finding) []Finding {
+func replaceSQLWithSeeBelow(problems []Finding) []Finding {
 	problems = slices.Clone(problems)
 	for i := range problems {
 		f := &problems[i]

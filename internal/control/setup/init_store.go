@@ -119,7 +119,7 @@ const draftStoreText = `  - name: {{yaml .Name}}
 // because YAML takes the block's indentation from its first line.
 func (s *draftStore) Block() string {
 	const margin = "      "
-	return margin + human.Indent(margin, strings.ReplaceAll(strings.TrimSpace(s.Query), "${", "$${"))
+	return margin + human.IndentAfterFirstLine(margin, strings.ReplaceAll(strings.TrimSpace(s.Query), "${", "$${"))
 }
 
 // traceDependencies finds the tables that the store's query reads. It also returns the pipeline's
@@ -177,9 +177,9 @@ func (s *draftStore) nextSteps(file string, problems []Finding, lacksIndexMappin
 	where, _ := renderTemplate(kind.Destination, s) // a test executes the templates of all targets
 	steps := collectSQLToRun(problems)
 	if lacksIndexMapping {
-		steps += formatRerunInitStep(file)
+		steps += formatRerunInstruction(file)
 	}
-	return steps + formatCheckAndRunSteps(file) +
+	return steps + formatNextCommands(file) +
 		fmt.Sprintf("\n'kafkasync run' loads the store, and keeps it in sync. The documents appear %s; "+
 			"'kafkasync status' shows the progress.\n", where)
 }
@@ -219,7 +219,7 @@ func (i *Init) instructionsForAddingStore(ctx context.Context, s *draftStore) (*
 		text.WriteString("\n# Add at the end of the file:\nstores:\n" + entry)
 	}
 	return &Result{
-		Summary: text.String(), Heading: "Problems found with the query:", Problems: replaceSQLWithReference(problems),
+		Summary: text.String(), Heading: "Problems found with the query:", Problems: replaceSQLWithSeeBelow(problems),
 		Next: "If the node is running, run 'kafkasync reload' after you edit the stores section, " +
 			"or restart it if you also edit other sections. Next:\n" + s.nextSteps(i.File, problems, false),
 	}, nil

@@ -58,7 +58,7 @@ func (d *configDraft) tryListTables(ctx context.Context) (catalog, error) {
 	}
 	// Without finding T01, the database check failed before it listed the tables.
 	if !slices.ContainsFunc(findings, func(f kafkasync.Finding) bool { return f.ID == "T01" }) {
-		return catalog{}, errorFromFailedDatabaseCheck(findings)
+		return catalog{}, databaseCheckError(findings)
 	}
 	slices.Sort(seen.tables)
 	c := catalog{tables: slices.Compact(seen.tables), unpublishable: map[string]kafkasync.Finding{}}
@@ -66,8 +66,8 @@ func (d *configDraft) tryListTables(ctx context.Context) (catalog, error) {
 	return c, nil
 }
 
-// errorFromFailedDatabaseCheck returns the error for the finding that ended a database check.
-func errorFromFailedDatabaseCheck(findings []kafkasync.Finding) error {
+// databaseCheckError returns the error for the finding that ended a database check.
+func databaseCheckError(findings []kafkasync.Finding) error {
 	var last kafkasync.Finding
 	for _, f := range findings {
 		if f.Severity == kafkasync.SeverityError {

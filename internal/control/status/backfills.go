@@ -118,9 +118,9 @@ func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api
 	return api.Gap{Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, Fix: fix, Closing: closing}
 }
 
-// markAutoBackfillsBlocked marks the gaps (missed changes) that wait for an automatic backfill as
+// markGapsBlocked marks the gaps (missed changes) that wait for an automatic backfill as
 // blocked, with the reason why no backfill can start. It does nothing if reason is nil.
-func markAutoBackfillsBlocked(gaps []api.Gap, reason *kafkasync.Fault) {
+func markGapsBlocked(gaps []api.Gap, reason *kafkasync.Fault) {
 	for i := range gaps {
 		if g := &gaps[i]; reason != nil && g.Closing {
 			g.Fix, g.Closing = reason.Fix+": "+reason.What, false

@@ -117,7 +117,7 @@ func noLeaderFault(id, askedLeaderID string, nodes []api.Node, cause error) *kaf
 func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
 	replies := cluster.PollNodes[cluster.SelfReport](ctx, r.Peers, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
 	if cluster.IsLeader(state) && !state.Backfilled {
-		markAutoBackfillsBlocked(status.Gaps, raftstore.CheckBackfillSupport(replies))
+		markGapsBlocked(status.Gaps, raftstore.BackfillSupportFault(replies))
 	}
 	replies[state.ID] = cluster.Reply[cluster.SelfReport]{Answer: r.SelfReport()}
 	if len(state.Nodes) == 0 { // this node has not joined the cluster yet
@@ -210,7 +210,7 @@ func (r *Collector) checkConfiguredNodesAreMembers(members []raftstate.Member) e
 	var ids, commands []string
 	for _, p := range r.ListedPeers {
 		if !slices.ContainsFunc(members, func(m raftstate.Member) bool { return m.ID == p.ID }) {
-			ids, commands = append(ids, p.ID), append(commands, p.MemberAddCommandLine())
+			ids, commands = append(ids, p.ID), append(commands, p.CommandToAddMember())
 		}
 	}
 	return &kafkasync.Fault{

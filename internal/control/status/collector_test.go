@@ -40,7 +40,7 @@ func TestStatus_ListsDestinationOfEachTable(t *testing.T) {
 	}
 }
 
-func TestStatus_DistinguishesNoConsumersFromUnknown(t *testing.T) {
+func TestStatus_SaysWhetherConsumerListIsKnown(t *testing.T) {
 	r, _ := newLeader("t")
 	r.consumers.topics = func() map[string]bool { return map[string]bool{"t": true} }
 	for _, away := range []error{nil, errors.New("Kafka is away")} {

@@ -24,7 +24,7 @@ func mergeDelayReports(preferredNode string, all []nodeDelays) []api.Delay {
 		delay int64
 	}
 	slices.SortStableFunc(all, func(a, b nodeDelays) int {
-		return cmp.Compare(sortKeyTrueFirst(a.node == preferredNode), sortKeyTrueFirst(b.node == preferredNode))
+		return cmp.Compare(zeroIfTrue(a.node == preferredNode), zeroIfTrue(b.node == preferredNode))
 	})
 	var merged []api.Delay
 	at := map[key]int{}
@@ -51,7 +51,7 @@ func mergeDelayReports(preferredNode string, all []nodeDelays) []api.Delay {
 	return merged
 }
 
-func sortKeyTrueFirst(first bool) int {
+func zeroIfTrue(first bool) int {
 	if first {
 		return 0
 	}

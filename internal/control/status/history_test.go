@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 )
 
-func TestChartHistory_NewLeaderContinuesOldLeadersThroughputAndLagData(t *testing.T) {
+func TestChartHistory_SurvivesLeaderChange(t *testing.T) {
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	pulse := pipeline.MetricsSample{LagSeconds: -1}
 	node := func() *chartHistory {

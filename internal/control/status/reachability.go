@@ -112,9 +112,9 @@ func (r *Reachability) serversWhere(pipelines []string, matches func(ProbeResult
 
 func pipelineDatabaseLabel(pipeline string) string { return "the database of pipeline " + pipeline }
 
-// CouldBeBlockedOnKafkaOrDB reports whether a pipeline in this state may be blocked by an
+// MayBeWaitingForServer reports whether a pipeline in this state may be blocked by an
 // unreachable server.
-func CouldBeBlockedOnKafkaOrDB(s pipeline.State) bool {
+func MayBeWaitingForServer(s pipeline.State) bool {
 	return s == pipeline.Starting || s == pipeline.Waiting
 }
 
@@ -122,7 +122,7 @@ func CouldBeBlockedOnKafkaOrDB(s pipeline.State) bool {
 // node cannot reach. It returns nil on a follower, or if the pipeline waits for another reason.
 func (r *Collector) unreachableServersFault(state raftstate.Status, s pipeline.Snapshot) error {
 	found := r.unreached.Load()
-	if found == nil || !cluster.IsLeader(state) || !CouldBeBlockedOnKafkaOrDB(s.State) {
+	if found == nil || !cluster.IsLeader(state) || !MayBeWaitingForServer(s.State) {
 		return nil
 	}
 	var whats, fixes []string

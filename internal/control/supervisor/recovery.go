@@ -46,8 +46,8 @@ type skippableLease interface {
 	pipeline.Lease
 	PositionMinutesAgo() source.Position
 	SkipChangesUpTo(ctx context.Context, p source.Position, cause string) error
-	WALLimitExceededTimes() []time.Time
-	SaveWALLimitExceededTimes(ctx context.Context, times []time.Time) error
+	SlotOverflowTimes() []time.Time
+	SaveSlotOverflowTimes(ctx context.Context, times []time.Time) error
 }
 
 // recoverIfLogLost handles an error that reports lost WAL or binlog. It returns any other error
@@ -69,20 +69,20 @@ func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLeas
 		r.loss, r.since = what, time.Now()
 	}
 	due := r.since.Add(r.grace)
-	if backoffEnd := earliestResumeAfterOverflow(lease.WALLimitExceededTimes(), time.Now()); lost.Overflow && backoffEnd.After(due) {
+	if backoffEnd := resumeTimeAfterWALLimit(lease.SlotOverflowTimes(), time.Now()); lost.Overflow && backoffEnd.After(due) {
 		due = backoffEnd
 	}
 	if lost.After == "" && time.Now().Before(due) {
-		return pendingLoss{missingWALWaitError(err, due), lost}
+		return pendingLoss{waitingForWALError(err, due), lost}
 	}
 	return r.skipLostChanges(ctx, lease, lost)
 }
 
-// earliestResumeAfterOverflow returns when the pipeline may resume after its slot exceeded the WAL
+// resumeTimeAfterWALLimit returns when the pipeline may resume after its slot exceeded the WAL
 // retention limit. The pipeline backs off if it has already resumed within the last day. It resumes
 // at once the first time. The second time, it waits until an hour after the first. The interval
 // then doubles each time.
-func earliestResumeAfterOverflow(earlierResumes []time.Time, now time.Time) time.Time {
+func resumeTimeAfterWALLimit(earlierResumes []time.Time, now time.Time) time.Time {
 	recent := recentWALLimitOverflows(earlierResumes, now)
 	if len(recent) == 0 {
 		return now
@@ -121,8 +121,8 @@ func (e pendingLoss) As(target any) bool {
 	return ok
 }
 
-// missingWALWaitError returns the Fault for missing WAL or binlog that may still reappear.
-func missingWALWaitError(err error, until time.Time) error {
+// waitingForWALError returns the Fault for missing WAL or binlog that may still reappear.
+func waitingForWALError(err error, until time.Time) error {
 	_, fault := kafkasync.FaultOf(err)
 	fault.Class = kafkasync.Wait
 	fault.Fix = "wait: if the WAL or binlog is still missing at " + until.UTC().Format("15:04:05 MST") + ", the pipeline will resume " +
@@ -145,7 +145,7 @@ func (r *autoRecovery) skipLostChanges(ctx context.Context, lease skippableLease
 		}
 	}
 	if lost.Overflow {
-		if err := lease.SaveWALLimitExceededTimes(ctx, append(recentWALLimitOverflows(lease.WALLimitExceededTimes(), time.Now()), time.Now())); err != nil {
+		if err := lease.SaveSlotOverflowTimes(ctx, append(recentWALLimitOverflows(lease.SlotOverflowTimes(), time.Now()), time.Now())); err != nil {
 			return err
 		}
 	}

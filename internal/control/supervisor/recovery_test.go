@@ -35,8 +35,8 @@ type skippingLease struct {
 	overflows []time.Time
 }
 
-func (l *skippingLease) WALLimitExceededTimes() []time.Time { return l.overflows }
-func (l *skippingLease) SaveWALLimitExceededTimes(_ context.Context, times []time.Time) error {
+func (l *skippingLease) SlotOverflowTimes() []time.Time { return l.overflows }
+func (l *skippingLease) SaveSlotOverflowTimes(_ context.Context, times []time.Time) error {
 	l.overflows = times
 	return nil
 }
@@ -50,7 +50,7 @@ func (l *skippingLease) SkipChangesUpTo(_ context.Context, p source.Position, ca
 
 const lossLasts = time.Minute
 
-var errSlotLost = source.WrapAsLostLog(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Fix: "recover"})
+var errSlotLost = source.WrapInLostError(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Fix: "recover"})
 
 func newAutoRecovery(server *truncatedServer, kafka error) *autoRecovery {
 	return &autoRecovery{
@@ -150,7 +150,7 @@ func TestAutoRecovery_BacksOffAfterSlotExceedsWALLimit(t *testing.T) {
 			}
 		}
 		time.Sleep(25 * time.Hour) //nolint:forbidigo // the bubble's time
-		if backoffEnd := earliestResumeAfterOverflow(lease.overflows, time.Now()); backoffEnd.After(time.Now()) {
+		if backoffEnd := resumeTimeAfterWALLimit(lease.overflows, time.Now()); backoffEnd.After(time.Now()) {
 			t.Errorf("got a pause until %v a day later, want none", backoffEnd)
 		}
 	})

@@ -23,11 +23,11 @@ func PipelineNotInConfigFault(name string) *kafkasync.Fault {
 	}
 }
 
-// withGapRecordingAfterRename wraps run to record gaps (missed changes) if a new pipeline replaces
+// withRenameDetection wraps run to record gaps (missed changes) if a new pipeline replaces
 // a removed one, as after a rename. Neither pipeline publishes the changes between the old one's
 // last position and the new one's first. The gaps are stored before that first position is
 // committed, so that a crash cannot hide them.
-func withGapRecordingAfterRename(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
+func withRenameDetection(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		state := status().Pipelines

@@ -17,7 +17,7 @@ func (s fakeState) Position() source.Position { return s.position }
 
 func (s fakeState) ServerSetupStarted() bool { return s.declared }
 
-func TestSupervisor_RunsDroppedPipelineOnlyIfRaftStateExists(t *testing.T) {
+func TestSupervisor_DoesNotRecreateDroppedPipeline(t *testing.T) {
 	var s Supervisor
 	s.MarkPipelineDropped()
 	if err := s.dropped.requireNotDropped("shop", fakeState{}); err == nil || !strings.Contains(err.Error(), "pipeline shop was dropped") {

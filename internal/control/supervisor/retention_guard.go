@@ -39,7 +39,7 @@ type retentionGuard struct {
 func (g *retentionGuard) pollRetainedWAL(ctx context.Context, lease pipeline.Lease, stoppedAt time.Time, onResult func(source.RetainedLog, error) error) error {
 	background, stop := context.WithCancel(ctx)
 	var tables sync.WaitGroup
-	tables.Go(func() { runKeylessTableGuard(background, g.source, lease, g.log) })
+	tables.Go(func() { keepUnpublishingKeylessTables(background, g.source, lease, g.log) })
 	defer tables.Wait()
 	defer stop()
 	tick := time.NewTicker(guardInterval)
@@ -90,10 +90,10 @@ func (g *retentionGuard) logRetention(ctx context.Context, kept source.RetainedL
 
 const keepWritableInterval = 5 * time.Second
 
-// runKeylessTableGuard periodically removes tables that have lost their primary key from
+// keepUnpublishingKeylessTables periodically removes tables that have lost their primary key from
 // the publication of a paused or stopped pipeline, until ctx is canceled. Postgres would otherwise
 // reject updates and deletes on them.
-func runKeylessTableGuard(ctx context.Context, db source.Server, l pipeline.Lease, log *slog.Logger) {
+func keepUnpublishingKeylessTables(ctx context.Context, db source.Server, l pipeline.Lease, log *slog.Logger) {
 	failed := wait.ErrorDeduper{}
 	for ctx.Err() == nil {
 		began := time.Now()

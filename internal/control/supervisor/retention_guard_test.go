@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestStoppedPipeline_ShowsWALLossInsteadOfOriginalErrorWhileWALIsMissing(t *testing.T) {
+func TestStoppedPipeline_ReportsMissingWAL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(func(int) error { return &kafkasync.Fault{Class: kafkasync.Stop, What: "a message is too large"} })
 		server := &losingServer{}

@@ -55,7 +55,7 @@ type Config struct {
 // New returns the supervisor of a pipeline.
 func New(cfg Config) *Supervisor {
 	log := cfg.Logger.With("pipeline", cfg.Name)
-	run := withGapRecordingAfterRename(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
+	run := withRenameDetection(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
 	run = withPauseHandling(pausedPipeline{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
 	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.HoldLease, run: run, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
 	if cfg.Recovery != nil {
@@ -190,7 +190,7 @@ func (s *Supervisor) awaitRestart(ctx context.Context, err error, pause time.Dur
 	} else {
 		s.status.SetState(pipeline.Waiting, err)
 	}
-	s.status.CountRestart(restartCauseMetricLabel(class, err))
+	s.status.CountRestart(labelForRestartCause(class, err))
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	return s.commandQueue.next(ctx, timer.C)
@@ -199,7 +199,7 @@ func (s *Supervisor) awaitRestart(ctx context.Context, err error, pause time.Dur
 // executeCommand acquires the pipeline's lease for an admin command and executes the command. Only
 // one holder can have the lease, so the pipeline cannot be running at the same time.
 func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
-	err := cmd.run(ctx, s.name, s.holdLeaseUnlessPipelineDropped)
+	err := cmd.run(ctx, s.name, s.holdLeaseForCommand)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", raftstate.ErrStopped, err)
 	}
@@ -214,9 +214,9 @@ func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 	cmd.done <- err
 }
 
-// holdLeaseUnlessPipelineDropped acquires the lease for a command. A dropped pipeline accepts no
+// holdLeaseForCommand acquires the lease for a command. A dropped pipeline accepts no
 // commands.
-func (s *Supervisor) holdLeaseUnlessPipelineDropped(ctx context.Context, name string, fn func(context.Context, *raftstate.Lease) error) error {
+func (s *Supervisor) holdLeaseForCommand(ctx context.Context, name string, fn func(context.Context, *raftstate.Lease) error) error {
 	return s.hold(ctx, name, func(ctx context.Context, l *raftstate.Lease) error {
 		if why := s.dropped.requireNotDropped(name, l); why != nil {
 			return why
@@ -245,8 +245,8 @@ func (s *Supervisor) logRunError(ctx context.Context, err error) {
 	}
 }
 
-// restartCauseMetricLabel returns the metric label for a restart.
-func restartCauseMetricLabel(class kafkasync.Class, err error) string {
+// labelForRestartCause returns the metric label for a restart.
+func labelForRestartCause(class kafkasync.Class, err error) string {
 	if errors.Is(err, raftstate.ErrLeadershipLost) || errors.Is(err, raftstate.ErrFenced) {
 		return "lease"
 	}

@@ -149,7 +149,7 @@ func TestSupervisor_RestartsStoppedPipelineOnReelection(t *testing.T) {
 	})
 }
 
-func TestSupervisor_RestartMetricNamesLostLeaseAsCause(t *testing.T) {
+func TestSupervisor_CountsRestartsCausedByLostLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(func(int) error { return raftstate.ErrFenced })
 		tr.superviseFor(t, time.Second)

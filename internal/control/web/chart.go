@@ -32,10 +32,10 @@ const (
 // rateChart builds a chart of a per-second rate. `what` is the chart's label. `current` is the
 // current rate, or nil if unknown.
 func rateChart(what string, current *float64, minutes []api.Minute, now time.Time) chart {
-	c := newChart(minutes, now, api.Minute.Rate, human.PerSecond)
+	c := newChart(minutes, now, api.Minute.Rate, human.FormatRate)
 	c.Now = "not known"
 	if current != nil {
-		c.Now = human.PerSecond(*current)
+		c.Now = human.FormatRate(*current)
 	}
 	c.Title = fmt.Sprintf("%s in the last hour: now %s, peak %s", what, c.Now, c.Most)
 	return c

@@ -199,7 +199,7 @@ func TestCharts_ShowLastHour(t *testing.T) {
 	}
 }
 
-func TestCharts_SmallLagGetsMinimumBar(t *testing.T) {
+func TestCharts_DrawTinyLagAsLowestBar(t *testing.T) {
 	r := &reporter{status: firstStart(), hours: map[string][]api.Minute{"shop": {{Start: time.Now().Truncate(time.Minute), Lag: 0.01}}}}
 	if got := between(t, pageAt(t, "/", r).body, "<rect", ">"); !strings.HasSuffix(got, `height="0.5"`) {
 		t.Errorf("got the bar %s, want the lowest", got)

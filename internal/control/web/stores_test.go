@@ -90,7 +90,7 @@ func TestPage_ShowsStoresFirstWithCharts(t *testing.T) {
 	got := textOf(between(t, page, "<main>", `<section id="pipelines">`))
 	for _, want := range []string{
 		"store search is in sync", "opensearch index products", "fill (index generation) 20261121-103000",
-		"Written " + human.PerSecond(40) + " peak " + human.PerSecond(100), "Lag " + human.Seconds(2) + " peak " + human.Seconds(9),
+		"Written " + human.FormatRate(40) + " peak " + human.FormatRate(100), "Lag " + human.Seconds(2) + " peak " + human.Seconds(9),
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q in it", got, want)

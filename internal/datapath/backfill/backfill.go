@@ -162,18 +162,18 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 			continue
 		}
 		if !ready {
-			ready = r.awaitClusterSupport(ctx)
+			ready = r.awaitBackfillSupport(ctx)
 			continue // the backfill may have changed during the wait
 		}
-		w.runTimeSlice(ctx, b)
+		w.runOneTurn(ctx, b)
 		lastTurn = time.Now()
 	}
 	return context.Cause(ctx)
 }
 
-// awaitClusterSupport waits until every node of the cluster can read the stored state of
+// awaitBackfillSupport waits until every node of the cluster can read the stored state of
 // backfills; it returns false if ctx ends first.
-func (r *Runner) awaitClusterSupport(ctx context.Context) bool {
+func (r *Runner) awaitBackfillSupport(ctx context.Context) bool {
 	logged := false
 	for {
 		err := r.cfg.Repository.CheckNodesSupportBackfills(ctx, false)

@@ -71,7 +71,7 @@ func TestRunner_ResumesAfterFailover(t *testing.T) {
 	})
 }
 
-func TestBackfill_PausedOrCanceledBeforeItCouldStartPublishesNothing(t *testing.T) {
+func TestBackfill_PublishesNothingIfStoppedBeforeStart(t *testing.T) {
 	for _, state := range []backfill.State{backfill.Paused, backfill.Canceled} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newSimulation(10)
@@ -175,7 +175,7 @@ func TestFanOutBackfill_KeepsWhereClauseWhileTableIsLocked(t *testing.T) {
 }
 
 // A sweep needs a row that is not being deleted and created again all the time.
-func TestBackfill_FailureToSendFinalMessageDoesNotBlockOtherTables(t *testing.T) {
+func TestBackfill_FailedPurgeDoesNotBlockOtherTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.tables[lines] = []int64{1, 2}

@@ -53,7 +53,7 @@ func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, 
 	if page.Indexed {
 		b.indexQueryTime += p.progress.Took
 	}
-	b.rowsThatFit = rowsWithinByteLimit(p)
+	b.rowsThatFit = maxRowsThatFitInPage(p)
 	b.adaptPageSize(&p.progress, page.Indexed)
 	return nil
 }

@@ -22,7 +22,7 @@ type gapsByTable map[string][]source.Gap
 // none yet. The first result holds those that can be backfilled immediately. The second holds those
 // that must wait for open database transactions to end.
 func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, alreadyAssigned map[source.Gap]bool) (now, later gapsByTable) {
-	s.pollTransactionWait()
+	s.checkIfTransactionsEnded()
 	var open []source.Gap
 	now, later = gapsByTable{}, gapsByTable{}
 	still := map[source.Gap]bool{}
@@ -52,10 +52,10 @@ func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, alreadyAssigned map[so
 	return now, later
 }
 
-// pollTransactionWait checks, without blocking, whether txWaiter has seen the open database
+// checkIfTransactionsEnded checks, without blocking, whether txWaiter has seen the open database
 // transactions end. If so, it marks the waiting gaps as ready to backfill. If the wait takes too
 // long, or fails with an error that an operator must fix, it records the reason for the status.
-func (s *schedule) pollTransactionWait() {
+func (s *schedule) checkIfTransactionsEnded() {
 	select {
 	case answer := <-s.txWaiter.answers:
 		s.txWaitStarted, s.txWaitFault = time.Time{}, nil

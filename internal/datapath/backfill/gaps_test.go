@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestMissedChanges_CountAsRepairedAfterAllRowsAndEndMarkerAreSent(t *testing.T) {
+func TestGap_ClosesAfterAllRowsAndPurgeAreSent(t *testing.T) {
 	for name, rows := range map[string]int{
 		"one page":                        3,
 		"a last page that is just full":   500 + 1000 + 2000,
@@ -85,7 +85,7 @@ func TestAutomaticBackfill_ReportsRejectedPasswordAndResumesOnceFixed(t *testing
 }
 
 // Lost WAL or binlog is a gap in every table, including a join table without a key.
-func TestGapRepair_ClosesGapsOfUnpublishedTableWithoutReadingRows(t *testing.T) {
+func TestGapRepair_DoesNotReadUnpublishedTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Gaps, w.unread = []source.Gap{gap(items)}, &kafkasync.Fault{Class: kafkasync.Wait, What: "it has no key"}
@@ -98,7 +98,7 @@ func TestGapRepair_ClosesGapsOfUnpublishedTableWithoutReadingRows(t *testing.T) 
 	})
 }
 
-func TestAutoStartMode_DecidesIfExistingRowsAndMissedChangesAreBackfilled(t *testing.T) {
+func TestAutoStartMode_SelectsWhichBackfillsStart(t *testing.T) {
 	existing := source.Gap{Table: lines, To: "1", Cause: source.CauseInitialSnapshot}
 	for mode, left := range map[backfill.AutoStartMode]int{backfill.All: 0, backfill.Gaps: 1, backfill.Off: 2} {
 		t.Run(string(mode), func(t *testing.T) {
@@ -196,7 +196,7 @@ func TestAutomaticBackfill_ReportsMissingPrivilegeAndFinishesAfterGrant(t *testi
 
 // A page that is read too early may miss the rows of transactions that were open when the gap
 // ended.
-func TestManualBackfill_RepairsMissedChangesOnlyIfOlderDBTransactionsHaveEnded(t *testing.T) {
+func TestManualBackfill_KeepsGapIfOldTransactionIsOpen(t *testing.T) {
 	for open, left := range map[time.Duration]int{time.Second: 0, time.Hour: 1} {
 		t.Run(open.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -155,7 +155,7 @@ func (s *schedule) loadStoredBackfill(bf *Backfill) {
 func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
 	var best *activeBackfill
 	for _, b := range s.backfills {
-		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPeriodicBackfillPageAt(&b.Backfill)) || !s.covered[b.Table] || s.mustWaitForRunningFanOut(&b.Backfill) || s.mustWaitForTransactions(b, now) {
+		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPageDueTime(&b.Backfill)) || !s.covered[b.Table] || s.mustWaitForRunningFanOut(&b.Backfill) || s.mustWaitForTransactions(b, now) {
 			continue
 		}
 		if s.nextPageAllowedAt(b).Sub(now) > pollInterval {
@@ -239,10 +239,10 @@ func (s *schedule) startPeriodicBackfills(ctx context.Context, alreadyStarted ma
 	}
 }
 
-// nextPeriodicBackfillPageAt returns when a periodic backfill may read its next page of rows. The
+// nextPageDueTime returns when a periodic backfill may read its next page of rows. The
 // pages are spread evenly over the backfill's interval. For any other kind of backfill it returns
 // the zero time, which means no wait.
-func (s *schedule) nextPeriodicBackfillPageAt(bf *Backfill) time.Time {
+func (s *schedule) nextPageDueTime(bf *Backfill) time.Time {
 	every := s.Refresh(bf.Table)
 	if bf.Why != Refresh || every == 0 {
 		return time.Time{}

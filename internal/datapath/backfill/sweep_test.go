@@ -100,7 +100,7 @@ func TestStaleRowPurge_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T
 	}
 }
 
-func TestStaleRowPurge_AfterPeriodicBackfillDeletesAtMostHalfOfRows(t *testing.T) {
+func TestPeriodicBackfill_DoesNotPurgeMoreThanHalfOfRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		defer w.run(t, refreshes(time.Hour))()
@@ -124,7 +124,7 @@ func TestStaleRowPurge_AfterPeriodicBackfillDeletesAtMostHalfOfRows(t *testing.T
 }
 
 // After an upgrade, the previous row counts are unknown.
-func TestStaleRowPurge_WaitsAnHourIfTableIsEmptyAndEarlierRowCountIsUnknown(t *testing.T) {
+func TestStaleRowPurge_WaitsAnHourForEmptyTableWithoutHistory(t *testing.T) {
 	for cause, held := range map[string]time.Duration{"the slot was lost": time.Hour, source.CauseInitialSnapshot: 0} {
 		t.Run(cause, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -149,7 +149,7 @@ func TestStaleRowPurge_WaitsAnHourIfTableIsEmptyAndEarlierRowCountIsUnknown(t *t
 }
 
 // A job empties a queue again and again, with a statement that is logged without its rows.
-func TestStaleRowPurge_NewGapsDoNotExtendDelayForEmptyTable(t *testing.T) {
+func TestStaleRowPurge_IsNotPostponedForeverForEmptyTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
 		defer w.run(t, nil)()
@@ -238,7 +238,7 @@ func TestAutomaticBackfill_IsSpacedOutIfTriggeredEveryMinute(t *testing.T) {
 	})
 }
 
-func TestBackfillCooldown_IgnoresKafkaOutage(t *testing.T) {
+func TestBackfill_KafkaOutageDoesNotDelayNextBackfill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.perRow = time.Hour / 10 // Publish blocks for an hour
@@ -322,7 +322,7 @@ func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 }
 
 // The rows that changed in the second gap must not wait for an operator.
-func TestBackfill_RestartsOnNewGapWhilePurgeIsPostponed(t *testing.T) {
+func TestWaitingBackfill_RestartsIfMoreChangesAreMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair, State: backfill.Done, Rows: 1000}}, 1

@@ -47,10 +47,10 @@ func (c *copier) nextPageSize(b *activeBackfill) int {
 	return b.limit
 }
 
-// rowsWithinByteLimit returns how many rows fit into a page's byte limit, judging by the average
+// maxRowsThatFitInPage returns how many rows fit into a page's byte limit, judging by the average
 // size of the rows in p. If a query asked for more, the extra rows would be sent and then
 // discarded.
-func rowsWithinByteLimit(p *pageBuffer) int {
+func maxRowsThatFitInPage(p *pageBuffer) int {
 	if p.progress.Read == 0 || p.batch.Size() == 0 {
 		return 0
 	}
@@ -104,16 +104,16 @@ func (b *activeBackfill) adaptPageSize(page *source.Progress, usedIndex bool) {
 //     rows after a recent change, which must not be delayed for long.
 func (s *schedule) throttleNextPage(b *activeBackfill, page *source.Progress) {
 	now := time.Now()
-	s.next, b.next = rateLimitedPageTime(s.next, now, page.Read, s.Rate), rateLimitedPageTime(b.next, now, page.Read, b.Rate)
+	s.next, b.next = nextPageTimeAtRate(s.next, now, page.Read, s.Rate), nextPageTimeAtRate(b.next, now, page.Read, b.Rate)
 	delete(s.backoffs, b.Table)
 	if busy := page.Took - maxRoundTrip; busy > 0 {
 		s.next, s.backoffs[b.Table] = laterTime(s.next, now.Add(min(busy, turnTime))), backoff{until: now.Add(busy)}
 	}
 }
 
-// rateLimitedPageTime returns the earliest time to read the next page, at a limit of rate rows per
+// nextPageTimeAtRate returns the earliest time to read the next page, at a limit of rate rows per
 // second. previous is the result of the previous call, and rows is the size of the page just read.
-func rateLimitedPageTime(previous, now time.Time, rows, rate int) time.Time {
+func nextPageTimeAtRate(previous, now time.Time, rows, rate int) time.Time {
 	if rate == 0 {
 		return previous
 	}

@@ -119,7 +119,7 @@ func TestThrottle_LimitsSlowFanOutQueriesToHalfOfTheTime(t *testing.T) {
 }
 
 // A topic with tombstones rejects a page that was read too long ago.
-func TestRateLimit_LowLimitStillLetsPeriodicAndFanOutBackfillsProgress(t *testing.T) {
+func TestRateLimit_LowLimitDoesNotStallBackfills(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(1500)
 		w.maxAge = 15 * time.Second
@@ -141,7 +141,7 @@ func TestRateLimit_LowLimitStillLetsPeriodicAndFanOutBackfillsProgress(t *testin
 }
 
 // A backfill of one table may be slower than the pipeline.
-func TestRateLimit_AppliesOnlyToItsOwnBackfill(t *testing.T) {
+func TestRateLimitedBackfill_DoesNotSlowOtherBackfills(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
 		w.tables[lines] = []int64{1001, 1002}
@@ -218,7 +218,7 @@ func TestPeriodicBackfill_ShorterIntervalAppliesImmediately(t *testing.T) {
 	})
 }
 
-func TestPeriodicBackfill_ContinuesWithNextRoundAfterCancel(t *testing.T) {
+func TestPeriodicBackfill_CancelStopsOnlyCurrentRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(5000)
 		end := w.run(t, refreshes(time.Hour))

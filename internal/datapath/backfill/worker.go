@@ -36,14 +36,14 @@ type worker struct {
 	unindexed map[string]time.Time
 }
 
-// runTimeSlice reads and publishes the rows of one backfill for about a second. If that fails, it
+// runOneTurn reads and publishes the rows of one backfill for about a second. If that fails, it
 // decides whether and when the backfill is retried.
-func (w *worker) runTimeSlice(ctx context.Context, b *activeBackfill) {
+func (w *worker) runOneTurn(ctx context.Context, b *activeBackfill) {
 	if w.fanOutQueryRecentlyTimedOut(&b.Backfill) {
 		w.fallBackToWholeTableBackfill(ctx, b, errSlow, missingIndexAdvice(b.Table))
 		return
 	}
-	err := w.copyPagesForTimeSlice(ctx, b)
+	err := w.copyPagesUntilTurnEnds(ctx, b)
 	b.lastServed = time.Now()
 	var fault *kafkasync.Fault
 	switch {
@@ -137,9 +137,9 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 	}
 }
 
-// copyPagesForTimeSlice publishes pages for turnTime. It reads each page while the previous one is
+// copyPagesUntilTurnEnds publishes pages for turnTime. It reads each page while the previous one is
 // being published.
-func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *activeBackfill) error {
+func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) error {
 	if b.Since == 0 {
 		if err := w.startBackfill(ctx, b); err != nil {
 			return err

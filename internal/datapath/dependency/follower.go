@@ -192,7 +192,7 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 		}
 		for _, a := range tables {
 			if gen.readsTable(a.Table) {
-				t.queue.queueIndexReconciliation(to, a.Commit, a.Table, "was altered or replaced")
+				t.queue.addReconciliation(to, a.Commit, a.Table, "was altered or replaced")
 			}
 		}
 	}
@@ -215,19 +215,20 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 		switch {
 		case c.Op == kafkasync.Updated && !e.layout.watchedColumnChanged(c):
 		case c.Op == kafkasync.Truncated:
-			t.queue.queueIndexReconciliation(e.index, commitOf(c), e.table, "was truncated")
+			t.queue.addReconciliation(e.index, commitOf(c), e.table, "was truncated")
 		case e.lookup == nil || e.index.streamBuilder == nil:
-			t.queue.queueIndexReconciliation(e.index, commitOf(c), e.table, "has changed")
+			t.queue.addReconciliation(e.index, commitOf(c), e.table, "has changed")
 		default:
-			dst = t.handleOldAndNewRow(dst, buf, e, c)
+			dst = t.updateDocumentsForRow(dst, buf, e, c)
 		}
 	}
 	return dst
 }
 
-// handleOldAndNewRow updates the documents that depend on a changed row, using both the row's old
-// and new values. It appends messages for those documents, or queues a lookup or a reconciliation.
-func (t *Tracker) handleOldAndNewRow(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change) []kafkasync.Message {
+// updateDocumentsForRow updates the documents that depend on a changed row, using both the row's
+// old and new values. It appends messages for those documents, or queues a lookup or a
+// reconciliation.
+func (t *Tracker) updateDocumentsForRow(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change) []kafkasync.Message {
 	for i, column := range e.layout.joinColumns {
 		e.now[i], e.old[i] = e.layout.newAndOldValue(c, column)
 	}
@@ -243,7 +244,7 @@ func (t *Tracker) handleOldAndNewRow(dst []kafkasync.Message, buf *route.Buffer,
 func (t *Tracker) appendOrQueueAffectedDocuments(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change, inputs []source.Value) []kafkasync.Message {
 	switch {
 	case e.layout.lossy, slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Absent || v.Kind == source.Undecoded }):
-		t.queue.queueIndexReconciliation(e.index, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
+		t.queue.addReconciliation(e.index, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
 			"affected documents")
 	case !e.lookup.Direct:
 		t.queue.addChangedRow(&e.lookupJobs, commitOf(c), inputs)
@@ -252,7 +253,7 @@ func (t *Tracker) appendOrQueueAffectedDocuments(dst []kafkasync.Message, buf *r
 	default:
 		var err error
 		if dst, err = e.index.streamBuilder.AppendUpdateForKey(dst, buf, c, inputs); err != nil {
-			t.queue.queueIndexReconciliation(e.index, commitOf(c), e.table, "has changed, and a changed row refers to a key that cannot be encoded as a message key")
+			t.queue.addReconciliation(e.index, commitOf(c), e.table, "has changed, and a changed row refers to a key that cannot be encoded as a message key")
 		}
 	}
 	return dst

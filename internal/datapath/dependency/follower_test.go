@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestHandleDDL_RequestsFullIndexComparisonOnlyAfterIndexingHasBegun(t *testing.T) {
+func TestHandleDDL_ReconcilesOnlyIndexesThatHaveStartedLoading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.generations[0].Started = false
@@ -33,7 +33,7 @@ func TestHandleDDL_RequestsFullIndexComparisonOnlyAfterIndexingHasBegun(t *testi
 	})
 }
 
-func TestTracker_UpdatesDocumentsEvenIfLossyDecodingHidesARowChange(t *testing.T) {
+func TestTracker_HandlesUpdateWhoseOldAndNewRowsOnlyLookEqual(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		touch := route.FanOutRule{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: []string{"name"}}
 		update := &source.Change{Table: tableOf(variants), Op: kafkasync.Updated, Old: row("1 7 0 0"), New: row("1 7 0 0"), Concealed: true}

@@ -21,7 +21,7 @@ func (r *trackerFixture) addGenerations(n int) {
 	})
 }
 
-func TestTracker_ReadsTableDefinitionsInOneCallAndOnlyForNewSearchIndexes(t *testing.T) {
+func TestTracker_ReadsNewTableDefinitionsInOneCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.addGenerations(2)

@@ -88,11 +88,11 @@ func (q *queue) addChangedRow(l *jobGroup, commit source.Commit, inputs []source
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.bytes >= maxBytes {
-		q.queueIndexReconciliationLocked(l.index, commit, l.table, "has changed faster than the affected documents can be looked up")
+		q.addReconciliationLocked(l.index, commit, l.table, "has changed faster than the affected documents can be looked up")
 		return
 	}
 	if !l.suspendedUntil.IsZero() && time.Now().Before(l.suspendedUntil) {
-		q.queueIndexReconciliationLocked(l.index, commit, l.table, "has changed, and the query that finds the affected documents failed recently")
+		q.addReconciliationLocked(l.index, commit, l.table, "has changed, and the query that finds the affected documents failed recently")
 		return
 	}
 	if l.open == nil || len(l.open.rows) >= maxRows || len(l.open.commits) >= maxCommits {
@@ -110,16 +110,16 @@ func (q *queue) addChangedRow(l *jobGroup, commit source.Commit, inputs []source
 	j.bytes, q.bytes = j.bytes+size, q.bytes+size
 }
 
-// queueIndexReconciliation queues a request to compare a whole index with its query and fix the
+// addReconciliation queues a request to compare a whole index with its query and fix the
 // differences. The reason shown to operators is table followed by whatHappened, as in "public.tags
 // was truncated".
-func (q *queue) queueIndexReconciliation(index *trackedIndex, commit source.Commit, table, whatHappened string) {
+func (q *queue) addReconciliation(index *trackedIndex, commit source.Commit, table, whatHappened string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.queueIndexReconciliationLocked(index, commit, table, whatHappened)
+	q.addReconciliationLocked(index, commit, table, whatHappened)
 }
 
-func (q *queue) queueIndexReconciliationLocked(index *trackedIndex, commit source.Commit, table, whatHappened string) {
+func (q *queue) addReconciliationLocked(index *trackedIndex, commit source.Commit, table, whatHappened string) {
 	if index.reconciliationJobs.open == nil {
 		q.startNewJob(&index.reconciliationJobs).why = table + " " + whatHappened
 	}
@@ -241,10 +241,10 @@ func (q *queue) remove(selected func(*job) bool) {
 	})
 }
 
-// removeGroupJobsUpTo removes the given job from the queue, along with all earlier jobs that
+// removeJobAndEarlierInGroup removes the given job from the queue, along with all earlier jobs that
 // do the same work for the same search index. It is called once Raft holds a request to reconcile
 // the whole index, which makes those jobs unnecessary.
-func (q *queue) removeGroupJobsUpTo(last *job) {
+func (q *queue) removeJobAndEarlierInGroup(last *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.remove(func(j *job) bool { return j.group == last.group && j.id <= last.id })

@@ -46,10 +46,10 @@ func (s *sender) send(ctx context.Context, messages []kafkasync.Message) error {
 	return s.out.Send(ctx, messages)
 }
 
-// enqueueJobMessages hands a job's remaining messages to the background goroutine, which removes
+// publishInBackground hands a job's remaining messages to the background goroutine, which removes
 // the job from the queue once Kafka has acknowledged them. Until then, the pipeline's checkpoint
 // cannot advance past the job's changes.
-func (s *sender) enqueueJobMessages(ctx context.Context, j *job, messages []kafkasync.Message) {
+func (s *sender) publishInBackground(ctx context.Context, j *job, messages []kafkasync.Message) {
 	s.queue.markJobAsPublishing(j)
 	select {
 	case s.results <- jobMessages{j, messages}:
@@ -57,7 +57,7 @@ func (s *sender) enqueueJobMessages(ctx context.Context, j *job, messages []kafk
 	}
 }
 
-// publishQueuedMessages publishes the messages passed to enqueueJobMessages, until ctx ends. It
+// publishQueuedMessages publishes the messages passed to publishInBackground, until ctx ends. It
 // combines all messages that are waiting into one batch.
 func (s *sender) publishQueuedMessages(ctx context.Context) {
 	for {

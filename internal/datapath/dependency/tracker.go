@@ -181,9 +181,9 @@ func (t *Tracker) tablesNeededByStores(generations []Generation) route.StoreRequ
 	return needs
 }
 
-// destinationTableSetChanged reports whether the pipeline must restart because a store, of this
+// destinationTablesChanged reports whether the pipeline must restart because a store, of this
 // or another pipeline, has started or stopped writing to a table of this database.
-func (t *Tracker) destinationTableSetChanged(generations []Generation) bool {
+func (t *Tracker) destinationTablesChanged(generations []Generation) bool {
 	return t.cfg.Targets != nil && !slices.Equal(WriteOnlyDestinationTables(t.cfg.Router, t.cfg.Targets(), generations), t.captured.Targets) && t.pipelineNeedsRestart(generations)
 }
 
@@ -299,7 +299,7 @@ func (t *Tracker) watchGenerations(ctx context.Context) error {
 		changed := t.cfg.Records.Changed() // before the generations are read, so that no change is missed
 		generations, current := t.cfg.Records.Generations(), t.tracked.Load()
 		switch {
-		case !current.partial && slices.EqualFunc(generations, current.generations, sameIndexGeneration) && !t.destinationTableSetChanged(generations) &&
+		case !current.partial && slices.EqualFunc(generations, current.generations, sameIndexGeneration) && !t.destinationTablesChanged(generations) &&
 			(!current.describeFailed || time.Since(current.builtAt) < describeInterval):
 			select {
 			case <-changed:

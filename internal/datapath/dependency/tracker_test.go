@@ -201,7 +201,7 @@ func TestAffectedDocumentsQuery_IsThrottledIfItNeedsTableScan(t *testing.T) {
 	})
 }
 
-func TestChangedRowQueue_OverflowRequestsFullComparisonOfIndexWithQuery(t *testing.T) {
+func TestQueue_RequestsReconciliationWhenFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, table, large := newTrackerFixture(t), tableOf(categories), strings.Repeat("1", 1<<20)
 		r.fails = errors.New("connection refused")

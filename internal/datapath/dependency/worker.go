@@ -93,7 +93,7 @@ func (w *worker) replaceJobsWithReconciliation(ctx context.Context, j *job, why 
 	if err := w.records.RequestReconciliation(ctx, gen, why, j.commits[len(j.commits)-1]); err != nil {
 		return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
 	}
-	w.queue.removeGroupJobsUpTo(j)
+	w.queue.removeJobAndEarlierInGroup(j)
 	return nil
 }
 
@@ -119,7 +119,7 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 			w.queue.finish(j)
 			return nil
 		}
-		w.sender.enqueueJobMessages(ctx, j, w.messages)
+		w.sender.publishInBackground(ctx, j, w.messages)
 		w.buf, w.messages = route.Buffer{}, nil // the sender owns their memory now
 		return nil
 	case ctx.Err() != nil:

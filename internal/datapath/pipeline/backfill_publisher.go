@@ -64,7 +64,7 @@ func (o *BackfillPublisher) Send(ctx context.Context, messages []kafkasync.Messa
 	if err := o.seq.assignNumbers(ctx, o.lease, messages, time.Now()); err != nil {
 		return err
 	}
-	return o.publishOrFailPipeline(ctx, messages)
+	return o.publishAndHandleError(ctx, messages)
 }
 
 // ReserveSequenceNumbers reserves n sequence numbers and returns the first. Call it before reading
@@ -138,10 +138,10 @@ func (o *BackfillPublisher) publishSkippingDeletedRows(ctx context.Context, mess
 	if err != nil || len(messages) == 0 {
 		return err
 	}
-	return o.publishOrFailPipeline(ctx, messages)
+	return o.publishAndHandleError(ctx, messages)
 }
 
-func (o *BackfillPublisher) publishOrFailPipeline(ctx context.Context, messages []kafkasync.Message) error {
+func (o *BackfillPublisher) publishAndHandleError(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.publish(ctx, messages); err != nil {
 		err = fmt.Errorf("publishing existing rows: %w", err)
 		// If the backfill's own sink could not be opened (o.sink is nil), the pipeline keeps

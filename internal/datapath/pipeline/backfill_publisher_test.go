@@ -97,7 +97,7 @@ func rowsOf(first int64, keys ...string) (page []kafkasync.Message) {
 	return page
 }
 
-func TestBackfillPublisher_ChangeAfterReadGetsHigherSeq(t *testing.T) {
+func TestBackfillPublisher_LaterChangeGetsHigherSequenceNumber(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			first, err := out.ReserveSequenceNumbers(t.Context(), 3)
@@ -240,7 +240,7 @@ func keysOf(messages []kafkasync.Message) (keys []string) {
 }
 
 // Streaming continues if Kafka rejects a single row, for example because it is too large.
-func TestBackfillPublisher_RowRejectedByKafkaFailsOnlyBackfill(t *testing.T) {
+func TestBackfillPublisher_RejectedRowDoesNotStopStreaming(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tooLarge := &kafkasync.Fault{Class: kafkasync.Stop, What: "a message is too large"}
 		opened := 0
@@ -290,7 +290,7 @@ func TestBackfillPublisher_FailureToOpenSinkDoesNotStopStreaming(t *testing.T) {
 }
 
 // A row may appear in a table without a change event, as with ATTACH PARTITION.
-func TestBackfillPublisher_PublishesRowThatExistsAgainAfterRecentTombstone(t *testing.T) {
+func TestBackfillPublisher_PublishesRowThatReappearsAfterDelete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			for _, id := range []int64{2, 3} {

@@ -161,7 +161,7 @@ func (w *crashFixture) openSink(context.Context) (sink.Sink, error) {
 	}
 	return &ledgerSink{
 		ledger:  w.ledger,
-		ceiling: (&fakeLease{c: w.cluster}).ReservedSequenceNumbersEnd,
+		ceiling: (&fakeLease{c: w.cluster}).SequenceNumberLimit,
 		knows:   w.cluster.knows,
 		point:   w.crash.point,
 		latency: func(ctx context.Context) error { return after(ctx, 70*time.Millisecond) },
@@ -252,10 +252,10 @@ func TestRun_SurvivesEveryCrashPoint(t *testing.T) {
 	}
 }
 
-// TestPlantedBug_LostChangesFailCrashTest builds the loop with a committer that
+// TestPlantedBug_CrashTestDetectsLostChanges builds the loop with a committer that
 // runs ahead of Kafka, then with a run that skips its first batch, and expects the crash points to
 // fail: a test that cannot fail proves nothing.
-func TestPlantedBug_LostChangesFailCrashTest(t *testing.T) {
+func TestPlantedBug_CrashTestDetectsLostChanges(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	for bug, want := range map[string]string{
 		"confirm_before_ack": "ledger: committing",

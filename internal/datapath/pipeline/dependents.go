@@ -74,10 +74,10 @@ const queryOnlyTablePrefix = "+ "
 
 func isQueryOnlyTableEntry(text string) bool { return strings.HasPrefix(text, queryOnlyTablePrefix) }
 
-// FilterQueryOnlyEntries filters the strings saved in a TopicStateStore. It keeps those that
+// KeepQueryOnlyTableEntries filters the strings saved in a TopicStateStore. It keeps those that
 // name a table captured only for a store's query, such as "+ public.brands", and drops those about
 // Kafka topics and offsets.
-func FilterQueryOnlyEntries(entries []string) []string {
+func KeepQueryOnlyTableEntries(entries []string) []string {
 	return slices.DeleteFunc(slices.Clone(entries), func(text string) bool { return !isQueryOnlyTableEntry(text) })
 }
 

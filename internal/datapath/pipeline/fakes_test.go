@@ -104,7 +104,7 @@ func (l *fakeLease) read() (c fakeCluster) {
 func (l *fakeLease) Position() source.Position         { return l.read().position }
 func (l *fakeLease) HasSkippedChanges() bool           { return false }
 func (l *fakeLease) ServerSetupStarted() bool          { return l.read().declared }
-func (l *fakeLease) ReservedSequenceNumbersEnd() int64 { return l.read().ceiling }
+func (l *fakeLease) SequenceNumberLimit() int64        { return l.read().ceiling }
 func (l *fakeLease) LeaseEpoch() uint64                { return l.epoch }
 func (l *fakeLease) FirstMessageSequenceNumber() int64 { return l.floor }
 func (l *fakeLease) ClusterID() string                 { return "world" }

@@ -265,9 +265,9 @@ type SequenceReservation interface {
 	// FirstMessageSequenceNumber returns the lowest sequence number (a message's seq header) that
 	// the holder of this lease may assign.
 	FirstMessageSequenceNumber() int64
-	// ReservedSequenceNumbersEnd returns the exclusive upper bound of the reserved sequence
+	// SequenceNumberLimit returns the exclusive upper bound of the reserved sequence
 	// numbers.
-	ReservedSequenceNumbersEnd() int64
+	SequenceNumberLimit() int64
 	// ReserveSequenceNumbersUpTo returns once a quorum has stored the new upper limit.
 	ReserveSequenceNumbersUpTo(ctx context.Context, ceiling int64) error
 }

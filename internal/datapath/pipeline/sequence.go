@@ -67,7 +67,7 @@ func (s *sequenceAllocator) reserve(ctx context.Context, c SequenceReservation, 
 // ensureNextRangeReserved returns the first of the next n sequence numbers, after making sure that
 // all of them are reserved in Raft.
 func (s *sequenceAllocator) ensureNextRangeReserved(ctx context.Context, c SequenceReservation, n int64, now time.Time) (int64, error) {
-	first, raise := s.planNextRange(n, c.ReservedSequenceNumbersEnd(), now)
+	first, raise := s.planNextRange(n, c.SequenceNumberLimit(), now)
 	if first+n > sequenceEnd {
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Stop,
@@ -79,7 +79,7 @@ func (s *sequenceAllocator) ensureNextRangeReserved(ctx context.Context, c Seque
 		if err := c.ReserveSequenceNumbersUpTo(ctx, raise); err != nil {
 			return 0, fmt.Errorf("reserving sequence numbers: %w", err)
 		}
-		if got := c.ReservedSequenceNumbersEnd(); got < first+n {
+		if got := c.SequenceNumberLimit(); got < first+n {
 			return 0, fmt.Errorf("reserving sequence numbers: the cluster reserved numbers only up to %d, but %d was requested", got, raise)
 		}
 	}

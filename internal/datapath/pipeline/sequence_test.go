@@ -19,7 +19,7 @@ type fakeCeiling struct {
 }
 
 func (c *fakeCeiling) FirstMessageSequenceNumber() int64 { return 0 }
-func (c *fakeCeiling) ReservedSequenceNumbersEnd() int64 { return c.now }
+func (c *fakeCeiling) SequenceNumberLimit() int64        { return c.now }
 func (c *fakeCeiling) ReserveSequenceNumbersUpTo(_ context.Context, ceiling int64) error {
 	if c.err != nil {
 		return c.err
@@ -81,7 +81,7 @@ func TestMessageSequenceNumbers_KeepIncreasingWhenClockGoesBack(t *testing.T) {
 	}
 }
 
-func TestSequence_TombstoneSharesNumberOfDelete(t *testing.T) {
+func TestSequence_TombstoneGetsSameNumberAsItsDeleteMessage(t *testing.T) {
 	s, c := newSequenceAllocator(0), &fakeCeiling{}
 	msgs := messages(4)
 	msgs[1].Value = nil

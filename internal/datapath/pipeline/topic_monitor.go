@@ -269,7 +269,7 @@ func (m *topicMonitor) saveTopicIDsAndOffsets(ctx context.Context) error {
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		entries = append(entries, routePrefix+routes[table]+" "+table)
 	}
-	entries = append(entries, FilterQueryOnlyEntries(m.stored)...)
+	entries = append(entries, KeepQueryOnlyTableEntries(m.stored)...)
 	if slices.Equal(entries, m.stored) {
 		return nil
 	}

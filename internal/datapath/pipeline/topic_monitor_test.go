@@ -216,7 +216,7 @@ func TestTopicMonitor_RecordsMissedChangesIfTableGetsAnotherTopic(t *testing.T) 
 
 // A store for a table that other stores only join gives that table a topic. The other stores have
 // missed nothing, and need no pass.
-func TestTopicMonitor_NewTopicForTableCausesBackfillButNoReconciliation(t *testing.T) {
+func TestTopicMonitor_GivingTableATopicTriggersOnlyABackfill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTopicLossFixture(&crash{mode: killing, at: "nowhere"})
 		w.stores = &slowLookups{} // it takes every gap that it is told of
@@ -254,7 +254,7 @@ func TestTopicMonitor_DetectsRecreatedTopicDespitePipelineCrash(t *testing.T) {
 	}
 }
 
-func TestPlantedBug_SavingTopicIDBeforeGapIsDetected(t *testing.T) {
+func TestPlantedBug_TestsFailIfTopicIDIsSavedTooEarly(t *testing.T) {
 	out := patch.AssertTestsFail(t, "testdata/topic_before_gap.patch", []string{"."}, "TestTopicMonitor_DetectsRecreatedTopicDespitePipelineCrash")
 	if !strings.Contains(out, "want one of the topic that was recreated") {
 		t.Errorf("got\n%s\nwant the test to miss the gap", out)

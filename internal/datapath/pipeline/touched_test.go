@@ -137,7 +137,7 @@ func (r manyTouches) Append(dst []kafkasync.Message, buf *route.Buffer, c *sourc
 }
 
 // Each request would wait for an unresponsive node again.
-func TestFanOut_RecordsGapsOnceQueueingBackfillFails(t *testing.T) {
+func TestFanOut_StopsQueueingBackfillsAfterFirstFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}

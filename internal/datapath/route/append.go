@@ -218,7 +218,7 @@ func (b *Buffer) messageLayoutFor(r *Router, table *source.Table) (*tableMessage
 	p := b.plans[table.Name]
 	if p == nil || p.table != table || p.router != r {
 		var err error
-		if p, err = r.newMessageLayout(table); err != nil {
+		if p, err = r.reserveTopicAndBuildLayout(table); err != nil {
 			return nil, err
 		}
 		if b.plans == nil {

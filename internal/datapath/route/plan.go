@@ -57,11 +57,11 @@ func (r *Router) WantedColumns(table string, available, primaryKey []string) ([]
 	return rule.requiredColumns(key, payload), nil
 }
 
-// newMessageLayout returns the message layout of a table, and reserves the table's topic so that no
-// other table uses it by accident. It runs at the table's first change. Reserving the topic
-// earlier, in WantedColumns, would be wrong, because a source also calls WantedColumns for tables
-// that never have a change of their own, such as partitions.
-func (r *Router) newMessageLayout(table *source.Table) (*tableMessageLayout, error) {
+// reserveTopicAndBuildLayout returns the message layout of a table, and reserves the table's topic
+// so that no other table uses it by accident. It runs at the table's first change. Reserving the
+// topic earlier, in WantedColumns, would be wrong, because a source also calls WantedColumns for
+// tables that never have a change of their own, such as partitions.
+func (r *Router) reserveTopicAndBuildLayout(table *source.Table) (*tableMessageLayout, error) {
 	rule := r.findRule(table.Name)
 	if rule == nil {
 		return nil, fmt.Errorf("preparing messages for table %s: no table rule matches the table", table.Name)
@@ -70,7 +70,7 @@ func (r *Router) newMessageLayout(table *source.Table) (*tableMessageLayout, err
 	if err != nil {
 		return nil, err
 	}
-	topic, err := r.reserveTopicAllowingRename(table.Name, rule)
+	topic, err := r.reserveTopicForChange(table.Name, rule)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func (r *Router) newMessageLayout(table *source.Table) (*tableMessageLayout, err
 }
 
 // buildMessageLayout returns the message layout of a table for the given topic, key and payload.
-// Unlike newMessageLayout, it reserves no topic.
+// Unlike reserveTopicAndBuildLayout, it reserves no topic.
 func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic string, key []string, payload []Column) *tableMessageLayout {
 	p := &tableMessageLayout{router: r, rule: rule, table: table, isFanOutTarget: r.isFanOutTarget(table.Name)}
 	p.messageTemplate = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}

@@ -43,8 +43,8 @@ type Router struct {
 // config. New fails if a table that a rule names without wildcards has an invalid or conflicting
 // topic. WantedColumns and Topics check later whether the tables fit their rules.
 func New(pipeline string, rules []Rule, enc Encoding) (*Router, error) {
-	r := &Router{pipeline: pipeline, enc: enc, rules: compileTableRulePatterns(rules), literalClaims: map[string]topicReservation{}}
-	err := r.reserveTopicsOfNamedTables()
+	r := &Router{pipeline: pipeline, enc: enc, rules: compileRules(rules), literalClaims: map[string]topicReservation{}}
+	err := r.reserveTopicsOfExplicitTables()
 	r.claims = maps.Clone(r.literalClaims)
 	return r, err
 }

@@ -71,7 +71,7 @@ type rule struct {
 	joinOnly bool
 }
 
-func compileTableRulePatterns(configured []Rule) []*rule {
+func compileRules(configured []Rule) []*rule {
 	rules := make([]*rule, len(configured))
 	for i, r := range configured {
 		r.Topic = cmp.Or(r.Topic, "{table}")

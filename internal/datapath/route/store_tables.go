@@ -61,7 +61,7 @@ type storeRules struct {
 // it only while the pipeline is stopped, because a running source caches which tables and columns
 // the router has selected.
 func (r *Router) SetTablesNeededByStores(n StoreRequirements) {
-	rules := compileTableRulePatterns([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
+	rules := compileRules([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
 	rules[1].joinOnly = true
 	r.needs.Store(&storeRules{StoreRequirements: n, root: rules[0], other: rules[1]})
 }

@@ -84,9 +84,9 @@ func (r *Router) ResetTopicReservations(capturedTables func() []string) {
 	r.claims, r.capturedTables = maps.Clone(r.literalClaims), capturedTables
 }
 
-// reserveTopicsOfNamedTables claims the topics of all tables that rules name without
+// reserveTopicsOfExplicitTables claims the topics of all tables that rules name without
 // wildcards, so that a table that appears later cannot take one of them.
-func (r *Router) reserveTopicsOfNamedTables() error {
+func (r *Router) reserveTopicsOfExplicitTables() error {
 	var problems []error
 	for _, rule := range r.rules {
 		// A rule has no effect on a table that an earlier rule matches.
@@ -119,11 +119,11 @@ func (r *Router) ReleaseTopic(removedTable string) {
 	maps.DeleteFunc(r.claims, func(_ string, c topicReservation) bool { return c.table == removedTable && !c.rule.match.isLiteral() })
 }
 
-// reserveTopicAllowingRename reserves and returns the topic of a table whose rows are being routed.
+// reserveTopicForChange reserves and returns the topic of a table whose rows are being routed.
 // If another table has reserved the topic, that is a conflict only if both tables are currently
 // captured. Otherwise the two names may belong to one renamed table, whose earlier changes still
 // arrive under the old name.
-func (r *Router) reserveTopicAllowingRename(table string, rule *rule) (string, error) {
+func (r *Router) reserveTopicForChange(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	topic, err := r.reserveTopicInMap(r.claims, table, rule)

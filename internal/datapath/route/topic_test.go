@@ -106,7 +106,7 @@ func TestRouter_TwoTablesMayShareTopicOnlyIfBothRulesNameItExplicitly(t *testing
 	}
 }
 
-func TestTopic_WithTombstonesIsNotShared(t *testing.T) {
+func TestTopic_CannotBeSharedIfTombstonesAreEnabled(t *testing.T) {
 	const what = "topic products would be shared by public.products and shop.products, but a table with tombstones needs its own topic"
 	_, err := route.New("p", []route.Rule{
 		{Match: "public.products", Topic: "products"},
@@ -130,7 +130,7 @@ func TestNew_FailsIfTwoRulesWithoutWildcardsMapToSameTopic(t *testing.T) {
 	wantStop(t, err, "") // the first rule matches all of them
 }
 
-func TestTopic_IsReservedForTableThatRuleNamesWithoutWildcard(t *testing.T) {
+func TestTopic_IsReservedForExplicitlyNamedTable(t *testing.T) {
 	r := router(t, route.Rule{Match: "shop.products"}, route.Rule{Match: "*.*"})
 	var buf route.Buffer
 	_, err := r.Append(nil, &buf, created(table("products", "id", "id"), number("1")))
@@ -139,7 +139,7 @@ func TestTopic_IsReservedForTableThatRuleNamesWithoutWildcard(t *testing.T) {
 
 // A source asks for the columns of partition leaves as well, whose rows arrive under the root's
 // name.
-func TestWantedColumns_DoesNotCauseTopicConflictBetweenSameNamedTables(t *testing.T) {
+func TestWantedColumns_DoesNotReserveTopic(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	if _, err := r.WantedColumns("archive.events", []string{"id"}, []string{"id"}); err != nil {
 		t.Fatal(err)

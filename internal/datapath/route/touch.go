@@ -71,7 +71,7 @@ func ValidateFanOutRule(rules []Rule, t FanOutRule) (what, fix string) {
 			fmt.Sprintf("write %[1]s without quotes, because values are quoted automatically; to use the value inside a string, "+
 				"concatenate it, as in path LIKE concat(%[1]s, '%%')", name)
 	}
-	r := &Router{rules: compileTableRulePatterns(rules)}
+	r := &Router{rules: compileRules(rules)}
 	touched := r.findRule(t.Table)
 	switch {
 	case touched == nil:
@@ -134,19 +134,19 @@ func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 // the returned columns determine which rows of other tables are republished (the `touches`
 // setting). They are typically foreign keys.
 func (r *Router) ColumnsReferencingParents(table string) []string {
-	return r.collectFanOutRuleColumns(table, (*FanOutRule).joinColumnsOfChangedRow)
+	return r.collectFanOutColumns(table, (*FanOutRule).joinColumnsOfChangedRow)
 }
 
 // ColumnsNeedingOldValue returns the columns in the table's FanOutRule.Changed lists. An update
 // that changes one of them republishes rows of other tables. Detecting such a change requires the
 // old row in the WAL or binlog.
 func (r *Router) ColumnsNeedingOldValue(table string) []string {
-	return r.collectFanOutRuleColumns(table, func(t *FanOutRule) []string { return t.Changed })
+	return r.collectFanOutColumns(table, func(t *FanOutRule) []string { return t.Changed })
 }
 
-// collectFanOutRuleColumns calls columnsOf for each fan-out rule of a table, and returns all the
+// collectFanOutColumns calls columnsOf for each fan-out rule of a table, and returns all the
 // resulting column names, sorted and without duplicates.
-func (r *Router) collectFanOutRuleColumns(table string, columnsOf func(*FanOutRule) []string) []string {
+func (r *Router) collectFanOutColumns(table string, columnsOf func(*FanOutRule) []string) []string {
 	rule := r.findRule(table)
 	if rule == nil {
 		return nil

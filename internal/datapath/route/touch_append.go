@@ -185,18 +185,18 @@ func (p *tableMessageLayout) buildFanOutPlan(described *map[string]source.Descri
 			t.chained = len(touched.Touches) > 0
 		}
 		if given.Where == "" && described != nil {
-			p.planParentMessageFromChildRow(&t, given, tables)
+			p.prepareParentMessage(&t, given, tables)
 		}
 		result.all = append(result.all, t)
 	}
 	return result
 }
 
-// planParentMessageFromChildRow prepares t to republish a parent row from the values of the changed
+// prepareParentMessage prepares t to republish a parent row from the values of the changed
 // child row, without querying the database. The child row must contain every column of the parent's
 // message key and payload, each in the same text format as in the parent table. Otherwise t is left
 // unchanged.
-func (p *tableMessageLayout) planParentMessageFromChildRow(t *fanOutRulePlan, given *FanOutRule, described map[string]source.Description) {
+func (p *tableMessageLayout) prepareParentMessage(t *fanOutRulePlan, given *FanOutRule, described map[string]source.Description) {
 	own, parent := described[p.table.Name], described[t.table]
 	rule := p.router.findRule(t.table)
 	key, payload, err := rule.chooseKeyAndPayload(t.table, parent.Columns, parent.PrimaryKey)

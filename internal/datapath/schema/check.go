@@ -36,7 +36,7 @@ func findSubjectConflicts(payloads []route.PayloadLayout) (found []kafkasync.Fin
 		subject := Subject(p)
 		others := cmp.Or(shared[subject], own)
 		if !p.Format.Bare { // a new field only makes a new version
-			others = others.evolveFrom(own)
+			others = others.nextVersionAfter(own)
 		}
 		shared[subject] = others
 		changes := own.describeChanges(others)

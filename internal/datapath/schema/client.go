@@ -90,7 +90,7 @@ func (c *client) fetchLatestVersion(ctx context.Context, subject, format string)
 	if err != nil {
 		return nil, c.wrapRequestError("fetching subject "+subject, err)
 	}
-	if rule := findWriteTransformRule(found.SchemaRuleSet); rule != "" {
+	if rule := findRuleThatTransformsValues(found.SchemaRuleSet); rule != "" {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("subject %s requires producers to execute the schema registry rule %q, "+
 				"but kafkasync does not support registry rules", subject, rule),
@@ -106,9 +106,9 @@ func (c *client) fetchLatestVersion(ctx context.Context, subject, format string)
 	return &version{id: found.ID, text: found.Schema.Schema}, nil
 }
 
-// findWriteTransformRule returns the name of a Confluent data contract rule that transforms values
-// on write, or "" if there is none.
-func findWriteTransformRule(rules *sr.SchemaRuleSet) string {
+// findRuleThatTransformsValues returns the name of a Confluent data contract rule that transforms
+// values on write, or "" if there is none.
+func findRuleThatTransformsValues(rules *sr.SchemaRuleSet) string {
 	if rules == nil {
 		return ""
 	}

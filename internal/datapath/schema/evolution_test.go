@@ -200,7 +200,7 @@ func FuzzParseProtobuf_RoundTrips(f *testing.F) {
 			return
 		}
 		wanted, _ := FromPayloadLayout(payloadOf(route.Protobuf, "t", words, number))
-		next := wanted.evolveFrom(latest)
+		next := wanted.nextVersionAfter(latest)
 		if again, ok := Parse(route.Protobuf, next.Text()); !ok || wanted.describeChanges(again) != "" {
 			t.Errorf("cannot read back\n%s", next.Text())
 		}

@@ -73,11 +73,11 @@ func appendProtobufValue(dst []byte, base source.BaseType, v *source.Value) ([]b
 }
 
 func (s *Schema) readProtobuf(r *valueDecoder, row []source.Value) {
-	if r.uvarint() != 0 {
+	if r.readUvarint() != 0 {
 		r.markMalformed()
 	}
 	for len(r.rest) > 0 {
-		tag := r.uvarint()
+		tag := r.readUvarint()
 		at := slices.IndexFunc(s.fields, func(f field) bool { return f.tag() == tag })
 		if at < 0 {
 			r.markMalformed()
@@ -85,17 +85,17 @@ func (s *Schema) readProtobuf(r *valueDecoder, row []source.Value) {
 		}
 		switch s.fields[at].Base {
 		case source.TypeBigInt:
-			row[at] = integerValue(int64(r.uvarint()))
+			row[at] = integerValue(int64(r.readUvarint()))
 		case source.TypeUnsigned:
-			row[at] = source.Value{Kind: source.BigInt, Bytes: strconv.AppendUint(nil, r.uvarint(), 10)}
+			row[at] = source.Value{Kind: source.BigInt, Bytes: strconv.AppendUint(nil, r.readUvarint(), 10)}
 		case source.TypeFloat:
 			row[at] = r.readDouble()
 		case source.TypeBool:
 			row[at] = r.readBool()
 		case source.TypeBinary:
-			row[at] = source.Value{Kind: source.Binary, Bytes: r.readBytes(r.uvarint())}
+			row[at] = source.Value{Kind: source.Binary, Bytes: r.readBytes(r.readUvarint())}
 		default:
-			row[at] = source.Value{Kind: source.Text, Bytes: r.readBytes(r.uvarint())}
+			row[at] = source.Value{Kind: source.Text, Bytes: r.readBytes(r.readUvarint())}
 		}
 	}
 }

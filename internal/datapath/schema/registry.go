@@ -138,7 +138,7 @@ func (r *Registry) registerIfChanged(ctx context.Context, p *route.PayloadLayout
 		if changes = wanted.describeChanges(latest.schema); changes == "" {
 			return &chosenVersion{version: *latest}, nil
 		}
-		wanted = wanted.evolveFrom(latest.schema)
+		wanted = wanted.nextVersionAfter(latest.schema)
 	}
 	var id int
 	rejected, err := r.checkSafeForConsumers(ctx, p, wanted, latest)

@@ -154,7 +154,7 @@ func TestRegistry_OrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
 	}
 }
 
-func TestRegistry_AfterNewSchemaIsRejectedEncodesRowsThatFitTheOldSchema(t *testing.T) {
+func TestRegistry_FallsBackToOldSchemaIfNewOneIsRejected(t *testing.T) {
 	for _, format := range formats {
 		t.Run(format, func(t *testing.T) {
 			g, topic := newRegistryProxy(t), devtest.Topic(t)
@@ -199,7 +199,7 @@ func TestRegistry_FailsIfSubjectHoldsIncompatibleSchemaOfAnotherProducer(t *test
 	has(t, g.roundTrip(r, p, one), "wait: the schema of "+p.Table+" cannot be registered under subject "+Subject(p), "a different topic or subject")
 }
 
-func TestRegistry_NeverRegistersSecondVersionIfSchemaIDPrefixIsDisabled(t *testing.T) {
+func TestRegistry_RefusesSchemaChangeIfMessagesHaveNoSchemaID(t *testing.T) {
 	g, event := newRegistryProxy(t), devtest.Topic(t)
 	bare := func(types ...source.Type) *route.PayloadLayout {
 		p := payloadOf(route.Avro, "events", types...)
@@ -248,7 +248,7 @@ func TestRegistry_OutageBlocksOnlyNewSchemas(t *testing.T) {
 	has(t, g.roundTrip(r, payloadOf(route.Avro, p.Topic, number, words), one, two), "retry: ", "does not respond")
 }
 
-func TestRegistry_ErrorSaysWhetherPasswordCAOrURLIsWrong(t *testing.T) {
+func TestRegistry_ErrorSaysWhichSettingIsWrong(t *testing.T) {
 	g := newRegistryProxy(t)
 	good, p := g.cfg, payloadOf(route.Avro, devtest.Topic(t), number)
 	for want, change := range map[string]func(*Config){

@@ -34,7 +34,7 @@ type field struct {
 	name   string
 	number int // Protobuf only
 	// Type is the column's type as the schema (Avro, Protobuf or JSON Schema) represents it. For
-	// example, int and bigint columns have the same Type. See columnTypeForSchemaFormat.
+	// example, int and bigint columns have the same Type. See fieldTypeForColumn.
 	source.Type
 	textBranch bool // Avro only: the union is [null, type, string] instead of [null, type]
 }
@@ -66,7 +66,7 @@ func FromPayloadLayout(p *route.PayloadLayout) (*Schema, error) {
 // fieldForColumn returns the schema field for a column. It does not assign the Protobuf field
 // number.
 func (s *Schema) fieldForColumn(p *route.PayloadLayout, column int) field {
-	f := field{name: s.fieldName(p.Names[column]), Type: columnTypeForSchemaFormat(s.format, p.Types[column], p.Encoding)}
+	f := field{name: s.fieldName(p.Names[column]), Type: fieldTypeForColumn(s.format, p.Types[column], p.Encoding)}
 	switch {
 	case s.format != route.Avro:
 	case !p.Format.Nullable:
@@ -103,9 +103,9 @@ func (s *Schema) Text() string {
 	}
 }
 
-// evolveFrom returns the schema version that follows `latest`. The result keeps all fields of
+// nextVersionAfter returns the schema version that follows `latest`. The result keeps all fields of
 // `latest` in their order, and adds or updates the fields of s.
-func (s *Schema) evolveFrom(latest *Schema) *Schema {
+func (s *Schema) nextVersionAfter(latest *Schema) *Schema {
 	next := &Schema{format: s.format, name: s.name, fields: slices.Clone(latest.fields), options: latest.options, reserved: latest.reserved}
 	names := s.fieldNames()
 	for _, f := range s.fields {
@@ -171,10 +171,10 @@ func (s *Schema) describeChanges(latest *Schema) string {
 	return strings.Join(all, ", ")
 }
 
-// columnTypeForSchemaFormat returns the type that represents a column in Avro, Protobuf or JSON
+// fieldTypeForColumn returns the type that represents a column in Avro, Protobuf or JSON
 // Schema. All integers get 64 bits, so that the common migration of an id from int to bigint needs
 // no new schema version in the registry.
-func columnTypeForSchemaFormat(format string, t source.Type, enc route.Encoding) source.Type {
+func fieldTypeForColumn(format string, t source.Type, enc route.Encoding) source.Type {
 	big := t.Base == source.TypeBigInt || t.Base == source.TypeUnsigned
 	json := format == route.JSONSchema
 	switch {

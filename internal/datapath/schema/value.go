@@ -209,7 +209,7 @@ func (r *valueDecoder) readBytes(n uint64) []byte {
 	return taken
 }
 
-func (r *valueDecoder) uvarint() uint64 {
+func (r *valueDecoder) readUvarint() uint64 {
 	n, size := binary.Uvarint(r.rest)
 	if size <= 0 {
 		r.markMalformed()
@@ -221,7 +221,7 @@ func (r *valueDecoder) uvarint() uint64 {
 
 // readLong reads a number in Avro's zigzag encoding.
 func (r *valueDecoder) readLong() int64 {
-	n := r.uvarint()
+	n := r.readUvarint()
 	return int64(n>>1) ^ -int64(n&1)
 }
 
@@ -232,7 +232,7 @@ func (r *valueDecoder) readDouble() source.Value {
 }
 
 func (r *valueDecoder) readBool() source.Value {
-	return source.Value{Kind: source.Bool, Bytes: strconv.AppendBool(nil, r.uvarint() != 0)}
+	return source.Value{Kind: source.Bool, Bytes: strconv.AppendBool(nil, r.readUvarint() != 0)}
 }
 
 func integerValue(n int64) source.Value {

@@ -40,7 +40,7 @@ func schemaOf(t testing.TB, p *route.PayloadLayout) *Schema {
 
 // The bytes are worked out from the specifications. Those of Avro begin with the branch: 02 the
 // type, 04 text.
-func TestWriter_EncodesRowsAsAvroProtobufAndJSONSpecsRequire(t *testing.T) {
+func TestWriter_OutputMatchesFormatSpecifications(t *testing.T) {
 	text := func(s string) string { return hex.EncodeToString(append([]byte{4, byte(2 * len(s))}, s...)) }
 	money, wide := source.DecimalType(10, 2), source.DecimalType(30, 0)
 	tests := []struct {

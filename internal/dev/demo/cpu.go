@@ -23,7 +23,7 @@ func readCPUUsage(proc fs.FS, self int) (u cpuUsage) {
 	for line := range strings.Lines(string(text)) {
 		// The fields are the core's name, user, nice, system, idle, iowait, irq, softirq and steal.
 		if f := strings.Fields(line); len(f) > 8 && strings.HasPrefix(f[0], "cpu") && f[0] != "cpu" {
-			u.cores, u.all, u.busy = u.cores+1, u.all+sum(f[1:9]), u.busy+sum(f[1:4])+sum(f[6:9])
+			u.cores, u.all, u.busy = u.cores+1, u.all+parseAndSum(f[1:9]), u.busy+parseAndSum(f[1:4])+parseAndSum(f[6:9])
 		}
 	}
 	files, _ := fs.Glob(proc, "[0-9]*/stat") // fails only for a malformed pattern
@@ -34,7 +34,7 @@ func readCPUUsage(proc fs.FS, self int) (u cpuUsage) {
 		// CPU times of the process and of its exited children.
 		if f := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:])); len(f) >= 15 {
 			id := path.Dir(file)
-			children[f[1]], used[id] = append(children[f[1]], id), sum(f[11:15])
+			children[f[1]], used[id] = append(children[f[1]], id), parseAndSum(f[11:15])
 		}
 	}
 	for next := []string{strconv.Itoa(self)}; len(next) > 0; next = append(next[1:], children[next[0]]...) {
@@ -43,7 +43,7 @@ func readCPUUsage(proc fs.FS, self int) (u cpuUsage) {
 	return u
 }
 
-func sum(numbers []string) (total int64) {
+func parseAndSum(numbers []string) (total int64) {
 	for _, text := range numbers {
 		n, _ := strconv.ParseInt(text, 10, 64) // the kernel writes numbers
 		total += n

@@ -49,10 +49,10 @@ func databaseKindByName(source string) (databaseKind, error) {
 	case "", "postgres":
 		return databaseKind{name: "Postgres", component: devstack.ComponentPostgres, prompt: "shop=#", parsePosition: parseLSN, start: startPostgres}, nil
 	case "mysql":
-		return databaseKind{name: "MySQL", component: devstack.ComponentMySQL, prompt: "mysql>", parsePosition: parseGTIDNumber, start: mysqlStarter(devstack.StartMySQL)}, nil
+		return databaseKind{name: "MySQL", component: devstack.ComponentMySQL, prompt: "mysql>", parsePosition: parseGTIDNumber, start: newMySQLStartFunc(devstack.StartMySQL)}, nil
 	case "mariadb":
 		return databaseKind{
-			name: "MariaDB", component: devstack.ComponentMariaDB, prompt: "MariaDB [shop]>", parsePosition: parseGTIDNumber, start: mysqlStarter(devstack.StartMariaDB), seconds: true,
+			name: "MariaDB", component: devstack.ComponentMariaDB, prompt: "MariaDB [shop]>", parsePosition: parseGTIDNumber, start: newMySQLStartFunc(devstack.StartMariaDB), seconds: true,
 		}, nil
 	}
 	return databaseKind{}, fmt.Errorf("starting the demo: unknown source %q: expected postgres, mysql or mariadb", source)

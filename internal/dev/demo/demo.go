@@ -93,10 +93,10 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		shown = d.showUpdatesToJoinedTables(ctx)
 	}
 	if shown != nil && !errors.Is(shown, errMissing) {
-		return replaceErrorIfInterrupted(ctx, d.stack.withLogTails(shown))
+		return replaceErrorIfInterrupted(ctx, d.stack.addLogsToError(shown))
 	}
 	if err := cmp.Or(d.printSummary(), shown); err != nil {
-		return d.stack.withLogTails(err)
+		return d.stack.addLogsToError(err)
 	}
 	if cfg.Keep {
 		return d.superviseNodesUntilCanceled(ctx)
@@ -135,7 +135,7 @@ func (d *demo) runDemoSteps(ctx context.Context, startConsumer func()) error {
 	for _, scene := range []func(context.Context) error{
 		func(ctx context.Context) error { return d.showInitialLoad(ctx, startConsumer) },
 		d.insertOneRow,
-		d.bulkUpdate,
+		d.showBulkUpdate,
 		d.showDelayedRedeliveries,
 		d.killLeader,
 		d.awaitRedeliveriesAfterLeaderKill,
@@ -159,7 +159,7 @@ func (d *demo) startStackAndPrintAddresses(ctx context.Context, k databaseKind, 
 	}
 	leader, _, err := s.awaitLeader(ctx)
 	if err != nil {
-		return nil, errors.Join(s.withLogTails(err), s.close())
+		return nil, errors.Join(s.addLogsToError(err), s.close())
 	}
 	db := s.db.info()
 	d.screen.printLine("  %-16s %-26s database shop: %s products, their categories and variants", k.name+" "+db.version, db.addr, human.WithCommas(d.cfg.Rows))

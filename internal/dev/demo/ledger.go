@@ -129,11 +129,11 @@ func (l *messageLog) backfillProgress() (rows int, first []receivedMessage, over
 	return len(l.existing.rows), l.existing.first, l.existing.swept
 }
 
-// recordLeaderKillPosition records the end of the WAL or binlog just before the leader is killed,
+// recordPositionBeforeKill records the end of the WAL or binlog just before the leader is killed,
 // so that the demo can time the failover. Two kinds of message show that a new leader has taken
 // over. One is a change after this position, which the old leader never saw. The other is a
 // duplicate, which arises only when a new leader resumes from the last checkpoint.
-func (l *messageLog) recordLeaderKillPosition(position uint64) {
+func (l *messageLog) recordPositionBeforeKill(position uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.killed = position
@@ -259,8 +259,8 @@ func (l *messageLog) tallyDeliveries(changes ...*change) deliveryTally {
 	return total
 }
 
-// sampleMessagesOf returns the first few messages that arrived for a change, for display.
-func (l *messageLog) sampleMessagesOf(c *change) []receivedMessage {
+// firstMessagesOf returns the first few messages that arrived for a change, for display.
+func (l *messageLog) firstMessagesOf(c *change) []receivedMessage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var all []receivedMessage
@@ -270,9 +270,9 @@ func (l *messageLog) sampleMessagesOf(c *change) []receivedMessage {
 	return all
 }
 
-// sampleRedeliveriesOf returns the first few delayed redeliveries that arrived for a change, for
+// firstRedeliveriesOf returns the first few delayed redeliveries that arrived for a change, for
 // display.
-func (l *messageLog) sampleRedeliveriesOf(c *change) []receivedMessage {
+func (l *messageLog) firstRedeliveriesOf(c *change) []receivedMessage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var all []receivedMessage

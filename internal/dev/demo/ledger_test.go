@@ -70,7 +70,7 @@ func TestMessageLog_CountsLostRepeatedAndUnexpectedMessages(t *testing.T) {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
 			verdict := ""
-			if err := got.checkNoneLostOrUnexpected(); err != nil {
+			if err := got.checkMessagesMatchChanges(); err != nil {
 				verdict = err.Error()
 			}
 			if verdict != tt.verdict {
@@ -131,7 +131,7 @@ func TestMessageLog_LatencyIgnoresDuplicates(t *testing.T) {
 	if got := l.timeToReceiveAllRows(c); got < time.Hour || got > 90*time.Minute {
 		t.Errorf("got %s, want the hour of the last row that was new", got)
 	}
-	if got := len(l.sampleMessagesOf(c)); got != 2 {
+	if got := len(l.firstMessagesOf(c)); got != 2 {
 		t.Errorf("got %d messages to show, want 2", got)
 	}
 }
@@ -193,7 +193,7 @@ func TestMessageLog_DetectsFirstMessageAfterFailover(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newMessageLog(parseLSN)
 			arrives(t, l, "0/18", 1, 2, 2) // a repeat before the kill does not count
-			l.recordLeaderKillPosition(0x20)
+			l.recordPositionBeforeKill(0x20)
 			arrives(t, l, "0/18", 3, 4) // published before the kill
 			if got := l.failoverTime(); !got.IsZero() {
 				t.Fatalf("got %s, want none yet", got)

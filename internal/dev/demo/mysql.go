@@ -20,7 +20,7 @@ type mysql struct {
 	shell   []string
 }
 
-func mysqlStarter(start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error)) func(context.Context, int) (database, error) {
+func newMySQLStartFunc(start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error)) func(context.Context, int) (database, error) {
 	return func(ctx context.Context, rows int) (database, error) {
 		server, err := start(ctx, devstack.MySQLConfig{})
 		if err != nil {
@@ -52,7 +52,7 @@ func (m *mysql) createShopDatabase(ctx context.Context, rows int) (err error) {
 		);
 		INSERT INTO products (id, name, on_stock, category_id) %s;
 		%s
-		ANALYZE TABLE products, categories, variants`, productRowsSQL(rows), joinedTablesSQL))
+		ANALYZE TABLE products, categories, variants`, buildProductRowsQuery(rows), joinedTablesSQL))
 	if err != nil {
 		return fmt.Errorf("creating the tables: %w", err)
 	}
@@ -63,9 +63,9 @@ func (m *mysql) createShopDatabase(ctx context.Context, rows int) (err error) {
 	return nil
 }
 
-// productRowsSQL returns a query that generates the given number of product rows. It avoids a
-// recursive CTE, because the server limits recursion depth.
-func productRowsSQL(rows int) string {
+// buildProductRowsQuery returns a query that generates the given number of product rows. It avoids
+// a recursive CTE, because the server limits recursion depth.
+func buildProductRowsQuery(rows int) string {
 	digit := "(SELECT 0 d UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 UNION ALL SELECT 4 UNION ALL SELECT 5" +
 		" UNION ALL SELECT 6 UNION ALL SELECT 7 UNION ALL SELECT 8 UNION ALL SELECT 9)"
 	number, tables, power := "1", "", 1

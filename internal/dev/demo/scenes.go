@@ -58,8 +58,8 @@ func (d *demo) insertOneRow(ctx context.Context) error {
 	return d.screen.err
 }
 
-// bulkUpdate runs a bulk update, which an application's ORM callbacks would not see.
-func (d *demo) bulkUpdate(ctx context.Context) error {
+// showBulkUpdate runs a bulk update, which an application's ORM callbacks would not see.
+func (d *demo) showBulkUpdate(ctx context.Context) error {
 	d.screen.printTitle("A bulk update, which ORM callbacks would miss")
 	c, err := d.execAndPrint(ctx, "UPDATE products SET featured = true WHERE on_stock")
 	if err != nil {
@@ -80,7 +80,7 @@ func (d *demo) showDelayedRedeliveries(ctx context.Context) error {
 	if err := d.awaitRedeliveries(ctx); err != nil {
 		return err
 	}
-	d.printMessages(d.received.sampleRedeliveriesOf(d.changes[len(d.changes)-1]), true)
+	d.printMessages(d.received.firstRedeliveriesOf(d.changes[len(d.changes)-1]), true)
 	delayMessages, _ := d.received.redeliveryCounts()
 	d.screen.printLine("  ... in total, %s delay messages for %s original messages", human.WithCommas(delayMessages), human.WithCommas(d.received.messageCount()))
 	return d.screen.err
@@ -100,7 +100,7 @@ func (d *demo) execAndPrint(ctx context.Context, sql string) (*change, error) {
 
 // printSampleMessages prints the first few messages that arrived for a change.
 func (d *demo) printSampleMessages(c *change, showLatency bool) {
-	d.printMessages(d.received.sampleMessagesOf(c), showLatency)
+	d.printMessages(d.received.firstMessagesOf(c), showLatency)
 }
 
 func (d *demo) printMessages(messages []receivedMessage, showLatency bool) {
@@ -132,7 +132,7 @@ func (d *demo) killLeader(ctx context.Context) error {
 		return err
 	}
 	d.bulk = bulk
-	if err := d.awaitBulkUpdatePartlyPublished(ctx, before); err != nil {
+	if err := d.awaitPartOfBulkUpdate(ctx, before); err != nil {
 		return err
 	}
 	// Look up the leader just before the kill: on a very busy machine, leadership may have moved.
@@ -140,7 +140,7 @@ func (d *demo) killLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.received.recordLeaderKillPosition(d.bulk.to)
+	d.received.recordPositionBeforeKill(d.bulk.to)
 	inKafka, pid, killed := d.stack.countTopicRecords()-before, leader.PID(), time.Now()
 	if err := leader.Kill(); err != nil {
 		return err
@@ -151,8 +151,8 @@ func (d *demo) killLeader(ctx context.Context) error {
 	return d.awaitLeaderFailover(ctx, killed, held)
 }
 
-// awaitBulkUpdatePartlyPublished waits until the fraction killAt of the bulk update is in Kafka.
-func (d *demo) awaitBulkUpdatePartlyPublished(ctx context.Context, recordsBefore int) error {
+// awaitPartOfBulkUpdate waits until the fraction killAt of the bulk update is in Kafka.
+func (d *demo) awaitPartOfBulkUpdate(ctx context.Context, recordsBefore int) error {
 	ok, err := pollUntil(ctx, func() (bool, int) {
 		n := d.stack.countTopicRecords() - recordsBefore
 		d.screen.printWaiting("part of the update to reach Kafka: %s messages so far", human.WithCommas(n))

@@ -88,7 +88,7 @@ func (d *demo) printSummary() error {
 	d.screen.printTitle("Summary")
 	plain := func(text string) string { return text }
 	verdict := d.screen.green
-	if total.checkNoneLostOrUnexpected() != nil {
+	if total.checkMessagesMatchChanges() != nil {
 		verdict = d.screen.red
 	}
 	d.printSummaryRow("rows changed", human.WithCommas(total.rows), plain, "as reported by "+d.stack.kind.name)
@@ -129,7 +129,7 @@ func (d *demo) printSummary() error {
 	if d.screen.err != nil {
 		return d.screen.err
 	}
-	return cmp.Or(total.checkNoneLostOrUnexpected(), d.stored.checkStoreMatchesTables())
+	return cmp.Or(total.checkMessagesMatchChanges(), d.stored.checkStoreMatchesTables())
 }
 
 // printSummaryRow prints one row of the final summary: a name, a number and an explanation.
@@ -137,9 +137,9 @@ func (d *demo) printSummaryRow(name, figure string, style func(string) string, m
 	d.screen.printLine("  %-13s%s   %s", name, style(fmt.Sprintf("%9s", figure)), d.screen.dim(meaning))
 }
 
-// checkNoneLostOrUnexpected returns an error if a changed row got no message, or if a message
+// checkMessagesMatchChanges returns an error if a changed row got no message, or if a message
 // arrived for an unchanged row.
-func (a deliveryTally) checkNoneLostOrUnexpected() error {
+func (a deliveryTally) checkMessagesMatchChanges() error {
 	switch {
 	case a.lost > 0:
 		return fmt.Errorf("%s of %s changed rows did not arrive", human.WithCommas(a.lost), human.WithCommas(a.rows))

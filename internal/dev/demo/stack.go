@@ -41,7 +41,7 @@ func startStack(ctx context.Context, cfg Config, k databaseKind, t targetKind) (
 	s := &stack{kind: k}
 	defer func() {
 		if err != nil {
-			err = errors.Join(s.withLogTails(err), s.close())
+			err = errors.Join(s.addLogsToError(err), s.close())
 		}
 	}()
 	if s.db, err = k.start(ctx, cfg.Rows); err != nil {
@@ -96,8 +96,8 @@ func (s *stack) consume(ctx context.Context, l *messageLog) error {
 		func(m kafkasync.Message) error { return l.add(m) })
 }
 
-// withLogTails appends the last log lines of the nodes and of the store process to err.
-func (s *stack) withLogTails(err error) error {
+// addLogsToError appends the last log lines of the nodes and of the store process to err.
+func (s *stack) addLogsToError(err error) error {
 	if s.nodes == nil {
 		return err // if the nodes did not start, the error already contains their log
 	}

@@ -60,11 +60,11 @@ func runAsRoot(ctx context.Context, commandLine ...string) error {
 		}
 		commandLine = append([]string{"sudo", "-n"}, commandLine...)
 	}
-	return run(ctx, "", commandLine...)
+	return runProgram(ctx, "", commandLine...)
 }
 
-// run runs a program to completion. If it fails, the error includes the tail of its output.
-func run(ctx context.Context, dir string, commandLine ...string) error {
+// runProgram runs a program to completion. If it fails, the error includes the tail of its output.
+func runProgram(ctx context.Context, dir string, commandLine ...string) error {
 	cmd := exec.CommandContext(ctx, commandLine[0], commandLine[1:]...)
 	cmd.Dir = dir
 	return runCommand(cmd)

@@ -97,7 +97,7 @@ func (p debianPackages) unpack(ctx context.Context, work, root string) error {
 		if strings.Contains(filepath.Base(deb), "perl") {
 			continue // 65 MB, only for scripts that are not used here
 		}
-		if err := run(ctx, work, "dpkg", "-x", deb, root); err != nil {
+		if err := runProgram(ctx, work, "dpkg", "-x", deb, root); err != nil {
 			return err
 		}
 	}
@@ -149,7 +149,7 @@ func newPrivateApt(ctx context.Context, dir, release string) (*privateApt, error
 }
 
 func (a *privateApt) run(ctx context.Context, args ...string) error {
-	return run(ctx, a.archives, append(append([]string{"apt-get", "-q"}, a.options...), args...)...)
+	return runProgram(ctx, a.archives, append(append([]string{"apt-get", "-q"}, a.options...), args...)...)
 }
 
 // debianMirror returns the Debian mirror that this machine's apt uses. No other mirror is known to

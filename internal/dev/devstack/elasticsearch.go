@@ -48,7 +48,7 @@ func installElasticsearch(ctx context.Context, log io.Writer, version string) er
 	}
 	logInstalling(log, "Elasticsearch %s (Maven, up to 96 MB) into %s", release, dir)
 	return createDirAtomically(dir, func(work, staged string) error {
-		if err := run(ctx, work, "mvn", "-q", "-B", "dependency:unpack", "-DoutputDirectory="+staged,
+		if err := runProgram(ctx, work, "mvn", "-q", "-B", "dependency:unpack", "-DoutputDirectory="+staged,
 			fmt.Sprintf("-Dartifact=org.elasticsearch.distribution.integ-test-zip:elasticsearch:%s:zip", release)); err != nil {
 			return err
 		}

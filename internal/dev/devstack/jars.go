@@ -114,7 +114,7 @@ func installJars(ctx context.Context, log io.Writer, what, libs string, pom []by
 		if err := os.WriteFile(filepath.Join(work, "pom.xml"), pom, 0o644); err != nil {
 			return fmt.Errorf("writing the list of jars: %w", err)
 		}
-		return run(ctx, work, "mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory="+staged)
+		return runProgram(ctx, work, "mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory="+staged)
 	})
 }
 

@@ -158,7 +158,7 @@ func (k *Kafka) formatStorage(ctx context.Context) error {
 		// Pass --cluster-id=ID as one argument: 1 in 64 IDs starts with "-" and would otherwise be
 		// parsed as an option.
 		line := k.javaCommand(append(quickStartJVMOptions(), "kafka.tools.StorageTool", "format", "--cluster-id="+randomKafkaUUID(), "-c", k.filePath("server.properties"))...)
-		err = run(ctx, k.dir, line...)
+		err = runProgram(ctx, k.dir, line...)
 	} else if err == nil {
 		ids := "version=1\nnode.id=1\ncluster.id=" + randomKafkaUUID() + "\ndirectory.id=" + randomKafkaUUID() + "\n"
 		err = errors.Join(os.MkdirAll(k.filePath("data"), 0o755),

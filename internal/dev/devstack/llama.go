@@ -50,7 +50,7 @@ func convertModelToGGUF(ctx context.Context, work, staged string) error {
 		{python, "-m", "pip", "install", "--quiet", "gguf", "safetensors", "huggingface_hub"},
 		{python, "-c", modelScript, filepath.Join(staged, "model.gguf")},
 	} {
-		if err := run(ctx, work, line...); err != nil {
+		if err := runProgram(ctx, work, line...); err != nil {
 			return err
 		}
 	}

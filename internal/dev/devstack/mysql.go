@@ -118,7 +118,7 @@ func (m *MySQL) initDataDir(ctx context.Context) error {
 		return nil
 	}
 	ready := filepath.Join(filepath.Dir(m.tree.root), mysqlData)
-	if err := run(ctx, m.dir, "cp", "-a", "--sparse=always", ready, m.dataDir()); err != nil {
+	if err := runProgram(ctx, m.dir, "cp", "-a", "--sparse=always", ready, m.dataDir()); err != nil {
 		return fmt.Errorf("creating the data folder of %s: %w", m.name, err)
 	}
 	return nil

@@ -118,7 +118,7 @@ func createMySQLDataDir(ctx context.Context, tree unpackedPackageDir, data strin
 	if err != nil {
 		return err
 	}
-	if err := run(ctx, filepath.Dir(data), line...); err != nil {
+	if err := runProgram(ctx, filepath.Dir(data), line...); err != nil {
 		return err
 	}
 	// Remove auto.cnf, which holds the server's UUID. Every server that starts from a copy of this

@@ -60,7 +60,7 @@ func (m *MySQL) startAsReplica(ctx context.Context, primary *MySQL) error {
 	if err != nil {
 		return err
 	}
-	return m.WaitExecuted(ctx, executed)
+	return m.WaitForGTIDs(ctx, executed)
 }
 
 // setGlobal sets a global variable, and keeps the value across restarts.
@@ -113,9 +113,9 @@ func (m *MySQL) ExecutedGTIDs(ctx context.Context) (string, error) {
 	return gtids, nil
 }
 
-// WaitExecuted waits until a replica has executed the GTIDs. It fails if the replication reports an
+// WaitForGTIDs waits until a replica has executed the GTIDs. It fails if the replication reports an
 // error.
-func (m *MySQL) WaitExecuted(ctx context.Context, gtids string) error {
+func (m *MySQL) WaitForGTIDs(ctx context.Context, gtids string) error {
 	dialect := m.flavour.dialect
 	return m.waitFor(ctx, "waiting for the replica to execute "+gtids, func(conn *client.Conn) (bool, error) {
 		status, err := replicaStatus(conn)
@@ -151,7 +151,7 @@ func (m *MySQL) Promote(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("promoting the replica: %w", err)
 	}
-	// WaitExecuted cannot be used here: it would report the replication error if the primary is
+	// WaitForGTIDs cannot be used here: it would report the replication error if the primary is
 	// down.
 	err = m.waitFor(ctx, "promoting the replica: waiting for it to execute "+received, func(conn *client.Conn) (bool, error) {
 		result, err := conn.Execute(fmt.Sprintf(dialect.waitExecuted, quoteLiteral(received)))

@@ -95,7 +95,7 @@ func TestSemiSync_CommitWaitsForReplica(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := r.WaitExecuted(ctx, executed); err != nil {
+		if err := r.WaitForGTIDs(ctx, executed); err != nil {
 			t.Fatal(err)
 		}
 		if got := ask(t, r, "SELECT count(*) FROM shop.t WHERE n = 1"); got != "1" {

@@ -132,7 +132,7 @@ func (s *OpenSearch) configure(ctx context.Context, transport int) error {
 	if err := os.RemoveAll(file("config")); err != nil {
 		return fmt.Errorf("configuring %s: %w", s.name, err)
 	}
-	if err := run(ctx, "", "cp", "-r", filepath.Join(s.cache, s.engine.home, "config"), file("config")); err != nil {
+	if err := runProgram(ctx, "", "cp", "-r", filepath.Join(s.cache, s.engine.home, "config"), file("config")); err != nil {
 		return err
 	}
 	settings := fmt.Sprintf("discovery.type: single-node\nnetwork.host: 127.0.0.1\nhttp.port: %d\ntransport.port: %d\npath.data: %s\npath.logs: %s\n"+
@@ -150,7 +150,7 @@ func (s *OpenSearch) configure(ctx context.Context, transport int) error {
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	return run(ctx, "", "chown", "-R", fmt.Sprintf("%d:%[1]d", nobody), s.dir)
+	return runProgram(ctx, "", "chown", "-R", fmt.Sprintf("%d:%[1]d", nobody), s.dir)
 }
 
 // Start starts the server again after Kill, on the same port and directory.

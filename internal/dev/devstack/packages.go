@@ -66,7 +66,7 @@ func pipInstallInVirtualEnv(ctx context.Context, log io.Writer, dir string, requ
 	if err := os.WriteFile(wanted, requirements, 0o644); err != nil {
 		return fmt.Errorf("writing the list of packages: %w", err)
 	}
-	if err := run(ctx, "", filepath.Join(dir, "bin", "python"), "-m", "pip", "install", "-q", "--disable-pip-version-check", "--no-deps", "--only-binary", ":all:", "-r", wanted); err != nil {
+	if err := runProgram(ctx, "", filepath.Join(dir, "bin", "python"), "-m", "pip", "install", "-q", "--disable-pip-version-check", "--no-deps", "--only-binary", ":all:", "-r", wanted); err != nil {
 		return err
 	}
 	if err := os.Rename(wanted, filepath.Join(dir, installedRequirementsFile)); err != nil {
@@ -80,7 +80,7 @@ func createVirtualEnv(ctx context.Context, dir string) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return fmt.Errorf("removing what was left of another attempt: %w", err)
 	}
-	return run(ctx, "", "python3", "-m", "venv", dir)
+	return runProgram(ctx, "", "python3", "-m", "venv", dir)
 }
 
 func npmInstall(ctx context.Context, log io.Writer, dir string, manifest, lock []byte) error {
@@ -102,6 +102,6 @@ func npmInstall(ctx context.Context, log io.Writer, dir string, manifest, lock [
 				return fmt.Errorf("writing the list of packages: %w", err)
 			}
 		}
-		return run(ctx, staged, "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund")
+		return runProgram(ctx, staged, "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund")
 	})
 }

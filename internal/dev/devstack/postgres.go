@@ -46,7 +46,7 @@ func StartPostgres(ctx context.Context, cfg PostgresConfig) (*Postgres, error) {
 	if err != nil {
 		return nil, err
 	}
-	user, err := postgresUser()
+	user, err := postgresUserIfRoot()
 	if err != nil {
 		return nil, err
 	}

@@ -28,7 +28,7 @@ func (p *Postgres) createDataDir(ctx context.Context) error {
 		return err
 	}
 	if exists(prepared) {
-		return errors.Join(run(ctx, "", "cp", "-a", prepared, p.dataDir()), p.assignNewSystemIdentifier(ctx))
+		return errors.Join(runProgram(ctx, "", "cp", "-a", prepared, p.dataDir()), p.assignNewSystemIdentifier(ctx))
 	}
 	if err := runCommand(p.Command(ctx, "initdb", append(line, "-D", p.dataDir())...)); err != nil {
 		return err
@@ -55,7 +55,7 @@ func (p *Postgres) initdbCachePath(ctx context.Context, line []string) (string, 
 // assignNewSystemIdentifier writes a new WAL.
 func (p *Postgres) copyDataDirToCache(ctx context.Context, prepared string) error {
 	return createDirAtomically(prepared, func(_, staged string) error {
-		if err := run(ctx, "", "cp", "-a", p.dataDir(), staged); err != nil {
+		if err := runProgram(ctx, "", "cp", "-a", p.dataDir(), staged); err != nil {
 			return err
 		}
 		log, err := filepath.Glob(filepath.Join(staged, "pg_wal", "0*"))

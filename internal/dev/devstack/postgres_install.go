@@ -64,9 +64,9 @@ func installPostgres(ctx context.Context, log io.Writer) error {
 	return errors.Join(err, os.Remove(file)) // later installations behave as usual
 }
 
-// postgresUser returns the credentials of the user postgres if this process runs as root, because
-// Postgres refuses to run as root. Otherwise it returns nil.
-func postgresUser() (*syscall.Credential, error) {
+// postgresUserIfRoot returns the credentials of the user postgres if this process runs as root,
+// because Postgres refuses to run as root. Otherwise it returns nil.
+func postgresUserIfRoot() (*syscall.Credential, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil //nolint:nilnil // nil: the user of this process
 	}
@@ -129,7 +129,7 @@ func (r postgresRelease) relativeBinDir() string {
 func (r postgresRelease) isInstalled() bool {
 	dir, err := r.dir()
 	if err == nil {
-		_, err = postgresUser()
+		_, err = postgresUserIfRoot()
 	}
 	return err == nil && exists(dir)
 }
@@ -159,7 +159,7 @@ func binDirForVersion(version string) (string, error) {
 // install downloads a release.
 func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 	var unknown user.UnknownUserError
-	if _, err := postgresUser(); errors.As(err, &unknown) {
+	if _, err := postgresUserIfRoot(); errors.As(err, &unknown) {
 		if err := aptInstall(ctx, log, "postgresql-common"); err != nil { // creates user postgres
 			return err
 		}
@@ -231,7 +231,7 @@ func installFromConda(ctx context.Context, dir, name string, others ...string) e
 		return fmt.Errorf("removing what was left of another attempt: %w", err)
 	}
 	line := []string{"micromamba", "create", "--yes", "--quiet", "--no-rc", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", name}
-	if err := run(ctx, "", append(line, others...)...); err != nil {
+	if err := runProgram(ctx, "", append(line, others...)...); err != nil {
 		return err
 	}
 	if err := makeWorldReadable(ctx, prefix); err != nil {
@@ -246,5 +246,5 @@ func installFromConda(ctx context.Context, dir, name string, others ...string) e
 // makeWorldReadable lets every user read a directory and run its programs. The server runs as
 // another user, and this process's umask may have denied that user access.
 func makeWorldReadable(ctx context.Context, dir string) error {
-	return run(ctx, "", "chmod", "-R", "a+rX", dir)
+	return runProgram(ctx, "", "chmod", "-R", "a+rX", dir)
 }

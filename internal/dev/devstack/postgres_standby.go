@@ -89,7 +89,7 @@ func (p *Postgres) StandbySlot() string { return p.slot }
 // writes. It keeps its port, so clients must list both servers.
 func (p *Postgres) Promote(ctx context.Context) error {
 	// pg_promote itself waits, for up to a minute.
-	if err := p.waitFor(ctx, "SELECT pg_promote()"); err != nil {
+	if err := p.pollUntilTrue(ctx, "SELECT pg_promote()"); err != nil {
 		return fmt.Errorf("promoting the standby: %w", err)
 	}
 	return nil
@@ -97,7 +97,7 @@ func (p *Postgres) Promote(ctx context.Context) error {
 
 // WaitReplayed waits until a standby has replayed the WAL up to lsn.
 func (p *Postgres) WaitReplayed(ctx context.Context, lsn string) error {
-	if err := p.waitFor(ctx, "SELECT pg_last_wal_replay_lsn() >= $1::text::pg_lsn", lsn); err != nil {
+	if err := p.pollUntilTrue(ctx, "SELECT pg_last_wal_replay_lsn() >= $1::text::pg_lsn", lsn); err != nil {
 		return fmt.Errorf("waiting for the standby to replay %s: %w", lsn, err)
 	}
 	return nil
@@ -107,7 +107,7 @@ func (p *Postgres) WaitReplayed(ctx context.Context, lsn string) error {
 // would survive a promotion, with a confirmed position of at least lsn. The standby's slot sync
 // worker polls every 200 ms while the slot advances, and backs off to every 30 s while it does not.
 func (p *Postgres) WaitSlotSynced(ctx context.Context, slot, lsn string) error {
-	err := p.waitFor(ctx, `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1 AND synced
+	err := p.pollUntilTrue(ctx, `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1 AND synced
 		AND NOT temporary AND invalidation_reason IS NULL AND confirmed_flush_lsn >= $2::text::pg_lsn)`, slot, lsn)
 	if err != nil {
 		return fmt.Errorf("waiting for the standby's copy of slot %s at %s: %w", slot, lsn, err)
@@ -115,8 +115,8 @@ func (p *Postgres) WaitSlotSynced(ctx context.Context, slot, lsn string) error {
 	return nil
 }
 
-// waitFor repeats a query until it returns true.
-func (p *Postgres) waitFor(ctx context.Context, sql string, args ...any) error {
+// pollUntilTrue repeats a query until it returns true.
+func (p *Postgres) pollUntilTrue(ctx context.Context, sql string, args ...any) error {
 	conn, err := pgx.Connect(ctx, p.URL("postgres"))
 	if err != nil {
 		return fmt.Errorf("connecting: %w", err)

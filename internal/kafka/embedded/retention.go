@@ -124,18 +124,18 @@ func (b *Broker) deleteExpired(ctx context.Context, r *retention, now time.Time)
 	for name, g := range r.groups {
 		for p, offset := range g.offsets {
 			if g.at.Before(now) && offset < ends[p] {
-				err = errors.Join(err, b.failIfOffsetUnreadable(ctx, name, p, offset))
+				err = errors.Join(err, b.checkOffsetReadable(ctx, name, p, offset))
 			}
 		}
 	}
 	return err
 }
 
-// failIfOffsetUnreadable fetches from the offset at which a consumer group is stuck. If the
+// checkOffsetReadable fetches from the offset at which a consumer group is stuck. If the
 // messages cannot be read from disk, it reports a fatal error through Broker.Err. Nothing else
 // would reveal the problem: the broker library (kfake) does not log read errors, and clients retry
 // them forever.
-func (b *Broker) failIfOffsetUnreadable(ctx context.Context, group string, p partition, offset int64) error {
+func (b *Broker) checkOffsetReadable(ctx context.Context, group string, p partition, offset int64) error {
 	topic := b.cluster.TopicInfo(p.topic)
 	if topic == nil {
 		return nil

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestRetention_ExpiresOldMessagesUnlessAdvancingConsumerNeedsThem(t *testing.T) {
+func TestRetention_ChoosesWhichMessagesExpire(t *testing.T) {
 	p := partition{"products", 0}
 	// The topic grows by 100 messages a minute. read returns a group's committed offset at a
 	// minute.

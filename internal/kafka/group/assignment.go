@@ -107,10 +107,10 @@ func NewAssignment[P any](member Client, work AssignmentConfig[P], lastOffsets m
 	return &Assignment[P]{Partitions: map[rdkafka.PartitionKey]P{}, Last: lastOffsets, member: member, work: work, log: log, stalls: map[rdkafka.PartitionKey]stall{}}
 }
 
-// ApplyRebalanceAndPoll completes any pending revocation and assignment that it can, and then waits
+// PollGroup completes any pending revocation and assignment that it can, and then waits
 // up to limit for the next group event. A Kafka error that does not end the membership is returned
 // as nonFatal.
-func (a *Assignment[P]) ApplyRebalanceAndPoll(ctx context.Context, limit time.Duration) (nonFatal, err error) {
+func (a *Assignment[P]) PollGroup(ctx context.Context, limit time.Duration) (nonFatal, err error) {
 	if err := a.applyPendingRebalance(ctx); err != nil {
 		return nil, err
 	}

@@ -65,7 +65,7 @@ func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
 		defer a.Leave(t.Context())
 		turn := func(limit time.Duration) {
 			for until := time.Now().Add(limit); time.Now().Before(until); {
-				if _, err := a.ApplyRebalanceAndPoll(t.Context(), 100*time.Millisecond); err != nil {
+				if _, err := a.PollGroup(t.Context(), 100*time.Millisecond); err != nil {
 					t.Fatal(err)
 				}
 				if err := a.Commit(false); err != nil {

@@ -52,9 +52,9 @@ func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknow
 		case "xid":
 			err = m.SetHeader("xid", h.Value)
 		case "pipeline":
-			is, m.Pipeline = hasPipeline, d.internCached(&d.pipeline, h.Value)
+			is, m.Pipeline = hasPipeline, d.internIfChanged(&d.pipeline, h.Value)
 		case "table":
-			is, m.Table = hasTable, d.internCached(&d.table, h.Value)
+			is, m.Table = hasTable, d.internIfChanged(&d.table, h.Value)
 		case "for":
 			m.For = d.intern(h.Value)
 		case "pos":
@@ -82,9 +82,9 @@ func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknow
 	return errs
 }
 
-// internCached returns b as an interned string, and stores it in *previous. It skips
+// internIfChanged returns b as an interned string, and stores it in *previous. It skips
 // the map lookup in the common case that b equals *previous.
-func (d *Decoder) internCached(previous *string, b []byte) string {
+func (d *Decoder) internIfChanged(previous *string, b []byte) string {
 	if string(b) != *previous {
 		*previous = d.intern(b)
 	}

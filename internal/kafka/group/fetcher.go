@@ -68,14 +68,14 @@ func (s *fetcherSet) detachConsumer(consumer *StandaloneConsumer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := consumer.fetcher
-	s.closeToNewConsumers(f)
+	s.stopAcceptingConsumers(f)
 	if f.consumers = slices.DeleteFunc(f.consumers, func(u *StandaloneConsumer) bool { return u == consumer }); len(f.consumers) == 0 {
 		f.client.InterruptPoll()
 	}
 }
 
-// closeToNewConsumers keeps acquire from adding consumers to f. The caller holds s.mu.
-func (s *fetcherSet) closeToNewConsumers(f *fetcher) {
+// stopAcceptingConsumers keeps acquire from adding consumers to f. The caller holds s.mu.
+func (s *fetcherSet) stopAcceptingConsumers(f *fetcher) {
 	s.open = slices.DeleteFunc(s.open, func(other *fetcher) bool { return other == f })
 }
 
@@ -89,7 +89,7 @@ func (s *fetcherSet) runPollLoop(f *fetcher) {
 		s.mu.Lock()
 		users := f.consumers
 		if fatal != nil { // librdkafka reports it only once, so a later user would never find out
-			s.closeToNewConsumers(f)
+			s.stopAcceptingConsumers(f)
 		}
 		if err, failed := event.(error); failed || fatal != nil {
 			for _, user := range users {

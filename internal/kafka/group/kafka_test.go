@@ -18,7 +18,7 @@ import (
 
 // Users may set producer properties, or a shorter poll interval, which librdkafka would reject
 // together with a member's own.
-func TestJoinGroup_ToleratesUserPropertiesThatConflictWithConsumerDefaults(t *testing.T) {
+func TestJoin_ToleratesConflictingUserProperties(t *testing.T) {
 	for name, value := range map[string]string{"message.max.bytes": "20000000", "max.poll.interval.ms": "6000"} {
 		t.Run(name, func(t *testing.T) {
 			brokers := []string{"127.0.0.1:1"}

@@ -28,7 +28,7 @@ func (s *slowEnds) fetch(ctx context.Context, topics []string) (found []Partitio
 	return found, ctx.Err()
 }
 
-func TestEndOffsets_CallsMadeDuringOneFetchAreBatchedIntoTheNextFetch(t *testing.T) {
+func TestEndOffsets_BatchesConcurrentCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var e endOffsetsBatcher
 		var broker slowEnds

@@ -12,7 +12,7 @@ import (
 // of its newest message. Tombstones are never treated as duplicates.
 //
 // For each incoming message, call Find. If the message then becomes its row's newest entry in the
-// slice, call RecordNewestMessageIndex.
+// slice, call SetNewestIndex.
 type MessageIndexByRow struct {
 	Hash func(*kafkasync.Message) uint64 // hashes a row; tests replace it
 
@@ -40,8 +40,8 @@ func (r *MessageIndexByRow) Reset() {
 	r.from, r.end = 0, 0
 }
 
-// IgnoreMessagesSoFar makes Find ignore all messages so far, such as those before a truncate.
-func (r *MessageIndexByRow) IgnoreMessagesSoFar() { r.from = r.end }
+// IgnoreEarlierMessages makes Find ignore all messages so far, such as those before a truncate.
+func (r *MessageIndexByRow) IgnoreEarlierMessages() { r.from = r.end }
 
 // Find returns the index of the newest message for m's row. On a hash collision, Find may miss a
 // message, but it never matches a message of another row.
@@ -55,8 +55,8 @@ func (r *MessageIndexByRow) Find(messages []kafkasync.Message, m *kafkasync.Mess
 	return at, o.Value != nil && o.Pipeline == m.Pipeline && o.Table == m.Table && bytes.Equal(o.Key, m.Key) && bytes.Equal(o.Value, m.Value)
 }
 
-// RecordNewestMessageIndex records where a row's newest message is in the caller's slice of
+// SetNewestIndex records where a row's newest message is in the caller's slice of
 // messages. The row is the one that the preceding call of Find looked up.
-func (r *MessageIndexByRow) RecordNewestMessageIndex(index int) {
+func (r *MessageIndexByRow) SetNewestIndex(index int) {
 	r.newest[r.last], r.end = index, index+1
 }

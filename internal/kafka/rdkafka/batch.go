@@ -70,13 +70,13 @@ func (b *Batch) AddReusingPreviousHeaders(t *Topic, partition int32, memoryBytes
 func (b *Batch) add(t *Topic, partition int32, cost int64, key, value []byte, headers int) {
 	b.records = append(b.records, C.ks_record{
 		topic: C.uintptr_t(uintptr(unsafe.Pointer(t.handle))), partition: C.int32_t(partition), cost: C.uint32_t(cost),
-		at: C.uint64_t(len(b.bytes)), key: lengthOrMinusOneIfNil(key), value: lengthOrMinusOneIfNil(value), headers: C.int32_t(headers),
+		at: C.uint64_t(len(b.bytes)), key: nullableLength(key), value: nullableLength(value), headers: C.int32_t(headers),
 	})
 	b.bytes = append(b.bytes, key...)
 	b.bytes = append(b.bytes, value...)
 }
 
-func lengthOrMinusOneIfNil(b []byte) C.int64_t {
+func nullableLength(b []byte) C.int64_t {
 	if b == nil {
 		return -1
 	}

@@ -63,9 +63,9 @@ func usesIAM(properties map[string]string) bool {
 	return properties["sasl.oauthbearer.config"] == iamMarker
 }
 
-// GrantACLCommand returns the command that grants ACLs, such as "--topic products --operation
+// FormatACLGrantCommand returns the command that grants ACLs, such as "--topic products --operation
 // Read", to the client's principal.
-func GrantACLCommand(brokers []string, properties map[string]string, rights string) string {
+func FormatACLGrantCommand(brokers []string, properties map[string]string, rights string) string {
 	if usesIAM(properties) { // Kafka's ACLs do not apply to IAM identities
 		return "in the IAM policy, allow the kafka-cluster actions that correspond to " + rights
 	}
@@ -78,7 +78,7 @@ func GrantACLCommand(brokers []string, properties map[string]string, rights stri
 func (c ClientSettings) ExplainConnectionError(err error) *kafkasync.Fault {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {
-	case isTokenMissing(err):
+	case isTokenFailure(err):
 		fault.What = "no OAuth or IAM token is available to authenticate to Kafka at " + strings.Join(c.Brokers, ",")
 		fault.Fix = "give the process access to its AWS credentials or OAuth token provider; no restart is needed"
 		fault.Unreachable = true // another process has its own credentials

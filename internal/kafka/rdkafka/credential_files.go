@@ -48,9 +48,9 @@ func (f CredentialFiles) Changed() bool {
 	return changed
 }
 
-// ErrorIfChangedOnDisk returns an error that asks for a new client if the files have changed, and
+// CheckUnchanged returns an error that asks for a new client if the files have changed, and
 // nil otherwise. cause is the error that the current client is failing with.
-func (f CredentialFiles) ErrorIfChangedOnDisk(cause error) error {
+func (f CredentialFiles) CheckUnchanged(cause error) error {
 	if !f.Changed() {
 		return nil
 	}

@@ -73,7 +73,7 @@ func (a *GroupAdmin) Close() { go a.client.Close() }
 func (a *GroupAdmin) List(ctx context.Context) (_ []GroupListing, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
-	brokers, err := a.brokers(ctx)
+	brokers, err := a.fetchBrokerIDs(ctx)
 	if err != nil {
 		return nil, err
 	}

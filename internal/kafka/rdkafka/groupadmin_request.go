@@ -17,8 +17,8 @@ import (
 // list of brokers, which may be down.
 const coordinatorTimeout = 2 * time.Second
 
-// brokers returns the IDs of the cluster's brokers.
-func (a *GroupAdmin) brokers(ctx context.Context) ([]int32, error) {
+// fetchBrokerIDs returns the IDs of the cluster's brokers.
+func (a *GroupAdmin) fetchBrokerIDs(ctx context.Context) ([]int32, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
@@ -86,16 +86,16 @@ func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, req
 	if len(known) > 0 {
 		limited, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 		ask(limited, known)
-		if cancel(); isFinalBrokerResponse(err) {
+		if cancel(); isConclusiveResponse(err) {
 			return value, err
 		}
 	}
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		var brokers []int32
-		if brokers, err = a.brokers(ctx); err == nil {
+		if brokers, err = a.fetchBrokerIDs(ctx); err == nil {
 			ask(ctx, brokers)
 		}
-		if isFinalBrokerResponse(err) {
+		if isConclusiveResponse(err) {
 			return value, err
 		}
 		select {
@@ -106,9 +106,9 @@ func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, req
 	}
 }
 
-// isFinalBrokerResponse reports whether err is a broker's answer that neither another broker nor a
+// isConclusiveResponse reports whether err is a broker's answer that neither another broker nor a
 // retry would change.
-func isFinalBrokerResponse(err error) bool {
+func isConclusiveResponse(err error) bool {
 	var e ck.Error
 	// A broker's error codes are positive, and librdkafka's own codes are negative.
 	return err == nil || errors.As(err, &e) && e.Code() > 0 && !IsTransient(err)
@@ -144,7 +144,7 @@ func (r adminRequest[T]) sendToBrokers(ctx context.Context, c *Consumer, brokers
 	for range brokers {
 		select {
 		case result := <-results:
-			if err = result.err; isFinalBrokerResponse(err) {
+			if err = result.err; isConclusiveResponse(err) {
 				return result.value, result.broker, err
 			}
 		case <-ctx.Done():

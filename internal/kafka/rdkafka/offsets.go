@@ -198,7 +198,7 @@ func (o *Offsets) ListPartitions(ctx context.Context, topics []string) (_ []Part
 	if len(topics) == 0 {
 		return nil, nil
 	}
-	described, err := o.Admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames(topics), RequestTimeout(ctx))
+	described, err := o.Admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames(topics), TimeoutOption(ctx))
 	if err != nil {
 		return nil, fmt.Errorf("fetching topic metadata: %w", err)
 	}
@@ -284,9 +284,9 @@ func (o *Offsets) listWithoutRetry(ctx context.Context, partitions []PartitionOf
 	return found, nil
 }
 
-// RequestTimeout returns the option that applies ctx's deadline to a librdkafka request. Without
+// TimeoutOption returns the option that applies ctx's deadline to a librdkafka request. Without
 // the option, the request may run for a minute.
-func RequestTimeout(ctx context.Context) ck.AdminOptionRequestTimeout {
+func TimeoutOption(ctx context.Context) ck.AdminOptionRequestTimeout {
 	return ck.SetAdminRequestTimeout(timeUntilDeadline(ctx))
 }
 

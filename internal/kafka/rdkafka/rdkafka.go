@@ -40,23 +40,23 @@ type client struct {
 	brokers       string         // bootstrap.servers
 	calls         sync.WaitGroup // background librdkafka calls; Close waits for them
 	closing       chan struct{}  // closed by Close
-	addingBrokers atomic.Bool    // addBrokers is running
+	addingBrokers atomic.Bool    // restoreBootstrapBrokers is running
 
 	stopTokens func() // nil without UseTokens
 }
 
-// addBrokersTries is how many times addBrokers adds the bootstrap brokers, at intervals of one
-// second. librdkafka takes up to a second to forget the old brokers.
+// addBrokersTries is how many times restoreBootstrapBrokers adds the bootstrap brokers, at
+// intervals of one second. librdkafka takes up to a second to forget the old brokers.
 const addBrokersTries = 5
 
-// addBrokers adds the bootstrap brokers again after librdkafka has lost all brokers.
+// restoreBootstrapBrokers adds the bootstrap brokers again after librdkafka has lost all brokers.
 //
 // A newly started broker briefly reports that the cluster has no brokers. librdkafka 2.15 then
 // forgets all brokers and schedules a re-bootstrap. But a race can cancel the re-bootstrap: if the
 // thread that handles the response is slower than the last broker's thread,
 // rd_kafka_handle_Metadata calls rd_kafka_rebootstrap_tmr_stop too late. No other re-bootstrap is
-// scheduled, so without addBrokers the client would never connect again.
-func (c *client) addBrokers() {
+// scheduled, so without restoreBootstrapBrokers the client would never connect again.
+func (c *client) restoreBootstrapBrokers() {
 	if c.addingBrokers.Swap(true) {
 		return
 	}
@@ -149,7 +149,7 @@ func (c *client) convertEvent(event *C.rd_kafka_event_t) any {
 		}
 		code := ck.ErrorCode(C.rd_kafka_event_error(event))
 		if code == ck.ErrAllBrokersDown {
-			c.addBrokers()
+			c.restoreBootstrapBrokers()
 		}
 		return ck.NewError(code, C.GoString(C.rd_kafka_event_error_string(event)), false)
 	case C.RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH:

@@ -94,7 +94,7 @@ func broker(t *testing.T, partitions int32) *kfake.Cluster {
 	return cluster
 }
 
-func TestDeliveryReport_ReturnsMemoryCostOfAcknowledgedRecords(t *testing.T) {
+func TestDeliveryReport_CountsAcknowledgedBytes(t *testing.T) {
 	cluster := broker(t, 3)
 	p := open(t, map[string]string{"bootstrap.servers": strings.Join(cluster.ListenAddrs(), ",")})
 	products := topic(t, p)
@@ -198,7 +198,7 @@ func TestProducer_InterruptEndsCurrentOrNextPoll(t *testing.T) {
 	}
 }
 
-func TestNewClient_ErrorNamesInvalidProperty(t *testing.T) {
+func TestNewClient_ReportsWhichPropertyIsInvalid(t *testing.T) {
 	for name, value := range map[string]string{"no.such.property": "1", "batch.size": "large"} {
 		_, err := rdkafka.NewProducer(map[string]string{"client.id": "test", name: value})
 		if err == nil || !strings.Contains(err.Error(), name) {

@@ -115,8 +115,8 @@ func (r *tokenRenewer) renew(ctx context.Context) (time.Time, error) {
 	return expires, err
 }
 
-// isTokenMissing reports whether err is the event that follows SetOAuthBearerTokenFailure.
-func isTokenMissing(err error) bool {
+// isTokenFailure reports whether err is the event that follows SetOAuthBearerTokenFailure.
+func isTokenFailure(err error) bool {
 	return IsCode(err, ck.ErrAuthentication) && strings.Contains(err.Error(), "Failed to acquire SASL OAUTHBEARER token")
 }
 

@@ -58,7 +58,7 @@ func TestRenewTokens_RenewsAtHalfLifeAndRetries(t *testing.T) {
 }
 
 // A closed client is freed memory.
-func TestRenewTokens_IgnoresOAuthTokenThatArrivesAfterRenewalStopped(t *testing.T) {
+func TestRenewTokens_IgnoresTokenAfterStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, late := &tokenLog{}, make(chan struct{})
 		stop := rdkafka.RenewTokens(l, func(context.Context) (string, time.Time, error) {

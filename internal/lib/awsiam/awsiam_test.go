@@ -52,7 +52,7 @@ func TestSigner_CachesCredentialsUntilNearExpiry(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := a.UsedAccessKeyCount(); got != want {
+		if got := a.CountUsedAccessKeys(); got != want {
 			t.Errorf("credentials for %s: got %d of them for three logins, want %d", lifetime, got, want)
 		}
 	}
@@ -71,7 +71,7 @@ func TestKafkaToken_ExpiresNoLaterThanCredentials(t *testing.T) {
 	}
 }
 
-func TestSignOpenSearchRequest_CoversPathQueryAndBody(t *testing.T) {
+func TestSignOpenSearchRequest_SignsURLAndBody(t *testing.T) {
 	a, s := account(t, time.Hour), awsiam.New(devaws.Region)
 	server := httptest.NewServer(a.RequireOpenSearchSignature(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	defer server.Close()

@@ -129,7 +129,7 @@ func TestMariaHistory_FindsMissingTransactions(t *testing.T) {
 	}
 }
 
-func TestMariaGTID_FindsServerInHistoryAndCountsMissingTransactions(t *testing.T) {
+func TestMariaID_IsComparedWithHistoryAndPosition(t *testing.T) {
 	h, err := gtid.ParseMariaHistory("0-1-100,0-2-50,1-1-7")
 	if err != nil {
 		t.Fatal(err)

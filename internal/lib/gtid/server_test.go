@@ -74,7 +74,7 @@ func TestSet_ArithmeticMatchesServer(t *testing.T) {
 
 // The GTIDs in the binlog add up to gtid_executed. A go-mysql reader that starts there receives the
 // next transaction first.
-func TestGTIDSet_EqualsGTIDExecutedAfterAddingEachBinlogGTID(t *testing.T) {
+func TestGTIDSet_MatchesServerAfterReadingBinlog(t *testing.T) {
 	m := devtest.MySQL(t)
 	db := devtest.DatabaseOnMySQL(t, m)
 	executed := func() gtid.Set { return mustParseSet(t, queryRow(t, m, "SELECT @@global.gtid_executed")[0]) }
@@ -111,7 +111,7 @@ func TestGTIDSet_EqualsGTIDExecutedAfterAddingEachBinlogGTID(t *testing.T) {
 	}
 }
 
-func TestMariaPosition_EqualsServerPositionAfterAddingEachBinlogGTID(t *testing.T) {
+func TestMariaPosition_MatchesServerAfterReadingBinlog(t *testing.T) {
 	m := devtest.MariaDB(t)
 	db := devtest.DatabaseOnMySQL(t, m)
 	place := func() gtid.MariaPosition {

@@ -94,8 +94,8 @@ func WithCommas[T int | int64](n T) string {
 	return digits
 }
 
-// PerSecond formats a number of messages per second.
-func PerSecond(rate float64) string {
+// FormatRate formats a number of messages per second.
+func FormatRate(rate float64) string {
 	switch {
 	case rate < 0:
 		return "not known"
@@ -161,11 +161,13 @@ func Abbreviate(text string, maxRunes int) string {
 	return text
 }
 
-// Indent adds a prefix to every line of text except the first.
-func Indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }
+// IndentAfterFirstLine adds a prefix to every line of text except the first.
+func IndentAfterFirstLine(blanks, text string) string {
+	return strings.ReplaceAll(text, "\n", "\n"+blanks)
+}
 
-// Nodes formats node IDs as "node a", or "nodes a and b".
-func Nodes(ids []string) string {
+// FormatNodeIDs formats node IDs as "node a", or "nodes a and b".
+func FormatNodeIDs(ids []string) string {
 	if len(ids) == 1 {
 		return "node " + ids[0]
 	}

@@ -20,7 +20,7 @@ func TestSizeAndSeconds_FormatWithReadableUnits(t *testing.T) {
 	}
 }
 
-func TestTimeUntilDue_IsEmptyOnlyIfNoMessageIsWaiting(t *testing.T) {
+func TestTimeUntilDue_HandlesUnknownDueTime(t *testing.T) {
 	for waiting, want := range map[int64]string{-1: "not known yet", 0: "nothing", 1: "not known yet"} {
 		if got := human.TimeUntilDue(waiting, nil, time.Now()); got != want {
 			t.Errorf("%d waiting: got %q, want %q", waiting, got, want)

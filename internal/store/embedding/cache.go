@@ -38,11 +38,11 @@ func (c *cache) cachedVectorLocked(textHash string) []byte {
 	return c.stale[textHash]
 }
 
-// claimOrJoinText keeps concurrent writes from sending the same text to the provider twice. If
+// claimTextIfNew keeps concurrent writes from sending the same text to the provider twice. If
 // own is true, the caller must embed t, call storeResults, and close done. If own is false, the
 // text is cached or another write is already embedding it, and f has the result once f.done is
 // closed.
-func (c *cache) claimOrJoinText(t *text, done <-chan struct{}) (f inFlightText, own bool) {
+func (c *cache) claimTextIfNew(t *text, done <-chan struct{}) (f inFlightText, own bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if t.values = c.cachedVectorLocked(t.source); t.values != nil {

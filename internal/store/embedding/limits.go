@@ -41,16 +41,16 @@ type rateLimiter struct {
 	outage      error // if set, only the probe is sent, until it succeeds
 }
 
-// tokensPerMinuteShare returns this process's share of the `tokens_per_minute` limit, or 0 if there
-// is no limit.
-func (l *rateLimiter) tokensPerMinuteShare(leader store.Leader) float64 {
+// tokenRateForThisProcess returns this process's share of the `tokens_per_minute` limit, or 0 if
+// there is no limit.
+func (l *rateLimiter) tokenRateForThisProcess(leader store.Leader) float64 {
 	return float64(l.cfg.TokensPerMinute) / float64(max(leader.CachedState().Processes, 1))
 }
 
 // tokenLimitPerRequest returns how many tokens one request may have.
 func (l *rateLimiter) tokenLimitPerRequest(leader store.Leader) int64 {
 	tokens := int64(maxRequestTokens)
-	for _, limit := range []float64{l.tokensPerMinuteShare(leader), float64(l.cfg.TokensPerDay)} {
+	for _, limit := range []float64{l.tokenRateForThisProcess(leader), float64(l.cfg.TokensPerDay)} {
 		if limit > 0 {
 			tokens = min(tokens, int64(limit/requestsPerMinute))
 		}
@@ -92,7 +92,7 @@ func (l *rateLimiter) adjustTokenUsage(leader store.Leader, tokens int64) {
 
 func (l *rateLimiter) adjustTokenUsageLocked(leader store.Leader, tokens int64) {
 	l.unreported += tokens
-	if rate := l.tokensPerMinuteShare(leader); rate > 0 {
+	if rate := l.tokenRateForThisProcess(leader); rate > 0 {
 		if now := time.Now(); l.paidUntil.Before(now) {
 			l.paidUntil = now
 		}

@@ -139,7 +139,7 @@ func (p *documentChunk) embedField(ctx context.Context, embed int) {
 	var own []*text
 	for i, g := range gaps {
 		var isOwn bool
-		if flights[i], isOwn = p.embedder.cache.claimOrJoinText(g.text, done); isOwn {
+		if flights[i], isOwn = p.embedder.cache.claimTextIfNew(g.text, done); isOwn {
 			own = append(own, g.text)
 		}
 	}

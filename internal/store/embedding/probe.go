@@ -40,9 +40,9 @@ func fingerprint(vector []float32) []byte {
 	return out
 }
 
-// sameModel reports whether two shortened vectors of the Probe text (see fingerprint) come from the
-// same model, judged by their cosine similarity.
-func sameModel(a, b []byte) bool {
+// isSameModel reports whether two shortened vectors of the Probe text (see fingerprint) come from
+// the same model, judged by their cosine similarity.
+func isSameModel(a, b []byte) bool {
 	if len(a) != len(b) || [4]byte(a) != [4]byte(b) {
 		return false
 	}
@@ -72,7 +72,7 @@ func (p *provider) checkModelUnchanged(ctx context.Context, leader store.Leader,
 		first = &recorded
 		p.firstProbe.Store(first)
 	}
-	if !sameModel(*first, seen) {
+	if !isSameModel(*first, seen) {
 		return errModelChanged
 	}
 	return nil

@@ -138,7 +138,7 @@ func (p *provider) sendWithinLimits(ctx context.Context, c writeContext, texts [
 	for _, t := range texts {
 		tokens += EstimateTokens(t.content)
 	}
-	release, ok := acquireSemaphore(ctx, p.slots, p.smallWriteSlot, c.isSmallWrite)
+	release, ok := acquireSlot(ctx, p.slots, p.smallWriteSlot, c.isSmallWrite)
 	if !ok {
 		return errSendDeadline
 	}
@@ -197,10 +197,10 @@ func (p *provider) checkAvailability(ctx context.Context, leader store.Leader) e
 	return cmp.Or(p.limits.reportSpentTokens(ctx, leader), p.limits.whyCannotEmbed(leader))
 }
 
-// acquireSemaphore takes a slot of the shared semaphore. A write of only a few documents may take a
+// acquireSlot takes a slot of the shared semaphore. A write of only a few documents may take a
 // slot of the reserved semaphore instead, so that it does not wait behind bulk writes. ok is false
 // if ctx ends first.
-func acquireSemaphore(ctx context.Context, shared, reserved chan struct{}, isSmallWrite bool) (release func(), ok bool) {
+func acquireSlot(ctx context.Context, shared, reserved chan struct{}, isSmallWrite bool) (release func(), ok bool) {
 	if !isSmallWrite {
 		reserved = nil
 	}

@@ -121,7 +121,7 @@ func (s *Embedder) EmbedAndWrite(ctx context.Context, leader store.Leader, gener
 	)
 	refused := map[string]error{}
 	for len(docs) > 0 {
-		release, ok := acquireSemaphore(ctx, s.chunkSlots, s.smallWriteSlot, c.isSmallWrite)
+		release, ok := acquireSlot(ctx, s.chunkSlots, s.smallWriteSlot, c.isSmallWrite)
 		if !ok {
 			break
 		}

@@ -156,7 +156,7 @@ func TestWrite_ShrinksBatchesForSlowProvider(t *testing.T) {
 	})
 }
 
-func TestWrite_SplitsRateLimitAmongProcessesAndPrioritizesSmallWrites(t *testing.T) {
+func TestWrite_SharesRateLimitAmongProcesses(t *testing.T) {
 	withFixture(t, Config{TokensPerMinute: 8000}, func(t *testing.T, f *fixture) {
 		f.processes = 2
 		docs, began := documents(1000, "cup", 1), time.Now()
@@ -216,7 +216,7 @@ func TestWrite_NeverMixesVectorsOfDifferentModels(t *testing.T) {
 	})
 }
 
-func TestWrite_BoundsVectorsInMemory(t *testing.T) {
+func TestWrite_LimitsMemoryUsedForVectors(t *testing.T) {
 	withFixture(t, Config{Dimensions: 3072, BatchSize: 2048}, func(t *testing.T, f *fixture) {
 		f.provider.Dimensions = 3072
 		f.write(documents(120, "cup", 1)...)

@@ -46,7 +46,7 @@ func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (ap
 	}
 	command := &storeCommand{o, s, known, live}
 	do := map[string]func(context.Context) (api.Result, error){
-		"rebuild": command.rebuild, "verify": command.startVerification, "retry": command.retryRejectedDocuments, "adopt": command.approveRiskyAction, "drop": command.drop,
+		"rebuild": command.rebuild, "verify": command.startVerification, "retry": command.retryRejectedDocuments, "adopt": command.approveBlockedAction, "drop": command.drop,
 	}[o.Do]
 	if do == nil {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown store command %q", o.Do), "", "use rebuild, verify, retry, adopt or drop")
@@ -101,7 +101,7 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 
 // retryRejectedDocuments implements 'store retry': it schedules an immediate retry of the documents
 // that the target has rejected. The Raft state keeps at most record.MaxListedRejections of their
-// IDs. If more were rejected, the command discards the IDs, and backfillIfManyDocsRejected resends
+// IDs. If more were rejected, the command discards the IDs, and resendIfTooManyRejections resends
 // all rows instead.
 func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, error) {
 	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
@@ -123,10 +123,10 @@ func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 	})
 }
 
-// approveRiskyAction implements 'store adopt', which approves a blocked action such as a mass
+// approveBlockedAction implements 'store adopt', which approves a blocked action such as a mass
 // delete. If nothing is blocked yet, it approves the outcome of the running load in advance: the
 // switch to the new index, or the purge after all rows were resent.
-func (o *storeCommand) approveRiskyAction(ctx context.Context) (api.Result, error) {
+func (o *storeCommand) approveBlockedAction(ctx context.Context) (api.Result, error) {
 	if o.isTargetOwnedByOther() {
 		return o.approveTargetTakeover(ctx)
 	}

@@ -92,11 +92,11 @@ func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Gene
 	return err
 }
 
-// dropQueryDepsIfUnsupported discards the reported query dependencies (e.Trace) while any node runs
-// a release that does not support them. Dependencies make the pipeline capture tables that no table
-// rule matches. If such an old node became the leader, it would stall on those tables. Until all
-// nodes are upgraded, periodic reconciliation keeps a new index up to date.
-func (s *Leader) dropQueryDepsIfUnsupported(ctx context.Context, name string, e *record.Event) {
+// dropUnsupportedDependencies discards the reported query dependencies (e.Trace) while any node
+// runs a release that does not support them. Dependencies make the pipeline capture tables that no
+// table rule matches. If such an old node became the leader, it would stall on those tables. Until
+// all nodes are upgraded, periodic reconciliation keeps a new index up to date.
+func (s *Leader) dropUnsupportedDependencies(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
 	}

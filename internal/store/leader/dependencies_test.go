@@ -31,7 +31,7 @@ func (p *withPeer) AskNode(context.Context, string, []byte) ([]byte, error) {
 	return json.Marshal(cluster.SelfReport{Level: p.level})
 }
 
-func TestInitialLoad_WaitsForCaptureOfQueryTablesUnlessPeerRunsOldRelease(t *testing.T) {
+func TestInitialLoad_WaitsUntilQueryTablesAreTracked(t *testing.T) {
 	w := newLeaderFixture(t)
 	peer, shop := &withPeer{w.records, raftstate.PausesSince}, &w.pipelines[0]
 	w.records = peer

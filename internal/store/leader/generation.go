@@ -34,7 +34,7 @@ func (d *storeCoordinator) advanceBackfills(ctx context.Context) error {
 	err := d.cancelBackfills(ctx, d.name, d.known.Retired, d.pipeline)
 	for _, gen := range d.known.ActiveIndexes() {
 		if gen.Definition.Pipeline == d.pipeline.Name {
-			err = cmp.Or(err, d.backfillIfManyDocsRejected(ctx, gen), d.advanceIndexLoadStage(ctx, d.known.Generation(gen.Name)))
+			err = cmp.Or(err, d.resendIfTooManyRejections(ctx, gen), d.advanceIndexLoad(ctx, d.known.Generation(gen.Name)))
 		}
 	}
 	return cmp.Or(err, d.reconcileWriteOnlyTarget(ctx))
@@ -53,16 +53,16 @@ func (d *storeCoordinator) updateIndexState(ctx context.Context, generation stri
 	return err
 }
 
-// advanceIndexLoadStage starts the backfill that loads an index, or checks whether that backfill
+// advanceIndexLoad starts the backfill that loads an index, or checks whether that backfill
 // has finished. It acts on the index being built. It also acts on the live index after a restart of
 // the embedded Kafka broker, because the restart loses all unread messages.
-func (d *storeCoordinator) advanceIndexLoadStage(ctx context.Context, gen *record.Generation) error {
+func (d *storeCoordinator) advanceIndexLoad(ctx context.Context, gen *record.Generation) error {
 	switch {
 	case gen != d.known.Next && !gen.Resending:
 	case gen.Stage == record.Created && !d.mustWaitForTableCapture(d.name, gen, d.report, d.pipeline):
 		return d.resetOffsetsAndStartBackfill(ctx, gen)
 	case gen.Stage == record.Backfilling:
-		return d.markSentIfBackfillDone(ctx, gen)
+		return d.checkBackfillCompletion(ctx, gen)
 	}
 	return nil
 }
@@ -123,9 +123,9 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 	return d.startFullBackfill(ctx, gen, (*record.Generation).RecordBackfillStarted)
 }
 
-// markSentIfBackfillDone moves gen to the stage Sent if its backfill has published all rows to
+// checkBackfillCompletion moves gen to the stage Sent if its backfill has published all rows to
 // Kafka. The store may then delete the documents whose rows no longer exist.
-func (d *storeCoordinator) markSentIfBackfillDone(ctx context.Context, gen *record.Generation) error {
+func (d *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *record.Generation) error {
 	view, table, id := d.pipeline.Backfills.View(), gen.Definition.Table, gen.Backfill
 	if id == 0 { // the generation relies on the pipeline's initial snapshot, unless that has ended early
 		at := slices.IndexFunc(view.Backfills, func(b backfill.Backfill) bool {
@@ -138,7 +138,7 @@ func (d *storeCoordinator) markSentIfBackfillDone(ctx context.Context, gen *reco
 			id = view.Backfills[at].ID
 		}
 	}
-	b, err := d.checkOrRestartBackfill(ctx, gen, id, (*record.Generation).RecordBackfillStarted)
+	b, err := d.pollBackfill(ctx, gen, id, (*record.Generation).RecordBackfillStarted)
 	if b == nil {
 		return err
 	}

@@ -126,7 +126,7 @@ func (s *Leader) storeStateAndLiveReports(name string, latest *record.Report) (*
 			h.written += latest.Written - before.Written
 		}
 		if known {
-			h.embedded.AddDelta(before.Embedded, latest.Embedded)
+			h.embedded.AddDifference(before.Embedded, latest.Embedded)
 		}
 		// A new or changed process can alter which process is in charge of the store. Wake the long
 		// polls, because an idle process would otherwise not ask the leader for a while.
@@ -183,7 +183,7 @@ func (s *Leader) updateStoreRaftState(ctx context.Context, name string, edit fun
 	err = s.records.UpdateStoreState(ctx, name, edited)
 	s.changed.Broadcast() // also after an error: the change may have been stored
 	s.wakeLongPolls(name)
-	return r, cluster.MapNoLeaderToUnavailable(err)
+	return r, cluster.RefusalIfNoLeader(err)
 }
 
 // HandleHeartbeat handles the periodic status report of a process that runs a store. The result
@@ -206,7 +206,7 @@ func (s *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := s.addTargetOwnershipToAnswer(ctx, o.Store, &answer); err != nil {
+	if err := s.addOwnershipInfo(ctx, o.Store, &answer); err != nil {
 		return api.Result{}, err
 	}
 	answer.Position = cluster.PipelineState(s.records, m.Name).Position
@@ -223,7 +223,7 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = s.tryDeleteOldConsumerGroup(ctx, h, name, e.Generation)
 	}
-	s.dropQueryDepsIfUnsupported(ctx, name, r.Event)
+	s.dropUnsupportedDependencies(ctx, name, r.Event)
 	// Reindex with a changed definition only when all processes have it. During a deployment,
 	// processes with the old and the new config file would otherwise keep canceling each other's
 	// reindex. A new leader first waits until it has heard from every process, unless the store has

@@ -114,7 +114,7 @@ func (w *leaderFixture) expectFault(want string) {
 	}
 }
 
-func TestChangedStoreQuery_StartsReindexOnlyOnceAllProcessesHaveNewConfig(t *testing.T) {
+func TestReindex_WaitsUntilAllProcessesHaveNewQuery(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.expectFault("no process is running the store")
 	if got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("typo")}); got.Record.NewestIndex() != nil {
@@ -172,7 +172,7 @@ func TestStatus_HidesConsumerGroupsOfOldReindexes(t *testing.T) {
 	}
 }
 
-func TestReport_SkipsRaftWriteIfUnchanged(t *testing.T) {
+func TestUnchangedStatusReport_CausesNoRaftWrite(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "old")
 	before := w.raft.Status().Applied
@@ -315,7 +315,7 @@ func TestStatus_ReportsStaleStore(t *testing.T) {
 	w.expectFault("it was deleted, so search results are incomplete")
 }
 
-func TestChartSamples_SumWritesOfAllProcesses(t *testing.T) {
+func TestChartSamples_IncludeWritesOfAllProcesses(t *testing.T) {
 	w := newLeaderFixture(t)
 	for _, r := range []record.Report{
 		{Process: "1", Written: 500}, // written before this node became leader

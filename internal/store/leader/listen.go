@@ -49,12 +49,12 @@ func (s *Leader) LongPollAllStores(ctx context.Context, o api.AllStoresLongPoll)
 	timeout := time.NewTimer(wait.ClockAlignedPause(record.ReportEvery))
 	defer timeout.Stop()
 	announced := s.revisionChanged.Next()
-	answer := record.LongPollResponse{News: s.recordPollAndListChanges(o), Positions: map[string]source.Position{}}
+	answer := record.LongPollResponse{News: s.checkLongPollRevisions(o), Positions: map[string]source.Position{}}
 	for waiting := true; waiting && len(answer.News) == 0; {
 		select {
 		case <-announced:
 			announced = s.revisionChanged.Next()
-			answer.News = s.recordPollAndListChanges(o)
+			answer.News = s.checkLongPollRevisions(o)
 		case <-timeout.C:
 			waiting = false
 		case <-ctx.Done():
@@ -68,9 +68,9 @@ func (s *Leader) LongPollAllStores(ctx context.Context, o api.AllStoresLongPoll)
 	return result, err
 }
 
-// recordPollAndListChanges counts a long poll as a heartbeat for each store in it. It returns
+// checkLongPollRevisions counts a long poll as a heartbeat for each store in it. It returns
 // the current revision of each store whose revision differs from the one in the poll.
-func (s *Leader) recordPollAndListChanges(o api.AllStoresLongPoll) map[string]int64 {
+func (s *Leader) checkLongPollRevisions(o api.AllStoresLongPoll) map[string]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	differing, now := map[string]int64{}, time.Now()

@@ -47,7 +47,7 @@ func TestLongPoll_ReturnsOnStoreChangeOrTimeout(t *testing.T) {
 
 func (leaderRecords) Ready() error { return nil }
 
-func TestStoreLongPoll_CountsAsHeartbeatAndReturnsWhenProcessJoinsOrDies(t *testing.T) {
+func TestLongPoll_ReturnsWhenProcessJoinsOrDies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
 		s.storeStateAndLiveReports("search", &record.Report{Process: "dead"})

@@ -42,7 +42,7 @@ func (s *Leader) installationID(ctx context.Context) (string, error) {
 	s.installationMu.Lock()
 	defer s.installationMu.Unlock()
 	err := s.records.UpdateIndexOwnershipValue(ctx, installationKey, func(id string) string { return cmp.Or(id, rand.Text()) })
-	return s.records.IndexOwnershipValue(installationKey), cluster.MapNoLeaderToUnavailable(err)
+	return s.records.IndexOwnershipValue(installationKey), cluster.RefusalIfNoLeader(err)
 }
 
 // mayOverwriteForeignTarget reports whether an operator has allowed the store's new index to
@@ -61,13 +61,13 @@ func (s *Leader) allowOverwritingTarget(ctx context.Context, name, targetName st
 	}
 	err := s.records.UpdateIndexOwnershipValue(ctx, takeoverKey+name, func(string) string { return targetName })
 	s.wakeLongPolls(name)
-	return cluster.MapNoLeaderToUnavailable(err)
+	return cluster.RefusalIfNoLeader(err)
 }
 
-// addTargetOwnershipToAnswer tells a store process which installation id to record as the owner of
+// addOwnershipInfo tells a store process which installation id to record as the owner of
 // its target, and whether it may overwrite a target that someone else owns. It revokes that
 // permission once the store's index is live.
-func (s *Leader) addTargetOwnershipToAnswer(ctx context.Context, name string, answer *record.Answer) (err error) {
+func (s *Leader) addOwnershipInfo(ctx context.Context, name string, answer *record.Answer) (err error) {
 	if known := &answer.Record; known.Served != nil && known.Next == nil {
 		if err := s.allowOverwritingTarget(ctx, name, ""); err != nil {
 			return err

@@ -19,7 +19,7 @@ func TestInstallationID_SurvivesStoreDropAndRestart(t *testing.T) {
 	}
 }
 
-func TestTargetTakeover_IsApprovedOnceAndKeepsDeleteGuard(t *testing.T) {
+func TestTakeoverApproval_ExpiresOnceIndexIsLive(t *testing.T) {
 	for name, allow := range map[string]func(*leaderFixture, record.Report) error{
 		"store adopt": func(w *leaderFixture, r record.Report) error {
 			w.sendReport(r)

@@ -31,10 +31,10 @@ func (d *storeCoordinator) startFullBackfill(ctx context.Context, gen *record.Ge
 	return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { recordBackfill(gen, started[0].ID) })
 }
 
-// checkOrRestartBackfill returns the backfill with the given ID if it is done, an error if it is
+// pollBackfill returns the backfill with the given ID if it is done, an error if it is
 // stuck, and nil while it runs. It starts a new backfill if the ID is unknown: the backfill never
 // started, or was dropped from the list while no store process was running.
-func (d *storeCoordinator) checkOrRestartBackfill(ctx context.Context, gen *record.Generation, id uint64, recordBackfill func(*record.Generation, uint64)) (*backfill.Backfill, error) {
+func (d *storeCoordinator) pollBackfill(ctx context.Context, gen *record.Generation, id uint64, recordBackfill func(*record.Generation, uint64)) (*backfill.Backfill, error) {
 	all := d.pipeline.Backfills.View().Backfills
 	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == id })
 	if at < 0 {
@@ -55,11 +55,11 @@ func (d *storeCoordinator) checkOrRestartBackfill(ctx context.Context, gen *reco
 	return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
 }
 
-// backfillIfManyDocsRejected resends all rows if the target has rejected more documents than the
+// resendIfTooManyRejections resends all rows if the target has rejected more documents than the
 // Raft state can list, because the unlisted ones cannot be retried by ID. The listed ones are
 // retried periodically. The resend starts only once those retries have succeeded, which shows that
 // the cause is fixed.
-func (d *storeCoordinator) backfillIfManyDocsRejected(ctx context.Context, gen *record.Generation) error {
+func (d *storeCoordinator) resendIfTooManyRejections(ctx context.Context, gen *record.Generation) error {
 	if !gen.MoreRefused || len(gen.Refused) > 0 {
 		return nil
 	}
@@ -113,7 +113,7 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 	if gen == nil || gen.Resending || r.Verifiable || gen.Definition.Queue || gen.Definition.Hash != r.Definition.Hash {
 		return nil
 	}
-	now, event := time.Now().UTC().Truncate(time.Millisecond), &record.ReconciliationEvent{ID: gen.Passes.NextRunID()}
+	now, event := time.Now().UTC().Truncate(time.Millisecond), &record.ReconciliationEvent{ID: gen.Passes.CurrentOrNextRunID()}
 	if gen.Passes.Current == nil {
 		if !isTimeToResendAllRows(gen, cmp.Or(r.PassShare, record.DefaultReconcileShare), now) {
 			return nil
@@ -124,7 +124,7 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 		// mass delete limit.
 		return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Passes.Apply(event, now) })
 	}
-	b, err := d.checkOrRestartBackfill(ctx, gen, gen.Passes.Current.Backfill, func(gen *record.Generation, id uint64) {
+	b, err := d.pollBackfill(ctx, gen, gen.Passes.Current.Backfill, func(gen *record.Generation, id uint64) {
 		if gen.Passes.Current != nil {
 			gen.Passes.Current.Backfill = id
 		}

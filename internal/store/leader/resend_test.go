@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestBrokerChange_ResetsLiveAndNewIndexForBackfill(t *testing.T) {
+func TestBrokerChange_SchedulesBackfillOfEveryIndex(t *testing.T) {
 	known := record.Record{
 		Served: &record.Generation{Name: "1", Stage: record.Sent, Backfill: 4, Adopt: true},
 		Next:   &record.Generation{Name: "2", Stage: record.Backfilling, Backfill: 5},
@@ -32,7 +32,7 @@ func TestBrokerChange_ResetsLiveAndNewIndexForBackfill(t *testing.T) {
 	}
 }
 
-func TestStaleDocumentPurge_NeedsApprovalIfBackfillSentUnderHalfOfPreviousRows(t *testing.T) {
+func TestPurge_NeedsApprovalIfMostRowsAreGone(t *testing.T) {
 	for name, tt := range map[string]struct {
 		rows         int64
 		sweeps, asks bool
@@ -47,7 +47,7 @@ func TestStaleDocumentPurge_NeedsApprovalIfBackfillSentUnderHalfOfPreviousRows(t
 	}
 }
 
-func TestTableSnapshot_CountsAsLostIfEmbeddedKafkaRestartedAfterItBegan(t *testing.T) {
+func TestSnapshot_IsLostIfBrokerRestartsMidway(t *testing.T) {
 	start := time.Now()
 	for began, want := range map[time.Duration]bool{-time.Second: true, time.Second: false} {
 		view := &backfill.View{Backfills: []backfill.Backfill{

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestEmbeddedKafkaRestart_StoreSkipsRepairOnlyAfterCleanShutdown(t *testing.T) {
+func TestBrokerRestart_NeedsNoRepairAfterCleanShutdown(t *testing.T) {
 	for name, tt := range map[string]struct {
 		broker        string
 		stop          *record.CleanStop

@@ -120,7 +120,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 		one.Warnings = live[0].Warnings
 	}
 	warnIfQueryTablesUntracked(one, known, live)
-	lastError = cmp.Or(lastError, whyLiveIndexStale(one.Name, known))
+	lastError = cmp.Or(lastError, whyLiveIndexIsStale(one.Name, known))
 	switch {
 	case len(live) > 0 && storeDefinitionsDiffer(live):
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
@@ -147,8 +147,8 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	}
 }
 
-// whyLiveIndexStale returns why the documents that applications see are stale, or nil.
-func whyLiveIndexStale(name string, known *record.Record) error {
+// whyLiveIndexIsStale returns why the documents that applications see are stale, or nil.
+func whyLiveIndexIsStale(name string, known *record.Record) error {
 	newest, served := known.NewestIndex(), known.Served
 	switch {
 	case newest != nil && newest.HasLostData():

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestStatus_WarnsIfRedisStreamMayLackDeletesAfterDataLoss(t *testing.T) {
+func TestStatus_WarnsIfStreamMayHaveMissedDeletes(t *testing.T) {
 	began := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
 	gap, elsewhere := []api.Repair{{Pipeline: "shop", Table: "public.t"}}, []api.Repair{{Pipeline: "shop", Table: "public.other"}}
 	for name, test := range map[string]struct {

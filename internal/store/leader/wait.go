@@ -166,12 +166,12 @@ func isIndexFullyLoaded(gen *record.Generation) bool {
 // failIfStoreNeedsOperator returns an error if the store cannot catch up without an operator.
 func (w *catchUpWaiter) failIfStoreNeedsOperator(known *record.Record) error {
 	if hold := w.pendingApprovalFault(w.name, known); hold != nil {
-		return w.needsOperatorError(hold.What, hold.Fix)
+		return w.newNeedsOperatorError(hold.What, hold.Fix)
 	}
 	if m := w.pipelineOf(known); m != nil {
 		if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Paused || now.State == pipeline.Stopped {
 			fault := pipelineFault(&now)
-			return w.needsOperatorError(fault.What, fault.Fix)
+			return w.newNeedsOperatorError(fault.What, fault.Fix)
 		}
 	}
 	return nil
@@ -199,7 +199,7 @@ func pipelineFault(now *pipeline.Snapshot) *kafkasync.Fault {
 	return fault
 }
 
-func (w *catchUpWaiter) needsOperatorError(what, fix string) error {
+func (w *catchUpWaiter) newNeedsOperatorError(what, fix string) error {
 	return api.Refuse(api.Conflict, "store "+w.name+" cannot catch up automatically: "+what, "", fix)
 }
 

@@ -180,7 +180,7 @@ func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeli
 				// snapshot, because the store's own initial load or reindex has already sent all
 				// rows.
 			case !m.Backfills.Mode.ShouldStartBackfillFor(g):
-				return false, w.needsOperatorError(table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+table)
+				return false, w.newNeedsOperatorError(table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+table)
 			default:
 				closed = false
 			}
@@ -197,7 +197,7 @@ func (w *catchUpWaiter) awaitChangesSearchable(ctx context.Context) error {
 		err := w.pollUntil(ctx, "the purge of stale documents (sweep) after a backfill", func(known *record.Record) (bool, error) {
 			gen := known.Served
 			before = gen.Sweep
-			return gen.Sweep == gen.Swept || gen.Passes.BlocksStaleDocumentPurge() && gen.Definition.InPlace && !w.request.Strict, nil
+			return gen.Sweep == gen.Swept || gen.Passes.MustPostponePurge() && gen.Definition.InPlace && !w.request.Strict, nil
 		})
 		if err != nil {
 			return err

@@ -56,30 +56,30 @@ func (w *catchUpWaiter) awaitReconciliation(ctx context.Context, m *supervisor.P
 			return false, nil // an operator has confirmed the deletes
 		}
 		if id = cmp.Or(id, w.requestedReconciliationID()); id == 0 {
-			why, always := w.whyReconciliationNeeded(gen, m)
+			why, always := w.whyReconciliationIsNeeded(gen, m)
 			if w.skipped = ""; why == "" {
 				return true, nil
 			}
-			if w.request.Strict || w.isReconciliationQuick(known) {
+			if w.request.Strict || w.expectsQuickReconciliation(known) {
 				id, err = w.requestReconciliation(ctx, always)
 				return false, err
 			}
 			w.skipped = why
-		} else if gen.Passes.NextRunID() <= id {
+		} else if gen.Passes.CurrentOrNextRunID() <= id {
 			return false, nil
 		}
 		if n := gen.Passes.DeletesAwaitingApproval(); n > 0 {
 			hold := record.NewMassDeleteBlockedError(w.name, "the query no longer returns "+human.Pluralize(int(n), "document"))
-			return false, w.needsOperatorError(hold.What, hold.Fix)
+			return false, w.newNeedsOperatorError(hold.What, hold.Fix)
 		}
 		return true, nil
 	})
 }
 
-// whyReconciliationNeeded returns why documents may still be stale after the store has applied all
-// Kafka messages, or "". If needsNewRun is set, the caller must request a new reconciliation.
+// whyReconciliationIsNeeded returns why documents may still be stale after the store has applied
+// all Kafka messages, or "". If needsNewRun is set, the caller must request a new reconciliation.
 // Otherwise the one that is already requested or running is enough.
-func (w *catchUpWaiter) whyReconciliationNeeded(gen *record.Generation, m *supervisor.Pipeline) (why string, needsNewRun bool) {
+func (w *catchUpWaiter) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.Pipeline) (why string, needsNewRun bool) {
 	w.mu.Lock()
 	traced := w.state.traced
 	w.mu.Unlock()
@@ -97,12 +97,12 @@ func (w *catchUpWaiter) whyReconciliationNeeded(gen *record.Generation, m *super
 		// (gen.Passes.Regular) does not show that yet.
 		return "a table that the query reads is not captured", true
 	}
-	return gen.Passes.RequestedRunReason(), false
+	return gen.Passes.ReasonForRequestedRun(), false
 }
 
-// isReconciliationQuick reports whether a reconciliation is expected to take at most
+// expectsQuickReconciliation reports whether a reconciliation is expected to take at most
 // maxQuickReconciliation.
-func (w *catchUpWaiter) isReconciliationQuick(known *record.Record) bool {
+func (w *catchUpWaiter) expectsQuickReconciliation(known *record.Record) bool {
 	r, gen := w.reportOfProcessInCharge(known), known.Served
 	if r == nil || !r.Verifiable || r.Analyzed == nil {
 		return false
@@ -150,7 +150,7 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun b
 		if needsNewRun || p.Current == nil && p.Requested == nil {
 			gen.RequestReconciliation("'kafkasync store wait' needs all changes", source.Commit{})
 		}
-		if id = p.NextRunID(); p.Current != nil && p.Requested != nil {
+		if id = p.CurrentOrNextRunID(); p.Current != nil && p.Requested != nil {
 			id++
 		}
 		// Mark the reconciliation as urgent before the request is saved. Otherwise a store process

@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestWaitCommand_FailsForUnknownStoreOrBadTimeoutOrWhenTimeRunsOut(t *testing.T) {
+func TestWaitCommand_FailsOnBadRequestOrTimeout(t *testing.T) {
 	w := newLeaderFixture(t)
 	for want, o := range map[int]api.WaitForStore{
 		api.NotFound: {Store: "serach"},
@@ -48,7 +48,7 @@ func TestWaitCommand_SuggestsHowToBackfillMissedChanges(t *testing.T) {
 	}
 }
 
-func TestWaitCommand_SkipsPhasesAlreadyCoveredAndListsRejectedDocs(t *testing.T) {
+func TestWaitCommand_ListsRejectedDocuments(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "query")
 	w.editRecord(func(r *record.Record) {
@@ -88,7 +88,7 @@ func TestWaitCommand_WaitsOnlyForQuickReconciliation(t *testing.T) {
 	} {
 		last := &record.ReconciliationRun{PassProgress: record.PassProgress{Work: tt.pass}}
 		known := &record.Record{Rows: tt.rows, Served: &record.Generation{LoadWork: tt.load, Passes: record.ReconciliationState{Last: last}}}
-		if got := (&catchUpWaiter{Leader: w.Leader, name: "search"}).isReconciliationQuick(known); got != tt.want {
+		if got := (&catchUpWaiter{Leader: w.Leader, name: "search"}).expectsQuickReconciliation(known); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
 	}

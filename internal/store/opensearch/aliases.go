@@ -61,10 +61,10 @@ func (x *Index) updateAliases(ctx context.Context, actions []aliasAction) error 
 	return x.client.send(ctx, http.MethodPost, "/_aliases", map[string]any{"actions": actions}, nil)
 }
 
-// deferTemplateAliases removes the aliases that index templates have put on a new index.
+// postponeTemplateAliases removes the aliases that index templates have put on a new index.
 // It saves them in the index's _meta, so that MakeLive can add them back once the index is fully
 // loaded.
-func (x *Index) deferTemplateAliases(ctx context.Context, generation string) error {
+func (x *Index) postponeTemplateAliases(ctx context.Context, generation string) error {
 	index, err := x.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) err
 			continue
 		}
 		if !adopt {
-			if err := x.checkMayMoveAliasFrom(previous, own.name); err != nil {
+			if err := x.checkAliasMoveAllowed(previous, own.name); err != nil {
 				return err
 			}
 		}
@@ -134,12 +134,12 @@ func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) err
 	if err := x.Refresh(ctx, generation); err != nil {
 		return err
 	}
-	return x.updateAliases(ctx, append(x.buildAddAliasActions(own, wanted), actions...))
+	return x.updateAliases(ctx, append(x.actionsToAddAliases(own, wanted), actions...))
 }
 
-// checkMayMoveAliasFrom returns an error if moving the alias away from an index needs an operator's
+// checkAliasMoveAllowed returns an error if moving the alias away from an index needs an operator's
 // consent.
-func (x *Index) checkMayMoveAliasFrom(previous *indexInfo, own string) error {
+func (x *Index) checkAliasMoveAllowed(previous *indexInfo, own string) error {
 	const complete = "the new index is complete, but "
 	var what, effect string
 	switch {
@@ -182,9 +182,9 @@ func (x *Index) planAliasRemoval(previous *indexInfo, newAliases aliases) (actio
 	return actions
 }
 
-// buildAddAliasActions returns the actions that add the store's own alias and extraAliases to an
+// actionsToAddAliases returns the actions that add the store's own alias and extraAliases to an
 // index. It skips the aliases that the index already has.
-func (x *Index) buildAddAliasActions(index *indexInfo, extraAliases aliases) (actions []aliasAction) {
+func (x *Index) actionsToAddAliases(index *indexInfo, extraAliases aliases) (actions []aliasAction) {
 	all := aliases{x.alias: nil}
 	maps.Copy(all, extraAliases)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
@@ -223,7 +223,7 @@ func (x *Index) Watch(ctx context.Context, generation, next string) error {
 			return err
 		}
 	}
-	if err := x.updateAliases(ctx, x.buildAddAliasActions(own, own.plannedAliases().Aliases)); err != nil {
+	if err := x.updateAliases(ctx, x.actionsToAddAliases(own, own.plannedAliases().Aliases)); err != nil {
 		return fmt.Errorf("restoring the aliases of %s: %w", own.name, err)
 	}
 	return nil

@@ -81,7 +81,7 @@ func fieldsWithDecimals(documents [][]byte, columns []source.ResultColumn) map[s
 		document, _ := decodeObject(body) // nil where the query returns none
 		for _, c := range columns {
 			if c.Type == source.TypeUnknown {
-				collectNumberSamplesByField(all, c.Name, document[c.Name])
+				collectNumberSamples(all, c.Name, document[c.Name])
 			}
 		}
 	}
@@ -94,15 +94,15 @@ func fieldsWithDecimals(documents [][]byte, columns []source.ResultColumn) map[s
 	return fields
 }
 
-func collectNumberSamplesByField(all map[string]numberSamples, path string, value any) {
+func collectNumberSamples(all map[string]numberSamples, path string, value any) {
 	switch v := value.(type) {
 	case map[string]any:
 		for name, inner := range v {
-			collectNumberSamplesByField(all, path+"."+name, inner)
+			collectNumberSamples(all, path+"."+name, inner)
 		}
 	case []any:
 		for _, element := range v {
-			collectNumberSamplesByField(all, path, element)
+			collectNumberSamples(all, path, element)
 		}
 	case json.Number:
 		n := all[path]

@@ -103,7 +103,7 @@ func (x *Index) Create(ctx context.Context, generation string, owner store.Owner
 		}
 		fallthrough
 	case err == nil:
-		return x.deferTemplateAliases(ctx, generation)
+		return x.postponeTemplateAliases(ctx, generation)
 	case httpStatusOf(err) == http.StatusBadRequest:
 		return x.indexCreationError(err)
 	default:
@@ -141,10 +141,10 @@ func (x *Index) indexCreationError(err error) error {
 	return fault
 }
 
-// NameAvoidingDataStreams returns name, with the prefix "search_" if needed. Without the prefix,
+// AvoidDataStreamName returns name, with the prefix "search_" if needed. Without the prefix,
 // the indexes of an alias such as "logs" would match one of Elasticsearch's built-in templates for
 // data streams.
-func NameAvoidingDataStreams(name string) string {
+func AvoidDataStreamName(name string) string {
 	first, _, _ := strings.Cut(name, "-")
 	if slices.Contains([]string{"logs", "metrics", "synthetics", "traces"}, first) {
 		return "search_" + name
@@ -264,5 +264,5 @@ func (x *Index) TryWrite(ctx context.Context, doc store.Document) (err error) {
 	if err != nil {
 		return err
 	}
-	return x.checkVectorsKeptInSource(ctx, generation, &doc)
+	return x.checkVectorsCanBeReadBack(ctx, generation, &doc)
 }

@@ -87,8 +87,8 @@ type hit struct {
 	} `json:"fields"`
 }
 
-func (h *hit) storedVersionAndHash() store.Stored {
-	return parseStoredVersionAndHash(h.Version, h.Fields.V[0], h.Fields.H[0])
+func (h *hit) versionAndHash() store.Stored {
+	return parseVersionAndHash(h.Version, h.Fields.V[0], h.Fields.H[0])
 }
 
 // List implements store.Reader. It uses a scroll, the only way to page through a whole index that
@@ -146,7 +146,7 @@ func (x *Index) DocumentHashes(ctx context.Context, generation string, ids []str
 	found, ok, err := x.searchDocValues(ctx, generation, ids, map[string]any{"_source": false})
 	hashes := make(map[string]uint64, len(ids))
 	for i := range found {
-		hashes[found[i].ID] = found[i].storedVersionAndHash().Hash
+		hashes[found[i].ID] = found[i].versionAndHash().Hash
 	}
 	if ok || err != nil {
 		return hashes, err
@@ -164,7 +164,7 @@ func (x *Index) ListHashes(ctx context.Context, generation string, ids []string)
 	found, _, err := x.searchDocValues(ctx, generation, ids, map[string]any{"stored_fields": "_none_"})
 	stored := make([]store.Stored, len(found))
 	for i := range found {
-		stored[i] = found[i].storedVersionAndHash()
+		stored[i] = found[i].versionAndHash()
 	}
 	return stored, err
 }
@@ -190,11 +190,11 @@ func (x *Index) hasDocValues(ctx context.Context, generation string) (bool, erro
 	return known.present, nil
 }
 
-// parseStoredVersionAndHash returns a document's version and content hash. kafkasync stores
+// parseVersionAndHash returns a document's version and content hash. kafkasync stores
 // ownVersion and hash inside each document that it writes. If the engine's _version differs from
 // ownVersion, another program has changed the document since, so the hash is outdated and 0 is
 // returned for it.
-func parseStoredVersionAndHash(engineVersion, ownVersion int64, hash string) store.Stored {
+func parseVersionAndHash(engineVersion, ownVersion int64, hash string) store.Stored {
 	stored := store.Stored{Version: engineVersion}
 	if ownVersion == engineVersion {
 		stored.Hash, _ = strconv.ParseUint(hash, hashBase, 64) // 0 if kafkasync did not write it
@@ -240,7 +240,7 @@ func (x *Index) DocumentVersions(ctx context.Context, generation string, ids []s
 			} `json:"kafkasync"`
 		}
 		_ = json.Unmarshal(source, &fields) // a document of another program has no hash
-		stored[id] = parseStoredVersionAndHash(version, fields.Kafkasync.V, fields.Kafkasync.H)
+		stored[id] = parseVersionAndHash(version, fields.Kafkasync.V, fields.Kafkasync.H)
 	})
 }
 

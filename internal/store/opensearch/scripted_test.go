@@ -180,7 +180,7 @@ func TestCreate_SuggestsFixForPermissionAndDataStreamErrors(t *testing.T) {
 			t.Errorf("got %v, want %q", err, fix)
 		}
 	}
-	if got := NameAvoidingDataStreams("logs") + " " + NameAvoidingDataStreams("logs_2026"); got != "search_logs logs_2026" {
+	if got := AvoidDataStreamName("logs") + " " + AvoidDataStreamName("logs_2026"); got != "search_logs logs_2026" {
 		t.Errorf("got %q, want only the name of a built-in template changed", got)
 	}
 }

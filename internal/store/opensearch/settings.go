@@ -90,7 +90,7 @@ func (x *Index) Settings() string { return string(x.settings) }
 func (x *Index) buildCreateIndexBody() map[string]any {
 	body, _ := decodeObject(x.settings) // readSettings has validated it
 	for key, value := range body {
-		if inner, ok := value.(map[string]any); ok && len(body) == 1 && !isIndexBodySection(key) && slices.ContainsFunc(slices.Collect(maps.Keys(inner)), isIndexBodySection) {
+		if inner, ok := value.(map[string]any); ok && len(body) == 1 && !isCreateIndexKey(key) && slices.ContainsFunc(slices.Collect(maps.Keys(inner)), isCreateIndexKey) {
 			body = inner
 			delete(ensureChildObject(body, "aliases"), key+writeSuffix)
 			break
@@ -107,7 +107,7 @@ func (x *Index) buildCreateIndexBody() map[string]any {
 	return body
 }
 
-func isIndexBodySection(key string) bool {
+func isCreateIndexKey(key string) bool {
 	return key == "settings" || key == "mappings" || key == "aliases"
 }
 

@@ -87,8 +87,8 @@ func (x *Index) ListDocsAwaitingEmbedding(ctx context.Context, generation string
 	return ids, result.Hits.Total.Value, nil
 }
 
-// checkVectorsKeptInSource checks that the vectors of a written document can be read back.
-func (x *Index) checkVectorsKeptInSource(ctx context.Context, generation string, doc *store.Document) error {
+// checkVectorsCanBeReadBack checks that the vectors of a written document can be read back.
+func (x *Index) checkVectorsCanBeReadBack(ctx context.Context, generation string, doc *store.Document) error {
 	for _, v := range doc.Vectors {
 		stored, err := x.Vectors(ctx, generation, []string{doc.ID}, []string{v.Field})
 		if err != nil {

@@ -24,7 +24,7 @@ func TestVectors_AreKeptInTheDocument(t *testing.T) {
 		settings = opensearch.InitialIndexSettingsJSON(nil, opensearch.VectorField{Name: storetest.VectorField, Dimensions: 3, Elasticsearch: true})
 	}
 	e := openWithVectors(t, settings)
-	storetest.RunVectorTests(t, e.Target(), storetest.DocumentWithNameField)
+	storetest.RunVectorTests(t, e.Target(), storetest.SampleDocument)
 	must(t, e.MakeLive(t.Context(), "20261121-103000", false))
 	found, err := e.CheckMapping(t.Context())
 	if err != nil || (len(found) == 0) != searchable {
@@ -39,9 +39,9 @@ func TestVectors_AreKeptInTheDocument(t *testing.T) {
 	}
 }
 
-func TestTrialWrite_FailsIfMappingExcludesVectorsFromStoredSource(t *testing.T) {
+func TestTryWrite_FailsIfVectorsCannotBeReadBack(t *testing.T) {
 	e := openWithVectors(t, `{"mappings": {"_source": {"excludes": ["embedding"]}}}`)
-	doc := storetest.DocumentWithNameField("1", 1)
+	doc := storetest.SampleDocument("1", 1)
 	doc.Vectors = []store.Vector{{Field: storetest.VectorField, Values: []byte("[0.5]"), Source: "a"}}
 	requireContains(t, e.TryWrite(t.Context(), doc), "does not return the stored vector")
 }

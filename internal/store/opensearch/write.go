@@ -76,7 +76,7 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []store.D
 	}
 	err := x.sendBulk(ctx, generation, body, rejections)
 	if err == nil && len(docs) > 1 {
-		return x.retryDocsRejectedByMLModel(ctx, generation, docs, rejections)
+		return x.retryModelRejectionsOneByOne(ctx, generation, docs, rejections)
 	}
 	if httpStatusOf(err) != http.StatusRequestEntityTooLarge {
 		return err
@@ -96,9 +96,9 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []store.D
 // (opensearch-project/ml-commons issue 2249).
 type modelError struct{ error }
 
-// retryDocsRejectedByMLModel resends, one per request, the documents that a remote model has
+// retryModelRejectionsOneByOne resends, one per request, the documents that a remote model has
 // rejected in a bulk request.
-func (x *Index) retryDocsRejectedByMLModel(ctx context.Context, generation string, docs []store.Document, rejections map[string]error) error {
+func (x *Index) retryModelRejectionsOneByOne(ctx context.Context, generation string, docs []store.Document, rejections map[string]error) error {
 	for i := range docs {
 		if _, ok := errors.AsType[modelError](rejections[docs[i].ID]); !ok {
 			continue

@@ -124,14 +124,14 @@ func (t *target) cachedLayout(ctx context.Context) (*columnLayout, error) {
 // In the SQL below, t is the target table and d holds the documents, whose columns c0, c1, ...
 // correspond to columnLayout.columns.
 
-func tableColumnRef(_ int, c column) string { return "t." + quoteName(c.Name) }
+func tableColumnSQL(_ int, c column) string { return "t." + quoteName(c.Name) }
 
-func batchRowColumnRef(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Unlimited) }
+func documentColumnSQL(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Unlimited) }
 
-// keyTextSQL returns the SQL expression that turns a primary key into one text value. That text is
-// the key of NAME_versions, the side table with each row's version. Postgres does the formatting,
-// so a table row and a document ID give the same text.
-func (l *columnLayout) keyTextSQL(ref func(int, column) string) string {
+// keyAsTextSQL returns the SQL expression that turns a primary key into one text value. That text
+// is the key of NAME_versions, the side table with each row's version. Postgres does the
+// formatting, so a table row and a document ID give the same text.
+func (l *columnLayout) keyAsTextSQL(ref func(int, column) string) string {
 	text := joinFormatted(l.key, func(i int, c column) string {
 		if l.kinds[i] == source.Float { // adding 0 turns -0 into 0, as in a document ID
 			return "(" + ref(i, c) + " + 0)::text"
@@ -144,15 +144,15 @@ func (l *columnLayout) keyTextSQL(ref func(int, column) string) string {
 	return "(" + text + ` COLLATE "C")`
 }
 
-// keyJoinSQL returns the condition that joins the target table (alias t) with the documents (alias
-// d) by primary key. It also compares the keys as text, because the index may treat the keys of two
-// documents as equal, such as A and a in a citext column.
-func (l *columnLayout) keyJoinSQL() string {
+// joinOnKeySQL returns the condition that joins the target table (alias t) with the documents
+// (alias d) by primary key. It also compares the keys as text, because the index may treat the keys
+// of two documents as equal, such as A and a in a citext column.
+func (l *columnLayout) joinOnKeySQL() string {
 	var all strings.Builder
 	for i, c := range l.key {
-		fmt.Fprintf(&all, "%s::%s %s %s AND ", tableColumnRef(i, c), c.Unlimited, c.Equals, batchRowColumnRef(i, c))
+		fmt.Fprintf(&all, "%s::%s %s %s AND ", tableColumnSQL(i, c), c.Unlimited, c.Equals, documentColumnSQL(i, c))
 	}
-	return all.String() + l.keyTextSQL(tableColumnRef) + " = " + l.keyTextSQL(batchRowColumnRef)
+	return all.String() + l.keyAsTextSQL(tableColumnSQL) + " = " + l.keyAsTextSQL(documentColumnSQL)
 }
 
 // rowAsTextSQL returns an expression that casts the written columns to one text value.

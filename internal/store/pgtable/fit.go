@@ -31,7 +31,7 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 				return err
 			}
 			defer func() { _ = tx.Rollback(ctx) }() // closes the connection if it fails
-			_, err = tx.Exec(ctx, "WITH d AS ("+l.selectBatchRowsSQL(1)+") "+t.upsertSQL(l, ""), args...)
+			_, err = tx.Exec(ctx, "WITH d AS ("+l.batchAsRowsSQL(1)+") "+t.upsertSQL(l, ""), args...)
 			return err
 		})
 	}
@@ -86,7 +86,7 @@ func (t *target) checkSchema(ctx context.Context, sample ...store.Vector) (l *co
 		case a.Kind != "r" && a.Kind != "p":
 			return &kafkasync.Fault{Class: kafkasync.Wait, What: "it is not an ordinary table", Fix: "set the store's postgres.table to another name"}
 		case a.Usage: // names cannot be resolved otherwise
-			if l, err = t.checkTable(ctx, conn, &p, columns); err != nil {
+			if l, err = t.checkTableFitsQuery(ctx, conn, &p, columns); err != nil {
 				return err
 			}
 		}
@@ -197,8 +197,9 @@ func (t *target) checkPrivileges(p *schemaProblems, a rolePrivileges) {
 	}
 }
 
-// checkTable compares an existing table with the query, and returns the layout for the query.
-func (t *target) checkTable(ctx context.Context, conn *pgx.Conn, p *schemaProblems, query []source.ResultColumn) (*columnLayout, error) {
+// checkTableFitsQuery compares an existing table with the query, and returns the layout for the
+// query.
+func (t *target) checkTableFitsQuery(ctx context.Context, conn *pgx.Conn, p *schemaProblems, query []source.ResultColumn) (*columnLayout, error) {
 	table, err := t.readColumns(ctx, conn)
 	if err != nil {
 		return nil, err

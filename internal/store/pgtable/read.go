@@ -46,16 +46,16 @@ func (t *target) readRows(ctx context.Context, ids []string, withValues bool, vi
 	if err != nil {
 		return t.wrapWithRemedy("reading", err)
 	}
-	return t.wrapWithRemedy("reading", t.bisectOnBadRow(ctx, l, bodylessDocuments(ids, 0), func(l *columnLayout, docs []store.Document) error {
+	return t.wrapWithRemedy("reading", t.runIsolatingBadRows(ctx, l, newDeletes(ids, 0), func(l *columnLayout, docs []store.Document) error {
 		keys, err := t.keyArgs(l, docs)
 		if err != nil {
 			return err
 		}
 		var texts string
 		if withValues {
-			texts = joinFormatted(l.values, columnTextOutputSQL)
+			texts = joinFormatted(l.values, columnAsTextSQL)
 		}
-		sql := fmt.Sprintf(readSQL, l.unnestKeysSQL(1), columnAliases(l.key), l.rowDigestSQL(tableColumnRef), texts, t.table, l.keyJoinSQL(), t.versionsTable(), l.keyTextSQL(batchRowColumnRef))
+		sql := fmt.Sprintf(readSQL, l.unnestKeysSQL(1), columnAliases(l.key), l.rowDigestSQL(tableColumnSQL), texts, t.table, l.joinOnKeySQL(), t.versionsTable(), l.keyAsTextSQL(documentColumnSQL))
 		return t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 			var n, hash int64
 			var row storedRow
@@ -70,11 +70,11 @@ func (t *target) readRows(ctx context.Context, ids []string, withValues bool, vi
 	}, func(store.Document, error) {})) // ignore an invalid key: no row can have it
 }
 
-// columnTextOutputSQL returns an SQL expression that formats a column the way Postgres prints it.
+// columnAsTextSQL returns an SQL expression that formats a column the way Postgres prints it.
 // It uses concat, because a cast to text can give a different result, such as "true" instead of
 // "t".
-func columnTextOutputSQL(i int, c column) string {
-	return fmt.Sprintf("CASE WHEN num_nulls(%s) = 0 THEN concat(%[1]s) END", tableColumnRef(i, c))
+func columnAsTextSQL(i int, c column) string {
+	return fmt.Sprintf("CASE WHEN num_nulls(%s) = 0 THEN concat(%[1]s) END", tableColumnSQL(i, c))
 }
 
 // DocumentVersions implements store.VersionReader.
@@ -134,7 +134,7 @@ func (t *target) List(ctx context.Context, _ string, belowVersion int64, pageTok
 	if err != nil {
 		return nil, "", t.wrapWithRemedy(doing, err)
 	}
-	sql, to := fmt.Sprintf(listSQL, joinFormatted(l.key, columnTextOutputSQL), t.table, t.versionsTable(), l.keyTextSQL(tableColumnRef)), from+listBlocks
+	sql, to := fmt.Sprintf(listSQL, joinFormatted(l.key, columnAsTextSQL), t.table, t.versionsTable(), l.keyAsTextSQL(tableColumnSQL)), from+listBlocks
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		var blocks int64
 		if err := conn.QueryRow(ctx, blocksSQL, t.table).Scan(&blocks); err != nil {

@@ -40,9 +40,9 @@ func bodyWithVectors(d *store.Document) []byte {
 	return append(body, '}')
 }
 
-// encodeBodyForWriteFunction returns the JSON that is passed to the SQL function that writes a
+// bodyWithVectorsAndMetadata returns the JSON that is passed to the SQL function that writes a
 // batch (see writeBody): the document's fields, its vectors, and the vectors' metadata.
-func encodeBodyForWriteFunction(d *store.Document) []byte {
+func bodyWithVectorsAndMetadata(d *store.Document) []byte {
 	body := bodyWithVectors(d)
 	if len(d.Vectors) == 0 {
 		return body

@@ -22,7 +22,7 @@ func TestVectors_AreKeptInAColumn(t *testing.T) {
 		t.Errorf("got %s, want the extension, and the column with its dimensions", got)
 	}
 	db.exec("CREATE TABLE v (id text PRIMARY KEY, name text, embedding text)")
-	storetest.RunVectorTests(t, target, storetest.DocumentWithNameField)
+	storetest.RunVectorTests(t, target, storetest.SampleDocument)
 	db.requireResult("SELECT string_agg(coalesce(embedding, 'none'), ' ' ORDER BY id) FROM v", "none [1.0,2.0,3.0] [3.0,2.0,1.0]")
 
 	db.exec("UPDATE v SET embedding = '[0,0,0]' WHERE id = '4'")

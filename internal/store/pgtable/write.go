@@ -56,9 +56,9 @@ END`
 func (t *target) buildWriteFunction(l *columnLayout) (name, definition string) {
 	body := strings.NewReplacer(
 		"{lock}", fmt.Sprint(t.lockID), "{fill}", t.generationTableName(), "{versions}", t.versionsTable(), "{table}", t.table,
-		"{documents}", l.selectBatchRowsSQL(2), "{upsert}", t.upsertSQL(l, "JOIN won ON won.key = d.key WHERE d.hash IS NOT NULL"),
+		"{documents}", l.batchAsRowsSQL(2), "{upsert}", t.upsertSQL(l, "JOIN won ON won.key = d.key WHERE d.hash IS NOT NULL"),
 		"{digest}", l.rowDigestSQL(func(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Type) }),
-		"{keys}", l.unnestKeysSQL(6), "{aliases}", columnAliases(l.key), "{key}", l.keyTextSQL(batchRowColumnRef), "{same}", l.keyJoinSQL(),
+		"{keys}", l.unnestKeysSQL(6), "{aliases}", columnAliases(l.key), "{key}", l.keyAsTextSQL(documentColumnSQL), "{same}", l.joinOnKeySQL(),
 	).Replace(writeBody)
 	name = t.prefix + "_write_" + shortHash(body)
 	// Force custom plans: a generic plan that was cached while the table was empty would keep
@@ -68,9 +68,9 @@ func (t *target) buildWriteFunction(l *columnLayout) (name, definition string) {
 		name, strings.Repeat(", text[]", len(l.key)), quoteText(body))
 }
 
-// selectBatchRowsSQL returns a query that turns the SQL parameters built by batchArgs into one
+// batchAsRowsSQL returns a query that turns the SQL parameters built by batchArgs into one
 // typed row per document. firstParam is the number of the first placeholder, such as 2 for $2.
-func (l *columnLayout) selectBatchRowsSQL(firstParam int) string {
+func (l *columnLayout) batchAsRowsSQL(firstParam int) string {
 	typed := joinFormatted(l.columns, func(i int, c column) string {
 		// A deleted document has no fields, so its key columns fall back to the values from its ID.
 		if c.KeyOrder > 0 {
@@ -81,7 +81,7 @@ func (l *columnLayout) selectBatchRowsSQL(firstParam int) string {
 	return fmt.Sprintf(`SELECT d.id COLLATE "C" AS id, d.version, d.hash, d.sources, d.pending, %s AS key, %s
 		FROM ROWS FROM (unnest($%d::text[]), unnest($%d::bigint[]), unnest($%d::bigint[]), %s, json_to_recordset($%d::json) AS (%s, `+sourcesField+` text, `+pendingField+` boolean))
 		d (id, version, hash, %s, %s, sources, pending)`,
-		l.keyTextSQL(batchRowColumnRef), typed, firstParam, firstParam+1, firstParam+2, l.unnestKeysSQL(firstParam+4), firstParam+3,
+		l.keyAsTextSQL(documentColumnSQL), typed, firstParam, firstParam+1, firstParam+2, l.unnestKeysSQL(firstParam+4), firstParam+3,
 		joinFormatted(l.columns, func(_ int, c column) string { return quoteName(c.Name) + " text" }),
 		columnAliases(l.key), joinFormatted(l.columns, func(i int, _ column) string { return fmt.Sprint("field", i) }))
 }
@@ -93,7 +93,7 @@ func (t *target) upsertSQL(l *columnLayout, filter string) string {
 	excluded := func(_ int, c column) string { return "excluded." + quoteName(c.Name) }
 	return fmt.Sprintf("INSERT INTO %s AS t (%s) SELECT %s FROM d %s ON CONFLICT (%s) DO UPDATE SET (%[2]s) = ROW(%[6]s) WHERE %s <> %s",
 		t.table, joinFormatted(l.columns, name), joinFormatted(l.columns, func(i int, _ column) string { return fmt.Sprint("d.c", i) }), filter,
-		joinFormatted(l.key, name), joinFormatted(l.columns, excluded), l.rowAsTextSQL(tableColumnRef), l.rowAsTextSQL(excluded))
+		joinFormatted(l.key, name), joinFormatted(l.columns, excluded), l.rowAsTextSQL(tableColumnSQL), l.rowAsTextSQL(excluded))
 }
 
 // badKeyError is the error for an ID that no row of the table can have.
@@ -143,7 +143,7 @@ func (t *target) batchArgs(l *columnLayout, docs []store.Document) ([]any, error
 			bodies.WriteString("{}")
 			continue
 		}
-		bodies.Write(encodeBodyForWriteFunction(d))
+		bodies.Write(bodyWithVectorsAndMetadata(d))
 		hashes[i] = new(int64(d.ContentHashForTarget()))
 	}
 	bodies.WriteByte(']')
@@ -162,7 +162,7 @@ func (t *target) Write(ctx context.Context, generation string, docs []store.Docu
 	}
 	rejected := map[string]error{}
 	if err == nil {
-		err = t.bisectOnBadRow(ctx, l, docs, func(l *columnLayout, docs []store.Document) error {
+		err = t.runIsolatingBadRows(ctx, l, docs, func(l *columnLayout, docs []store.Document) error {
 			return t.callWriteFunction(ctx, l, generation, docs)
 		},
 			func(d store.Document, why error) {
@@ -197,10 +197,10 @@ func (t *target) callWriteFunction(ctx context.Context, l *columnLayout, generat
 	})
 }
 
-// bisectOnBadRow passes the documents to runStatement. One bad value fails the whole SQL statement.
-// In that case bisectOnBadRow splits the batch in halves recursively, and passes each document that
-// fails on its own to the reject callback.
-func (t *target) bisectOnBadRow(ctx context.Context, l *columnLayout, docs []store.Document, runStatement func(*columnLayout, []store.Document) error,
+// runIsolatingBadRows passes the documents to runStatement. One bad value fails the whole SQL
+// statement. In that case runIsolatingBadRows splits the batch in halves recursively, and passes
+// each document that fails on its own to the reject callback.
+func (t *target) runIsolatingBadRows(ctx context.Context, l *columnLayout, docs []store.Document, runStatement func(*columnLayout, []store.Document) error,
 	reject func(store.Document, error),
 ) error {
 	if len(docs) == 0 {
@@ -277,7 +277,7 @@ func (t *target) DeleteBelowVersion(ctx context.Context, generation string, vers
 		if err != nil {
 			return err
 		}
-		rejected, err := t.Write(ctx, generation, bodylessDocuments(ids, version-1))
+		rejected, err := t.Write(ctx, generation, newDeletes(ids, version-1))
 		for id, why := range rejected {
 			return t.wrapWithRemedy("deleting the row "+id+" from", why)
 		}
@@ -287,6 +287,6 @@ func (t *target) DeleteBelowVersion(ctx context.Context, generation string, vers
 	}
 }
 
-func bodylessDocuments(ids []string, version int64) []store.Document {
+func newDeletes(ids []string, version int64) []store.Document {
 	return slicesx.Map(ids, func(id string) store.Document { return store.Document{ID: id, Version: version} })
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestChangeToQueryTablesOrViews_RequestsOneFullIndexComparison(t *testing.T) {
+func TestSchemaChange_TriggersOneReconciliation(t *testing.T) {
 	gen := &record.Generation{Stage: record.Created, Trace: &source.Trace{Fingerprint: "a"}}
 	for _, step := range []struct {
 		name, regular string

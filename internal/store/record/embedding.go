@@ -84,9 +84,9 @@ type EmbedCounts struct {
 	Cut      uint64 `json:"cut"`      // embedded texts that were longer than max_bytes
 }
 
-// AddDelta adds the growth of a process's counters between two reports. The counters restart
+// AddDifference adds the growth of a process's counters between two reports. The counters restart
 // from 0 at a reload.
-func (c *EmbedCounts) AddDelta(before, now EmbedCounts) {
+func (c *EmbedCounts) AddDifference(before, now EmbedCounts) {
 	if now.Tokens < before.Tokens || now.Embedded < before.Embedded || now.Reused < before.Reused || now.Cut < before.Cut {
 		before = EmbedCounts{}
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestEmbeddingModelChange_IsReportedOnlyIfItOverwritesLiveVectors(t *testing.T) {
+func TestEmbeddingModelChange_IsReportedIfLiveVectorsWouldBeOverwritten(t *testing.T) {
 	old := record.Embed{To: "v", Model: "old"}
 	for name, c := range map[string]struct {
 		embeds          []record.Embed
@@ -33,8 +33,8 @@ func TestEmbeddingModelChange_IsReportedOnlyIfItOverwritesLiveVectors(t *testing
 
 func TestEmbeddingCounters_SurviveConfigReload(t *testing.T) {
 	var total record.EmbedCounts
-	total.AddDelta(record.EmbedCounts{Tokens: 5}, record.EmbedCounts{Tokens: 9, Reused: 1})
-	total.AddDelta(record.EmbedCounts{Tokens: 9, Reused: 1}, record.EmbedCounts{Tokens: 2, Reused: 3})
+	total.AddDifference(record.EmbedCounts{Tokens: 5}, record.EmbedCounts{Tokens: 9, Reused: 1})
+	total.AddDifference(record.EmbedCounts{Tokens: 9, Reused: 1}, record.EmbedCounts{Tokens: 2, Reused: 3})
 	if want := (record.EmbedCounts{Tokens: 6, Reused: 4}); total != want {
 		t.Errorf("got %+v, want %+v", total, want)
 	}

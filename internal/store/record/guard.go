@@ -54,10 +54,10 @@ func (g *DeleteGuard) AllowsDeleting(n, remaining int64) bool {
 	return !WouldDeleteOverHalf(g.Peak, max(g.Peak-g.Deleted-n, remaining), MinDocsForDeleteLimit)
 }
 
-// DeleteGuardForNewScan returns the mass delete counters for a new scan of a target that now has
+// CurrentDeleteGuard returns the mass delete counters for a new scan of a target that now has
 // the given number of documents. The counters restart after 24 hours, unless deletes are awaiting
 // approval.
-func (p *ReconciliationState) DeleteGuardForNewScan(now time.Time, documents int64) DeleteGuard {
+func (p *ReconciliationState) CurrentDeleteGuard(now time.Time, documents int64) DeleteGuard {
 	g := p.Guard
 	if now.Sub(g.Since) >= 24*time.Hour && p.DeletesAwaitingApproval() == 0 {
 		g = DeleteGuard{Since: now}

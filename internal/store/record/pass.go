@@ -136,9 +136,9 @@ func (p *ReconciliationState) AbortCurrentRun() {
 	p.Current = nil
 }
 
-// RequestedRunReason returns the reason for the requested reconciliation that is running or
+// ReasonForRequestedRun returns the reason for the requested reconciliation that is running or
 // waiting to start; "" if there is none.
-func (p *ReconciliationState) RequestedRunReason() string {
+func (p *ReconciliationState) ReasonForRequestedRun() string {
 	switch {
 	case p.Requested != nil:
 		return p.Requested.Why
@@ -155,8 +155,9 @@ func (p *ReconciliationState) IsRunDue(now time.Time) bool {
 	return wanted && p.Current == nil && (p.Last == nil || p.Repair || now.Sub(p.Last.Ended) >= MinReconciliationPause)
 }
 
-// NextRunID returns the ID of the running reconciliation, or of the next one if none is running.
-func (p *ReconciliationState) NextRunID() int {
+// CurrentOrNextRunID returns the ID of the running reconciliation, or of the next one if none is
+// running.
+func (p *ReconciliationState) CurrentOrNextRunID() int {
 	if p.Last == nil {
 		return 1
 	}
@@ -174,11 +175,11 @@ func (p *ReconciliationState) DeletesAwaitingApproval() (n int64) {
 	return n
 }
 
-// BlocksStaleDocumentPurge reports whether a write-only target must postpone the purge of the
+// MustPostponePurge reports whether a write-only target must postpone the purge of the
 // documents that a backfill did not resend. If the table was emptied by mistake, the purge would
 // delete everything. So it waits until the backfill's row count is known, and any mass delete is
 // approved.
-func (p *ReconciliationState) BlocksStaleDocumentPurge() bool {
+func (p *ReconciliationState) MustPostponePurge() bool {
 	return p.Current != nil || p.DeletesAwaitingApproval() > 0
 }
 
@@ -186,7 +187,7 @@ func (p *ReconciliationState) BlocksStaleDocumentPurge() bool {
 // event, and an event of any reconciliation but the current one.
 func (p *ReconciliationState) Apply(e *ReconciliationEvent, now time.Time) {
 	switch {
-	case e.ID != p.NextRunID():
+	case e.ID != p.CurrentOrNextRunID():
 	case e.Progress == nil && p.Current == nil:
 		p.startRun(e, now)
 	case e.Progress == nil, p.Current == nil, !e.Began.IsZero() && !e.Began.Equal(p.Current.Began):
@@ -213,5 +214,5 @@ func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
 	} else if p.Regular == "" && p.DeletesAwaitingApproval() > 0 {
 		pass.Why = "the delete guard is withholding deletes"
 	}
-	p.Current, p.Requested, p.Guard = pass, nil, p.DeleteGuardForNewScan(now, e.Documents)
+	p.Current, p.Requested, p.Guard = pass, nil, p.CurrentDeleteGuard(now, e.Documents)
 }

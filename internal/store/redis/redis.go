@@ -123,7 +123,7 @@ func (t *target) versionsKey() string     { return t.prefix + metadataKeyPrefix 
 // TryWrite implements store.Writer. Redis accepts any document, so it checks the key, the
 // privileges, and that Redis does not evict documents.
 func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
-	if err := rejectReservedID(doc.ID); err != nil {
+	if err := checkIDNotReserved(doc.ID); err != nil {
 		return err
 	}
 	info, err := t.client.InfoMap(ctx).Result()
@@ -153,7 +153,7 @@ func policyEvictsKeysWithoutTTL(policy string) bool {
 	return policy != "" && policy != "noeviction" && !strings.HasPrefix(policy, "volatile-")
 }
 
-func rejectReservedID(id string) error {
+func checkIDNotReserved(id string) error {
 	if strings.HasPrefix(id, metadataKeyPrefix) {
 		return fmt.Errorf("the document's id begins with %q, which is reserved for the store's version keys", metadataKeyPrefix)
 	}

@@ -80,7 +80,7 @@ func TestTarget_Conformance(t *testing.T) {
 	})
 }
 
-func TestWrite_StoresPlainJSONAndExpiresOnlyTombstones(t *testing.T) {
+func TestWrite_StoresDocumentsAsPlainJSONWithoutTTL(t *testing.T) {
 	target, _, client := newFilledTarget(t)
 	must(t, write(t, target, doc("1", 2), store.Document{ID: "2", Version: 2}))
 	must(t, target.Writer.TryWrite(t.Context(), doc("3", 2)))
@@ -122,7 +122,7 @@ func TestWrite_RejectsReservedID(t *testing.T) {
 	}
 }
 
-func TestReader_DetectsEditsByOtherProgramsAndKeepsTheirKeys(t *testing.T) {
+func TestReader_DetectsEditsByOtherPrograms(t *testing.T) {
 	target, _, client := newFilledTarget(t)
 	must(t, write(t, target, doc("changed", 2), doc("deleted", 2)))
 	must(t, client.MSet(t.Context(), "p:changed", "{}", "p:foreign", doc("", 0).Body).Err())
@@ -183,7 +183,7 @@ func TestDataLossCheck_DetectsSingleWriteLostInRedisCrash(t *testing.T) {
 	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation+"0", 0, 0))
 }
 
-func TestPreflightCheck_ReportsKeyEvictionOutOfMemoryReplicaAndServerDown(t *testing.T) {
+func TestPreflightCheck_ReportsUnusableServer(t *testing.T) {
 	target, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	try := func(settings ...any) error {

@@ -213,7 +213,7 @@ func (t *target) Write(ctx context.Context, generation string, docs []store.Docu
 		args := []any{int(tombstoneTTL.Seconds())}
 		for n, size := 0, 0; len(docs) > 0 && n < maxDocuments && size < maxBytes; n, docs = n+1, docs[1:] {
 			doc := docs[0]
-			if err := rejectReservedID(doc.ID); err == nil {
+			if err := checkIDNotReserved(doc.ID); err == nil {
 				keys = append(keys, t.prefix+doc.ID, t.prefix+metadataKeyPrefix+"deleted:"+doc.ID)
 				value, state := encodeValue(&doc), byte('-')
 				if doc.VectorState == store.VectorsPending {

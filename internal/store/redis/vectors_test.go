@@ -9,7 +9,7 @@ import (
 
 func TestVectors_AreKeptInTheDocument(t *testing.T) {
 	target, _, client := newFilledTarget(t)
-	storetest.RunVectorTests(t, target, storetest.DocumentWithNameField)
+	storetest.RunVectorTests(t, target, storetest.SampleDocument)
 	var got struct {
 		Name      string
 		Embedding []float64

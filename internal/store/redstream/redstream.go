@@ -109,7 +109,7 @@ func (s *streams) shardOf(id string) int {
 }
 
 func (s *streams) streamKey(name string) string { return s.prefix + "stream:" + name }
-func (s *streams) tableTruncatedFlagKey() string {
+func (s *streams) truncateWarningKey() string {
 	return s.prefix + "kafkasync:truncated:" + s.cfg.Stream
 }
 

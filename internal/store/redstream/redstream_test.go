@@ -180,7 +180,7 @@ func TestTrim_DeletesOnlyEntriesThatAllConsumersProcessed(t *testing.T) {
 	s.requireEntries(products, "12")
 }
 
-func TestWrite_FullStreamBlocksWithoutDuplicates(t *testing.T) {
+func TestWrite_AppendsNothingWhileOneStreamIsFull(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{Shards: 3, MaxLength: 2})
 	must(t, s.write("2", "3"))
 	last := s.client.XRevRangeN(t.Context(), products+"-2", "+", "-", 1).Val()[0].ID
@@ -245,7 +245,7 @@ func TestRedisDataLoss_IsDetectedByNewlyStartedProcess(t *testing.T) {
 	}
 }
 
-func TestTrim_WarnsIfTableWasTruncatedOrRubyGemAlsoTrimsStream(t *testing.T) {
+func TestTrim_WarnsIfTableWasTruncated(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{})
 	must(t, s.write("1"))
 	must(t, s.Writer.DeleteBelowVersion(t.Context(), generation, 9))

@@ -112,7 +112,7 @@ func (s *streams) Trim(ctx context.Context, generation string) ([]kafkasync.Faul
 		}
 		oldest[i], locks[i] = pipe.XRangeN(ctx, s.streamKey(c.stream), "-", "+", 1), s.prefix+"lock:trimmer:"+c.stream
 	}
-	trimmers, truncated := pipe.Exists(ctx, locks...), pipe.Exists(ctx, s.tableTruncatedFlagKey())
+	trimmers, truncated := pipe.Exists(ctx, locks...), pipe.Exists(ctx, s.truncateWarningKey())
 	if _, err := pipe.Exec(ctx); err != nil {
 		return nil, s.server.WrapWithRemedy("trimming the streams in", err)
 	}

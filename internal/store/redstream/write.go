@@ -147,5 +147,5 @@ const truncateWarningFor = 24 * time.Hour
 // truncated. No stream entry can tell the consumers to delete everything, so the method only sets a
 // flag in Redis. While the flag exists, the store's status shows a warning (see Trim).
 func (s *streams) DeleteBelowVersion(ctx context.Context, _ string, _ int64) error {
-	return s.server.WrapWithRemedy("recording the table's TRUNCATE in", s.server.Set(ctx, s.tableTruncatedFlagKey(), "", truncateWarningFor).Err())
+	return s.server.WrapWithRemedy("recording the table's TRUNCATE in", s.server.Set(ctx, s.truncateWarningKey(), "", truncateWarningFor).Err())
 }

@@ -156,7 +156,7 @@ func testTargetDetectsDataLoss(t *testing.T, gen generation) {
 	mark(baseVersion+2, baseVersion+3)
 }
 
-func testNewIndexIgnoresOldIndexWrites(t *testing.T, old generation) {
+func testOldWritesDoNotReachNewIndex(t *testing.T, old generation) {
 	if old.Marker == nil {
 		return
 	}

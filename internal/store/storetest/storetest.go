@@ -42,7 +42,7 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 		{"writers at the same time leave the highest version", testNewestOfConcurrentWritesWins},
 		{"a try leaves nothing behind", testTryWriteLeavesNoData},
 		{"the mark tells a loss", testTargetDetectsDataLoss},
-		{"a former fill does not disturb a newer one", testNewIndexIgnoresOldIndexWrites},
+		{"a former fill does not disturb a newer one", testOldWritesDoNotReachNewIndex},
 		{"a fill keeps its first owner", testFirstStoreToClaimIndexKeepsIt},
 		{"a new fill does not inherit the owner", testNewIndexDoesNotInheritOwnerLabel},
 	} {

@@ -72,7 +72,7 @@ func (gen generation) requireVectors(t *testing.T, docs []store.Document, pendin
 	}
 }
 
-// DocumentWithNameField returns a test document whose JSON body has a field called "name".
-func DocumentWithNameField(id string, version int64) store.Document {
+// SampleDocument returns a test document whose JSON body has a field called "name".
+func SampleDocument(id string, version int64) store.Document {
 	return doc(id, version-baseVersion)
 }

@@ -20,9 +20,9 @@ func All() []Kind {
 	return []Kind{searchEngineTargetKind("opensearch"), searchEngineTargetKind("elasticsearch"), postgresTargetKind(), redisTargetKind(), redstreamTargetKind(), httpTargetKind()}
 }
 
-// newRequiredURLSetting describes the required config key "url", whose value must begin with one of
+// urlConfigKey describes the required config key "url", whose value must begin with one of
 // the two schemes.
-func newRequiredURLSetting(example, plainScheme, tlsScheme string) Key {
+func urlConfigKey(example, plainScheme, tlsScheme string) Key {
 	fix := "set the target's address, such as url: " + example
 	return Key{Name: "url", Required: true, Fix: fix, Check: func(path, value, _ string) (string, string) {
 		if strings.HasPrefix(value, plainScheme) || strings.HasPrefix(value, tlsScheme) {
@@ -36,7 +36,7 @@ func searchEngineTargetKind(name string) Kind {
 	return Kind{
 		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true,
 		Keys: []Key{
-			newRequiredURLSetting("https://search:9200", "http://", "https://"),
+			urlConfigKey("https://search:9200", "http://", "https://"),
 			{Name: "index", Required: true, Fix: "name the index that your application searches, such as index: products", Check: checkIndexName},
 			{Name: "settings", Type: File},
 			{Name: "username", Type: Secret},
@@ -55,7 +55,7 @@ func searchEngineTargetKind(name string) Kind {
 			}
 			return opensearch.InitialIndexSettingsJSON(columns, fields...)
 		},
-		Rename:      opensearch.NameAvoidingDataStreams,
+		Rename:      opensearch.AvoidDataStreamName,
 		Destination: "as the index {{or .Index .Name}}",
 		Open: func(c Config, storeName string) (Opened, error) {
 			index, err := opensearch.New(opensearch.Config{
@@ -95,7 +95,7 @@ func postgresTargetKind() Kind {
 	return Kind{
 		Name: "postgres", Purpose: "a table in a Postgres database",
 		Keys: []Key{
-			newRequiredURLSetting("postgres://writer@db/shop", "postgres://", "postgresql://"),
+			urlConfigKey("postgres://writer@db/shop", "postgres://", "postgresql://"),
 			{Name: "table", Required: true, Fix: tableFix, Check: checkTableName},
 			{Name: "password", Type: Secret},
 			{Name: "aws_iam_region", Check: checkAWSRegion},
@@ -131,7 +131,7 @@ func redisTargetKind() Kind {
 	return Kind{
 		Name: "redis", Purpose: "a cache", LocalURL: "redis://127.0.0.1:6379", Vectors: true,
 		Keys: []Key{
-			newRequiredURLSetting("redis://cache:6379", "redis://", "rediss://"),
+			urlConfigKey("redis://cache:6379", "redis://", "rediss://"),
 			{Name: "prefix", Required: true, Fix: `set the prefix of the Redis keys, such as prefix: "products:"`},
 			{Name: "password", Type: Secret},
 			{Name: "ca", Type: File},
@@ -150,7 +150,7 @@ func redstreamTargetKind() Kind {
 	return Kind{
 		Name: "redstream", Purpose: "the consumers of the Ruby gem redstream", LocalURL: "redis://127.0.0.1:6379",
 		Keys: []Key{
-			newRequiredURLSetting("redis://127.0.0.1:6379", "redis://", "rediss://"),
+			urlConfigKey("redis://127.0.0.1:6379", "redis://", "rediss://"),
 			{Name: "stream", Required: true, Fix: "set the stream_name that the Redstream consumers use, such as stream: products"},
 			{
 				Name: "consumers", Type: List, Required: true,
@@ -184,7 +184,7 @@ func httpTargetKind() Kind {
 	return Kind{
 		Name:        "http",
 		Purpose:     "an HTTP endpoint of your application",
-		Keys:        []Key{newRequiredURLSetting("https://shop/documents", "http://", "https://"), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
+		Keys:        []Key{urlConfigKey("https://shop/documents", "http://", "https://"), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
 		Destination: "at your receiver",
 		Open: func(c Config, storeName string) (Opened, error) {
 			target, err := webhook.New(webhook.Config{URL: c.TextSetting("url"), Token: c.TextSetting("token"), CA: c.TextSetting("ca")}, storeName)

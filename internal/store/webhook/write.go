@@ -39,8 +39,8 @@ type entry struct {
 // size estimates the entry's size in a request, in bytes.
 func (e entry) size() int { return len(e.ID) + len(e.Document) + 50 }
 
-// toRequestDocument converts a document, or returns an error if JSON cannot carry it unchanged.
-func toRequestDocument(doc store.Document) (entry, error) {
+// documentToEntry converts a document, or returns an error if JSON cannot carry it unchanged.
+func documentToEntry(doc store.Document) (entry, error) {
 	if !utf8.ValidString(doc.ID) {
 		return entry{}, errors.New("the document's id is not valid UTF-8, so the id cannot be sent as JSON")
 	}
@@ -52,7 +52,7 @@ func (r *receiver) Write(ctx context.Context, generation string, docs []store.Do
 	rejected := map[string]error{}
 	var entries []entry
 	for _, doc := range docs {
-		if e, err := toRequestDocument(doc); err != nil {
+		if e, err := documentToEntry(doc); err != nil {
 			rejected[doc.ID] = err
 		} else {
 			entries = append(entries, e)
@@ -103,7 +103,7 @@ func (r *receiver) DeleteBelowVersion(ctx context.Context, generation string, ve
 func (r *receiver) TryWrite(ctx context.Context, doc store.Document) error {
 	entries := []entry{}
 	if doc.Body != nil {
-		e, err := toRequestDocument(doc)
+		e, err := documentToEntry(doc)
 		if err != nil {
 			return err
 		}

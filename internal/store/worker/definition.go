@@ -91,16 +91,16 @@ func (o *Store) CheckEmbeddingColumns(ctx context.Context) error {
 
 // Columns returns the columns of the store's query.
 func (o *Store) Columns(ctx context.Context) ([]source.ResultColumn, error) {
-	return o.Loader.ResultColumns(ctx, o.queryWithTargetEncoding(source.Query{Table: o.Table, SQL: o.Query}))
+	return o.Loader.ResultColumns(ctx, o.withEncodingForTarget(source.Query{Table: o.Table, SQL: o.Query}))
 }
 
 // documentLoaderFor returns a loader for the documents of q. The loader returns column values as
 // JSON or as Postgres text, whichever the store's target needs.
 func (o *Store) documentLoaderFor(q source.Query) source.Documents {
-	return o.Loader.NewDocumentReader(o.queryWithTargetEncoding(q))
+	return o.Loader.NewDocumentReader(o.withEncodingForTarget(q))
 }
 
-func (o *Store) queryWithTargetEncoding(q source.Query) source.Query {
+func (o *Store) withEncodingForTarget(q source.Query) source.Query {
 	kind, _ := targets.Find(o.Store.Target.Kind)
 	q.Exact = kind.Exact
 	return q

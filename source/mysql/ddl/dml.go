@@ -30,7 +30,7 @@ func (p *parser) parseDML() *Edit {
 	switch {
 	case p.accept("INSERT"), p.accept("REPLACE"):
 		p.skipKeywords("LOW_PRIORITY", "DELAYED", "HIGH_PRIORITY", "IGNORE", "INTO")
-		e.addTableOrMarkUnclear(p.parseTableName())
+		e.addParsedTable(p.parseTableName())
 	case p.accept("UPDATE"):
 		p.skipKeywords("LOW_PRIORITY", "IGNORE")
 		p.parseUpdateTargets(e)
@@ -43,7 +43,7 @@ func (p *parser) parseDML() *Edit {
 		for len(p.rest) > 0 && !p.accept("INTO", "TABLE") {
 			p.skipTokenOrParenGroup()
 		}
-		e.addTableOrMarkUnclear(p.parseTableName())
+		e.addParsedTable(p.parseTableName())
 	case p.accept("SELECT"), p.accept("DO"), p.accept("VALUES"):
 	default:
 		e.Unclear = true
@@ -51,7 +51,7 @@ func (p *parser) parseDML() *Edit {
 	return e
 }
 
-func (e *Edit) addTableOrMarkUnclear(table string, parsed bool) {
+func (e *Edit) addParsedTable(table string, parsed bool) {
 	if !parsed {
 		e.Unclear = true
 		return

@@ -5,7 +5,7 @@
 // Parse cannot tell how a statement changes rows, it sets Edit.Unclear.
 //
 // The decoder of package mysql applies the result to the known tables: see applyDDL and
-// handleStatementDML there.
+// handleStatementBasedDML there.
 package ddl
 
 import (
@@ -94,7 +94,7 @@ func Parse(sql, schema string, d Dialect) Statement {
 	if s, ok := p.parseDDL(); ok {
 		return s
 	}
-	if len(p.rest) == 0 || p.isAdministrative() {
+	if len(p.rest) == 0 || p.isAdminStatement() {
 		return Statement{}
 	}
 	return Statement{Verb: Rows, Edit: p.parseDML()}
@@ -116,7 +116,7 @@ func (p *parser) skipMariaDBStatementPrefixes() {
 			for len(p.rest) > 0 && !p.accept("FOR") {
 				p.skipTokenOrParenGroup()
 			}
-		case p.peekKeyword("ANALYZE") && len(p.rest) > 1 && !p.isAdministrative():
+		case p.peekKeyword("ANALYZE") && len(p.rest) > 1 && !p.isAdminStatement():
 			p.accept("ANALYZE")
 			if p.accept("FORMAT") {
 				p.acceptPunct("=")
@@ -128,8 +128,8 @@ func (p *parser) skipMariaDBStatementPrefixes() {
 	}
 }
 
-// isAdministrative reports whether the statement is known to change neither rows nor tables.
-func (p *parser) isAdministrative() bool {
+// isAdminStatement reports whether the statement is known to change neither rows nor tables.
+func (p *parser) isAdminStatement() bool {
 	if p.peekKeyword("ANALYZE") {
 		ahead := &parser{rest: p.rest[1:]}
 		return ahead.peekKeyword("TABLE") || ahead.peekKeyword("TABLES") || ahead.peekKeyword("LOCAL") || ahead.peekKeyword("NO_WRITE_TO_BINLOG")

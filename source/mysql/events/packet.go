@@ -132,15 +132,15 @@ func (p *packetReceiver) takeEvent(checksum bool) (Event, error) {
 	if !checksum || e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT {
 		return e, nil
 	}
-	if err := e.verifyChecksum(); err != nil {
+	if err := e.verifyAndStripChecksum(); err != nil {
 		e.overflow.free()
 		return Event{}, err
 	}
 	return e, nil
 }
 
-// verifyChecksum checks the checksum in the last four bytes, and removes it.
-func (e *Event) verifyChecksum() error {
+// verifyAndStripChecksum checks the checksum in the last four bytes, and removes it.
+func (e *Event) verifyAndStripChecksum() error {
 	left := e.size() - replication.BinlogChecksumLength
 	if left < replication.EventHeaderSize {
 		return errors.New("a binlog event is too short to contain a header and a checksum")

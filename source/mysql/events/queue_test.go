@@ -65,7 +65,7 @@ func TestQueue_ReusesBuffers(t *testing.T) {
 	}
 }
 
-func TestQueue_BackingSliceStaysBoundedEvenIfQueueNeverDrains(t *testing.T) {
+func TestQueue_DoesNotGrowIfNeverEmpty(t *testing.T) {
 	q := NewQueue(1000)
 	for range 100_000 {
 		for range 2 {

@@ -102,7 +102,7 @@ func TestSpool_FallsBackToMemory(t *testing.T) {
 }
 
 // go-mysql returns only the text of Write's error.
-func TestQueue_ReceivingAnEventFailsWithErrClosedIfQueueIsClosed(t *testing.T) {
+func TestQueue_ReceiveReturnsErrClosedAfterClose(t *testing.T) {
 	ours, theirs := net.Pipe()
 	q := NewQueue(2 << 20)
 	if err := q.reserve(1); err != nil {

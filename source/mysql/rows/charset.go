@@ -79,7 +79,7 @@ func singleByteDecoder(charset, charsAbove127 string) decoder {
 		for _, b := range wire {
 			a.bytes = utf8.AppendRune(a.bytes, table[b])
 		}
-		return a.valueFromOffset(source.Text, at)
+		return a.valueAppendedSince(source.Text, at)
 	}
 }
 
@@ -110,7 +110,7 @@ func (d *multiByteCharset) newDecoder() decoder {
 		if err := a.appendAsUTF8(convert, wire[from:]); err != nil {
 			return source.Value{}, err
 		}
-		return a.valueFromOffset(source.Text, at)
+		return a.valueAppendedSince(source.Text, at)
 	}
 }
 
@@ -146,7 +146,7 @@ func utf16Decoder(readCodeUnit func([]byte) uint64) decoder {
 			}
 			a.bytes = utf8.AppendRune(a.bytes, r) // U+FFFD for an unpaired surrogate
 		}
-		return a.valueFromOffset(source.Text, at)
+		return a.valueAppendedSince(source.Text, at)
 	}
 }
 
@@ -158,5 +158,5 @@ func decodeUTF32(a *arena, wire []byte) (source.Value, error) {
 	for ; len(wire) > 0; wire = wire[4:] {
 		a.bytes = utf8.AppendRune(a.bytes, rune(bigEndian(wire[:4])))
 	}
-	return a.valueFromOffset(source.Text, at)
+	return a.valueAppendedSince(source.Text, at)
 }

@@ -65,15 +65,15 @@ func (d *multiByteCharset) mySQLSpecificRune(code uint32) (rune, bool) {
 func multiByteCharsetByName(charset string) *multiByteCharset {
 	switch charset {
 	case "gbk":
-		return &multiByteCharset{simplifiedchinese.GBK, charLengthAlwaysTwo, nil}
+		return &multiByteCharset{simplifiedchinese.GBK, charLengthDoubleByte, nil}
 	case "gb2312":
-		return &multiByteCharset{simplifiedchinese.GBK, charLengthAlwaysTwo, []codeRange{{first: 0xa1a4, last: 0xa1a4, to: '・'}, {first: 0xa1aa, last: 0xa1aa, to: '―'}}}
+		return &multiByteCharset{simplifiedchinese.GBK, charLengthDoubleByte, []codeRange{{first: 0xa1a4, last: 0xa1a4, to: '・'}, {first: 0xa1aa, last: 0xa1aa, to: '―'}}}
 	case "gb18030":
 		return &multiByteCharset{simplifiedchinese.GB18030, charLengthGB18030, gb18030ExceptionRanges()}
 	case "big5":
-		return &multiByteCharset{traditionalchinese.Big5, charLengthAlwaysTwo, big5ExceptionRanges()}
+		return &multiByteCharset{traditionalchinese.Big5, charLengthDoubleByte, big5ExceptionRanges()}
 	case "euckr":
-		return &multiByteCharset{korean.EUCKR, charLengthAlwaysTwo, nil}
+		return &multiByteCharset{korean.EUCKR, charLengthDoubleByte, nil}
 	case "sjis":
 		return &multiByteCharset{japanese.ShiftJIS, charLengthSJIS, []codeRange{
 			{first: 0x815f, last: 0x815f, to: '\\'},
@@ -102,7 +102,7 @@ func multiByteCharsetByName(charset string) *multiByteCharset {
 	return nil
 }
 
-func charLengthAlwaysTwo([]byte) int { return 2 }
+func charLengthDoubleByte([]byte) int { return 2 }
 
 func charLengthGB18030(wire []byte) int {
 	if len(wire) > 1 && wire[1] >= '0' && wire[1] <= '9' {

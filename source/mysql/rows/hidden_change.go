@@ -20,10 +20,10 @@ func (l *Layout) hasChangeLostInDecoding() bool {
 	for i := range l.columns {
 		c := &l.columns[i]
 		before, after := c.raw[imageBefore], c.raw[imageAfter]
-		if before == nil || after == nil || c.slot < 0 && !c.isSystemVersioningMaxValue(before) || bytes.Equal(before, after) {
+		if before == nil || after == nil || c.slot < 0 && !c.isMaxRowEndValue(before) || bytes.Equal(before, after) {
 			continue
 		}
-		if c.isSystemVersioningMaxValue(before) || equalValues(l.old[c.slot], l.new[c.slot]) {
+		if c.isMaxRowEndValue(before) || equalValues(l.old[c.slot], l.new[c.slot]) {
 			return true
 		}
 	}
@@ -32,13 +32,13 @@ func (l *Layout) hasChangeLostInDecoding() bool {
 
 func equalValues(a, b source.Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes) }
 
-// isSystemVersioningMaxValue reports whether raw is the maximum value of BIGINT UNSIGNED or of
+// isMaxRowEndValue reports whether raw is the maximum value of BIGINT UNSIGNED or of
 // TIMESTAMP(6). MariaDB 11.5 raised the maximum TIMESTAMP, so there are two to compare with.
 //
 // In a system-versioned table, a current row has the maximum value in its ROW END column, and a
 // DELETE is logged as an update of that column. The column must be recognized by its value, because
 // the table map does not mark it, and the catalog may be newer than the row.
-func (c *column) isSystemVersioningMaxValue(raw []byte) bool {
+func (c *column) isMaxRowEndValue(raw []byte) bool {
 	switch {
 	case c.code == mysql.MYSQL_TYPE_TIMESTAMP2:
 		return string(raw) == "\x7f\xff\xff\xff\x0f\x42\x3f" || string(raw) == "\xff\xff\xff\xff\x0f\x42\x3f"

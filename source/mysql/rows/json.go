@@ -38,7 +38,7 @@ func decodeJSON(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	if len(wire) == 0 {
 		a.bytes = append(a.bytes, "null"...)
-		return a.valueFromOffset(source.Text, at)
+		return a.valueAppendedSince(source.Text, at)
 	}
 	d := jsonPrinter{arena: a, budget: len(wire)}
 	err := d.printValue(wire[0], wire[1:], 0)
@@ -48,7 +48,7 @@ func decodeJSON(a *arena, wire []byte) (source.Value, error) {
 	if err != nil {
 		return source.Value{}, fmt.Errorf("decoding a JSON document of %d bytes: %w", len(wire), err)
 	}
-	return a.valueFromOffset(source.Text, at)
+	return a.valueAppendedSince(source.Text, at)
 }
 
 // jsonPrinter prints one document.

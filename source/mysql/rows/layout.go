@@ -137,7 +137,7 @@ func (l *Layout) DecodeRows(kind replication.EventType, body []byte, each func(o
 			return fmt.Errorf("decoding rows of %s: %w", l.table, err)
 		}
 	}
-	defer l.releaseEventBytes()
+	defer l.dropEventReferences()
 	for {
 		l.arena.reset()
 		left := len(e.rest.rest)
@@ -159,8 +159,8 @@ func (l *Layout) DecodeRows(kind replication.EventType, body []byte, each func(o
 	}
 }
 
-// releaseEventBytes drops the layout's references to an event, which may be huge.
-func (l *Layout) releaseEventBytes() {
+// dropEventReferences drops the layout's references to an event, which may be huge.
+func (l *Layout) dropEventReferences() {
 	l.arena.freeIfOversized()
 	for i := range l.columns {
 		l.columns[i].raw = [2][]byte{}

@@ -15,13 +15,13 @@ func integerDecoder(kind source.Kind, unsigned bool) decoder {
 		return func(a *arena, wire []byte) (source.Value, error) {
 			at := len(a.bytes)
 			a.bytes = strconv.AppendUint(a.bytes, littleEndian(wire), 10)
-			return a.valueFromOffset(kind, at)
+			return a.valueAppendedSince(kind, at)
 		}
 	}
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at, unused := len(a.bytes), 64-8*len(wire)
 		a.bytes = strconv.AppendInt(a.bytes, int64(littleEndian(wire)<<unused)>>unused, 10)
-		return a.valueFromOffset(kind, at)
+		return a.valueAppendedSince(kind, at)
 	}
 }
 
@@ -32,7 +32,7 @@ func decodeYear(a *arena, wire []byte) (source.Value, error) {
 		year += 1900
 	}
 	a.bytes = strconv.AppendUint(a.bytes, year, 10)
-	return a.valueFromOffset(source.Int, at)
+	return a.valueAppendedSince(source.Int, at)
 }
 
 // bitDecoder returns the decoder for BIT(n), which is stored as an integer. width is its size in
@@ -45,20 +45,20 @@ func bitDecoder(width int) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at := len(a.bytes)
 		a.bytes = strconv.AppendUint(a.bytes, bigEndian(wire), 10)
-		return a.valueFromOffset(kind, at)
+		return a.valueAppendedSince(kind, at)
 	}
 }
 
 func decodeFloat(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = source.AppendFloat(a.bytes, float64(math.Float32frombits(binary.LittleEndian.Uint32(wire))), 32)
-	return a.valueFromOffset(source.Float, at)
+	return a.valueAppendedSince(source.Float, at)
 }
 
 func decodeDouble(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = source.AppendFloat(a.bytes, math.Float64frombits(binary.LittleEndian.Uint64(wire)), 64)
-	return a.valueFromOffset(source.Float, at)
+	return a.valueAppendedSince(source.Float, at)
 }
 
 // groupDigits is the number of digits in each four-byte group of a DECIMAL. Leftover digits at
@@ -110,7 +110,7 @@ func (a *arena) decodeDecimal(wire []byte, precision, scale int) (source.Value, 
 		return source.Value{}, fmt.Errorf("decoding a DECIMAL(%d,%d): the bytes %x are invalid: a digit group is out of range",
 			precision, scale, wire)
 	}
-	return a.valueFromOffset(source.Text, at)
+	return a.valueAppendedSince(source.Text, at)
 }
 
 // tryAppendDecimalDigits appends digits of a DECIMAL, which MySQL stores in groups of nine digits

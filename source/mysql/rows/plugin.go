@@ -34,7 +34,7 @@ func uuidOrInetDecoder(dataType string, width int) (decoder, error) {
 		copy(whole[:], wire)
 		at := len(a.bytes)
 		write(a, whole)
-		return a.valueFromOffset(source.Text, at)
+		return a.valueAppendedSince(source.Text, at)
 	}, nil
 }
 

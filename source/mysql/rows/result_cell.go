@@ -53,7 +53,7 @@ func newResultColumn(f *mysql.Field, dataType string) (resultColumn, error) {
 		if f.Decimal > 0 {
 			blank += "." + string(bytes.Repeat([]byte{'0'}, int(f.Decimal)))
 		}
-		return resultColumn{decode: decodeNumberWithoutZerofill, blank: []byte(blank)}, nil
+		return resultColumn{decode: decodeNumberAndTrimZerofill, blank: []byte(blank)}, nil
 	case mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_NEWDATE:
 		return resultColumn{decode: decodeResultDate, blank: epochDate()}, nil
 	case mysql.MYSQL_TYPE_DATETIME:
@@ -105,8 +105,8 @@ func (c *resultColumn) readRawValue(r *rowReader) []byte {
 	return r.take(int(min(r.readPackedInt(), math.MaxInt32)))
 }
 
-// decodeNumberWithoutZerofill copies a number without its ZEROFILL padding.
-func decodeNumberWithoutZerofill(a *arena, wire []byte) (source.Value, error) {
+// decodeNumberAndTrimZerofill copies a number without its ZEROFILL padding.
+func decodeNumberAndTrimZerofill(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	if len(wire) > 0 && wire[0] == '-' {
 		a.bytes, wire = append(a.bytes, '-'), wire[1:]
@@ -115,7 +115,7 @@ func decodeNumberWithoutZerofill(a *arena, wire []byte) (source.Value, error) {
 		wire = wire[1:]
 	}
 	a.bytes = append(a.bytes, wire...)
-	return a.valueFromOffset(source.Text, at)
+	return a.valueAppendedSince(source.Text, at)
 }
 
 // epochDate returns 1970-01-01 in the binary protocol.
@@ -154,7 +154,7 @@ func decodeResultDate(a *arena, wire []byte) (source.Value, error) {
 	}
 	at := len(a.bytes)
 	a.appendDate(c)
-	return a.valueFromOffset(source.Text, at)
+	return a.valueAppendedSince(source.Text, at)
 }
 
 // resultDatetimeDecoder returns the decoder for a date and time with the given fractional digits.
@@ -172,7 +172,7 @@ func resultDatetimeDecoder(digits int, zone string) decoder {
 		if !c.isZeroDate() {
 			a.bytes = append(a.bytes, zone...)
 		}
-		return a.valueFromOffset(source.Text, at)
+		return a.valueAppendedSince(source.Text, at)
 	}
 }
 
@@ -223,7 +223,7 @@ func paginationKeyDecoder(f *mysql.Field, decode decoder) decoder {
 func (a *arena) appendFloatAsDouble(f float64) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = strconv.AppendFloat(a.bytes, f, 'e', -1, 64)
-	return a.valueFromOffset(source.Text, at)
+	return a.valueAppendedSince(source.Text, at)
 }
 
 // decodeDatetimeAsSQLText writes a date and time in a format that all server versions accept.

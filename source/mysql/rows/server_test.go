@@ -137,7 +137,7 @@ func TestRows_SkipsCompressedColumns(t *testing.T) {
 	}
 }
 
-func TestRows_RejectsPartialJSONUpdateOnlyInSelectedColumn(t *testing.T) {
+func TestRows_RejectsPartialJSONUpdateOfWantedColumn(t *testing.T) {
 	r := newBinlogDB(t, devtest.MySQL(t))
 	r.run(t, `CREATE TABLE a (id int PRIMARY KEY, x json, j json, n int, y json);
 		INSERT INTO a VALUES (1, '{}', JSON_OBJECT('a', REPEAT('x', 300), 'b', 1), 5, NULL)`)

@@ -47,7 +47,7 @@ func decoderForSetColumn(width int, info *ColumnInfo) (decoder, error) {
 			}
 			a.bytes = append(a.bytes, elements[i]...)
 		}
-		return a.valueFromOffset(source.Text, at)
+		return a.valueAppendedSince(source.Text, at)
 	}, nil
 }
 
@@ -83,5 +83,5 @@ func decodeUTF8(a *arena, wire []byte) (source.Value, error) {
 		a.bytes = utf8.AppendRune(a.bytes, r)
 		wire = wire[n:]
 	}
-	return a.valueFromOffset(source.Text, at)
+	return a.valueAppendedSince(source.Text, at)
 }

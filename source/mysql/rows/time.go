@@ -24,7 +24,7 @@ func decodeDate(a *arena, wire []byte) (source.Value, error) {
 	n := int(littleEndian(wire))
 	at := len(a.bytes)
 	a.appendDate(dateTimeFields{year: n >> 9, month: n >> 5 & 15, day: n & 31})
-	return a.valueFromOffset(source.Text, at)
+	return a.valueAppendedSince(source.Text, at)
 }
 
 // datetimeDecoder returns the decoder for a DATETIME with the given fractional digits. The encoding
@@ -71,7 +71,7 @@ func (a *arena) timestampValue(seconds int64, micros, digits int) (source.Value,
 		return source.Value{}, err
 	}
 	a.bytes = append(a.bytes, 'Z')
-	return a.valueFromOffset(source.Text, at)
+	return a.valueAppendedSince(source.Text, at)
 }
 
 // timeDecoder returns the decoder for TIME: a sign, 10 bits of the hour, 6 of the minute, 6 of the
@@ -147,7 +147,7 @@ func (a *arena) datetimeValue(c dateTimeFields, digits int) (source.Value, error
 		a.appendTimeOfDay(c)
 		a.appendTrimmedFraction(c.micros)
 	}
-	return a.valueFromOffset(source.Text, at)
+	return a.valueAppendedSince(source.Text, at)
 }
 
 func (a *arena) durationValue(c dateTimeFields, negative bool) (source.Value, error) {
@@ -160,7 +160,7 @@ func (a *arena) durationValue(c dateTimeFields, negative bool) (source.Value, er
 	}
 	a.appendTimeOfDay(c)
 	a.appendTrimmedFraction(c.micros)
-	return a.valueFromOffset(source.Text, at)
+	return a.valueAppendedSince(source.Text, at)
 }
 
 func (a *arena) appendDate(c dateTimeFields) {

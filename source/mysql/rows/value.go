@@ -31,7 +31,7 @@ func (a *arena) freeIfOversized() {
 // bytesAppendedSince returns the arena's bytes from the offset start to the end.
 func (a *arena) bytesAppendedSince(start int) []byte { return a.bytes[start:len(a.bytes):len(a.bytes)] }
 
-func (a *arena) valueFromOffset(kind source.Kind, start int) (source.Value, error) {
+func (a *arena) valueAppendedSince(kind source.Kind, start int) (source.Value, error) {
 	return source.Value{Kind: kind, Bytes: a.bytesAppendedSince(start)}, nil
 }
 
@@ -119,7 +119,7 @@ func binaryDecoder(width int) decoder {
 		for range width - len(wire) {
 			a.bytes = append(a.bytes, 0)
 		}
-		return a.valueFromOffset(source.Binary, at)
+		return a.valueAppendedSince(source.Binary, at)
 	}
 }
 

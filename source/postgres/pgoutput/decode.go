@@ -150,7 +150,7 @@ func (d *Decoder) decodeMessage(ctx context.Context, b *source.Batch, kind byte,
 	case 'U':
 		err = d.decodeUpdate(ctx, b, r)
 	case ignoredUpdateMarker:
-		_, err = d.readRowRelation(ctx, r)
+		_, err = d.readOIDAndFindRelation(ctx, r)
 	case 'D':
 		err = d.decodeDelete(ctx, b, r)
 	case 'T':
@@ -168,7 +168,7 @@ func (d *Decoder) decodeMessage(ctx context.Context, b *source.Batch, kind byte,
 
 func (d *Decoder) decodeBegin(r *reader) {
 	d.CommitLSN = pglogrepl.LSN(r.uint64())
-	d.committed = pgTime(r.uint64())
+	d.committed = timeFromPostgresMicros(r.uint64())
 	d.xid = r.uint32()
 	d.Open, d.commitLSNText = true, ""
 }
@@ -181,7 +181,7 @@ func (d *Decoder) decodeCommit(r *reader) {
 }
 
 func (d *Decoder) decodeInsert(ctx context.Context, b *source.Batch, r *reader) error {
-	rel, err := d.readRowRelation(ctx, r)
+	rel, err := d.readOIDAndFindRelation(ctx, r)
 	if rel == nil || err != nil {
 		return err
 	}
@@ -194,7 +194,7 @@ func (d *Decoder) decodeInsert(ctx context.Context, b *source.Batch, r *reader) 
 }
 
 func (d *Decoder) decodeUpdate(ctx context.Context, b *source.Batch, r *reader) error {
-	rel, err := d.readRowRelation(ctx, r)
+	rel, err := d.readOIDAndFindRelation(ctx, r)
 	if rel == nil || err != nil {
 		return err
 	}
@@ -221,7 +221,7 @@ func (d *Decoder) decodeUpdate(ctx context.Context, b *source.Batch, r *reader) 
 }
 
 func (d *Decoder) decodeDelete(ctx context.Context, b *source.Batch, r *reader) error {
-	rel, err := d.readRowRelation(ctx, r)
+	rel, err := d.readOIDAndFindRelation(ctx, r)
 	if rel == nil || err != nil {
 		return err
 	}
@@ -241,10 +241,10 @@ func (d *Decoder) decodeTruncate(ctx context.Context, b *source.Batch, r *reader
 	n := int(r.uint32())
 	r.byte() // options: cascade, restart identity
 	// The tables in a TRUNCATE message are never partitions of each other. Clear describedOIDs, so
-	// that readRowRelation does not mistake these tables for partitions.
+	// that readOIDAndFindRelation does not mistake these tables for partitions.
 	d.describedOIDs = d.describedOIDs[:0]
 	for range n {
-		rel, err := d.readRowRelation(ctx, r)
+		rel, err := d.readOIDAndFindRelation(ctx, r)
 		if err != nil {
 			err = d.skipRowOrFail(ctx, err) // skips only this table
 		}
@@ -278,9 +278,9 @@ func (d *Decoder) decodeRelation(r *reader) {
 	d.describedOIDs = append(d.describedOIDs, m.oid)
 }
 
-// readRowRelation reads the table's OID at the start of a row message. It returns the relation, or
-// nil if its rows are not wanted.
-func (d *Decoder) readRowRelation(ctx context.Context, r *reader) (*relation, error) {
+// readOIDAndFindRelation reads the table's OID at the start of a row message. It returns the
+// relation, or nil if its rows are not wanted.
+func (d *Decoder) readOIDAndFindRelation(ctx context.Context, r *reader) (*relation, error) {
 	oid := r.uint32()
 	if r.broken {
 		return nil, nil
@@ -299,7 +299,7 @@ func (d *Decoder) readRowRelation(ctx context.Context, r *reader) (*relation, er
 	d.addPartitions(rel, d.describedOIDs)
 	d.describedOIDs = d.describedOIDs[:0]
 	d.row = rel
-	if !rel.resolved && !d.hasValidSkipDecision(rel) {
+	if !rel.resolved && !d.isStillSkipped(rel) {
 		if err := d.applyCaptureRules(ctx, rel); err != nil {
 			return nil, err
 		}
@@ -322,5 +322,7 @@ func (d *Decoder) appendChange(b *source.Batch, rel *relation, op kafkasync.Op, 
 // Epoch is 2000-01-01 UTC, the epoch of Postgres' timestamps, in microseconds since 1970.
 const Epoch = 946_684_800_000_000
 
-// pgTime converts a timestamp of the server, in microseconds since Epoch.
-func pgTime(micros uint64) time.Time { return time.UnixMicro(int64(micros) + Epoch).UTC() }
+// timeFromPostgresMicros converts a timestamp of the server, in microseconds since Epoch.
+func timeFromPostgresMicros(micros uint64) time.Time {
+	return time.UnixMicro(int64(micros) + Epoch).UTC()
+}

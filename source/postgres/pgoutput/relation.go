@@ -123,9 +123,9 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 	}
 }
 
-// hasValidSkipDecision reports whether applyCaptureRules has decided to skip the relation's rows,
+// isStillSkipped reports whether applyCaptureRules has decided to skip the relation's rows,
 // and that decision is still valid.
-func (d *Decoder) hasValidSkipDecision(rel *relation) bool {
+func (d *Decoder) isStillSkipped(rel *relation) bool {
 	return rel.skipped && rel.decisionVersion == d.Skipped.DecisionVersion()
 }
 

@@ -90,7 +90,7 @@ func (d *Decoder) handleStreamAbort(r *reader) {
 	case id == sub:
 		d.discardTransaction(id)
 	case t.abandoned == nil:
-		t.rollBackTo(sub)
+		t.rollBackSubtransaction(sub)
 	}
 }
 
@@ -112,8 +112,9 @@ func (d *Decoder) Close() {
 	}
 }
 
-// rollBackTo discards everything that was buffered since the subtransaction `sub` began.
-func (t *transaction) rollBackTo(sub uint32) {
+// rollBackSubtransaction discards everything that was buffered since the subtransaction `sub`
+// began.
+func (t *transaction) rollBackSubtransaction(sub uint32) {
 	// The subtraction handles ID wraparound.
 	i, _ := slices.BinarySearchFunc(t.savepoints, sub, func(s savepoint, id uint32) int { return int(int32(s.id - id)) })
 	if i == len(t.savepoints) {

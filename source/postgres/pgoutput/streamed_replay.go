@@ -33,7 +33,7 @@ var errOmitted = errors.New("the transaction's buffered changes lack a column th
 func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 	id := r.uint32()
 	r.byte() // flags
-	commit, end, committed := pglogrepl.LSN(r.uint64()), pglogrepl.LSN(r.uint64()), pgTime(r.uint64())
+	commit, end, committed := pglogrepl.LSN(r.uint64()), pglogrepl.LSN(r.uint64()), timeFromPostgresMicros(r.uint64())
 	if r.broken {
 		return nil
 	}

@@ -68,7 +68,7 @@ func TestStreamed_ChangeHasTopLevelXid(t *testing.T) {
 	}
 }
 
-func TestStreamed_ReplaysOnCommit(t *testing.T) {
+func TestStreamed_DeliversBufferedRowsAtCommit(t *testing.T) {
 	described := products('d', 1, 0, 0)
 	row := func(of, sub uint32, ids ...string) [][]byte {
 		all := [][]byte{streamStart(of), in(sub, described)}

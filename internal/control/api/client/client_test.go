@@ -23,7 +23,7 @@ func TestDialAddress_ReplacesWildcardWithLoopback(t *testing.T) {
 
 // After two of three nodes were replaced with empty ones, only the surviving member can report that
 // no leader will be elected.
-func TestStatus_PrefersAnswerOfClusterMemberIfNoNodeKnowsLeader(t *testing.T) {
+func TestStatus_PrefersNodeThatHasJoinedCluster(t *testing.T) {
 	serve := func(clusterID string) string {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			if err := json.NewEncoder(w).Encode(api.Status{Cluster: api.Cluster{ID: clusterID}}); err != nil {

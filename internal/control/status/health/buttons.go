@@ -38,7 +38,7 @@ func resumeBackfillButton(id uint64) StatusPageButton {
 	return newButton("Resume", "The backfill resumes where it was paused.", fmt.Sprintf("backfills/%d/resume", id), api.ChangeBackfillState{ID: id, Do: "resume"})
 }
 
-func clearLostMessagesWarningButton() StatusPageButton {
+func acknowledgeButton() StatusPageButton {
 	return newButton("Acknowledge", "Clears the warning about lost delay messages. The lost messages are not resent.", "acknowledge", api.Acknowledge{})
 }
 

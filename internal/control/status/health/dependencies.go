@@ -11,11 +11,11 @@ import (
 // maxShownAdvice is how many SQL statements a status line shows in full.
 const maxShownAdvice = 2
 
-// tableStatusLines describes how changes to a query's tables reach the store. The first line lists
-// the tables whose changes update only the affected documents (api.TableTraced). The other tables
-// need a full reconciliation, and are grouped into one line per reason. There are no lines if the
-// query reads only the store's root table.
-func tableStatusLines(tables []api.StoreTable) (all []ProgressLine) {
+// describeTableTracking describes how changes to a query's tables reach the store. The first line
+// lists the tables whose changes update only the affected documents (api.TableTraced). The other
+// tables need a full reconciliation, and are grouped into one line per reason. There are no lines
+// if the query reads only the store's root table.
+func describeTableTracking(tables []api.StoreTable) (all []ProgressLine) {
 	groups := [][]api.StoreTable{nil} // the traced tables come first
 	for _, t := range tables {
 		at := 0

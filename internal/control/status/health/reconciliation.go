@@ -9,9 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// lastReconciliationStatusLines describes the last reconciliation. Its age is an upper bound on the
+// describeLastReconciliation describes the last reconciliation. Its age is an upper bound on the
 // staleness of any document.
-func lastReconciliationStatusLines(r *api.Reconciliation) []ProgressLine {
+func describeLastReconciliation(r *api.Reconciliation) []ProgressLine {
 	switch {
 	case r == nil:
 		return nil

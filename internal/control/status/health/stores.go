@@ -38,7 +38,7 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 	case v != nil:
 		a := ProgressLine{Text: "was verified " + v.Ended.UTC().Format("2006-01-02 15:04 UTC"), Share: -1}
 		if !HasUnrepairedDocuments(s) { // unrepaired documents are listed among the problems instead
-			a.Text += ": " + FormatStoreVerifyResult(&v.Counts)
+			a.Text += ": " + FormatVerificationResult(&v.Counts)
 		}
 		all = append(all, a)
 	}
@@ -47,7 +47,7 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 			human.Pluralize(int(e.Embedded), "text"), human.Pluralize(int(e.Tokens), "token"), human.WithCommas(int64(e.Cut)),
 			human.Pluralize(int(e.Reused), "vector"), human.WithCommas(e.Pending))})
 	}
-	return slices.Concat(all, tableStatusLines(s.Tables), lastReconciliationStatusLines(s.Reconciliation))
+	return slices.Concat(all, describeTableTracking(s.Tables), describeLastReconciliation(s.Reconciliation))
 }
 
 // SingleStoreProblems returns the problems of a store.
@@ -102,7 +102,7 @@ func rejectedDocumentsProblem(s *api.Store) Problem {
 func verificationProblem(s *api.Store) Problem {
 	b := storeButton("Repair", "The store is compared with its query again. Wrong documents are rewritten, and extra documents are deleted.",
 		api.ManageStore{Store: s.Name, Do: "verify", Repair: true})
-	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: FormatStoreVerifyResult(&s.Verification.Counts), Fix: b.Command, Buttons: []StatusPageButton{b}}
+	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: FormatVerificationResult(&s.Verification.Counts), Fix: b.Command, Buttons: []StatusPageButton{b}}
 	if v := s.Verification; record.WouldDeleteOverHalf(v.Checked+v.Extra, v.Checked, 0) {
 		p.Fix = "check whether the store's table was emptied by mistake\nonly if the rows were deleted on purpose: " + p.Fix
 	}
@@ -121,8 +121,8 @@ func HasUnrepairedDocuments(s *api.Store) bool {
 	})
 }
 
-// FormatStoreVerifyResult formats the result of a verification.
-func FormatStoreVerifyResult(c *record.Counts) string {
+// FormatVerificationResult formats the result of a verification.
+func FormatVerificationResult(c *record.Counts) string {
 	if c.Differences() == 0 {
 		return "it matches its query (" + human.Pluralize(int(c.Checked), "document") + " checked)"
 	}
@@ -143,7 +143,7 @@ func allStoreProblems(s *api.Status) (found []Problem) {
 	for i := range s.Stores {
 		found = append(found, SingleStoreProblems(&s.Stores[i])...)
 	}
-	if many := api.StoreCountWarning(len(s.Stores)); many != nil {
+	if many := api.TooManyStoresWarning(len(s.Stores)); many != nil {
 		found = append(found, Problem{What: "The cluster has too many stores", Detail: many.What, Risk: many.Risk, Fix: many.Fix})
 	}
 	return found

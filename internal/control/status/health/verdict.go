@@ -244,7 +244,7 @@ func delayedRedeliveryProblems(s *api.Status) (found []Problem) {
 				Detail: "affected topics: " + human.ListUpTo(d.topicsWithLosses(), 3),
 				Fix: "resend the rows with 'kafkasync backfill start', unless they were already resent or no consumer needs them\nthen " +
 					"clear this warning: " + api.Acknowledge{}.CommandLine(),
-				Buttons: []StatusPageButton{clearLostMessagesWarningButton()},
+				Buttons: []StatusPageButton{acknowledgeButton()},
 			})
 		}
 	}

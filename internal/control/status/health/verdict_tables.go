@@ -34,7 +34,7 @@ func missingTableProblems(s *api.Status) (found []Problem) {
 				all[i].Detail = u.Table + ": " + all[i].Detail
 			}
 		}
-		one := mergeProblems(all)
+		one := mergeIntoOneProblem(all)
 		one.What = fmt.Sprintf("Table %s of pipeline %s is not fully published", p.Uncovered[0].Table, p.Name)
 		if len(all) > 1 {
 			one.What = fmt.Sprintf("%s of pipeline %s are not fully published", human.Pluralize(len(all), "table"), p.Name)
@@ -59,9 +59,9 @@ func rejectedSchemaProblems(s *api.Status) (found []Problem) {
 	return found
 }
 
-// mergeProblems merges similar problems into one. It takes the first problem that has a fix, and
-// gives it the fixes of all the problems.
-func mergeProblems(all []Problem) Problem {
+// mergeIntoOneProblem merges similar problems into one. It takes the first problem that has a fix,
+// and gives it the fixes of all the problems.
+func mergeIntoOneProblem(all []Problem) Problem {
 	one := all[max(0, slices.IndexFunc(all, func(p Problem) bool { return p.Fix != "" }))]
 	fixes := make([]string, len(all))
 	for i := range all {
@@ -129,7 +129,7 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 		if of[0].Ended != nil {
 			does, do = "has failed", "have failed"
 		}
-		one := mergeProblems(all)
+		one := mergeIntoOneProblem(all)
 		if len(of) > 1 {
 			one.Detail = "for example, " + appendIfMissing(one.What, ": ", one.Detail)
 			one.What = fmt.Sprintf("%s of pipeline %s %s", one.who, of[0].Pipeline, do)

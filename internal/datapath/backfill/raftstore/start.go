@@ -47,7 +47,7 @@ func (b *Repository) StartBackfills(ctx context.Context, tables []string, o api.
 	case len(failed) == 0:
 		return started, nil
 	case len(failed) == len(tables):
-		return nil, cluster.MapNoLeaderToUnavailable(failed[0])
+		return nil, cluster.RefusalIfNoLeader(failed[0])
 	default:
 		return nil, fmt.Errorf("%d of %d backfills could not be started (the others are running): %w", len(failed), len(tables), failed[0])
 	}

@@ -123,9 +123,9 @@ func (a *Account) ExpireCredentials() {
 	}
 }
 
-// UsedAccessKeyCount returns the number of distinct access keys that have signed an accepted
+// CountUsedAccessKeys returns the number of distinct access keys that have signed an accepted
 // request.
-func (a *Account) UsedAccessKeyCount() (n int) {
+func (a *Account) CountUsedAccessKeys() (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, k := range a.keys {

@@ -84,7 +84,7 @@ func TestTopic_GeneratesUniqueLegalKafkaTopicNames(t *testing.T) {
 }
 
 // The test runs itself in a child process, where it blocks forever.
-func TestTimeout_NamesHungTest(t *testing.T) {
+func TestTimeout_ReportsWhichTestHangs(t *testing.T) {
 	const child = "DEVTEST_HANGS"
 	devtest.Postgres(t)
 	if os.Getenv(child) != "" {

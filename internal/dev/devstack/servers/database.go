@@ -33,9 +33,9 @@ func databaseKindByName(source string) (kind, error) {
 	case "postgres":
 		return kind{"Postgres", devstack.ComponentPostgres, startPostgres}, nil
 	case "mysql":
-		return kind{"MySQL", devstack.ComponentMySQL, mysqlStartFunc("MySQL", devstack.StartMySQL)}, nil
+		return kind{"MySQL", devstack.ComponentMySQL, newMySQLStarter("MySQL", devstack.StartMySQL)}, nil
 	case "mariadb":
-		return kind{"MariaDB", devstack.ComponentMariaDB, mysqlStartFunc("MariaDB", devstack.StartMariaDB)}, nil
+		return kind{"MariaDB", devstack.ComponentMariaDB, newMySQLStarter("MariaDB", devstack.StartMariaDB)}, nil
 	}
 	return kind{}, fmt.Errorf("-source cannot be %q: want postgres, mysql or mariadb", source)
 }
@@ -70,7 +70,7 @@ func startPostgres(ctx context.Context) (*database, error) {
 	}, nil
 }
 
-func mysqlStartFunc(name string, start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error)) func(context.Context) (*database, error) {
+func newMySQLStarter(name string, start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error)) func(context.Context) (*database, error) {
 	return func(ctx context.Context) (*database, error) {
 		m, err := start(ctx, devstack.MySQLConfig{})
 		if err != nil {

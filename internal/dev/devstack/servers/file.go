@@ -80,9 +80,9 @@ const (
 	httpPorts     = 100
 )
 
-// freeHTTPAddress returns a free address for the http.listen setting of the generated config file.
-// Another kafkasync process may already be using the default address.
-func freeHTTPAddress(ctx context.Context) (string, error) {
+// findFreeHTTPAddress returns a free address for the http.listen setting of the generated config
+// file. Another kafkasync process may already be using the default address.
+func findFreeHTTPAddress(ctx context.Context) (string, error) {
 	var listener net.ListenConfig
 	var last error
 	for port := firstHTTPPort; port < firstHTTPPort+httpPorts; port++ {

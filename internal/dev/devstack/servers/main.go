@@ -45,7 +45,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		return err
 	}
 	if *install {
-		return installForTests(ctx, out)
+		return installTestServers(ctx, out)
 	}
 	if *share != "" {
 		return runWithSharedServers(ctx, *share, flags.Args(), out)
@@ -74,7 +74,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, kafka.Close()) }()
-	listen, err := freeHTTPAddress(ctx)
+	listen, err := findFreeHTTPAddress(ctx)
 	if err != nil {
 		return err
 	}

@@ -12,8 +12,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-// installForTests installs the servers that most tests need, in the order in which they need them.
-func installForTests(ctx context.Context, out io.Writer) error {
+// installTestServers installs the servers that most tests need, in the order in which they need
+// them.
+func installTestServers(ctx context.Context, out io.Writer) error {
 	return devstack.Install(ctx, out, devstack.ComponentPostgres, devstack.ComponentKafka, devstack.ComponentMySQL, devstack.ComponentMariaDB,
 		devstack.ComponentRedis, devstack.ComponentOpenSearch)
 }
@@ -36,7 +37,7 @@ func runWithSharedServers(ctx context.Context, serverNames string, commandLine [
 	// server retries the download, and reports the error.
 	var installing sync.WaitGroup
 	defer installing.Wait()
-	installing.Go(func() { _ = installForTests(ctx, os.Stderr) })
+	installing.Go(func() { _ = installTestServers(ctx, os.Stderr) })
 	cmd := exec.CommandContext(ctx, commandLine[0], commandLine[1:]...)
 	cmd.Env = append(os.Environ(), devstack.ShareVariable+"="+share.URL())
 	cmd.Stdout, cmd.Stderr = out, os.Stderr
