@@ -204,7 +204,7 @@ func TestBatch_SizeIsBounded(t *testing.T) {
 	}
 }
 
-func TestBatch_ProbesUnknownBrokerClockWithOneMessage(t *testing.T) {
+func TestBatch_SendsOneMessageFirstToLearnBrokerTime(t *testing.T) {
 	tests := []struct {
 		name       string
 		partitions []*partition

@@ -140,7 +140,7 @@ func TestEmbeddedBroker_RestartRewritesOnlyChangedDocuments(t *testing.T) {
 	}
 }
 
-func TestEmbeddedBroker_LostRedeliveriesTriggerReconciliation(t *testing.T) {
+func TestEmbeddedBroker_LostDelayMessagesTriggerReconciliation(t *testing.T) {
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)
 	w.site.write(t, withoutBackgroundPasses(strings.ReplaceAll(w.site.text(t), "delay: 0", "delay: 10m")))

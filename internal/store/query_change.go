@@ -19,11 +19,11 @@ type queryChangeCheck struct {
 	blockedErr   error // nil if the new query has passed
 }
 
-// indexOverwrittenByNewQuery returns the existing index if a change of the store's query or table
+// findIndexToBeOverwritten returns the existing index if a change of the store's query or table
 // in the config file would overwrite it. That happens in a target without aliases, where a reindex
 // writes in place. It returns nil if nothing would be overwritten, or if an operator has approved
 // the change with 'store adopt'.
-func (s *Store) indexOverwrittenByNewQuery(known *record.Record) *record.Generation {
+func (s *Store) findIndexToBeOverwritten(known *record.Record) *record.Generation {
 	own, newest := &s.cfg.Definition, known.NewestIndex()
 	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.isEphemeral() {
 		return nil
@@ -45,7 +45,7 @@ func (s *Store) mayReindexWithNewQuery() (allowed, wouldDeleteMost bool) {
 	if s.checkEmbeddingModelChange(&answer.Record) != nil {
 		return false, false
 	}
-	former := s.indexOverwrittenByNewQuery(&answer.Record)
+	former := s.findIndexToBeOverwritten(&answer.Record)
 	if former == nil {
 		return true, false
 	}
@@ -62,7 +62,7 @@ func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 	if err := s.checkEmbeddingModelChange(known); err != nil {
 		return err
 	}
-	former := s.indexOverwrittenByNewQuery(known)
+	former := s.findIndexToBeOverwritten(known)
 	// There is nothing to count if no documents would be overwritten, or if checkQuery has
 	// forbidden the query to run. checkQuery reports that error itself.
 	if mayRun := s.whyQueryMustNotRun(s.cfg.Definition.Query) == nil; former == nil || !mayRun {

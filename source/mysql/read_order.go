@@ -146,8 +146,8 @@ func (p *readPlan) encodeCursor(b *rows.Buffer) (string, error) {
 
 // conditionAfterCursor returns the condition for the rows that follow the cursor last (see
 // encodeCursor). It returns "" if the table's key or columns have changed since the cursor was
-// made. The argument ahead is the session's offset from UTC.
-func (p *readPlan) conditionAfterCursor(last string, ahead time.Duration) (string, error) {
+// made.
+func (p *readPlan) conditionAfterCursor(last string, sessionUTCOffset time.Duration) (string, error) {
 	parts := strings.Split(last, ",")
 	if parts[0] != p.schemaHash {
 		return "", nil
@@ -160,7 +160,7 @@ func (p *readPlan) conditionAfterCursor(last string, ahead time.Duration) (strin
 		const layout = time.DateTime + ".000000"
 		if at, err := time.Parse(layout, text); err == nil && i < len(p.order) && p.order[i].timestamp {
 			// Convert from UTC. A zero date fails to parse above, and needs no conversion.
-			text = at.Add(ahead).Format(layout)
+			text = at.Add(sessionUTCOffset).Format(layout)
 		}
 		parts[i+1] = text
 	}

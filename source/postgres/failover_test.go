@@ -221,7 +221,7 @@ func (f *failoverReader) adoptPlainSlot(t *testing.T) func(t *testing.T) {
 	}
 }
 
-func TestFailover_LosesNoNewChangesIfPromotedStandbyIsBehindCheckpoint(t *testing.T) {
+func TestFailover_CapturesAllWritesAfterLaggingStandbyIsPromoted(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel() // it waits for the standby
 	f := newFailoverReader(t)

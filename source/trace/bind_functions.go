@@ -39,8 +39,8 @@ func (b *binder) isOverloadableOperator(t *sqltree.Token) bool {
 	return !b.MySQL && t.Kind == sqltree.Operator && !t.Is(",", ".", ":", ";", ":=")
 }
 
-// qualifiedOperator returns the operator in the parentheses of OPERATOR(schema.operator).
-func qualifiedOperator(group *sqltree.Token) *sqltree.Token {
+// unwrapQualifiedOperator returns the operator in the parentheses of OPERATOR(schema.operator).
+func unwrapQualifiedOperator(group *sqltree.Token) *sqltree.Token {
 	var text strings.Builder
 	for _, t := range group.Inner { // the lexer reads schema.* as a name
 		text.WriteString(t.Text)
@@ -84,7 +84,7 @@ func (b *binder) isImpureFunctionBody(tokens []sqltree.Token, called *sqltree.To
 		case t.Is("table", "execute", "call", "fetch", "show"), b.describeIfVolatile(t, after) != "":
 			found = true
 		case t.IsParenGroup() && before.Is("operator") && !b.MySQL:
-			found = b.describeFunction(qualifiedOperator(t)).Volatile || found
+			found = b.describeFunction(unwrapQualifiedOperator(t)).Volatile || found
 		case t.Kind == sqltree.Name && after.IsParenGroup(), b.isOverloadableOperator(t),
 			t.Kind == sqltree.Name && !b.MySQL && (len(t.Path) > 1 || before.Is(".")):
 			// A qualified name counts too: on Postgres, p.f can be the function call f(p).

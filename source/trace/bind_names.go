@@ -205,7 +205,7 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 		case t.IsParenGroup() && sqltree.IsQuery(t.Inner):
 			n.sub = b.bindSubquery(s, t.Inner, before.Is("exists"))
 		case t.Kind == sqltree.Group && before.Is("operator"):
-			n.inner, n.opaque = unresolvedExpr(t.Inner), b.markQueryIfCallIsVolatile(qualifiedOperator(t))
+			n.inner, n.opaque = unresolvedExpr(t.Inner), b.markQueryIfCallIsVolatile(unwrapQualifiedOperator(t))
 		case t.Kind == sqltree.Group:
 			n.inner = b.resolveNamesInTokens(s, t.Inner, before)
 			n.opaque = t.IDs || before.Is("isnull") && n.inner.isMySQLNotNullDateColumn()

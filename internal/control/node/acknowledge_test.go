@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-func TestAcknowledgeCommand_ClearsLostRedeliveryWarningOnFollowersToo(t *testing.T) {
+func TestAcknowledgeCommand_ClearsLostDelayMessagesWarningOnFollowers(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.nodes["b"].operator.Delays, f.gone["c"] = &admintest.FakeDelayers{Unacknowledged: 1}, true
 	for _, want := range []string{"The loss of 1 delay message is acknowledged. Losses on node c will still be reported", "There are no lost delay messages"} {

@@ -117,7 +117,7 @@ func noLeaderFault(id, askedLeaderID string, nodes []api.Node, cause error) *kaf
 func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
 	replies := cluster.PollNodes[cluster.SelfReport](ctx, r.Peers, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
 	if cluster.IsLeader(state) && !state.Backfilled {
-		markGapsBlocked(status.Gaps, raftstore.BackfillSupportFault(replies))
+		markGapsBlocked(status.Gaps, raftstore.CheckNodesSupportBackfills(replies))
 	}
 	replies[state.ID] = cluster.Reply[cluster.SelfReport]{Answer: r.SelfReport()}
 	if len(state.Nodes) == 0 { // this node has not joined the cluster yet

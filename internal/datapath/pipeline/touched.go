@@ -90,9 +90,8 @@ func (t *fanOutQueue) queueBackfills(ctx context.Context, checkpoint source.Posi
 		return nil
 	}
 	err := t.lease.recordGaps(ctx, missed)
-	// After an error, the rows have no queued backfill and no recorded gap, so put their WHERE
-	// conditions back in the queue. Otherwise the pipeline would commit the position in its final
-	// checkpoint, and the rows would never be republished.
+	// After an error, Raft has no record that these rows must be republished, so keep them pending
+	// in memory. Otherwise the final checkpoint would move past them, and they would be lost.
 	if err != nil {
 		t.add(&taken)
 	}

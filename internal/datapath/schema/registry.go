@@ -198,9 +198,9 @@ func (r *Registry) rejectedSchemaError(p *route.PayloadLayout, wanted *Schema, c
 	if rejected, ok := errors.AsType[*rejectedError](why); ok {
 		f.Fix = rejected.fix
 	} else if p.Format.Bare {
-		// The remedy is to move to a new subject, and to register the new schema there by hand
-		// first. Otherwise a row from before the migration could be read again, and register the
-		// old schema under the new subject. That subject would then reject the new schema too.
+		// The fix is a new subject. The operator must register the new schema there before
+		// switching: after its restart, the pipeline may replay old rows, which would register the
+		// old schema first and so recreate the conflict.
 		f.Fix = fmt.Sprintf("register the new schema under another name: curl -H 'Content-Type: application/json' -d '%s' %s/subjects/%s_v2/versions; "+
 			"then use %s_v2 as the event name in key_format (the part before the #), and make the consumers handle both event names",
 			toCompactJSON(map[string]string{"schema": wanted.Text()}), r.client.url, url.PathEscape(subject), subject)

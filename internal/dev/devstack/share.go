@@ -41,9 +41,9 @@ type sharedAddress struct {
 	Port int
 }
 
-// StartServerSharing starts an HTTP server at which test processes can request the given
+// StartSharedServers starts an HTTP server at which test processes can request the given
 // components. It runs until Close.
-func StartServerSharing(ctx context.Context, components ...Component) (*SharedServers, error) {
+func StartSharedServers(ctx context.Context, components ...Component) (*SharedServers, error) {
 	s := &SharedServers{servers: map[Component]*sharedServer{}}
 	for _, c := range components {
 		if c != ComponentKafka && c != ComponentOpenSearch && c != ComponentRegistry {

@@ -9,7 +9,7 @@ import (
 
 func TestSharedKafka_StartsOnceAndStopsWhenSharingEnds(t *testing.T) {
 	install(t, devstack.ComponentKafka)
-	share, err := devstack.StartServerSharing(t.Context(), devstack.ComponentKafka)
+	share, err := devstack.StartSharedServers(t.Context(), devstack.ComponentKafka)
 	if err != nil {
 		t.Fatal(err)
 	}

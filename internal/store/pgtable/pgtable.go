@@ -46,8 +46,8 @@ type Config struct {
 }
 
 const (
-	// connections is the pool size per store and process: one for each concurrent writer, and one
-	// for small transactions that overtake a backlog.
+	// connections is the pool size per store and process: four for concurrent batch writes, and
+	// one that is kept free so that a single edit need not wait behind a bulk change.
 	connections = 5
 	// timeout bounds one use of a connection. It exceeds the session's statement_timeout.
 	timeout = 30 * time.Second

@@ -92,13 +92,12 @@ type Generation struct {
 	// applications see now.
 	Adopt bool `json:"adopt,omitempty"`
 	// Resending is set while the live index recovers from a restart of the embedded Kafka broker,
-	// which loses all messages and consumer offsets. It is normally cleared once the leader has
-	// reset the offsets of the index's consumer group. If the recovery needs a backfill, it is
-	// cleared only after all rows are written and the stale documents are deleted.
-	//
-	// Resuming is set in addition if the shutdown was clean, so that no unread messages were lost.
+	// which loses all messages and consumer offsets. Recovery ends when the leader has reset the
+	// offsets and, if all rows must be resent, the index has them and its stale documents are gone.
 	Resending bool `json:"resending,omitempty"`
-	Resuming  bool `json:"resuming,omitempty"`
+	// Resuming is set together with Resending if the shutdown was clean, which means that no unread
+	// message was lost.
+	Resuming bool `json:"resuming,omitempty"`
 	// CleanStop is set at shutdown if the live index has applied all messages. The embedded Kafka
 	// broker loses its messages when it stops, so without CleanStop the index would need a repair
 	// at the next start. The field is cleared at that start.

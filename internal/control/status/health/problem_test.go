@@ -97,7 +97,7 @@ func TestProblem_MergeKeepsAllSuggestedRemedies(t *testing.T) {
 	}
 }
 
-func TestEvaluate_ReportsLostRedeliveriesUntilOperatorAcknowledgesThem(t *testing.T) {
+func TestEvaluate_ReportsLostDelayMessagesUntilAcknowledged(t *testing.T) {
 	for acknowledged, want := range map[int64]string{
 		0:  "12 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",
 		9:  "3 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",

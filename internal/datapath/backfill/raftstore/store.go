@@ -70,7 +70,7 @@ func (b *Repository) CheckNodesSupportBackfills(ctx context.Context, forFanOut b
 		return nil
 	}
 	replies := cluster.PollNodes[cluster.SelfReport](ctx, b.Raft, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
-	if fault := BackfillSupportFault(replies); fault != nil && !state.Backfilled {
+	if fault := CheckNodesSupportBackfills(replies); fault != nil && !state.Backfilled {
 		return fault
 	}
 	if !forFanOut {
@@ -88,9 +88,9 @@ func (b *Repository) CheckNodesSupportBackfills(ctx context.Context, forFanOut b
 	return nil
 }
 
-// BackfillSupportFault returns a fault if a node cannot read backfill commands or did not reply,
-// and otherwise nil.
-func BackfillSupportFault(replies map[string]cluster.Reply[cluster.SelfReport]) *kafkasync.Fault {
+// CheckNodesSupportBackfills returns a fault if a node cannot read backfill commands or did not
+// reply, and otherwise nil.
+func CheckNodesSupportBackfills(replies map[string]cluster.Reply[cluster.SelfReport]) *kafkasync.Fault {
 	for _, id := range slices.Sorted(maps.Keys(replies)) {
 		if r := replies[id]; r.Err != nil {
 			return &kafkasync.Fault{

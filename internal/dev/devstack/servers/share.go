@@ -28,7 +28,7 @@ func runWithSharedServers(ctx context.Context, serverNames string, commandLine [
 	for name := range strings.SplitSeq(serverNames, ",") {
 		components = append(components, devstack.Component(name))
 	}
-	share, err := devstack.StartServerSharing(ctx, components...)
+	share, err := devstack.StartSharedServers(ctx, components...)
 	if err != nil {
 		return err
 	}
