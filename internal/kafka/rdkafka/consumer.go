@@ -194,9 +194,9 @@ const partitionsPerCommit = 100
 
 // Commit commits offsets and their metadata as a member of the current generation, and fails if the
 // group has fenced the member. If wait is true, it returns once a broker has responded, or with an
-// error after BlockingCallTimeout, in which case the commit may still take effect. Otherwise it
-// returns immediately, and Poll later returns a Committed. After an error, some offsets may be
-// committed.
+// error after BlockingCallTimeout without any response, in which case the commit may still take
+// effect. Otherwise it returns immediately, and Poll later returns a Committed. After an error,
+// some offsets may be committed.
 func (c *Consumer) Commit(positions []Position, wait bool) error {
 	if !wait {
 		parts, err := c.sendCommit(positions, c.queue)
