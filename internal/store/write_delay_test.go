@@ -68,5 +68,5 @@ func TestRedelivery_BlocksLateStaleWrite(t *testing.T) {
 }
 
 func TestPlantedBug_TestsFailIfDuplicateCheckIgnoresDocumentVersion(t *testing.T) {
-	patch.AssertTestsFail(t, "testdata/skip_by_hash_alone.patch", []string{"."}, "TestRedelivery_RaisesDocumentVersionSoThatLateStaleWriteIsIgnored")
+	patch.AssertTestsFail(t, "testdata/skip_by_hash_alone.patch", []string{"."}, "TestRedelivery_BlocksLateStaleWrite")
 }

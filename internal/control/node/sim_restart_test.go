@@ -194,7 +194,7 @@ func TestRestart_IgnoresStaleCleanStopMarker(t *testing.T) {
 func TestPlantedBug_TrustingStaleCleanStopMarkerIsDetected(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	patch.AssertTestsFail(t, "../../store/record/testdata/trust_stale_mark.patch", []string{"."},
-		"TestRestart_AfterCrashWritesOnlyChangedDocuments", "TestRestart_IgnoresCleanStopMarkerIfOlderReleaseRanSince")
+		"TestCrashRecovery_WritesOnlyChangedDocuments", "TestRestart_IgnoresStaleCleanStopMarker")
 }
 
 func TestRestart_ReconcilesStoreIfMessagesWereLost(t *testing.T) {

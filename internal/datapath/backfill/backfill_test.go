@@ -251,7 +251,7 @@ func TestRunner_PlantedBugsAreCaught(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	for bug, found := range map[string]struct{ by, with string }{
 		"progress_before_page": {"TestRunner_ResumesAfterFailover", "the sweep came, and row"},
-		"number_after_read":    {"TestMissedChanges_CountAsRepairedAfterAllRowsAndEndMarkerAreSent", "was read before its number"},
+		"number_after_read":    {"TestGap_ClosesAfterAllRowsAndPurgeAreSent", "was read before its number"},
 		"sweep_after_a_loss":   {"TestStaleRowPurge_IsPostponedIfSourceTableHasLostMostOfItsRows", "want none, and why"},
 	} {
 		if out := patch.AssertTestsFail(t, "testdata/"+bug+".patch", []string{"."}, found.by); !strings.Contains(out, found.with) {

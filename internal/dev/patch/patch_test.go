@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -99,5 +100,39 @@ func TestPatchFiles_AllApplyToCurrentSource(t *testing.T) {
 	})
 	if err != nil || found == 0 {
 		t.Errorf("got %d patches and %v, want those of this module", found, err)
+	}
+}
+
+// Most callers of AssertTestsFail are in the soak tier, so CI would not notice a renamed test.
+func TestAssertTestsFail_CallersNameExistingTests(t *testing.T) {
+	root, err := moduleRoot(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	declaration, reference := regexp.MustCompile(`(?m)^func (Test\w+)`), regexp.MustCompile(`"(Test\w+_\w+)"`)
+	declared, referencedIn := map[string]bool{}, map[string]string{}
+	err = filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(path, "_test.go") {
+			return err
+		}
+		data, err := os.ReadFile(path)
+		text := string(data)
+		for _, match := range declaration.FindAllStringSubmatch(text, -1) {
+			declared[match[1]] = true
+		}
+		if strings.Contains(text, "patch.AssertTestsFail(") {
+			for _, match := range reference.FindAllStringSubmatch(text, -1) {
+				referencedIn[match[1]] = path
+			}
+		}
+		return err
+	})
+	if err != nil || len(referencedIn) == 0 {
+		t.Fatalf("got %d references and %v, want those of this module", len(referencedIn), err)
+	}
+	for name, path := range referencedIn {
+		if !declared[name] {
+			t.Errorf("%s names the test %s, which does not exist", path, name)
+		}
 	}
 }

@@ -124,7 +124,7 @@ func TestStreamed_DeliversBufferedRowsAtCommit(t *testing.T) {
 
 func TestSuite_DetectsPlantedBugThatKeepsRolledBackRows(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	patch.AssertTestsFail(t, "testdata/kept_savepoint.patch", []string{"."}, "TestStreamed_ReplaysOnCommit")
+	patch.AssertTestsFail(t, "testdata/kept_savepoint.patch", []string{"."}, "TestStreamed_DeliversBufferedRowsAtCommit")
 }
 
 // A Relation message that arrived meanwhile for another transaction supersedes the streamed one.
