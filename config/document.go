@@ -82,7 +82,7 @@ func parseYAML(tokens token.Tokens) (file *ast.File, err error) {
 }
 
 // reportSyntaxError reports why the file is invalid YAML. The parser's own message is shown only if
-// it contains no text from the file, because the file may contain secrets.
+// it contains no text from the config file, which may contain credentials.
 func (r *reader) reportSyntaxError(err error) {
 	what, fix := "invalid YAML", "check the quotes, brackets and indentation on this line and the lines above it"
 	var at *token.Token

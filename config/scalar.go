@@ -27,8 +27,8 @@ type scalarValue struct {
 	at     *token.Token
 }
 
-// addressForErrorMessage returns the address as written in the file (t.quoted), or a mask if the
-// address may contain a password.
+// addressForErrorMessage returns the address as written in the config file, or a mask if the
+// address may contain credentials.
 func (t scalarValue) addressForErrorMessage() string {
 	if mayHoldCredentials(t.quoted) {
 		return `"***"`

@@ -54,7 +54,7 @@ type Place struct {
 	File         string
 	Line, Column int // from 1
 	// Block is set for a YAML literal block scalar (|). Each line of such a value appears verbatim
-	// in the file, with the same indentation added to every line.
+	// in the config file, with the same indentation added to every line.
 	Block bool
 }
 
