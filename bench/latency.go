@@ -99,9 +99,9 @@ func (b *bench) measureLatency(
 	return l, err
 }
 
-// measureFanOutLatency measures fan-out (the `touches` setting): the time from an insert into a
+// measureTouchLatency measures touches: the time from an insert into a
 // child table until the message for its parent row, a product.
-func (b *bench) measureFanOutLatency(ctx context.Context, table string) (l latency, err error) {
+func (b *bench) measureTouchLatency(ctx context.Context, table string) (l latency, err error) {
 	if err := b.db.exec(ctx, "CREATE TABLE "+table+" (id BIGINT PRIMARY KEY, product_id BIGINT NOT NULL)"); err != nil {
 		return l, fmt.Errorf("creating a table: %w", err)
 	}

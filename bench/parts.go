@@ -170,12 +170,12 @@ func (b *bench) measureBulkUpdate(ctx context.Context, p publisher) (s sample, e
 }
 
 func (b *bench) measureLatencyRound(ctx context.Context, round int, r *benchReport) error {
-	l, err := b.measureFanOutLatency(ctx, fmt.Sprint("notes", round))
+	l, err := b.measureTouchLatency(ctx, fmt.Sprint("notes", round))
 	if err != nil {
 		return fmt.Errorf("touched rows: %w", err)
 	}
 	b.progressf("round %d: latency: of touched rows: %s", round, l)
-	r.fanOutLatencies = append(r.fanOutLatencies, l)
+	r.touchLatencies = append(r.touchLatencies, l)
 	return b.forEachPublisher(round, func(p publisher) error {
 		l, err := b.measureLatency(ctx, p.start, updateOneProductSQL, nil)
 		if err != nil {

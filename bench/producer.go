@@ -96,7 +96,7 @@ func (b *bench) produceOneRecordPerRow(ctx context.Context, p *C.producer) error
 // allocHeadersInC returns the headers that kafkasync writes, in C memory.
 func (b *bench) allocHeadersInC() (headers *[C.MAX_HEADERS]C.header, free func()) {
 	labels := b.db.labelsAndSampleHeaders()
-	m := kafkasync.Message{Op: kafkasync.Updated, Pipeline: databaseName, Table: labels.table, Committed: time.Now(), Pos: labels.pos, Delay: longRedeliveryDelay}
+	m := kafkasync.Message{Op: kafkasync.Updated, Pipeline: databaseName, Table: labels.table, Committed: time.Now(), Pos: labels.pos, Delay: longDelay}
 	all, _ := m.AppendHeaders(nil, nil)
 	headers = (*[C.MAX_HEADERS]C.header)(C.calloc(C.MAX_HEADERS, C.sizeof_header))
 	for i, h := range all {

@@ -20,9 +20,9 @@ import (
 // token is the measured node's API token (http.token), which is required to start a backfill.
 const token = "bench"
 
-// longRedeliveryDelay is a redelivery delay so long that no message is sent a second time during
+// longDelay is a delay so long that no message is sent a second time during
 // the run. The messages still carry the usual delay header.
-const longRedeliveryDelay = 6 * time.Hour
+const longDelay = 6 * time.Hour
 
 const configText = `
 name: %s
@@ -73,7 +73,7 @@ func (b *bench) writeNodeConfig(ctx context.Context, pipeline, topic, childTable
 	if b.registry != nil {
 		format, registry = ", format: "+b.o.format, fmt.Sprintf("registry: {url: %q}", b.registry.URL())
 	}
-	text := registry + fmt.Sprintf(configText, pipeline, filepath.Join(b.dir, pipeline+".data"), p.address, token, b.kafka.Brokers(), pipeline, b.db.sourceConfig(), table, topic, longRedeliveryDelay, format)
+	text := registry + fmt.Sprintf(configText, pipeline, filepath.Join(b.dir, pipeline+".data"), p.address, token, b.kafka.Brokers(), pipeline, b.db.sourceConfig(), table, topic, longDelay, format)
 	if childTable != "" {
 		text += fmt.Sprintf("      - {match: %q, publish: false, touches: [{%s: {id: product_id}}]}\n", childTable, table)
 	}

@@ -45,7 +45,7 @@ type benchReport struct {
 	lines                   []*sampleSeries
 	latencies               map[string][]latency // by program and round; empty if not measured
 	busy                    map[string][]latency // the same, while other processes keep all cores busy
-	fanOutLatencies         []latency            // of parent rows that fan-out republishes
+	touchLatencies          []latency            // of parent rows that touches republish
 	duringBackfill          []latency            // of changed rows, during backfills at the default rate
 	duringUnlimitedBackfill []latency            // the same, during backfills without a limit
 }
@@ -123,7 +123,7 @@ func (r *benchReport) markdown() string {
 	r.writeCompetitorsTable(&text)
 	writeLatencyTable(&text, r.latencies[ours], "")
 	writeLatencyTable(&text, r.busy[ours], ", while other processes kept all cores busy")
-	writeLatencyTable(&text, r.fanOutLatencies, " about a row that the written one touches")
+	writeLatencyTable(&text, r.touchLatencies, " about a row that the written one touches")
 	writeLatencyTable(&text, r.duringBackfill, fmt.Sprintf(", while backfills of the table went on at %d rows a second, as they do by default", defaultBackfillRate))
 	writeLatencyTable(&text, r.duringUnlimitedBackfill, ", while they went on at full speed")
 	return text.String()

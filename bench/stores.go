@@ -92,7 +92,7 @@ type shop struct {
 func (b *bench) storeScenarios() []scenario {
 	changes := []measureStep{(*shop).measureVariantUpdates, (*shop).measurePriceUpdate, (*shop).measureCategoryRename, (*shop).measurePeakMemory}
 	operations := []measureStep{(*shop).measureIdleCPU, (*shop).measureStoreWaitCommand, (*shop).measureSmallCategoryRename}
-	plain := b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay})
+	plain := b.kafkasyncStarter(storeSetup{delay: longDelay})
 	// Reindex between the two bulk updates, so that each starts from a fresh index. Otherwise the
 	// second would be slowed by segment merges that purge the documents replaced by the first.
 	edits := scenario{"edits", b.newIndexerMeasurement(plain, (*shop).measureBulkUpdateBaseline, (*shop).measureLatencyDuringReindex, (*shop).measureLatencyDuringBulkUpdate)}
@@ -108,9 +108,9 @@ func (b *bench) storeScenarios() []scenario {
 	sides := []scenario{
 		{"kafkasync", b.newIndexerMeasurement(plain, slices.Concat([]measureStep{(*shop).measureStoreVerifyCommand}, changes, operations)...)},
 		edits,
-		{"`kafka: embedded`", b.newIndexerMeasurement(b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay, embedded: true}), changes...)},
-		{"`delay: " + shortDelay.String() + "`", b.newIndexerMeasurement(b.kafkasyncStarter(storeSetup{delay: shortDelay}), (*shop).measureUnusedColumnUpdate, (*shop).measureRedeliveryCost)},
-		{"two joins", b.newIndexerMeasurement(b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay, stock: true}), (*shop).measureStockUpdate)},
+		{"`kafka: embedded`", b.newIndexerMeasurement(b.kafkasyncStarter(storeSetup{delay: longDelay, embedded: true}), changes...)},
+		{"`delay: " + shortDelay.String() + "`", b.newIndexerMeasurement(b.kafkasyncStarter(storeSetup{delay: shortDelay}), (*shop).measureUnusedColumnUpdate, (*shop).measureDelayCost)},
+		{"two joins", b.newIndexerMeasurement(b.kafkasyncStarter(storeSetup{delay: longDelay, stock: true}), (*shop).measureStockUpdate)},
 		{"`_bulk` alone", b.measureBulkAPIBaseline},
 		{"the database alone", b.measureDatabaseBaseline},
 	}

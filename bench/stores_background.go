@@ -29,7 +29,7 @@ const (
 // percentage of time that background reconciliation may take.
 func (b *bench) throttledReconcileScenarios() (scenarios []scenario) {
 	for share := range strings.SplitSeq(b.o.shares, ",") {
-		setup := storeSetup{delay: longRedeliveryDelay, backgroundShare: share}
+		setup := storeSetup{delay: longDelay, backgroundShare: share}
 		scenarios = append(scenarios, scenario{"`background_share: " + share + "`", b.newIndexerMeasurement(b.kafkasyncStarter(setup), (*shop).measureBackgroundReconcile)})
 	}
 	return scenarios

@@ -51,7 +51,7 @@ func (b *bench) embeddingScenarios() []scenario {
 // without them if dimensions is 0.
 func (b *bench) newEmbeddingsBenchmark(dimensions int) func(context.Context, *shop) (metricValues, error) {
 	return func(ctx context.Context, s *shop) (metricValues, error) {
-		provider, setup := &devembed.Provider{Dimensions: dimensions}, storeSetup{delay: longRedeliveryDelay}
+		provider, setup := &devembed.Provider{Dimensions: dimensions}, storeSetup{delay: longDelay}
 		server := httptest.NewServer(provider)
 		defer server.Close()
 		if dimensions > 0 {

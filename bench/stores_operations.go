@@ -32,8 +32,8 @@ const (
 	stockWrites     = "documents written, to the documents that these rows belong to"
 )
 
-// shortDelay is the redelivery delay: the time after which each message is sent a second time. It
-// is long enough for a store to write a quarter of its documents before the redeliveries arrive.
+// shortDelay is the delay: the time after which each message is sent a second time. It
+// is long enough for a store to write a quarter of its documents before the delay messages arrive.
 const shortDelay = 10 * time.Second
 
 func sleep(ctx context.Context, d time.Duration) error {
@@ -231,10 +231,10 @@ func (s *shop) readEngineWorkAfterPause(ctx context.Context, p *indexer, pause t
 	return engineWork{writes, cpu}, errors.Join(err, cpuErr)
 }
 
-// measureRedeliveryCost measures the extra work that delayed redelivery causes in the search
+// measureDelayCost measures the extra work that delay messages cause in the search
 // engine. It changes a quarter of the prices. kafkasync sends each message twice, at once and again
 // after a delay, and the engine's work is measured for both.
-func (s *shop) measureRedeliveryCost(ctx context.Context, p *indexer, f metricValues) error {
+func (s *shop) measureDelayCost(ctx context.Context, p *indexer, f metricValues) error {
 	// The pause lets OpenSearch merge the segments of the initial load.
 	before, err := s.readEngineWorkAfterPause(ctx, p, shortDelay/2)
 	if err != nil {

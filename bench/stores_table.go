@@ -127,7 +127,7 @@ func (b *bench) measureTableStore(ctx context.Context, s *shop, f metricValues) 
 	if err := s.exec(ctx, fmt.Sprintf(copyTable, "stored")); err != nil {
 		return fmt.Errorf("creating the target: %w", err)
 	}
-	p, err := b.kafkasyncStarter(storeSetup{delay: longRedeliveryDelay, table: "public.stored"})(ctx, s)
+	p, err := b.kafkasyncStarter(storeSetup{delay: longDelay, table: "public.stored"})(ctx, s)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 )
 
-// maxDelays limits the number of distinct redelivery delays in a config file, because each delay
+// maxDelays limits the number of distinct delays in a config file, because each delay
 // needs a consumer group of its own.
 const maxDelays = 8
 
@@ -49,7 +49,7 @@ func (r *reader) readTableRules(f field, remedy string, pipelineName scalarValue
 		routes.all = append(routes.all, one)
 		rules = append(rules, one.rule)
 	}
-	r.validateFanOutRules(rules, routes.all[first:])
+	r.validateTouchRules(rules, routes.all[first:])
 	return rules
 }
 
@@ -68,7 +68,7 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 		}
 		return one
 	}
-	r.readFanOutRules(o, &one)
+	r.readTouchRules(o, &one)
 	if f, ok := o.get("key"); ok {
 		one.rule.Key = r.readColumnNames(f, "list columns that are NOT NULL and unique together, such as [id], or omit key to use the primary key")
 	}
@@ -212,46 +212,46 @@ func (r *reader) readColumnNames(f field, fix string) []string {
 	return key
 }
 
-const fanOutFix = "name the related table, and map its key columns to columns of the changed table, such as public.products: {id: product_id}, " +
+const touchFix = "name the related table, and map its key columns to columns of the changed table, such as public.products: {id: product_id}, " +
 	`or give a condition, such as public.products: {where: "category_id = $id"}`
 
-// readFanOutRules reads a rule's `touches` setting: the other tables whose rows are republished
-// when a row changes. validateFanOutRules checks them later.
-func (r *reader) readFanOutRules(o *yamlMapping, one *parsedRule) {
+// readTouchRules reads a rule's `touches` setting: the other tables whose rows are republished
+// when a row changes. validateTouchRules checks them later.
+func (r *reader) readTouchRules(o *yamlMapping, one *parsedRule) {
 	f, ok := o.get("touches")
 	if !ok {
 		return
 	}
-	entries, _ := r.readList(f, fanOutFix)
-	if len(entries) > route.MaxFanOutRules {
-		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxFanOutRules))
+	entries, _ := r.readList(f, touchFix)
+	if len(entries) > route.MaxTouchRules {
+		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxTouchRules))
 	}
 	for _, entry := range entries {
 		if node, _ := r.resolveAliases(entry.node); node != nil {
 			if _, ok := node.(ast.MapNode); !ok {
-				r.reportProblem(entry.tokenToReportErrorAt(), entry.path+" is not a mapping from a related table to its key columns", fanOutFix)
+				r.reportProblem(entry.tokenToReportErrorAt(), entry.path+" is not a mapping from a related table to its key columns", touchFix)
 				continue
 			}
 		}
 		pairs, _ := r.readMappingEntries(entry)
 		for _, pair := range pairs {
-			one.rule.Touches = append(one.rule.Touches, r.readFanOutRule(pair))
+			one.rule.Touches = append(one.rule.Touches, r.readTouchRule(pair))
 			one.touches = append(one.touches, pair)
 		}
 	}
 }
 
-// readFanOutRule reads one entry under `touches`, such as `public.products: {id: product_id}`. The
+// readTouchRule reads one entry under `touches`, such as `public.products: {id: product_id}`. The
 // entry names a table, and selects the rows to republish by key columns or by a condition.
-func (r *reader) readFanOutRule(f field) route.FanOutRule {
-	t := route.FanOutRule{Table: route.UnquoteTableName(f.key.Value)}
+func (r *reader) readTouchRule(f field) route.TouchRule {
+	t := route.TouchRule{Table: route.UnquoteTableName(f.key.Value)}
 	columns, ok := r.readMappingEntries(f)
 	if at := slices.IndexFunc(columns, func(c field) bool { return c.key.Value == "changed" }); at >= 0 {
 		t.Changed = r.readColumnNames(columns[at], "list the columns to watch, such as [name], or omit the changed key to watch all columns")
 		columns = slices.Delete(columns, at, at+1)
 	}
 	if ok && len(columns) == 0 {
-		r.reportProblem(f.tokenToReportErrorAt(), f.path+" does not say which related rows to publish", fanOutFix)
+		r.reportProblem(f.tokenToReportErrorAt(), f.path+" does not say which related rows to publish", touchFix)
 	}
 	for _, column := range columns {
 		text, ok := r.readScalar(column, false)
@@ -291,13 +291,13 @@ func (r *reader) readPublishDisabled(o *yamlMapping, one *parsedRule) bool {
 	return true
 }
 
-// validateFanOutRules validates each table that is listed under `touches`. Rows of such a table are
+// validateTouchRules validates each table that is listed under `touches`. Rows of such a table are
 // republished when another table changes. So the table must, for example, be published by another
 // rule of the pipeline, and that rule must not send tombstones.
-func (r *reader) validateFanOutRules(rules []route.Rule, all []parsedRule) {
+func (r *reader) validateTouchRules(rules []route.Rule, all []parsedRule) {
 	for _, one := range all {
 		for i, t := range one.rule.Touches {
-			if what, fix := route.ValidateFanOutRule(rules, t); what != "" {
+			if what, fix := route.ValidateTouchRule(rules, t); what != "" {
 				r.reportConflict(one.touches[i].key, fmt.Sprintf("%s cannot list this table under touches: %s", one.path, what), fix)
 			}
 		}

@@ -80,8 +80,8 @@ func (r *reader) checkSharedTopics(routes *allPipelineRules) {
 	}
 }
 
-// rejectDelayOnCompactedTopic reports a table rule with delayed redelivery if kafka.topics.config
-// makes new topics compacted. A message that is redelivered after its row's tombstone would restore
+// rejectDelayOnCompactedTopic reports a table rule with a delay if kafka.topics.config
+// makes new topics compacted. A message that is resent after its row's tombstone would restore
 // the deleted key.
 //
 // Truncate messages are incompatible with compaction too. Only 'kafkasync check' reports that,

@@ -6,7 +6,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 )
 
-func TestParse_ReadsFanOutRules(t *testing.T) {
+func TestParse_ReadsTouchRules(t *testing.T) {
 	c := mustParse(t, `kafka: {brokers: ["127.0.0.1:9092"]}
 pipelines:
   - name: shop
@@ -21,15 +21,15 @@ pipelines:
         touches: [{shop.products: {where: category_id = $id, changed: [name]}}]
 `)
 	p := c.Pipelines[0]
-	expect(t, "touches", p.Rules[1].Touches, []route.FanOutRule{{
+	expect(t, "touches", p.Rules[1].Touches, []route.TouchRule{{
 		Table: "shop.products", Columns: []route.Column{{Name: "id", Source: "product_id"}, {Name: "tenant", Source: "tenant"}},
 	}})
-	expect(t, "condition", p.Rules[2].Touches, []route.FanOutRule{{Table: "shop.products", Where: "category_id = $id", Changed: []string{"name"}}})
+	expect(t, "condition", p.Rules[2].Touches, []route.TouchRule{{Table: "shop.products", Where: "category_id = $id", Changed: []string{"name"}}})
 	expect(t, "publish", []bool{p.Rules[0].Unpublished, p.Rules[1].Unpublished, p.Rules[2].Unpublished}, []bool{false, false, true})
 	expect(t, "SQL", p.Encoding.MySQL, true)
 }
 
-func TestParse_AcceptsQuotedTableNameInFanOutRule(t *testing.T) {
+func TestParse_AcceptsQuotedTableNameInTouchRule(t *testing.T) {
 	c := mustParse(t, `kafka: {brokers: ["127.0.0.1:9092"]}
 pipelines:
   - name: shop

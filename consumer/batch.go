@@ -62,8 +62,8 @@ func (b *batch) firstUnfinishedOffset() int64 {
 }
 
 // Version returns the version number to save with the row that m is about, so that an old write
-// cannot replace a newer one. The version increases with every change of the row. The delayed
-// redelivery of a message has a higher version than the original.
+// cannot replace a newer one. The version increases with every change of the row. The
+// delay message has a higher version than the original.
 //
 // The application's data store must reject a version strictly lower than the saved one, and must
 // keep a deleted row's version for longer than a process can be paused. Versions are comparable

@@ -38,7 +38,7 @@ type Publisher struct {
 //	MySQL with GTIDs     SELECT @@GLOBAL.gtid_executed
 //	MariaDB              SELECT @@GLOBAL.gtid_binlog_pos
 //
-// BarrierAt does not wait for delayed redeliveries, or for changes that an operator told the
+// BarrierAt does not wait for delay messages, or for changes that an operator told the
 // pipeline to skip. A change may also republish rows of other tables (the `touches` setting). If
 // finding those rows takes a database query, their messages arrive about a second later, and
 // BarrierAt does not wait for them either.

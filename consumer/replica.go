@@ -35,8 +35,8 @@ const (
 //	}
 //
 // MySQL without GTIDs gives binlog file positions, which are meaningless on a replica and cause an
-// error. AwaitReplica ignores messages without a position: backfill messages, and fan-out messages
-// (the `touches` setting) whose rows were found with a database query.
+// error. AwaitReplica ignores messages without a position: backfill messages, and touch messages
+// whose rows were found with a database query.
 func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx context.Context, query string) (bool, error)) error {
 	for _, pos := range logPositionsReplicaMustReach(batch) {
 		query, err := SeenQuery(pos)
@@ -61,10 +61,10 @@ func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx c
 
 // orderedPositionGroup identifies a group of messages whose WAL or binlog positions ascend within a
 // batch. A replica applies them in that order, so it is enough to wait for the last position of
-// each group. Delayed redeliveries carry older positions than the messages around them, so each
+// each group. Delay messages carry older positions than the messages around them, so each
 // delay forms a separate group.
 type orderedPositionGroup struct {
-	delay  time.Duration // 0 unless the message is a delayed redelivery
+	delay  time.Duration // 0 unless the message is a delay message
 	domain string        // MariaDB replication domain; domains are applied in parallel
 }
 

@@ -308,7 +308,7 @@ func TestRun_LimitsMemoryOfBufferedMessages(t *testing.T) {
 	})
 }
 
-func TestRun_SkipsRecordsThatNeedNoRedelivery(t *testing.T) {
+func TestRun_SkipsRecordsThatNeedNoDelayMessage(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)

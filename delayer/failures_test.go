@@ -466,7 +466,7 @@ func TestRun_ResubscribesWhenConfiguredTopicsChange(t *testing.T) {
 	})
 }
 
-func TestDelayer_DoesNotResendRecordsWrittenWhileRedeliveryWasDisabled(t *testing.T) {
+func TestDelayer_DoesNotResendRecordsWrittenWhileDelayWasDisabled(t *testing.T) {
 	const delay = 5 * time.Second
 	for name, topics := range map[string][]string{"its delayer runs for another topic": {"products", "orders"}, "its delayer has ended": {"products"}} {
 		t.Run(name, func(t *testing.T) {

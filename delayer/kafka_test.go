@@ -125,7 +125,7 @@ func (s *kafkaFixture) locate(t testing.TB) kafkasync.Pair {
 	t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	pair, err := s.sink.PrepareTopicForRedelivery(t.Context(), s.topic, s.delay)
+	pair, err := s.sink.PrepareDelayedTopic(t.Context(), s.topic, s.delay)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -246,7 +246,7 @@ func reportVerdict(t testing.TB, v *verdict) {
 }
 
 // judge must find each kind of problem, or the load test would always pass.
-func TestRedeliveryVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *testing.T) {
+func TestDelayMessageVerifier_DetectsMissingEarlyAlteredAndDuplicateMessages(t *testing.T) {
 	begin := time.UnixMilli(1_700_000_000_000)
 	const delay = 10 * time.Second
 	record := func(offset int64, ms int, id string, op kafkasync.Op, seq int64, name string) entry {

@@ -16,7 +16,7 @@ import (
 
 const (
 	// pollEvery is how often to check for new records. It is well below one second, the shortest
-	// redelivery delay that can be configured.
+	// delay that can be configured.
 	pollEvery = 50 * time.Millisecond
 	// After idleAfter without a new record, the member polls every idlePollEvery instead of every
 	// pollEvery.

@@ -92,9 +92,9 @@ const expiredAge = time.Hour
 // chooseStartOffset decides at which offset reading a partition starts. Normally that is the
 // committed offset.
 //
-// Without a committed offset, reading starts where the partition ended when delayed redelivery was
-// enabled for the topic (pair.Ends). The same applies if redelivery was disabled and later enabled
-// again. A partition that was added after that point is read from its beginning.
+// Without a committed offset, reading starts where the partition ended when the delay was
+// enabled for the topic (pair.Ends). The same applies if the delay was disabled and later
+// enabled again. A partition that was added after that point is read from its beginning.
 //
 // Set outOfRange if an earlier fetch failed with "offset out of range". The log is then treated as
 // truncated, even if it has since grown past the committed offset again.
@@ -104,10 +104,10 @@ func chooseStartOffset(p group.Partition, pair *kafkasync.Pair, outOfRange bool)
 	}
 	n, hasMeta := parseCommitMeta(p.Note)
 	if n.delayRemoved {
-		// Redelivery was disabled for this topic, and may have been enabled again. Skip to the
+		// The delay was disabled for this topic, and may have been enabled again. Skip to the
 		// offset at which it was last enabled, but never move backwards. A node with an outdated
 		// config may briefly own the partition, and that node knows only the much older offset at
-		// which redelivery was first enabled.
+		// which the delay was first enabled.
 		p.Committed = max(p.Committed, offsetWhenDelayWasEnabled(&p, pair))
 	}
 	switch {

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/histogram"
 )
 
-// Counts holds the statistics of one topic's delayed redeliveries. The fields Waiting, NextDue,
+// Counts holds the statistics of one topic's delay messages. The fields Waiting, NextDue,
 // Settled and Overdue cover the whole consumer group, as of the last time its offsets were fetched.
 type Counts struct {
 	Topic                   string

@@ -191,7 +191,7 @@ func TestDelayer_ReportsWaitingMessages(t *testing.T) {
 	})
 }
 
-func TestDelayedRedelivery_ScheduledMessagesAreStillSentAfterDelayIsChanged(t *testing.T) {
+func TestDelay_ScheduledMessagesAreStillSentAfterDelayIsChanged(t *testing.T) {
 	d := newDelayFixture(t, "4s", "5s")
 	n := d.site.start(t)
 	n.awaitState(t, "streaming")

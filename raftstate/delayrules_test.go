@@ -17,14 +17,14 @@ var (
 	soon     = kafkasync.Pair{Topic: "shop.products", Delay: time.Second, ID: "1", Ends: []int64{4, 6}}
 )
 
-func TestTopicsRegisteredForRedelivery_SurviveNodeRestart(t *testing.T) {
+func TestDelayedTopics_SurviveNodeRestart(t *testing.T) {
 	dir := t.TempDir()
 	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		return errors.Join(l.RegisterTopicForRedelivery(ctx, products), l.RegisterTopicForRedelivery(ctx, prices), l.RegisterTopicForRedelivery(ctx, soon))
+		return errors.Join(l.RegisterDelayedTopic(ctx, products), l.RegisterDelayedTopic(ctx, prices), l.RegisterDelayedTopic(ctx, soon))
 	})
 	want := []kafkasync.Pair{prices, soon, products}
-	if got, _ := n.TopicsWithRedelivery(); !reflect.DeepEqual(got, want) {
+	if got, _ := n.DelayedTopics(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	if got := n.Status().Pairs; !reflect.DeepEqual(got, want) {
@@ -36,15 +36,15 @@ func TestTopicsRegisteredForRedelivery_SurviveNodeRestart(t *testing.T) {
 	awaitPairs(t, n, want)
 }
 
-func TestTopicsRegisteredForRedelivery_CanBeWatchedBeforeNodeStarts(t *testing.T) {
+func TestDelayedTopics_CanBeWatchedBeforeNodeStarts(t *testing.T) {
 	n, err := raftstate.New(raftstate.Config{ID: "a", Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, changed := n.TopicsWithRedelivery(); len(got) > 0 || changed == nil {
+	if got, changed := n.DelayedTopics(); len(got) > 0 || changed == nil {
 		t.Errorf("got %v, want no pairs, and something to wait for", got)
 	}
-	if err := n.RegisterRedeliveryRules(t.Context(), nil); !errors.Is(err, raftstate.ErrStopped) {
+	if err := n.RegisterDelayRules(t.Context(), nil); !errors.Is(err, raftstate.ErrStopped) {
 		t.Errorf("got %v from Name, want ErrStopped", err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
@@ -56,143 +56,143 @@ func TestTopicsRegisteredForRedelivery_CanBeWatchedBeforeNodeStarts(t *testing.T
 		awaitPairs(t, n, []kafkasync.Pair{products})
 	}()
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		return l.RegisterTopicForRedelivery(ctx, products)
+		return l.RegisterDelayedTopic(ctx, products)
 	})
 	<-seen
 	stop()
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
-	if got, _ := n.TopicsWithRedelivery(); len(got) != 1 {
+	if got, _ := n.DelayedTopics(); len(got) != 1 {
 		t.Errorf("got %v, want a node that has stopped to know what it knew", got)
 	}
 }
 
-func TestRegisterTopicForRedelivery_RejectsInvalidDelay(t *testing.T) {
+func TestRegisterDelayedTopic_RejectsInvalidDelay(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		if err := l.RegisterTopicForRedelivery(ctx, kafkasync.Pair{Topic: "t", Delay: time.Microsecond}); err == nil {
+		if err := l.RegisterDelayedTopic(ctx, kafkasync.Pair{Topic: "t", Delay: time.Microsecond}); err == nil {
 			t.Error("got no error for a delay that a header cannot say")
 		}
 		return nil
 	})
-	if got, _ := n.TopicsWithRedelivery(); len(got) != 0 {
+	if got, _ := n.DelayedTopics(); len(got) != 0 {
 		t.Errorf("got %v, want none", got)
 	}
 }
 
-func TestUnregisterTopicForRedelivery_RemovesUnusedTopic(t *testing.T) {
+func TestUnregisterDelayedTopic_RemovesUnusedTopic(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return errors.Join(
-			n.RegisterRedeliveryRules(ctx, []raftstate.RedeliveryRule{{Topics: "shop.pro*", Delay: 5 * time.Minute}, {Topics: "shop.p?????", Delay: 5 * time.Minute}}),
-			l.RegisterTopicForRedelivery(ctx, products), l.RegisterTopicForRedelivery(ctx, prices), l.RegisterTopicForRedelivery(ctx, soon),
+			n.RegisterDelayRules(ctx, []raftstate.DelayRule{{Topics: "shop.pro*", Delay: 5 * time.Minute}, {Topics: "shop.p?????", Delay: 5 * time.Minute}}),
+			l.RegisterDelayedTopic(ctx, products), l.RegisterDelayedTopic(ctx, prices), l.RegisterDelayedTopic(ctx, soon),
 		)
 	})
-	unnamed, revision := n.UnusedRedeliveryTopics()
+	unnamed, revision := n.UnusedDelayedTopics()
 	if !reflect.DeepEqual(unnamed, []kafkasync.Pair{soon}) {
 		t.Fatalf("got %v, want the pair with a delay that no rule has", unnamed)
 	}
-	if err := n.RegisterRedeliveryRules(t.Context(), []raftstate.RedeliveryRule{{Topics: "*", Delay: time.Second}}); err != nil {
+	if err := n.RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: "*", Delay: time.Second}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.UnregisterTopicForRedelivery(t.Context(), soon.Topic, soon.Delay, revision); !errors.Is(err, raftstate.ErrChanged) {
+	if err := n.UnregisterDelayedTopic(t.Context(), soon.Topic, soon.Delay, revision); !errors.Is(err, raftstate.ErrChanged) {
 		t.Errorf("got %v, want ErrChanged: a rule names the pair by now", err)
 	}
-	unnamed, revision = n.UnusedRedeliveryTopics()
+	unnamed, revision = n.UnusedDelayedTopics()
 	if !reflect.DeepEqual(unnamed, []kafkasync.Pair{prices, products}) {
 		t.Fatalf("got %v, want what the new rules do not name", unnamed)
 	}
-	_, changed := n.TopicsWithRedelivery()
-	if err := n.UnregisterTopicForRedelivery(t.Context(), prices.Topic, prices.Delay, revision); err != nil {
+	_, changed := n.DelayedTopics()
+	if err := n.UnregisterDelayedTopic(t.Context(), prices.Topic, prices.Delay, revision); err != nil {
 		t.Fatal(err)
 	}
 	receive(t, changed)
-	if err := n.UnregisterTopicForRedelivery(t.Context(), products.Topic, products.Delay, revision); !errors.Is(err, raftstate.ErrChanged) {
+	if err := n.UnregisterDelayedTopic(t.Context(), products.Topic, products.Delay, revision); !errors.Is(err, raftstate.ErrChanged) {
 		t.Errorf("got %v, want ErrChanged: a release is a change itself", err)
 	}
-	if got, _ := n.TopicsWithRedelivery(); !reflect.DeepEqual(got, []kafkasync.Pair{soon, products}) {
+	if got, _ := n.DelayedTopics(); !reflect.DeepEqual(got, []kafkasync.Pair{soon, products}) {
 		t.Errorf("got %v, want the others to stay", got)
 	}
 }
 
-func TestRegisterRedeliveryRules_SameRulesInOtherOrderChangeNothing(t *testing.T) {
+func TestRegisterDelayRules_SameRulesInOtherOrderChangeNothing(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(context.Context, *raftstate.Lease) error { return nil })
-	given := []raftstate.RedeliveryRule{{Topics: "b", Delay: time.Second}, {Topics: "a", Delay: time.Minute}, {Topics: "a", Delay: time.Second}}
-	turned := []raftstate.RedeliveryRule{given[2], given[1], given[0], given[2]}
-	for _, delayRules := range [][]raftstate.RedeliveryRule{given, turned} {
-		if err := n.RegisterRedeliveryRules(t.Context(), delayRules); err != nil {
+	given := []raftstate.DelayRule{{Topics: "b", Delay: time.Second}, {Topics: "a", Delay: time.Minute}, {Topics: "a", Delay: time.Second}}
+	turned := []raftstate.DelayRule{given[2], given[1], given[0], given[2]}
+	for _, delayRules := range [][]raftstate.DelayRule{given, turned} {
+		if err := n.RegisterDelayRules(t.Context(), delayRules); err != nil {
 			t.Fatal(err)
 		}
-		if _, revision := n.UnusedRedeliveryTopics(); revision != 1 {
+		if _, revision := n.UnusedDelayedTopics(); revision != 1 {
 			t.Errorf("got revision %d after %v, want 1", revision, delayRules)
 		}
 	}
 	if given[0].Topics != "b" {
 		t.Errorf("got %v, want the caller's list as it was", given)
 	}
-	for _, none := range [][]raftstate.RedeliveryRule{nil, {}} {
-		if err := n.RegisterRedeliveryRules(t.Context(), none); err != nil {
+	for _, none := range [][]raftstate.DelayRule{nil, {}} {
+		if err := n.RegisterDelayRules(t.Context(), none); err != nil {
 			t.Fatal(err)
 		}
-		if _, revision := n.UnusedRedeliveryTopics(); revision != 2 {
+		if _, revision := n.UnusedDelayedTopics(); revision != 2 {
 			t.Errorf("got revision %d after naming nothing, want 2", revision)
 		}
 	}
 }
 
-// A node may restart with its rules of two versions ago. Their redelivery rules can equal those in
+// A node may restart with its rules of two versions ago. Their delay rules can equal those in
 // the snapshot, while the log holds newer ones that are not applied yet.
-func TestRegisterRedeliveryRules_WritesOnlyIfStoredRulesDiffer(t *testing.T) {
+func TestRegisterDelayRules_WritesOnlyIfStoredRulesDiffer(t *testing.T) {
 	dir := t.TempDir()
-	before, between := []raftstate.RedeliveryRule{{Topics: "a", Delay: time.Second}}, []raftstate.RedeliveryRule{{Topics: "b", Delay: time.Second}}
-	for i, delayRules := range [][]raftstate.RedeliveryRule{nil, before, between, nil, before} {
+	before, between := []raftstate.DelayRule{{Topics: "a", Delay: time.Second}}, []raftstate.DelayRule{{Topics: "b", Delay: time.Second}}
+	for i, delayRules := range [][]raftstate.DelayRule{nil, before, between, nil, before} {
 		n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
-		eventually(t, "the node to name its pairs", func() bool { return n.RegisterRedeliveryRules(t.Context(), delayRules) == nil })
-		if _, revision := n.UnusedRedeliveryTopics(); revision != uint64(i) {
+		eventually(t, "the node to name its pairs", func() bool { return n.RegisterDelayRules(t.Context(), delayRules) == nil })
+		if _, revision := n.UnusedDelayedTopics(); revision != uint64(i) {
 			t.Errorf("got revision %d at start %d, want %d", revision, i, i)
 		}
 		stop()
 	}
 }
 
-func TestRegisterRedeliveryRules_SucceedsOnFollowersToo(t *testing.T) {
+func TestRegisterDelayRules_SucceedsOnFollowersToo(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		leader := receive(t, c.compete("shop"))
-		if err := leader.lease.RegisterTopicForRedelivery(t.Context(), products); err != nil {
+		if err := leader.lease.RegisterDelayedTopic(t.Context(), products); err != nil {
 			t.Fatal(err)
 		}
 		for id, n := range c.nodes {
 			awaitPairs(t, n, []kafkasync.Pair{products})
-			unnamed, revision := n.UnusedRedeliveryTopics()
+			unnamed, revision := n.UnusedDelayedTopics()
 			if id != leader.node {
 				if len(unnamed) != 1 {
 					t.Errorf("got %v, want the pair that nobody names", unnamed)
 				}
-				if err := n.UnregisterTopicForRedelivery(t.Context(), products.Topic, products.Delay, revision); !errors.Is(err, raftstate.ErrLeadershipLost) {
+				if err := n.UnregisterDelayedTopic(t.Context(), products.Topic, products.Delay, revision); !errors.Is(err, raftstate.ErrLeadershipLost) {
 					t.Errorf("got %v from Release on a follower, want ErrLeadershipLost", err)
 				}
 			}
 		}
 		for id, n := range c.nodes {
-			if err := n.RegisterRedeliveryRules(t.Context(), []raftstate.RedeliveryRule{{Topics: "of-" + id, Delay: time.Second}}); err != nil {
+			if err := n.RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: "of-" + id, Delay: time.Second}}); err != nil {
 				t.Errorf("naming what node %s names: %v", id, err)
 			}
 		}
 		for id, n := range c.nodes {
 			eventually(t, "node "+id+" to know what all name", func() bool {
-				_, revision := n.UnusedRedeliveryTopics()
+				_, revision := n.UnusedDelayedTopics()
 				return revision == 4
 			})
 		}
 		follower := c.nodes[c.follower()]
-		if err := follower.RegisterRedeliveryRules(t.Context(), []raftstate.RedeliveryRule{{Topics: products.Topic, Delay: products.Delay}}); err != nil {
+		if err := follower.RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: products.Topic, Delay: products.Delay}}); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the pair to be named", func() bool {
-			unnamed, _ := c.nodes[leader.node].UnusedRedeliveryTopics()
+			unnamed, _ := c.nodes[leader.node].UnusedDelayedTopics()
 			return len(unnamed) == 0
 		})
 	})
@@ -204,7 +204,7 @@ func awaitPairs(t *testing.T, n *raftstate.Node, want []kafkasync.Pair) {
 	t.Helper()
 	deadline := time.After(patience)
 	for {
-		got, changed := n.TopicsWithRedelivery()
+		got, changed := n.DelayedTopics()
 		if reflect.DeepEqual(got, want) {
 			return
 		}

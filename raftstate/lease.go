@@ -174,24 +174,24 @@ func (l *Lease) SaveCapturedTables(ctx context.Context, covered []source.Coverag
 	return nil
 }
 
-// RegisterTopicForRedelivery records that messages in p.Topic may ask to be redelivered after
+// RegisterDelayedTopic records that messages in p.Topic may ask to be resent after
 // p.Delay, and returns once a quorum has stored that. Call it before publishing the first such
 // message.
 //
-// Redelivery starts reading at the offsets p.Ends. Registering the same topic and delay again does
-// not move that start, unless the topic was recreated. Call Node.RegisterRedeliveryRules first: a
+// The delayer starts reading at the offsets p.Ends. Registering the same topic and delay again
+// does not move that start, unless the topic was recreated. Call Node.RegisterDelayRules first: a
 // topic that no node's rules mention counts as unused, and may be unregistered during this call.
-func (l *Lease) RegisterTopicForRedelivery(ctx context.Context, p kafkasync.Pair) error {
-	if _, err := l.node.propose(ctx, state.RegisterTopicForRedelivery{Pipeline: l.pipeline, Epoch: l.epoch, Pair: p}); err != nil {
+func (l *Lease) RegisterDelayedTopic(ctx context.Context, p kafkasync.Pair) error {
+	if _, err := l.node.propose(ctx, state.RegisterDelayedTopic{Pipeline: l.pipeline, Epoch: l.epoch, Pair: p}); err != nil {
 		return fmt.Errorf("recording that pipeline %q publishes to topic %q with a delay of %s: %w", l.pipeline, p.Topic, p.Delay, err)
 	}
 	return nil
 }
 
-// TopicsWithRedelivery returns the topics of all pipelines that are registered for delayed
-// redelivery.
-func (l *Lease) TopicsWithRedelivery() []kafkasync.Pair {
-	topics, _ := l.node.TopicsWithRedelivery()
+// DelayedTopics returns the topics of all pipelines that are registered for delay
+// messages.
+func (l *Lease) DelayedTopics() []kafkasync.Pair {
+	topics, _ := l.node.DelayedTopics()
 	return topics
 }
 
@@ -292,7 +292,7 @@ func (l *Lease) DeletePipelineState(ctx context.Context) error {
 	// Also delete the pipeline's entries in the state buckets, such as its pause time. Otherwise a
 	// later pipeline with the same name could start paused.
 	for _, note := range state.CommandsToDeletePipeline(l.pipeline) {
-		if len(l.node.machine.redeliveryRulesOfMember(note.Member)) > 0 {
+		if len(l.node.machine.delayRulesOfMember(note.Member)) > 0 {
 			commands = append(commands, note)
 		}
 	}

@@ -19,11 +19,11 @@ import (
 // stateMachine is the Raft state machine. The library calls Apply, Snapshot and Restore from one
 // goroutine; the other methods may be called from any goroutine.
 type stateMachine struct {
-	mu                      sync.RWMutex
-	state                   state.State
-	redeliveryTopicsChanged chan struct{} // closed and replaced when those topics change
-	err                     error         // why the machine has stopped applying entries
-	broken                  chan struct{} // closed when err is set
+	mu                   sync.RWMutex
+	state                state.State
+	delayedTopicsChanged chan struct{} // closed and replaced when those topics change
+	err                  error         // why the machine has stopped applying entries
+	broken               chan struct{} // closed when err is set
 
 	// observe is called under mu with the outcome of every entry; nil except in tests.
 	observe func(entry *raft.Log, out outcome)
@@ -37,7 +37,7 @@ type outcome struct {
 }
 
 func newStateMachine() *stateMachine {
-	return &stateMachine{state: state.New(), redeliveryTopicsChanged: make(chan struct{}), broken: make(chan struct{})}
+	return &stateMachine{state: state.New(), delayedTopicsChanged: make(chan struct{}), broken: make(chan struct{})}
 }
 
 // Apply applies a committed entry. It stops permanently at an entry that it cannot decode, because
@@ -53,12 +53,12 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 		m.haltOnDecodeError(fmt.Sprintf("entry %d of the Raft log", entry.Index), err)
 		return outcome{err: m.err}
 	}
-	revision := m.state.RedeliveryRevision()
+	revision := m.state.DelayRevision()
 	r, err := m.state.Apply(c)
-	// Notify watchers if the list of redelivery topics has changed. The revision increases when
-	// either the topics or the rules change, and SetRedeliveryRules changes only the rules.
-	if _, registers := c.(state.SetRedeliveryRules); !registers && m.state.RedeliveryRevision() != revision {
-		m.notifyRedeliveryTopicsChanged()
+	// Notify watchers if the list of delayed topics has changed. The revision increases when
+	// either the topics or the rules change, and SetDelayRules changes only the rules.
+	if _, registers := c.(state.SetDelayRules); !registers && m.state.DelayRevision() != revision {
+		m.notifyDelayedTopicsChanged()
 	}
 	out := outcome{record: r, err: err}
 	if m.observe != nil {
@@ -79,12 +79,12 @@ func (m *stateMachine) haltOnDecodeError(what string, cause error) {
 	close(m.broken)
 }
 
-// notifyRedeliveryTopicsChanged wakes the goroutines that watch the redelivery topics, and replaces
+// notifyDelayedTopicsChanged wakes the goroutines that watch the delayed topics, and replaces
 // the channel that they wait on. m.mu must be held. Otherwise a watcher could read the old topics,
 // then wait on the new channel, and so miss the change.
-func (m *stateMachine) notifyRedeliveryTopicsChanged() {
-	close(m.redeliveryTopicsChanged)
-	m.redeliveryTopicsChanged = make(chan struct{})
+func (m *stateMachine) notifyDelayedTopicsChanged() {
+	close(m.delayedTopicsChanged)
+	m.delayedTopicsChanged = make(chan struct{})
 }
 
 // Snapshot implements raft.FSM. It fails if the state machine has halted at an undecodable entry,
@@ -119,7 +119,7 @@ func (m *stateMachine) Restore(from io.ReadCloser) error {
 		return fmt.Errorf("restoring snapshot: %w", err)
 	}
 	m.state = s
-	m.notifyRedeliveryTopicsChanged() // a spurious wakeup is harmless
+	m.notifyDelayedTopicsChanged() // a spurious wakeup is harmless
 	return nil
 }
 
@@ -142,27 +142,27 @@ func (m *stateMachine) failure() error {
 	return m.err
 }
 
-func (m *stateMachine) topicsWithRedelivery() ([]kafkasync.Pair, <-chan struct{}) {
+func (m *stateMachine) delayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return slices.Clone(m.state.TopicsWithRedelivery()), m.redeliveryTopicsChanged
+	return slices.Clone(m.state.DelayedTopics()), m.delayedTopicsChanged
 }
 
-// redeliveryRulesOfMember returns the redelivery rules (topic glob and delay) that a member has
+// delayRulesOfMember returns the delay rules (topic glob and delay) that a member has
 // registered. The state never modifies the returned slice.
-func (m *stateMachine) redeliveryRulesOfMember(member string) []RedeliveryRule {
+func (m *stateMachine) delayRulesOfMember(member string) []DelayRule {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.state.RedeliveryRules()[member]
+	return m.state.DelayRules()[member]
 }
 
-// redeliveryTopicsAndRules returns the topics with delayed redelivery, the redelivery rules of all
+// delayedTopicsAndRules returns the topics with a delay, the delay rules of all
 // members, and a revision number that grows whenever either list changes. All three are read under
 // one lock.
-func (m *stateMachine) redeliveryTopicsAndRules() (topics []kafkasync.Pair, rules []RedeliveryRule, revision uint64) {
+func (m *stateMachine) delayedTopicsAndRules() (topics []kafkasync.Pair, rules []DelayRule, revision uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.state.TopicsWithRedelivery(), slices.Concat(slices.Collect(maps.Values(m.state.RedeliveryRules()))...), m.state.RedeliveryRevision()
+	return m.state.DelayedTopics(), slices.Concat(slices.Collect(maps.Values(m.state.DelayRules()))...), m.state.DelayRevision()
 }
 
 // status returns the part of Status that the replicated state holds.
@@ -170,7 +170,7 @@ func (m *stateMachine) status() Status {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return Status{
-		ClusterID: m.state.ClusterID(), Backfilled: m.state.HasAppliedBackfillCommand(), Pairs: slices.Clone(m.state.TopicsWithRedelivery()), Pipelines: m.state.Pipelines(),
+		ClusterID: m.state.ClusterID(), Backfilled: m.state.HasAppliedBackfillCommand(), Pairs: slices.Clone(m.state.DelayedTopics()), Pipelines: m.state.Pipelines(),
 	}
 }
 

@@ -59,25 +59,25 @@ func TestMachine_LaterCommandsDoNotMutateReturnedTopicList(t *testing.T) {
 	m := newStateMachine()
 	applyCommand(t, m, granted)
 	applyCommand(t, m, using(testPair("t", time.Second)))
-	got, _ := m.topicsWithRedelivery()
+	got, _ := m.delayedTopics()
 	shared := m.status().Pairs
 	recreated := testPair("t", time.Second)
 	recreated.ID = "2"
 	applyCommand(t, m, using(recreated))
 	applyCommand(t, m, using(testPair("a", time.Second)))
-	applyCommand(t, m, state.UnregisterTopicForRedelivery{Topic: "t", Delay: time.Second, Revision: 3})
+	applyCommand(t, m, state.UnregisterDelayedTopic{Topic: "t", Delay: time.Second, Revision: 3})
 	want := []kafkasync.Pair{testPair("t", time.Second)}
 	if !reflect.DeepEqual(got, want) || !reflect.DeepEqual(shared, want) {
 		t.Errorf("got %v and %v, want both to be %v still", got, shared, want)
 	}
-	now, _ := m.topicsWithRedelivery()
+	now, _ := m.delayedTopics()
 	now[0].Topic = "changed" // the caller owns the slice
-	if now, _ = m.topicsWithRedelivery(); !reflect.DeepEqual(now, []kafkasync.Pair{testPair("a", time.Second)}) {
+	if now, _ = m.delayedTopics(); !reflect.DeepEqual(now, []kafkasync.Pair{testPair("a", time.Second)}) {
 		t.Errorf("got %v, want the pair that was added last", now)
 	}
 }
 
-func TestStateMachine_NotifiesOnlyWhenRedeliveryTopicsChange(t *testing.T) {
+func TestStateMachine_NotifiesOnlyWhenDelayedTopicsChange(t *testing.T) {
 	m := newStateMachine()
 	steps := []struct {
 		what    string
@@ -89,20 +89,20 @@ func TestStateMachine_NotifiesOnlyWhenRedeliveryTopicsChange(t *testing.T) {
 		{"the same pair", using(testPair("t", time.Second)), false},
 		{"a pair that is refused", using(testPair("t", 0)), false},
 		{"a pair of a recreated topic", using(kafkasync.Pair{Topic: "t", Delay: time.Second, ID: "2"}), true},
-		{"a naming", state.SetRedeliveryRules{Member: "a", DelayRules: []RedeliveryRule{{Topics: "t", Delay: time.Second}}}, false},
+		{"a naming", state.SetDelayRules{Member: "a", DelayRules: []DelayRule{{Topics: "t", Delay: time.Second}}}, false},
 		{"a commit", state.Commit{Pipeline: "shop", Epoch: 1, N: 1, Position: "p1"}, false},
-		{"a release that is refused", state.UnregisterTopicForRedelivery{Topic: "t", Delay: time.Second, Revision: 2}, false},
-		{"a release", state.UnregisterTopicForRedelivery{Topic: "t", Delay: time.Second, Revision: 3}, true},
-		{"a release of what is not there", state.UnregisterTopicForRedelivery{Topic: "t", Delay: time.Second, Revision: 4}, false},
+		{"a release that is refused", state.UnregisterDelayedTopic{Topic: "t", Delay: time.Second, Revision: 2}, false},
+		{"a release", state.UnregisterDelayedTopic{Topic: "t", Delay: time.Second, Revision: 3}, true},
+		{"a release of what is not there", state.UnregisterDelayedTopic{Topic: "t", Delay: time.Second, Revision: 4}, false},
 	}
 	for _, step := range steps {
-		_, changed := m.topicsWithRedelivery()
+		_, changed := m.delayedTopics()
 		applyCommand(t, m, step.command)
 		if got := isClosed(changed); got != step.want {
 			t.Errorf("%s: announced %t, want %t", step.what, got, step.want)
 		}
 	}
-	_, changed := m.topicsWithRedelivery()
+	_, changed := m.delayedTopics()
 	if err := m.Restore(io.NopCloser(bytes.NewReader(state.EncodeSnapshot(state.New())))); err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestStateMachine_NotifiesOnlyWhenRedeliveryTopicsChange(t *testing.T) {
 
 // A reader that reads the pairs again whenever the channel is closed must end with the current
 // ones.
-func TestStateMachine_WatchersSeeEveryTopicRegisteredForRedelivery(t *testing.T) {
+func TestStateMachine_WatchersSeeEveryDelayedTopic(t *testing.T) {
 	m := newStateMachine()
 	applyCommand(t, m, granted)
 	const last = 200
@@ -121,7 +121,7 @@ func TestStateMachine_WatchersSeeEveryTopicRegisteredForRedelivery(t *testing.T)
 	for range 4 {
 		readers.Go(func() {
 			for {
-				pairs, changed := m.topicsWithRedelivery()
+				pairs, changed := m.delayedTopics()
 				if len(pairs) == last {
 					return
 				}
@@ -138,8 +138,8 @@ func TestStateMachine_WatchersSeeEveryTopicRegisteredForRedelivery(t *testing.T)
 func TestMachine_RestoreReplacesWholeState(t *testing.T) {
 	replayed, restored := newStateMachine(), newStateMachine()
 	applyCommand(t, restored, state.GrantLease{Pipeline: "old", Holder: "z", Micros: 1})
-	applyCommand(t, restored, state.RegisterTopicForRedelivery{Pipeline: "old", Epoch: 1, Pair: testPair("old", time.Second)})
-	applyCommand(t, restored, state.SetRedeliveryRules{Member: "z", DelayRules: []RedeliveryRule{{Topics: "old", Delay: time.Second}}})
+	applyCommand(t, restored, state.RegisterDelayedTopic{Pipeline: "old", Epoch: 1, Pair: testPair("old", time.Second)})
+	applyCommand(t, restored, state.SetDelayRules{Member: "z", DelayRules: []DelayRule{{Topics: "old", Delay: time.Second}}})
 	applyCommand(t, replayed, granted)
 	applyCommand(t, replayed, using(testPair("t", time.Second)))
 	if err := restored.Restore(persist(t, replayed)); err != nil {
@@ -157,9 +157,9 @@ func TestStateMachine_RestoringCorruptSnapshotFailsAndLeavesStateUnchanged(t *te
 	m := newStateMachine()
 	applyCommand(t, m, granted)
 	applyCommand(t, m, using(testPair("t", time.Second)))
-	applyCommand(t, m, state.SetRedeliveryRules{Member: "a", DelayRules: []RedeliveryRule{{Topics: "t", Delay: time.Second}}})
+	applyCommand(t, m, state.SetDelayRules{Member: "a", DelayRules: []DelayRule{{Topics: "t", Delay: time.Second}}})
 	want := state.EncodeSnapshot(m.state)
-	_, changed := m.topicsWithRedelivery()
+	_, changed := m.delayedTopics()
 	for name, data := range map[string][]byte{
 		"empty":     {},
 		"cut short": want[:len(want)-1],
@@ -194,8 +194,8 @@ func FuzzApplyEntry(f *testing.F) {
 var granted = state.GrantLease{Pipeline: "shop", Holder: "a", Micros: 1}
 
 // using stores a pair under the first epoch of the pipeline shop.
-func using(p kafkasync.Pair) state.RegisterTopicForRedelivery {
-	return state.RegisterTopicForRedelivery{Pipeline: "shop", Epoch: 1, Pair: p}
+func using(p kafkasync.Pair) state.RegisterDelayedTopic {
+	return state.RegisterDelayedTopic{Pipeline: "shop", Epoch: 1, Pair: p}
 }
 
 func testPair(topic string, delay time.Duration) kafkasync.Pair {

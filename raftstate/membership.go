@@ -78,8 +78,8 @@ func checkPeer(p Peer) error {
 	return nil
 }
 
-// remove removes a node other than this one from the cluster. It also deletes the node's redelivery
-// rules, which say for which topics its config file requests delayed redelivery.
+// remove removes a node other than this one from the cluster. It also deletes the node's delay
+// rules, which say for which topics its config file requests delay messages.
 func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -90,9 +90,9 @@ func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error 
 	if err := m.checkRemainingQuorum(ctx, members, id); err != nil {
 		return err
 	}
-	// Delete the node's redelivery rules before removing the node itself. In the opposite order, a
+	// Delete the node's delay rules before removing the node itself. In the opposite order, a
 	// retry after an interruption would fail with ErrNotMember, and the rules would stay forever.
-	if _, err := m.proposer.propose(ctx, state.SetRedeliveryRules{Member: id}); err != nil {
+	if _, err := m.proposer.propose(ctx, state.SetDelayRules{Member: id}); err != nil {
 		return err
 	}
 	for _, member := range members {
@@ -290,7 +290,7 @@ func (n *Node) AddMember(ctx context.Context, p Peer) error {
 	return nil
 }
 
-// RemoveMember removes a node and its registered redelivery rules. If that node is running, it
+// RemoveMember removes a node and its registered delay rules. If that node is running, it
 // detects its removal and stops. If that node is the leader, it first hands leadership to another
 // node.
 func (n *Node) RemoveMember(ctx context.Context, id string) error {

@@ -46,14 +46,14 @@ func TestMembership_NodeCanBeAddedToAndRemovedFromRunningCluster(t *testing.T) {
 		if gone == "d" {
 			gone = first.node
 		}
-		if err := c.nodes[gone].RegisterRedeliveryRules(t.Context(), []raftstate.RedeliveryRule{{Topics: "x", Delay: time.Second}}); err != nil {
+		if err := c.nodes[gone].RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: "x", Delay: time.Second}}); err != nil {
 			t.Fatal(err)
 		}
-		_, revision := c.nodes[first.node].UnusedRedeliveryTopics()
+		_, revision := c.nodes[first.node].UnusedDelayedTopics()
 		if err := d.RemoveMember(t.Context(), gone); err != nil {
 			t.Fatal(err)
 		}
-		if _, after := c.nodes[first.node].UnusedRedeliveryTopics(); gone != first.node && after == revision {
+		if _, after := c.nodes[first.node].UnusedDelayedTopics(); gone != first.node && after == revision {
 			t.Error("what the removed node named is still there")
 		}
 		if err := d.RemoveMember(t.Context(), gone); !errors.Is(err, raftstate.ErrNotMember) {

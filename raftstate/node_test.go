@@ -78,7 +78,7 @@ func TestLease_FencedByNewerGrant(t *testing.T) {
 			"Commit":  old.Commit(ctx, "p3"),
 			"Raise":   old.ReserveSequenceNumbersUpTo(ctx, old.SequenceNumberLimit()+1),
 			"Declare": old.MarkServerSetupStarted(ctx),
-			"Use":     old.RegisterTopicForRedelivery(ctx, kafkasync.Pair{Topic: "t", Delay: time.Second}),
+			"Use":     old.RegisterDelayedTopic(ctx, kafkasync.Pair{Topic: "t", Delay: time.Second}),
 		} {
 			if !errors.Is(err, raftstate.ErrFenced) {
 				t.Errorf("%s: got %v, want ErrFenced", name, err)

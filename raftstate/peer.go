@@ -23,15 +23,15 @@ import (
 type requestKind byte
 
 const (
-	askNodeInfo           requestKind = 1 + iota // any node: its nodeInfo, see node_info.go
-	askJoin                                      // the leader: admit the caller, or store its new address
-	askSetRedeliveryRules                        // the leader: register the caller's redelivery rules
-	askAdd                                       // the leader: AddMember
-	askRemove                                    // the leader: RemoveMember
-	askTransfer                                  // the leader: TransferLeadership
-	askLeader                                    // the leader: Config.Answer
-	askMember                                    // any node: Config.Answer
-	askProcessID                                 // any node: its member ID, and Node.process
+	askNodeInfo      requestKind = 1 + iota // any node: its nodeInfo, see node_info.go
+	askJoin                                 // the leader: admit the caller, or store its new address
+	askSetDelayRules                        // the leader: register the caller's delay rules
+	askAdd                                  // the leader: AddMember
+	askRemove                               // the leader: RemoveMember
+	askTransfer                             // the leader: TransferLeadership
+	askLeader                               // the leader: Config.Answer
+	askMember                               // any node: Config.Answer
+	askProcessID                            // any node: its member ID, and Node.process
 )
 
 // status is the first byte of a response.
@@ -180,8 +180,8 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 			return nil, err
 		}
 		return codec.PutString(nil, n.localClusterID()), n.membership.admitNode(ctx, r, id, incarnation, address)
-	case askSetRedeliveryRules:
-		return nil, n.saveForwardedRedeliveryRules(ctx, q.body)
+	case askSetDelayRules:
+		return nil, n.saveForwardedDelayRules(ctx, q.body)
 	case askAdd:
 		p := Peer{ID: body.Text(), Address: body.Text()}
 		if err := body.CheckFullyDecoded(); err != nil {

@@ -4,17 +4,17 @@
 // For each pipeline, the state holds who may run it (the lease and its epoch), its checkpoint, the
 // reserved message sequence numbers, whether its database setup has started, its captured tables,
 // the changes that they have missed, and its backfills. For the whole cluster, it holds the topics
-// whose messages are redelivered after a delay, and each member's rules that request such
-// redelivery.
+// whose messages are resent after a delay, and each member's rules that request such
+// delay messages.
 //
 // It guarantees:
-//   - A Commit, ReserveSequenceNumbersUpTo, MarkServerSetupStarted or RegisterTopicForRedelivery
+//   - A Commit, ReserveSequenceNumbersUpTo, MarkServerSetupStarted or RegisterDelayedTopic
 //     that returned nil is on the disks of a quorum, and survives the crash of any smaller number
 //     of nodes.
 //   - Every grant of a pipeline's lease increments the epoch, and nothing is ever stored under an
 //     older epoch. A previous lease holder is fenced even if its successor is on the same node.
-//   - A topic stays registered for redelivery until it is unregistered by a caller that has seen
-//     the latest list of topics and the latest rules of all members.
+//   - A topic stays registered for delay messages until it is unregistered by a caller that has
+//     seen the latest list of topics and the latest rules of all members.
 //   - A lease holder's context is canceled when this node loses leadership.
 //   - A cluster is bootstrapped only once. A node that lost its data directory rejoins as a new
 //     member that has neither voted nor acknowledged an entry. The cluster stops if a majority has
@@ -42,9 +42,9 @@ type (
 	Pipeline = state.Pipeline
 	// Backfill is the stored state of a backfill.
 	Backfill = state.Backfill
-	// RedeliveryRule is a topic glob with a delay: messages of the matching topics are redelivered
+	// DelayRule is a topic glob with a delay: messages of the matching topics are resent
 	// after that delay.
-	RedeliveryRule = state.RedeliveryRule
+	DelayRule = state.DelayRule
 )
 
 const (
@@ -65,8 +65,8 @@ var (
 	// ErrFenced is returned for a write through a lease that a newer lease of the same pipeline has
 	// superseded, and for a commit that arrives after a later commit.
 	ErrFenced = state.ErrFenced
-	// ErrChanged means that a topic was not unregistered from delayed redelivery, because the
-	// registered topics or the members' redelivery rules changed after the caller had read them.
+	// ErrChanged means that a topic was not unregistered from delay messages, because the
+	// registered topics or the members' delay rules changed after the caller had read them.
 	ErrChanged = state.ErrChanged
 	// ErrBackfillChanged is returned for the update of a backfill that was changed or deleted since
 	// the caller read it.

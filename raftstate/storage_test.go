@@ -43,7 +43,7 @@ func TestStorage_SnapshotCompactsLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, changed := n.TopicsWithRedelivery()
+	_, changed := n.DelayedTopics()
 	lead(t, n, func(_ context.Context, l *Lease, n *Node) error {
 		if !isClosed(changed) {
 			t.Error("pairs were restored and nobody was told")
@@ -51,10 +51,10 @@ func TestStorage_SnapshotCompactsLog(t *testing.T) {
 		if l.Position() != "p99" || l.LeaseEpoch() != 2 {
 			t.Errorf("got %q, epoch %d, want p99, epoch 2", l.Position(), l.LeaseEpoch())
 		}
-		if pairs, _ := n.TopicsWithRedelivery(); !reflect.DeepEqual(pairs, []kafkasync.Pair{testPair("t", time.Second)}) {
+		if pairs, _ := n.DelayedTopics(); !reflect.DeepEqual(pairs, []kafkasync.Pair{testPair("t", time.Second)}) {
 			t.Errorf("got pairs %v, want the one from before the snapshot", pairs)
 		}
-		if unnamed, revision := n.UnusedRedeliveryTopics(); len(unnamed) > 0 || revision != 2 {
+		if unnamed, revision := n.UnusedDelayedTopics(); len(unnamed) > 0 || revision != 2 {
 			t.Errorf("got %v unnamed at revision %d, want none at 2", unnamed, revision)
 		}
 		return nil
@@ -169,7 +169,7 @@ func fill(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	lead(t, n, func(ctx context.Context, l *Lease, n *Node) error {
-		err := errors.Join(n.RegisterRedeliveryRules(ctx, []RedeliveryRule{{Topics: "t", Delay: time.Second}}), l.RegisterTopicForRedelivery(ctx, testPair("t", time.Second)))
+		err := errors.Join(n.RegisterDelayRules(ctx, []DelayRule{{Topics: "t", Delay: time.Second}}), l.RegisterDelayedTopic(ctx, testPair("t", time.Second)))
 		if err != nil {
 			return err
 		}

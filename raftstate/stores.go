@@ -39,22 +39,22 @@ func (n *Node) UpdateStoreState(ctx context.Context, name string, change func(re
 	return nil
 }
 
-// IndexOwnershipValue returns the value of a key in state.IndexOwnershipBucket, as far as this node
+// OwnershipValue returns the value of a key in state.OwnershipBucket, as far as this node
 // has applied the log. These values keep two kafkasync installations from writing to the same index
 // or cache.
-func (n *Node) IndexOwnershipValue(key string) string {
-	return bucketValue(n.machine, state.IndexOwnershipBucket(), key)
+func (n *Node) OwnershipValue(key string) string {
+	return bucketValue(n.machine, state.OwnershipBucket(), key)
 }
 
-// UpdateIndexOwnershipValue updates one key of the data that records which kafkasync installation
+// UpdateOwnershipValue updates one key of the data that records which kafkasync installation
 // may write to an index or cache. The callback gets the old value and returns the new one; "" means
 // no value. The call returns once a quorum has stored the new value. Only the leader may call it,
 // and calls for the same key must not overlap.
-func (n *Node) UpdateIndexOwnershipValue(ctx context.Context, key string, change func(value string) string) error {
+func (n *Node) UpdateOwnershipValue(ctx context.Context, key string, change func(value string) string) error {
 	if err := n.barrier(ctx); err != nil {
 		return fmt.Errorf("reading the ownership of the stores' targets: %w", err)
 	}
-	if _, err := n.propose(ctx, state.IndexOwnershipBucket().BuildPutCommand(key, change(n.IndexOwnershipValue(key)))); err != nil {
+	if _, err := n.propose(ctx, state.OwnershipBucket().BuildPutCommand(key, change(n.OwnershipValue(key)))); err != nil {
 		return fmt.Errorf("saving the ownership of the stores' targets: %w", err)
 	}
 	return nil

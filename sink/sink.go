@@ -24,12 +24,12 @@ type Sink interface {
 	// if the config allows it, and waits while Kafka is unreachable. Publish does the same for
 	// topics that were not prepared.
 	EnsureTopicsExist(ctx context.Context, topics []string) error
-	// PrepareTopicForRedelivery ensures that the topic exists, as Publish does, and returns the
-	// topic's name and current end offsets together with the redelivery delay. Messages published
-	// afterwards get offsets at or above those end offsets. PrepareTopicForRedelivery waits while
+	// PrepareDelayedTopic ensures that the topic exists, as Publish does, and returns the
+	// topic's name and current end offsets together with the delay. Messages published
+	// afterwards get offsets at or above those end offsets. PrepareDelayedTopic waits while
 	// Kafka is unreachable, and must not run concurrently with Publish. After an error the Sink is
 	// unusable.
-	PrepareTopicForRedelivery(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error)
+	PrepareDelayedTopic(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error)
 	// Partition returns the partition that Publish will choose for a message, or -1 if that is not
 	// known yet. A caller can use it to publish to only a few partitions at a time. Publishing to
 	// all partitions at once would delay the messages of other Sinks. Partition must not run

@@ -29,18 +29,18 @@ func HasConfiguredTableRules(s Selector) bool {
 
 // DelaySelector is implemented by a Selector whose rules can republish messages after a delay.
 type DelaySelector interface {
-	// HasDelayedRedelivery reports whether each message of a captured table is republished after a
+	// HasDelay reports whether each message of a captured table is republished after a
 	// delay. The delay message repairs a stale read by a consumer.
-	HasDelayedRedelivery(table string) bool
+	HasDelay(table string) bool
 }
 
-// HasDelayedRedelivery reports whether each message of a table is republished after a delay.
-func HasDelayedRedelivery(s Selector, table string) bool {
+// HasDelay reports whether each message of a table is republished after a delay.
+func HasDelay(s Selector, table string) bool {
 	r, ok := s.(DelaySelector)
-	return ok && r.HasDelayedRedelivery(table)
+	return ok && r.HasDelay(table)
 }
 
-// ReferenceSelector is implemented by a Selector whose rules fan out changes ("touches"): a change
+// ReferenceSelector is implemented by a Selector whose rules have touches: a change
 // of a row also publishes the rows that it references in other tables.
 type ReferenceSelector interface {
 	// ColumnsReferencingParents returns the columns of a captured table that reference rows of

@@ -27,7 +27,7 @@ type Table struct {
 	PrimaryKey []string // in the order of the key; empty if the table has none
 	// LacksOld is set if the WAL or binlog lacks the old values of the columns that reference a
 	// parent row, such as an order line's order_id. An update may then have moved the row to
-	// another parent although Change.Old is nil. This matters only for fan-out ("touches").
+	// another parent although Change.Old is nil. This matters only for touches.
 	LacksOld bool
 	// Optional is the number of columns at the end of Columns that are decoded only because the
 	// queries of stores read them: see StoreSelector.

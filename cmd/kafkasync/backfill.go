@@ -357,7 +357,7 @@ func (o *backfillOutcome) recordPoll(all []api.Backfill) (ended bool) {
 			ended = false
 		case first:
 			o.alreadyEnded[b.ID] = true
-		case b.State == "failed" && !o.alreadyEnded[b.ID] && b.Why != "touch": // a failed fan-out backfill falls back to resending the whole table
+		case b.State == "failed" && !o.alreadyEnded[b.ID] && b.Why != "touch": // a failed touch backfill falls back to resending the whole table
 			o.err = errReported
 		}
 	}

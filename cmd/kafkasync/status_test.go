@@ -182,7 +182,7 @@ func TestStatus_HeadlineSaysWhetherClusterHasQuorum(t *testing.T) {
 }
 
 // Every table has a topic and the default delay, unless its rule says otherwise.
-func TestStatus_RedeliveryTableShowsOnlyThe20WorstTopics(t *testing.T) {
+func TestStatus_DelayTableShowsOnlyThe20WorstTopics(t *testing.T) {
 	next := fixedNow().Add(time.Minute)
 	var s api.Status
 	for i := range 2000 {

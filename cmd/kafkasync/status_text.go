@@ -30,7 +30,7 @@ func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	if len(s.Consumers) == 0 && !s.ConsumersKnown {
 		text.WriteString("\nconsumers: unknown until the leader has read the consumer groups from Kafka\n")
 	}
-	appendRedeliveryTable(&text, s.Delays, now)
+	appendDelayTable(&text, s.Delays, now)
 	appendTableIfNotEmpty(&text, backfillTableRows(activeBackfills(s.Backfills), now))
 	appendTableIfNotEmpty(&text, gapTableRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.IsInitialSnapshot() || g.ShouldListAsProblem() })))
 	appendTableIfNotEmpty(&text, repairTableRows(s.Repairs))
@@ -188,17 +188,17 @@ func appendLastError(text *strings.Builder, t api.LastError) {
 // maxListedTables is the maximum number of table names in each list of a pipeline's status.
 const maxListedTables = 100
 
-// appendRedeliveryTable appends the status table of delayed redeliveries. It has a row for
+// appendDelayTable appends the status table of delay messages. It has a row for
 // each topic and delay, with the shortest delay first.
-func appendRedeliveryTable(text *strings.Builder, all []api.Delay, now time.Time) {
+func appendDelayTable(text *strings.Builder, all []api.Delay, now time.Time) {
 	var shown []api.Delay
-	for _, sum := range health.SummarizeRedeliveriesByDelay(all) {
+	for _, sum := range health.SummarizeDelayMessagesByDelay(all) {
 		shown = append(shown, sum.Worst()...)
 	}
-	appendTableIfNotEmpty(text, redeliveryTableRows(shown, now))
+	appendTableIfNotEmpty(text, delayTableRows(shown, now))
 }
 
-func redeliveryTableRows(delays []api.Delay, now time.Time) [][]string {
+func delayTableRows(delays []api.Delay, now time.Time) [][]string {
 	rows := [][]string{{"DELAYED TOPIC", "DELAY", "WAITING, AT MOST", "NEXT DUE", "LATE"}}
 	lossy := slices.ContainsFunc(delays, func(d api.Delay) bool { return d.Lost > 0 })
 	if lossy {

@@ -296,7 +296,7 @@ func TestOnGap_SlowCallDoesNotBlockOtherPartitions(t *testing.T) {
 	}
 }
 
-func TestSync_RedeliveryRepairsOutdatedRow(t *testing.T) {
+func TestSync_DelayMessageRepairsOutdatedRow(t *testing.T) {
 	var mu sync.Mutex // partitions are handled at the same time
 	primary, store := map[int64]string{1: "old"}, map[int64]string{}
 	h := consumer.Sync[int64, string]{

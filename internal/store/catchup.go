@@ -10,9 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// serveCatchUpRequest serves a 'store wait' request. It waits until the live index reflects the
-// messages now in the topic, and makes the documents searchable. It then acknowledges the request
-// (record.Answer.CatchUp) to the leader.
+// serveCatchUpRequest serves a 'store wait' request. It waits until the live generation reflects
+// the messages now in the topic, and makes the documents searchable. It then acknowledges the
+// request (record.Answer.CatchUp) to the leader.
 func (gen *generation) serveCatchUpRequest(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known != answer.Record.Served || answer.CatchUp == 0 || answer.CatchUp == gen.store.caughtUp.Load() {
 		return nil
@@ -42,8 +42,8 @@ func (gen *generation) serveCatchUpRequest(ctx context.Context, answer *record.A
 }
 
 // drainTopicForShutdown serves the leader's request to drain the topic before the embedded Kafka
-// broker stops and loses its messages. It waits until all messages are applied to the live index,
-// and then acknowledges the request.
+// broker stops and loses its messages. It waits until all messages are applied to the live
+// generation, and then acknowledges the request.
 //
 // It does not refresh the index: acknowledged writes are durable, and on a busy search engine a
 // refresh may take longer than the shutdown can wait.

@@ -14,11 +14,11 @@
 //  1. Planned: a process checks that the target belongs to no other store, and creates the index.
 //  2. Created: the leader sets the consumer group's offsets, and starts a backfill.
 //  3. Backfilling: the leader waits until the backfill has published all rows.
-//  4. Sent: a process purges the documents whose rows no longer exist. It then points the alias at
+//  4. Sent: a process sweeps the documents whose rows no longer exist. It then points the alias at
 //     the new index, and the generation becomes Record.Served.
 //
 // Stages 3 and 4 wait for an operator if the result would have less than half of the previous
-// documents. This safety limit on mass deletes is called the delete guard.
+// documents. This is the delete guard.
 //
 // These fields of record.Generation change the normal course:
 //
@@ -32,6 +32,6 @@
 //     See pass.go.
 //   - Drift: a background comparison has found stale documents that no change explains. Comparisons
 //     then run more often, until they have found none for an hour.
-//   - Adopt: an operator has run 'store adopt', which lifts the safety limit on mass deletes. A
+//   - Adopt: an operator has run 'store adopt', which lifts the delete guard. A
 //     broker restart clears the field.
 package store

@@ -15,12 +15,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// generation keeps one index of a store up to date in this process: it runs the initial load or
-// reindex, and applies the changes that follow. During a reindex, a store has two generations: one
-// for the live index, and one for the index being built.
+// generation keeps one generation of a store up to date in this process: it runs the initial load
+// or reindex, and applies the changes that follow. During a reindex, a store has two generations:
+// one for the live generation, and one for the generation being built.
 //
 // Every process that runs the store consumes the table's topic. Work that is needed only once, such
-// as creating the index or reconciling it, runs in the one process that the leader has put in
+// as creating the generation or reconciling it, runs in the one process that the leader has put in
 // charge.
 type generation struct {
 	store     *Store
@@ -59,9 +59,9 @@ type generation struct {
 
 	replicaFailure atomic.Pointer[replicaFailure] // nil while the read replica works
 
-	ownerConflict error // the ownership conflict that blocks createIndexIfTargetIsOurs; only that step uses it
+	ownerConflict error // the ownership conflict that blocks createIfTargetIsOurs; only that step uses it
 	monitored     bool  // only the step delayChecksWhileIdle uses it
-	ownerRecorded bool  // only the step claimIndexIfUnowned uses it
+	ownerRecorded bool  // only the step claimIfUnowned uses it
 }
 
 func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *generation {
@@ -75,9 +75,9 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 	return gen
 }
 
-// step is one piece of background work on an index, which a goroutine calls repeatedly. answer is
-// the leader's response to this process's last status report, and known is the state of the index
-// in that response.
+// step is one piece of background work on a generation, which a goroutine calls repeatedly. answer
+// is the leader's response to this process's last status report, and known is the state of the
+// generation in that response.
 type step func(ctx context.Context, answer *record.Answer, known *record.Generation) error
 
 // task describes a background goroutine that calls a list of functions in order, again and again.
@@ -88,14 +88,15 @@ type task struct {
 	steps        []step
 }
 
-// backgroundTasks lists the background goroutines that maintain the index. The functions (steps) of
-// one goroutine run in sequence, so a function that can block for long gets a goroutine of its own.
+// backgroundTasks lists the background goroutines that maintain the generation. The functions
+// (steps) of one goroutine run in sequence, so a function that can block for long gets a goroutine
+// of its own.
 func (gen *generation) backgroundTasks() []task {
 	tasks := []task{
-		{"load", afterReport, false, []step{gen.createPlannedIndex, gen.retryRejectedDocuments, gen.purgeStaleDocsAndGoLive}},
+		{"load", afterReport, false, []step{gen.createPlannedGeneration, gen.retryRejectedDocuments, gen.sweepStaleDocsAndGoLive}},
 		{"consume", afterReport, true, []step{gen.consume}},
 		{"read ahead", afterReport, true, []step{gen.tailSmallTxnsWhileLagging}},
-		{"monitor", checkInterval, true, []step{gen.delayChecksWhileIdle, gen.checkForDataLoss, gen.reconcileAfterExternalChange, gen.claimIndexIfUnowned, gen.checkAliasPointsToLiveIndex, gen.checkMappingFitsQuery}},
+		{"monitor", checkInterval, true, []step{gen.delayChecksWhileIdle, gen.checkForDataLoss, gen.reconcileAfterExternalChange, gen.claimIfUnowned, gen.checkAlias, gen.checkMappingFitsQuery}},
 		{"analyze", afterReport, false, []step{gen.refreshDependencies, gen.replaceBrokenQuery}},
 		{"reconcile", afterReport, false, []step{gen.reconcileTargetWithQuery}},
 		{"verify", afterReport, false, []step{gen.verifyTargetAgainstQuery}},
@@ -125,8 +126,8 @@ func (gen *generation) runBackgroundTasks(ctx context.Context) {
 	}
 }
 
-// cachedRaftState returns the Raft state of this index, as last received from the leader. It
-// returns a zero value if a reindex has replaced the index.
+// cachedRaftState returns the Raft state of this generation, as last received from the leader. It
+// returns a zero value if a reindex has replaced the generation.
 func (gen *generation) cachedRaftState() *record.Generation {
 	return cmp.Or(gen.store.answer.Load().Record.Generation(gen.name), &record.Generation{})
 }
@@ -140,7 +141,7 @@ func (gen *generation) reindexOnDataLoss(ctx context.Context, err error) error {
 	return gen.requestReindex(ctx, ErrDataLost.Error())
 }
 
-// requestReindex asks the leader to replace this index generation with a new one.
+// requestReindex asks the leader to replace this generation with a new one.
 func (gen *generation) requestReindex(ctx context.Context, why string) error {
 	if known := gen.cachedRaftState(); known.Name == "" || known.Outdated != "" {
 		return nil
@@ -149,9 +150,9 @@ func (gen *generation) requestReindex(ctx context.Context, why string) error {
 	return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Outdated: why})
 }
 
-// indexingProgress returns the lag and the document counts of this index for the status report, and
+// progress returns the lag and the document counts of this generation for the status report, and
 // the error that blocks its Kafka consumer, if any.
-func (gen *generation) indexingProgress() (record.Progress, error) {
+func (gen *generation) progress() (record.Progress, error) {
 	p := record.Progress{Documents: gen.documentCount.Load(), Checked: gen.checked.Load(), PendingVectors: gen.pendingVectors.Load()}
 	c := gen.consumer.Load()
 	if c == nil {

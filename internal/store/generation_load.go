@@ -13,54 +13,54 @@ import (
 // retryInterval is how often rejected documents are retried, in case the mapping was fixed.
 const retryInterval = 10 * time.Minute
 
-// createPlannedIndex creates the index or key space for a planned initial load or reindex. The
+// createPlannedGeneration creates the generation for a planned initial load or reindex. The
 // leader starts the backfill only afterwards.
-func (gen *generation) createPlannedIndex(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+func (gen *generation) createPlannedGeneration(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	// Index settings such as the mapping are in the config file, not in Raft. So only a process
-	// whose config file matches the planned definition can create the index.
+	// whose config file matches the planned definition can create the generation.
 	if known.Stage != record.Planned || gen.def.Hash != gen.store.cfg.Definition.Hash {
 		return nil
 	}
 	if gen.target.Marker != nil {
-		if err := gen.createIndexIfTargetIsOurs(ctx, answer); err != nil {
+		if err := gen.createIfTargetIsOurs(ctx, answer); err != nil {
 			return err
 		}
 	}
 	return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Created: true})
 }
 
-// purgeStaleDocsAndGoLive finishes a backfill: it removes the documents whose rows no longer
-// exist and, if the index is new, switches applications to it.
+// sweepStaleDocsAndGoLive finishes a backfill: it removes the documents whose rows no longer
+// exist and, if the generation is new, switches applications to it.
 //
 // Each document that the backfill has not rewritten is looked up in the database. To avoid needless
 // lookups, the function first waits until all of the backfill's messages are consumed.
-func (gen *generation) purgeStaleDocsAndGoLive(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+func (gen *generation) sweepStaleDocsAndGoLive(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	isNew := known == answer.Record.Next
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
 	}
-	// A write-only target is reconciled by resending all rows and then purging the documents that
-	// were not resent. Postpone the purge while the reconciliation runs, or while a mass delete
+	// A write-only target is reconciled by resending all rows and then sweeping the documents that
+	// were not resent. Postpone the sweep while the reconciliation runs, or while a mass delete
 	// awaits approval.
 	//
 	// The exception is recovery from a restart of the embedded broker (known.Resending):
-	// reconciliation waits for the recovery, which waits for the purge, so postponing the purge
+	// reconciliation waits for the recovery, which waits for the sweep, so postponing the sweep
 	// would deadlock.
-	if gen.target.Reader == nil && !known.Resending && known.Passes.MustPostponePurge() {
+	if gen.target.Reader == nil && !known.Resending && known.Passes.MustPostponeSweep() {
 		return nil
 	}
 	if err := gen.awaitConsumerGroupCaughtUp(ctx); err != nil {
 		return err
 	}
 	if known.Sweep > known.Swept {
-		if err := gen.purgeStaleDocuments(ctx, 2*known.Sweep); err != nil {
+		if err := gen.sweepStaleDocuments(ctx, 2*known.Sweep); err != nil {
 			return fmt.Errorf("searching for documents whose rows were deleted: %w", err)
 		}
 		if err := gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Swept: known.Sweep}); err != nil {
 			return err
 		}
 	}
-	// Fetch the current state before the index goes live. Another backfill may have ended
+	// Fetch the current state before the generation goes live. Another backfill may have ended
 	// meanwhile, and its stale documents must be purged first. The state shows every such backfill:
 	// a consumer reports a backfill's end before it commits the offset, and all offsets are
 	// committed by now.
@@ -74,29 +74,29 @@ func (gen *generation) purgeStaleDocsAndGoLive(ctx context.Context, answer *reco
 	return nil
 }
 
-// purgeStaleDocuments removes the documents whose rows were deleted without a message. Only
+// sweepStaleDocuments removes the documents whose rows were deleted without a message. Only
 // documents older than the backfill are candidates.
-func (gen *generation) purgeStaleDocuments(ctx context.Context, version int64) error {
+func (gen *generation) sweepStaleDocuments(ctx context.Context, version int64) error {
 	if gen.target.Reader == nil {
-		return gen.purgeStaleDocsByVersion(ctx, version)
+		return gen.sweepStaleDocsByVersion(ctx, version)
 	}
 	return gen.listIDsBelowVersion(ctx, version, func(ids []string) error { return gen.write(ctx, newDocumentsWithVersion(ids, version)) })
 }
 
-// purgeStaleDocsByVersion deletes all documents with a lower version than the backfill's, in a
+// sweepStaleDocsByVersion deletes all documents with a lower version than the backfill's, in a
 // target that cannot be read back.
 //
 // A rejected document keeps its old version, so it is deleted too. A broken query could thus empty
-// the target, so the purge waits while more than record.MaxListedRejections documents are rejected.
-func (gen *generation) purgeStaleDocsByVersion(ctx context.Context, version int64) error {
+// the target, so the sweep waits while more than record.MaxListedRejections documents are rejected.
+func (gen *generation) sweepStaleDocsByVersion(ctx context.Context, version int64) error {
 	answer, err := gen.store.sendStatusToLeader(ctx, record.Report{}) // fetches the rejections of all processes
 	if err != nil {
 		return err
 	}
 	switch known := answer.Record.Generation(gen.name); {
 	case known == nil, 2*known.Swept >= version:
-		// Skip the purge. Either a reindex has replaced this index, or the leader is resending all
-		// rows to retry rejected documents, and another purge will follow.
+		// Skip the sweep. Either a reindex has replaced this generation, or the leader is resending
+		// all rows to retry rejected documents, and another sweep will follow.
 		return nil
 	case known.MoreRefused && (known != answer.Record.Next || !known.Adopt):
 		return &kafkasync.Fault{
@@ -110,7 +110,7 @@ func (gen *generation) purgeStaleDocsByVersion(ctx context.Context, version int6
 	return gen.target.Writer.DeleteBelowVersion(ctx, gen.name, version)
 }
 
-// makeLive switches applications from the previous index, if any, to this fully loaded
+// makeLive switches applications from the previous generation, if any, to this fully loaded
 // one.
 func (gen *generation) makeLive(ctx context.Context, answer *record.Answer) error {
 	next, former := answer.Record.Next, answer.Record.Served
@@ -118,7 +118,7 @@ func (gen *generation) makeLive(ctx context.Context, answer *record.Answer) erro
 		return err
 	}
 	if gen.target.Switch != nil {
-		if err := gen.checkIndexSwitchIsSafe(ctx, next, former); err != nil {
+		if err := gen.checkSwitchIsSafe(ctx, next, former); err != nil {
 			return err
 		}
 		// Point the alias at the new index only once all embeddings are computed, or vector
@@ -138,9 +138,9 @@ func (gen *generation) makeLive(ctx context.Context, answer *record.Answer) erro
 	return nil
 }
 
-// checkIndexSwitchIsSafe prevents a mistake in a changed query or mapping from replacing a
-// working index with a mostly empty one.
-func (gen *generation) checkIndexSwitchIsSafe(ctx context.Context, next, former *record.Generation) error {
+// checkSwitchIsSafe prevents a mistake in a changed query or mapping from replacing a
+// working generation with a mostly empty one.
+func (gen *generation) checkSwitchIsSafe(ctx context.Context, next, former *record.Generation) error {
 	if former == nil || next.Adopt || gen.store.isEphemeral() {
 		return nil
 	}
@@ -150,7 +150,7 @@ func (gen *generation) checkIndexSwitchIsSafe(ctx context.Context, next, former 
 	case err != nil && !errors.Is(err, ErrDataLost):
 		return err
 	case record.WouldDeleteOverHalf(had, has, 0):
-		return record.NewMassDeleteBlockedError(name, fmt.Sprintf("the new index has only %d documents instead of %d", has, had))
+		return record.NewDeleteGuardError(name, fmt.Sprintf("the new index has only %d documents instead of %d", has, had))
 	case next.MoreRefused && !former.MoreRefused && had > 0:
 		return record.NeedsApprovalError{Fault: &kafkasync.Fault{
 			Class: kafkasync.Wait,

@@ -102,9 +102,9 @@ func (gen *generation) reconcileAfterExternalChange(ctx context.Context, answer 
 	})
 }
 
-// checkAliasPointsToLiveIndex detects that applications no longer see the live index, such as after
+// checkAlias detects that applications no longer see the live generation, such as after
 // its alias was deleted or moved.
-func (gen *generation) checkAliasPointsToLiveIndex(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+func (gen *generation) checkAlias(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if gen.target.Switch == nil || !answer.InCharge || known != answer.Record.Served {
 		return nil
 	}
@@ -115,8 +115,8 @@ func (gen *generation) checkAliasPointsToLiveIndex(ctx context.Context, answer *
 	return gen.target.Switch.Watch(ctx, gen.name, next)
 }
 
-// mappingCheck holds the warnings about an index's field types. It is kept per index, so the
-// warnings disappear once a reindex replaces the index.
+// mappingCheck holds the warnings about an index's field types. It is kept per generation, so the
+// warnings disappear once a reindex replaces the generation.
 type mappingCheck struct {
 	at       time.Time
 	warnings []kafkasync.Fault

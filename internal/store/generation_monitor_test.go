@@ -17,7 +17,7 @@ import (
 // fakeSearchEngine adds a Switch, a Mapper and a ListCursorCloser to a passFixture.
 type fakeSearchEngine struct {
 	*passFixture
-	IndexSwitcher
+	Switcher
 
 	watched []string
 	ended   []string
@@ -49,10 +49,10 @@ func (e *fakeSearchEngine) CheckMapping(context.Context) ([]kafkasync.Finding, e
 func TestCheckAlias_SkipsIndexThatIsStillLoading(t *testing.T) {
 	e := newFakeSearchEngine(t, 0)
 	answer := &record.Answer{InCharge: true, Record: record.Record{Served: e.record.Served, Next: &record.Generation{Name: "next"}}}
-	if err := e.generation.checkAliasPointsToLiveIndex(t.Context(), answer, answer.Record.Next); err != nil {
+	if err := e.generation.checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
 		t.Errorf("got %v for a fill that is not served, want no error", err)
 	}
-	if err := e.generation.checkAliasPointsToLiveIndex(t.Context(), answer, answer.Record.Served); !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.generation.name, "next"}) {
+	if err := e.generation.checkAlias(t.Context(), answer, answer.Record.Served); !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.generation.name, "next"}) {
 		t.Errorf("got %v after watching %q, want the error for the served fill", err, e.watched)
 	}
 }

@@ -45,8 +45,8 @@ func KafkaClient() Client {
 	}
 }
 
-// awaitConsumerGroupCaughtUp waits until the consumer group of this index, across all processes,
-// has handled every message that is now in the topic.
+// awaitConsumerGroupCaughtUp waits until the consumer group of this generation, across all
+// processes, has handled every message that is now in the topic.
 func (gen *generation) awaitConsumerGroupCaughtUp(ctx context.Context) error {
 	return gen.store.cfg.Client.Barrier(ctx, gen.group)
 }

@@ -72,7 +72,7 @@ func (e *smallTxnQueues) add(m *kafkasync.Message) {
 		return
 	}
 	edit := *m
-	edit.Value, edit.Sweep = nil, 0 // a purge request must not be applied out of order
+	edit.Value, edit.Sweep = nil, 0 // a sweep must not be applied out of order
 	l.waiting = append(l.waiting[max(0, len(l.waiting)+1-maxQueuedSmallTxnMessages):], edit)
 	select {
 	case l.arrived <- struct{}{}:
@@ -147,8 +147,8 @@ func (gen *generation) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.
 	return nil
 }
 
-// isReadByApplications reports whether applications read the documents of this index: it is the
-// live index, or it overwrites the live documents in place.
+// isReadByApplications reports whether applications read the documents of this generation: it is
+// the live generation, or it overwrites the live documents in place.
 func (gen *generation) isReadByApplications() bool {
 	served := gen.store.answer.Load().Record.Served
 	return gen.def.InPlace || served != nil && served.Name == gen.name

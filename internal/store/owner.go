@@ -19,11 +19,11 @@ type ownershipConflictError struct{ *kafkasync.Fault }
 func (e ownershipConflictError) Unwrap() error { return e.Fault }
 
 // isEphemeral reports whether the store runs under 'run --ephemeral', which keeps no
-// state between runs. The safety limit on mass deletes does not apply to such a run.
+// state between runs. The delete guard does not apply to such a run.
 func (s *Store) isEphemeral() bool { return s.answer.Load().Ephemeral }
 
-// ownerIdentity returns the label with which this store marks its indexes as its own. The label is
-// zero if the leader runs an earlier release, which sends no installation ID.
+// ownerIdentity returns the label with which this store marks its generations as its own. The label
+// is zero if the leader runs an earlier release, which sends no installation ID.
 func (s *Store) ownerIdentity(answer *record.Answer) Owner {
 	if answer.Installation == "" {
 		return Owner{}
@@ -31,21 +31,21 @@ func (s *Store) ownerIdentity(answer *record.Answer) Owner {
 	return Owner{Installation: answer.Installation, Store: s.cfg.Name, Ephemeral: answer.Ephemeral}
 }
 
-// indexesOfOtherStores returns the generations (indexes or key spaces) in the target that are not
+// generationsOfOtherStores returns the generations in the target that are not
 // this store's. A generation without an owner counts as this store's if the store's Raft state
 // lists it.
-func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer) ([]IndexOwnership, error) {
+func (s *Store) generationsOfOtherStores(ctx context.Context, answer *record.Answer) ([]Ownership, error) {
 	own, known := s.ownerIdentity(answer), &answer.Record
 	if s.cfg.Target.Owners == nil || own == (Owner{}) {
 		return nil, nil
 	}
-	claims, err := s.cfg.Target.Owners.ListIndexOwners(ctx)
-	// Keep only the indexes that conflict with this store. Once the target has a live index, ignore
-	// other stores' indexes that are not live. Otherwise, after a takeover with 'store adopt', the
-	// previous owner's leftover index would block every reindex.
-	established := known.Served != nil || slices.ContainsFunc(claims, func(c IndexOwnership) bool { return c.Served })
-	return slices.DeleteFunc(claims, func(c IndexOwnership) bool {
-		if c.Generation == "" { // rows without metadata; ours if the store has a live index
+	claims, err := s.cfg.Target.Owners.ListOwners(ctx)
+	// Keep only the generations that conflict with this store. Once the target has a live
+	// generation, ignore other stores' generations that are not live. Otherwise, after a takeover
+	// with 'store adopt', the previous owner's leftover generation would block every reindex.
+	established := known.Served != nil || slices.ContainsFunc(claims, func(c Ownership) bool { return c.Served })
+	return slices.DeleteFunc(claims, func(c Ownership) bool {
+		if c.Generation == "" { // rows without metadata; ours if the store has a live generation
 			return known.Served != nil
 		}
 		if c.Owner == (Owner{}) {
@@ -55,9 +55,9 @@ func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer)
 	}), err
 }
 
-// checkTakeoverAllowed returns an error unless the store may replace all the given indexes,
+// checkTakeoverAllowed returns an error unless the store may replace all the given generations,
 // which belong to other stores.
-func (s *Store) checkTakeoverAllowed(answer *record.Answer, foreign []IndexOwnership) error {
+func (s *Store) checkTakeoverAllowed(answer *record.Answer, foreign []Ownership) error {
 	for _, c := range foreign {
 		sibling := c.Owner.Installation == answer.Installation
 		renamed := sibling && !slices.Contains(s.loaded.Load().siblings, c.Owner.Store)
@@ -70,7 +70,7 @@ func (s *Store) checkTakeoverAllowed(answer *record.Answer, foreign []IndexOwner
 
 // OwnershipConflictFault returns the error for a store whose target already belongs to c.Owner.
 // `place` names the target, and `to` is the store that wanted to write to it.
-func (c IndexOwnership) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
+func (c Ownership) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
 	whose := fmt.Sprintf("store %s of another kafkasync installation", c.Owner.Store)
 	switch c.Owner.Installation {
 	case "":
@@ -97,16 +97,16 @@ func (c IndexOwnership) OwnershipConflictFault(place string, to Owner) *kafkasyn
 	return fault
 }
 
-// createIndexIfTargetIsOurs creates the new index or key space, unless the target belongs to
+// createIfTargetIsOurs creates the new generation, unless the target belongs to
 // another store or kafkasync installation.
-func (gen *generation) createIndexIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
+func (gen *generation) createIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
 	// Once a conflict was found, keep returning it, even if the other store's data has disappeared.
 	// Otherwise, after a Redis FLUSHALL for example, this store would claim the empty target, and
 	// keep the rightful owner from reloading its documents.
 	if gen.ownerConflict != nil && !answer.TakeOver {
 		return gen.ownerConflict
 	}
-	foreign, err := gen.store.indexesOfOtherStores(ctx, answer)
+	foreign, err := gen.store.generationsOfOtherStores(ctx, answer)
 	if err != nil {
 		return err
 	}
@@ -119,31 +119,31 @@ func (gen *generation) createIndexIfTargetIsOurs(ctx context.Context, answer *re
 		// gen's writes. Return ErrDataLost, which makes the leader start a new generation.
 		return ErrDataLost
 	}
-	gen.removeEphemeralIndexes(ctx, slices.DeleteFunc(foreign, func(c IndexOwnership) bool { return c.Served }))
+	gen.removeEphemeralGenerations(ctx, slices.DeleteFunc(foreign, func(c Ownership) bool { return c.Served }))
 	return gen.target.Marker.Create(ctx, gen.name, gen.store.ownerIdentity(answer))
 }
 
 // moveAliasIfTargetIsOurs points the alias at this index, unless another store or kafkasync
-// installation has taken the alias while this index was loading.
+// installation has taken the alias while this generation was loading.
 func (gen *generation) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
-	foreign, err := gen.store.indexesOfOtherStores(ctx, answer)
+	foreign, err := gen.store.generationsOfOtherStores(ctx, answer)
 	if err != nil {
 		return err
 	}
-	foreign = slices.DeleteFunc(foreign, func(c IndexOwnership) bool { return !c.Served })
+	foreign = slices.DeleteFunc(foreign, func(c Ownership) bool { return !c.Served })
 	if err := gen.store.checkTakeoverAllowed(answer, foreign); err != nil {
 		return err
 	}
 	if err := gen.target.Switch.MakeLive(ctx, gen.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
 		return err
 	}
-	gen.removeEphemeralIndexes(ctx, foreign)
+	gen.removeEphemeralGenerations(ctx, foreign)
 	return nil
 }
 
-// removeEphemeralIndexes deletes those of the given indexes that a 'run --ephemeral' has left
-// behind. Such a run keeps no Raft state, so nothing else would ever delete them.
-func (gen *generation) removeEphemeralIndexes(ctx context.Context, indexes []IndexOwnership) {
+// removeEphemeralGenerations deletes those of the given generations that a 'run --ephemeral' has
+// left behind. Such a run keeps no Raft state, so nothing else would ever delete them.
+func (gen *generation) removeEphemeralGenerations(ctx context.Context, indexes []Ownership) {
 	for _, c := range indexes {
 		if !c.Owner.Ephemeral || gen.target.Switch == nil {
 			continue
@@ -154,10 +154,10 @@ func (gen *generation) removeEphemeralIndexes(ctx context.Context, indexes []Ind
 	}
 }
 
-// claimIndexIfUnowned records this store as the owner of an index that has none, such as
+// claimIfUnowned records this store as the owner of a generation that has none, such as
 // one from an earlier release. It runs again whenever this process is put in charge of the store,
 // because a process of an earlier release may have erased the owner meanwhile.
-func (gen *generation) claimIndexIfUnowned(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+func (gen *generation) claimIfUnowned(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	owner := gen.store.ownerIdentity(answer)
 	if !answer.InCharge || gen.target.Owners == nil || owner == (Owner{}) || known.Stage == record.Planned {
 		gen.ownerRecorded = false
@@ -171,12 +171,12 @@ func (gen *generation) claimIndexIfUnowned(ctx context.Context, answer *record.A
 	return err
 }
 
-// removeOwnIndex deletes an index that a reindex has replaced, unless another owner has an index of
-// that name.
-func (s *Store) removeOwnIndex(ctx context.Context, answer *record.Answer, generation string) error {
+// removeOwnGeneration deletes a generation that a reindex has replaced, unless another owner has a
+// generation of that name.
+func (s *Store) removeOwnGeneration(ctx context.Context, answer *record.Answer, generation string) error {
 	if owners := s.cfg.Target.Owners; owners != nil {
-		claims, err := owners.ListIndexOwners(ctx)
-		if err != nil || slices.ContainsFunc(claims, func(c IndexOwnership) bool {
+		claims, err := owners.ListOwners(ctx)
+		if err != nil || slices.ContainsFunc(claims, func(c Ownership) bool {
 			return c.Generation == generation && c.Owner.IsKnownToDifferFrom(s.ownerIdentity(answer))
 		}) {
 			return err

@@ -12,14 +12,14 @@ import (
 // claimedTarget has fixed claims, and records which generations are created, served and removed.
 type claimedTarget struct {
 	DataLossDetector
-	IndexSwitcher
+	Switcher
 	OwnerRegistry
 
-	claims []IndexOwnership
+	claims []Ownership
 	did    []string
 }
 
-func (c *claimedTarget) ListIndexOwners(context.Context) ([]IndexOwnership, error) {
+func (c *claimedTarget) ListOwners(context.Context) ([]Ownership, error) {
 	return slices.Clone(c.claims), nil
 }
 
@@ -35,7 +35,7 @@ func (c *claimedTarget) Remove(_ context.Context, generation string) error {
 
 // plannedGeneration returns generation 5 of the store search, whose config file also has the store
 // archive.
-func plannedGeneration(claims ...IndexOwnership) (*generation, *claimedTarget, *record.Answer) {
+func plannedGeneration(claims ...Ownership) (*generation, *claimedTarget, *record.Answer) {
 	c := &claimedTarget{claims: claims}
 	s := New(Config{Name: "search", Siblings: []string{"search", "archive"}, Target: Target{Marker: c, Switch: c, Owners: c}})
 	answer := &record.Answer{Installation: "ours", Record: record.Record{Next: &record.Generation{Name: "5"}, Retired: []string{"4"}}}
@@ -46,29 +46,29 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 	other, ephemeral := Owner{Installation: "theirs", Store: "search"}, Owner{Installation: "theirs", Ephemeral: true}
 	created := []string{"create 5"}
 	for name, c := range map[string]struct {
-		claim  IndexOwnership
+		claim  Ownership
 		answer func(*record.Answer)
 		want   []string // nil: the store waits
 	}{
-		"dropped and added again":   {claim: IndexOwnership{"1", Owner{Installation: "ours", Store: "search"}, true}, want: created},
-		"renamed":                   {claim: IndexOwnership{"1", Owner{Installation: "ours", Store: "old"}, true}, want: created},
-		"another store of the file": {claim: IndexOwnership{"1", Owner{Installation: "ours", Store: "archive"}, true}},
-		"unmarked, in the record":   {claim: IndexOwnership{"4", Owner{}, true}, want: created},
-		"unmarked, unknown":         {claim: IndexOwnership{"1", Owner{}, true}},
-		"another installation":      {claim: IndexOwnership{"1", other, true}},
-		"its initial load":          {claim: IndexOwnership{"1", other, false}},
-		"adopted":                   {IndexOwnership{"1", other, true}, func(a *record.Answer) { a.TakeOver = true }, created},
-		"rebuilt, not adopted":      {IndexOwnership{"1", other, true}, func(a *record.Answer) { a.Record.Next.Adopt = true }, nil},
-		"left behind by a takeover": {IndexOwnership{"1", other, false}, func(a *record.Answer) { a.Record.Served = &record.Generation{} }, created},
-		"under an old leader":       {IndexOwnership{"1", other, true}, func(a *record.Answer) { a.Installation = "" }, created},
-		"an ephemeral run":          {claim: IndexOwnership{"1", ephemeral, true}, want: created},
-		"a killed ephemeral run":    {claim: IndexOwnership{"1", ephemeral, false}, want: []string{"remove 1", "create 5"}},
+		"dropped and added again":   {claim: Ownership{"1", Owner{Installation: "ours", Store: "search"}, true}, want: created},
+		"renamed":                   {claim: Ownership{"1", Owner{Installation: "ours", Store: "old"}, true}, want: created},
+		"another store of the file": {claim: Ownership{"1", Owner{Installation: "ours", Store: "archive"}, true}},
+		"unmarked, in the record":   {claim: Ownership{"4", Owner{}, true}, want: created},
+		"unmarked, unknown":         {claim: Ownership{"1", Owner{}, true}},
+		"another installation":      {claim: Ownership{"1", other, true}},
+		"its initial load":          {claim: Ownership{"1", other, false}},
+		"adopted":                   {Ownership{"1", other, true}, func(a *record.Answer) { a.TakeOver = true }, created},
+		"rebuilt, not adopted":      {Ownership{"1", other, true}, func(a *record.Answer) { a.Record.Next.Adopt = true }, nil},
+		"left behind by a takeover": {Ownership{"1", other, false}, func(a *record.Answer) { a.Record.Served = &record.Generation{} }, created},
+		"under an old leader":       {Ownership{"1", other, true}, func(a *record.Answer) { a.Installation = "" }, created},
+		"an ephemeral run":          {claim: Ownership{"1", ephemeral, true}, want: created},
+		"a killed ephemeral run":    {claim: Ownership{"1", ephemeral, false}, want: []string{"remove 1", "create 5"}},
 	} {
 		gen, target, answer := plannedGeneration(c.claim)
 		if c.answer != nil {
 			c.answer(answer)
 		}
-		err := gen.createIndexIfTargetIsOurs(t.Context(), answer)
+		err := gen.createIfTargetIsOurs(t.Context(), answer)
 		if _, waits := errors.AsType[ownershipConflictError](err); waits != (c.want == nil) || !slices.Equal(target.did, c.want) {
 			t.Errorf("%s: got %v and %q, want %q", name, err, target.did, c.want)
 		}
@@ -76,28 +76,28 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 }
 
 func TestCreateIndex_OwnerConflictPersistsAfterTargetIsEmptied(t *testing.T) {
-	gen, target, answer := plannedGeneration(IndexOwnership{"1", Owner{Installation: "theirs"}, true})
-	first := gen.createIndexIfTargetIsOurs(t.Context(), answer)
+	gen, target, answer := plannedGeneration(Ownership{"1", Owner{Installation: "theirs"}, true})
+	first := gen.createIfTargetIsOurs(t.Context(), answer)
 	target.claims = nil
-	if err := gen.createIndexIfTargetIsOurs(t.Context(), answer); first == nil || err == nil {
+	if err := gen.createIfTargetIsOurs(t.Context(), answer); first == nil || err == nil {
 		t.Errorf("got %v and %v, want the store to wait both times", first, err)
 	}
 }
 
 func TestCreateIndex_TakingOverNewerIndexForcesReindex(t *testing.T) {
-	gen, _, answer := plannedGeneration(IndexOwnership{"6", Owner{Installation: "theirs"}, true})
+	gen, _, answer := plannedGeneration(Ownership{"6", Owner{Installation: "theirs"}, true})
 	gen.def.InPlace, answer.TakeOver = true, true
-	if err := gen.createIndexIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrDataLost) {
+	if err := gen.createIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrDataLost) {
 		t.Errorf("got %v, want ErrDataLost", err)
 	}
 }
 
 func TestReindex_LeavesIndexOfAnotherOwnerAlone(t *testing.T) {
-	gen, target, answer := plannedGeneration(IndexOwnership{"4", Owner{Installation: "theirs"}, true})
+	gen, target, answer := plannedGeneration(Ownership{"4", Owner{Installation: "theirs"}, true})
 	if _, waits := errors.AsType[ownershipConflictError](gen.moveAliasIfTargetIsOurs(t.Context(), answer)); !waits {
 		t.Error("got the alias moved, want the store to wait")
 	}
-	err := errors.Join(gen.store.removeOwnIndex(t.Context(), answer, "4"), gen.store.removeOwnIndex(t.Context(), answer, "3"))
+	err := errors.Join(gen.store.removeOwnGeneration(t.Context(), answer, "4"), gen.store.removeOwnGeneration(t.Context(), answer, "3"))
 	if err != nil || !slices.Equal(target.did, []string{"remove 3"}) {
 		t.Errorf("got %v and %q, want only the store's own index removed", err, target.did)
 	}

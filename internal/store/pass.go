@@ -46,7 +46,7 @@ type reconciliation struct {
 	drift       *record.Drift      // includes this pass's findings; nil if there are none
 
 	suspects map[string]comparison // the documents that seemed to differ
-	// blockedDeletes is the set of documents whose deletion the mass delete limit has blocked, so
+	// blockedDeletes is the set of documents whose deletion the delete guard has blocked, so
 	// that progress.Held counts each only once. It has at most maxSuspects entries.
 	blockedDeletes      map[string]bool
 	repairedAt, savedAt time.Time

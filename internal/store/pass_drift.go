@@ -49,7 +49,7 @@ func (p *reconciliation) findDriftedDocuments(ctx context.Context) (found drift,
 		if p.staleDocumentsAreExpected() || p.generation.store.cfg.CatchUp(ctx) != nil || p.staleDocumentsAreExpected() {
 			// The mismatches may be changes that have not reached the store yet, so report none,
 			// and leave the deletes to a later reconciliation. If the pipeline merely lags,
-			// deleting now could needlessly trip the mass delete limit. If it has missed changes, a
+			// deleting now could needlessly trip the delete guard. If it has missed changes, a
 			// backfill follows, and the full number of deletes is known only when that backfill
 			// ends.
 			maps.DeleteFunc(p.suspects, func(_ string, one comparison) bool { return !one.want.exists })

@@ -65,7 +65,7 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 	return nil
 }
 
-// recountDocumentsInTarget updates p.targetCount, from which the mass delete limit estimates the
+// recountDocumentsInTarget updates p.targetCount, from which the delete guard estimates the
 // number of deletes. An old count would include documents deleted since, as by a truncate, and
 // could trip the limit needlessly.
 func (p *reconciliation) recountDocumentsInTarget(ctx context.Context) error {
@@ -139,7 +139,7 @@ func (p *reconciliation) repairChangingDocuments(ctx context.Context, changed []
 }
 
 // writeWithinDeleteLimit writes repaired documents to the target. If their deletes would
-// exceed the mass delete limit, it skips the deletes and counts them in progress.Held.
+// exceed the delete guard, it skips the deletes and counts them in progress.Held.
 func (p *reconciliation) writeWithinDeleteLimit(ctx context.Context, docs []Document, rejected map[string]error, stored map[string]documentState) error {
 	isDelete := func(d Document) bool { return d.Body == nil && rejected[d.ID] == nil }
 	var deletes, inserts int64
@@ -150,7 +150,7 @@ func (p *reconciliation) writeWithinDeleteLimit(ctx context.Context, docs []Docu
 			inserts++
 		}
 	}
-	if deletes > 0 && !p.isWithinMassDeleteLimit(deletes, inserts) {
+	if deletes > 0 && !p.passesDeleteGuard(deletes, inserts) {
 		for _, d := range docs {
 			if isDelete(d) && len(p.blockedDeletes) < maxSuspects {
 				p.blockedDeletes[d.ID] = true
@@ -170,11 +170,11 @@ func (p *reconciliation) writeWithinDeleteLimit(ctx context.Context, docs []Docu
 	return nil
 }
 
-// isWithinMassDeleteLimit reports whether the deletes stay within the safety limit on mass deletes.
+// passesDeleteGuard reports whether the deletes stay within the delete guard.
 // Once the table scan is complete, the number of documents without a row is known, and the limit is
 // checked against that total instead of this batch. If the table was emptied by mistake, even the
 // first batch is therefore refused.
-func (p *reconciliation) isWithinMassDeleteLimit(deletes, inserts int64) bool {
+func (p *reconciliation) passesDeleteGuard(deletes, inserts int64) bool {
 	if p.generation.store.isEphemeral() {
 		return true
 	}

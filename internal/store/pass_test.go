@@ -232,7 +232,7 @@ func TestDeleteGuard_StopsReconciliationFromEmptyingTarget(t *testing.T) {
 	}
 }
 
-func TestMassDeleteLimit_DoesNotCountDeletesFromKafkaMessages(t *testing.T) {
+func TestDeleteGuard_DoesNotCountDeletesFromKafkaMessages(t *testing.T) {
 	withPassFixture(t, 400, func(t *testing.T, r *passFixture) {
 		r.record.Served.RequestReconciliation("a joined table was truncated", source.Commit{})
 		r.setRows(10, 400, "")

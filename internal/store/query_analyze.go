@@ -58,16 +58,16 @@ func (s *Store) checkQuery(ctx context.Context) error {
 
 // whyQueryMustNotRun returns why a query must not run, such as a full table scan for each document,
 // or nil if it may run. Only the query in this process's config file can be forbidden. Any other
-// query belongs to an older index, and was checked when that index was created.
+// query belongs to an older generation, and was checked when that generation was created.
 func (s *Store) whyQueryMustNotRun(query string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if query != s.cfg.Definition.Query {
 		return nil
 	}
-	// Skip the wait for checkQuery if the broker is embedded and the live index was built from the
-	// same definition. The stores are checked one at a time, so after a restart that wait can take
-	// seconds. With the embedded broker, no other process can apply changes meanwhile.
+	// Skip the wait for checkQuery if the broker is embedded and the live generation was built from
+	// the same definition. The stores are checked one at a time, so after a restart that wait can
+	// take seconds. With the embedded broker, no other process can apply changes meanwhile.
 	known := &s.answer.Load().Record
 	if errors.Is(s.queryErr, errNotAnalyzed) && known.Broker != "" && known.Served != nil && known.Served.Definition.Hash == s.cfg.Definition.Hash {
 		return nil

@@ -19,12 +19,12 @@ type queryChangeCheck struct {
 	blockedErr   error // nil if the new query has passed
 }
 
-// findIndexToBeOverwritten returns the existing index if a change of the store's query or table
-// in the config file would overwrite it. That happens in a target without aliases, where a reindex
-// writes in place. It returns nil if nothing would be overwritten, or if an operator has approved
-// the change with 'store adopt'.
-func (s *Store) findIndexToBeOverwritten(known *record.Record) *record.Generation {
-	own, newest := &s.cfg.Definition, known.NewestIndex()
+// findGenerationToBeOverwritten returns the existing generation if a change of the store's query or
+// table in the config file would overwrite it. That happens in a target without aliases, where a
+// reindex writes in place. It returns nil if nothing would be overwritten, or if an operator has
+// approved the change with 'store adopt'.
+func (s *Store) findGenerationToBeOverwritten(known *record.Record) *record.Generation {
+	own, newest := &s.cfg.Definition, known.NewestGeneration()
 	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.isEphemeral() {
 		return nil
 	}
@@ -45,7 +45,7 @@ func (s *Store) mayReindexWithNewQuery() (allowed, wouldDeleteMost bool) {
 	if s.checkEmbeddingModelChange(&answer.Record) != nil {
 		return false, false
 	}
-	former := s.findIndexToBeOverwritten(&answer.Record)
+	former := s.findGenerationToBeOverwritten(&answer.Record)
 	if former == nil {
 		return true, false
 	}
@@ -62,7 +62,7 @@ func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 	if err := s.checkEmbeddingModelChange(known); err != nil {
 		return err
 	}
-	former := s.findIndexToBeOverwritten(known)
+	former := s.findGenerationToBeOverwritten(known)
 	// There is nothing to count if no documents would be overwritten, or if checkQuery has
 	// forbidden the query to run. checkQuery reports that error itself.
 	if mayRun := s.whyQueryMustNotRun(s.cfg.Definition.Query) == nil; former == nil || !mayRun {
@@ -107,7 +107,7 @@ func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.G
 	if err != nil || !record.WouldDeleteOverHalf(had, has, 0) {
 		return nil, err
 	}
-	return record.NewMassDeleteBlockedError(s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
+	return record.NewDeleteGuardError(s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
 }
 
 // countDocuments counts the documents that d's query returns. It reads page by page, and stops
@@ -139,10 +139,10 @@ func (s *Store) documentFieldNames(ctx context.Context, d *record.Definition) ([
 	return names, err
 }
 
-// replaceBrokenQuery keeps the live index up to date after a migration has broken its query, such
-// as by renaming a column. If the running reindex has a new query with the same fields, the live
-// index switches to that query. A broken query no longer reveals its fields, so this function also
-// records them in Raft while the query still works.
+// replaceBrokenQuery keeps the live generation up to date after a migration has broken its query,
+// such as by renaming a column. If the running reindex has a new query with the same fields, the
+// live generation switches to that query. A broken query no longer reveals its fields, so this
+// function also records them in Raft while the query still works.
 func (gen *generation) replaceBrokenQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	s, next := gen.store, answer.Record.Next
 	own := &s.cfg.Definition

@@ -127,7 +127,7 @@ func (p *reconciliation) shouldWaitForReplica() bool {
 }
 
 // recountDocumentsOnPrimary counts the query's documents on the primary, if the count from the
-// replica would trip the mass delete limit. The replica may lack the latest inserts. The limit
+// replica would trip the delete guard. The replica may lack the latest inserts. The limit
 // would mistake the documents of those rows for documents to delete.
 func (p *reconciliation) recountDocumentsOnPrimary(ctx context.Context) error {
 	if !p.tableScanned || !p.replica.used {
@@ -139,7 +139,7 @@ func (p *reconciliation) recountDocumentsOnPrimary(ctx context.Context) error {
 			deletes++
 		}
 	}
-	if deletes == 0 || p.isWithinMassDeleteLimit(deletes, 0) {
+	if deletes == 0 || p.passesDeleteGuard(deletes, 0) {
 		return nil
 	}
 	for page, first := (tablePage{}), true; first || page.next != ""; first = false {

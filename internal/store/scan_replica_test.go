@@ -181,7 +181,7 @@ func TestReplica_LongScanRepeatedlyWaitsForReplicaToCatchUp(t *testing.T) {
 	})
 }
 
-func TestReplica_LagDoesNotTripMassDeleteLimit(t *testing.T) {
+func TestReplica_LagDoesNotTripDeleteGuard(t *testing.T) {
 	withReplica(t, 200, func(t *testing.T, r *replicaFixture) {
 		r.record.Served.Passes.Guard = record.DeleteGuard{Since: time.Now(), Peak: 1000}
 		r.setRows(0, 1, "")

@@ -129,7 +129,7 @@ func (s *Store) Run(ctx context.Context) error {
 	defer tasks.Wait()
 	tasks.Go(func() { s.repeatTask(ctx, "test target", checkQueryInterval, s.probeTarget) })
 	tasks.Go(func() { s.repeatTask(ctx, "examine query", checkQueryInterval, s.checkQuery) })
-	tasks.Go(func() { s.repeatTask(ctx, "delete old fills", afterReport, s.removeReplacedIndexes) })
+	tasks.Go(func() { s.repeatTask(ctx, "delete old fills", afterReport, s.removeReplacedGenerations) })
 	tasks.Go(func() { s.repeatTask(ctx, "count new query", afterReport, s.blockDestructiveQueryChange) })
 	var reported time.Time // when the leader last counted this process as alive
 	s.repeatTask(ctx, "report", time.Millisecond, func(ctx context.Context) error {
@@ -140,7 +140,7 @@ func (s *Store) Run(ctx context.Context) error {
 			// documents of both queries, so stop writing.
 			s.answer.Store(&record.Answer{})
 		}
-		s.startAndStopIndexWorkers(ctx, &tasks) // also after an error: commitEventViaLeader may have updated the answer
+		s.startAndStopGenerationWorkers(ctx, &tasks) // also after an error: commitEventViaLeader may have updated the answer
 		if s.wakeTasks.Broadcast(); err == nil {
 			reported = s.awaitNextReport(ctx, answer)
 		}
@@ -200,7 +200,7 @@ func (s *Store) setLastError(task string, err error) {
 }
 
 // commitEventViaLeader asks the leader to change the store's replicated state, such as to note that
-// an index was created. It returns once the change is committed in Raft.
+// a generation was created. It returns once the change is committed in Raft.
 func (s *Store) commitEventViaLeader(ctx context.Context, e record.Event) error {
 	_, err := s.sendStatusToLeader(ctx, record.Report{Event: &e})
 	return err
@@ -237,7 +237,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	}
 	var lastError error
 	for _, name := range slices.Sorted(maps.Keys(s.generations)) {
-		progress, err := s.generations[name].indexingProgress()
+		progress, err := s.generations[name].progress()
 		r.Generations[name] = progress
 		r.Warnings = append(r.Warnings, s.generations[name].replicaWarnings()...)
 		if check := s.generations[name].mapping.Load(); check != nil {
@@ -275,23 +275,23 @@ func (s *Store) populateStatusReport(r *record.Report) {
 // maxErrorBytes limits the length of a reported error.
 const maxErrorBytes = 2000
 
-// startAndStopIndexWorkers runs a set of goroutines for each index that the store's Raft state
-// lists: the live index, and the one being built. It skips an index that was created for a
-// different target or pipeline than this process's config file names. It stops the goroutines of an
-// index that was replaced, or whose query has changed.
-func (s *Store) startAndStopIndexWorkers(ctx context.Context, tasks *sync.WaitGroup) {
+// startAndStopGenerationWorkers runs a set of goroutines for each generation that the store's Raft
+// state lists: the live generation, and the one being built. It skips a generation that was created
+// for a different target or pipeline than this process's config file names. It stops the goroutines
+// of a generation that was replaced, or whose query has changed.
+func (s *Store) startAndStopGenerationWorkers(ctx context.Context, tasks *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known := &s.answer.Load().Record
 	for name, gen := range s.generations {
-		// The query of a running index changes if replaceBrokenQuery has replaced it. The loop
-		// below then starts the index again with the new query.
+		// The query of a running generation changes if replaceBrokenQuery has replaced it. The loop
+		// below then starts the generation again with the new query.
 		if one := known.Generation(name); one == nil || one.Definition.Query != gen.def.Query {
 			gen.cancel()
 			delete(s.generations, name)
 		}
 	}
-	for _, one := range known.ActiveIndexes() {
+	for _, one := range known.ActiveGenerations() {
 		d, own := &one.Definition, &s.cfg.Definition
 		if s.generations[one.Name] != nil || d.Place != own.Place || d.Pipeline != own.Pipeline {
 			continue
@@ -328,8 +328,8 @@ func (s *Store) hasRunningTasks(generation string) bool {
 	return s.stopped[generation] != nil
 }
 
-// consumerConfig returns the settings of the Kafka consumer for one index. Each index has its own
-// consumer group.
+// consumerConfig returns the settings of the Kafka consumer for one generation. Each generation has
+// its own consumer group.
 func (s *Store) consumerConfig(gen *record.Generation) consumer.Config {
 	// The partitions of a killed process are reassigned only after its session times out, which
 	// takes 45 s by default.
@@ -351,14 +351,14 @@ func (s *Store) probeTarget(ctx context.Context) error {
 	return err
 }
 
-// removeReplacedIndexes deletes the old indexes after a reindex, and removes their names from the
-// Raft state.
-func (s *Store) removeReplacedIndexes(ctx context.Context) error {
+// removeReplacedGenerations deletes the old generations after a reindex, and removes their names
+// from the Raft state.
+func (s *Store) removeReplacedGenerations(ctx context.Context) error {
 	answer := s.answer.Load()
 	// Do nothing while an in-place reindex is planned but has not started. The data in the target
 	// is still tagged with the old generation's name, so that name must stay in the Raft state. If
 	// the target records no owner, only that name proves that the data belongs to this store (see
-	// indexesOfOtherStores).
+	// generationsOfOtherStores).
 	if next := answer.Record.Next; !answer.InCharge || next != nil && next.Definition.InPlace && next.Stage == record.Planned {
 		return nil
 	}
@@ -367,7 +367,7 @@ func (s *Store) removeReplacedIndexes(ctx context.Context) error {
 			continue
 		}
 		if s.cfg.Target.Switch != nil {
-			if err := s.removeOwnIndex(ctx, answer, name); err != nil {
+			if err := s.removeOwnGeneration(ctx, answer, name); err != nil {
 				return fmt.Errorf("deleting an old index of the store (fill %s): %w", name, err)
 			}
 		}

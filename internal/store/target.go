@@ -22,14 +22,14 @@ type Target struct {
 	// Marker detects data loss. It is nil if the target cannot hold metadata. Data loss then goes
 	// undetected.
 	Marker DataLossDetector
-	// Owners records which store owns each index. It is nil if the target cannot hold metadata. Any
-	// store may then write to the target.
+	// Owners records which store owns each generation. It is nil if the target cannot hold
+	// metadata. Any store may then write to the target.
 	Owners OwnerRegistry
 	// Reader is nil if documents cannot be read back. The store then cannot be verified.
 	Reader Reader
-	// Switch selects the index that applications see. It is nil if the target has nothing like an
-	// index alias. A reindex then overwrites the documents in place.
-	Switch IndexSwitcher
+	// Switch selects the generation that applications see. It is nil if the target has nothing like
+	// an index alias. A reindex then overwrites the documents in place.
+	Switch Switcher
 	// Queue is nil if the target holds documents rather than messages.
 	Queue Queue
 	// Mapper checks the field types of an index. It is nil if the target's fields are untyped.
@@ -58,21 +58,21 @@ type Writer interface {
 }
 
 // DataLossDetector detects that a target has lost data. It stores a counter, the mark, beside the
-// documents of each index. The store increments the counter periodically, and records each value in
-// Raft. If the target's counter is missing or lower than Raft's, the target was emptied or restored
-// from a backup.
+// documents of each generation. The store increments the counter periodically, and records each
+// value in Raft. If the target's counter is missing or lower than Raft's, the target was emptied or
+// restored from a backup.
 type DataLossDetector interface {
-	// Create creates the index or key space with the given name, along with the counter that
-	// detects data loss, which starts at 0. It does nothing if the index exists, and returns
-	// ErrDataLost if the existing index has another owner.
+	// Create creates the generation with the given name, along with the counter that
+	// detects data loss, which starts at 0. It does nothing if the generation exists, and returns
+	// ErrDataLost if the existing generation has another owner.
 	Create(ctx context.Context, generation string, owner Owner) error
-	// CheckAndRaiseDataLossCounter returns ErrDataLost if the index's counter is missing or lower
-	// than least. Otherwise it raises the counter to next.
+	// CheckAndRaiseDataLossCounter returns ErrDataLost if the generation's counter is missing or
+	// lower than least. Otherwise it raises the counter to next.
 	CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error
 }
 
-// Owner identifies the store that has created an index. A target keeps it as JSON beside the
-// documents. It is zero for an index that an earlier release has created.
+// Owner identifies the store that has created a generation. A target keeps it as JSON beside the
+// documents. It is zero for a generation that an earlier release has created.
 type Owner struct {
 	Installation string `json:"installation"` // random, and kept in the Raft state
 	Store        string `json:"store"`
@@ -84,22 +84,22 @@ func (o Owner) IsKnownToDifferFrom(other Owner) bool {
 	return o != other && o != Owner{} && other != Owner{}
 }
 
-// IndexOwnership describes an existing index or key space on the destination server, and which
+// Ownership describes an existing generation on the destination server, and which
 // store of which kafkasync installation it belongs to.
-type IndexOwnership struct {
+type Ownership struct {
 	Generation string // "" for the rows of another program, which the initial load would delete
 	Owner      Owner
 	Served     bool // applications see the generation
 }
 
-// OwnerRegistry records in the target which store each index belongs to, so that two stores or two
-// kafkasync clusters do not overwrite each other's documents.
+// OwnerRegistry records in the target which store each generation belongs to, so that two stores or
+// two kafkasync clusters do not overwrite each other's documents.
 type OwnerRegistry interface {
-	// ListIndexOwners lists the indexes that any kafkasync cluster has created in the target, with
-	// their owners. It omits the indexes and keys of other programs.
-	ListIndexOwners(ctx context.Context) ([]IndexOwnership, error)
-	// SetOwnerIfUnset labels an index as belonging to the given store, unless the index already has
-	// such a label.
+	// ListOwners lists the generations that any kafkasync cluster has created in the target, with
+	// their owners. It omits the generations and keys of other programs.
+	ListOwners(ctx context.Context) ([]Ownership, error)
+	// SetOwnerIfUnset labels a generation as belonging to the given store, unless the generation
+	// already has such a label.
 	SetOwnerIfUnset(ctx context.Context, generation string, owner Owner) error
 }
 
@@ -135,8 +135,8 @@ type VersionReader interface {
 // which is cheaper than returning the IDs too.
 type HashLister interface {
 	// ListHashes returns the version and hash of each listed document that exists, in any order. It
-	// may miss writes that a Refresher has not yet made searchable. It returns nothing if the index
-	// does not support this kind of read.
+	// may miss writes that a Refresher has not yet made searchable. It returns nothing if the
+	// generation does not support this kind of read.
 	ListHashes(ctx context.Context, generation string, ids []string) ([]Stored, error)
 }
 
@@ -177,16 +177,16 @@ type Watcher interface {
 	Watch(ctx context.Context, generation string, requestPass func(why string) error) error
 }
 
-// IndexSwitcher selects the index generation that applications see, as an index alias does.
-type IndexSwitcher interface {
-	// MakeLive atomically makes the named index the only one that applications see. It replaces
-	// another program's index or alias only if adopt is set.
+// Switcher selects the generation that applications see, as an index alias does.
+type Switcher interface {
+	// MakeLive atomically makes the named generation the only one that applications see. It
+	// replaces another program's index or alias only if adopt is set.
 	MakeLive(ctx context.Context, generation string, adopt bool) error
-	// Watch checks that the alias still points to the named index. It restores a deleted alias, and
-	// returns an error if the alias points elsewhere. next names the index that is being built to
-	// replace this one, or is "".
+	// Watch checks that the alias still points to the named generation. It restores a deleted
+	// alias, and returns an error if the alias points elsewhere. next names the generation that is
+	// being built to replace this one, or is "".
 	Watch(ctx context.Context, generation, next string) error
-	// Remove deletes the named index with its documents.
+	// Remove deletes the named generation with its documents.
 	Remove(ctx context.Context, generation string) error
 }
 

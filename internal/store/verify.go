@@ -41,8 +41,8 @@ type verifier struct {
 // requested, or the leader has assigned the work to another process.
 var errScanSuperseded = errors.New("a newer verification or reconciliation pass has replaced this scan")
 
-// verifyTargetAgainstQuery compares the live index with the query and reports the result to the
-// leader, if 'store verify' or the weekly schedule has requested that.
+// verifyTargetAgainstQuery compares the live generation with the query and reports the result to
+// the leader, if 'store verify' or the weekly schedule has requested that.
 func (gen *generation) verifyTargetAgainstQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known != answer.Record.Served || gen.target.Reader == nil || !answer.Record.Verification.IsRunning() {
 		return nil
@@ -154,7 +154,7 @@ func (v *verifier) confirmMismatches(ctx context.Context) error {
 			r.Examples = append(r.Examples, truncateText(id, maxReasonBytes))
 		}
 	}
-	// The mass delete limit needs the total number of documents without a row. Estimate it as the
+	// The delete guard needs the total number of documents without a row. Estimate it as the
 	// target's count minus the query's count. That misses rows deleted after the table scan, so use
 	// at least r.Extra, the number confirmed so far.
 	extra, guard := max(r.Extra, v.targetCount-r.Checked), v.cachedRaftState().Passes.CurrentDeleteGuard(time.Now(), v.targetCount)
@@ -182,9 +182,9 @@ func (v *verifier) repair(ctx context.Context, ids []string) error {
 	return err
 }
 
-// awaitAllChangesApplied waits until the index reflects all changes committed so far. The pipeline
-// must publish the changes and their fan-out (such as all products of a renamed brand), and the
-// consumers must then handle those messages.
+// awaitAllChangesApplied waits until the generation reflects all changes committed so far. The
+// pipeline must publish the changes and their touches (such as all products of a renamed brand),
+// and the consumers must then handle those messages.
 func (v *verifier) awaitAllChangesApplied(ctx context.Context) error {
 	// The pipeline's reported lag can be too low, because its knowledge of where the WAL or binlog
 	// ends is always slightly out of date. The margin covers that error.

@@ -18,7 +18,7 @@ func (r *passFixture) verifyWeekly() record.Counts {
 	return r.record.Verification.Counts
 }
 
-func TestWeeklyVerification_RespectsMassDeleteLimit(t *testing.T) {
+func TestWeeklyVerification_RespectsDeleteGuard(t *testing.T) {
 	withPassFixture(t, 4000, func(t *testing.T, r *passFixture) {
 		r.loading, r.record.Served.Passes.Regular = time.Second, "a materialized view"
 		r.setRows(0, 2800, "hidden")

@@ -47,7 +47,7 @@ type batchWork struct {
 	docs            []Document      // deduplicated, and not loaded yet
 	commits         []source.Commit // the transactions that must be visible before loading
 	truncate        int64           // the version of the last truncate; 0 if there is none
-	sweep           int64           // the highest purge request (Message.Sweep); 0 if none
+	sweep           int64           // the highest sweep (Message.Sweep); 0 if none
 	reconcileReason string          // why a reconciliation is needed; "" if none is
 }
 
@@ -66,9 +66,9 @@ func (gen *generation) planWritesForMessages(batch []kafkasync.Message) batchWor
 			}
 			continue
 		}
-		// A backfill's last message requests a purge of the documents that were not resent.
-		// Reconcile instead if that purge would delete too much: a backfill for all consumers does
-		// not resend the rows of child tables (INHERITS), and a write-only target purges without
+		// A backfill's last message requests a sweep of the documents that were not resent.
+		// Reconcile instead if that sweep would delete too much: a backfill for all consumers does
+		// not resend the rows of child tables (INHERITS), and a write-only target sweeps without
 		// checking the database.
 		if m.Sweep > 0 && m.For == "" && gen.target.Reader == nil && gen.cachedRaftState().QueryReadsChildTables() {
 			w.reconcileReason = m.Table + " was backfilled without its inheriting tables"
@@ -274,8 +274,8 @@ func nextChunkToLoad(docs []Document, maxDocs int, rejectedBefore map[string]str
 	return slices.Clone(docs)
 }
 
-// rejectionReasons returns, by document ID, why each of the index's rejected documents could not be
-// built or written.
+// rejectionReasons returns, by document ID, why each of the generation's rejected documents could
+// not be built or written.
 func rejectionReasons(known *record.Generation) map[string]string {
 	reasons := make(map[string]string, len(known.Refused))
 	for _, r := range known.Refused {

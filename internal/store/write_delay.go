@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// isRedelivered reports whether d's version comes from a delay message: the second copy
+// hasDelayMessage reports whether d's version comes from a delay message: the second copy
 // of a change, sent minutes later. Such versions are odd (see consumer.Version).
-func isRedelivered(d *Document) bool { return d.Version%2 == 1 }
+func hasDelayMessage(d *Document) bool { return d.Version%2 == 1 }
 
-// isRedundantWrite reports whether the write for a delayed redelivery (the second copy of a
+// isRedundantWrite reports whether the write for a delay message (the second copy of a
 // message, sent minutes later) can be skipped. The target must have the same content, and at least
 // the version of the first copy, which is d.Version-1.
 //
@@ -19,7 +19,7 @@ func isRedundantWrite(d *Document, stored Stored) bool {
 	return stored.Version >= d.Version-1 && stored.Hash == Hash(d.Body)
 }
 
-// dropRedundantWrites removes from docs the delayed redeliveries that would change nothing in the
+// dropRedundantWrites removes from docs the delay messages that would change nothing in the
 // target. Deletes are always kept, because the target must record their version.
 //
 // It looks the documents up with a cheap search first, and then fetches the remaining ones by ID.
@@ -32,7 +32,7 @@ func (gen *generation) dropRedundantWrites(ctx context.Context, docs []Document)
 	}
 	candidates := map[string]uint64{}
 	for i := range docs {
-		if d := &docs[i]; isRedelivered(d) && d.Body != nil {
+		if d := &docs[i]; hasDelayMessage(d) && d.Body != nil {
 			candidates[d.ID] = Hash(d.Body)
 		}
 	}

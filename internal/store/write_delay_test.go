@@ -22,7 +22,7 @@ func asDelayMessage(m kafkasync.Message) kafkasync.Message {
 	return m
 }
 
-func TestRedelivery_SkipsWriteIfDocumentIsUpToDate(t *testing.T) {
+func TestDelayMessage_SkipsWriteIfDocumentIsUpToDate(t *testing.T) {
 	r := newPassFixture(t, 3)
 	r.setRows(0, 3, "new")
 	batch := []kafkasync.Message{message(key(0), 'u', 10), message(key(1), 'u', 11), message(key(2), 'u', 12)}
@@ -39,7 +39,7 @@ func TestRedelivery_SkipsWriteIfDocumentIsUpToDate(t *testing.T) {
 	}
 }
 
-func TestRedelivery_FetchesDocumentByIDIfSearchMissesIt(t *testing.T) {
+func TestDelayMessage_FetchesDocumentByIDIfSearchMissesIt(t *testing.T) {
 	r := newPassFixture(t, 0)
 	target := newLister(r, 4)
 	batch := []kafkasync.Message{message(key(0), 'u', 10), message(key(1), 'u', 11), message(key(2), 'u', 12), message(key(3), 'u', 13)}
@@ -54,7 +54,7 @@ func TestRedelivery_FetchesDocumentByIDIfSearchMissesIt(t *testing.T) {
 
 // The consumer merges a message into its delay message if both are in one batch, so the store may
 // see only the delay message.
-func TestRedelivery_BlocksLateStaleWrite(t *testing.T) {
+func TestDelayMessage_BlocksLateStaleWrite(t *testing.T) {
 	for name, row := range map[string]string{"changed and changed back": "old", "inserted and deleted": ""} {
 		r := newPassFixture(t, 1)
 		if r.setRows(0, 1, row); row == "" {
@@ -68,5 +68,5 @@ func TestRedelivery_BlocksLateStaleWrite(t *testing.T) {
 }
 
 func TestPlantedBug_TestsFailIfDuplicateCheckIgnoresDocumentVersion(t *testing.T) {
-	patch.AssertTestsFail(t, "testdata/skip_by_hash_alone.patch", []string{"."}, "TestRedelivery_BlocksLateStaleWrite")
+	patch.AssertTestsFail(t, "testdata/skip_by_hash_alone.patch", []string{"."}, "TestDelayMessage_BlocksLateStaleWrite")
 }

@@ -14,7 +14,7 @@ import (
 //
 // The target's Writer appends one entry per message, in order, even for a deleted row. Document.ID
 // is the message's key, and Document.Body is its value. A truncate of the table arrives as a call
-// of Writer.DeleteBelowVersion. Requests to purge stale documents after a backfill are not
+// of Writer.DeleteBelowVersion. Requests to remove stale documents after a backfill are not
 // forwarded.
 type Queue interface {
 	// Trim deletes the queue entries that all of the application's readers have read, and returns

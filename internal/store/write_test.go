@@ -264,7 +264,7 @@ func TestLoad_SlowRowsDoNotBlockOtherRows(t *testing.T) {
 }
 
 // The fixture's target has no Reader, like an HTTP target.
-func TestStaleDocumentPurge_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
+func TestSweep_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 	s := newWriteFixture(map[string]string{})
 	var batch []kafkasync.Message
 	for n := range record.MaxListedRejections + 1 {
@@ -273,16 +273,16 @@ func TestStaleDocumentPurge_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 		batch = append(batch, message(id, 'r', 10))
 	}
 	s.handle(t, batch...)
-	if err := s.generation.purgeStaleDocuments(t.Context(), 20); kafkasync.ClassOf(err) != kafkasync.Wait || len(s.docs) != len(batch) {
+	if err := s.generation.sweepStaleDocuments(t.Context(), 20); kafkasync.ClassOf(err) != kafkasync.Wait || len(s.docs) != len(batch) {
 		t.Errorf("got %v and %d documents, want that the sweep waits and all stay", err, len(s.docs))
 	}
 	// The leader does this when it resends the rows.
 	s.record.Next.MoreRefused, s.record.Next.Swept = false, 10
-	if err := s.generation.purgeStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != len(batch) {
+	if err := s.generation.sweepStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != len(batch) {
 		t.Errorf("got %v and %d documents, want that all stay until they have been sent again", err, len(s.docs))
 	}
 	s.record.Next.MoreRefused, s.record.Next.Swept, s.record.Next.Adopt = true, 0, true
-	if err := s.generation.purgeStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != 0 {
+	if err := s.generation.sweepStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != 0 {
 		t.Errorf("got %v and %d documents in a fill that an operator has ordered, want none", err, len(s.docs))
 	}
 }
@@ -356,14 +356,14 @@ func TestReconcile_WaitsUntilTriggeringTransactionIsVisible(t *testing.T) {
 	}
 }
 
-func TestStaleDocumentPurge_WaitsForRunningReconciliation(t *testing.T) {
+func TestSweep_WaitsForRunningReconciliation(t *testing.T) {
 	for resending, want := range map[bool]int64{false: 0, true: 5} {
 		s := newWriteFixture(nil)
 		s.generation.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
 		s.record.ApplyStoreEvent(&record.Event{Generation: s.record.Next.Name, Served: true}, time.Now())
 		gen := s.record.Served
 		gen.Stage, gen.Sweep, gen.Resending, gen.Passes.Current = record.Sent, 5, resending, &record.ReconciliationRun{ID: 1}
-		if err := s.generation.purgeStaleDocsAndGoLive(t.Context(), &record.Answer{Record: s.record}, gen); err != nil || gen.Swept != want {
+		if err := s.generation.sweepStaleDocsAndGoLive(t.Context(), &record.Answer{Record: s.record}, gen); err != nil || gen.Swept != want {
 			t.Errorf("resending %t: got %v and the sweep %d done, want %d", resending, err, gen.Swept, want)
 		}
 	}

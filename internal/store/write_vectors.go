@@ -117,7 +117,7 @@ func (s storeLeader) Send(ctx context.Context, e record.Event) error {
 }
 
 // embeddingSettings returns the settings of each vector field that this process computes for the
-// index, or nil if there are none.
+// generation, or nil if there are none.
 func (gen *generation) embeddingSettings() []record.Embed {
 	switch own := &gen.store.cfg.Definition; {
 	case gen.target.Embedder == nil:
@@ -128,8 +128,8 @@ func (gen *generation) embeddingSettings() []record.Embed {
 	return gen.def.Embeds
 }
 
-// writeToTarget writes loaded documents to the target. If the index has vector fields, it computes
-// the embeddings first.
+// writeToTarget writes loaded documents to the target. If the generation has vector fields, it
+// computes the embeddings first.
 func (gen *generation) writeToTarget(ctx context.Context, docs []Document) (refused map[string]error, err error) {
 	if embeds := gen.embeddingSettings(); len(embeds) > 0 {
 		return gen.target.Embedder.EmbedAndWrite(ctx, storeLeader{gen.store}, gen.name, embeds, docs)
@@ -150,7 +150,7 @@ func (gen *generation) embeddingTasks() []task {
 }
 
 func (gen *generation) checkEmbeddingProviders(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known != answer.Record.NewestIndex() {
+	if known != answer.Record.NewestGeneration() {
 		return nil
 	}
 	return gen.target.Embedder.CheckProvidersAndSaveUsage(ctx, storeLeader{gen.store})

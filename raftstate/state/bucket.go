@@ -14,7 +14,7 @@ const PausesSince = 2
 //
 // Buckets are a workaround for rolling upgrades. A node stops permanently at a Raft command that it
 // does not know, so new kinds of data are disguised as a command that every release can decode:
-// SetRedeliveryRules, which stores a list of rules under a member ID. A bucket puts its prefix and
+// SetDelayRules, which stores a list of rules under a member ID. A bucket puts its prefix and
 // the key in place of the member ID, and encodes the value as rules.
 //
 // The disguised entries have no effect. No node has such an ID, and the rules match no topic,
@@ -22,15 +22,15 @@ const PausesSince = 2
 // encoding.
 type Bucket[T any] struct {
 	prefix string
-	encode func(T) []RedeliveryRule // returns nil for the zero value
-	decode func([]RedeliveryRule) T // never called with an empty slice
+	encode func(T) []DelayRule // returns nil for the zero value
+	decode func([]DelayRule) T // never called with an empty slice
 }
 
 // BuildPutCommand returns the Raft command that stores a value under a key. Storing the zero value
-// deletes the key. The write is disguised as a SetRedeliveryRules command, so that nodes of older
+// deletes the key. The write is disguised as a SetDelayRules command, so that nodes of older
 // releases can decode it during a rolling upgrade.
-func (b Bucket[T]) BuildPutCommand(key string, value T) SetRedeliveryRules {
-	return SetRedeliveryRules{Member: b.prefix + key, DelayRules: b.encode(value)}
+func (b Bucket[T]) BuildPutCommand(key string, value T) SetDelayRules {
+	return SetDelayRules{Member: b.prefix + key, DelayRules: b.encode(value)}
 }
 
 // Get returns the value of a key, or the zero value.
@@ -56,13 +56,13 @@ func (b Bucket[T]) All(s *State) map[string]T {
 func PauseTimesBucket() Bucket[time.Time] {
 	return Bucket[time.Time]{
 		prefix: "paused/",
-		encode: func(since time.Time) []RedeliveryRule {
+		encode: func(since time.Time) []DelayRule {
 			if since.IsZero() {
 				return nil
 			}
-			return []RedeliveryRule{packTimeIntoRule(since)}
+			return []DelayRule{packTimeIntoRule(since)}
 		},
-		decode: func(delayRules []RedeliveryRule) time.Time { return unpackTimeFromRule(delayRules[0]) },
+		decode: func(delayRules []DelayRule) time.Time { return unpackTimeFromRule(delayRules[0]) },
 	}
 }
 
@@ -75,48 +75,48 @@ func SlotOverflowsBucket() Bucket[[]time.Time] {
 // TopicOffsetsBucket holds, for each pipeline, the offsets that Kafka has acknowledged, as strings
 // such as "products TOPIC_ID 120,98". Package pipeline defines the format.
 //
-// Each string is stored as the topic pattern of a fake redelivery rule (see Bucket). It must
+// Each string is stored as the topic pattern of a fake delay rule (see Bucket). It must
 // contain a space, so that the rule never matches a real topic.
 func TopicOffsetsBucket() Bucket[[]string] {
-	return newSliceBucket("topics/", func(text string) RedeliveryRule { return RedeliveryRule{Topics: text} }, func(n RedeliveryRule) string { return n.Topics })
+	return newSliceBucket("topics/", func(text string) DelayRule { return DelayRule{Topics: text} }, func(n DelayRule) string { return n.Topics })
 }
 
 // StoreRecordsBucket holds the encoded state of each store (a query and the index or cache kept
 // equal to it), by store name.
 func StoreRecordsBucket() Bucket[string] { return newStringBucket("stores/") }
 
-// IndexOwnershipBucket holds the data that keeps two installations, such as staging and production,
+// OwnershipBucket holds the data that keeps two installations, such as staging and production,
 // from writing to the same index or cache. The data is this installation's random ID, and the
 // permissions to take over another installation's index, which `kafkasync store adopt` grants.
-func IndexOwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
+func OwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
 
 func newStringBucket(prefix string) Bucket[string] {
 	return Bucket[string]{
 		prefix: prefix,
-		encode: func(record string) []RedeliveryRule {
+		encode: func(record string) []DelayRule {
 			if record == "" {
 				return nil
 			}
-			return []RedeliveryRule{{Topics: " " + record}}
+			return []DelayRule{{Topics: " " + record}}
 		},
-		decode: func(delayRules []RedeliveryRule) string { return strings.TrimPrefix(delayRules[0].Topics, " ") },
+		decode: func(delayRules []DelayRule) string { return strings.TrimPrefix(delayRules[0].Topics, " ") },
 	}
 }
 
 // CommandsToDeletePipeline returns the Raft commands that delete a pipeline's pause time, its
 // acknowledged Kafka offsets, and the times at which its slot exceeded the WAL retention limit.
-func CommandsToDeletePipeline(pipeline string) []SetRedeliveryRules {
-	return []SetRedeliveryRules{PauseTimesBucket().BuildPutCommand(pipeline, time.Time{}), TopicOffsetsBucket().BuildPutCommand(pipeline, nil), SlotOverflowsBucket().BuildPutCommand(pipeline, nil)}
+func CommandsToDeletePipeline(pipeline string) []SetDelayRules {
+	return []SetDelayRules{PauseTimesBucket().BuildPutCommand(pipeline, time.Time{}), TopicOffsetsBucket().BuildPutCommand(pipeline, nil), SlotOverflowsBucket().BuildPutCommand(pipeline, nil)}
 }
 
 // newSliceBucket returns a Bucket whose values are slices. To stay readable by older releases, a
-// Bucket must disguise each value as a list of RedeliveryRule (see Bucket), so encode and decode
+// Bucket must disguise each value as a list of DelayRule (see Bucket), so encode and decode
 // convert one element to and from that type.
-func newSliceBucket[E any](prefix string, encode func(E) RedeliveryRule, decode func(RedeliveryRule) E) Bucket[[]E] {
+func newSliceBucket[E any](prefix string, encode func(E) DelayRule, decode func(DelayRule) E) Bucket[[]E] {
 	return Bucket[[]E]{
 		prefix: prefix,
-		encode: func(list []E) []RedeliveryRule { return mapSlice(list, encode) },
-		decode: func(delayRules []RedeliveryRule) []E { return mapSlice(delayRules, decode) },
+		encode: func(list []E) []DelayRule { return mapSlice(list, encode) },
+		decode: func(delayRules []DelayRule) []E { return mapSlice(delayRules, decode) },
 	}
 }
 
@@ -127,11 +127,11 @@ func mapSlice[From, To any](list []From, convert func(From) To) (converted []To)
 	return converted
 }
 
-// packTimeIntoRule disguises a time as a RedeliveryRule whose Delay is the nanoseconds since 1970.
+// packTimeIntoRule disguises a time as a DelayRule whose Delay is the nanoseconds since 1970.
 // Older releases cannot decode new Raft commands, so the time has to travel in an existing command,
 // which carries only such rules (see Bucket).
-func packTimeIntoRule(at time.Time) RedeliveryRule {
-	return RedeliveryRule{Delay: time.Duration(at.UnixNano())}
+func packTimeIntoRule(at time.Time) DelayRule {
+	return DelayRule{Delay: time.Duration(at.UnixNano())}
 }
 
-func unpackTimeFromRule(n RedeliveryRule) time.Time { return time.Unix(0, int64(n.Delay)).UTC() }
+func unpackTimeFromRule(n DelayRule) time.Time { return time.Unix(0, int64(n.Delay)).UTC() }

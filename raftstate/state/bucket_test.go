@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/glob"
 )
 
-// The first release decodes a pause as a member's redelivery rules. It must neither stop at the
+// The first release decodes a pause as a member's delay rules. It must neither stop at the
 // pause nor keep a pair in use because of it.
 func TestPauseCommand_CanBeDecodedByOldestKafkasyncVersion(t *testing.T) {
 	since := time.Date(2026, 12, 1, 8, 30, 0, 123000, time.UTC)
@@ -37,13 +37,13 @@ func TestPauseCommand_CanBeDecodedByOldestKafkasyncVersion(t *testing.T) {
 			t.Errorf("pipeline %s: got paused since %v, want only shop, since %v", p.Name, p.Paused, since)
 		}
 	}
-	for _, n := range restored.RedeliveryRules()["paused/shop"] {
+	for _, n := range restored.DelayRules()["paused/shop"] {
 		if glob.Match(n.Topics, "products") {
 			t.Errorf("%+v names a topic", n)
 		}
 	}
-	if _, err := restored.Apply(PauseTimesBucket().BuildPutCommand("shop", time.Time{})); err != nil || len(restored.RedeliveryRules()) != 0 {
-		t.Errorf("got %v and %v, want nothing left of the pause", err, restored.RedeliveryRules())
+	if _, err := restored.Apply(PauseTimesBucket().BuildPutCommand("shop", time.Time{})); err != nil || len(restored.DelayRules()) != 0 {
+		t.Errorf("got %v and %v, want nothing left of the pause", err, restored.DelayRules())
 	}
 }
 
@@ -66,7 +66,7 @@ func TestTopicOffsets_EncodingIsBackwardCompatible(t *testing.T) {
 	if got := TopicOffsetsBucket().Get(&restored, "shop"); !slices.Equal(got, texts) || TopicOffsetsBucket().Get(&restored, "other") != nil {
 		t.Errorf("got %q, want %q, and nothing of another pipeline", got, texts)
 	}
-	for _, n := range restored.RedeliveryRules()["topics/shop"] {
+	for _, n := range restored.DelayRules()["topics/shop"] {
 		if glob.Match(n.Topics, "products") || glob.Match(n.Topics, "variants") {
 			t.Errorf("%+v names a topic", n)
 		}
@@ -76,8 +76,8 @@ func TestTopicOffsets_EncodingIsBackwardCompatible(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if len(restored.RedeliveryRules()) != 0 {
-		t.Errorf("got %v, want nothing left of a pipeline that is forgotten", restored.RedeliveryRules())
+	if len(restored.DelayRules()) != 0 {
+		t.Errorf("got %v, want nothing left of a pipeline that is forgotten", restored.DelayRules())
 	}
 }
 
@@ -96,14 +96,14 @@ func TestSlotOverflows_SurviveRaftSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if left := restored.RedeliveryRules(); len(left) != 0 {
+	if left := restored.DelayRules(); len(left) != 0 {
 		t.Errorf("got %v after the pipeline was dropped, want nothing", left)
 	}
 }
 
 func TestStores_EncodingIsBackwardCompatible(t *testing.T) {
 	put := StoreRecordsBucket().BuildPutCommand("search", `{"rows":3}`)
-	if want := []RedeliveryRule{{Topics: ` {"rows":3}`}}; put.Member != "stores/search" || !slices.Equal(put.DelayRules, want) {
+	if want := []DelayRule{{Topics: ` {"rows":3}`}}; put.Member != "stores/search" || !slices.Equal(put.DelayRules, want) {
 		t.Errorf("got %+v, want the namings %+v of stores/search", put, want)
 	}
 	s := New()

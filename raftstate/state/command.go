@@ -23,7 +23,7 @@ const (
 	kindSkipChanges
 	kindDropPipeline
 	kindRegisterTopic
-	kindSetRedeliveryRules
+	kindSetDelayRules
 	kindUnregisterTopic
 	kindBackfill
 )
@@ -103,40 +103,40 @@ type DropPipeline struct {
 	Epoch    uint64
 }
 
-// RegisterTopicForRedelivery is the command that registers a topic for delayed redelivery, before
+// RegisterDelayedTopic is the command that registers a topic for delay messages, before
 // the first message with that delay is published.
-type RegisterTopicForRedelivery struct {
+type RegisterDelayedTopic struct {
 	Pipeline string
 	Epoch    uint64
 	Pair     kafkasync.Pair
 }
 
-// SetRedeliveryRules is the command that stores which topics a node wants redelivered, and after
+// SetDelayRules is the command that stores which topics a node wants resent, and after
 // which delays. It replaces the node's previous rules; an empty list deletes them.
-type SetRedeliveryRules struct {
+type SetDelayRules struct {
 	Member     string
-	DelayRules []RedeliveryRule // sorted, without duplicates
+	DelayRules []DelayRule // sorted, without duplicates
 }
 
-// UnregisterTopicForRedelivery is the command that unregisters a topic and delay from delayed
-// redelivery. It fails if Revision is no longer the current State.RedeliveryRevision.
-type UnregisterTopicForRedelivery struct {
+// UnregisterDelayedTopic is the command that unregisters a topic and delay from delay
+// messages. It fails if Revision is no longer the current State.DelayRevision.
+type UnregisterDelayedTopic struct {
 	Topic    string
 	Delay    time.Duration
 	Revision uint64
 }
 
-func (SetClusterID) commandKind() kind                 { return kindSetClusterID }
-func (GrantLease) commandKind() kind                   { return kindGrantLease }
-func (Commit) commandKind() kind                       { return kindCommit }
-func (ReserveSequenceNumbers) commandKind() kind       { return kindReserveSequenceNumbers }
-func (MarkDatabaseSetupStarted) commandKind() kind     { return kindMarkSetupStarted }
-func (SetCapturedTables) commandKind() kind            { return kindSetCapturedTables }
-func (SkipChanges) commandKind() kind                  { return kindSkipChanges }
-func (DropPipeline) commandKind() kind                 { return kindDropPipeline }
-func (RegisterTopicForRedelivery) commandKind() kind   { return kindRegisterTopic }
-func (SetRedeliveryRules) commandKind() kind           { return kindSetRedeliveryRules }
-func (UnregisterTopicForRedelivery) commandKind() kind { return kindUnregisterTopic }
+func (SetClusterID) commandKind() kind             { return kindSetClusterID }
+func (GrantLease) commandKind() kind               { return kindGrantLease }
+func (Commit) commandKind() kind                   { return kindCommit }
+func (ReserveSequenceNumbers) commandKind() kind   { return kindReserveSequenceNumbers }
+func (MarkDatabaseSetupStarted) commandKind() kind { return kindMarkSetupStarted }
+func (SetCapturedTables) commandKind() kind        { return kindSetCapturedTables }
+func (SkipChanges) commandKind() kind              { return kindSkipChanges }
+func (DropPipeline) commandKind() kind             { return kindDropPipeline }
+func (RegisterDelayedTopic) commandKind() kind     { return kindRegisterTopic }
+func (SetDelayRules) commandKind() kind            { return kindSetDelayRules }
+func (UnregisterDelayedTopic) commandKind() kind   { return kindUnregisterTopic }
 
 func (c SetClusterID) appendEncodedFields(b []byte) []byte { return codec.PutString(b, c.ClusterID) }
 
@@ -169,15 +169,15 @@ func (c DropPipeline) appendEncodedFields(b []byte) []byte {
 	return codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch)
 }
 
-func (c RegisterTopicForRedelivery) appendEncodedFields(b []byte) []byte {
-	return appendRedeliveryTopic(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Pair)
+func (c RegisterDelayedTopic) appendEncodedFields(b []byte) []byte {
+	return appendDelayedTopic(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Pair)
 }
 
-func (c SetRedeliveryRules) appendEncodedFields(b []byte) []byte {
-	return appendRedeliveryRules(codec.PutString(b, c.Member), c.DelayRules)
+func (c SetDelayRules) appendEncodedFields(b []byte) []byte {
+	return appendDelayRules(codec.PutString(b, c.Member), c.DelayRules)
 }
 
-func (c UnregisterTopicForRedelivery) appendEncodedFields(b []byte) []byte {
+func (c UnregisterDelayedTopic) appendEncodedFields(b []byte) []byte {
 	return codec.PutUint(codec.PutInt(codec.PutString(b, c.Topic), int64(c.Delay)), c.Revision)
 }
 
@@ -217,11 +217,11 @@ func Decode(data []byte) (Command, error) {
 	case kindDropPipeline:
 		c = DropPipeline{Pipeline: r.Text(), Epoch: r.Uint()}
 	case kindRegisterTopic:
-		c = RegisterTopicForRedelivery{Pipeline: r.Text(), Epoch: r.Uint(), Pair: r.readRedeliveryTopic()}
-	case kindSetRedeliveryRules:
-		c = SetRedeliveryRules{Member: r.Text(), DelayRules: r.readRedeliveryRules()}
+		c = RegisterDelayedTopic{Pipeline: r.Text(), Epoch: r.Uint(), Pair: r.readDelayedTopic()}
+	case kindSetDelayRules:
+		c = SetDelayRules{Member: r.Text(), DelayRules: r.readDelayRules()}
 	case kindUnregisterTopic:
-		c = UnregisterTopicForRedelivery{Topic: r.Text(), Delay: time.Duration(r.Int()), Revision: r.Uint()}
+		c = UnregisterDelayedTopic{Topic: r.Text(), Delay: time.Duration(r.Int()), Revision: r.Uint()}
 	case kindBackfill:
 		c = SaveBackfill{Pipeline: r.Text(), ID: r.Uint(), Revision: r.Uint(), Data: r.Text(), Closed: r.readGaps()}
 	default:

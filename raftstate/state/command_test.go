@@ -38,20 +38,20 @@ func TestEncode_BytesAreStable(t *testing.T) {
 		{SkipChanges{Pipeline: "shop", Epoch: 3, Position: "0/16", Cause: "x"}, "0701" + "0000000473686f70" + "0000000000000003" + "00000004302f3136" + "0000000178"},
 		{DropPipeline{Pipeline: "shop", Epoch: 3}, "0801" + "0000000473686f70" + "0000000000000003"},
 		{
-			RegisterTopicForRedelivery{Pipeline: "shop", Epoch: 3, Pair: kafkasync.Pair{Topic: "t", Delay: 5 * time.Minute, ID: "x", Ends: []int64{7, 0}}},
+			RegisterDelayedTopic{Pipeline: "shop", Epoch: 3, Pair: kafkasync.Pair{Topic: "t", Delay: 5 * time.Minute, ID: "x", Ends: []int64{7, 0}}},
 			"0901" + "0000000473686f70" + "0000000000000003" + "0000000174" + "00000045d964b800" + "0000000178" +
 				"0000000000000002" + "0000000000000007" + "0000000000000000",
 		},
 		{
-			RegisterTopicForRedelivery{Pipeline: "shop", Epoch: 3, Pair: kafkasync.Pair{Topic: "t", Delay: time.Millisecond}},
+			RegisterDelayedTopic{Pipeline: "shop", Epoch: 3, Pair: kafkasync.Pair{Topic: "t", Delay: time.Millisecond}},
 			"0901" + "0000000473686f70" + "0000000000000003" + "0000000174" + "00000000000f4240" + "00000000" + "0000000000000000",
 		},
 		{
-			SetRedeliveryRules{Member: "a", DelayRules: []RedeliveryRule{{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}}},
+			SetDelayRules{Member: "a", DelayRules: []DelayRule{{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}}},
 			"0a01" + "0000000161" + "0000000000000002" + "0000000673686f702e2a" + "000000003b9aca00" + "0000000174" + "00000045d964b800",
 		},
-		{SetRedeliveryRules{Member: "a"}, "0a01" + "0000000161" + "0000000000000000"},
-		{UnregisterTopicForRedelivery{Topic: "t", Delay: 5 * time.Minute, Revision: 4}, "0b01" + "0000000174" + "00000045d964b800" + "0000000000000004"},
+		{SetDelayRules{Member: "a"}, "0a01" + "0000000161" + "0000000000000000"},
+		{UnregisterDelayedTopic{Topic: "t", Delay: 5 * time.Minute, Revision: 4}, "0b01" + "0000000174" + "00000045d964b800" + "0000000000000004"},
 		{
 			SaveBackfill{Pipeline: "shop", ID: 2, Revision: 3, Data: "{}", Closed: []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x"}}},
 			"0c01" + "0000000473686f70" + "0000000000000002" + "0000000000000003" + "000000027b7d" +
@@ -106,11 +106,11 @@ func TestDecode_RejectsMalformedCommands(t *testing.T) {
 		"a count beyond it":    append(Encode(MarkDatabaseSetupStarted{Pipeline: "shop"}), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff),
 	}
 	tests["a count beyond it"][0] = byte(kindSetCapturedTables)
-	ends, delayRules := Encode(RegisterTopicForRedelivery{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)}), Encode(SetRedeliveryRules{Member: "a"})
+	ends, delayRules := Encode(RegisterDelayedTopic{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)}), Encode(SetDelayRules{Member: "a"})
 	tests["one end too few"] = ends[:len(ends)-8]
 	tests["a newer use"] = append([]byte{byte(kindRegisterTopic), 2}, ends[2:]...)
 	tests["namings beyond it"] = append(delayRules[:len(delayRules)-1], 1)
-	tests["a newer release"] = append([]byte{byte(kindUnregisterTopic), 2}, Encode(UnregisterTopicForRedelivery{Topic: "t"})[2:]...)
+	tests["a newer release"] = append([]byte{byte(kindUnregisterTopic), 2}, Encode(UnregisterDelayedTopic{Topic: "t"})[2:]...)
 	for i := range whole {
 		tests["the first bytes of one, "+hex.EncodeToString(whole[:i])] = whole[:i]
 	}
@@ -134,10 +134,10 @@ func FuzzDecodeCommand(f *testing.F) {
 		},
 		SkipChanges{Pipeline: "shop", Epoch: 3, Position: "0/16", Cause: "x"},
 		DropPipeline{Pipeline: "shop", Epoch: 3},
-		RegisterTopicForRedelivery{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)},
-		SetRedeliveryRules{Member: "a", DelayRules: []RedeliveryRule{{Topics: "t*", Delay: time.Second}}},
-		SetRedeliveryRules{Member: "a"},
-		UnregisterTopicForRedelivery{Topic: "t", Delay: time.Second, Revision: 4},
+		RegisterDelayedTopic{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)},
+		SetDelayRules{Member: "a", DelayRules: []DelayRule{{Topics: "t*", Delay: time.Second}}},
+		SetDelayRules{Member: "a"},
+		UnregisterDelayedTopic{Topic: "t", Delay: time.Second, Revision: 4},
 		SaveBackfill{Pipeline: "shop", ID: 2, Revision: 3, Data: "x", Closed: []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}},
 	} {
 		f.Add(Encode(c))
@@ -177,11 +177,11 @@ func FuzzEncodeCommand(f *testing.F) {
 			},
 			SkipChanges{Pipeline: pipeline, Epoch: epoch, Position: source.Position(text), Cause: pipeline},
 			DropPipeline{Pipeline: pipeline, Epoch: epoch},
-			RegisterTopicForRedelivery{Pipeline: pipeline, Epoch: epoch, Pair: kafkasync.Pair{
+			RegisterDelayedTopic{Pipeline: pipeline, Epoch: epoch, Pair: kafkasync.Pair{
 				Topic: text, Delay: time.Duration(number), ID: pipeline, Ends: []int64{number, -number},
 			}},
-			SetRedeliveryRules{Member: text, DelayRules: []RedeliveryRule{{Topics: pipeline, Delay: time.Duration(number)}, {Topics: text}}},
-			UnregisterTopicForRedelivery{Topic: text, Delay: time.Duration(number), Revision: n},
+			SetDelayRules{Member: text, DelayRules: []DelayRule{{Topics: pipeline, Delay: time.Duration(number)}, {Topics: text}}},
+			UnregisterDelayedTopic{Topic: text, Delay: time.Duration(number), Revision: n},
 			SaveBackfill{Pipeline: pipeline, ID: epoch, Revision: n, Data: text, Closed: []source.Gap{{Table: pipeline, To: source.Position(text)}}},
 		} {
 			got, err := Decode(Encode(c))

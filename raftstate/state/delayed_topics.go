@@ -13,54 +13,55 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// maxPartitions limits the partitions of a topic with delayed redelivery, because the Raft log and
+// maxPartitions limits the partitions of a topic with a delay, because the Raft log and
 // snapshots hold one offset per partition. It must never change, because nodes on different
 // releases must reject the same commands.
 const maxPartitions = 100_000
 
-// RedeliveryRule is a topic glob with a delay: messages of the matching topics are redelivered
+// DelayRule is a topic glob with a delay: messages of the matching topics are resent
 // after that delay.
-type RedeliveryRule struct {
+type DelayRule struct {
 	Topics string // glob: * matches any text, ? one character
 	Delay  time.Duration
 }
 
-// registerTopicForRedelivery records that messages in a topic may be redelivered after a delay. A
+// registerDelayedTopic records that messages in a topic may be resent after a delay. A
 // pipeline registers the topic before it publishes the first such message.
-func (s *State) registerTopicForRedelivery(c RegisterTopicForRedelivery) (PipelineState, error) {
+func (s *State) registerDelayedTopic(c RegisterDelayedTopic) (PipelineState, error) {
 	r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
-	if err := validateRedeliveryTopic(c.Pair); err != nil {
+	if err := validateDelayedTopic(c.Pair); err != nil {
 		return r, fmt.Errorf("registering topic %q with delay %s: %w: %w", c.Pair.Topic, c.Pair.Delay, errRejected, err)
 	}
-	at, found := s.findRedeliveryTopic(c.Pair.Topic, c.Pair.Delay)
+	at, found := s.findDelayedTopic(c.Pair.Topic, c.Pair.Delay)
 	if !found {
-		s.setRedeliveryTopics(slices.Concat(s.redeliveryTopics[:at], []kafkasync.Pair{c.Pair}, s.redeliveryTopics[at:]))
+		s.setDelayedTopics(slices.Concat(s.delayedTopics[:at], []kafkasync.Pair{c.Pair}, s.delayedTopics[at:]))
 		return r, nil
 	}
-	switch known := s.redeliveryTopics[at]; {
+	switch known := s.delayedTopics[at]; {
 	case known.ID == c.Pair.ID, c.Pair.ID == "":
 		// The topic is already registered. Keep the end offsets from its first registration,
-		// because redelivery starts reading at those offsets. Replacing them with the offsets in
+		// because the delayer starts reading at those offsets. Replacing them with the offsets in
 		// this command would skip the messages published in between.
 		//
 		// An empty topic ID counts as the same topic, because some brokers report no IDs during an
 		// upgrade.
 		return r, nil
 	case known.ID == "":
-		c.Pair.Ends = known.Ends // keep the offsets at which redelivery starts reading
+		c.Pair.Ends = known.Ends // keep the offsets at which the delayer starts reading
 	default:
 		// The topic was recreated, and a pipeline may have published to the new topic before
-		// noticing. So redelivery must read each partition from offset 0, not from its current end.
+		// noticing. So the delayer must read each partition from offset 0, not from its current
+		// end.
 		c.Pair.Ends = make([]int64, len(c.Pair.Ends))
 	}
-	s.setRedeliveryTopics(slices.Concat(s.redeliveryTopics[:at], []kafkasync.Pair{c.Pair}, s.redeliveryTopics[at+1:]))
+	s.setDelayedTopics(slices.Concat(s.delayedTopics[:at], []kafkasync.Pair{c.Pair}, s.delayedTopics[at+1:]))
 	return r, nil
 }
 
-func validateRedeliveryTopic(p kafkasync.Pair) error {
+func validateDelayedTopic(p kafkasync.Pair) error {
 	switch {
 	case p.Topic == "":
 		return errors.New("the topic name is empty")
@@ -74,8 +75,8 @@ func validateRedeliveryTopic(p kafkasync.Pair) error {
 	return nil
 }
 
-// setRedeliveryRules replaces one member's redelivery rules (topic glob and delay).
-func (s *State) setRedeliveryRules(c SetRedeliveryRules) (PipelineState, error) {
+// setDelayRules replaces one member's delay rules (topic glob and delay).
+func (s *State) setDelayRules(c SetDelayRules) (PipelineState, error) {
 	if slices.Equal(s.rulesByMember[c.Member], c.DelayRules) {
 		return PipelineState{}, nil
 	}
@@ -88,14 +89,14 @@ func (s *State) setRedeliveryRules(c SetRedeliveryRules) (PipelineState, error) 
 	return PipelineState{}, nil
 }
 
-// unregisterTopicForRedelivery stops redelivering a topic with the given delay. It fails if
+// unregisterDelayedTopic stops resending a topic with the given delay. It fails if
 // c.Revision is stale.
 //
 // The proposer must check that no node's topic glob still matches the topic. Matching globs here
 // would freeze the glob rules forever, because a command must have the same effect in every
 // release.
-func (s *State) unregisterTopicForRedelivery(c UnregisterTopicForRedelivery) (PipelineState, error) {
-	at, found := s.findRedeliveryTopic(c.Topic, c.Delay)
+func (s *State) unregisterDelayedTopic(c UnregisterDelayedTopic) (PipelineState, error) {
+	at, found := s.findDelayedTopic(c.Topic, c.Delay)
 	switch {
 	case !found:
 		return PipelineState{}, nil // already unregistered, so this is a retry
@@ -103,30 +104,30 @@ func (s *State) unregisterTopicForRedelivery(c UnregisterTopicForRedelivery) (Pi
 		return PipelineState{}, fmt.Errorf("the request is based on revision %d, "+
 			"but the current revision is %d: %w", c.Revision, s.revision, ErrChanged)
 	}
-	s.setRedeliveryTopics(slices.Concat(s.redeliveryTopics[:at], s.redeliveryTopics[at+1:]))
+	s.setDelayedTopics(slices.Concat(s.delayedTopics[:at], s.delayedTopics[at+1:]))
 	return PipelineState{}, nil
 }
 
-// setRedeliveryTopics replaces the list of redelivery topics. pairs must be a new slice, because
+// setDelayedTopics replaces the list of delayed topics. pairs must be a new slice, because
 // readers may still use the old list.
-func (s *State) setRedeliveryTopics(pairs []kafkasync.Pair) {
-	s.redeliveryTopics = pairs
+func (s *State) setDelayedTopics(pairs []kafkasync.Pair) {
+	s.delayedTopics = pairs
 	s.revision++
 }
 
-// findRedeliveryTopic returns the index of a pair of topic and delay, or the index at which to
+// findDelayedTopic returns the index of a pair of topic and delay, or the index at which to
 // insert it.
-func (s *State) findRedeliveryTopic(topic string, delay time.Duration) (at int, found bool) {
-	return slices.BinarySearchFunc(s.redeliveryTopics, kafkasync.Pair{Topic: topic, Delay: delay}, compareByTopicThenDelay)
+func (s *State) findDelayedTopic(topic string, delay time.Duration) (at int, found bool) {
+	return slices.BinarySearchFunc(s.delayedTopics, kafkasync.Pair{Topic: topic, Delay: delay}, compareByTopicThenDelay)
 }
 
-// compareByTopicThenDelay orders redelivery topics by name, then by delay. Those two fields
+// compareByTopicThenDelay orders delayed topics by name, then by delay. Those two fields
 // identify an entry.
 func compareByTopicThenDelay(a, b kafkasync.Pair) int {
 	return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Delay, b.Delay))
 }
 
-func appendRedeliveryTopic(b []byte, p kafkasync.Pair) []byte {
+func appendDelayedTopic(b []byte, p kafkasync.Pair) []byte {
 	b = codec.PutString(codec.PutInt(codec.PutString(b, p.Topic), int64(p.Delay)), p.ID)
 	b = codec.PutUint(b, uint64(len(p.Ends)))
 	for _, end := range p.Ends {
@@ -135,7 +136,7 @@ func appendRedeliveryTopic(b []byte, p kafkasync.Pair) []byte {
 	return b
 }
 
-func (r *commandReader) readRedeliveryTopic() kafkasync.Pair {
+func (r *commandReader) readDelayedTopic() kafkasync.Pair {
 	p := kafkasync.Pair{Topic: r.Text(), Delay: time.Duration(r.Int()), ID: r.Text()}
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		p.Ends = append(p.Ends, r.Int())
@@ -143,18 +144,18 @@ func (r *commandReader) readRedeliveryTopic() kafkasync.Pair {
 	return p
 }
 
-func appendRedeliveryTopics(b []byte, pairs []kafkasync.Pair) []byte {
+func appendDelayedTopics(b []byte, pairs []kafkasync.Pair) []byte {
 	b = codec.PutUint(b, uint64(len(pairs)))
 	for _, p := range pairs {
-		b = appendRedeliveryTopic(b, p)
+		b = appendDelayedTopic(b, p)
 	}
 	return b
 }
 
-func (r *commandReader) readRedeliveryTopics() []kafkasync.Pair {
+func (r *commandReader) readDelayedTopics() []kafkasync.Pair {
 	var pairs []kafkasync.Pair
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		p := r.readRedeliveryTopic()
+		p := r.readDelayedTopic()
 		if i > 0 && compareByTopicThenDelay(pairs[i-1], p) >= 0 {
 			r.Failed = true
 		}
@@ -163,7 +164,7 @@ func (r *commandReader) readRedeliveryTopics() []kafkasync.Pair {
 	return pairs
 }
 
-func appendRedeliveryRules(b []byte, delayRules []RedeliveryRule) []byte {
+func appendDelayRules(b []byte, delayRules []DelayRule) []byte {
 	b = codec.PutUint(b, uint64(len(delayRules)))
 	for _, n := range delayRules {
 		b = codec.PutInt(codec.PutString(b, n.Topics), int64(n.Delay))
@@ -171,31 +172,31 @@ func appendRedeliveryRules(b []byte, delayRules []RedeliveryRule) []byte {
 	return b
 }
 
-func (r *commandReader) readRedeliveryRules() []RedeliveryRule {
-	var delayRules []RedeliveryRule
+func (r *commandReader) readDelayRules() []DelayRule {
+	var delayRules []DelayRule
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		delayRules = append(delayRules, RedeliveryRule{Topics: r.Text(), Delay: time.Duration(r.Int())})
+		delayRules = append(delayRules, DelayRule{Topics: r.Text(), Delay: time.Duration(r.Int())})
 	}
 	return delayRules
 }
 
-func appendRedeliveryRulesMap(b []byte, byMember map[string][]RedeliveryRule) []byte {
+func appendDelayRulesMap(b []byte, byMember map[string][]DelayRule) []byte {
 	b = codec.PutUint(b, uint64(len(byMember)))
 	for _, member := range slices.Sorted(maps.Keys(byMember)) {
-		b = appendRedeliveryRules(codec.PutString(b, member), byMember[member])
+		b = appendDelayRules(codec.PutString(b, member), byMember[member])
 	}
 	return b
 }
 
-func (r *commandReader) readRedeliveryRulesMap() map[string][]RedeliveryRule {
-	named, last := map[string][]RedeliveryRule{}, ""
+func (r *commandReader) readDelayRulesMap() map[string][]DelayRule {
+	named, last := map[string][]DelayRule{}, ""
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		member := r.Text()
 		if i > 0 && member <= last {
 			r.Failed = true
 		}
 		last = member
-		named[member] = r.readRedeliveryRules()
+		named[member] = r.readDelayRules()
 	}
 	return named
 }

@@ -14,102 +14,102 @@ func testPair(topic string, delay time.Duration) kafkasync.Pair {
 	return kafkasync.Pair{Topic: topic, Delay: delay, ID: "1", Ends: []int64{3, 5}}
 }
 
-func TestTopicsWithRedelivery_AreSortedByTopicAndDelay(t *testing.T) {
+func TestDelayedTopics_AreSortedByTopicAndDelay(t *testing.T) {
 	s := granted(t)
 	want := []kafkasync.Pair{testPair("t", time.Second), testPair("t", 5*time.Minute), testPair("u", time.Second), testPair("v", time.Second)}
 	for _, i := range []int{2, 0, 3, 1} {
-		mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, want[i]})
+		mustApply(t, &s, RegisterDelayedTopic{"shop", 1, want[i]})
 	}
-	if !reflect.DeepEqual(s.redeliveryTopics, want) {
-		t.Errorf("got %v, want %v", s.redeliveryTopics, want)
+	if !reflect.DeepEqual(s.delayedTopics, want) {
+		t.Errorf("got %v, want %v", s.delayedTopics, want)
 	}
 }
 
-func TestRegisterTopicForRedelivery_SecondCallKeepsOffsetsOfFirst(t *testing.T) {
+func TestRegisterDelayedTopic_SecondCallKeepsOffsetsOfFirst(t *testing.T) {
 	s := granted(t)
 	first := testPair("t", time.Second)
-	mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, first})
+	mustApply(t, &s, RegisterDelayedTopic{"shop", 1, first})
 	later := first
 	later.Ends = []int64{30, 50, 70}
-	mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, later})
+	mustApply(t, &s, RegisterDelayedTopic{"shop", 1, later})
 	wantPairs(t, s, 1, first)
 }
 
-func TestRegisterTopicForRedelivery_RecreatedTopicStartsAtOffsetZero(t *testing.T) {
+func TestRegisterDelayedTopic_RecreatedTopicStartsAtOffsetZero(t *testing.T) {
 	s := granted(t)
-	mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, testPair("t", time.Second)})
-	mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, testPair("u", time.Second)})
+	mustApply(t, &s, RegisterDelayedTopic{"shop", 1, testPair("t", time.Second)})
+	mustApply(t, &s, RegisterDelayedTopic{"shop", 1, testPair("u", time.Second)})
 	recreated := kafkasync.Pair{Topic: "t", Delay: time.Second, ID: "2", Ends: []int64{7, 9}}
-	mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, recreated})
+	mustApply(t, &s, RegisterDelayedTopic{"shop", 1, recreated})
 	recreated.Ends = []int64{0, 0} // a run may have written to it before that was noticed
 	wantPairs(t, s, 3, recreated, testPair("u", time.Second))
 }
 
 // Some brokers report no topic ID during an upgrade. Treating that as a new topic would store later
 // end offsets, and the messages written in between would be skipped.
-func TestRegisterTopicForRedelivery_KeepsOffsetsIfBrokerReportsNoTopicID(t *testing.T) {
+func TestRegisterDelayedTopic_KeepsOffsetsIfBrokerReportsNoTopicID(t *testing.T) {
 	known := testPair("t", time.Second)
 	nameless := kafkasync.Pair{Topic: "t", Delay: time.Second, Ends: []int64{30, 50}}
 
 	s := granted(t)
-	mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, known})
-	mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, nameless})
+	mustApply(t, &s, RegisterDelayedTopic{"shop", 1, known})
+	mustApply(t, &s, RegisterDelayedTopic{"shop", 1, nameless})
 	wantPairs(t, s, 1, known)
 
 	s = granted(t)
-	mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, nameless})
-	mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, known})
+	mustApply(t, &s, RegisterDelayedTopic{"shop", 1, nameless})
+	mustApply(t, &s, RegisterDelayedTopic{"shop", 1, known})
 	wantPairs(t, s, 2, kafkasync.Pair{Topic: "t", Delay: time.Second, ID: known.ID, Ends: nameless.Ends})
 }
 
-func TestUnregisterTopicForRedelivery_RejectsStaleRevision(t *testing.T) {
+func TestUnregisterDelayedTopic_RejectsStaleRevision(t *testing.T) {
 	changes := map[string]Command{
-		"a pair was added":     RegisterTopicForRedelivery{"shop", 1, testPair("u", time.Second)},
-		"a topic was replaced": RegisterTopicForRedelivery{"shop", 1, kafkasync.Pair{Topic: "t", Delay: time.Second, ID: "2"}},
-		"a rule was added":     SetRedeliveryRules{"b", []RedeliveryRule{{"t", time.Second}}},
-		"a rule was removed":   SetRedeliveryRules{"a", nil},
-		"a pair was released":  UnregisterTopicForRedelivery{"s", time.Second, 3},
+		"a pair was added":     RegisterDelayedTopic{"shop", 1, testPair("u", time.Second)},
+		"a topic was replaced": RegisterDelayedTopic{"shop", 1, kafkasync.Pair{Topic: "t", Delay: time.Second, ID: "2"}},
+		"a rule was added":     SetDelayRules{"b", []DelayRule{{"t", time.Second}}},
+		"a rule was removed":   SetDelayRules{"a", nil},
+		"a pair was released":  UnregisterDelayedTopic{"s", time.Second, 3},
 	}
 	for what, change := range changes {
 		s := granted(t)
-		mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, testPair("s", time.Second)})
-		mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, testPair("t", time.Second)})
-		mustApply(t, &s, SetRedeliveryRules{"a", []RedeliveryRule{{"u", time.Second}}})
+		mustApply(t, &s, RegisterDelayedTopic{"shop", 1, testPair("s", time.Second)})
+		mustApply(t, &s, RegisterDelayedTopic{"shop", 1, testPair("t", time.Second)})
+		mustApply(t, &s, SetDelayRules{"a", []DelayRule{{"u", time.Second}}})
 		inspected := s.revision
 		mustApply(t, &s, change)
-		if _, err := s.Apply(UnregisterTopicForRedelivery{"t", time.Second, inspected}); !errors.Is(err, ErrChanged) {
+		if _, err := s.Apply(UnregisterDelayedTopic{"t", time.Second, inspected}); !errors.Is(err, ErrChanged) {
 			t.Errorf("%s: got %v, want ErrChanged", what, err)
 		}
-		mustApply(t, &s, UnregisterTopicForRedelivery{"t", time.Second, s.revision})
-		if _, found := s.findRedeliveryTopic("t", time.Second); found {
+		mustApply(t, &s, UnregisterDelayedTopic{"t", time.Second, s.revision})
+		if _, found := s.findDelayedTopic("t", time.Second); found {
 			t.Errorf("%s: the pair is still there after a release that looked again", what)
 		}
 	}
 }
 
-func TestUnregisterTopicForRedelivery_IsIdempotent(t *testing.T) {
+func TestUnregisterDelayedTopic_IsIdempotent(t *testing.T) {
 	s := granted(t)
-	mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, testPair("t", time.Second)})
+	mustApply(t, &s, RegisterDelayedTopic{"shop", 1, testPair("t", time.Second)})
 	for range 2 {
-		mustApply(t, &s, UnregisterTopicForRedelivery{"t", time.Second, 1})
+		mustApply(t, &s, UnregisterDelayedTopic{"t", time.Second, 1})
 	}
-	mustApply(t, &s, UnregisterTopicForRedelivery{"t", time.Minute, 99})
+	mustApply(t, &s, UnregisterDelayedTopic{"t", time.Minute, 99})
 	wantPairs(t, s, 2)
-	if s.redeliveryTopics != nil {
+	if s.delayedTopics != nil {
 		t.Error("got an empty list, want none, as a snapshot restores it")
 	}
 }
 
-func TestRedeliverySettings_NoOpCommandsDoNotIncrementRevision(t *testing.T) {
+func TestDelaySettings_NoOpCommandsDoNotIncrementRevision(t *testing.T) {
 	s := granted(t)
-	mustApply(t, &s, SetRedeliveryRules{"a", nil})
-	mustApply(t, &s, SetRedeliveryRules{"a", []RedeliveryRule{{"t", time.Second}}})
-	mustApply(t, &s, SetRedeliveryRules{"a", []RedeliveryRule{{"t", time.Second}}})
+	mustApply(t, &s, SetDelayRules{"a", nil})
+	mustApply(t, &s, SetDelayRules{"a", []DelayRule{{"t", time.Second}}})
+	mustApply(t, &s, SetDelayRules{"a", []DelayRule{{"t", time.Second}}})
 	mustApply(t, &s, GrantLease{"shop", "b", 1})
 	mustApply(t, &s, Commit{"shop", 2, 1, "p1", ""})
 	wantPairs(t, s, 1)
-	mustApply(t, &s, SetRedeliveryRules{"a", nil})
-	mustApply(t, &s, SetRedeliveryRules{"a", nil})
+	mustApply(t, &s, SetDelayRules{"a", nil})
+	mustApply(t, &s, SetDelayRules{"a", nil})
 	if s.revision != 2 || len(s.rulesByMember) != 0 {
 		t.Errorf("got %v named at revision %d, want none at 2", s.rulesByMember, s.revision)
 	}
@@ -118,8 +118,8 @@ func TestRedeliverySettings_NoOpCommandsDoNotIncrementRevision(t *testing.T) {
 // Delayed messages in Kafka are delivered even if the pipeline that wrote them is dropped.
 func TestDropPipeline_KeepsDelayedTopics(t *testing.T) {
 	s := granted(t)
-	mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, testPair("t", time.Second)})
-	mustApply(t, &s, SetRedeliveryRules{"a", []RedeliveryRule{{"t", time.Second}}})
+	mustApply(t, &s, RegisterDelayedTopic{"shop", 1, testPair("t", time.Second)})
+	mustApply(t, &s, SetDelayRules{"a", []DelayRule{{"t", time.Second}}})
 	mustApply(t, &s, DropPipeline{"shop", 1})
 	wantPairs(t, s, 2, testPair("t", time.Second))
 	if len(s.rulesByMember["a"]) != 1 {
@@ -137,8 +137,8 @@ func granted(t *testing.T) State {
 
 func wantPairs(t *testing.T, s State, revision uint64, want ...kafkasync.Pair) {
 	t.Helper()
-	equal := slices.EqualFunc(s.redeliveryTopics, want, func(a, b kafkasync.Pair) bool { return reflect.DeepEqual(a, b) })
+	equal := slices.EqualFunc(s.delayedTopics, want, func(a, b kafkasync.Pair) bool { return reflect.DeepEqual(a, b) })
 	if !equal || s.revision != revision {
-		t.Errorf("got %v at revision %d, want %v at %d", s.redeliveryTopics, s.revision, want, revision)
+		t.Errorf("got %v at revision %d, want %v at %d", s.delayedTopics, s.revision, want, revision)
 	}
 }

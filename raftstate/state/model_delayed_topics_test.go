@@ -18,18 +18,18 @@ type pairKey struct {
 
 // pairs replays all accepted commands. The revision grows with each command that changes the
 // result.
-func (m *model) pairs() (pairs map[pairKey]kafkasync.Pair, named map[string][]RedeliveryRule, revision uint64) {
-	pairs, named = map[pairKey]kafkasync.Pair{}, map[string][]RedeliveryRule{}
+func (m *model) pairs() (pairs map[pairKey]kafkasync.Pair, named map[string][]DelayRule, revision uint64) {
+	pairs, named = map[pairKey]kafkasync.Pair{}, map[string][]DelayRule{}
 	for _, c := range m.accepted {
 		pairsBefore, namedBefore := maps.Clone(pairs), maps.Clone(named)
 		switch c := c.(type) {
-		case RegisterTopicForRedelivery:
+		case RegisterDelayedTopic:
 			k := pairKey{c.Pair.Topic, c.Pair.Delay}
 			pairs[k] = mergeUse(pairs[k], c.Pair)
-		case SetRedeliveryRules:
+		case SetDelayRules:
 			named[c.Member] = c.DelayRules
-			maps.DeleteFunc(named, func(_ string, delayRules []RedeliveryRule) bool { return delayRules == nil })
-		case UnregisterTopicForRedelivery:
+			maps.DeleteFunc(named, func(_ string, delayRules []DelayRule) bool { return delayRules == nil })
+		case UnregisterDelayedTopic:
 			delete(pairs, pairKey{c.Topic, c.Delay})
 		default:
 			continue
@@ -41,7 +41,7 @@ func (m *model) pairs() (pairs map[pairKey]kafkasync.Pair, named map[string][]Re
 	return pairs, named, revision
 }
 
-// mergeUse returns the stored pair after another RegisterTopicForRedelivery. Topics differ only if
+// mergeUse returns the stored pair after another RegisterDelayedTopic. Topics differ only if
 // both IDs are known and differ.
 func mergeUse(known, now kafkasync.Pair) kafkasync.Pair {
 	first := known.Topic == ""
@@ -58,10 +58,10 @@ func mergeUse(known, now kafkasync.Pair) kafkasync.Pair {
 
 func (m *model) acceptsPair(c Command) bool {
 	switch c := c.(type) {
-	case RegisterTopicForRedelivery:
+	case RegisterDelayedTopic:
 		p := c.Pair
 		return p.Topic != "" && p.Delay > 0 && p.Delay == p.Delay.Truncate(time.Millisecond) && slices.Min(append([]int64{0}, p.Ends...)) == 0
-	case UnregisterTopicForRedelivery:
+	case UnregisterDelayedTopic:
 		pairs, _, revision := m.pairs()
 		_, found := pairs[pairKey{c.Topic, c.Delay}]
 		return !found || c.Revision == revision
@@ -100,16 +100,16 @@ func randomPair(rng *rand.Rand) kafkasync.Pair {
 	return p
 }
 
-func randomName(rng *rand.Rand) SetRedeliveryRules {
-	c := SetRedeliveryRules{Member: []string{"a", "b"}[rng.IntN(2)]}
+func randomName(rng *rand.Rand) SetDelayRules {
+	c := SetDelayRules{Member: []string{"a", "b"}[rng.IntN(2)]}
 	for i := range rng.IntN(3) {
-		c.DelayRules = append(c.DelayRules, RedeliveryRule{Topics: []string{"s", "t*"}[i], Delay: time.Second})
+		c.DelayRules = append(c.DelayRules, DelayRule{Topics: []string{"s", "t*"}[i], Delay: time.Second})
 	}
 	return c
 }
 
 // randomRelease returns a release that is mostly at the current revision of s.
-func randomRelease(rng *rand.Rand, s *State) UnregisterTopicForRedelivery {
+func randomRelease(rng *rand.Rand, s *State) UnregisterDelayedTopic {
 	p := randomPair(rng)
-	return UnregisterTopicForRedelivery{p.Topic, p.Delay, s.revision - uint64(rng.IntN(8)/7)}
+	return UnregisterDelayedTopic{p.Topic, p.Delay, s.revision - uint64(rng.IntN(8)/7)}
 }

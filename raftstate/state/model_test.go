@@ -56,7 +56,7 @@ func lease(c Command) (pipeline string, epoch uint64, under bool) {
 		return c.Pipeline, c.Epoch, true
 	case DropPipeline:
 		return c.Pipeline, c.Epoch, true
-	case RegisterTopicForRedelivery:
+	case RegisterDelayedTopic:
 		return c.Pipeline, c.Epoch, true
 	case SaveBackfill:
 		return c.Pipeline, 0, false

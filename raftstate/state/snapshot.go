@@ -11,7 +11,7 @@ import (
 
 // snapshotVersion is the first byte of a snapshot. As with commands, the encoding of a version
 // never changes. Version 2 added the captured tables, their gaps and PipelineState.Intact. Version
-// 3 added the redelivery topics. Version 4 added backfills.
+// 3 added the delayed topics. Version 4 added backfills.
 const snapshotVersion = 4
 
 // EncodeSnapshot encodes the state deterministically. It writes version 3 until the first backfill,
@@ -38,7 +38,7 @@ func EncodeSnapshot(s State) []byte {
 			b = appendBackfills(b, r.Backfills)
 		}
 	}
-	b = appendRedeliveryRulesMap(appendRedeliveryTopics(codec.PutUint(b, s.revision), s.redeliveryTopics), s.rulesByMember)
+	b = appendDelayRulesMap(appendDelayedTopics(codec.PutUint(b, s.revision), s.delayedTopics), s.rulesByMember)
 	if version > 3 {
 		b = codec.PutUint(b, s.lastBackfill)
 	}
@@ -83,7 +83,7 @@ func DecodeSnapshot(data []byte) (State, error) {
 		s.pipelines[name] = rec
 	}
 	if version > 2 {
-		s.revision, s.redeliveryTopics, s.rulesByMember = r.Uint(), r.readRedeliveryTopics(), r.readRedeliveryRulesMap()
+		s.revision, s.delayedTopics, s.rulesByMember = r.Uint(), r.readDelayedTopics(), r.readDelayRulesMap()
 	}
 	if version > 3 {
 		s.lastBackfill = r.Uint()

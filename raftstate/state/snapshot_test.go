@@ -23,9 +23,9 @@ func TestEncodeSnapshot_BytesAreStable(t *testing.T) {
 			Intact:  "0/15",
 		},
 		"crm": {Epoch: 1, holder: "bc", Ceiling: 5},
-	}, redeliveryTopics: []kafkasync.Pair{
+	}, delayedTopics: []kafkasync.Pair{
 		{Topic: "t", Delay: time.Second, ID: "x", Ends: []int64{7, 0}}, {Topic: "t", Delay: 5 * time.Minute}, {Topic: "u", Delay: time.Second},
-	}, rulesByMember: map[string][]RedeliveryRule{
+	}, rulesByMember: map[string][]DelayRule{
 		"b": {{Topics: "*", Delay: time.Second}}, "a": {{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}},
 	}, revision: 6}
 	want := "03" + "000000026331" + "0000000000000002" +
@@ -55,7 +55,7 @@ func TestDecodeSnapshot_ReadsVersion1(t *testing.T) {
 		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" + "00060a24181e4000" + "01"
 	want := State{clusterID: "c1", pipelines: map[string]PipelineState{
 		"shop": {Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true},
-	}, rulesByMember: map[string][]RedeliveryRule{}}
+	}, rulesByMember: map[string][]DelayRule{}}
 	if got := restored(t, old); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -75,7 +75,7 @@ func TestDecodeSnapshot_ReadsVersion2(t *testing.T) {
 			skipped: &skippedWALRange{from: "0/4", cause: "y"},
 			Intact:  "0/15",
 		},
-	}, rulesByMember: map[string][]RedeliveryRule{}}
+	}, rulesByMember: map[string][]DelayRule{}}
 	if got := restored(t, old); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -121,13 +121,13 @@ func TestSnapshot_RestoresSameStateAsReplayingCommands(t *testing.T) {
 
 func TestDecodeSnapshot_RejectsDamage(t *testing.T) {
 	s := granted(t)
-	mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, testPair("t", time.Second)})
-	mustApply(t, &s, SetRedeliveryRules{"a", []RedeliveryRule{{"t", time.Second}}})
+	mustApply(t, &s, RegisterDelayedTopic{"shop", 1, testPair("t", time.Second)})
+	mustApply(t, &s, SetDelayRules{"a", []DelayRule{{"t", time.Second}}})
 	whole := EncodeSnapshot(s)
 	twice := New()
-	twice.redeliveryTopics = []kafkasync.Pair{testPair("t", time.Second), testPair("t", time.Second)}
+	twice.delayedTopics = []kafkasync.Pair{testPair("t", time.Second), testPair("t", time.Second)}
 	turned := New()
-	turned.redeliveryTopics = []kafkasync.Pair{testPair("u", time.Second), testPair("t", time.Second)}
+	turned.delayedTopics = []kafkasync.Pair{testPair("u", time.Second), testPair("t", time.Second)}
 	member := EncodeSnapshot(New())
 	member = append(member[:len(member)-1], 2, 0, 0, 0, 1, 'b', 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 'a', 0, 0, 0, 0, 0, 0, 0, 0)
 	for name, data := range map[string][]byte{
@@ -154,7 +154,7 @@ func FuzzDecodeSnapshot(f *testing.F) {
 			Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
 			gaps:    []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}, skipped: &skippedWALRange{from: "0/4", cause: "y"}, Intact: "0/15",
 		},
-	}, redeliveryTopics: []kafkasync.Pair{testPair("t", time.Second), {Topic: "u", Delay: time.Minute}}, rulesByMember: map[string][]RedeliveryRule{
+	}, delayedTopics: []kafkasync.Pair{testPair("t", time.Second), {Topic: "u", Delay: time.Minute}}, rulesByMember: map[string][]DelayRule{
 		"a": {{Topics: "t*", Delay: time.Second}}, "b": {{Topics: "u", Delay: time.Minute}},
 	}, revision: 4}))
 	// Version 1.

@@ -27,8 +27,8 @@ var (
 	// ErrFenced rejects a command from a lease that a newer lease has superseded, and a commit that
 	// arrives after a later commit.
 	ErrFenced = errors.New("the pipeline's lease was superseded by a newer lease")
-	// ErrChanged rejects an UnregisterTopicForRedelivery command that is out of date: the
-	// registered topics or the members' redelivery rules changed after the proposer had read them.
+	// ErrChanged rejects an UnregisterDelayedTopic command that is out of date: the
+	// registered topics or the members' delay rules changed after the proposer had read them.
 	ErrChanged = errors.New("the cluster's delay settings were changed concurrently")
 	// ErrBackfillChanged rejects the update of a backfill that was changed or deleted since the
 	// proposer read it.
@@ -41,12 +41,12 @@ var (
 
 // State is the replicated state. It depends on the applied commands alone.
 type State struct {
-	clusterID        string
-	pipelines        map[string]PipelineState
-	redeliveryTopics []kafkasync.Pair            // sorted by topic and delay
-	rulesByMember    map[string][]RedeliveryRule // redelivery rules by member; never an empty list
-	revision         uint64                      // counts changes to the two fields above
-	lastBackfill     uint64                      // ID of the newest backfill of any pipeline
+	clusterID     string
+	pipelines     map[string]PipelineState
+	delayedTopics []kafkasync.Pair       // sorted by topic and delay
+	rulesByMember map[string][]DelayRule // delay rules by member; never an empty list
+	revision      uint64                 // counts changes to the two fields above
+	lastBackfill  uint64                 // ID of the newest backfill of any pipeline
 }
 
 // PipelineState is the state of one pipeline. Its zero value is a pipeline whose lease was never
@@ -75,7 +75,7 @@ type skippedWALRange struct {
 
 // New returns the state before the first command.
 func New() State {
-	return State{pipelines: map[string]PipelineState{}, rulesByMember: map[string][]RedeliveryRule{}}
+	return State{pipelines: map[string]PipelineState{}, rulesByMember: map[string][]DelayRule{}}
 }
 
 // Apply applies a command. If the command concerns a pipeline, Apply returns that pipeline's new
@@ -107,12 +107,12 @@ func (s *State) Apply(c Command) (PipelineState, error) {
 		return s.skipChanges(c)
 	case DropPipeline:
 		return s.dropPipeline(c)
-	case RegisterTopicForRedelivery:
-		return s.registerTopicForRedelivery(c)
-	case SetRedeliveryRules:
-		return s.setRedeliveryRules(c)
-	case UnregisterTopicForRedelivery:
-		return s.unregisterTopicForRedelivery(c)
+	case RegisterDelayedTopic:
+		return s.registerDelayedTopic(c)
+	case SetDelayRules:
+		return s.setDelayRules(c)
+	case UnregisterDelayedTopic:
+		return s.unregisterDelayedTopic(c)
 	case SaveBackfill:
 		return s.applySaveBackfill(c)
 	default:
@@ -123,17 +123,17 @@ func (s *State) Apply(c Command) (PipelineState, error) {
 // ClusterID returns the cluster's ID, or "" if none has been set.
 func (s *State) ClusterID() string { return s.clusterID }
 
-// TopicsWithRedelivery returns the topics with delayed redelivery, sorted by topic and delay. The
+// DelayedTopics returns the topics with a delay, sorted by topic and delay. The
 // caller must not modify the slice.
-func (s *State) TopicsWithRedelivery() []kafkasync.Pair { return s.redeliveryTopics }
+func (s *State) DelayedTopics() []kafkasync.Pair { return s.delayedTopics }
 
-// RedeliveryRules returns each member's redelivery rules. The caller must not modify the map, which
+// DelayRules returns each member's delay rules. The caller must not modify the map, which
 // Apply updates in place.
-func (s *State) RedeliveryRules() map[string][]RedeliveryRule { return s.rulesByMember }
+func (s *State) DelayRules() map[string][]DelayRule { return s.rulesByMember }
 
-// RedeliveryRevision returns a counter that every change of the redelivery topics or redelivery
+// DelayRevision returns a counter that every change of the delayed topics or delay
 // rules increments.
-func (s *State) RedeliveryRevision() uint64 { return s.revision }
+func (s *State) DelayRevision() uint64 { return s.revision }
 
 // HasAppliedBackfillCommand reports whether a command about backfills was ever applied.
 func (s *State) HasAppliedBackfillCommand() bool { return s.lastBackfill > 0 }

@@ -71,16 +71,16 @@ func TestApply_RejectedCommandChangesNothing(t *testing.T) {
 		{"a skip of an older epoch", SkipChanges{"shop", 1, "p9", "x"}, ErrFenced},
 		{"a skip of an unknown pipeline", SkipChanges{"crm", 0, "", "x"}, ErrFenced},
 		{"a drop of an older epoch", DropPipeline{"shop", 1}, ErrFenced},
-		{"a pair of an older epoch", RegisterTopicForRedelivery{"shop", 1, testPair("u", time.Second)}, ErrFenced},
-		{"a pair of an unknown pipeline", RegisterTopicForRedelivery{"crm", 0, testPair("u", time.Second)}, ErrFenced},
-		{"a pair without a topic", RegisterTopicForRedelivery{"shop", 2, testPair("", time.Second)}, errRejected},
-		{"a pair without a delay", RegisterTopicForRedelivery{"shop", 2, testPair("u", 0)}, errRejected},
-		{"a pair whose delay is below 0", RegisterTopicForRedelivery{"shop", 2, testPair("u", -time.Second)}, errRejected},
-		{"a pair whose delay is no whole milliseconds", RegisterTopicForRedelivery{"shop", 2, testPair("u", time.Second+time.Microsecond)}, errRejected},
-		{"a pair with an end below 0", RegisterTopicForRedelivery{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: []int64{1, -1}}}, errRejected},
-		{"a pair of too many partitions", RegisterTopicForRedelivery{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: make([]int64, maxPartitions+1)}}, errRejected},
-		{"a release that looked at an older state", UnregisterTopicForRedelivery{"t", time.Second, 1}, ErrChanged},
-		{"a release that looked at a state that is still to come", UnregisterTopicForRedelivery{"t", time.Second, 3}, ErrChanged},
+		{"a pair of an older epoch", RegisterDelayedTopic{"shop", 1, testPair("u", time.Second)}, ErrFenced},
+		{"a pair of an unknown pipeline", RegisterDelayedTopic{"crm", 0, testPair("u", time.Second)}, ErrFenced},
+		{"a pair without a topic", RegisterDelayedTopic{"shop", 2, testPair("", time.Second)}, errRejected},
+		{"a pair without a delay", RegisterDelayedTopic{"shop", 2, testPair("u", 0)}, errRejected},
+		{"a pair whose delay is below 0", RegisterDelayedTopic{"shop", 2, testPair("u", -time.Second)}, errRejected},
+		{"a pair whose delay is no whole milliseconds", RegisterDelayedTopic{"shop", 2, testPair("u", time.Second+time.Microsecond)}, errRejected},
+		{"a pair with an end below 0", RegisterDelayedTopic{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: []int64{1, -1}}}, errRejected},
+		{"a pair of too many partitions", RegisterDelayedTopic{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: make([]int64, maxPartitions+1)}}, errRejected},
+		{"a release that looked at an older state", UnregisterDelayedTopic{"t", time.Second, 1}, ErrChanged},
+		{"a release that looked at a state that is still to come", UnregisterDelayedTopic{"t", time.Second, 3}, ErrChanged},
 		{"a grant by a clock that runs wild", GrantLease{"shop", "b", seqLimit}, errRejected},
 	}
 	for _, tt := range tests {
@@ -89,8 +89,8 @@ func TestApply_RejectedCommandChangesNothing(t *testing.T) {
 		mustApply(t, &s, GrantLease{"shop", "a", 100})
 		mustApply(t, &s, GrantLease{"shop", "a", 100})
 		mustApply(t, &s, Commit{"shop", 2, 5, "p5", ""})
-		mustApply(t, &s, RegisterTopicForRedelivery{"shop", 2, testPair("t", time.Second)})
-		mustApply(t, &s, SetRedeliveryRules{"a", []RedeliveryRule{{"t", time.Second}}})
+		mustApply(t, &s, RegisterDelayedTopic{"shop", 2, testPair("t", time.Second)})
+		mustApply(t, &s, SetDelayRules{"a", []DelayRule{{"t", time.Second}}})
 		before := EncodeSnapshot(s)
 		if _, err := s.Apply(tt.command); !errors.Is(err, tt.want) {
 			t.Errorf("%s: got error %v, want %v", tt.name, err, tt.want)
@@ -125,8 +125,8 @@ func TestState_MatchesReferenceModelUnderRandomCommands(t *testing.T) {
 			}
 		}
 		pairs, named, revision := model.pairs()
-		if !reflect.DeepEqual(byKey(got.redeliveryTopics), pairs) || !slices.IsSortedFunc(got.redeliveryTopics, compareByTopicThenDelay) {
-			t.Fatalf("seed %d: got pairs %v, want %v in order", seed, got.redeliveryTopics, pairs)
+		if !reflect.DeepEqual(byKey(got.delayedTopics), pairs) || !slices.IsSortedFunc(got.delayedTopics, compareByTopicThenDelay) {
+			t.Fatalf("seed %d: got pairs %v, want %v in order", seed, got.delayedTopics, pairs)
 		}
 		if !reflect.DeepEqual(got.rulesByMember, named) || got.revision != revision {
 			t.Fatalf("seed %d: got %v named at revision %d, want %v at %d", seed, got.rulesByMember, got.revision, named, revision)
@@ -176,7 +176,7 @@ func randomCommand(rng *rand.Rand, s *State) Command {
 		}
 		return DropPipeline{pipeline, epoch}
 	case 13, 14, 15, 16, 17:
-		return RegisterTopicForRedelivery{pipeline, epoch, randomPair(rng)}
+		return RegisterDelayedTopic{pipeline, epoch, randomPair(rng)}
 	case 18, 19:
 		return randomName(rng)
 	case 20, 21, 22:

@@ -101,7 +101,7 @@ func TestCheck_SuggestedCommandResolvesEachTopicProblem(t *testing.T) {
 	}
 }
 
-func TestCheck_FailsIfTopicRetainsRecordsForLessThanRedeliveryDelay(t *testing.T) {
+func TestCheck_FailsIfTopicRetainsRecordsForLessThanDelay(t *testing.T) {
 	const minute = time.Minute
 	limited := map[string]string{"retention.bytes": "16777216", "message.timestamp.type": "LogAppendTime"} // 16 of the largest batches
 	brief := maps.Clone(limited)
@@ -203,7 +203,7 @@ func TestCheck_WarnsOfSingleBroker(t *testing.T) {
 	}
 }
 
-func TestCheck_RejectsTopicWithTombstonesAndDelayedRedelivery(t *testing.T) {
+func TestCheck_RejectsTopicWithTombstonesAndDelayMessage(t *testing.T) {
 	topic := devtest.Topic(t)
 	createTopic(t, topic, 4, map[string]string{"cleanup.policy": "compact"})
 	got, _ := find(kafka.Check(t.Context(), settings(t), []kafka.Topic{{Name: topic, Delay: time.Minute, Tombstones: true}}), "K04")

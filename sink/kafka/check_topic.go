@@ -68,7 +68,7 @@ func (s *Sink) checkUncleanElection(t Topic, settings map[string]string) []kafka
 const whyTruncateWouldStop = "the pipeline would stop at the first TRUNCATE, because a truncate message has no key and a compacted topic rejects " +
 	"messages without a key"
 
-// checkCompaction checks whether the topic's cleanup.policy fits its delayed redeliveries,
+// checkCompaction checks whether the topic's cleanup.policy fits its delay messages,
 // tombstones and truncates.
 func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.Finding {
 	policy := settings[cleanupPolicy]
@@ -109,7 +109,7 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 }
 
 // checkTimestampType checks that the topic uses broker timestamps, from which the delay of a
-// redelivered message is measured.
+// delay message is measured.
 func (s *Sink) checkTimestampType(t Topic, settings map[string]string) []kafkasync.Finding {
 	if t.Delay == 0 || settings[timestampType] == "LogAppendTime" {
 		return nil
@@ -164,11 +164,11 @@ func (s *Sink) formatAlterTopicCommand(name, setting string) string {
 	return fmt.Sprintf("%s --alter --topic %s --add-config %s", s.cfg.kafkaCLICommand("kafka-configs.sh"), name, setting)
 }
 
-// retentionMargin is how much longer than its redelivery delay a topic should retain messages, at
-// least. Redelivery can then be down for that long without losing a message.
+// retentionMargin is how much longer than its delay a topic should retain messages, at
+// least. The delayer can then be down for that long without losing a message.
 const retentionMargin = 24 * time.Hour
 
-// checkRetention checks that the topic retains each record until its redelivery is due.
+// checkRetention checks that the topic retains each record until its delay message is due.
 func (s *Sink) checkRetention(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string) []kafkasync.Finding {
 	if t.Delay == 0 {
 		return nil
@@ -188,8 +188,8 @@ func (s *Sink) checkRetention(ctx context.Context, t Topic, described ck.TopicDe
 	return findings
 }
 
-// checkRetentionTime checks that retention.ms keeps messages long enough for their delayed
-// redelivery, which rereads them from the topic t.Delay after they were published.
+// checkRetentionTime checks that retention.ms keeps messages long enough for their delay
+// messages. The delayer rereads them from the topic t.Delay after they were published.
 func (s *Sink) checkRetentionTime(t Topic, settings map[string]string) *kafkasync.Finding {
 	ms, err := strconv.ParseInt(settings[retentionTime], 10, 64)
 	retention := time.Duration(ms) * time.Millisecond
@@ -209,8 +209,8 @@ func (s *Sink) checkRetentionTime(t Topic, settings map[string]string) *kafkasyn
 	return found
 }
 
-// checkRetentionBytes checks whether retention.bytes deletes messages before their delayed
-// redelivery, which rereads them from the topic after t.Delay. The write rate is unknown, so it
+// checkRetentionBytes checks whether retention.bytes deletes messages before their delay
+// messages. The delayer rereads them from the topic after t.Delay. The write rate is unknown, so it
 // looks for partitions where that has already happened.
 func (s *Sink) checkRetentionBytes(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string) *kafkasync.Finding {
 	limit, err := strconv.ParseInt(settings[retentionBytes], 10, 64)

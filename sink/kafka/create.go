@@ -27,7 +27,7 @@ const (
 )
 
 // defaultTopicSettings returns the default settings for a new topic, except those that the config
-// file overrides. Records get broker timestamps, so that redelivery delays are measured on a single
+// file overrides. Records get broker timestamps, so that delays are measured on a single
 // clock. Records are retained for longer than the longest delay, with no size limit.
 func (c Config) defaultTopicSettings() map[string]string {
 	defaults := map[string]string{timestampType: "LogAppendTime"}
@@ -48,8 +48,9 @@ func (c Config) defaultTopicSettings() map[string]string {
 // few as possible, the least important first.
 //
 // The topic works without these settings:
-//   - If message.timestamp.type is omitted, records may carry the producer's timestamps. A delayed
-//     redelivery then waits until both this node's clock and the broker's clock say that it is due.
+//   - If message.timestamp.type is omitted, records may carry the producer's timestamps. A
+//     the delayer then waits until both this node's clock and the broker's clock say that it is
+//     due.
 //   - If retention.ms or retention.bytes is omitted, the brokers' default applies, usually a
 //     week with no size limit.
 func settingsToOmitByAttempt() [][]string {

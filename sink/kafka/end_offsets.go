@@ -37,8 +37,8 @@ func (s *Sink) FetchTopics(ctx context.Context, names []string) ([]sink.Topic, e
 	brokers := rdkafka.Offsets{Admin: s.admin, KeepLeaderless: true}
 	// Fetch the topic IDs first, and the end offsets second, in case a topic is recreated in
 	// between. The result then has the old ID, so the next call notices that the ID has changed. In
-	// the reverse order, the result would have the new ID with the old offsets, and delayed
-	// redelivery would skip the new topic's first records.
+	// the reverse order, the result would have the new ID with the old offsets, and delay
+	// messages would skip the new topic's first records.
 	partitions, err := brokers.ListPartitions(ctx, names)
 	if err != nil {
 		return nil, err
@@ -63,8 +63,8 @@ func (s *Sink) FetchTopics(ctx context.Context, names []string) ([]sink.Topic, e
 	return topics, nil
 }
 
-// PrepareTopicForRedelivery implements sink.Sink.
-func (s *Sink) PrepareTopicForRedelivery(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
+// PrepareDelayedTopic implements sink.Sink.
+func (s *Sink) PrepareDelayedTopic(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
 	if s.broken != nil {
 		return kafkasync.Pair{}, fmt.Errorf("fetching the end offsets of topic %s after the Kafka producer has failed: %w", topic, s.broken)
 	}

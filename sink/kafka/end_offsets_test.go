@@ -17,17 +17,17 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-func TestPrepareTopicForRedelivery_MissingTopicIsRetryableIfCreationIsOff(t *testing.T) {
+func TestPrepareDelayedTopic_MissingTopicIsRetryableIfCreationIsOff(t *testing.T) {
 	topic := devtest.Topic(t)
 	cfg := settings(t)
 	cfg.Topics.Create = false
 	s := open(t, cfg, kafka.Options{})
-	_, err := s.PrepareTopicForRedelivery(t.Context(), topic, time.Minute)
+	_, err := s.PrepareDelayedTopic(t.Context(), topic, time.Minute)
 	var fault *kafkasync.Fault
 	if !errors.As(err, &fault) || fault.Class != kafkasync.Wait || !strings.Contains(fault.Fix, "--create --topic "+topic) {
 		t.Errorf("got %v, want a fault of class wait with the command that creates it", err)
 	}
-	if _, err := s.PrepareTopicForRedelivery(t.Context(), topic, time.Minute); err == nil || !strings.Contains(err.Error(), "after the Kafka producer has failed") {
+	if _, err := s.PrepareDelayedTopic(t.Context(), topic, time.Minute); err == nil || !strings.Contains(err.Error(), "after the Kafka producer has failed") {
 		t.Errorf("after the error: got %v, want that the sink is of no further use", err)
 	}
 	if exists(t, admin(t), topic) {
@@ -35,13 +35,13 @@ func TestPrepareTopicForRedelivery_MissingTopicIsRetryableIfCreationIsOff(t *tes
 	}
 }
 
-func TestPrepareTopicForRedelivery_BlocksAndReportsKafkaOutageToCallback(t *testing.T) {
+func TestPrepareDelayedTopic_BlocksAndReportsKafkaOutageToCallback(t *testing.T) {
 	notified, done := make(chan error, 100), make(chan error, 1)
 	s := open(t, kafka.Config{Brokers: []string{silent(t)}}, kafka.Options{Notify: func(err error) { notified <- err }})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() {
-		_, err := s.PrepareTopicForRedelivery(ctx, "products", time.Minute)
+		_, err := s.PrepareDelayedTopic(ctx, "products", time.Minute)
 		done <- err
 	}()
 	if reason := next(t, notified, "a word about the silence"); kafkasync.ClassOf(reason) != kafkasync.Wait {
@@ -79,7 +79,7 @@ func TestFetchEndOffsets_UsesOneRequestAndRetriesAfterLeaderChange(t *testing.T)
 	})
 	s := open(t, cfg, kafka.Options{})
 	began := time.Now()
-	pair, err := s.PrepareTopicForRedelivery(t.Context(), "products", time.Minute)
+	pair, err := s.PrepareDelayedTopic(t.Context(), "products", time.Minute)
 	if err != nil || len(pair.Ends) != 3 {
 		t.Errorf("got %+v and %v, want the ends of 3 partitions", pair, err)
 	}
@@ -89,9 +89,9 @@ func TestFetchEndOffsets_UsesOneRequestAndRetriesAfterLeaderChange(t *testing.T)
 	}
 }
 
-func TestPrepareTopicForRedelivery_ReturnsNoTopicIDForOldBrokers(t *testing.T) {
+func TestPrepareDelayedTopic_ReturnsNoTopicIDForOldBrokers(t *testing.T) {
 	_, cfg := fake(t, kfake.SeedTopics(2, "products"), kfake.MaxVersions(kversion.V2_7_0()))
-	pair, err := open(t, cfg, kafka.Options{}).PrepareTopicForRedelivery(t.Context(), "products", time.Minute)
+	pair, err := open(t, cfg, kafka.Options{}).PrepareDelayedTopic(t.Context(), "products", time.Minute)
 	if err != nil || pair.ID != "" || len(pair.Ends) != 2 {
 		t.Errorf("got %+v and %v, want no id and the ends of 2 partitions", pair, err)
 	}

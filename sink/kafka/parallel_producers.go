@@ -55,7 +55,7 @@ type partitionMessages struct {
 
 // splitBatchForParallelSend groups a batch by partition, or returns nil if the main producer should
 // send the whole batch. Only live changes are sent in parallel: the latency of backfills and
-// delayed redeliveries does not matter.
+// delay messages does not matter.
 func (s *Sink) splitBatchForParallelSend(msgs []kafkasync.Message) (partitions []partitionMessages) {
 	if len(msgs) < minParallelPartitions || len(msgs) > maxParallelMessages {
 		return nil

@@ -29,7 +29,7 @@ func testReportsEndOffsets(t *testing.T, h Harness) {
 			t.Errorf("got seq %d at %d on partition %d that ended at %d, want it on the other side", r.Seq, r.Offset, r.Partition, end)
 		}
 	}
-	if _, err := s.PrepareTopicForRedelivery(t.Context(), topic, delay); err == nil {
+	if _, err := s.PrepareDelayedTopic(t.Context(), topic, delay); err == nil {
 		t.Error("locating after Close: got nil, want an error")
 	}
 }
@@ -51,7 +51,7 @@ func testRecreatedTopicHasNewID(t *testing.T, h Harness) {
 
 func mustPrepareDelayedTopic(t *testing.T, s sink.Sink, topic string, delay time.Duration) kafkasync.Pair {
 	t.Helper()
-	pair, err := s.PrepareTopicForRedelivery(t.Context(), topic, delay)
+	pair, err := s.PrepareDelayedTopic(t.Context(), topic, delay)
 	if err != nil {
 		t.Fatalf("locating topic %s: %v", topic, err)
 	}

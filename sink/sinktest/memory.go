@@ -182,8 +182,8 @@ func (s *MemorySink) Publish(ctx context.Context, msgs []kafkasync.Message) erro
 // Partition always returns -1, for unknown.
 func (s *MemorySink) Partition(*kafkasync.Message) int32 { return -1 }
 
-// PrepareTopicForRedelivery returns the topic's ID and current end offsets. It never waits.
-func (s *MemorySink) PrepareTopicForRedelivery(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
+// PrepareDelayedTopic returns the topic's ID and current end offsets. It never waits.
+func (s *MemorySink) PrepareDelayedTopic(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
 	if err := s.checkUsable(ctx); err != nil {
 		return kafkasync.Pair{}, err
 	}

@@ -103,7 +103,7 @@ type Rules interface {
 
 // RepublishesUnchangedRows reports whether the config republishes rows of a table even if they did
 // not change. That happens for a periodic backfill (`refresh`), and when changes to another table
-// fan out to this table (`touches`). The table is then queried even if the pipeline has `backfill:
+// touch this table. The table is then queried even if the pipeline has `backfill:
 // off`. sel is a source.Selector.
 func RepublishesUnchangedRows(sel any, table string) bool {
 	rules, ok := sel.(interface{ RepublishesUnchangedRows(table string) bool })

@@ -209,21 +209,21 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 			c.reportFailure("M34", err)
 		}
 		if err == nil {
-			c.checkFanOutWhereClauses(ctx, r, t)
+			c.checkTouchWhereClauses(ctx, r, t)
 		}
 	}
 	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
 }
 
-// checkFanOutWhereClauses checks the WHERE conditions of the fan-out rules (`touches`) that
+// checkTouchWhereClauses checks the WHERE conditions of the touch rules that
 // republish rows of t. The server must accept the conditions, and the database user must be able to
 // read the tables in their subqueries.
-func (c *checker) checkFanOutWhereClauses(ctx context.Context, r *reader, t *checkedTable) {
-	rules, ok := c.sel.(interface{ FanOutWhereClauses(table string) []string })
+func (c *checker) checkTouchWhereClauses(ctx context.Context, r *reader, t *checkedTable) {
+	rules, ok := c.sel.(interface{ TouchWhereClauses(table string) []string })
 	if !ok {
 		return
 	}
-	for _, where := range rules.FanOutWhereClauses(t.fullName()) {
+	for _, where := range rules.TouchWhereClauses(t.fullName()) {
 		_, err := r.Next(ctx, source.Page{Table: t.fullName(), Where: where, Indexed: true}, new(source.Batch))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class == kafkasync.Retry || errors.Is(err, source.ErrLocked) {

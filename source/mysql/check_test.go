@@ -64,7 +64,7 @@ func (r rules) IsUnpublishedTable(table string) bool { return table == r.unpubli
 
 func (r rules) ColumnsNeedingOldValue(string) []string { return slices.Clone(r.changed) }
 
-func (r rules) FanOutWhereClauses(string) []string { return r.where }
+func (r rules) TouchWhereClauses(string) []string { return r.where }
 
 func (r rules) ColumnsReferencingParents(string) []string { return r.touches }
 

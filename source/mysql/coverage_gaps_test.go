@@ -113,7 +113,7 @@ type repeatSelector struct {
 	again string
 }
 
-func (o repeatSelector) HasDelayedRedelivery(table string) bool { return table == o.again }
+func (o repeatSelector) HasDelay(table string) bool { return table == o.again }
 
 func TestFailover_SkipsLostTransactions(t *testing.T) {
 	t.Parallel()

@@ -262,7 +262,7 @@ func TestCapture_AcceptsJoinTableWithoutPrimaryKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE products (id int PRIMARY KEY)", "CREATE TABLE pairs (category_id int, product_id int)")
 		file := newRouter(t, route.Rule{Match: db.prefix() + "products"}, route.Rule{
-			Match: db.prefix() + "pairs", Unpublished: true, Touches: []route.FanOutRule{{Table: db.prefix() + "products", Columns: []route.Column{{Name: "id", Source: "product_id"}}}},
+			Match: db.prefix() + "pairs", Unpublished: true, Touches: []route.TouchRule{{Table: db.prefix() + "products", Columns: []route.Column{{Name: "id", Source: "product_id"}}}},
 		})
 		s := db.open(t, file)
 		p := db.follow(t, s)

@@ -155,8 +155,8 @@ func (p *catchUpTimer) asRetryableIfCatchingUp(err error) error {
 // skipLostTransactions resumes after a failover to a server that will never get some transactions
 // that were already read. It removes those transactions from the position.
 //
-// Consumers may hold values from the lost transactions. The delayed redelivery of each message
-// corrects them. A table without delayed redelivery is marked for a backfill instead.
+// Consumers may hold values from the lost transactions. The delay message of each message
+// corrects them. A table without a delay is marked for a backfill instead.
 //
 // The function returns err if the server is not known to be the old primary's successor, or if the
 // decision is left to an operator.
@@ -175,7 +175,7 @@ func (s *Source) skipLostTransactions(ctx context.Context, err error, at positio
 	}
 	s.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them", "server", c.server.host, "lacks", behind.missing, "from", string(behind.positionWithoutMissing.encode()))
 	once := slices.DeleteFunc(memory.CapturedTables(), func(known source.Coverage) bool {
-		return known.Until != "" || source.HasDelayedRedelivery(s.selector, known.Table)
+		return known.Until != "" || source.HasDelay(s.selector, known.Table)
 	})
 	if err := s.recordGaps(ctx, memory, once, at.encode(), causeFailoverLoss); err != nil {
 		c.close()

@@ -14,7 +14,7 @@ import (
 
 // tablesToRead returns the captured tables that the pipeline SELECTs from. With backfills enabled,
 // these are all tables that are published to Kafka. Otherwise they are only the tables whose
-// unchanged rows are republished, periodically or by fan-out.
+// unchanged rows are republished, periodically or by touches.
 func (c *checker) tablesToRead() []table {
 	rules, knows := c.sel.(interface{ IsUnpublishedTable(table string) bool })
 	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool {
@@ -34,24 +34,24 @@ func (c *checker) checkSelectPrivilege(ctx context.Context, conn *pgx.Conn) {
 	case f != nil:
 		c.Warnf("P32", findings.BackfillImpossible, f.Fix, "%s", f.What)
 	default:
-		c.checkFanOutQueryPrivileges(ctx, found)
+		c.checkTouchQueryPrivileges(ctx, found)
 	}
 	c.Okf("P32", "role %s can read the tables", c.server.Role)
 }
 
-// checkFanOutQueryPrivileges checks that the role may run each `touches[].where` condition. Such a
+// checkTouchQueryPrivileges checks that the role may run each `touches[].where` condition. Such a
 // condition selects the parent rows to republish after a change, and may read other tables.
 //
 // Each condition is run with LIMIT 0, and with NULL in place of the changed row's values. That NULL
 // can cause errors of its own, so only privilege errors are reported.
-func (c *checker) checkFanOutQueryPrivileges(ctx context.Context, found []table) {
-	rules, ok := c.sel.(interface{ FanOutWhereClauses(table string) []string })
+func (c *checker) checkTouchQueryPrivileges(ctx context.Context, found []table) {
+	rules, ok := c.sel.(interface{ TouchWhereClauses(table string) []string })
 	if !ok {
 		return
 	}
 	var tried []source.Page
 	for i := range found {
-		for _, where := range rules.FanOutWhereClauses(found[i].Name) {
+		for _, where := range rules.TouchWhereClauses(found[i].Name) {
 			tried = append(tried, source.Page{Table: found[i].Name, Where: where})
 		}
 	}

@@ -144,15 +144,15 @@ func TestCheck_TreatsUnvalidatedNotNullAsNullable(t *testing.T) {
 
 // The join table has no key, and its rows are never read: it needs neither a key, nor an index, nor
 // SELECT.
-func TestCheck_SuggestedFixesResolveFanOutProblems(t *testing.T) {
+func TestCheck_SuggestedFixesResolveTouchProblems(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.options.Backfill = true
 	p.do(t, `CREATE TABLE pairs (category_id int, product_id int); CREATE TABLE categories (id int PRIMARY KEY, name text);
 		CREATE PUBLICATION shop FOR TABLE products, pairs, categories WITH (publish_via_partition_root = true);`)
 	router, err := route.New("shop", []route.Rule{
 		{Match: "public.products"},
-		{Match: "public.pairs", Unpublished: true, Touches: []route.FanOutRule{{Table: "public.products", Columns: []route.Column{{Name: "id", Source: "product_id"}}}}},
-		{Match: "public.categories", Unpublished: true, Touches: []route.FanOutRule{
+		{Match: "public.pairs", Unpublished: true, Touches: []route.TouchRule{{Table: "public.products", Columns: []route.Column{{Name: "id", Source: "product_id"}}}}},
+		{Match: "public.categories", Unpublished: true, Touches: []route.TouchRule{
 			{Table: "public.products", Where: "id IN (SELECT product_id FROM pairs WHERE category_id = $id)", Changed: []string{"name"}},
 		}},
 	}, route.Encoding{})

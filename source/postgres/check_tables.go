@@ -55,9 +55,9 @@ func (c *checker) checkTables() {
 		}
 		c.checkForeignPartitions(t)
 		c.checkKeyNotNull(t)
-		c.checkFanOutColumnsHaveOldValues(t)
+		c.checkTouchColumnsHaveOldValues(t)
 		c.checkIgnoredColumnsHaveOldValues(t)
-		c.checkFanOutFilterHasOldRow(t)
+		c.checkTouchFilterHasOldRow(t)
 		c.checkPartitionedTableHasKey(t)
 	}
 	for i := range c.tables {
@@ -143,10 +143,10 @@ func attributeNames(columns []attribute) []string {
 	return slicesx.Map(columns, func(a attribute) string { return a.Name })
 }
 
-// checkFanOutColumnsHaveOldValues checks that the WAL contains the old values of the columns that
-// reference parent rows. Fan-out (the `touches` setting) needs these values to find the parent rows
+// checkTouchColumnsHaveOldValues checks that the WAL contains the old values of the columns that
+// reference parent rows. Touches need these values to find the parent rows
 // to republish.
-func (c *checker) checkFanOutColumnsHaveOldValues(t *table) {
+func (c *checker) checkTouchColumnsHaveOldValues(t *table) {
 	columns := source.ColumnsReferencingParents(c.sel, t.Name)
 	if len(columns) > 0 {
 		c.Okf("P34", "the replica identities include the columns that the touches settings require")
@@ -179,10 +179,10 @@ func (c *checker) checkIgnoredColumnsHaveOldValues(t *table) {
 	}
 }
 
-// checkFanOutFilterHasOldRow checks that the WAL contains the full old row if the table's rule
-// sets `touches[].changed`. That setting limits fan-out to updates of certain columns, so the old
+// checkTouchFilterHasOldRow checks that the WAL contains the full old row if the table's rule
+// sets `touches[].changed`. That setting limits touches to updates of certain columns, so the old
 // and new values must be compared.
-func (c *checker) checkFanOutFilterHasOldRow(t *table) {
+func (c *checker) checkTouchFilterHasOldRow(t *table) {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok || len(rules.ColumnsNeedingOldValue(t.Name)) == 0 {
 		return

@@ -45,7 +45,7 @@ type rules struct {
 
 func (r rules) ColumnsNeedingOldValue(string) []string { return r.compared }
 
-func (r rules) FanOutWhereClauses(string) []string { return r.conditions }
+func (r rules) TouchWhereClauses(string) []string { return r.conditions }
 
 func (r rules) RepublishesUnchangedRows(table string) bool { return table == r.reread }
 

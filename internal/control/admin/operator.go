@@ -43,7 +43,7 @@ type Stores interface {
 
 // Delays gives access to this node's delayers, which re-send messages after a delay.
 type Delays interface {
-	// AcknowledgeLostMessages records that an operator knows about the delayed redeliveries lost so
+	// AcknowledgeLostMessages records that an operator knows about the delay messages lost so
 	// far. It returns how many of these losses had not been acknowledged before.
 	AcknowledgeLostMessages() uint64
 }

@@ -112,6 +112,6 @@ type Repair struct {
 
 // The values of Repair.State, which tracks the delivery of the resent rows.
 const (
-	SentAgain = "sent again" // all rows, and the request to purge stale ones, are in Kafka
+	SentAgain = "sent again" // all rows, and the request to remove stale ones, are in Kafka
 	Healed    = "healed"     // all known consumers have also read them
 )

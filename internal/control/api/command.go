@@ -68,7 +68,7 @@ type Transfer struct {
 	DryRun bool   `json:"dry_run"`
 }
 
-// Acknowledge is the command that clears the warning about lost redeliveries: messages that were
+// Acknowledge is the command that clears the warning about lost delay messages: messages that were
 // due to be sent a second time after a delay, but never were.
 type Acknowledge struct{}
 

@@ -43,16 +43,16 @@ type BackfillCounts struct {
 	Paused  int
 }
 
-// DelayMetrics holds this node's metrics for delayed redelivery, which sends each message a second
+// DelayMetrics holds this node's metrics for the delayer, which sends each message a second
 // time after a delay. There is one DelayMetrics per topic and delay. The type is declared here so
 // that this package does not import package delayer.
 type DelayMetrics struct {
 	Topic string
 	Delay time.Duration
-	// These count redeliveries since the process started. Collapsed counts those that were skipped
-	// because a newer message was redelivered for the same row.
+	// These count delay messages since the process started. Collapsed counts those that were
+	// skipped because a newer message was resent for the same row.
 	Resent, Collapsed, Lost uint64
-	// Late records, for each redelivered message, how long after its due time it was sent.
+	// Late records, for each delay message, how long after its due time it was sent.
 	Late histogram.Histogram
 	// Waiting is an upper bound on the number of messages whose delayed second copy has not been
 	// sent yet. It is -1 while unknown, and the Prometheus gauge is then omitted.

@@ -133,7 +133,7 @@ func NewUncapturedTable(table string, why error) UncapturedTable {
 	return UncapturedTable{table, t.Error, t.Fault}
 }
 
-// Delay is the status of delayed redelivery for one topic and delay. Delayed redelivery sends each
+// Delay is the status of delay messages for one topic and delay. The delayer sends each
 // message a second time after the delay.
 type Delay struct {
 	Topic   string `json:"topic"`
@@ -144,8 +144,8 @@ type Delay struct {
 	NextDue     *time.Time `json:"next_due"` // null if nothing waits
 	LateSeconds float64    `json:"late_seconds"`
 	LastError              // of the worker that resends these messages
-	// Lost counts the messages that are known to have missed their redelivery. It is the sum over
-	// all responding nodes. A node's count starts at 0 when the node starts.
+	// Lost counts the messages that are known to have missed their delay message. It is the sum
+	// over all responding nodes. A node's count starts at 0 when the node starts.
 	Lost     int64 `json:"lost"`
 	Deserted bool  `json:"deserted"` // no table is published to the topic any more
 	// Acknowledged is how many of the Lost messages an operator has acknowledged.

@@ -44,7 +44,7 @@ const (
 	// pipeline is in its config file.
 	AskDropped = "dropped/1"
 
-	// AskAcknowledge tells a node that an operator has acknowledged the delayed redeliveries that
+	// AskAcknowledge tells a node that an operator has acknowledged the delay messages that
 	// the node failed to send. The node responds with the number of these losses.
 	AskAcknowledge = "acknowledge/1"
 )

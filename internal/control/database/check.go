@@ -34,34 +34,34 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	}
 	o.backfill = backfill.AutoStartMode(p.Backfill.Mode) != backfill.Off
 	kind := engineOf(cfg, p)
-	return slices.Concat(kind.check(ctx, sel, o), checkFanOutRules(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
+	return slices.Concat(kind.check(ctx, sel, o), checkTouchRules(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
 }
 
-// fanOutSelector is a table selector that has fan-out rules (`touches` in the config file). These
+// touchSelector is a table selector that has touch rules. These
 // rules republish other tables' rows when a row changes. *route.Router implements it.
-type fanOutSelector interface {
+type touchSelector interface {
 	source.Selector
-	HasFanOutRules() bool
-	FanOutSourceAndTargetTables(tables []string) []string
-	CheckFanOutRules(described map[string]source.Description) []kafkasync.Finding
+	HasTouchRules() bool
+	TouchSourceAndTargetTables(tables []string) []string
+	CheckTouchRules(described map[string]source.Description) []kafkasync.Finding
 }
 
-// checkFanOutRules checks the fan-out rules (`touches` in the config file) against the table
+// checkTouchRules checks the touch rules against the table
 // definitions.
-func checkFanOutRules(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
-	rules, ok := sel.(fanOutSelector)
-	if !ok || !rules.HasFanOutRules() {
+func checkTouchRules(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
+	rules, ok := sel.(touchSelector)
+	if !ok || !rules.HasTouchRules() {
 		return nil
 	}
 	db, err := kind.open(openOptions{Pipeline: o.pipeline, Application: o.application, Selector: sel, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return nil // reported by the database's own checks
 	}
-	described, err := db.Describe(ctx, rules.FanOutSourceAndTargetTables(nil))
+	described, err := db.Describe(ctx, rules.TouchSourceAndTargetTables(nil))
 	if err != nil {
 		return nil // also reported by the database's own checks
 	}
-	return rules.CheckFanOutRules(described)
+	return rules.CheckTouchRules(described)
 }
 
 // NeedsSchemaRegistry reports whether a rule of the pipeline needs the schema registry.

@@ -19,14 +19,14 @@ import (
 // Registry holds the pairs of topic and delay that are registered in the cluster. It is implemented
 // by *raftstate.Node.
 type Registry interface {
-	TopicsWithRedelivery() (pairs []kafkasync.Pair, changed <-chan struct{})
-	UnusedRedeliveryTopics() (pairs []kafkasync.Pair, revision uint64)
-	UnregisterTopicForRedelivery(ctx context.Context, topic string, delay time.Duration, revision uint64) error
+	DelayedTopics() (pairs []kafkasync.Pair, changed <-chan struct{})
+	UnusedDelayedTopics() (pairs []kafkasync.Pair, revision uint64)
+	UnregisterDelayedTopic(ctx context.Context, topic string, delay time.Duration, revision uint64) error
 }
 
 // Runner runs the workers (delayers) that send each message a second time after a delay: one worker
 // for each distinct delay in the Raft state. That includes delays that this node's config file does
-// not mention, so redeliveries scheduled under an older config file are still sent.
+// not mention, so delay messages scheduled under an older config file are still sent.
 type Runner struct {
 	registry        Registry
 	open            func(delay time.Duration) (*delayer.Delayer, error)
@@ -46,8 +46,8 @@ func New(registry Registry, newDelayer func(delay time.Duration) (*delayer.Delay
 	return &Runner{registry: registry, open: newDelayer, unregisterAfter: unregisterAfter, log: log, running: map[time.Duration]*runningDelayer{}}
 }
 
-// Run redelivers messages after their delays, and unregisters the delays that are no longer
-// configured, until ctx ends. It returns when all redelivery workers have stopped.
+// Run resends messages after their delays, and unregisters the delays that are no longer
+// configured, until ctx ends. It returns when all delayers have stopped.
 func (d *Runner) Run(ctx context.Context) {
 	var releasing sync.WaitGroup
 	releasing.Go(func() { d.runUnregisterLoop(ctx) })
@@ -69,7 +69,7 @@ type runningDelayer struct {
 func (d *Runner) runDelayers(ctx context.Context) {
 	defer d.startAndStopDelayers(ctx, nil)
 	for ctx.Err() == nil {
-		pairs, changed := d.registry.TopicsWithRedelivery()
+		pairs, changed := d.registry.DelayedTopics()
 		d.startAndStopDelayers(ctx, pairs)
 		select {
 		case <-changed:
@@ -182,7 +182,7 @@ func (d *Runner) Status() (all []api.Delay) {
 	return all
 }
 
-// Metrics returns the redelivery metrics for each combination of topic and delay.
+// Metrics returns the delay metrics for each combination of topic and delay.
 func (d *Runner) Metrics() (all []api.DelayMetrics) {
 	for _, s := range d.snapshotDelayers() {
 		for _, c := range s.counts {
@@ -194,9 +194,9 @@ func (d *Runner) Metrics() (all []api.DelayMetrics) {
 	return all
 }
 
-// AcknowledgeLostMessages records that an operator knows about the redeliveries that this node has
-// failed to send so far. It returns how many of these losses had not been acknowledged before. It
-// does not reset the loss counts, which are monotonic metrics.
+// AcknowledgeLostMessages records that an operator knows about the delay messages that this node
+// has failed to send so far. It returns how many of these losses had not been acknowledged before.
+// It does not reset the loss counts, which are monotonic metrics.
 func (d *Runner) AcknowledgeLostMessages() (lost uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -29,10 +29,10 @@ type memoryRegistry struct {
 	changed  chan struct{}
 	unnamed  bool // no pair is matched by a rule
 	revision uint64
-	refuse   error // returned by UnregisterTopicForRedelivery
+	refuse   error // returned by UnregisterDelayedTopic
 }
 
-func (b *memoryRegistry) TopicsWithRedelivery() ([]kafkasync.Pair, <-chan struct{}) {
+func (b *memoryRegistry) DelayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.pairs, b.changed
@@ -47,7 +47,7 @@ func (b *memoryRegistry) set(pairs ...kafkasync.Pair) {
 	b.changed = make(chan struct{})
 }
 
-func (b *memoryRegistry) UnusedRedeliveryTopics() ([]kafkasync.Pair, uint64) {
+func (b *memoryRegistry) UnusedDelayedTopics() ([]kafkasync.Pair, uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.unnamed {
@@ -56,7 +56,7 @@ func (b *memoryRegistry) UnusedRedeliveryTopics() ([]kafkasync.Pair, uint64) {
 	return b.pairs, b.revision
 }
 
-func (b *memoryRegistry) UnregisterTopicForRedelivery(_ context.Context, topic string, delay time.Duration, revision uint64) error {
+func (b *memoryRegistry) UnregisterDelayedTopic(_ context.Context, topic string, delay time.Duration, revision uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.refuse != nil {
@@ -111,7 +111,7 @@ func newRunnerFixture(t *testing.T) *runnerFixture {
 	})
 	w.delays = &Runner{unregisterAfter: unnamedFor, registry: w.book, log: log, running: map[time.Duration]*runningDelayer{}, open: func(delay time.Duration) (*delayer.Delayer, error) {
 		return delayer.New(delayer.Config{
-			Name: "test", Delay: delay, Brokers: w.cfg.Brokers, Pairs: w.book.TopicsWithRedelivery, Clock: clock, Logger: log, OpenSink: open,
+			Name: "test", Delay: delay, Brokers: w.cfg.Brokers, Pairs: w.book.DelayedTopics, Clock: clock, Logger: log, OpenSink: open,
 		})
 	}}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
@@ -130,7 +130,7 @@ func newRunnerFixture(t *testing.T) *runnerFixture {
 // pair creates a topic and returns its pair with the delay.
 func (w *runnerFixture) pair(topic string, delay time.Duration) kafkasync.Pair {
 	w.t.Helper()
-	pair, err := w.out.PrepareTopicForRedelivery(w.t.Context(), topic, delay)
+	pair, err := w.out.PrepareDelayedTopic(w.t.Context(), topic, delay)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -187,7 +187,7 @@ func (w *runnerFixture) awaitSettled(p kafkasync.Pair) {
 
 func nothingWaits(d api.Delay) bool { return d.Waiting == 0 && d.NextDue == nil && d.Error == "" }
 
-func TestRunner_DrainsRedeliveriesAfterDelayIsRemovedFromConfig(t *testing.T) {
+func TestRunner_DrainsDelayMessagesAfterDelayIsRemovedFromConfig(t *testing.T) {
 	w := newRunnerFixture(t)
 	w.book.set(w.pair("done", time.Second), w.pair("waits", time.Hour))
 	w.publish("done", time.Second)
@@ -206,8 +206,8 @@ func TestRunner_DrainsRedeliveriesAfterDelayIsRemovedFromConfig(t *testing.T) {
 
 	since, now := map[topicAndDelay]time.Time{}, time.Now()
 	inspect := func(after time.Duration) []kafkasync.Pair {
-		w.delays.unregisterUnusedRedeliveries(t.Context(), since, now.Add(after))
-		pairs, _ := w.book.TopicsWithRedelivery()
+		w.delays.unregisterUnusedDelays(t.Context(), since, now.Add(after))
+		pairs, _ := w.book.DelayedTopics()
 		return pairs
 	}
 	if got := inspect(0); len(got) != 2 {
@@ -235,14 +235,14 @@ func TestRunner_DrainsRedeliveriesAfterDelayIsRemovedFromConfig(t *testing.T) {
 	w.awaitOnlyDelayer(time.Hour)
 }
 
-func TestRunner_StopsDelayedRedeliveryForDeletedTopic(t *testing.T) {
+func TestRunner_StopsDelayMessagesForDeletedTopic(t *testing.T) {
 	w := newRunnerFixture(t)
 	w.book.set(kafkasync.Pair{Topic: "gone", Delay: time.Second, ID: "x", Ends: []int64{5}})
 	w.book.unnamed = true
 	w.awaitSettled(kafkasync.Pair{Topic: "gone", Delay: time.Second})
 	since := map[topicAndDelay]time.Time{{"gone", time.Second}: time.Now().Add(-time.Hour)}
-	w.delays.unregisterUnusedRedeliveries(t.Context(), since, time.Now())
-	if pairs, _ := w.book.TopicsWithRedelivery(); len(pairs) != 0 {
+	w.delays.unregisterUnusedDelays(t.Context(), since, time.Now())
+	if pairs, _ := w.book.DelayedTopics(); len(pairs) != 0 {
 		t.Errorf("got %+v, want none", pairs)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// checksBeforeUnregister is how many times a redelivery is checked during unregisterAfter. The
-// redelivery is unregistered only if all of these checks find it unused.
+// checksBeforeUnregister is how many times a delay is checked during unregisterAfter. The
+// delay is unregistered only if all of these checks find it unused.
 const checksBeforeUnregister = 6
 
 type topicAndDelay struct {
@@ -28,17 +28,17 @@ type topicAndDelay struct {
 func (d *Runner) runUnregisterLoop(ctx context.Context) {
 	since := map[topicAndDelay]time.Time{} // since when each pair has been unused
 	for range wait.Ticks(ctx, d.unregisterAfter/checksBeforeUnregister) {
-		d.unregisterUnusedRedeliveries(ctx, since, time.Now())
+		d.unregisterUnusedDelays(ctx, since, time.Now())
 	}
 }
 
-func (d *Runner) unregisterUnusedRedeliveries(ctx context.Context, unusedSince map[topicAndDelay]time.Time, now time.Time) {
-	unnamed, revision := d.registry.UnusedRedeliveryTopics()
+func (d *Runner) unregisterUnusedDelays(ctx context.Context, unusedSince map[topicAndDelay]time.Time, now time.Time) {
+	unnamed, revision := d.registry.UnusedDelayedTopics()
 	seen := map[topicAndDelay]bool{}
 	for _, p := range unnamed {
 		key := topicAndDelay{p.Topic, p.Delay}
 		seen[key] = true
-		// Restart the waiting period whenever messages may still await redelivery. A single check
+		// Restart the waiting period whenever messages may still await their delay. A single check
 		// is not enough: a broker may briefly report an existing topic as unknown, which looks like
 		// a topic with nothing left to send.
 		if _, ok := unusedSince[key]; !ok || !d.hasNoPendingMessages(p) {
@@ -47,7 +47,7 @@ func (d *Runner) unregisterUnusedRedeliveries(ctx context.Context, unusedSince m
 		if now.Sub(unusedSince[key]) < d.unregisterAfter {
 			continue
 		}
-		err := d.registry.UnregisterTopicForRedelivery(ctx, p.Topic, p.Delay, revision)
+		err := d.registry.UnregisterDelayedTopic(ctx, p.Topic, p.Delay, revision)
 		switch {
 		case err == nil:
 			d.log.InfoContext(ctx, "unsubscribing from a topic, because its delay setting was changed or removed "+

@@ -37,7 +37,7 @@ func TestBackfill_IsRefusedWhileANodeRunsAReleaseWithoutBackfills(t *testing.T) 
 }
 
 // As the leader, an older node would run the backfill on the whole table, or drop it.
-func TestFanOutBackfill_WaitsUntilReachableNodesAreUpgraded(t *testing.T) {
+func TestTouchBackfill_WaitsUntilReachableNodesAreUpgraded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 		store := f.nodes["a"].pipelines[0].Backfills

@@ -28,7 +28,7 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 	var made *delayer.Delayer
 	made, err := delayer.New(delayer.Config{
 		Name: n.cfg.Name, Delay: delay, Brokers: settings.Brokers, Properties: settings.Properties, Token: settings.Token,
-		Pairs: n.topicsToRedeliver, Clock: n.clock, Logger: n.log,
+		Pairs: n.topicsWithDelay, Clock: n.clock, Logger: n.log,
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
 			return kafka.Open(ctx, settings, kafka.Options{
 				Logger: log, Notify: made.Status().SetStallError, Appended: n.clock.ObserveBrokerTime, InFlight: kafka.DefaultInFlight / 2,
@@ -44,14 +44,14 @@ const (
 )
 
 // registerDelayRules stores in Raft the topics and delays for which this node's config file enables
-// delayed redelivery. It retries until a leader accepts them. Followers register too, because their
-// config files may differ from the leader's, and the cluster stops any redelivery that no node has
-// registered.
+// delay messages. It retries until a leader accepts them. Followers register too, because their
+// config files may differ from the leader's, and the cluster stops any delayer that no node
+// has registered.
 func (n *Node) registerDelayRules(ctx context.Context) {
 	wait.Poll(ctx, registerEvery, func() bool {
 		asking, cancel := context.WithTimeout(ctx, registerTimeout)
 		defer cancel()
-		err := n.raft.RegisterRedeliveryRules(asking, n.delayRules)
+		err := n.raft.RegisterDelayRules(asking, n.delayRules)
 		if err != nil {
 			n.log.DebugContext(ctx, "could not register the topics that use delay messages; retrying", "err", err)
 		}

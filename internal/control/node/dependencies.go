@@ -29,7 +29,7 @@ type storeStateOfPipeline struct {
 }
 
 func (r storeStateOfPipeline) Generations() []dependency.Generation {
-	return r.node.stores.IndexesOfPipeline(r.pipeline)
+	return r.node.stores.GenerationsOfPipeline(r.pipeline)
 }
 
 // groupNeedsChildTables reports whether consumerGroup belongs to a store whose query also

@@ -58,7 +58,7 @@ func (n *Node) drainStores(ctx context.Context) {
 }
 
 // stoppedBroker lets the stores ask the embedded broker, during shutdown, whether any messages were
-// lost or still await redelivery. It implements leader.StoppedBroker.
+// lost or still await their delay. It implements leader.StoppedBroker.
 type stoppedBroker struct {
 	Broker
 
@@ -66,17 +66,17 @@ type stoppedBroker struct {
 }
 
 func (b stoppedBroker) HasPendingDelays(topic string) bool {
-	pairs, _ := b.node.raft.TopicsWithRedelivery()
+	pairs, _ := b.node.raft.DelayedTopics()
 	return slices.ContainsFunc(pairs, func(p kafkasync.Pair) bool {
 		return p.Topic == topic && b.HasUnreadMessages(delayer.ConsumerGroupName(b.node.cfg.Name, p.Delay), topic)
 	})
 }
 
-// topicsToRedeliver returns the topics whose messages are sent a second time, each with its delay.
+// topicsWithDelay returns the topics whose messages are sent a second time, each with its delay.
 // It omits the topic IDs if the broker is embedded. That broker's topics get new IDs whenever the
 // node starts, which would be reported as if someone had recreated the topics.
-func (n *Node) topicsToRedeliver() ([]kafkasync.Pair, <-chan struct{}) {
-	pairs, changed := n.raft.TopicsWithRedelivery()
+func (n *Node) topicsWithDelay() ([]kafkasync.Pair, <-chan struct{}) {
+	pairs, changed := n.raft.DelayedTopics()
 	if n.cfg.Embedded {
 		pairs = slices.Clone(pairs)
 		for i := range pairs {

@@ -44,7 +44,7 @@ type Node struct {
 	stores    *leader.Leader
 	// the brokers' clock, estimated from the acknowledgements to all sinks
 	clock      *delayer.Clock
-	delayRules []raftstate.RedeliveryRule // the topics and delays that the configured rules use
+	delayRules []raftstate.DelayRule // the topics and delays that the configured rules use
 }
 
 // New checks the configuration and connects the parts of the node. It opens nothing.
@@ -68,7 +68,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	n.delays = delays.New(n.raft, n.openDelayer, parts.Timing.ReleaseDelayAfter, log)
 	n.stores = leader.New(cfg, n.raft, parts.StoreGroups, n.pipelines, log)
 	n.report = status.New(status.Config{
-		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.TopicsWithRedelivery,
+		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.DelayedTopics,
 		Address: ownHTTPAddress(cfg), Addresses: httpAddresses(cfg), ListedPeers: settings.Peers,
 		Pipelines: n.pipelines, Delays: n.delays, Stores: n.stores, Groups: parts.Groups, ReachKafka: parts.ReachKafka, Logger: log,
 		PendingConfig: parts.PendingConfig,

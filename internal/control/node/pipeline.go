@@ -51,14 +51,14 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	writers := &sharedTopicCheck{cfg: n.cfg, check: n.deps.CheckWriters, log: log}
 	outlet := &atomic.Pointer[pipeline.BackfillPublisher]{}
 	tracker := n.newDependencyTracker(p.Name, router, source, log)
-	for _, one := range append(router.RedeliveryRules(), route.RedeliveryRuleForStoreTables(n.cfg.Name)) {
-		n.delayRules = append(n.delayRules, raftstate.RedeliveryRule(one))
+	for _, one := range append(router.DelayRules(), route.DelayRuleForStoreTables(n.cfg.Name)) {
+		n.delayRules = append(n.delayRules, raftstate.DelayRule(one))
 	}
 	pipe, err = pipeline.New(pipeline.Config{
 		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withPublisherTracking(outlet, withPeriodicTableSchemaReload(beside, router, source, log)),
-		QueueTouchQuery: newQueueFanOutFunc(stored, router, wake), Dependents: tracker,
+		QueueTouchQuery: newQueueTouchFunc(stored, router, wake), Dependents: tracker,
 		Topics: func(ctx context.Context) ([]string, error) {
-			if err := loadTableSchemasForFanOut(ctx, router, source); err != nil {
+			if err := loadTableSchemasForTouch(ctx, router, source); err != nil {
 				return nil, err
 			}
 			writers.warnOnceIfTopicsShared(ctx, router, source.Tables())
@@ -106,12 +106,13 @@ func (n *Node) withLeftoverStateCleanup(
 	return run
 }
 
-// withDelayRulesSavedToRaft wraps run so that it first registers this node's redelivery topics and
-// delays in Raft. The cluster keeps a redelivery running for as long as any node has registered it.
-// Every message that the pipeline publishes to those topics is therefore resent after its delay.
+// withDelayRulesSavedToRaft wraps run so that it first registers this node's delayed topics and
+// delays in Raft. The cluster keeps a delayer running for as long as any node has registered
+// it. Every message that the pipeline publishes to those topics is therefore resent after its
+// delay.
 func (n *Node) withDelayRulesSavedToRaft(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
-		if err := n.raft.RegisterRedeliveryRules(ctx, n.delayRules); err != nil {
+		if err := n.raft.RegisterDelayRules(ctx, n.delayRules); err != nil {
 			return fmt.Errorf("registering the topics that use delay messages: %w", err)
 		}
 		return run(ctx, lease)

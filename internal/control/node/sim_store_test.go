@@ -49,7 +49,7 @@ type storeSetup struct {
 	loading bool          // the scenario starts before the initial load is complete
 }
 
-// storeRows is the size of the table at the beginning. It is above record.MinDocsForDeleteLimit.
+// storeRows is the size of the table at the beginning. It is above record.MinDocsForDeleteGuard.
 const storeRows = 200
 
 // simulateStore runs a scenario on three nodes and one store process.

@@ -21,12 +21,12 @@ import (
 // changes.
 const schemaChangeCheckInterval = 10 * time.Second
 
-// newQueueFanOutFunc returns a function that queues a fan-out backfill and wakes the
-// backfill runner. A fan-out backfill republishes the rows that a change to another table affects
-// (`touches` in the config file).
-func newQueueFanOutFunc(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.FanOutQuery) error {
-	return func(ctx context.Context, l route.FanOutQuery) error {
-		if err := backfill.QueueFanOutBackfill(ctx, store, router, l); err != nil {
+// newQueueTouchFunc returns a function that queues a touch backfill and wakes the
+// backfill runner. A touch backfill republishes the rows that a change to another table affects
+// .
+func newQueueTouchFunc(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.TouchQuery) error {
+	return func(ctx context.Context, l route.TouchQuery) error {
+		if err := backfill.QueueTouchBackfill(ctx, store, router, l); err != nil {
 			return err
 		}
 		select {
@@ -37,14 +37,14 @@ func newQueueFanOutFunc(store backfill.Repository, router *route.Router, wake ch
 	}
 }
 
-// loadTableSchemasForFanOut gives the router the table definitions for its `touches` rules, which
+// loadTableSchemasForTouch gives the router the table definitions for its `touches` rules, which
 // republish a parent row when a child row changes. With these definitions, the router can build
 // most parent messages without querying the database.
-func loadTableSchemasForFanOut(ctx context.Context, router *route.Router, db database.Source) error {
-	if !router.HasFanOutRules() {
+func loadTableSchemasForTouch(ctx context.Context, router *route.Router, db database.Source) error {
+	if !router.HasTouchRules() {
 		return nil
 	}
-	described, err := db.Describe(ctx, router.FanOutSourceAndTargetTables(db.Tables()))
+	described, err := db.Describe(ctx, router.TouchSourceAndTargetTables(db.Tables()))
 	if err != nil {
 		return fmt.Errorf("reading the table definitions for the touches setting: %w", err)
 	}
@@ -56,7 +56,7 @@ func loadTableSchemasForFanOut(ctx context.Context, router *route.Router, db dat
 // the definitions of altered tables. Both run alongside the change stream.
 func withPeriodicTableSchemaReload(runBackfills func(context.Context, *pipeline.BackfillPublisher) error, router *route.Router, db database.Source, log *slog.Logger,
 ) func(context.Context, *pipeline.BackfillPublisher) error {
-	if !router.HasFanOutRules() {
+	if !router.HasTouchRules() {
 		return runBackfills
 	}
 	return func(ctx context.Context, out *pipeline.BackfillPublisher) error {
@@ -70,7 +70,7 @@ func withPeriodicTableSchemaReload(runBackfills func(context.Context, *pipeline.
 				if outdated = router.ReadAndClearSchemaChanged() || outdated; !outdated {
 					continue
 				}
-				err := loadTableSchemasForFanOut(ctx, router, db)
+				err := loadTableSchemasForTouch(ctx, router, db)
 				outdated = err != nil
 				if outdated && ctx.Err() == nil {
 					log.WarnContext(ctx, "the table definitions for the touches setting could not be reloaded; "+

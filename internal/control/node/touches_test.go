@@ -15,7 +15,7 @@ import (
 // to end.
 func TestSchemaReload_StopsWhenBackfillRunnerFails(t *testing.T) {
 	router, err := route.New("shop", []route.Rule{
-		{Match: "public.variants", Touches: []route.FanOutRule{{Table: "public.products", Where: "id = $product_id"}}}, {Match: "public.*"},
+		{Match: "public.variants", Touches: []route.TouchRule{{Table: "public.products", Where: "id = $product_id"}}}, {Match: "public.*"},
 	}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)

@@ -22,8 +22,8 @@ func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *wor
 	if one.Target.Owners == nil {
 		return nil
 	}
-	claims, _ := one.Target.Owners.ListIndexOwners(ctx) // the target check (S03) reports this error
-	at := slices.IndexFunc(claims, func(c store.IndexOwnership) bool { return c.Served && !c.Owner.Ephemeral })
+	claims, _ := one.Target.Owners.ListOwners(ctx) // the target check (S03) reports this error
+	at := slices.IndexFunc(claims, func(c store.Ownership) bool { return c.Served && !c.Owner.Ephemeral })
 	if at < 0 {
 		return nil
 	}

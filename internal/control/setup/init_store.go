@@ -259,7 +259,7 @@ func overrideExcludingRule(p *config.Pipeline, table string) string {
 	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.PatternIncludes(r.Match, table) })
 	how := "add this as the first rule under tables:\n      - match: " + table
 	switch {
-	case at >= 0 && p.Rules[at].Unpublished: // edit the rule in place, to keep its fan-out (touches)
+	case at >= 0 && p.Rules[at].Unpublished: // edit the rule in place, to keep its touches
 		p.Rules = slices.Clone(p.Rules)
 		p.Rules[at].Unpublished, how = false, "remove 'publish: false' from the rule for "+p.Rules[at].Match
 	case at >= 0 && p.Rules[at].Skip:

@@ -113,7 +113,7 @@ func noLeaderFault(id, askedLeaderID string, nodes []api.Node, cause error) *kaf
 }
 
 // addNodes polls the nodes, and adds to the status each node's state and the merged reports on
-// delayed redeliveries.
+// delay messages.
 func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
 	replies := cluster.PollNodes[cluster.SelfReport](ctx, r.Peers, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
 	if cluster.IsLeader(state) && !state.Backfilled {

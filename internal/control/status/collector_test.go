@@ -26,7 +26,7 @@ import (
 func TestStatus_ListsDestinationOfEachTable(t *testing.T) {
 	r, _ := newLeader("public.products", "public.categories")
 	router, err := route.New("shop", []route.Rule{
-		{Match: "public.categories", Unpublished: true, Touches: []route.FanOutRule{{Table: "public.products", Where: "category_id = $id"}}},
+		{Match: "public.categories", Unpublished: true, Touches: []route.TouchRule{{Table: "public.products", Where: "category_id = $id"}}},
 		{Match: "public.*", Topic: "goods"},
 	}, route.Encoding{})
 	if err != nil {

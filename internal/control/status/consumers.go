@@ -147,7 +147,7 @@ func (c *consumerMonitor) status() []api.Consumer {
 }
 
 // newConsumerMonitor returns a monitor for the consumer groups of the captured tables' topics. It
-// leaves out kafkasync's own groups for delayed redelivery, which always lag by their delay.
+// leaves out kafkasync's own groups for delay messages, which always lag by their delay.
 func newConsumerMonitor(r *Collector) *consumerMonitor {
 	return &consumerMonitor{
 		leads: r.IsLeader, closeClient: func() { r.Groups.Close() }, log: r.Logger,

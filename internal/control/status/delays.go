@@ -13,7 +13,7 @@ type nodeDelays struct {
 	delays []api.Delay
 }
 
-// mergeDelayReports merges the nodes' redelivery reports into one entry per topic and delay:
+// mergeDelayReports merges the nodes' delay reports into one entry per topic and delay:
 //   - Waiting and NextDue describe the shared consumer group, so one node's values suffice. They
 //     are taken from preferredNode if it knows them.
 //   - Lost messages are summed, because each node counts its own.

@@ -33,7 +33,7 @@ func (d *unusedTopicLogger) run(ctx context.Context) {
 	}
 }
 
-// check logs each unused topic once. It finds only topics with delayed redelivery, because those
+// check logs each unused topic once. It finds only topics with a delay, because those
 // are the only topics that the Raft state keeps a list of.
 func (d *unusedTopicLogger) check(ctx context.Context) {
 	reached, known := d.report.publishedTopics(d.report.Peers.Status())

@@ -35,7 +35,7 @@ type Metrics struct {
 //   - `pipelines` returns the counters and lag of the pipelines that run, or last ran, on this
 //     node.
 //   - `figures` returns further metrics by pipeline name, such as the retained WAL.
-//   - `delays` returns this node's redelivery metrics. It must not list the same topic and delay
+//   - `delays` returns this node's delay metrics. It must not list the same topic and delay
 //     twice.
 func NewMetrics(
 	leads func() bool, pipelines func() []pipeline.Snapshot, figures func() map[string]api.PipelineMetrics, delays func() []api.DelayMetrics,

@@ -113,7 +113,7 @@ func TestMetrics_ScrapeFailsOnInvalidMetric(t *testing.T) {
 	}
 }
 
-func TestMetrics_ScrapeFailsIfRedeliveryMetricsHaveDuplicateLabels(t *testing.T) {
+func TestMetrics_ScrapeFailsIfDelayMetricsHaveDuplicateLabels(t *testing.T) {
 	twice := func() []api.DelayMetrics {
 		one := api.DelayMetrics{Topic: "products", Delay: time.Minute, Late: histogram.New()}
 		return []api.DelayMetrics{one, one}

@@ -101,7 +101,7 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 		})
 	}
 	o.addConsumers(s)
-	for _, d := range health.SummarizeRedeliveriesByDelay(s.Delays) {
+	for _, d := range health.SummarizeDelayMessagesByDelay(s.Delays) {
 		shown := delayView{DelaySum: d, Due: human.TimeUntilDue(d.Waiting, d.NextDue, now)}
 		for _, topic := range d.Worst() {
 			shown.Topics = append(shown.Topics, topicView{topic, human.TimeUntilDue(topic.Waiting, topic.NextDue, now)})

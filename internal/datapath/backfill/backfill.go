@@ -7,14 +7,15 @@
 //     nodes fail.
 //   - The sequence number of each row is reserved before the row is read, so a later change has a
 //     higher one.
-//   - Missed changes count as repaired only once Kafka has all rows, and then a final purge
-//     message (the "sweep"). That message tells consumers to check the rows that were not sent.
+//   - Missed changes count as repaired only once Kafka has all rows, and then a final sweep
+//
+// (the "sweep"). That message tells consumers to check the rows that were not sent.
 //
 // Backfills take turns of about a second, in which they read and publish pages of rows. Changes
 // from the WAL or binlog have priority: a backfill pauses while they wait to be published.
 //
-// A fan-out backfill republishes the rows that a change to another table affects, such as all
-// products of a renamed category. The touches setting of the config file defines such fan-outs.
+// A touch backfill republishes the rows that a change to another table affects, such as all
+// products of a renamed category.
 //
 // The package never writes to the database, and never holds a transaction longer than one page.
 // Only a Kafka error ends the pipeline's run, because it affects streamed changes too; an error
@@ -56,7 +57,7 @@ type Publisher interface {
 	ReserveSequenceNumbers(ctx context.Context, n int64) (int64, error)
 	Publish(ctx context.Context, messages []kafkasync.Message, over time.Duration) error
 	ReplicationLag() time.Duration
-	IsRowAwaitingRedelivery(m *kafkasync.Message) bool
+	IsRowAwaitingDelayMessage(m *kafkasync.Message) bool
 	// PublishedInsertCount returns the number of inserts into a table that this process has
 	// published.
 	PublishedInsertCount(table string) uint64
@@ -65,12 +66,12 @@ type Publisher interface {
 // Router turns a row into its messages. It is implemented by *route.Router.
 type Router interface {
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// AppendFanOutMessages appends a message for each row of another table that the change affects,
+	// AppendTouchMessages appends a message for each row of another table that the change affects,
 	// such as the changed row's parent. It appends no message for the changed row itself.
-	AppendFanOutMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// CombineFanOutQueries merges the queries in set, which select rows to republish. It joins the
+	AppendTouchMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
+	// CombineTouchQueries merges the queries in set, which select rows to republish. It joins the
 	// WHERE conditions for each table with OR.
-	CombineFanOutQueries(set *route.FanOutQuerySet) []route.FanOutQuery
+	CombineTouchQueries(set *route.TouchQuerySet) []route.TouchQuery
 	// IsUnpublishedTable reports whether a table is captured, but its own rows are never
 	// published.
 	IsUnpublishedTable(table string) bool
@@ -102,13 +103,13 @@ type Config struct {
 
 // Timing holds the waiting periods of a Runner. A zero duration means one minute.
 type Timing struct {
-	// QuietFor delays the purge of stale rows from a recreated table, because a restore from a dump
-	// may still be loading those rows. The purge waits until the table has had no inserts for this
+	// QuietFor delays the sweep from a recreated table, because a restore from a dump
+	// may still be loading those rows. The sweep waits until the table has had no inserts for this
 	// long.
 	QuietFor time.Duration
 	// RetryRefusedAfter is the delay before retrying a backfill that needs an operator's action.
 	RetryRefusedAfter time.Duration
-	// Unguarded disables two safeguards: the delay before a risky purge of stale rows (see
+	// Unguarded disables two safeguards: the delay before a risky sweep (see
 	// sweep.go), and the cooldown between two automatic backfills of a table.
 	Unguarded bool
 }

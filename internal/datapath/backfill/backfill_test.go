@@ -158,7 +158,7 @@ func TestBackfill_StartsOverFromFirstRowAfterTableIsAltered(t *testing.T) {
 
 // Later touches are merged into the next backfill, which waits only if the running one has no
 // error.
-func TestFanOutBackfill_KeepsWhereClauseWhileTableIsLocked(t *testing.T) {
+func TestTouchBackfill_KeepsWhereClauseWhileTableIsLocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items is locked", Err: source.ErrLocked}
@@ -175,7 +175,7 @@ func TestFanOutBackfill_KeepsWhereClauseWhileTableIsLocked(t *testing.T) {
 }
 
 // A sweep needs a row that is not being deleted and created again all the time.
-func TestBackfill_FailedPurgeDoesNotBlockOtherTables(t *testing.T) {
+func TestBackfill_FailedSweepDoesNotBlockOtherTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.tables[lines] = []int64{1, 2}
@@ -203,7 +203,7 @@ func TestPeriodicBackfill_ReportsMissingPrivilege(t *testing.T) {
 
 // A store with versions rejects the delayed message of a change that is older than a backfill's
 // message.
-func TestBackfill_SchedulesRedeliveryOnlyForRecentlyChangedRows(t *testing.T) {
+func TestBackfill_SchedulesDelayMessageOnlyForRecentlyChangedRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running}}, 1
@@ -251,8 +251,8 @@ func TestRunner_PlantedBugsAreCaught(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	for bug, found := range map[string]struct{ by, with string }{
 		"progress_before_page": {"TestRunner_ResumesAfterFailover", "the sweep came, and row"},
-		"number_after_read":    {"TestGap_ClosesAfterAllRowsAndPurgeAreSent", "was read before its number"},
-		"sweep_after_a_loss":   {"TestStaleRowPurge_IsPostponedIfSourceTableHasLostMostOfItsRows", "want none, and why"},
+		"number_after_read":    {"TestGap_ClosesAfterAllRowsAndSweepAreSent", "was read before its number"},
+		"sweep_after_a_loss":   {"TestSweep_IsPostponedIfSourceTableHasLostMostOfItsRows", "want none, and why"},
 	} {
 		if out := patch.AssertTestsFail(t, "testdata/"+bug+".patch", []string{"."}, found.by); !strings.Contains(out, found.with) {
 			t.Errorf("%s: got\n%s\nwant %s to fail with %q", bug, out, found.by, found.with)

@@ -43,7 +43,7 @@ func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, 
 	p.progress = source.Progress{} // the previous page may be from another table
 	c.waitWhileStreamLags(ctx)
 	limit := c.nextPageSize(b)
-	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.shouldUseIndexScan(), Local: b.Why != FanOut, After: after, Limit: limit}
+	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.shouldUseIndexScan(), Local: b.Why != Touch, After: after, Limit: limit}
 	err := c.fetchPage(ctx, &b.Backfill, page, p)
 	if err != nil {
 		return fmt.Errorf("reading rows of %s: %w", b.Table, err)
@@ -63,8 +63,8 @@ func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, 
 func (c *copier) fetchPage(ctx context.Context, bf *Backfill, page source.Page, p *pageBuffer) error {
 	page.Children = bf.For != "" && c.Children != nil && c.Children(bf.For)
 	count := int64(page.Limit)
-	if bf.isFanOutWithWhereClause() {
-		count *= 1 + route.MaxFanOutRules // each row may fan out to rows of other tables
+	if bf.isTouchWithWhereClause() {
+		count *= 1 + route.MaxTouchRules // each row may touch rows of other tables
 	}
 	first, err := c.out.ReserveSequenceNumbers(ctx, count)
 	if err != nil {
@@ -106,7 +106,7 @@ type tableEnd struct {
 func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackfill) bool {
 	reader, ok := c.reader.(source.EndReader)
 	began := time.Now()
-	if !ok || b.isFanOutWithWhereClause() || began.Before(b.end.notBefore) {
+	if !ok || b.isTouchWithWhereClause() || began.Before(b.end.notBefore) {
 		return false
 	}
 	var err error
@@ -130,8 +130,8 @@ func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackf
 func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq int64, p *pageBuffer) (err error) {
 	p.buf.Reset()
 	p.messages = p.messages[:0]
-	if bf.isFanOutWithWhereClause() {
-		err = c.buildFanOutMessages(ctx, bf, p)
+	if bf.isTouchWithWhereClause() {
+		err = c.buildTouchMessages(ctx, bf, p)
 	} else {
 		for i := 0; i < len(p.batch.Changes) && err == nil; i++ {
 			p.messages, err = c.Router.Append(p.messages, &p.buf, &p.batch.Changes[i])
@@ -144,12 +144,12 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq i
 		m := &p.messages[i]
 		m.Seq, m.For = firstSeq+int64(i), bf.For
 		// A message with a Delay is delivered a second time after that delay, in case the consumer
-		// first loaded the row from a lagging replica. Backfilled rows skip this redelivery, unless
-		// the replica may still lack a recent change. There are two such cases:
+		// first loaded the row from a lagging replica. Backfilled rows skip this delay message,
+		// unless the replica may still lack a recent change. There are two such cases:
 		//   - The backfill was caused by changes (missed ones, or ones to another table), and
 		//     started less than m.Delay ago.
-		//   - The row itself has changed recently, so a redelivery is already pending for it.
-		if (len(bf.Gaps) == 0 && bf.Why != FanOut || time.Since(bf.Began) > m.Delay) && !c.out.IsRowAwaitingRedelivery(m) {
+		//   - The row itself has changed recently, so a delay message is already pending for it.
+		if (len(bf.Gaps) == 0 && bf.Why != Touch || time.Since(bf.Began) > m.Delay) && !c.out.IsRowAwaitingDelayMessage(m) {
 			m.Delay = 0
 		}
 	}

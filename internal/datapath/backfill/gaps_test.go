@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestGap_ClosesAfterAllRowsAndPurgeAreSent(t *testing.T) {
+func TestGap_ClosesAfterAllRowsAndSweepAreSent(t *testing.T) {
 	for name, rows := range map[string]int{
 		"one page":                        3,
 		"a last page that is just full":   500 + 1000 + 2000,

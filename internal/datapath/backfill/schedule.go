@@ -49,10 +49,10 @@ type activeBackfill struct {
 	limit                int           // size of the next page, adapted to the database's speed
 	rowsThatFit          int           // rows that fit into a page, judging by the last one; 0: unknown
 	overhead             time.Duration // overhead of a page, whatever its size; see adaptPageSize
-	indexQueryTime       time.Duration // total time of a fan-out backfill's index queries
+	indexQueryTime       time.Duration // total time of a touch backfill's index queries
 	retryBackoff         backoff       // the backoff after a page that timed out or keeps failing
 	failures             int           // consecutive failures to read the next page
-	purgePostponedReason string        // why the sweep is postponed, as last stored
+	sweepPostponedReason string        // why the sweep is postponed, as last stored
 	insertCount          uint64        // the table's insert count as of quietSince; see mayHaveRecentInserts
 	quietSince           time.Time
 	end                  tableEnd // see hasCopiedAllPreexistingRows
@@ -136,7 +136,7 @@ func (s *schedule) awaitWork(ctx context.Context) {
 // before the pipeline restarted.
 func (s *schedule) loadStoredBackfill(bf *Backfill) {
 	b := s.backfills[scheduleKey(bf)]
-	if bf.Why != FanOut && (b == nil || b.Revision < bf.Revision) {
+	if bf.Why != Touch && (b == nil || b.Revision < bf.Revision) {
 		// An operator has started or changed this backfill, so end the table's backoff. The
 		// operator may have fixed the cause of the backoff, for example by raising a resource limit
 		// of the database server.
@@ -146,7 +146,7 @@ func (s *schedule) loadStoredBackfill(bf *Backfill) {
 	case b == nil:
 		s.backfills[scheduleKey(bf)] = &activeBackfill{Backfill: *bf, firstSeen: time.Now()}
 	case b.Revision < bf.Revision:
-		b.Backfill, b.notBefore, b.purgePostponedReason = *bf, time.Time{}, ""
+		b.Backfill, b.notBefore, b.sweepPostponedReason = *bf, time.Time{}, ""
 	}
 }
 
@@ -155,7 +155,7 @@ func (s *schedule) loadStoredBackfill(bf *Backfill) {
 func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
 	var best *activeBackfill
 	for _, b := range s.backfills {
-		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPageDueTime(&b.Backfill)) || !s.covered[b.Table] || s.mustWaitForRunningFanOut(&b.Backfill) || s.mustWaitForTransactions(b, now) {
+		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPageDueTime(&b.Backfill)) || !s.covered[b.Table] || s.mustWaitForRunningTouch(&b.Backfill) || s.mustWaitForTransactions(b, now) {
 			continue
 		}
 		if s.nextPageAllowedAt(b).Sub(now) > pollInterval {
@@ -170,11 +170,11 @@ func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
 	return best
 }
 
-// mustWaitForRunningFanOut reports whether bf must wait for a running fan-out backfill of the same
-// table. (A fan-out backfill republishes the rows that a change to another table affects.) While bf
-// waits, QueueFanOutBackfill merges further changes into bf instead of storing a backfill for each.
-func (s *schedule) mustWaitForRunningFanOut(bf *Backfill) bool {
-	if bf.Why != FanOut || bf.Since != 0 {
+// mustWaitForRunningTouch reports whether bf must wait for a running touch backfill of the same
+// table. (A touch backfill republishes the rows that a change to another table affects.) While bf
+// waits, QueueTouchBackfill merges further changes into bf instead of storing a backfill for each.
+func (s *schedule) mustWaitForRunningTouch(bf *Backfill) bool {
+	if bf.Why != Touch || bf.Since != 0 {
 		return false
 	}
 	for _, b := range s.backfills {
@@ -183,7 +183,7 @@ func (s *schedule) mustWaitForRunningFanOut(bf *Backfill) bool {
 		// Do not wait if b is failing and has a WHERE condition. Kafka may be rejecting one of b's
 		// rows, and bf may not select that row. If b has no WHERE condition, bf would fail on the
 		// same row, so it waits.
-		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.isFanOutWithWhereClause()) && b.canMergeWith(bf) {
+		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.isTouchWithWhereClause()) && b.canMergeWith(bf) {
 			return true
 		}
 	}

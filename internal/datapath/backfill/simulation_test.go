@@ -268,7 +268,9 @@ func (o outlet) Publish(ctx context.Context, messages []kafkasync.Message, over 
 	return nil
 }
 
-func (o outlet) IsRowAwaitingRedelivery(m *kafkasync.Message) bool { return string(m.Key) == recentKey }
+func (o outlet) IsRowAwaitingDelayMessage(m *kafkasync.Message) bool {
+	return string(m.Key) == recentKey
+}
 
 func (o outlet) PublishedInsertCount(string) uint64 {
 	o.mu.Lock()
@@ -331,7 +333,7 @@ func (w *simulation) reads() int {
 // touch stores a backfill of the touched items that match a condition.
 func (w *simulation) touch(t *testing.T, where string) {
 	t.Helper()
-	if err := backfill.QueueFanOutBackfill(t.Context(), w, new(route.Router), route.FanOutQuery{Table: items, Where: where}); err != nil {
+	if err := backfill.QueueTouchBackfill(t.Context(), w, new(route.Router), route.TouchQuery{Table: items, Where: where}); err != nil {
 		t.Fatal(err)
 	}
 }

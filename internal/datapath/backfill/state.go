@@ -19,7 +19,7 @@ const (
 	Requested Why = "order"   // an operator asked for it
 	GapRepair Why = "gap"     // started automatically to repair gaps (missed changes)
 	Refresh   Why = "refresh" // the table rule has a refresh interval
-	FanOut    Why = "touch"   // fan-out: a change to another table affects the rows
+	Touch     Why = "touch"   // a change to another table affects the rows
 )
 
 // State is the state of a backfill.
@@ -45,7 +45,7 @@ type Backfill struct {
 	For   string `json:"for,omitempty"`   // the only consumer of the rows; "": all consumers
 	Rate  int    `json:"rate,omitempty"`  // maximum rows per second; 0: only the pipeline's limit
 	Why   Why    `json:"why"`
-	// Through is set for the middle table of a chained fan-out, such as image -> variant ->
+	// Through is set for the middle table of a chained touch, such as image -> variant ->
 	// product. The selected rows (variants) were already published. They are read only to find and
 	// publish the rows of the next table (products).
 	Through bool `json:"through,omitempty"`
@@ -74,19 +74,19 @@ type Backfill struct {
 	Ended time.Time     `json:"ended,omitzero"`
 }
 
-// purgesStaleRows reports whether the backfill ends with a purge message, which tells consumers to
-// delete the rows that were not sent. That is safe only if all rows were published. A fan-out
-// backfill never purges: it republishes rows because another table changed, so consumers have
+// endsWithSweep reports whether the backfill ends with a sweep, which tells consumers to
+// delete the rows that were not sent. That is safe only if all rows were published. A touch
+// backfill never sweeps: it republishes rows because another table changed, so consumers have
 // missed no deletes.
-func (b *Backfill) purgesStaleRows() bool { return b.Where == "" && b.Why != FanOut }
+func (b *Backfill) endsWithSweep() bool { return b.Where == "" && b.Why != Touch }
 
 // canRepairGaps reports whether the backfill publishes all rows to all consumers. Only
 // then does it repair the table's gaps (missed changes).
-func (b *Backfill) canRepairGaps() bool { return b.purgesStaleRows() && b.For == "" }
+func (b *Backfill) canRepairGaps() bool { return b.endsWithSweep() && b.For == "" }
 
-// isFanOutWithWhereClause reports whether the backfill uses a WHERE condition to republish the rows
+// isTouchWithWhereClause reports whether the backfill uses a WHERE condition to republish the rows
 // that a change to another table affects, such as the products of a renamed category.
-func (b *Backfill) isFanOutWithWhereClause() bool { return b.Why == FanOut && b.Where != "" }
+func (b *Backfill) isTouchWithWhereClause() bool { return b.Why == Touch && b.Where != "" }
 
 // hasEnded reports whether the backfill is done, canceled or failed.
 func (b *Backfill) hasEnded() bool {
@@ -118,8 +118,8 @@ func (b *Backfill) tableSchemaChanged(p *pageBuffer) bool {
 // without messages has no topic to compare.
 func (b *Backfill) tableSchemaOrTopicChanged(p *pageBuffer) bool {
 	topic := b.Topic
-	if len(p.messages) > 0 && !b.isFanOutWithWhereClause() {
-		// Take the table's current topic from the first message. A fan-out backfill with a WHERE
+	if len(p.messages) > 0 && !b.isTouchWithWhereClause() {
+		// Take the table's current topic from the first message. A touch backfill with a WHERE
 		// condition is excluded, because its page can also hold messages for other tables, such as
 		// the rows' parents.
 		topic = p.messages[0].Topic
@@ -143,9 +143,9 @@ var ErrChanged = errors.New("the backfill was changed concurrently")
 // Repository holds the backfills of one pipeline in the cluster.
 type Repository interface {
 	// CheckNodesSupportBackfills returns nil once every node runs a release that can read the
-	// backfills that Save writes. With forFanOut, the release must also support backfills that
+	// backfills that Save writes. With forTouch, the release must also support backfills that
 	// republish rows because another table has changed.
-	CheckNodesSupportBackfills(ctx context.Context, forFanOut bool) error
+	CheckNodesSupportBackfills(ctx context.Context, forTouch bool) error
 	// View returns the state that this node has applied. The caller must not modify the slices.
 	View() View
 	// Save stores a backfill, and atomically marks the given missed changes as repaired. It returns
@@ -216,7 +216,7 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 		idle := bf.Why == GapRepair && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == bf.Table && s.Mode.ShouldStartBackfillFor(g) })
 		gone := !bf.hasEnded() && (!known || idle) || bf.Why == Refresh && s.Refresh(bf.Table) == 0
 		if bf.hasEnded() && bf.Why != Refresh {
-			if bf.Why == FanOut { // keep one per table, since there may be several a second
+			if bf.Why == Touch { // keep one per table, since there may be several a second
 				gone, touched[bf.Table] = gone || touched[bf.Table], true
 			}
 			if !gone {

@@ -13,15 +13,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// finishBackfill ends a backfill. After a backfill of the whole table, it first publishes the purge
-// (sweep) message, which tells consumers to delete the rows that were not sent. If the purge must
+// finishBackfill ends a backfill. After a backfill of the whole table, it first publishes the sweep
+// message, which tells consumers to delete the rows that were not sent. If the sweep must
 // be postponed, the backfill stays unfinished.
 func (w *worker) finishBackfill(ctx context.Context, b *activeBackfill) error {
-	if b.purgesStaleRows() {
-		if held, err := w.postponePurgeIfRisky(ctx, b); held || err != nil {
+	if b.endsWithSweep() {
+		if held, err := w.postponeSweepIfRisky(ctx, b); held || err != nil {
 			return err
 		}
-		if err := w.copier.publishPurgeMessage(ctx, &b.Backfill); err != nil {
+		if err := w.copier.publishSweep(ctx, &b.Backfill); err != nil {
 			return fmt.Errorf("finishing the backfill of %s: %w", b.Table, err)
 		}
 	}
@@ -33,7 +33,7 @@ func (w *worker) finishBackfill(ctx context.Context, b *activeBackfill) error {
 func (w *worker) markComplete(ctx context.Context, b *activeBackfill) error {
 	closed := b.Gaps
 	level := slog.LevelInfo
-	if b.isFanOutWithWhereClause() { // there may be several a second
+	if b.isTouchWithWhereClause() { // there may be several a second
 		level = slog.LevelDebug
 	}
 	if b.IsInitialLoad() { // "gap" would read as if changes had been lost
@@ -62,17 +62,17 @@ func (w *worker) markComplete(ctx context.Context, b *activeBackfill) error {
 	return w.schedule.saveProgress(ctx, b, closed)
 }
 
-// publishPurgeMessage ends a backfill of a whole table with the message that tells consumers to
+// publishSweep ends a backfill of a whole table with the message that tells consumers to
 // delete the rows that were not sent. Consumers of earlier releases do not recognize that message,
 // and process it as an ordinary row. To make that harmless, the message carries the id of an
 // existing row, unless the table is empty.
-func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
+func (c *copier) publishSweep(ctx context.Context, bf *Backfill) error {
 	p, first := &c.pages[0], source.Page{Table: bf.Table, Limit: 1}
 	if err := c.fetchPage(ctx, bf, first, p); err != nil {
 		return err
 	}
 	if len(p.messages) == 0 {
-		if err := c.buildPurgeMessageForEmptyTable(ctx, bf, p); err != nil {
+		if err := c.buildSweepForEmptyTable(ctx, bf, p); err != nil {
 			return err
 		}
 	}
@@ -81,9 +81,9 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	}
 	delayed := p.messages[0].Delay > 0
 	for i := range p.messages {
-		// Do not schedule the purge message for delayed redelivery. It carries the id of an
-		// ordinary row, and only the newest pending redelivery of each id is published, so a later
-		// change to that row could replace it.
+		// The sweep gets no delay message. It carries the id of an
+		// ordinary row, and only the newest pending delay message of each id is published, so a
+		// later change to that row could replace it.
 		p.messages[i].Delay = 0
 	}
 	p.messages[0].Sweep = bf.Since
@@ -91,20 +91,20 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	if err := c.out.Publish(ctx, p.messages, 0); err != nil || !delayed {
 		return err
 	}
-	// Publish the table's first row again, to schedule a new delayed redelivery. The row already
-	// awaits a redelivery, but the purge message has just used the row's id with a higher sequence
-	// number. Consumers that compare versions will therefore reject that earlier redelivery.
+	// Publish the table's first row again, to schedule a new delay message. The row already
+	// awaits a delay message, but the sweep has just used the row's id with a higher sequence
+	// number. Consumers that compare versions will therefore reject that earlier delay message.
 	if err := c.fetchPage(ctx, bf, first, p); err != nil {
 		return err
 	}
 	return c.out.Publish(ctx, p.messages, 0)
 }
 
-// buildPurgeMessageForEmptyTable builds the message that tells consumers to delete their stale rows
+// buildSweepForEmptyTable builds the message that tells consumers to delete their stale rows
 // of a table. That message normally carries the id of an existing row. An empty table has none, so
 // the function makes up a row and treats it as deleted. A compacted topic thus also gets a
 // tombstone, which removes the made-up key again.
-func (c *copier) buildPurgeMessageForEmptyTable(ctx context.Context, bf *Backfill, p *pageBuffer) error {
+func (c *copier) buildSweepForEmptyTable(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	first, err := c.out.ReserveSequenceNumbers(ctx, 1)
 	if err != nil {
 		return err
@@ -125,25 +125,25 @@ func (c *copier) buildPurgeMessageForEmptyTable(ctx context.Context, bf *Backfil
 	return nil
 }
 
-// The purge message at the end of a backfill is the only thing that makes consumers delete rows
-// without a delete in the WAL or binlog. The purge is therefore postponed if the table may have
+// The sweep at the end of a backfill is the only thing that makes consumers delete rows
+// without a delete in the WAL or binlog. The sweep is therefore postponed if the table may have
 // been emptied by mistake, or is still being loaded. Meanwhile the missed changes do not count as
 // repaired, and the backfill keeps sending the rows that appear after its last key. An operator can
-// force the purge by requesting a backfill, which is never postponed and repairs the same missed
+// force the sweep by requesting a backfill, which is never postponed and repairs the same missed
 // changes.
 
-// maxPurgeDelay limits how long the purge of stale rows waits for a problem that may resolve
+// maxSweepDelay limits how long the sweep waits for a problem that may resolve
 // itself.
-const maxPurgeDelay = time.Hour
+const maxSweepDelay = time.Hour
 
-// postponePurgeIfRisky reports whether a backfill must postpone the message that makes
+// postponeSweepIfRisky reports whether a backfill must postpone the message that makes
 // consumers delete stale rows. If so, it stores the reason and schedules the next check.
-func (w *worker) postponePurgeIfRisky(ctx context.Context, b *activeBackfill) (bool, error) {
+func (w *worker) postponeSweepIfRisky(ctx context.Context, b *activeBackfill) (bool, error) {
 	first := b.Sent.IsZero()
 	if first {
 		b.Sent = time.Now()
 	}
-	why := w.reasonToPostponePurge(b)
+	why := w.reasonToPostponeSweep(b)
 	if why == nil {
 		return false, nil
 	}
@@ -156,23 +156,23 @@ func (w *worker) postponePurgeIfRisky(ctx context.Context, b *activeBackfill) (b
 		b.notBefore = time.Now().Add(w.Timing.RetryRefusedAfter)
 		b.SetFault(why)
 	}
-	if b.purgePostponedReason == "" {
+	if b.sweepPostponedReason == "" {
 		w.Logger.WarnContext(ctx, "a backfill has postponed its final step, the purge of stale rows (sweep)", "table", b.Table, "err", why)
 	}
-	if !first && b.purgePostponedReason == why.What {
+	if !first && b.sweepPostponedReason == why.What {
 		return true, nil
 	}
-	b.purgePostponedReason = why.What
+	b.sweepPostponedReason = why.What
 	return true, w.schedule.saveProgress(ctx, b, nil)
 }
 
-// reasonToPostponePurge returns why a backfill must not yet tell consumers to delete the rows
+// reasonToPostponeSweep returns why a backfill must not yet tell consumers to delete the rows
 // that it did not send, or nil. If only an operator can decide, the fault's Class is
 // kafkasync.Wait. A restart does not change the result, because all inputs are either stored or
 // measured again.
-func (w *worker) reasonToPostponePurge(b *activeBackfill) *kafkasync.Fault {
+func (w *worker) reasonToPostponeSweep(b *activeBackfill) *kafkasync.Fault {
 	before, known := w.schedule.lastFullBackfill[b.Table]
-	mayResolve := time.Since(b.Sent) < maxPurgeDelay
+	mayResolve := time.Since(b.Sent) < maxSweepDelay
 	switch {
 	case b.Why == Requested, w.Timing.Unguarded:
 	case mayResolve && b.repairsGapCausedBy(source.CauseRecreated) && w.mayHaveRecentInserts(b):
@@ -204,7 +204,7 @@ func (w *worker) mayHaveRecentInserts(b *activeBackfill) bool {
 	return time.Since(b.quietSince) < w.Timing.QuietFor
 }
 
-// mustRestartBackfill reports whether a backfill that has sent all rows, and is waiting to purge
+// mustRestartBackfill reports whether a backfill that has sent all rows, and is waiting to remove
 // stale rows, must start over at the first row. There are two reasons:
 //   - More changes were missed in the meantime.
 //   - The database's row estimate shows that deleted rows were restored. Their keys may sort before
@@ -218,7 +218,7 @@ func (w *worker) mustRestartBackfill(b *activeBackfill) bool {
 	}
 	// Start over if more changes were missed, but only if the backfill has sent rows. If the table
 	// was empty, each attempt to finish reads the table from the start anyway. Starting over would
-	// then only reset the maxPurgeDelay timer, so consumers would keep their stale rows longer.
+	// then only reset the maxSweepDelay timer, so consumers would keep their stale rows longer.
 	return b.Why == GapRepair && b.Rows > 0 && slices.ContainsFunc(w.Repository.View().Gaps, func(g source.Gap) bool {
 		return g.Table == b.Table && w.schedule.readyToBackfill[g] && !slices.Contains(b.Gaps, g)
 	})

@@ -48,7 +48,7 @@ func (w *simulation) healed() bool { return len(w.view.Gaps) == 0 }
 
 // A restore that fails, or a schema that is loaded into the wrong database, must not delete what
 // consumers have.
-func TestStaleRowPurge_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T) {
+func TestSweep_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T) {
 	const rows = 12_000
 	for name, left := range map[string]struct {
 		from, to int64
@@ -100,7 +100,7 @@ func TestStaleRowPurge_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T
 	}
 }
 
-func TestPeriodicBackfill_DoesNotPurgeMoreThanHalfOfRows(t *testing.T) {
+func TestPeriodicBackfill_DoesNotSweepMoreThanHalfOfRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		defer w.run(t, refreshes(time.Hour))()
@@ -124,7 +124,7 @@ func TestPeriodicBackfill_DoesNotPurgeMoreThanHalfOfRows(t *testing.T) {
 }
 
 // After an upgrade, the previous row counts are unknown.
-func TestStaleRowPurge_WaitsAnHourForEmptyTableWithoutHistory(t *testing.T) {
+func TestSweep_WaitsAnHourForEmptyTableWithoutHistory(t *testing.T) {
 	for cause, held := range map[string]time.Duration{"the slot was lost": time.Hour, source.CauseInitialSnapshot: 0} {
 		t.Run(cause, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -149,7 +149,7 @@ func TestStaleRowPurge_WaitsAnHourForEmptyTableWithoutHistory(t *testing.T) {
 }
 
 // A job empties a queue again and again, with a statement that is logged without its rows.
-func TestStaleRowPurge_IsNotPostponedForeverForEmptyTable(t *testing.T) {
+func TestSweep_IsNotPostponedForeverForEmptyTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
 		defer w.run(t, nil)()
@@ -164,7 +164,7 @@ func TestStaleRowPurge_IsNotPostponedForeverForEmptyTable(t *testing.T) {
 }
 
 // The rows arrived as streamed changes, so no backfill has counted them.
-func TestStaleRowPurge_IsPostponedIfTableIsStillEmptyAfterGap(t *testing.T) {
+func TestSweep_IsPostponedIfTableIsStillEmptyAfterGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
 		w.addGap("1", source.CauseInitialSnapshot)
@@ -178,7 +178,7 @@ func TestStaleRowPurge_IsPostponedIfTableIsStillEmptyAfterGap(t *testing.T) {
 	})
 }
 
-func TestStaleRowPurge_WaitsWhileRecreatedTableStillReceivesInserts(t *testing.T) {
+func TestSweep_WaitsWhileRecreatedTableStillReceivesInserts(t *testing.T) {
 	for name, loads := range map[string]time.Duration{"for a while": 10 * time.Minute, "without an end": 3 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

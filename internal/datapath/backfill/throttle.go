@@ -145,12 +145,12 @@ const (
 	// A page that overloaded the database is retried after minBackoff, which doubles each time up
 	// to maxBackoff.
 	minBackoff, maxBackoff = time.Minute, time.Hour
-	// After a fan-out query on a table has timed out, presumably for lack of an index, such queries
+	// After a touch query on a table has timed out, presumably for lack of an index, such queries
 	// are not tried again for slowQuerySuspension. All rows of the table are republished instead.
 	slowQuerySuspension = 10 * time.Minute
 )
 
-// errSlow is the error for a fan-out query that times out for lack of an index.
+// errSlow is the error for a touch query that times out for lack of an index.
 var errSlow = errors.New("the query is too slow")
 
 // isPageTimeout reports whether reading a page timed out.
@@ -199,10 +199,10 @@ func (r backoff) doubled() backoff {
 	return backoff{duration: duration, until: time.Now().Add(duration)}
 }
 
-// fanOutQueryRecentlyTimedOut reports whether bf is a fan-out backfill with a WHERE condition, on a
+// touchQueryRecentlyTimedOut reports whether bf is a touch backfill with a WHERE condition, on a
 // table where such a query has recently timed out. bf would then probably time out too.
-func (w *worker) fanOutQueryRecentlyTimedOut(bf *Backfill) bool {
-	return bf.isFanOutWithWhereClause() && time.Now().Before(w.unindexed[bf.Table])
+func (w *worker) touchQueryRecentlyTimedOut(bf *Backfill) bool {
+	return bf.isTouchWithWhereClause() && time.Now().Before(w.unindexed[bf.Table])
 }
 
 func missingIndexAdvice(table string) string {

@@ -78,7 +78,7 @@ func TestThrottle_UsesSmallPagesOnBusyDatabase(t *testing.T) {
 
 // A page may be slow regardless of its size.
 func TestThrottle_PausesAfterSlowPages(t *testing.T) {
-	for _, why := range []backfill.Why{backfill.Requested, backfill.FanOut} {
+	for _, why := range []backfill.Why{backfill.Requested, backfill.Touch} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(3000)
@@ -92,7 +92,7 @@ func TestThrottle_PausesAfterSlowPages(t *testing.T) {
 				if took, busy := time.Since(began), time.Duration(w.pages)*each; took < busy*3/2 {
 					t.Errorf("the database was busy for %s of %s", busy, took)
 				}
-				if why == backfill.FanOut && w.pages > 3 {
+				if why == backfill.Touch && w.pages > 3 {
 					t.Errorf("the database has searched the rows %d times, want larger pages", w.pages)
 				}
 			})
@@ -101,7 +101,7 @@ func TestThrottle_PausesAfterSlowPages(t *testing.T) {
 }
 
 // Each touch starts another backfill. Without an index, the server scans the whole table each time.
-func TestThrottle_LimitsSlowFanOutQueriesToHalfOfTheTime(t *testing.T) {
+func TestThrottle_LimitsSlowTouchQueriesToHalfOfTheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		const each, all = 20 * time.Second, 10 * time.Minute
@@ -277,7 +277,7 @@ func TestBackfill_BacksOffAndReportsErrorIfItsQueryKeepsTimingOut(t *testing.T) 
 
 // Each attempt takes the locks that other sessions need.
 func TestBackfill_BacksOffAndReportsWhenDatabaseIsOutOfResources(t *testing.T) {
-	for _, why := range []backfill.Why{backfill.Requested, backfill.FanOut} {
+	for _, why := range []backfill.Why{backfill.Requested, backfill.Touch} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(200)
@@ -304,7 +304,7 @@ func TestBackfill_BacksOffAndReportsWhenDatabaseIsOutOfResources(t *testing.T) {
 
 // This happens on a corrupt block, or on a value that cannot be decoded.
 func TestBackfill_BacksOffAndReportsRepeatedReadErrors(t *testing.T) {
-	for _, why := range []backfill.Why{backfill.Requested, backfill.FanOut} {
+	for _, why := range []backfill.Why{backfill.Requested, backfill.Touch} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(200)

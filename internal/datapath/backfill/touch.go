@@ -14,23 +14,23 @@ import (
 )
 
 const (
-	// maxWhere limits the length of a fan-out backfill's WHERE condition, which grows as the
+	// maxWhere limits the length of a touch backfill's WHERE condition, which grows as the
 	// conditions for further changed rows are added with OR.
 	maxWhere = 32 << 10
-	// maxFanOutBackfills limits how many unfinished fan-out backfills one table may have. Such a
+	// maxTouchBackfills limits how many unfinished touch backfills one table may have. Such a
 	// backfill republishes the rows that a change to another table affects.
-	maxFanOutBackfills = 8
-	// A fan-out backfill switches from index queries to a table scan once the index queries have
+	maxTouchBackfills = 8
+	// A touch backfill switches from index queries to a table scan once the index queries have
 	// taken longer in total than a scan would, estimated at scanPerRow per row. It never switches
 	// before minSearchTime, which is also the limit if the row count is unknown.
 	scanPerRow, minSearchTime = 4 * time.Microsecond, 10 * time.Second
 )
 
-// QueueFanOutBackfill stores a backfill of the rows that a change to another table affects (the
+// QueueTouchBackfill stores a backfill of the rows that a change to another table affects (the
 // `touches` setting). If such a backfill of the same table has not started yet, the two are merged,
 // so that many changes need only a few backfills. If the table still has too many backfills, a
 // backfill of all rows is stored instead.
-func QueueFanOutBackfill(ctx context.Context, repo Repository, r Router, query route.FanOutQuery) error {
+func QueueTouchBackfill(ctx context.Context, repo Repository, r Router, query route.TouchQuery) error {
 	if err := repo.CheckNodesSupportBackfills(ctx, true); err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func QueueFanOutBackfill(ctx context.Context, repo Repository, r Router, query r
 			return queueWholeTableBackfills(ctx, repo, r, query)
 		case !ok: // the table's unfinished backfills are paused
 			return fmt.Errorf("cannot queue another backfill of related rows (the touches setting), "+
-				"because %d such backfills of %s are still unfinished", maxFanOutBackfills, query.Table)
+				"because %d such backfills of %s are still unfinished", maxTouchBackfills, query.Table)
 		}
 		if _, err := repo.Save(ctx, bf, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {
 			return err
@@ -50,12 +50,12 @@ func QueueFanOutBackfill(ctx context.Context, repo Repository, r Router, query r
 }
 
 // queueWholeTableBackfills stores a backfill of all rows of query.Table, ignoring query.Where. It
-// does the same for every table that a change to query.Table fans out to.
-func queueWholeTableBackfills(ctx context.Context, repo Repository, r Router, query route.FanOutQuery) error {
-	var all route.FanOutQuerySet
-	all.Add(route.FanOutQuery{Table: query.Table, Through: query.Through})
-	for _, bf := range r.CombineFanOutQueries(&all) {
-		if err := QueueFanOutBackfill(ctx, repo, r, bf); err != nil {
+// does the same for every table that a change to query.Table touches.
+func queueWholeTableBackfills(ctx context.Context, repo Repository, r Router, query route.TouchQuery) error {
+	var all route.TouchQuerySet
+	all.Add(route.TouchQuery{Table: query.Table, Through: query.Through})
+	for _, bf := range r.CombineTouchQueries(&all) {
+		if err := QueueTouchBackfill(ctx, repo, r, bf); err != nil {
 			return fmt.Errorf("queuing a backfill of all rows of %s: %w", bf.Table, err)
 		}
 	}
@@ -65,14 +65,14 @@ func queueWholeTableBackfills(ctx context.Context, repo Repository, r Router, qu
 // mergeQueryIntoPendingBackfill returns a backfill that republishes the rows that query selects. If
 // a similar backfill has not started yet, the result is that backfill, with the query's WHERE
 // condition ORed in. Otherwise the result is a new backfill, and the bool is false if the table
-// already has maxFanOutBackfills unfinished ones.
+// already has maxTouchBackfills unfinished ones.
 //
 // The caller must save the result even if its condition is unchanged, to detect a race. A worker
 // may be starting that backfill right now, and may read the rows too early to see the change behind
 // query. The worker saves the backfill when starting it, so the two saves conflict: one fails with
 // ErrChanged and is retried.
-func mergeQueryIntoPendingBackfill(all []Backfill, query route.FanOutQuery) (Backfill, bool) {
-	count, added := 0, Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Why: FanOut, State: Running}
+func mergeQueryIntoPendingBackfill(all []Backfill, query route.TouchQuery) (Backfill, bool) {
+	count, added := 0, Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Why: Touch, State: Running}
 	for _, bf := range all {
 		if !bf.canMergeWith(&added) || bf.hasEnded() {
 			continue
@@ -86,14 +86,14 @@ func mergeQueryIntoPendingBackfill(all []Backfill, query route.FanOutQuery) (Bac
 		}
 		return bf, true
 	}
-	return added, count < maxFanOutBackfills
+	return added, count < maxTouchBackfills
 }
 
-// canMergeWith reports whether two backfills can be merged into one. Both must be fan-out backfills
+// canMergeWith reports whether two backfills can be merged into one. Both must be touch backfills
 // of the same table, with the same Through setting. Either both or neither must have a WHERE
 // condition.
 func (b *Backfill) canMergeWith(other *Backfill) bool {
-	return b.Why == FanOut && other.Why == FanOut && b.Table == other.Table && b.Through == other.Through && b.isFanOutWithWhereClause() == other.isFanOutWithWhereClause()
+	return b.Why == Touch && other.Why == Touch && b.Table == other.Table && b.Through == other.Through && b.isTouchWithWhereClause() == other.isTouchWithWhereClause()
 }
 
 // shouldUseIndexScan reports whether the query for the next page should use a database index for
@@ -101,14 +101,14 @@ func (b *Backfill) canMergeWith(other *Backfill) bool {
 // remaining matches to do so. With very many matches, these queries soon cost more in total than
 // one table scan. The backfill then switches to a scan from its last key.
 func (b *activeBackfill) shouldUseIndexScan() bool {
-	return b.isFanOutWithWhereClause() && b.indexQueryTime <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
+	return b.isTouchWithWhereClause() && b.indexQueryTime <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
 }
 
-// isCausedByWhereClause reports whether a read failed because of the WHERE condition of a fan-out
+// isCausedByWhereClause reports whether a read failed because of the WHERE condition of a touch
 // backfill. It tests whether the table can be read without the condition.
 func (w *worker) isCausedByWhereClause(ctx context.Context, bf *Backfill, err error) bool {
 	var readErr readError
-	if !bf.isFanOutWithWhereClause() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
+	if !bf.isTouchWithWhereClause() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
 		return false
 	}
 	_, err = w.copier.estimateRowCount(ctx, bf.Table)
@@ -127,10 +127,10 @@ func (w *worker) fallBackToWholeTableBackfill(ctx context.Context, b *activeBack
 		What: fmt.Sprintf("all rows of the table are resent, "+
 			"because the query for the related rows (touches setting, WHERE %s) failed", human.Abbreviate(b.Where, 100)), Err: why, Fix: fix,
 	}
-	err := queueWholeTableBackfills(ctx, w.Repository, w.Router, route.FanOutQuery{Table: b.Table, Through: b.Through})
+	err := queueWholeTableBackfills(ctx, w.Repository, w.Router, route.TouchQuery{Table: b.Table, Through: b.Through})
 	if err == nil {
 		level := slog.LevelWarn
-		if w.schedule.hasFailedFanOutBackfill(b.Table) { // there may be several a second
+		if w.schedule.hasFailedTouchBackfill(b.Table) { // there may be several a second
 			level = slog.LevelDebug
 		}
 		w.Logger.Log(ctx, level, "the query for related rows (touches setting) failed", "table", b.Table, "err", fault)
@@ -145,25 +145,25 @@ func (w *worker) fallBackToWholeTableBackfill(ctx context.Context, b *activeBack
 	}
 }
 
-// hasFailedFanOutBackfill reports whether the table already has a failed fan-out backfill, which
+// hasFailedTouchBackfill reports whether the table already has a failed touch backfill, which
 // fallBackToWholeTableBackfill leaves behind for the status to show.
-func (s *schedule) hasFailedFanOutBackfill(table string) bool {
+func (s *schedule) hasFailedTouchBackfill(table string) bool {
 	for _, b := range s.backfills {
-		if b.Why == FanOut && b.State == Failed && b.Table == table {
+		if b.Why == Touch && b.State == Failed && b.Table == table {
 			return true
 		}
 	}
 	return false
 }
 
-// buildFanOutMessages builds an update message for each row of a page. The rows are republished
+// buildTouchMessages builds an update message for each row of a page. The rows are republished
 // because another table has changed. They may in turn affect a third table, as in image -> variant
 // -> product. The function then also builds the messages for the third table, or queues a backfill
 // of it.
-func (c *copier) buildFanOutMessages(ctx context.Context, bf *Backfill, p *pageBuffer) error {
+func (c *copier) buildTouchMessages(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	add := c.Router.Append
 	if bf.Through {
-		add = c.Router.AppendFanOutMessages
+		add = c.Router.AppendTouchMessages
 	}
 	var err error
 	for i := range p.batch.Changes {
@@ -173,8 +173,8 @@ func (c *copier) buildFanOutMessages(ctx context.Context, bf *Backfill, p *pageB
 			return err
 		}
 	}
-	for _, l := range c.Router.CombineFanOutQueries(&p.buf.TouchQueries) {
-		if err := QueueFanOutBackfill(ctx, c.Repository, c.Router, l); err != nil {
+	for _, l := range c.Router.CombineTouchQueries(&p.buf.TouchQueries) {
+		if err := QueueTouchBackfill(ctx, c.Repository, c.Router, l); err != nil {
 			return fmt.Errorf("queuing a backfill of the related rows (touches setting) in %s: %w", l.Table, err)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // A row that was read before the second touch may have a message that is older than the touch.
-func TestFanOutBackfill_ResendsRowsIfTriggeredAgainMidway(t *testing.T) {
+func TestTouchBackfill_ResendsRowsIfTriggeredAgainMidway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(2000)
 		w.perRow = time.Millisecond
@@ -47,7 +47,7 @@ func TestFanOutBackfill_ResendsRowsIfTriggeredAgainMidway(t *testing.T) {
 	})
 }
 
-func TestFanOutBackfill_StartsOnWakeSignalWithoutWaitingForNextPoll(t *testing.T) {
+func TestTouchBackfill_StartsOnWakeSignalWithoutWaitingForNextPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, wake := newSimulation(3), make(chan struct{}, 1)
 		end := w.run(t, func(c *backfill.Config) { c.Wake = wake })
@@ -60,7 +60,7 @@ func TestFanOutBackfill_StartsOnWakeSignalWithoutWaitingForNextPoll(t *testing.T
 }
 
 // A counter that is updated all the time touches the same rows again and again.
-func TestFanOutBackfill_FinishesEvenIfTriggeredAgainContinuously(t *testing.T) {
+func TestTouchBackfill_FinishesEvenIfTriggeredAgainContinuously(t *testing.T) {
 	for name, where := range map[string]string{"some rows": "(category = 5)", "all rows": ""} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -89,7 +89,7 @@ func TestFanOutBackfill_FinishesEvenIfTriggeredAgainContinuously(t *testing.T) {
 
 // One value that the server cannot compare makes it reject the whole condition, including the parts
 // from other changes.
-func TestFanOutBackfill_SendsWholeTableIfWhereClauseIsInvalid(t *testing.T) {
+func TestTouchBackfill_SendsWholeTableIfWhereClauseIsInvalid(t *testing.T) {
 	for name, refusal := range map[string]error{"refused": &kafkasync.Fault{Class: kafkasync.Stop, What: "no such column"}, "failing": errors.New("raised by a function")} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -117,7 +117,7 @@ func TestFanOutBackfill_SendsWholeTableIfWhereClauseIsInvalid(t *testing.T) {
 	}
 }
 
-func TestFanOutBackfill_MissingPrivilegeIsNotReportedAsBadWhereClause(t *testing.T) {
+func TestTouchBackfill_MissingPrivilegeIsNotReportedAsBadWhereClause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(3)
 		w.refused = "(id IN (SELECT item FROM tags))"
@@ -131,11 +131,11 @@ func TestFanOutBackfill_MissingPrivilegeIsNotReportedAsBadWhereClause(t *testing
 	})
 }
 
-func TestFanOutBackfill_QueuesOneWholeTableBackfillIfTooManyArePending(t *testing.T) {
+func TestTouchBackfill_QueuesOneWholeTableBackfillIfTooManyArePending(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(3)
 		for range 20 {
-			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: 100, Table: items, Where: "x", Why: backfill.FanOut, State: backfill.Canceled})
+			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: 100, Table: items, Where: "x", Why: backfill.Touch, State: backfill.Canceled})
 		}
 		for n := range 20 {
 			w.touch(t, fmt.Sprintf("(category = %0*d)", 20<<10, n))
@@ -156,7 +156,7 @@ func TestFanOutBackfill_QueuesOneWholeTableBackfillIfTooManyArePending(t *testin
 	})
 }
 
-func TestFanOutBackfill_MergesNewRequestsWhileTableIsUnreadable(t *testing.T) {
+func TestTouchBackfill_MergesNewRequestsWhileTableIsUnreadable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(3)
 		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items may not be read"}
@@ -174,7 +174,7 @@ func TestFanOutBackfill_MergesNewRequestsWhileTableIsUnreadable(t *testing.T) {
 
 // For each page, the database searches all remaining rows. Switching to a scan relieves a busy
 // server.
-func TestFanOutBackfill_SwitchesToTableScanOnceIndexScansTakeTooLong(t *testing.T) {
+func TestTouchBackfill_SwitchesToTableScanOnceIndexScansTakeTooLong(t *testing.T) {
 	for search, want := range map[time.Duration]int{40 * time.Second: 1, 4 * time.Second: 3, 10 * time.Millisecond: 11} {
 		t.Run(search.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

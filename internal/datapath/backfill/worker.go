@@ -30,16 +30,16 @@ type worker struct {
 
 	schedule *schedule
 	copier   *copier
-	// unindexed holds the tables on which a fan-out query has timed out. Such a query selects the
+	// unindexed holds the tables on which a touch query has timed out. Such a query selects the
 	// rows affected by a change to another table. The value is the earliest time to try another
-	// fan-out query on the table; see handlePageTimeout.
+	// touch query on the table; see handlePageTimeout.
 	unindexed map[string]time.Time
 }
 
 // runOneTurn reads and publishes the rows of one backfill for about a second. If that fails, it
 // decides whether and when the backfill is retried.
 func (w *worker) runOneTurn(ctx context.Context, b *activeBackfill) {
-	if w.fanOutQueryRecentlyTimedOut(&b.Backfill) {
+	if w.touchQueryRecentlyTimedOut(&b.Backfill) {
 		w.fallBackToWholeTableBackfill(ctx, b, errSlow, missingIndexAdvice(b.Table))
 		return
 	}
@@ -119,12 +119,12 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 		after, b.limit = w.Timing.RetryRefusedAfter, minRows
 	}
 	b.notBefore = time.Now().Add(after)
-	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.isFanOutWithWhereClause() {
+	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.isTouchWithWhereClause() {
 		// Do not save the fault to Raft if it is already there.
 		//
-		// Do not save a table lock error for a fan-out backfill either. With a saved error, each
+		// Do not save a table lock error for a touch backfill either. With a saved error, each
 		// further change would start its own backfill, instead of joining the one that waits behind
-		// b; see mustWaitForRunningFanOut.
+		// b; see mustWaitForRunningTouch.
 		return
 	}
 	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)
@@ -212,8 +212,8 @@ func (w *worker) startBackfill(ctx context.Context, b *activeBackfill) error {
 	if b.Why != Refresh { // each round of a refresh begins when it is due
 		b.Began = time.Now()
 	}
-	if b.Why == FanOut {
-		// Record in Raft that the backfill has started, so that QueueFanOutBackfill stops adding
+	if b.Why == Touch {
+		// Record in Raft that the backfill has started, so that QueueTouchBackfill stops adding
 		// WHERE conditions to it. Each added condition would restart the backfill, which might then
 		// never finish.
 		return w.schedule.saveProgress(ctx, b, nil)

@@ -12,24 +12,25 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// trackedIndexes holds all indexes, live or being built, that the pipeline currently keeps up to
-// date, and the tables that each one depends on. It is immutable once it is stored in the Tracker.
-type trackedIndexes struct {
+// trackedGenerations holds all generations, live or being built, that the pipeline currently keeps
+// up to date, and the tables that each one depends on. It is immutable once it is stored in the
+// Tracker.
+type trackedGenerations struct {
 	generations     []Generation
-	byGroup         map[string]*trackedIndex
+	byGroup         map[string]*trackedGeneration
 	byTable         map[string][]*tableDependency
 	builtAt         time.Time
-	rootDefinitions map[string]source.Description // definitions of the indexes' root tables, by name
-	// describeFailed is set if the definition of an index's root table (one document per row) could
-	// not be read. No messages can be built for that index until a retry succeeds, so each change
-	// requests a reconciliation of the whole index instead.
+	rootDefinitions map[string]source.Description // definitions of the generations' root tables, by name
+	// describeFailed is set if the definition of a generation's root table (one document per row)
+	// could not be read. No messages can be built for that generation until a retry succeeds, so
+	// each change requests a reconciliation of the whole generation instead.
 	describeFailed bool
-	partial        bool // the pipeline has stopped, or does not capture all that the indexes need
+	partial        bool // the pipeline has stopped, or does not capture all that the generations need
 }
 
-// trackedIndex is one index of a store, live or being built, with the state that is shared by all
-// tables that the index depends on.
-type trackedIndex struct {
+// trackedGeneration is one generation of a store, live or being built, with the state that is
+// shared by all tables that the generation depends on.
+type trackedGeneration struct {
 	Generation
 
 	reconciliationJobs jobGroup
@@ -40,12 +41,13 @@ type trackedIndex struct {
 	streamBuilder, workerBuilder *route.UpdateMessageBuilder
 }
 
-// tableDependency says how a change to one table is mapped to the affected documents of one index.
+// tableDependency says how a change to one table is mapped to the affected documents of one
+// generation.
 type tableDependency struct {
 	table      string
 	reads      source.Reads
-	lookup     *source.Lookup // nil: a change requests a reconciliation of the whole index
-	index      *trackedIndex
+	lookup     *source.Lookup // nil: a change requests a reconciliation of the whole generation
+	index      *trackedGeneration
 	lookupJobs jobGroup
 
 	// layout, now and old are used only by the goroutine that publishes the change stream.
@@ -65,7 +67,7 @@ func (e *tableDependency) joinColumns() []string {
 // set the field tableDependency.index.
 //
 // A table that cannot be captured is left out. Its changes are found by regularly comparing the
-// whole index with the query.
+// whole generation with the query.
 func tableDependenciesOf(rules *route.Router, index *Generation) (all []*tableDependency) {
 	if index.Trace == nil {
 		return nil
@@ -83,11 +85,11 @@ func tableDependenciesOf(rules *route.Router, index *Generation) (all []*tableDe
 			switch l := &d.Lookups[j]; {
 			case root.Tombstones:
 				// The documents' topic uses tombstones, so a change to a joined table reconciles
-				// the whole index instead of republishing the affected rows. A republished row
+				// the whole generation instead of republishing the affected rows. A republished row
 				// could arrive after the tombstone for its deletion, and so reappear in a compacted
 				// topic.
 				all = append(all, &tableDependency{table: d.Table, reads: d.WatchedColumns(l.Reads)})
-			case !rules.FanOutRuleCoversJoin(d.Table, index.Table, index.Trace.Key, l):
+			case !rules.TouchRuleCoversJoin(d.Table, index.Table, index.Trace.Key, l):
 				all = append(all, &tableDependency{table: d.Table, reads: d.WatchedColumns(l.Reads), lookup: l})
 			}
 		}
@@ -95,14 +97,14 @@ func tableDependenciesOf(rules *route.Router, index *Generation) (all []*tableDe
 	return all
 }
 
-// buildTrackedIndexes builds the state for mapping row changes to the documents of the given
-// indexes. It reuses the table definitions in before, the previous state, which is nil after a
+// buildTrackedGenerations builds the state for mapping row changes to the documents of the given
+// generations. It reuses the table definitions in before, the previous state, which is nil after a
 // pipeline start.
-func (t *Tracker) buildTrackedIndexes(ctx context.Context, generations []Generation, before *trackedIndexes) *trackedIndexes {
-	made := &trackedIndexes{generations: generations, byGroup: map[string]*trackedIndex{}, byTable: map[string][]*tableDependency{}}
+func (t *Tracker) buildTrackedGenerations(ctx context.Context, generations []Generation, before *trackedGenerations) *trackedGenerations {
+	made := &trackedGenerations{generations: generations, byGroup: map[string]*trackedGeneration{}, byTable: map[string][]*tableDependency{}}
 	made.rootDefinitions = t.describeRootTables(ctx, generations, before)
 	for i := range generations {
-		f, edges := &trackedIndex{Generation: generations[i]}, tableDependenciesOf(t.cfg.Router, &generations[i])
+		f, edges := &trackedGeneration{Generation: generations[i]}, tableDependenciesOf(t.cfg.Router, &generations[i])
 		f.reconciliationJobs, made.byGroup[f.Group] = jobGroup{index: f}, f
 		if anyHasLookup(edges) {
 			if err := t.createMessageBuilders(ctx, f, made.rootDefinitions); err != nil && ctx.Err() == nil {
@@ -126,10 +128,10 @@ func anyHasLookup(edges []*tableDependency) bool {
 }
 
 // describeRootTables returns the definitions of the tables whose rows become the
-// documents of the given search indexes. For an unchanged index, it reuses the previous definition.
-// It reads all other definitions from the database in one call, because each call costs a
-// connection.
-func (t *Tracker) describeRootTables(ctx context.Context, generations []Generation, before *trackedIndexes) map[string]source.Description {
+// documents of the given generations. For an unchanged generation, it reuses the previous
+// definition. It reads all other definitions from the database in one call, because each call costs
+// a connection.
+func (t *Tracker) describeRootTables(ctx context.Context, generations []Generation, before *trackedGenerations) map[string]source.Description {
 	described := map[string]source.Description{}
 	var changed []string
 	for i := range generations {
@@ -138,7 +140,7 @@ func (t *Tracker) describeRootTables(ctx context.Context, generations []Generati
 			continue
 		}
 		if before != nil {
-			if same := before.byGroup[gen.Group]; same != nil && same.streamBuilder != nil && sameIndexGeneration(same.Generation, *gen) {
+			if same := before.byGroup[gen.Group]; same != nil && same.streamBuilder != nil && sameGeneration(same.Generation, *gen) {
 				described[gen.Table] = before.rootDefinitions[gen.Table]
 				continue
 			}
@@ -159,7 +161,7 @@ func (t *Tracker) describeRootTables(ctx context.Context, generations []Generati
 	return described
 }
 
-func (t *Tracker) createMessageBuilders(ctx context.Context, index *trackedIndex, described map[string]source.Description) error {
+func (t *Tracker) createMessageBuilders(ctx context.Context, index *trackedGeneration, described map[string]source.Description) error {
 	if _, known := described[index.Table]; !known {
 		found, err := t.cfg.Database.Describe(ctx, []string{index.Table})
 		if err != nil {
@@ -177,7 +179,7 @@ func (t *Tracker) createMessageBuilders(ctx context.Context, index *trackedIndex
 }
 
 // HandleDDL implements pipeline.Dependents. For each store that reads an altered table, it requests
-// a reconciliation: a full comparison of the index with the query.
+// a reconciliation: a full comparison of the generation with the query.
 //
 // Each request names a commit, normally the DDL's, and the reconciliation waits until that commit
 // is visible. A batch's DDL is handled before its row changes, so an older row change may put its
@@ -198,7 +200,7 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 	}
 }
 
-// readsTable reports whether the query of this index generation is known to read a table.
+// readsTable reports whether the query of this generation is known to read a table.
 func (gen *Generation) readsTable(table string) bool {
 	named := func(d source.Dependency) bool { return d.Table == table }
 	return table == gen.Table || gen.Trace != nil && slices.ContainsFunc(gen.Trace.Tables, named)
@@ -206,7 +208,7 @@ func (gen *Generation) readsTable(table string) bool {
 
 // AppendDocumentMessages implements pipeline.Dependents. If the changed row contains the keys of
 // the affected documents, it appends a message for each. Otherwise it queues a query for those
-// documents or, if they cannot be found that way, a reconciliation of the whole index.
+// documents or, if they cannot be found that way, a reconciliation of the whole generation.
 func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message {
 	for _, e := range t.tracked.Load().byTable[c.Table.Name] {
 		if e.layout.table != c.Table {

@@ -35,11 +35,11 @@ func TestHandleDDL_ReconcilesOnlyIndexesThatHaveStartedLoading(t *testing.T) {
 
 func TestTracker_HandlesUpdateWhoseOldAndNewRowsOnlyLookEqual(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		touch := route.FanOutRule{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: []string{"name"}}
+		touch := route.TouchRule{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: []string{"name"}}
 		update := &source.Change{Table: tableOf(variants), Op: kafkasync.Updated, Old: row("1 7 0 0"), New: row("1 7 0 0"), Concealed: true}
 		update.Table.PrimaryKey = []string{"id"}
-		touching := newTrackerFixture(t, route.Rule{Match: products}, route.Rule{Match: variants, Touches: []route.FanOutRule{touch}})
-		if _, err := touching.router.AppendFanOutMessages(nil, &touching.buf, update); err != nil || len(touching.router.CombineFanOutQueries(&touching.buf.TouchQueries)) != 1 {
+		touching := newTrackerFixture(t, route.Rule{Match: products}, route.Rule{Match: variants, Touches: []route.TouchRule{touch}})
+		if _, err := touching.router.AppendTouchMessages(nil, &touching.buf, update); err != nil || len(touching.router.CombineTouchQueries(&touching.buf.TouchQueries)) != 1 {
 			t.Errorf("got %v, want that a touch in place of the lookup follows a concealed update", err)
 		}
 

@@ -15,34 +15,34 @@ const (
 	// rows in the batch, and maxCommits the transactions that they come from.
 	maxRows, maxCommits = 1000, 1000
 	// maxBytes limits the memory of the queue. When the queue is full, a changed row is not queued,
-	// and the whole index is reconciled with the database instead.
+	// and the whole generation is reconciled with the database instead.
 	maxBytes = 64 << 20
 	// rowOverhead is the estimated memory of a queued row, excluding its values. commitBytes is the
 	// estimated memory of a queued commit.
 	rowOverhead, commitBytes = 48, 96
 	// maxWait limits how long a lookup (a query for the documents that a change affects) may be
 	// queued or running, and thus how long it holds back the checkpoint. After maxWait, a
-	// reconciliation of the whole index replaces the lookup.
+	// reconciliation of the whole generation replaces the lookup.
 	maxWait = time.Minute
 )
 
-// jobGroup is the state shared by the queued jobs that do the same work for the same index. Either
-// they all run the same query for affected documents, or they all request a reconciliation of the
-// whole index. queue.mu guards open and the fields below it.
+// jobGroup is the state shared by the queued jobs that do the same work for the same generation.
+// Either they all run the same query for affected documents, or they all request a reconciliation
+// of the whole generation. queue.mu guards open and the fields below it.
 type jobGroup struct {
-	index  *trackedIndex
+	index  *trackedGeneration
 	table  string
 	lookup *source.Lookup // nil: the jobs request a reconciliation
 
 	open    *job      // the job that still accepts rows, or nil
 	readyAt time.Time // no job starts earlier, unless it has expired
 	// The query for affected documents has failed, and is not used before suspendedUntil. Until
-	// then, a change requests a reconciliation of the whole index instead.
+	// then, a change requests a reconciliation of the whole generation instead.
 	suspendedUntil time.Time
 }
 
 // job is one unit of queued work: either a batch of changed rows whose affected documents must be
-// queried, or a request to reconcile a whole index with the database.
+// queried, or a request to reconcile a whole generation with the database.
 type job struct {
 	id      uint64
 	group   *jobGroup
@@ -110,16 +110,16 @@ func (q *queue) addChangedRow(l *jobGroup, commit source.Commit, inputs []source
 	j.bytes, q.bytes = j.bytes+size, q.bytes+size
 }
 
-// addReconciliation queues a request to compare a whole index with its query and fix the
+// addReconciliation queues a request to compare a whole generation with its query and fix the
 // differences. The reason shown to operators is table followed by whatHappened, as in "public.tags
 // was truncated".
-func (q *queue) addReconciliation(index *trackedIndex, commit source.Commit, table, whatHappened string) {
+func (q *queue) addReconciliation(index *trackedGeneration, commit source.Commit, table, whatHappened string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.addReconciliationLocked(index, commit, table, whatHappened)
 }
 
-func (q *queue) addReconciliationLocked(index *trackedIndex, commit source.Commit, table, whatHappened string) {
+func (q *queue) addReconciliationLocked(index *trackedGeneration, commit source.Commit, table, whatHappened string) {
 	if index.reconciliationJobs.open == nil {
 		q.startNewJob(&index.reconciliationJobs).why = table + " " + whatHappened
 	}
@@ -143,7 +143,7 @@ func (q *queue) wakeWorker() {
 	}
 }
 
-// expediteReconciliations lets the worker write the queued requests for reconciling an index
+// expediteReconciliations lets the worker write the queued requests for reconciling a generation
 // to Raft at once, without the usual pause between two requests.
 func (q *queue) expediteReconciliations() {
 	q.mu.Lock()
@@ -198,7 +198,7 @@ func (q *queue) postponeJobGroup(l *jobGroup, d time.Duration) {
 
 // suspendFailedLookup temporarily disables a query for affected documents after it has failed.
 // Until suspendFor has elapsed, a change that needs the query requests a reconciliation of the
-// whole index instead.
+// whole generation instead.
 func (q *queue) suspendFailedLookup(l *jobGroup) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -243,7 +243,7 @@ func (q *queue) remove(selected func(*job) bool) {
 
 // removeJobAndEarlierInGroup removes the given job from the queue, along with all earlier jobs that
 // do the same work for the same search index. It is called once Raft holds a request to reconcile
-// the whole index, which makes those jobs unnecessary.
+// the whole generation, which makes those jobs unnecessary.
 func (q *queue) removeJobAndEarlierInGroup(last *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

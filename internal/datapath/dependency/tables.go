@@ -12,10 +12,11 @@ import (
 type Table struct {
 	Name string
 	// Reason says why some changes of the table cannot be mapped to documents, so that only a full
-	// comparison of the index with the query picks them up. It is "" if every change is mapped.
+	// comparison of the generation with the query picks them up. It is "" if every change is
+	// mapped.
 	Reason string
-	// Unseen is set if the pipeline does not see the table's changes. The whole index must then be
-	// compared with the query regularly.
+	// Unseen is set if the pipeline does not see the table's changes. The whole generation must
+	// then be compared with the query regularly.
 	Unseen bool
 	// Ignored are the columns that the query reads and that the table's rule ignores.
 	Ignored []string
@@ -61,8 +62,8 @@ func keyColumnsIfRoot(table, rootTable string, analysis *source.Trace) []string 
 }
 
 // whyNeedsReconciliation returns why some changes of a captured table cannot be mapped to
-// the affected documents, so that the whole index must be compared with the query. It returns "" if
-// all can be mapped.
+// the affected documents, so that the whole generation must be compared with the query. It returns
+// "" if all can be mapped.
 func whyNeedsReconciliation(d *source.Dependency, tombstones bool) string {
 	switch {
 	case d.Untraced != "":
@@ -77,8 +78,8 @@ func whyNeedsReconciliation(d *source.Dependency, tombstones bool) string {
 }
 
 // WhyResultMayChangeUnnoticed returns why a query's result can change unnoticed, for example
-// because the query calls now(). Its index must then be compared with the query over and over. It
-// returns "" if the WAL or binlog shows every change to the result.
+// because the query calls now(). Its generation must then be compared with the query over and over.
+// It returns "" if the WAL or binlog shows every change to the result.
 func WhyResultMayChangeUnnoticed(trace *source.Trace, tables []Table) string {
 	if len(trace.Volatile) > 0 {
 		return trace.Volatile[0]

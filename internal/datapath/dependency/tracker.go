@@ -1,7 +1,8 @@
 // Package dependency keeps a store's documents up to date when a table that the store's query joins
 // changes. For each changed row it finds the affected documents, with a query if necessary (a
 // "lookup"), and publishes a message for each. If the documents cannot be found, it requests a
-// reconciliation: a full comparison of the index with the store's query. It runs inside a pipeline:
+// reconciliation: a full comparison of the generation with the store's query. It runs inside a
+// pipeline:
 //
 //	tracker.go   decides which tables the pipeline captures for stores, and when it restarts
 //	follower.go  turns a changed row or DDL into messages, lookups and reconciliation requests
@@ -10,10 +11,10 @@
 //	sender.go    publishes the results of several lookups together
 //	tables.go    reports whether a table's changes map to documents, for check and status
 //
-// Each message is addressed to a single index, and never causes further lookups, so dependencies
-// may form cycles. The queue is in memory: the pipeline's checkpoint waits until the queue is
-// drained. A lookup that cannot finish in time becomes a reconciliation request in Raft, so no
-// dependency stops a pipeline.
+// Each message is addressed to a single generation, and never causes further lookups, so
+// dependencies may form cycles. The queue is in memory: the pipeline's checkpoint waits until the
+// queue is drained. A lookup that cannot finish in time becomes a reconciliation request in Raft,
+// so no dependency stops a pipeline.
 package dependency
 
 import (
@@ -32,7 +33,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Generation is one build of a store's index, either live or in progress. Each initial load or
+// Generation is one build of a store's documents, either live or in progress. Each initial load or
 // reindex creates a new generation, which then receives the updates that follow.
 type Generation struct {
 	Store, Name string
@@ -44,14 +45,15 @@ type Generation struct {
 
 // Records gives access to the stores' Raft state.
 type Records interface {
-	// Generations returns the indexes of the pipeline's stores that are live or being built, in a
-	// fixed order.
+	// Generations returns the generations of the pipeline's stores that are live or being built, in
+	// a fixed order.
 	Generations() []Generation
 	// Changed returns a channel that is closed when the Raft state of any store next changes.
 	Changed() <-chan struct{}
-	// RequestReconciliation requests a full comparison of an index with its query. The comparison
-	// starts only once the given commit is visible in the database. RequestReconciliation returns
-	// when the request is stored in Raft. It is not an error if the index is no longer in use.
+	// RequestReconciliation requests a full comparison of a generation with its query. The
+	// comparison starts only once the given commit is visible in the database.
+	// RequestReconciliation returns when the request is stored in Raft. It is not an error if the
+	// generation is no longer in use.
 	RequestReconciliation(ctx context.Context, index *Generation, why string, after source.Commit) error
 }
 
@@ -79,7 +81,7 @@ type Config struct {
 type Tracker struct {
 	cfg     Config
 	queue   *queue
-	tracked atomic.Pointer[trackedIndexes] // nil before the first run
+	tracked atomic.Pointer[trackedGenerations] // nil before the first run
 
 	// SelectTablesToCapture sets these each time the pipeline starts.
 	checkpoint func() source.Position
@@ -87,14 +89,14 @@ type Tracker struct {
 }
 
 const (
-	// pollInterval is the minimum time between two checks for added or removed indexes.
+	// pollInterval is the minimum time between two checks for added or removed generations.
 	pollInterval = 200 * time.Millisecond
 	// describeInterval is the pause before a failed read of a table's definition is retried.
 	describeInterval = 10 * time.Second
-	// Capturing more tables for a new index requires a pipeline restart. Those tables are known
-	// only once the index's query has been analyzed. To restart only once for several new indexes,
-	// the pipeline waits until analysisQuietPeriod passes without another analysis finishing. It
-	// waits at most maxAnalysisWait in total.
+	// Capturing more tables for a new generation requires a pipeline restart. Those tables are
+	// known only once the generation's query has been analyzed. To restart only once for several
+	// new generations, the pipeline waits until analysisQuietPeriod passes without another analysis
+	// finishing. It waits at most maxAnalysisWait in total.
 	analysisQuietPeriod, maxAnalysisWait = 2 * time.Second, 10 * time.Second
 )
 
@@ -130,9 +132,9 @@ func (t *Tracker) SelectTablesToCapture(ctx context.Context, run pipeline.StoreC
 	if !run.HasSkippedChanges() {
 		return nil
 	}
-	// The pipeline has skipped part of the WAL or binlog, so request a reconciliation of each index
-	// that depends on joined tables. HandleMissedChanges normally does this, but is not called
-	// after a skip: the Raft state machine records the skipped changes directly.
+	// The pipeline has skipped part of the WAL or binlog, so request a reconciliation of each
+	// generation that depends on joined tables. HandleMissedChanges normally does this, but is not
+	// called after a skip: the Raft state machine records the skipped changes directly.
 	for i := range generations {
 		if gen := &generations[i]; len(tableDependenciesOf(t.cfg.Router, gen)) > 0 {
 			if err := t.cfg.Records.RequestReconciliation(ctx, gen, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {
@@ -154,7 +156,7 @@ func isCaptured(covered []source.Coverage, table string) bool {
 }
 
 // TablesNeededByStores returns the tables and columns that must be captured to keep the given
-// indexes up to date, besides those of the configured rules. cluster is the kafkasync cluster's
+// generations up to date, besides those of the configured rules. cluster is the kafkasync cluster's
 // name from the config file, and becomes part of the topic names.
 func TablesNeededByStores(cluster string, rules *route.Router, generations []Generation) route.StoreRequirements {
 	needs := route.StoreRequirements{Rule: route.DefaultRuleForStoreTables(cluster), Reads: map[string]source.Reads{}}
@@ -200,8 +202,9 @@ func WriteOnlyDestinationTables(rules *route.Router, targets []string, generatio
 }
 
 // pipelineNeedsRestart reports whether the pipeline must capture a different set of tables or
-// columns for the given indexes. An unneeded table causes a restart only after the queries of all
-// indexes have been analyzed, because a new index usually needs the same tables as its predecessor.
+// columns for the given generations. An unneeded table causes a restart only after the queries of
+// all generations have been analyzed, because a new generation usually needs the same tables as its
+// predecessor.
 func (t *Tracker) pipelineNeedsRestart(generations []Generation) bool {
 	has, wants := &t.captured, t.tablesNeededByStores(generations)
 	if !isSubset(wants.Roots, has.Roots) || !isSubset(has.Targets, wants.Targets) {
@@ -228,17 +231,17 @@ func isSubset(some, all []string) bool {
 }
 
 // HandleMissedChanges implements pipeline.Dependents. For each search index that joins a table with
-// missed changes, it requests a full comparison of the index with its query.
+// missed changes, it requests a full comparison of the generation with its query.
 //
 // It returns the missed changes that also need a backfill. A table needs one if a rule in the
-// config file matches it, or if its rows are the documents of an index.
+// config file matches it, or if its rows are the documents of a generation.
 func (t *Tracker) HandleMissedChanges(ctx context.Context, capturedBefore []source.Coverage, gaps []source.Gap) (needBackfill []source.Gap, err error) {
 	generations := t.cfg.Records.Generations()
 	requested := map[string]bool{} // by group
 	for _, g := range gaps {
 		// The rows that existed before the table was first captured are also reported as missed
-		// changes. Ignore them for an index that has not begun loading, because it will read the
-		// current rows anyway.
+		// changes. Ignore them for a generation that has not begun loading, because it will read
+		// the current rows anyway.
 		first, keep := g.Cause == source.CauseInitialSnapshot || !isCaptured(capturedBefore, g.Table), t.matchesConfiguredTableRule(g.Table)
 		for i := range generations {
 			gen := &generations[i]
@@ -266,7 +269,7 @@ func (t *Tracker) HandleMissedChanges(ctx context.Context, capturedBefore []sour
 // because changes keep arriving until the restart.
 func (t *Tracker) BeginTracking(ctx context.Context) {
 	generations := t.cfg.Records.Generations()
-	next := t.buildTrackedIndexes(ctx, generations, nil)
+	next := t.buildTrackedGenerations(ctx, generations, nil)
 	next.partial = t.pipelineNeedsRestart(generations)
 	t.tracked.Store(next)
 }
@@ -283,8 +286,8 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	end(t.watchGenerations(ctx))
 	working.Wait()
 	// The pipeline is stopping. Keep the mapping from changes to documents, because the publisher
-	// may still be routing a batch. Setting the flag below makes TablesTrackedForIndex return nil,
-	// so the leader no longer assumes that this pipeline keeps the search indexes up to date.
+	// may still be routing a batch. Setting the flag below makes TablesTrackedForGeneration return
+	// nil, so the leader no longer assumes that this pipeline keeps the search indexes up to date.
 	last := *t.tracked.Load()
 	last.partial = true
 	t.tracked.Store(&last)
@@ -299,7 +302,7 @@ func (t *Tracker) watchGenerations(ctx context.Context) error {
 		changed := t.cfg.Records.Changed() // before the generations are read, so that no change is missed
 		generations, current := t.cfg.Records.Generations(), t.tracked.Load()
 		switch {
-		case !current.partial && slices.EqualFunc(generations, current.generations, sameIndexGeneration) && !t.destinationTablesChanged(generations) &&
+		case !current.partial && slices.EqualFunc(generations, current.generations, sameGeneration) && !t.destinationTablesChanged(generations) &&
 			(!current.describeFailed || time.Since(current.builtAt) < describeInterval):
 			select {
 			case <-changed:
@@ -313,19 +316,19 @@ func (t *Tracker) watchGenerations(ctx context.Context) error {
 			t.cfg.Logger.InfoContext(ctx, "restarting the pipeline, because the tables or columns that its stores read have changed")
 			return pipeline.ErrRestart
 		default:
-			t.tracked.Store(t.buildTrackedIndexes(ctx, generations, current))
+			t.tracked.Store(t.buildTrackedGenerations(ctx, generations, current))
 		}
 	}
 	return context.Cause(ctx)
 }
 
-func sameIndexGeneration(a, b Generation) bool {
+func sameGeneration(a, b Generation) bool {
 	return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace)
 }
 
-// awaitQueryAnalysis waits briefly until it is known which tables the queries of new indexes
-// read, so that a single pipeline start can capture all those tables. It returns the indexes that
-// are live or being built after the wait.
+// awaitQueryAnalysis waits briefly until it is known which tables the queries of new generations
+// read, so that a single pipeline start can capture all those tables. It returns the generations
+// that are live or being built after the wait.
 func (t *Tracker) awaitQueryAnalysis(ctx context.Context, generations []Generation) []Generation {
 	untraced := func(gen Generation) bool { return gen.Trace == nil && !gen.Started }
 	began := time.Now()
@@ -333,17 +336,17 @@ func (t *Tracker) awaitQueryAnalysis(ctx context.Context, generations []Generati
 		if !wait.For(ctx, pollInterval/4) {
 			break
 		}
-		if now := t.cfg.Records.Generations(); !slices.EqualFunc(now, generations, sameIndexGeneration) {
+		if now := t.cfg.Records.Generations(); !slices.EqualFunc(now, generations, sameGeneration) {
 			generations, changed = now, time.Now()
 		}
 	}
 	return generations
 }
 
-// TablesTrackedForIndex returns the tables and columns that the running pipeline tracks for the
-// index with the given consumer group, and since when. It returns nil if the pipeline is not
-// mapping changes to that index's documents.
-func (t *Tracker) TablesTrackedForIndex(consumerGroup string) (*source.Trace, time.Time) {
+// TablesTrackedForGeneration returns the tables and columns that the running pipeline tracks for
+// the generation with the given consumer group, and since when. It returns nil if the pipeline is
+// not mapping changes to that generation's documents.
+func (t *Tracker) TablesTrackedForGeneration(consumerGroup string) (*source.Trace, time.Time) {
 	current := t.tracked.Load()
 	if current == nil || current.partial {
 		return nil, time.Time{}

@@ -19,11 +19,11 @@ import (
 func TestRowChange_RepublishesAffectedDocumentsOrRequestsFullIndexComparison(t *testing.T) {
 	const c, u, d = kafkasync.Created, kafkasync.Updated, kafkasync.Deleted
 	touch := func(changed ...string) []route.Rule {
-		to := route.FanOutRule{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: changed}
-		return []route.Rule{{Match: products}, {Match: variants, Touches: []route.FanOutRule{to}}}
+		to := route.TouchRule{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: changed}
+		return []route.Rule{{Match: products}, {Match: variants, Touches: []route.TouchRule{to}}}
 	}
 	where := func(condition string) []route.Rule {
-		return []route.Rule{{Match: products}, {Match: categories, Touches: []route.FanOutRule{{Table: products, Where: condition, Changed: []string{"name"}}}}}
+		return []route.Rule{{Match: products}, {Match: categories, Touches: []route.TouchRule{{Table: products, Where: condition, Changed: []string{"name"}}}}}
 	}
 	for _, tt := range []struct {
 		name     string
@@ -83,13 +83,13 @@ func TestTracker_SendsUpdatesToNewlyAddedSearchIndexWithoutPipelineRestart(t *te
 		r.with(func() {
 			r.generations = append(r.generations, dependency.Generation{Group: "b", Table: products, Trace: shopTrace()})
 		})
-		if trace, _ := r.TablesTrackedForIndex("b"); trace != nil {
+		if trace, _ := r.TablesTrackedForGeneration("b"); trace != nil {
 			t.Error("the new fill is followed before the tracker has seen it")
 		}
 		r.pass(time.Second)
 		direct := slices.Concat(r.change(tableOf(variants), kafkasync.Created, "", "1 7 0 0", "x"), r.change(tableOf(variants), kafkasync.Created, "", "2 7 0 0", "x"))
 		r.has("messages of a transaction", &direct, "7 for a", "7 for b")
-		if trace, _ := r.TablesTrackedForIndex("b"); trace == nil || len(r.ended) > 0 {
+		if trace, _ := r.TablesTrackedForGeneration("b"); trace == nil || len(r.ended) > 0 {
 			t.Errorf("got the trace %v and %d ended runs, want that the same run follows the new fill", trace, len(r.ended))
 		}
 	})
@@ -230,7 +230,7 @@ func TestTracker_CapturesTableWhileStoreNeedsIt(t *testing.T) {
 			if got := len(r.ended) > 0; got != restarts || got && !errors.Is(<-r.ended, pipeline.ErrRestart) {
 				t.Fatalf("got an ended run: %t, want a restart: %t", got, restarts)
 			}
-			if followed, _ := r.TablesTrackedForIndex("a"); restarts && followed != nil {
+			if followed, _ := r.TablesTrackedForGeneration("a"); restarts && followed != nil {
 				t.Error("the fill is followed between two runs")
 			}
 			if restarts {

@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// requestInterval is the minimum time between two requests to reconcile the same index with the
-	// database. Each request is a write to the Raft log.
+	// requestInterval is the minimum time between two requests to reconcile the same generation
+	// with the database. Each request is a write to the Raft log.
 	requestInterval = time.Second
 	// retryAfter is the delay before a query for affected documents is retried after a transient
 	// error, such as a lost connection.
 	retryAfter = time.Second
 	// suspendFor is how long a query for affected documents stays disabled after it was rejected by
-	// the server or timed out. Meanwhile changes cause a reconciliation of the whole index.
+	// the server or timed out. Meanwhile changes cause a reconciliation of the whole generation.
 	suspendFor = time.Minute
 	// If a lookup query scans a whole table, its next run is delayed by scanDelayFactor times the
 	// duration of the scan. Such a lookup thus uses a connection only 5% of the time, as a
@@ -44,7 +44,7 @@ type worker struct {
 	messages []kafkasync.Message // found by the running lookup, and not published yet
 }
 
-// run runs the queued jobs until ctx ends, or until a request to reconcile an index cannot be
+// run runs the queued jobs until ctx ends, or until a request to reconcile a generation cannot be
 // written to Raft.
 func (w *worker) run(ctx context.Context) error {
 	defer func() {
@@ -86,8 +86,8 @@ func (w *worker) waitForNewJobOrDeadline(ctx context.Context, until time.Time) {
 	}
 }
 
-// replaceJobsWithReconciliation stores in Raft a request to compare j's whole index with its query.
-// It then removes j and the earlier jobs of j's group, which the request makes unnecessary.
+// replaceJobsWithReconciliation stores in Raft a request to compare j's whole generation with its
+// query. It then removes j and the earlier jobs of j's group, which the request makes unnecessary.
 func (w *worker) replaceJobsWithReconciliation(ctx context.Context, j *job, why string) error {
 	gen := &j.group.index.Generation
 	if err := w.records.RequestReconciliation(ctx, gen, why, j.commits[len(j.commits)-1]); err != nil {
@@ -99,8 +99,8 @@ func (w *worker) replaceJobsWithReconciliation(ctx context.Context, j *job, why 
 
 // republishAffectedDocuments finds the documents affected by a job's changed rows, and publishes a
 // message for each. After a transient error, the job stays in the queue for a retry. After any
-// other error, or once the job is overdue, a reconciliation of the whole index replaces all queued
-// jobs for the same query.
+// other error, or once the job is overdue, a reconciliation of the whole generation replaces all
+// queued jobs for the same query.
 func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 	l := j.group
 	if !time.Now().Before(j.deadline()) {

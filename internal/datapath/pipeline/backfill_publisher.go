@@ -42,12 +42,12 @@ type BackfillPublisher struct {
 	tombstones      *recentTombstones
 	recentlyChanged *recentlyChangedRows
 	status          *Status
-	topicIDs        map[string]string // see newRedeliveryTopicRegistry
+	topicIDs        map[string]string // see newDelayedTopicRegistry
 	fail            func(error)       // ends the run
 
-	sink             sink.Sink                     // opened for the first page
-	redeliveryTopics *redeliveryTopicRegistry      // uses sink
-	parts            [maxParts][]kafkasync.Message // reused
+	sink          sink.Sink                     // opened for the first page
+	delayedTopics *delayedTopicRegistry         // uses sink
+	parts         [maxParts][]kafkasync.Message // reused
 }
 
 func (p *Pipeline) newBackfillPublisher(lease Lease, stream *publisher, topicIDs map[string]string, fail func(error)) *BackfillPublisher {
@@ -165,9 +165,9 @@ func (o *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Me
 		if err != nil {
 			return err
 		}
-		o.sink, o.redeliveryTopics = opened, newRedeliveryTopicRegistry(opened, o.lease, o.topicIDs)
+		o.sink, o.delayedTopics = opened, newDelayedTopicRegistry(opened, o.lease, o.topicIDs)
 	}
-	if err := o.redeliveryTopics.saveNewTopicsInRaft(ctx, messages); err != nil {
+	if err := o.delayedTopics.saveNewTopicsInRaft(ctx, messages); err != nil {
 		return err
 	}
 	return o.sink.Publish(ctx, messages)
@@ -181,9 +181,9 @@ func (o *BackfillPublisher) Close() error {
 	return o.sink.Close()
 }
 
-// IsRowAwaitingRedelivery reports whether m's row may have changed so recently that the change's
-// message has not yet been delivered a second time. That redelivery follows after a few minutes.
-func (o *BackfillPublisher) IsRowAwaitingRedelivery(m *kafkasync.Message) bool {
+// IsRowAwaitingDelayMessage reports whether m's row may have changed so recently that the change's
+// message has not yet been delivered a second time. That delay message follows after a few minutes.
+func (o *BackfillPublisher) IsRowAwaitingDelayMessage(m *kafkasync.Message) bool {
 	return o.recentlyChanged.mayContain(m)
 }
 

@@ -328,12 +328,12 @@ func TestBackfillPublisher_PublishesRowThatReappearsAfterDelete(t *testing.T) {
 	})
 }
 
-func TestIsRowAwaitingRedelivery_IsTrueOnlyForRecentlyChangedRow(t *testing.T) {
+func TestIsRowAwaitingDelayMessage_IsTrueOnlyForRecentlyChangedRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			changed := func(id string) bool {
 				m := rowsOf(1, id)[0]
-				return out.IsRowAwaitingRedelivery(&m)
+				return out.IsRowAwaitingDelayMessage(&m)
 			}
 			db.Commit(insert(2))
 			sleep(time.Second)

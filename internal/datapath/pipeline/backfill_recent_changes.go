@@ -156,7 +156,7 @@ func (g *recentTombstones) dropDeletedRows(messages []kafkasync.Message, now tim
 			// the same, so the backfill must reread the row until the tombstone is forgotten.
 			//
 			// This case also handles m.Sweep != 0, which marks the last message of a backfill. That
-			// message tells consumers to purge the table's stale rows. It must not be omitted just
+			// message tells consumers to remove the table's stale rows. It must not be omitted just
 			// because its key is that of a deleted row, so the backfill has to retry.
 			return nil, ErrReadAgain
 		}
@@ -164,17 +164,17 @@ func (g *recentTombstones) dropDeletedRows(messages []kafkasync.Message, now tim
 	return kept, nil
 }
 
-// recentlyChangedRows is the set of rows whose latest change still awaits its delayed redelivery.
-// When a backfill publishes such a row, it must request a redelivery too. Otherwise the row could
-// stay stale:
+// recentlyChangedRows is the set of rows whose latest change still awaits its delay message.
+// When a backfill publishes such a row, it must request a delay message too. Otherwise the row
+// could stay stale:
 //  1. A consumer gets the change and then the backfill's message. Both times, it loads the old row
 //     from a lagging replica.
-//  2. The change is redelivered, which should correct the row.
+//  2. The change is resent, which should correct the row.
 //  3. The change has a lower sequence number than the backfill's message. A consumer that uses
 //     sequence numbers as versions therefore rejects the correction.
 //
-// A false positive only costs an extra redelivery. Only one goroutine may add rows, but mayContain
-// is safe for concurrent use.
+// A false positive only costs an extra delay message. Only one goroutine may add rows, but
+// mayContain is safe for concurrent use.
 type recentlyChangedRows struct {
 	seed          maphash.Seed
 	recent, older atomic.Pointer[rowSet]
@@ -192,7 +192,7 @@ func newRecentlyChangedRows() *recentlyChangedRows {
 	return c
 }
 
-// add puts the row of each message into the set, if the message will be redelivered after a delay.
+// add puts the row of each message into the set, if the message will be resent after a delay.
 func (c *recentlyChangedRows) add(messages []kafkasync.Message, now time.Time) {
 	for i := range messages {
 		delay := messages[i].Delay

@@ -9,22 +9,22 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// RedeliveryTopicStore records in Raft which topics use delayed redelivery, and with which delays.
+// DelayedTopicStore records in Raft which topics use delay messages, and with which delays.
 // Such a topic's messages are sent a second time, for consumers that read from a lagging replica.
 // The component that resends them (package delayer) subscribes only to the recorded topics.
-type RedeliveryTopicStore interface {
-	// RegisterTopicForRedelivery returns once a quorum has stored the topic with its delay.
-	RegisterTopicForRedelivery(ctx context.Context, pair kafkasync.Pair) error
-	// TopicsWithRedelivery returns the topics that any pipeline has registered.
-	TopicsWithRedelivery() []kafkasync.Pair
+type DelayedTopicStore interface {
+	// RegisterDelayedTopic returns once a quorum has stored the topic with its delay.
+	RegisterDelayedTopic(ctx context.Context, pair kafkasync.Pair) error
+	// DelayedTopics returns the topics that any pipeline has registered.
+	DelayedTopics() []kafkasync.Pair
 }
 
-// redeliveryTopicRegistry records a topic and its redelivery delay in Raft, before the first
+// delayedTopicRegistry records a topic and its delay in Raft, before the first
 // message with that delay is published to the topic. The order matters because package delayer
 // resends messages only from recorded topics, and must not miss one that Kafka has acknowledged.
-type redeliveryTopicRegistry struct {
+type delayedTopicRegistry struct {
 	sink      sink.Sink
-	raftStore RedeliveryTopicStore
+	raftStore DelayedTopicStore
 
 	last   topicDelay // consecutive messages usually share a topic
 	stored map[topicDelay]bool
@@ -35,20 +35,20 @@ type topicDelay struct {
 	delay time.Duration
 }
 
-// newRedeliveryTopicRegistry returns a registry for one sink. topicIDs maps each topic to the ID
+// newDelayedTopicRegistry returns a registry for one sink. topicIDs maps each topic to the ID
 // that Kafka reported at the start of the run. A topic is not registered again if Raft already
 // holds it with that ID. Registering hundreds of topics would delay the first changes by seconds.
-func newRedeliveryTopicRegistry(out sink.Sink, raftStore RedeliveryTopicStore, topicIDs map[string]string) *redeliveryTopicRegistry {
+func newDelayedTopicRegistry(out sink.Sink, raftStore DelayedTopicStore, topicIDs map[string]string) *delayedTopicRegistry {
 	stored := map[topicDelay]bool{}
-	for _, p := range raftStore.TopicsWithRedelivery() {
+	for _, p := range raftStore.DelayedTopics() {
 		stored[topicDelay{p.Topic, p.Delay}] = p.ID != "" && p.ID == topicIDs[p.Topic]
 	}
-	return &redeliveryTopicRegistry{sink: out, raftStore: raftStore, stored: stored}
+	return &delayedTopicRegistry{sink: out, raftStore: raftStore, stored: stored}
 }
 
-// saveNewTopicsInRaft records in Raft the topic and redelivery delay of each message. It skips
+// saveNewTopicsInRaft records in Raft the topic and delay of each message. It skips
 // messages without a delay, and combinations that it has recorded before.
-func (p *redeliveryTopicRegistry) saveNewTopicsInRaft(ctx context.Context, msgs []kafkasync.Message) error {
+func (p *delayedTopicRegistry) saveNewTopicsInRaft(ctx context.Context, msgs []kafkasync.Message) error {
 	for i := range msgs {
 		m := &msgs[i]
 		if m.Delay == 0 || m.Delay == p.last.delay && m.Topic == p.last.topic {
@@ -66,10 +66,10 @@ func (p *redeliveryTopicRegistry) saveNewTopicsInRaft(ctx context.Context, msgs 
 	return nil
 }
 
-func (p *redeliveryTopicRegistry) registerTopic(ctx context.Context, one topicDelay) error {
-	pair, err := p.sink.PrepareTopicForRedelivery(ctx, one.topic, one.delay)
+func (p *delayedTopicRegistry) registerTopic(ctx context.Context, one topicDelay) error {
+	pair, err := p.sink.PrepareDelayedTopic(ctx, one.topic, one.delay)
 	if err != nil {
 		return err
 	}
-	return p.raftStore.RegisterTopicForRedelivery(ctx, pair)
+	return p.raftStore.RegisterDelayedTopic(ctx, pair)
 }

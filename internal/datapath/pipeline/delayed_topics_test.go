@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestPipeline_RegistersTopicForRedeliveryAgainOnlyIfItWasRecreated(t *testing.T) {
+func TestPipeline_RegistersDelayedTopicAgainOnlyIfItWasRecreated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTopicLossFixture(&crash{})
 		publish := func(wantRegistrations int) {

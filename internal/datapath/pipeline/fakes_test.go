@@ -146,11 +146,11 @@ func (l *fakeLease) ReserveSequenceNumbersUpTo(ctx context.Context, ceiling int6
 	return l.apply(ctx, "Raise", func() { l.c.ceiling = max(l.c.ceiling, ceiling) })
 }
 
-func (l *fakeLease) RegisterTopicForRedelivery(ctx context.Context, pair kafkasync.Pair) error {
+func (l *fakeLease) RegisterDelayedTopic(ctx context.Context, pair kafkasync.Pair) error {
 	return l.apply(ctx, "Use", func() { l.c.pairs = append(l.c.pairs, pair) })
 }
 
-func (l *fakeLease) TopicsWithRedelivery() []kafkasync.Pair {
+func (l *fakeLease) DelayedTopics() []kafkasync.Pair {
 	l.c.mu.Lock()
 	defer l.c.mu.Unlock()
 	return slices.Clone(l.c.pairs)
@@ -180,7 +180,7 @@ type router struct {
 	refuse string // the Place of the change at which it fails
 }
 
-func (router) HasFanOutRules() bool { return false }
+func (router) HasTouchRules() bool { return false }
 
 func (r router) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	if r.refuse != "" && c.Place == r.refuse {
@@ -224,7 +224,7 @@ func (f sinkFunc) AckedEndOffsets() []sink.Topic                               {
 func (f sinkFunc) FetchTopics(context.Context, []string) ([]sink.Topic, error) { return nil, nil }
 func (f sinkFunc) Close() error                                                { return nil }
 
-func (f sinkFunc) PrepareTopicForRedelivery(_ context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
+func (f sinkFunc) PrepareDelayedTopic(_ context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
 	return kafkasync.Pair{Topic: topic, Delay: delay}, nil
 }
 

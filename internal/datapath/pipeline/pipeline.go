@@ -2,7 +2,7 @@
 // WAL or binlog. Three goroutines do the work:
 //   - The reader reads the changes in batches, at most one batch ahead of the publisher.
 //   - The publisher turns a batch into messages, gives them sequence numbers, and waits until Kafka
-//     has acknowledged them. A topic with delayed redelivery is first registered in Raft.
+//     has acknowledged them. A topic with a delay is first registered in Raft.
 //   - The committer commits the acknowledged position to Raft, then confirms it to the database.
 //
 // The package guarantees:
@@ -42,7 +42,7 @@ type Router interface {
 	// Append appends the change's messages to dst, without setting Seq. The messages share memory
 	// with the change's batch and with buf, and are valid until buf is reset.
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	fanOutRules
+	touchRules
 }
 
 // Config holds the parts of a pipeline. Name, Source, OpenSink, Router and Logger must be set.
@@ -63,11 +63,11 @@ type Config struct {
 	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows
 	// through out. An error ends the run.
 	RunBackfills func(ctx context.Context, out *BackfillPublisher) error
-	// QueueTouchQuery queues a fan-out backfill, which republishes rows that a change to another
+	// QueueTouchQuery queues a touch backfill, which republishes rows that a change to another
 	// table affects, such as the order of a changed order line. RunBackfills executes the backfill.
 	// If QueueTouchQuery fails, a gap (missed changes) is recorded for the whole affected table
 	// instead. After a Fault, it is not called again until the next checkpoint.
-	QueueTouchQuery func(ctx context.Context, l route.FanOutQuery) error
+	QueueTouchQuery func(ctx context.Context, l route.TouchQuery) error
 	Dependents      Dependents
 	CommitEvery     time.Duration // checkpoint interval; default 200 ms
 	// CheckTopicsEvery is the interval between checks for messages that Kafka has lost; default 1
@@ -277,6 +277,6 @@ type Lease interface {
 	Checkpoint
 	source.PipelineState
 	SequenceReservation
-	RedeliveryTopicStore
+	DelayedTopicStore
 	TopicStateStore
 }

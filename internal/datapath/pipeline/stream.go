@@ -24,15 +24,15 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 
 	topicIDs := topics.fetchedIDs // read before the monitor's goroutine can replace it
 	acked := &ackedPosition{moved: make(chan struct{}, 1)}
-	touched := &fanOutQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
+	touched := &touchQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
 		router: p.cfg.Router, dependents: p.cfg.Dependents, sink: out, lease: lease, acked: acked, status: p.status,
-		seq: newSequenceAllocator(lease.FirstMessageSequenceNumber()), redeliveryTopics: newRedeliveryTopicRegistry(out, lease, topicIDs),
-		tombstones: newRecentTombstones(), recentlyChanged: newRecentlyChangedRows(), fanOut: touched,
+		seq: newSequenceAllocator(lease.FirstMessageSequenceNumber()), delayedTopics: newDelayedTopicRegistry(out, lease, topicIDs),
+		tombstones: newRecentTombstones(), recentlyChanged: newRecentlyChangedRows(), touch: touched,
 	}
 	commit := &committer{
-		every: p.cfg.CommitEvery, checkpointNow: p.checkpointNow, lease: lease, stream: stream, acked: acked, status: p.status, fanOut: touched,
+		every: p.cfg.CommitEvery, checkpointNow: p.checkpointNow, lease: lease, stream: stream, acked: acked, status: p.status, touch: touched,
 		// Opening the stream has already confirmed the start position to the database.
 		dependents: p.cfg.Dependents, committed: from, confirmed: from,
 	}
@@ -147,17 +147,17 @@ func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<-
 
 // publisher publishes batches one after the other.
 type publisher struct {
-	router           Router
-	dependents       Dependents
-	sink             sink.Sink
-	lease            SequenceReservation
-	acked            *ackedPosition
-	status           *Status
-	seq              *sequenceAllocator
-	redeliveryTopics *redeliveryTopicRegistry
-	tombstones       *recentTombstones
-	recentlyChanged  *recentlyChangedRows
-	fanOut           *fanOutQueue
+	router          Router
+	dependents      Dependents
+	sink            sink.Sink
+	lease           SequenceReservation
+	acked           *ackedPosition
+	status          *Status
+	seq             *sequenceAllocator
+	delayedTopics   *delayedTopicRegistry
+	tombstones      *recentTombstones
+	recentlyChanged *recentlyChangedRows
+	touch           *touchQueue
 
 	msgs []kafkasync.Message
 	buf  route.Buffer
@@ -181,15 +181,15 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	if err := p.buildMessages(b); err != nil {
 		return err
 	}
-	p.fanOut.add(&p.buf.TouchQueries)
+	p.touch.add(&p.buf.TouchQueries)
 	began := time.Now()
-	if err := p.redeliveryTopics.saveNewTopicsInRaft(ctx, p.msgs); err != nil {
+	if err := p.delayedTopics.saveNewTopicsInRaft(ctx, p.msgs); err != nil {
 		return err
 	}
 	if len(p.msgs) > 0 {
 		// Add the rows to recentlyChanged before assigning sequence numbers. A concurrent backfill
 		// may publish one of these rows with a higher number than the change. That row then needs
-		// another delayed redelivery, which the backfill requests only if it finds the row in
+		// another delay message, which the backfill requests only if it finds the row in
 		// recentlyChanged.
 		p.recentlyChanged.add(p.msgs, began)
 		if err := p.seq.assignNumbers(ctx, p.lease, p.msgs, began); err != nil {
@@ -244,7 +244,7 @@ type committer struct {
 	stream        source.Stream
 	acked         *ackedPosition
 	status        *Status
-	fanOut        *fanOutQueue
+	touch         *touchQueue
 
 	dependents Dependents
 	held       heldPosition
@@ -307,7 +307,7 @@ func (c *committer) run(ctx context.Context) error {
 // not moved.
 func (c *committer) checkpoint(ctx context.Context) error {
 	if newest := c.newestCommittablePosition(); newest != "" && newest != c.committed {
-		if err := c.fanOut.queueBackfills(ctx, newest); err != nil {
+		if err := c.touch.queueBackfills(ctx, newest); err != nil {
 			return err
 		}
 		if err := c.lease.Commit(ctx, newest); err != nil {

@@ -13,31 +13,31 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// fanOutRules gives access to the fan-out rules, by which a change to one row republishes rows
+// touchRules gives access to the touch rules, by which a change to one row republishes rows
 // of other tables.
-type fanOutRules interface {
-	HasFanOutRules() bool
+type touchRules interface {
+	HasTouchRules() bool
 	TablesRepublishedByChangeTo(table string) []string
 	IsUnpublishedTable(table string) bool
-	CombineFanOutQueries(l *route.FanOutQuerySet) []route.FanOutQuery
+	CombineTouchQueries(l *route.TouchQuerySet) []route.TouchQuery
 }
 
-// fanOutQueue implements the `touches` setting, by which a changed row republishes rows of another
+// touchQueue implements the `touches` setting, by which a changed row republishes rows of another
 // table, such as the order of a changed order line. It collects the WHERE conditions that select
 // those rows, and turns them into backfills at each checkpoint. The backfills are queued before the
 // position is committed, so a crash cannot lose them. Queueing per checkpoint rather than per batch
 // saves work, because many changes select the same rows.
-type fanOutQueue struct {
-	queueBackfill func(context.Context, route.FanOutQuery) error
+type touchQueue struct {
+	queueBackfill func(context.Context, route.TouchQuery) error
 	lease         *runLease
 	log           *slog.Logger
 	failed        wait.ErrorDeduper // for queueBackfill's errors; used only by queueBackfills
 
 	mu         sync.Mutex
-	conditions route.FanOutQuerySet
+	conditions route.TouchQuerySet
 }
 
-func (t *fanOutQueue) add(queries *route.FanOutQuerySet) {
+func (t *touchQueue) add(queries *route.TouchQuerySet) {
 	if queries.Empty() {
 		return
 	}
@@ -51,10 +51,10 @@ func (t *fanOutQueue) add(queries *route.FanOutQuerySet) {
 // example while a node of an older release is in the cluster, the whole table is recorded as having
 // missed changes instead. Every release can read that record, and a later backfill repairs the
 // table.
-func (t *fanOutQueue) queueBackfills(ctx context.Context, checkpoint source.Position) error {
+func (t *touchQueue) queueBackfills(ctx context.Context, checkpoint source.Position) error {
 	t.mu.Lock()
 	taken := t.conditions
-	t.conditions = route.FanOutQuerySet{}
+	t.conditions = route.TouchQuerySet{}
 	t.mu.Unlock()
 	if taken.Empty() {
 		return nil
@@ -63,7 +63,7 @@ func (t *fanOutQueue) queueBackfills(ctx context.Context, checkpoint source.Posi
 	// After a Fault, such as an unresponsive node, queue no further backfills: each attempt would
 	// take just as long to fail.
 	var refused *kafkasync.Fault
-	for _, l := range t.lease.router.CombineFanOutQueries(&taken) {
+	for _, l := range t.lease.router.CombineTouchQueries(&taken) {
 		if t.queueBackfill != nil && refused == nil {
 			err := t.queueBackfill(ctx, l)
 			if err == nil {
@@ -104,7 +104,7 @@ func (t *fanOutQueue) queueBackfills(ctx context.Context, checkpoint source.Posi
 type runLease struct {
 	Lease
 
-	router     fanOutRules
+	router     touchRules
 	dependents Dependents
 	// mu is held while the list of captured tables is saved. recordGaps reads that list and saves
 	// it again, and could otherwise overwrite a newer list.
@@ -142,7 +142,7 @@ func isTableCaptured(covered []source.Coverage, table string) bool {
 }
 
 func (l *runLease) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	if !l.router.HasFanOutRules() {
+	if !l.router.HasTouchRules() {
 		return l.Lease.SaveCapturedTables(ctx, covered, gaps)
 	}
 	var all []source.Gap
@@ -156,7 +156,7 @@ func (l *runLease) saveTablesAndGaps(ctx context.Context, covered []source.Cover
 		add(g)
 	}
 	for _, g := range gaps {
-		// The initial load is recorded as a gap too, but does not fan out: no change was missed,
+		// The initial load is recorded as a gap too, but causes no touches: no change was missed,
 		// and the other tables get their own initial load.
 		if g.Cause == source.CauseInitialSnapshot {
 			continue

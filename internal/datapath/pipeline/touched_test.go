@@ -24,12 +24,12 @@ type touchingRouter struct{ router }
 
 func (r touchingRouter) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	if c.New != nil {
-		buf.TouchQueries.Add(route.FanOutQuery{Table: sourcetest.Lines, Where: fmt.Sprintf("(order_id = %s)", c.New[0].Bytes)})
+		buf.TouchQueries.Add(route.TouchQuery{Table: sourcetest.Lines, Where: fmt.Sprintf("(order_id = %s)", c.New[0].Bytes)})
 	}
 	return r.router.Append(dst, buf, c)
 }
 
-func (touchingRouter) HasFanOutRules() bool           { return true }
+func (touchingRouter) HasTouchRules() bool            { return true }
 func (touchingRouter) IsUnpublishedTable(string) bool { return false }
 
 func (touchingRouter) TablesRepublishedByChangeTo(table string) []string {
@@ -39,8 +39,8 @@ func (touchingRouter) TablesRepublishedByChangeTo(table string) []string {
 	return nil
 }
 
-func (touchingRouter) CombineFanOutQueries(l *route.FanOutQuerySet) []route.FanOutQuery {
-	return new(route.Router).CombineFanOutQueries(l)
+func (touchingRouter) CombineTouchQueries(l *route.TouchQuerySet) []route.TouchQuery {
+	return new(route.Router).CombineTouchQueries(l)
 }
 
 func TestCheckpoint_QueuesBackfillOfRelatedRowsBeforeCommittingPosition(t *testing.T) {
@@ -52,7 +52,7 @@ func TestCheckpoint_QueuesBackfillOfRelatedRowsBeforeCommittingPosition(t *testi
 				var stored []string
 				p, err := pipeline.New(pipeline.Config{
 					Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: touchingRouter{}, Logger: discardLogger(),
-					QueueTouchQuery: func(_ context.Context, l route.FanOutQuery) error {
+					QueueTouchQuery: func(_ context.Context, l route.TouchQuery) error {
 						if refused == nil {
 							stored = append(stored, l.Table+" "+l.Where)
 						}
@@ -132,19 +132,19 @@ func TestMissedChanges_AreAlsoRecordedForRelatedTables(t *testing.T) {
 type manyTouches struct{ touchingRouter }
 
 func (r manyTouches) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	buf.TouchQueries.Add(route.FanOutQuery{Table: sourcetest.Items, Where: "(id = 1)"})
+	buf.TouchQueries.Add(route.TouchQuery{Table: sourcetest.Items, Where: "(id = 1)"})
 	return r.touchingRouter.Append(dst, buf, c)
 }
 
 // Each request would wait for an unresponsive node again.
-func TestFanOut_StopsQueueingBackfillsAfterFirstFault(t *testing.T) {
+func TestTouch_StopsQueueingBackfillsAfterFirstFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
 		asked := 0
 		p, err := pipeline.New(pipeline.Config{
 			Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: manyTouches{}, Logger: discardLogger(),
-			QueueTouchQuery: func(context.Context, route.FanOutQuery) error {
+			QueueTouchQuery: func(context.Context, route.TouchQuery) error {
 				asked++
 				return &kafkasync.Fault{Class: kafkasync.Wait, What: "node b does not answer"}
 			},

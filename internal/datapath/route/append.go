@@ -14,7 +14,7 @@ import (
 // each delete. A truncate may be skipped. Seq is not set; the caller must give a tombstone (nil
 // Value) the Seq of the preceding message.
 //
-// Fan-out messages for rows of other tables (see FanOutRule) follow. If only the database can
+// Touch messages for rows of other tables (see TouchRule) follow. If only the database can
 // identify those rows, a query for them is added to buf.TouchQueries instead.
 //
 // The bytes of the messages belong to buf, and are valid until its Reset. On an error, dst is
@@ -34,7 +34,7 @@ func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) 
 		}
 	}
 	if len(p.rule.Touches) > 0 {
-		if dst, err = p.appendFanOutMessages(dst, buf, c); err != nil {
+		if dst, err = p.appendTouchMessages(dst, buf, c); err != nil {
 			return dst[:before], err
 		}
 	}
@@ -62,7 +62,7 @@ func (p *tableMessageLayout) appendChangedRow(dst []kafkasync.Message, buf *Buff
 	default:
 		err = fmt.Errorf("a change to %s has the unknown operation %q", c.Table.Name, byte(c.Op))
 	}
-	if p.isFanOutTarget && err == nil && c.Op != kafkasync.Truncated {
+	if p.isTouchTarget && err == nil && c.Op != kafkasync.Truncated {
 		for i := before; i < len(dst); i++ {
 			buf.sentRows.addIfNew(&dst[i])
 		}
@@ -197,13 +197,13 @@ type Buffer struct {
 	plans map[string]*tableMessageLayout // by table name; a schema change replaces the plan
 
 	sentRows rowsSentInTransaction
-	// TouchQueries holds the fan-out queries collected since the last Reset. They select the rows
-	// of other tables that the changes republish; see FanOutRule.
-	TouchQueries FanOutQuerySet
+	// TouchQueries holds the touch queries collected since the last Reset. They select the rows
+	// of other tables that the changes republish; see TouchRule.
+	TouchQueries TouchQuerySet
 }
 
 // Reset lets the Buffer reuse the bytes of all messages.
-func (b *Buffer) Reset() { b.bytes, b.TouchQueries = b.bytes[:0], FanOutQuerySet{} }
+func (b *Buffer) Reset() { b.bytes, b.TouchQueries = b.bytes[:0], TouchQuerySet{} }
 
 // bytesFromOffset returns b.bytes[at:]. The result has no spare capacity, so that appending to it
 // cannot overwrite the next message. When b.bytes grows, earlier messages keep the old array alive.
@@ -225,7 +225,7 @@ func (b *Buffer) messageLayoutFor(r *Router, table *source.Table) (*tableMessage
 			b.plans = map[string]*tableMessageLayout{}
 		}
 		b.plans[table.Name] = p
-		if p.isFanOutTarget || len(p.rule.Touches) > 0 {
+		if p.isTouchTarget || len(p.rule.Touches) > 0 {
 			r.outdated.Store(true) // the table may have been altered
 		}
 	}

@@ -44,7 +44,7 @@ func workloads(t testing.TB) map[string]func() (*route.Router, []source.Change) 
 			})
 		},
 		"children that touch their parents": func() (*route.Router, []source.Change) {
-			r := router(t, route.Rule{Match: "public.variants", Touches: []route.FanOutRule{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
+			r := router(t, route.Rule{Match: "public.variants", Touches: []route.TouchRule{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 			r.SetTableDefinitions(map[string]source.Description{"public.products": described("id", "id:bigint"), "public.variants": described("id", "id:bigint", "product_id:bigint")})
 			variants := table("variants", "id", "id", "product_id")
 			return r, fill(func(i int) *source.Change {

@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 )
 
-func TestRouter_ListsRedeliveryDelayOfEachTopicPattern(t *testing.T) {
+func TestRouter_ListsDelayOfEachTopicPattern(t *testing.T) {
 	r, err := route.New("shop", []route.Rule{
 		{Match: "public.secrets", Skip: true},
 		{Match: "public.products", Delay: time.Minute},
@@ -19,8 +19,8 @@ func TestRouter_ListsRedeliveryDelayOfEachTopicPattern(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []route.RedeliveryRule{{"products", time.Minute}, {"shop.public.order_*", time.Hour}, {"all", time.Hour}}
-	if got := r.RedeliveryRules(); !reflect.DeepEqual(got, want) {
+	want := []route.DelayRule{{"products", time.Minute}, {"shop.public.order_*", time.Hour}, {"all", time.Hour}}
+	if got := r.DelayRules(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -2,8 +2,8 @@ package route
 
 import "slices"
 
-// HasDelayedRedelivery implements source.DelaySelector.
-func (r *Router) HasDelayedRedelivery(table string) bool {
+// HasDelay implements source.DelaySelector.
+func (r *Router) HasDelay(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.Delay > 0
 }

@@ -13,7 +13,7 @@ func TestIgnoredColumns_KeyPayloadAndJoinColumnsAreNeverIgnored(t *testing.T) {
 		{Match: "public.categories"},
 		{
 			Match: "public.products", Key: []string{"sku"}, Payload: []route.Column{{Name: "title", Source: "name"}}, Ignore: ignore,
-			Touches: []route.FanOutRule{{Table: "public.categories", Columns: []route.Column{{Name: "id", Source: "category_id"}}}},
+			Touches: []route.TouchRule{{Table: "public.categories", Columns: []route.Column{{Name: "id", Source: "category_id"}}}},
 		},
 		{Match: "public.*", Ignore: ignore},
 	}, route.Encoding{})

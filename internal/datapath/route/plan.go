@@ -28,8 +28,8 @@ type tableMessageLayout struct {
 	values   []source.Value // of the payload, for the encoder
 	keyTexts []string       // nil unless the rule has a KeyFormat
 
-	isFanOutTarget bool        // changes to another table republish this table's rows
-	fanOut         *fanOutPlan // nil until the first change
+	isTouchTarget bool       // changes to another table republish this table's rows
+	touch         *touchPlan // nil until the first change
 }
 
 // field is one column of the payload.
@@ -84,7 +84,7 @@ func (r *Router) reserveTopicAndBuildLayout(table *source.Table) (*tableMessageL
 // buildMessageLayout returns the message layout of a table for the given topic, key and payload.
 // Unlike reserveTopicAndBuildLayout, it reserves no topic.
 func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic string, key []string, payload []Column) *tableMessageLayout {
-	p := &tableMessageLayout{router: r, rule: rule, table: table, isFanOutTarget: r.isFanOutTarget(table.Name)}
+	p := &tableMessageLayout{router: r, rule: rule, table: table, isTouchTarget: r.isTouchTarget(table.Name)}
 	p.messageTemplate = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}
 	for _, name := range key {
 		p.key = append(p.key, slices.Index(table.Columns, name))

@@ -23,7 +23,7 @@ type Router struct {
 	rules    []*rule
 	needs    atomic.Pointer[storeRules] // tables that stores need; nil before SetTablesNeededByStores
 
-	// described holds the definitions of the tables that take part in fan-out (see FanOutRule):
+	// described holds the definitions of the tables that take part in touches (see TouchRule):
 	// those whose changes republish rows, and those whose rows are republished.
 	described atomic.Pointer[map[string]source.Description]
 	// outdated is set if a table may have been altered, so that the cached table definitions must

@@ -35,8 +35,8 @@ type Rule struct {
 
 	Ignore []string // an update that changes only these columns is not published
 
-	Touches     []FanOutRule
-	Unpublished bool // publish only the fan-out (Touches), not the changed row itself
+	Touches     []TouchRule
+	Unpublished bool // publish only the touches, not the changed row itself
 }
 
 // Column is one column of the payload.
@@ -162,23 +162,23 @@ func (r *rule) checkColumnsExist(table string, columns, key []string, payload []
 	}
 }
 
-// RedeliveryRule says that messages on the topics that match a pattern may be delivered a second
+// DelayRule says that messages on the topics that match a pattern may be delivered a second
 // time, after Delay.
-type RedeliveryRule struct {
+type DelayRule struct {
 	Topics string // a glob: * matches any text, and ? one character
 	Delay  time.Duration
 }
 
-// RedeliveryRules returns the topic pattern and the redelivery delay of each table rule that has
+// DelayRules returns the topic pattern and the delay of each table rule that has
 // such a delay, whether or not a matching table exists yet. Every delayed message that these rules
 // can produce matches one of the results.
-func (r *Router) RedeliveryRules() []RedeliveryRule {
-	var all []RedeliveryRule
+func (r *Router) DelayRules() []DelayRule {
+	var all []DelayRule
 	for _, rule := range r.rules {
 		if rule.Skip || rule.Unpublished || rule.Delay == 0 {
 			continue
 		}
-		all = append(all, RedeliveryRule{Topics: expandTemplate(rule.Topic, r.pipeline, rule.match.schema, rule.match.table), Delay: rule.Delay})
+		all = append(all, DelayRule{Topics: expandTemplate(rule.Topic, r.pipeline, rule.match.schema, rule.match.table), Delay: rule.Delay})
 	}
 	return all
 }

@@ -22,10 +22,10 @@ func DefaultRuleForStoreTables(cluster string) Rule {
 	return Rule{Match: "*.*", Topic: cluster + ".store.{schema}.{table}", Delay: DefaultDelay}
 }
 
-// RedeliveryRuleForStoreTables returns the topic pattern and the redelivery delay of the tables
+// DelayRuleForStoreTables returns the topic pattern and the delay of the tables
 // that are published only because a store needs them. It corresponds to DefaultRuleForStoreTables.
-func RedeliveryRuleForStoreTables(cluster string) RedeliveryRule {
-	return RedeliveryRule{Topics: cluster + ".store.*", Delay: DefaultDelay}
+func DelayRuleForStoreTables(cluster string) DelayRule {
+	return DelayRule{Topics: cluster + ".store.*", Delay: DefaultDelay}
 }
 
 // NewWithCatchAllRule returns a router that applies DefaultRuleForStoreTables to every table
@@ -200,18 +200,18 @@ func integerKindOf(columnFormat source.TextFormat) source.Kind {
 	}
 }
 
-// FanOutRuleCoversJoin reports whether a configured fan-out rule (the `touches` setting) already
+// TouchRuleCoversJoin reports whether a configured touch rule already
 // republishes every row that the lookup l would find, so that a store can skip the lookup.
 //
 // l is the store's query for the documents that a change to `table` affects. root is the table
 // whose rows become documents, and key lists the key columns of root.
-func (r *Router) FanOutRuleCoversJoin(table, root string, key []string, l *source.Lookup) bool {
+func (r *Router) TouchRuleCoversJoin(table, root string, key []string, l *source.Lookup) bool {
 	written, _ := r.Rule(table)
 	equals := l.Equals
 	if l.Direct {
 		equals = key
 	}
-	return slices.ContainsFunc(written.Touches, func(t FanOutRule) bool {
+	return slices.ContainsFunc(written.Touches, func(t TouchRule) bool {
 		pairs := t.equiJoinColumns()
 		if t.Table != root || len(equals) == 0 || len(pairs) != len(equals) {
 			return false
@@ -228,13 +228,13 @@ func (r *Router) FanOutRuleCoversJoin(table, root string, key []string, l *sourc
 }
 
 // equality matches a part of a WHERE condition that has the form column = $other_column, such as
-// category_id = $id. See FanOutRule.Where.
+// category_id = $id. See TouchRule.Where.
 var equality = regexp.MustCompile("^[\"`]?([a-z0-9_]+)[\"`]? ?= ?\\$([a-z0-9_]+)$")
 
 // equiJoinColumns returns the columns on which the changed table is joined to the republished
 // table. For category_id = $id, that is {Name: category_id, Source: id}. It returns nil if the
 // condition contains anything other than such equalities.
-func (t *FanOutRule) equiJoinColumns() (pairs []Column) {
+func (t *TouchRule) equiJoinColumns() (pairs []Column) {
 	if t.Where == "" {
 		return t.Columns
 	}

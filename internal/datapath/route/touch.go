@@ -10,10 +10,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// FanOutRule makes a change to a row also publish rows of another table, the target. For example,
+// TouchRule makes a change to a row also publish rows of another table, the target. For example,
 // it publishes the parent row when a child row changes. Either Columns or Where is set.
 // touch_append.go builds the messages.
-type FanOutRule struct {
+type TouchRule struct {
 	Table string // full name of the table whose rows are republished
 	// Columns selects the row to republish, like a foreign key. In each element, Name is a column
 	// of Table and Source is a column of the changed row; their values must be equal.
@@ -27,16 +27,16 @@ type FanOutRule struct {
 	Changed []string
 }
 
-// MaxFanOutRules is the maximum number of fan-out entries in one table rule. Each entry republishes
+// MaxTouchRules is the maximum number of touch entries in one table rule. Each entry republishes
 // rows of another table, so this also limits how many messages one change produces.
-const MaxFanOutRules = 15
+const MaxTouchRules = 15
 
-// columnPlaceholder matches a $column in FanOutRule.Where.
+// columnPlaceholder matches a $column in TouchRule.Where.
 var columnPlaceholder = regexp.MustCompile(`\$[\pL_][\pL\pN_]*`)
 
 // joinColumnsOfChangedRow returns the columns of the changed row whose values select the rows
 // to republish, such as a foreign key to the parent row.
-func (t *FanOutRule) joinColumnsOfChangedRow() []string {
+func (t *TouchRule) joinColumnsOfChangedRow() []string {
 	var names []string
 	for _, c := range t.Columns {
 		names = append(names, c.Source)
@@ -48,9 +48,9 @@ func (t *FanOutRule) joinColumnsOfChangedRow() []string {
 	return slices.Compact(names)
 }
 
-// ValidateFanOutRule returns what is wrong with a fan-out rule (an entry of the `touches` setting),
+// ValidateTouchRule returns what is wrong with a touch rule (an entry of the `touches` setting),
 // and the suggested remedy. Both are "" if t is valid.
-func ValidateFanOutRule(rules []Rule, t FanOutRule) (what, fix string) {
+func ValidateTouchRule(rules []Rule, t TouchRule) (what, fix string) {
 	schema, table, ok := source.ParseName(t.Table)
 	if !ok || strings.ContainsAny(schema+table, "*?") {
 		return fmt.Sprintf("%q is not the name of a table", t.Table), "write the table name as schema.table, as in public.products: {id: product_id}"
@@ -134,19 +134,19 @@ func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 // the returned columns determine which rows of other tables are republished (the `touches`
 // setting). They are typically foreign keys.
 func (r *Router) ColumnsReferencingParents(table string) []string {
-	return r.collectFanOutColumns(table, (*FanOutRule).joinColumnsOfChangedRow)
+	return r.collectTouchColumns(table, (*TouchRule).joinColumnsOfChangedRow)
 }
 
-// ColumnsNeedingOldValue returns the columns in the table's FanOutRule.Changed lists. An update
+// ColumnsNeedingOldValue returns the columns in the table's TouchRule.Changed lists. An update
 // that changes one of them republishes rows of other tables. Detecting such a change requires the
 // old row in the WAL or binlog.
 func (r *Router) ColumnsNeedingOldValue(table string) []string {
-	return r.collectFanOutColumns(table, func(t *FanOutRule) []string { return t.Changed })
+	return r.collectTouchColumns(table, func(t *TouchRule) []string { return t.Changed })
 }
 
-// collectFanOutColumns calls columnsOf for each fan-out rule of a table, and returns all the
+// collectTouchColumns calls columnsOf for each touch rule of a table, and returns all the
 // resulting column names, sorted and without duplicates.
-func (r *Router) collectFanOutColumns(table string, columnsOf func(*FanOutRule) []string) []string {
+func (r *Router) collectTouchColumns(table string, columnsOf func(*TouchRule) []string) []string {
 	rule := r.findRule(table)
 	if rule == nil {
 		return nil
@@ -159,11 +159,11 @@ func (r *Router) collectFanOutColumns(table string, columnsOf func(*FanOutRule) 
 	return slices.Compact(names)
 }
 
-// FanOutWhereClauses returns the configured WHERE conditions that select which rows of a table are
+// TouchWhereClauses returns the configured WHERE conditions that select which rows of a table are
 // republished when another table changes. Placeholders for the changed row's values are replaced by
 // NULL, so that 'kafkasync check' can run the conditions. For example, category_id = $id becomes
 // category_id = NULL.
-func (r *Router) FanOutWhereClauses(table string) []string {
+func (r *Router) TouchWhereClauses(table string) []string {
 	var all []string
 	for _, rule := range r.rules {
 		for _, t := range rule.Touches {
@@ -182,30 +182,30 @@ func (r *Router) IsUnpublishedTable(table string) bool {
 	return rule != nil && rule.Unpublished
 }
 
-// HasFanOutRules reports whether any rule makes a change to one table republish rows of
+// HasTouchRules reports whether any rule makes a change to one table republish rows of
 // another.
-func (r *Router) HasFanOutRules() bool {
+func (r *Router) HasTouchRules() bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool { return len(rule.Touches) > 0 })
 }
 
-// isFanOutTarget reports whether any rule republishes rows of the table when another table changes
+// isTouchTarget reports whether any rule republishes rows of the table when another table changes
 // (the `touches` setting).
-func (r *Router) isFanOutTarget(table string) bool {
+func (r *Router) isTouchTarget(table string) bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool {
-		return slices.ContainsFunc(rule.Touches, func(t FanOutRule) bool { return t.Table == table })
+		return slices.ContainsFunc(rule.Touches, func(t TouchRule) bool { return t.Table == table })
 	})
 }
 
 // RepublishesUnchangedRows reports whether unchanged rows of a table are republished, either
 // periodically (the `refresh` setting) or when a related row changes (the `touches` setting).
 func (r *Router) RepublishesUnchangedRows(table string) bool {
-	return r.PeriodicBackfillInterval(table) > 0 || r.isFanOutTarget(table)
+	return r.PeriodicBackfillInterval(table) > 0 || r.isTouchTarget(table)
 }
 
-// FanOutSourceAndTargetTables returns the tables that take part in fan-out. These are the tables
+// TouchSourceAndTargetTables returns the tables that take part in touches. These are the tables
 // whose rows are republished, and the tables whose changes trigger that. A rule with wildcards does
 // not name its triggering tables, so those are picked from candidates.
-func (r *Router) FanOutSourceAndTargetTables(candidates []string) []string {
+func (r *Router) TouchSourceAndTargetTables(candidates []string) []string {
 	var related []string
 	for _, rule := range r.rules {
 		for _, t := range rule.Touches {
@@ -224,10 +224,10 @@ func (r *Router) FanOutSourceAndTargetTables(candidates []string) []string {
 	return slices.Compact(related)
 }
 
-// CheckFanOutRules checks the fan-out rules, by which a change republishes rows of another
+// CheckTouchRules checks the touch rules, by which a change republishes rows of another
 // table, against the current table definitions. It returns nil if there are no such rules.
-func (r *Router) CheckFanOutRules(described map[string]source.Description) []kafkasync.Finding {
-	if !r.HasFanOutRules() {
+func (r *Router) CheckTouchRules(described map[string]source.Description) []kafkasync.Finding {
+	if !r.HasTouchRules() {
 		return nil
 	}
 	var found []kafkasync.Finding
@@ -269,7 +269,7 @@ func (r *Router) CheckFanOutRules(described map[string]source.Description) []kaf
 // whyParentNeedsQuery returns why the parent of a changed row cannot be republished from the
 // changed row's values alone, and must be read from the database. It also returns the suggested
 // remedy. Both are "" if no query is needed.
-func (r *Router) whyParentNeedsQuery(t *FanOutRule, child, parent source.Description) (why, fix string) {
+func (r *Router) whyParentNeedsQuery(t *TouchRule, child, parent source.Description) (why, fix string) {
 	key, payload, err := r.findRule(t.Table).chooseKeyAndPayload(t.Table, parent.Columns, parent.PrimaryKey)
 	if err != nil {
 		return "", "" // 'kafkasync check' reports this error as finding T03

@@ -8,21 +8,21 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// fanOutPlan says which rows of other tables a change to one table republishes.
-type fanOutPlan struct {
+// touchPlan says which rows of other tables a change to one table republishes.
+type touchPlan struct {
 	described *map[string]source.Description // the definitions that the plan is based on
-	all       []fanOutRulePlan
+	all       []touchRulePlan
 }
 
-// fanOutRulePlan is one fan-out rule, such as "a changed variant republishes its product", with the
+// touchRulePlan is one touch rule, such as "a changed variant republishes its product", with the
 // column names resolved to indexes in the changed table's rows.
-type fanOutRulePlan struct {
+type touchRulePlan struct {
 	table          string
 	columns        []int // the changed row's columns that select the rows to republish
-	changed        []int // see FanOutRule.Changed
+	changed        []int // see TouchRule.Changed
 	where          whereTemplate
-	hasCustomWhere bool // the rule has a custom SQL condition (FanOutRule.Where)
-	chained        bool // the target table has fan-out rules of its own
+	hasCustomWhere bool // the rule has a custom SQL condition (TouchRule.Where)
+	chained        bool // the target table has touch rules of its own
 
 	// These fields are set if the parent row can be republished from the changed row's values,
 	// without a query. direct is the message layout of the parent table, and parentColumns says
@@ -39,23 +39,23 @@ type parentColumnSource struct {
 	kind   source.Kind // the kind for an integer; 0: keep the value's kind
 }
 
-// SetTableDefinitions gives the router the definitions of the tables that take part in fan-out. The
+// SetTableDefinitions gives the router the definitions of the tables that take part in touches. The
 // router needs them to build a parent row's message from the changed child row. If a definition is
 // missing, the parent rows are queried from the database instead.
 func (r *Router) SetTableDefinitions(tables map[string]source.Description) {
 	r.described.Store(&tables)
 }
 
-// ReadAndClearSchemaChanged reports whether a table that takes part in fan-out may have been
+// ReadAndClearSchemaChanged reports whether a table that takes part in touches may have been
 // altered since the last call. If so, the caller must fetch the table definitions again.
 //
 // Call it before the fetch, not after. The fetch may miss a concurrent schema change, which the
 // next call must still report.
 func (r *Router) ReadAndClearSchemaChanged() bool { return r.outdated.Swap(false) }
 
-// AppendFanOutMessages appends the messages for the rows that a change republishes in other tables,
+// AppendTouchMessages appends the messages for the rows that a change republishes in other tables,
 // such as the changed row's parent. Unlike Append, it appends none for the changed row itself.
-func (r *Router) AppendFanOutMessages(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
+func (r *Router) AppendTouchMessages(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	p, err := buf.messageLayoutFor(r, c.Table)
 	if err != nil {
 		return dst, err
@@ -63,24 +63,24 @@ func (r *Router) AppendFanOutMessages(dst []kafkasync.Message, buf *Buffer, c *s
 	if err := p.validateChange(c); err != nil {
 		return dst, err
 	}
-	return p.appendFanOutMessages(dst, buf, c)
+	return p.appendTouchMessages(dst, buf, c)
 }
 
-func (p *tableMessageLayout) appendFanOutMessages(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	if described := p.router.described.Load(); p.fanOut == nil || p.fanOut.described != described {
-		p.fanOut = p.buildFanOutPlan(described)
+func (p *tableMessageLayout) appendTouchMessages(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
+	if described := p.router.described.Load(); p.touch == nil || p.touch.described != described {
+		p.touch = p.buildTouchPlan(described)
 	}
 	before := len(dst)
 	var err error
-	for i := range p.fanOut.all {
-		t := &p.fanOut.all[i]
+	for i := range p.touch.all {
+		t := &p.touch.all[i]
 		if len(t.changed) > 0 && c.Op == kafkasync.Updated && c.Old != nil && !c.Concealed && !anyColumnChanged(c, t.changed) && !anyColumnChanged(c, t.columns) {
 			continue
 		}
 		switch c.Op {
 		case kafkasync.Created, kafkasync.Updated:
 			if c.Op == kafkasync.Updated && c.Old == nil && p.table.LacksOld {
-				buf.TouchQueries.Add(FanOutQuery{Table: t.table})
+				buf.TouchQueries.Add(TouchQuery{Table: t.table})
 			}
 			dst, err = t.appendParentMessageOrQuery(dst, buf, c, c.New, c.Old)
 			if err == nil && c.Old != nil && anyColumnChanged(c, t.columns) {
@@ -89,7 +89,7 @@ func (p *tableMessageLayout) appendFanOutMessages(dst []kafkasync.Message, buf *
 		case kafkasync.Deleted:
 			dst, err = t.appendParentMessageOrQuery(dst, buf, c, c.Old, nil)
 		case kafkasync.Truncated:
-			buf.TouchQueries.Add(FanOutQuery{Table: t.table})
+			buf.TouchQueries.Add(TouchQuery{Table: t.table})
 		default: // the row has not changed
 		}
 		if err != nil {
@@ -111,7 +111,7 @@ func anyColumnChanged(c *source.Change, columns []int) bool {
 // appendParentMessageOrQuery appends a message that republishes the parent of the changed row. If
 // the rows to republish must be read from the database, it adds a query to buf instead. Columns
 // that are absent in row are taken from fallback.
-func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, fallback []source.Value) ([]kafkasync.Message, error) {
+func (t *touchRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, fallback []source.Value) ([]kafkasync.Message, error) {
 	for _, i := range t.columns {
 		switch columnValueOrFallback(i, row, fallback).Kind {
 		case source.Null:
@@ -122,13 +122,13 @@ func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf
 				return dst, nil
 			}
 		case source.Absent: // the affected rows are unknown, so republish all rows
-			buf.TouchQueries.Add(FanOutQuery{Table: t.table})
+			buf.TouchQueries.Add(TouchQuery{Table: t.table})
 			return dst, nil
 		default:
 		}
 	}
 	if t.direct == nil {
-		t.addFanOutQuery(buf, row, fallback, false)
+		t.addTouchQuery(buf, row, fallback, false)
 		return dst, nil
 	}
 	for i, from := range t.parentColumns {
@@ -143,7 +143,7 @@ func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf
 		return dst, err
 	}
 	if t.chained {
-		t.addFanOutQuery(buf, row, fallback, true)
+		t.addTouchQuery(buf, row, fallback, true)
 	}
 	if last := len(dst) - 1; !buf.sentRows.addIfNew(&dst[last]) {
 		buf.bytes = buf.bytes[:at]
@@ -152,28 +152,28 @@ func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf
 	return dst, nil
 }
 
-// addFanOutQuery adds a query to buf that selects the rows of t.table that a changed
+// addTouchQuery adds a query to buf that selects the rows of t.table that a changed
 // row affects, such as the products of a renamed category. It adds nothing if no row can match.
 //
 // Set alreadyPublished if the selected rows already have their messages. They are then read only to
 // find the rows that they affect in turn.
-func (t *fanOutRulePlan) addFanOutQuery(buf *Buffer, row, fallback []source.Value, alreadyPublished bool) {
+func (t *touchRulePlan) addTouchQuery(buf *Buffer, row, fallback []source.Value, alreadyPublished bool) {
 	if where, possible := t.where.renderWithRowValues(row, fallback); possible {
-		buf.TouchQueries.Add(FanOutQuery{Table: t.table, Where: where, Through: alreadyPublished})
+		buf.TouchQueries.Add(TouchQuery{Table: t.table, Where: where, Through: alreadyPublished})
 	}
 }
 
-// buildFanOutPlan prepares the table's fan-out rules, by which its changes republish rows
+// buildTouchPlan prepares the table's touch rules, by which its changes republish rows
 // of other tables. It resolves the column names in the rules to indexes.
-func (p *tableMessageLayout) buildFanOutPlan(described *map[string]source.Description) *fanOutPlan {
-	result := &fanOutPlan{described: described}
+func (p *tableMessageLayout) buildTouchPlan(described *map[string]source.Description) *touchPlan {
+	result := &touchPlan{described: described}
 	var tables map[string]source.Description
 	if described != nil {
 		tables = *described
 	}
 	for i := range p.rule.Touches {
 		given := &p.rule.Touches[i]
-		t := fanOutRulePlan{table: given.Table, hasCustomWhere: given.Where != ""}
+		t := touchRulePlan{table: given.Table, hasCustomWhere: given.Where != ""}
 		t.where = newWhereTemplate(given, p.table.Columns, tables[p.table.Name].Padded, tables[given.Table].Forms, p.router.enc.MySQL)
 		for _, name := range given.joinColumnsOfChangedRow() {
 			t.columns = append(t.columns, slices.Index(p.table.Columns, name))
@@ -196,7 +196,7 @@ func (p *tableMessageLayout) buildFanOutPlan(described *map[string]source.Descri
 // child row, without querying the database. The child row must contain every column of the parent's
 // message key and payload, each in the same text format as in the parent table. Otherwise t is left
 // unchanged.
-func (p *tableMessageLayout) prepareParentMessage(t *fanOutRulePlan, given *FanOutRule, described map[string]source.Description) {
+func (p *tableMessageLayout) prepareParentMessage(t *touchRulePlan, given *TouchRule, described map[string]source.Description) {
 	own, parent := described[p.table.Name], described[t.table]
 	rule := p.router.findRule(t.table)
 	key, payload, err := rule.chooseKeyAndPayload(t.table, parent.Columns, parent.PrimaryKey)
@@ -218,7 +218,7 @@ func (p *tableMessageLayout) prepareParentMessage(t *fanOutRulePlan, given *FanO
 	}
 	direct := p.router.buildMessageLayout(table, rule, topic, key, payload)
 	if direct.initEncoder(payload, parent.Types) != nil {
-		return // the fan-out backfill reports the error, and retries
+		return // the touch backfill reports the error, and retries
 	}
 	t.direct, t.parentColumns, t.row = direct, cells, make([]source.Value, len(cells))
 }

@@ -18,22 +18,22 @@ const (
 	maxConditionBytes = 24 << 10
 )
 
-// FanOutQuery selects the rows to republish after a change to another table, when the changed row
+// TouchQuery selects the rows to republish after a change to another table, when the changed row
 // does not contain their keys. An example is all products of a renamed category. These queries come
-// from the config file (see FanOutRule); stores derive their own, as source.Lookup.
-type FanOutQuery struct {
+// from the config file (see TouchRule); stores derive their own, as source.Lookup.
+type TouchQuery struct {
 	Table string
 	Where string // a condition in the database's SQL; "": all rows
-	// Through is set for the middle table of a chained fan-out, such as image -> variant ->
+	// Through is set for the middle table of a chained touch, such as image -> variant ->
 	// product. The selected rows (variants) were already published. They are read only to find and
 	// publish the rows of the next table (products).
 	Through bool
 }
 
-// FanOutQuerySet is a bounded set of FanOutQuery values. The zero value is an empty set.
-type FanOutQuerySet struct{ conditions map[fanOutTarget]*conditions }
+// TouchQuerySet is a bounded set of TouchQuery values. The zero value is an empty set.
+type TouchQuerySet struct{ conditions map[touchTarget]*conditions }
 
-type fanOutTarget struct {
+type touchTarget struct {
 	table   string
 	through bool
 }
@@ -47,12 +47,12 @@ type conditions struct {
 
 // Add adds a query to the set. If the conditions for the query's table become too many or too long,
 // they are replaced by a query for all rows.
-func (l *FanOutQuerySet) Add(query FanOutQuery) {
-	at := fanOutTarget{query.Table, query.Through}
+func (l *TouchQuerySet) Add(query TouchQuery) {
+	at := touchTarget{query.Table, query.Through}
 	c := l.conditions[at]
 	if c == nil {
 		if l.conditions == nil {
-			l.conditions = map[fanOutTarget]*conditions{}
+			l.conditions = map[touchTarget]*conditions{}
 		}
 		c = &conditions{texts: map[string]struct{}{}}
 		l.conditions[at] = c
@@ -68,25 +68,25 @@ func (l *FanOutQuerySet) Add(query FanOutQuery) {
 }
 
 // Merge adds all elements of another set.
-func (l *FanOutQuerySet) Merge(other *FanOutQuerySet) {
+func (l *TouchQuerySet) Merge(other *TouchQuerySet) {
 	for at, c := range other.conditions {
 		if c.texts == nil {
-			l.Add(FanOutQuery{Table: at.table, Through: at.through})
+			l.Add(TouchQuery{Table: at.table, Through: at.through})
 		}
 		for where := range c.texts {
-			l.Add(FanOutQuery{at.table, where, at.through})
+			l.Add(TouchQuery{at.table, where, at.through})
 		}
 	}
 }
 
 // Empty reports whether the set is empty.
-func (l *FanOutQuerySet) Empty() bool { return len(l.conditions) == 0 }
+func (l *TouchQuerySet) Empty() bool { return len(l.conditions) == 0 }
 
-// CombineFanOutQueries merges the collected queries by joining the WHERE conditions for each
+// CombineTouchQueries merges the collected queries by joining the WHERE conditions for each
 // table with OR, and returns them sorted. If a query selects all rows of a table, the result also
-// selects all rows of every table that it fans out to. That is cheaper than following the
+// selects all rows of every table that it touches. That is cheaper than following the
 // references row by row.
-func (r *Router) CombineFanOutQueries(set *FanOutQuerySet) []FanOutQuery {
+func (r *Router) CombineTouchQueries(set *TouchQuerySet) []TouchQuery {
 	whole := map[string]bool{}
 	for at, c := range set.conditions {
 		if c.texts != nil {
@@ -97,18 +97,18 @@ func (r *Router) CombineFanOutQueries(set *FanOutQuerySet) []FanOutQuery {
 			whole[table] = true
 		}
 	}
-	var all []FanOutQuery
+	var all []TouchQuery
 	for table, is := range whole {
 		if is {
-			all = append(all, FanOutQuery{Table: table})
+			all = append(all, TouchQuery{Table: table})
 		}
 	}
 	for at, c := range set.conditions {
 		if c.texts != nil && (at.through || !whole[at.table]) {
-			all = append(all, FanOutQuery{at.table, strings.Join(slices.Sorted(maps.Keys(c.texts)), " OR "), at.through})
+			all = append(all, TouchQuery{at.table, strings.Join(slices.Sorted(maps.Keys(c.texts)), " OR "), at.through})
 		}
 	}
-	slices.SortFunc(all, func(a, b FanOutQuery) int { return strings.Compare(a.Table+a.Where, b.Table+b.Where) })
+	slices.SortFunc(all, func(a, b TouchQuery) int { return strings.Compare(a.Table+a.Where, b.Table+b.Where) })
 	return all
 }
 
@@ -125,10 +125,10 @@ type whereTemplate struct {
 }
 
 // newWhereTemplate builds the template of the WHERE condition that selects the rows to republish
-// under a fan-out rule. `columns` lists the columns of the changed row. spacePadded lists the
+// under a touch rule. `columns` lists the columns of the changed row. spacePadded lists the
 // columns among them whose trailing spaces are insignificant. targetForms holds the text format of
 // each column of the republished table.
-func newWhereTemplate(fanOut *FanOutRule, columns, spacePadded []string, targetForms map[string]source.TextFormat, mySQL bool) whereTemplate {
+func newWhereTemplate(touch *TouchRule, columns, spacePadded []string, targetForms map[string]source.TextFormat, mySQL bool) whereTemplate {
 	c := whereTemplate{mySQL: mySQL}
 	text := "("
 	add := func(column string, equals source.TextFormat) {
@@ -136,18 +136,18 @@ func newWhereTemplate(fanOut *FanOutRule, columns, spacePadded []string, targetF
 		c.padded, c.forms = append(c.padded, slices.Contains(spacePadded, column)), append(c.forms, equals)
 		text = ""
 	}
-	for i, one := range fanOut.Columns {
+	for i, one := range touch.Columns {
 		if i > 0 {
 			text += " AND "
 		}
 		text += c.quoteColumn(one.Name) + " = "
 		add(one.Source, targetForms[one.Name])
 	}
-	rest := fanOut.Where
-	for _, at := range columnPlaceholder.FindAllStringIndex(fanOut.Where, -1) {
-		text += fanOut.Where[len(fanOut.Where)-len(rest) : at[0]]
-		add(fanOut.Where[at[0]+1:at[1]], source.FormUnknown)
-		rest = fanOut.Where[at[1]:]
+	rest := touch.Where
+	for _, at := range columnPlaceholder.FindAllStringIndex(touch.Where, -1) {
+		text += touch.Where[len(touch.Where)-len(rest) : at[0]]
+		add(touch.Where[at[0]+1:at[1]], source.FormUnknown)
+		rest = touch.Where[at[1]:]
 	}
 	c.texts = append(c.texts, text+rest+")")
 	return c

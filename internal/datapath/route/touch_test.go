@@ -44,7 +44,7 @@ func touchedBy(t *testing.T, r *route.Router, changes ...*source.Change) []strin
 			}
 		}
 	}
-	for _, l := range r.CombineFanOutQueries(&buf.TouchQueries) {
+	for _, l := range r.CombineTouchQueries(&buf.TouchQueries) {
 		through := ""
 		if l.Through {
 			through = " (through)"
@@ -54,12 +54,12 @@ func touchedBy(t *testing.T, r *route.Router, changes ...*source.Change) []strin
 	return got
 }
 
-func touchProduct(id string) route.FanOutRule {
-	return route.FanOutRule{Table: "public.products", Columns: column("id=" + id)}
+func touchProduct(id string) route.TouchRule {
+	return route.TouchRule{Table: "public.products", Columns: column("id=" + id)}
 }
 
 func TestRouter_RepublishesForeignKeyParentWhenChildRowChanges(t *testing.T) {
-	r := router(t, route.Rule{Match: "public.variants", Touches: []route.FanOutRule{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
+	r := router(t, route.Rule{Match: "public.variants", Touches: []route.TouchRule{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	r.SetTableDefinitions(map[string]source.Description{
 		"public.products": described("id", "id:bigint", "name:text"),
 		"public.variants": described("id", "id:bigint", "product_id:int"),
@@ -98,9 +98,9 @@ func TestRouter_RepublishesForeignKeyParentWhenChildRowChanges(t *testing.T) {
 	}
 }
 
-func TestUnchangedRows_AreRepublishedOnlyByPeriodicBackfillOrFanOut(t *testing.T) {
+func TestUnchangedRows_AreRepublishedOnlyByPeriodicBackfillOrTouch(t *testing.T) {
 	r := router(t,
-		route.Rule{Match: "public.variants", Touches: []route.FanOutRule{touchProduct("product_id")}},
+		route.Rule{Match: "public.variants", Touches: []route.TouchRule{touchProduct("product_id")}},
 		route.Rule{Match: "public.prices", Refresh: time.Hour}, route.Rule{Match: "public.*"})
 	for table, want := range map[string]bool{"public.products": true, "public.prices": true, "public.variants": false, "public.orders": false, "other.prices": false} {
 		if got := r.RepublishesUnchangedRows(table); got != want {
@@ -109,8 +109,8 @@ func TestUnchangedRows_AreRepublishedOnlyByPeriodicBackfillOrFanOut(t *testing.T
 	}
 }
 
-func TestFanOut_OneChangePublishesRowsOfSeveralParentTables(t *testing.T) {
-	touches := []route.FanOutRule{touchProduct("product_id"), {Table: "public.shops", Columns: column("id=shop_id")}}
+func TestTouch_OneChangePublishesRowsOfSeveralParentTables(t *testing.T) {
+	touches := []route.TouchRule{touchProduct("product_id"), {Table: "public.shops", Columns: column("id=shop_id")}}
 	r := router(t, route.Rule{Match: "public.offers", Touches: touches}, route.Rule{Match: "public.*"})
 	r.SetTableDefinitions(map[string]source.Description{
 		"public.products": described("id", "id:bigint"),
@@ -128,8 +128,8 @@ func TestFanOut_OneChangePublishesRowsOfSeveralParentTables(t *testing.T) {
 }
 
 // A transaction may touch any number of rows, so only a bounded number of them is remembered.
-func TestFanOut_ParentRowMayBePublishedTwiceInVeryLargeTransaction(t *testing.T) {
-	r := router(t, route.Rule{Match: "public.variants", Touches: []route.FanOutRule{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
+func TestTouch_ParentRowMayBePublishedTwiceInVeryLargeTransaction(t *testing.T) {
+	r := router(t, route.Rule{Match: "public.variants", Touches: []route.TouchRule{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	r.SetTableDefinitions(map[string]source.Description{"public.products": described("id", "id:text"), "public.variants": described("id", "id:bigint", "product_id:text")})
 	variants := table("variants", "id", "id", "product_id")
 	const parents = 10_000
@@ -150,10 +150,10 @@ func TestFanOut_ParentRowMayBePublishedTwiceInVeryLargeTransaction(t *testing.T)
 }
 
 // A touched row gets the same message as an updated one, for each kind of rule.
-func TestFanOut_ParentGetsSameMessageAsIfItWereUpdated(t *testing.T) {
+func TestTouch_ParentGetsSameMessageAsIfItWereUpdated(t *testing.T) {
 	lines := &source.Table{Name: "public.lines", Columns: []string{"id", "product", "tenant"}, PrimaryKey: []string{"id"}}
 	parent := &source.Table{Name: "shop.products", Columns: []string{"tenant", "id"}, PrimaryKey: []string{"tenant", "id"}}
-	touches := []route.FanOutRule{{Table: parent.Name, Columns: column("id=product", "tenant")}}
+	touches := []route.TouchRule{{Table: parent.Name, Columns: column("id=product", "tenant")}}
 	for name, rule := range map[string]route.Rule{
 		"composite key":   {},
 		"renamed payload": {Payload: column("product=id"), Topic: "stock", Delay: time.Minute},
@@ -185,13 +185,13 @@ func TestFanOut_ParentGetsSameMessageAsIfItWereUpdated(t *testing.T) {
 	}
 }
 
-func TestFanOut_QueriesRowsToRepublishIfChangedRowLacksTheirKeys(t *testing.T) {
+func TestTouch_QueriesRowsToRepublishIfChangedRowLacksTheirKeys(t *testing.T) {
 	rules := []route.Rule{
-		{Match: "public.images", Touches: []route.FanOutRule{{Table: "public.variants", Columns: column("id=variant_id")}}},
-		{Match: "public.variants", Touches: []route.FanOutRule{touchProduct("product_id")}},
-		{Match: "public.categories", Touches: []route.FanOutRule{{Table: "public.products", Where: "category = $id AND shop <> $shop"}}, Unpublished: true},
-		{Match: "public.labels", Touches: []route.FanOutRule{touchProduct("sku")}},
-		{Match: "public.owners", Touches: []route.FanOutRule{{Table: "public.products", Where: "owner = $id", Changed: []string{"name"}}}},
+		{Match: "public.images", Touches: []route.TouchRule{{Table: "public.variants", Columns: column("id=variant_id")}}},
+		{Match: "public.variants", Touches: []route.TouchRule{touchProduct("product_id")}},
+		{Match: "public.categories", Touches: []route.TouchRule{{Table: "public.products", Where: "category = $id AND shop <> $shop"}}, Unpublished: true},
+		{Match: "public.labels", Touches: []route.TouchRule{touchProduct("sku")}},
+		{Match: "public.owners", Touches: []route.TouchRule{{Table: "public.products", Where: "owner = $id", Changed: []string{"name"}}}},
 		{Match: "public.*"},
 	}
 	tables := map[string]source.Description{
@@ -247,11 +247,11 @@ func TestFanOut_QueriesRowsToRepublishIfChangedRowLacksTheirKeys(t *testing.T) {
 
 // Because of the changed setting, a change to the variant does not touch its product. A change to
 // its image must.
-func TestFanOut_RepublishedParentTriggersQueryForGrandparent(t *testing.T) {
+func TestTouch_RepublishedParentTriggersQueryForGrandparent(t *testing.T) {
 	byName := touchProduct("product_id")
 	byName.Changed = []string{"name"}
-	r := router(t, route.Rule{Match: "public.images", Touches: []route.FanOutRule{{Table: "public.variants", Columns: column("id=variant_id")}}},
-		route.Rule{Match: "public.variants", Touches: []route.FanOutRule{byName}}, route.Rule{Match: "public.*"})
+	r := router(t, route.Rule{Match: "public.images", Touches: []route.TouchRule{{Table: "public.variants", Columns: column("id=variant_id")}}},
+		route.Rule{Match: "public.variants", Touches: []route.TouchRule{byName}}, route.Rule{Match: "public.*"})
 	r.SetTableDefinitions(map[string]source.Description{
 		"public.images": described("id", "id:bigint", "variant_id:bigint"), "public.products": described("id", "id:bigint"),
 		"public.variants": described("id", "id:bigint", "product_id:bigint", "name:text"),
@@ -264,37 +264,37 @@ func TestFanOut_RepublishedParentTriggersQueryForGrandparent(t *testing.T) {
 	}
 }
 
-func TestFanOut_TooManyWhereConditionsBecomeQueryForWholeTable(t *testing.T) {
+func TestTouch_TooManyWhereConditionsBecomeQueryForWholeTable(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})
-	var all route.FanOutQuerySet
+	var all route.TouchQuerySet
 	for i := range 500 {
-		all.Add(route.FanOutQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i%250)})
+		all.Add(route.TouchQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i%250)})
 	}
-	if got := r.CombineFanOutQueries(&all); len(got) != 1 || strings.Count(got[0].Where, " OR ") != 249 {
+	if got := r.CombineTouchQueries(&all); len(got) != 1 || strings.Count(got[0].Where, " OR ") != 249 {
 		t.Errorf("got %+v, want one condition of 250 parts", got)
 	}
 	for i := range 1000 {
-		all.Add(route.FanOutQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i)})
+		all.Add(route.TouchQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i)})
 	}
-	if got := r.CombineFanOutQueries(&all); len(got) != 1 || got[0].Where != "" {
+	if got := r.CombineTouchQueries(&all); len(got) != 1 || got[0].Where != "" {
 		t.Errorf("got %+v, want all rows", got)
 	}
 }
 
-func TestValidateFanOutRule_RejectsBadTargetTablesCyclesAndUnsafeSQL(t *testing.T) {
-	variants := route.Rule{Match: "public.variants", Touches: []route.FanOutRule{touchProduct("product_id")}}
+func TestValidateTouchRule_RejectsBadTargetTablesCyclesAndUnsafeSQL(t *testing.T) {
+	variants := route.Rule{Match: "public.variants", Touches: []route.TouchRule{touchProduct("product_id")}}
 	for want, rules := range map[string][]route.Rule{
 		"no table rule captures public.products":                                  {variants},
 		"the rule for public.products sets tombstones":                            {variants, {Match: "public.products", Tombstones: true}},
-		"a cycle that leads from public.products back to public.products":         {variants, {Match: "public.products", Touches: []route.FanOutRule{{Table: "public.variants", Where: "product_id = $id"}}}},
-		`"products" is not the name of a table`:                                   {{Match: "public.*", Touches: []route.FanOutRule{{Table: "products"}}}},
+		"a cycle that leads from public.products back to public.products":         {variants, {Match: "public.products", Touches: []route.TouchRule{{Table: "public.variants", Where: "product_id = $id"}}}},
+		`"products" is not the name of a table`:                                   {{Match: "public.*", Touches: []route.TouchRule{{Table: "products"}}}},
 		"public.products has publish: false, so no messages are published for it": {variants, {Match: "public.products", Unpublished: true}},
-		"the where condition has the placeholder $path within quotes":             {{Match: "public.*", Touches: []route.FanOutRule{{Table: "public.a", Where: "kind = 'x' AND path LIKE '$path%'"}}}},
-		`the where condition contains the unsupported quoting \'`:                 {{Match: "public.*", Touches: []route.FanOutRule{{Table: "public.a", Where: `kind = 'it\'s $kind'`}}}},
-		"the where condition contains the unsupported quoting $$":                 {{Match: "public.*", Touches: []route.FanOutRule{{Table: "public.a", Where: "kind = $$ $kind $$"}}}},
-		"the where condition contains a comment":                                  {{Match: "public.*", Touches: []route.FanOutRule{{Table: "public.a", Where: "true -- all"}}}},
+		"the where condition has the placeholder $path within quotes":             {{Match: "public.*", Touches: []route.TouchRule{{Table: "public.a", Where: "kind = 'x' AND path LIKE '$path%'"}}}},
+		`the where condition contains the unsupported quoting \'`:                 {{Match: "public.*", Touches: []route.TouchRule{{Table: "public.a", Where: `kind = 'it\'s $kind'`}}}},
+		"the where condition contains the unsupported quoting $$":                 {{Match: "public.*", Touches: []route.TouchRule{{Table: "public.a", Where: "kind = $$ $kind $$"}}}},
+		"the where condition contains a comment":                                  {{Match: "public.*", Touches: []route.TouchRule{{Table: "public.a", Where: "true -- all"}}}},
 	} {
-		if what, fix := route.ValidateFanOutRule(rules, rules[0].Touches[0]); !strings.Contains(what, want) || fix == "" {
+		if what, fix := route.ValidateTouchRule(rules, rules[0].Touches[0]); !strings.Contains(what, want) || fix == "" {
 			t.Errorf("got %q with the fix %q, want %q", what, fix, want)
 		}
 	}
@@ -302,10 +302,10 @@ func TestValidateFanOutRule_RejectsBadTargetTablesCyclesAndUnsafeSQL(t *testing.
 
 // The source leaves out public.products, because shop.products has its topic. A change of a variant
 // must not stop the pipeline for it.
-func TestFanOut_TopicConflictOfParentTableDoesNotStopThePipeline(t *testing.T) {
+func TestTouch_TopicConflictOfParentTableDoesNotStopThePipeline(t *testing.T) {
 	for name, claimed := range map[string]bool{"the topic is claimed": true, "the topic is not claimed yet": false} {
 		t.Run(name, func(t *testing.T) {
-			r := router(t, route.Rule{Match: "*.variants", Touches: []route.FanOutRule{touchProduct("product_id")}}, route.Rule{Match: "*.*"})
+			r := router(t, route.Rule{Match: "*.variants", Touches: []route.TouchRule{touchProduct("product_id")}}, route.Rule{Match: "*.*"})
 			r.SetTableDefinitions(map[string]source.Description{"public.products": described("id", "id:bigint"), "public.variants": described("id", "id:bigint", "product_id:bigint")})
 			if claimed {
 				if err := r.ClaimTopic("shop.products"); err != nil {
@@ -324,7 +324,7 @@ func TestFanOut_TopicConflictOfParentTableDoesNotStopThePipeline(t *testing.T) {
 }
 
 func TestRouter_DetectsSchemaChangeWhileTableDefinitionsAreFetched(t *testing.T) {
-	r := router(t, route.Rule{Match: "public.variants", Touches: []route.FanOutRule{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
+	r := router(t, route.Rule{Match: "public.variants", Touches: []route.TouchRule{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	created := created(table("variants", "id", "id", "product_id"), number("1"), number("7"))
 	touchedBy(t, r, created)
 	if !r.ReadAndClearSchemaChanged() {
@@ -337,8 +337,8 @@ func TestRouter_DetectsSchemaChangeWhileTableDefinitionsAreFetched(t *testing.T)
 	}
 }
 
-func TestFanOut_UnpublishedJoinTableNeedsNoPrimaryKey(t *testing.T) {
-	r := router(t, route.Rule{Match: "public.pairs", Unpublished: true, Touches: []route.FanOutRule{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
+func TestTouch_UnpublishedJoinTableNeedsNoPrimaryKey(t *testing.T) {
+	r := router(t, route.Rule{Match: "public.pairs", Unpublished: true, Touches: []route.TouchRule{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	wanted, err := r.WantedColumns("public.pairs", []string{"category_id", "product_id"}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -350,13 +350,13 @@ func TestFanOut_UnpublishedJoinTableNeedsNoPrimaryKey(t *testing.T) {
 	}
 }
 
-func TestRouter_ListsFanOutColumnsAndWhereClauses(t *testing.T) {
-	touches := []route.FanOutRule{{Table: "public.products", Where: "category = $id", Changed: []string{"name"}}, touchProduct("featured")}
+func TestRouter_ListsTouchColumnsAndWhereClauses(t *testing.T) {
+	touches := []route.TouchRule{{Table: "public.products", Where: "category = $id", Changed: []string{"name"}}, touchProduct("featured")}
 	r := router(t, route.Rule{Match: "public.categories", Touches: touches}, route.Rule{Match: "public.*"})
 	if got, want := r.ColumnsNeedingOldValue("public.categories"), []string{"name"}; !slices.Equal(got, want) {
 		t.Errorf("got the compared columns %q, want %q", got, want)
 	}
-	if got, want := r.FanOutWhereClauses("public.products"), []string{"category = NULL"}; !slices.Equal(got, want) {
+	if got, want := r.TouchWhereClauses("public.products"), []string{"category = NULL"}; !slices.Equal(got, want) {
 		t.Errorf("got the conditions %q, want %q", got, want)
 	}
 }

@@ -136,9 +136,9 @@ func (d *demo) runDemoSteps(ctx context.Context, startConsumer func()) error {
 		func(ctx context.Context) error { return d.showInitialLoad(ctx, startConsumer) },
 		d.insertOneRow,
 		d.showBulkUpdate,
-		d.showDelayedRedeliveries,
+		d.showDelayMessages,
 		d.killLeader,
-		d.awaitRedeliveriesAfterLeaderKill,
+		d.awaitDelayMessagesAfterLeaderKill,
 		d.restartKilledNode,
 	} {
 		if err := scene(ctx); err != nil {

@@ -18,13 +18,13 @@ const shown = 5
 type messageLog struct {
 	parsePosition func(pos string) (uint64, error) // parses a message's position
 
-	mu                     sync.Mutex
-	arrivals               map[uint64]*receivedTransaction // by commit position
-	messages               int                             // excludes backfills and redeliveries
-	delayMessages          int                             // delayed redeliveries of those messages
-	newest                 map[string]*rowSeqs             // by payload
-	rowsAwaitingRedelivery int                             // rows whose newest message has no delay message yet
-	existing               backfillMessages
+	mu                       sync.Mutex
+	arrivals                 map[uint64]*receivedTransaction // by commit position
+	messages                 int                             // excludes backfills and delay messages
+	delayMessages            int                             // delay messages of those messages
+	newest                   map[string]*rowSeqs             // by payload
+	rowsAwaitingDelayMessage int                             // rows whose newest message has no delay message yet
+	existing                 backfillMessages
 
 	killed   uint64    // the end position when the leader was killed; 0 before that
 	failover time.Time // arrival of the first message that another node must have sent
@@ -46,7 +46,7 @@ type backfillMessages struct {
 type receivedTransaction struct {
 	times         map[string]int    // how often each payload has arrived
 	first         []receivedMessage // the earliest few messages, for display
-	delayMessages []receivedMessage // the earliest few delayed redeliveries, for display
+	delayMessages []receivedMessage // the earliest few delay messages, for display
 	last          time.Duration     // from the commit until every row had a message
 }
 
@@ -77,7 +77,7 @@ func (l *messageLog) add(m kafkasync.Message) error {
 		a = &receivedTransaction{times: map[string]int{}}
 		l.arrivals[pos] = a
 	}
-	l.trackRedelivery(&m)
+	l.trackDelayMessage(&m)
 	if m.Delayed != 0 {
 		l.delayMessages++
 		if len(a.delayMessages) < shown {
@@ -108,10 +108,10 @@ func (l *messageLog) addBackfillMessage(m receivedMessage) {
 	defer l.mu.Unlock()
 	e := &l.existing
 	if m.Sweep != 0 {
-		e.swept = true // a sweep ends the backfill, and is never redelivered
+		e.swept = true // a sweep ends the backfill, and is never resent
 		return
 	}
-	l.trackRedelivery(&m.Message)
+	l.trackDelayMessage(&m.Message)
 	if m.Delayed != 0 {
 		return
 	}
@@ -146,12 +146,12 @@ func (l *messageLog) failoverTime() time.Time {
 	return l.failover
 }
 
-// trackRedelivery updates l.rowsAwaitingRedelivery for a received message. kafkasync
+// trackDelayMessage updates l.rowsAwaitingDelayMessage for a received message. kafkasync
 // sends a second copy of each message after a delay. A row is counted from the arrival of its
 // newest message until the arrival of that message's second copy.
 //
-// It ignores messages without a redelivery delay, which include most backfill messages.
-func (l *messageLog) trackRedelivery(m *kafkasync.Message) {
+// It ignores messages without a delay, which include most backfill messages.
+func (l *messageLog) trackDelayMessage(m *kafkasync.Message) {
 	if m.Delay == 0 && m.Delayed == 0 {
 		return
 	}
@@ -168,18 +168,18 @@ func (l *messageLog) trackRedelivery(m *kafkasync.Message) {
 	}
 	switch is := p.delayMessage < p.instant; {
 	case is && !was:
-		l.rowsAwaitingRedelivery++
+		l.rowsAwaitingDelayMessage++
 	case was && !is:
-		l.rowsAwaitingRedelivery--
+		l.rowsAwaitingDelayMessage--
 	}
 }
 
-// redeliveryCounts returns how many delayed redeliveries have arrived, and how many rows still
+// delayCounts returns how many delay messages have arrived, and how many rows still
 // wait for one.
-func (l *messageLog) redeliveryCounts() (arrived, rowsWaiting int) {
+func (l *messageLog) delayCounts() (arrived, rowsWaiting int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.delayMessages, l.rowsAwaitingRedelivery
+	return l.delayMessages, l.rowsAwaitingDelayMessage
 }
 
 func (l *messageLog) messageCount() int {
@@ -222,7 +222,7 @@ func (l *messageLog) receivedTransactionsFor(c *change) []*receivedTransaction {
 	return found
 }
 
-// deliveryTally compares the changed rows with the messages that arrived. Delayed redeliveries are
+// deliveryTally compares the changed rows with the messages that arrived. Delay messages are
 // not counted.
 type deliveryTally struct {
 	rows       int // the number of changed rows
@@ -270,9 +270,9 @@ func (l *messageLog) firstMessagesOf(c *change) []receivedMessage {
 	return all
 }
 
-// firstRedeliveriesOf returns the first few delayed redeliveries that arrived for a change, for
+// firstDelayMessagesOf returns the first few delay messages that arrived for a change, for
 // display.
-func (l *messageLog) firstRedeliveriesOf(c *change) []receivedMessage {
+func (l *messageLog) firstDelayMessagesOf(c *change) []receivedMessage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var all []receivedMessage

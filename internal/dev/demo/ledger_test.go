@@ -107,11 +107,11 @@ func TestMessageLog_DoesNotCountBackfillMessagesAsChanges(t *testing.T) {
 		t.Error("the last message of the backfill is there, want it over")
 	}
 	add(kafkasync.Message{Value: one, Seq: 1, Delayed: delay})
-	if delayMessages, behind := l.redeliveryCounts(); delayMessages != 0 || behind != 1 {
+	if delayMessages, behind := l.delayCounts(); delayMessages != 0 || behind != 1 {
 		t.Errorf("got %d delay messages of changes and %d rows that wait, want 0 and 1", delayMessages, behind)
 	}
 	add(kafkasync.Message{Value: two, Seq: 3, Delayed: delay})
-	if _, behind := l.redeliveryCounts(); behind != 0 {
+	if _, behind := l.delayCounts(); behind != 0 {
 		t.Errorf("got %d rows that wait, want none", behind)
 	}
 }
@@ -153,7 +153,7 @@ func TestFormatDuration_UsesMillisecondsOrSeconds(t *testing.T) {
 	}
 }
 
-func TestMessageLog_CountsRowsAwaitingDelayedRedelivery(t *testing.T) {
+func TestMessageLog_CountsRowsAwaitingDelayMessage(t *testing.T) {
 	l := newMessageLog(parseLSN)
 	arrive := func(id int, seq int64, delayed time.Duration) {
 		t.Helper()
@@ -167,7 +167,7 @@ func TestMessageLog_CountsRowsAwaitingDelayedRedelivery(t *testing.T) {
 	}
 	check := func(delayMessages, behind int) {
 		t.Helper()
-		if t1, b := l.redeliveryCounts(); t1 != delayMessages || b != behind {
+		if t1, b := l.delayCounts(); t1 != delayMessages || b != behind {
 			t.Errorf("got %d delay messages and %d rows that wait, want %d and %d", t1, b, delayMessages, behind)
 		}
 	}

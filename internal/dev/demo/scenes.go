@@ -42,7 +42,7 @@ func (d *demo) showInitialLoad(ctx context.Context, startConsumer func()) error 
 	if err := d.awaitInitialLoad(ctx); err != nil {
 		return err
 	}
-	return d.awaitRedeliveries(ctx) // pending redeliveries would disturb the next measurements
+	return d.awaitDelayMessages(ctx) // pending delay messages would disturb the next measurements
 }
 
 func (d *demo) insertOneRow(ctx context.Context) error {
@@ -74,14 +74,14 @@ func (d *demo) showBulkUpdate(ctx context.Context) error {
 	return d.screen.err
 }
 
-// showDelayedRedeliveries waits for the delayed second copy of each message, and prints a few.
-func (d *demo) showDelayedRedeliveries(ctx context.Context) error {
+// showDelayMessages waits for the delayed second copy of each message, and prints a few.
+func (d *demo) showDelayMessages(ctx context.Context) error {
 	d.screen.printTitle(fmt.Sprintf("Delay messages: each id is sent again after %s, to repair a consumer's missed or stale writes", delay))
-	if err := d.awaitRedeliveries(ctx); err != nil {
+	if err := d.awaitDelayMessages(ctx); err != nil {
 		return err
 	}
-	d.printMessages(d.received.firstRedeliveriesOf(d.changes[len(d.changes)-1]), true)
-	delayMessages, _ := d.received.redeliveryCounts()
+	d.printMessages(d.received.firstDelayMessagesOf(d.changes[len(d.changes)-1]), true)
+	delayMessages, _ := d.received.delayCounts()
 	d.screen.printLine("  ... in total, %s delay messages for %s original messages", human.WithCommas(delayMessages), human.WithCommas(d.received.messageCount()))
 	return d.screen.err
 }
@@ -124,8 +124,8 @@ func (d *demo) killLeader(ctx context.Context) error {
 	d.screen.printTitle("kill -9 of the leader, in the middle of a larger update")
 	// The leader must be killed while the UPDATE below is only partly published. Track the progress
 	// by counting the records in the broker. Counting in the demo's consumer would not work: it may
-	// lag so far that publishing has finished by the time it sees enough messages. Delayed
-	// redeliveries of the UPDATE do not distort the count, because none is due yet.
+	// lag so far that publishing has finished by the time it sees enough messages. Delay
+	// messages of the UPDATE do not distort the count, because none is due yet.
 	before := d.stack.countTopicRecords()
 	bulk, err := d.execAndPrint(ctx, "UPDATE products SET price = price * 0.9")
 	if err != nil {
@@ -206,11 +206,11 @@ func (d *demo) awaitLeaderFailover(ctx context.Context, killed time.Time, killed
 	return d.screen.err
 }
 
-// awaitRedeliveriesAfterLeaderKill waits for the delayed redelivery of the bulk update's messages,
+// awaitDelayMessagesAfterLeaderKill waits for the delay message of the bulk update's messages,
 // which may be late. The nodes share the resending through a consumer group, and Kafka reassigns
 // the killed node's partitions only after its session times out.
-func (d *demo) awaitRedeliveriesAfterLeaderKill(ctx context.Context) error {
-	if err := d.awaitRedeliveries(ctx); err != nil {
+func (d *demo) awaitDelayMessagesAfterLeaderKill(ctx context.Context) error {
+	if err := d.awaitDelayMessages(ctx); err != nil {
 		return err
 	}
 	d.screen.printLine("  every row also got its delay message. Some took longer than %s, because Kafka reassigns a killed node's", delay)

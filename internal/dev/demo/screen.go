@@ -93,7 +93,7 @@ func (d *demo) printSummary() error {
 	}
 	d.printSummaryRow("rows changed", human.WithCommas(total.rows), plain, "as reported by "+d.stack.kind.name)
 	d.printSummaryRow("instant", human.WithCommas(total.messages), plain, "messages sent right after the commit, counted by a Kafka consumer")
-	delayMessages, behind := d.received.redeliveryCounts()
+	delayMessages, behind := d.received.delayCounts()
 	d.printSummaryRow("delayed", human.WithCommas(delayMessages), plain, "delay messages, sent "+delay.String()+" later; changes to the same row may share one")
 	if behind > 0 {
 		d.printSummaryRow("not delayed", human.WithCommas(behind), verdict, "rows whose delay message did not arrive")

@@ -77,11 +77,11 @@ func pollUntilDoneOrStalled(ctx context.Context, timeout, every time.Duration, a
 	}
 }
 
-// awaitRedeliveries waits until the newest message of every row has arrived a second time, as a
-// delayed redelivery.
-func (d *demo) awaitRedeliveries(ctx context.Context) error {
+// awaitDelayMessages waits until the newest message of every row has arrived a second time, as a
+// delay message.
+func (d *demo) awaitDelayMessages(ctx context.Context) error {
 	ok, err := pollUntil(ctx, func() (bool, int) {
-		_, behind := d.received.redeliveryCounts()
+		_, behind := d.received.delayCounts()
 		d.screen.printWaiting("the delay messages of %s more rows", human.WithCommas(behind))
 		return behind == 0, behind
 	})
@@ -89,7 +89,7 @@ func (d *demo) awaitRedeliveries(ctx context.Context) error {
 		return fmt.Errorf("waiting for the delay messages: %w", err)
 	}
 	if !ok {
-		delayMessages, behind := d.received.redeliveryCounts()
+		delayMessages, behind := d.received.delayCounts()
 		d.screen.printLine("  %s delay messages arrived, and %s rows still lack their delay message; nothing has arrived for %s",
 			human.WithCommas(delayMessages), human.WithCommas(behind), stallTimeout)
 		return errMissing

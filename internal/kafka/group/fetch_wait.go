@@ -8,7 +8,7 @@ import (
 const (
 	// idleWait is the fetch.wait.max.ms of an idle member. If a sudden burst fills a partition's
 	// queue, librdkafka leaves that partition out of the next fetch, which may delay the rest of
-	// the burst by this long. The value is low enough that delayed redeliveries are still sent
+	// the burst by this long. The value is low enough that delay messages are still sent
 	// within a second of their due time.
 	idleWait = 500 * time.Millisecond
 	// idleBackoff is how often librdkafka checks whether a full partition queue has room again,

@@ -43,9 +43,9 @@ func Seconds(s float64) string {
 	}
 }
 
-// TimeUntilDue formats how long it is until the next delayed redelivery is due, such as "in 5m". It
+// TimeUntilDue formats how long it is until the next delay message is due, such as "in 5m". It
 // rounds up to seconds, minutes or hours. waitingMessages is the number of messages that await
-// redelivery, or -1 if unknown. The due time may be nil although a message is waiting, because a
+// their delay, or -1 if unknown. The due time may be nil although a message is waiting, because a
 // new message is counted before its due time has been read.
 func TimeUntilDue(waitingMessages int64, next *time.Time, now time.Time) string {
 	switch {

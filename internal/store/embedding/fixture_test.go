@@ -163,17 +163,17 @@ func (f *fixture) writeTo(generation *record.Generation, docs ...store.Document)
 
 func (f *fixture) write(docs ...store.Document) map[string]error {
 	f.t.Helper()
-	return f.writeTo(f.CachedState().Record.NewestIndex(), docs...)
+	return f.writeTo(f.CachedState().Record.NewestGeneration(), docs...)
 }
 
 func (f *fixture) stored(id int) store.Document {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.generations[f.record.NewestIndex().Name][strconv.Itoa(id)]
+	return f.generations[f.record.NewestGeneration().Name][strconv.Itoa(id)]
 }
 
 func (f *fixture) countPending() int {
-	ids, _, _ := f.ListDocsAwaitingEmbedding(f.t.Context(), f.CachedState().Record.NewestIndex().Name, 0)
+	ids, _, _ := f.ListDocsAwaitingEmbedding(f.t.Context(), f.CachedState().Record.NewestGeneration().Name, 0)
 	return len(ids)
 }
 

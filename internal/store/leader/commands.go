@@ -41,7 +41,7 @@ func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (ap
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	known, err := decodeStoreRaftState(s.records.EncodedStoreState(o.Store))
-	if err != nil || known.NewestIndex() == nil {
+	if err != nil || known.NewestGeneration() == nil {
 		return api.Result{}, cmp.Or(err, api.Refuse(api.NotFound, "store "+o.Store+" was dropped", "", ""))
 	}
 	command := &storeCommand{o, s, known, live}
@@ -69,13 +69,13 @@ func (o *storeCommand) applyUnlessDryRun(ctx context.Context, text string, edit 
 
 func (o *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 	text := "Store %s is being reindexed into a new index. Until the new index is complete, searches use the current index, which stays up to date."
-	if d := &o.known.NewestIndex().Definition; d.Queue {
+	if d := &o.known.NewestGeneration().Definition; d.Queue {
 		text = "The ids of all rows will be resent to the consumers of store %s."
 	} else if d.InPlace {
 		text = "All documents of store %s will be rewritten. Documents that the query does not return will then be deleted."
 	}
 	return o.applyUnlessDryRun(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
-		newest := r.NewestIndex()
+		newest := r.NewestGeneration()
 		newest.Outdated = record.ReasonManualRebuild
 		r.StartReindexIfNeeded(newest.Definition, time.Now())
 	})
@@ -105,7 +105,7 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 // all rows instead.
 func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, error) {
 	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
-	for _, gen := range o.known.ActiveIndexes() {
+	for _, gen := range o.known.ActiveGenerations() {
 		switch {
 		case gen.MoreRefused:
 			text = fmt.Sprintf("Store %s has too many rejected documents to retry individually, so all rows of %s are resent.",
@@ -115,7 +115,7 @@ func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 		}
 	}
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
-		for _, gen := range r.ActiveIndexes() {
+		for _, gen := range r.ActiveGenerations() {
 			if gen.Retried = (time.Time{}); gen.MoreRefused {
 				gen.Refused = nil
 			}
@@ -125,7 +125,7 @@ func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 
 // approveBlockedAction implements 'store adopt', which approves a blocked action such as a mass
 // delete. If nothing is blocked yet, it approves the outcome of the running load in advance: the
-// switch to the new index, or the purge after all rows were resent.
+// switch to the new generation, or the sweep after all rows were resent.
 func (o *storeCommand) approveBlockedAction(ctx context.Context) (api.Result, error) {
 	if o.isTargetOwnedByOther() {
 		return o.approveTargetTakeover(ctx)
@@ -135,10 +135,10 @@ func (o *storeCommand) approveBlockedAction(ctx context.Context) (api.Result, er
 		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.Adopted = o.live[at].Definition.Hash })
 	}
 	text := fmt.Sprintf("Store %s will delete every document that its query does not return, even if this removes most of the documents.", o.Store)
-	gen, served, held := o.known.NewestIndex(), o.known.Served, o.leader.pendingApprovalFault(o.Store, &o.known) != nil
+	gen, served, held := o.known.NewestGeneration(), o.known.Served, o.leader.pendingApprovalFault(o.Store, &o.known) != nil
 	switch {
 	case !held && served != nil && served.Passes.DeletesAwaitingApproval() > 0:
-		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.ApproveBlockedMassDelete(time.Now().UTC().Truncate(time.Millisecond)) })
+		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.ApproveHeldDeletes(time.Now().UTC().Truncate(time.Millisecond)) })
 	case served != nil && served.Resending && (gen == served || held && !served.Adopt && served.Stage == record.Backfilling):
 		gen = served
 	case gen == served || gen.Definition.InPlace && !held:
@@ -164,7 +164,7 @@ func (s *Leader) pendingApprovalFault(name string, known *record.Record) *kafkas
 	// An action that the operator has just approved still shows as blocked until the store process
 	// sends its next status report. Ignore such outdated errors.
 	foreign := known.Next != nil && !s.mayOverwriteForeignTarget(name, known)
-	adopted := known.NewestIndex() != nil && known.NewestIndex().Adopt
+	adopted := known.NewestGeneration() != nil && known.NewestGeneration().Adopt
 	if hold, ok := errors.AsType[record.NeedsApprovalError](h.lastError); ok && !adopted {
 		return hold.Fault
 	}
@@ -184,7 +184,7 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 			"remove the store from the config file, and run 'kafkasync reload'; in a cluster, also send SIGHUP to each 'kafkasync stores' process")
 	}
 	generations := o.known.Retired
-	for _, gen := range o.known.ActiveIndexes() {
+	for _, gen := range o.known.ActiveGenerations() {
 		generations = append(generations, gen.Name)
 	}
 	if !o.DryRun {
@@ -194,7 +194,7 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 		o.cleanUpGenerations(ctx, generations)
 	}
 	text := fmt.Sprintf("kafkasync stops tracking store %s and deletes its consumer groups. The store's documents remain (%s), "+
-		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.NewestIndex().Definition.Place)
+		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.NewestGeneration().Definition.Place)
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { *r = record.Record{} })
 }
 

@@ -48,13 +48,13 @@ func (d *storeStateCache) decodeAll(texts map[string]string) map[string]*record.
 	return byName
 }
 
-// IndexesOfPipeline returns the indexes of a pipeline's stores, both live and being built, sorted
-// by store. The caller must not modify their Trace, which is shared with a cache.
-func (s *Leader) IndexesOfPipeline(pipeline string) (all []dependency.Generation) {
+// GenerationsOfPipeline returns the generations of a pipeline's stores, both live and being built,
+// sorted by store. The caller must not modify their Trace, which is shared with a cache.
+func (s *Leader) GenerationsOfPipeline(pipeline string) (all []dependency.Generation) {
 	records := s.decoded.decodeAll(s.records.Stores())
 	for _, name := range slices.Sorted(maps.Keys(records)) {
 		known := records[name]
-		for _, gen := range known.ActiveIndexes() {
+		for _, gen := range known.ActiveGenerations() {
 			if gen.Definition.Pipeline == pipeline {
 				all = append(all, dependency.Generation{
 					Store: name, Name: gen.Name, Group: record.ConsumerGroupName(s.cfg.Name, name, gen.Name), Table: gen.Definition.Table, Started: gen.HasStartedLoading(), Trace: gen.Trace,
@@ -77,8 +77,8 @@ func (s *Leader) TablesWrittenByStores(pipeline string) []string {
 // store.
 func (s *Leader) StoreStateChanged() <-chan struct{} { return s.changed.Next() }
 
-// RequestReconciliation requests a full comparison of an index with its query, and returns once the
-// request is stored in Raft. The comparison does not start until queries can see the given
+// RequestReconciliation requests a full comparison of a generation with its query, and returns once
+// the request is stored in Raft. The comparison does not start until queries can see the given
 // transaction.
 func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, txn source.Commit) error {
 	h, _ := s.storeStateAndLiveReports(gen.Store, nil)
@@ -95,7 +95,7 @@ func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Gene
 // dropUnsupportedDependencies discards the reported query dependencies (e.Trace) while any node
 // runs a release that does not support them. Dependencies make the pipeline capture tables that no
 // table rule matches. If such an old node became the leader, it would stall on those tables. Until
-// all nodes are upgraded, periodic reconciliation keeps a new index up to date.
+// all nodes are upgraded, periodic reconciliation keeps a new generation up to date.
 func (s *Leader) dropUnsupportedDependencies(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
@@ -116,16 +116,16 @@ func (s *Leader) dropUnsupportedDependencies(ctx context.Context, name string, e
 // updateTrackedDependencies updates the store's state once the pipeline tracks the tables
 // that the query now reads. To track a table is to map its changes to the affected documents.
 func (s *Leader) updateTrackedDependencies(name string, known *record.Record) {
-	for _, gen := range known.ActiveIndexes() {
+	for _, gen := range known.ActiveGenerations() {
 		if m := s.pipelines.Find(gen.Definition.Pipeline); m != nil && gen.Trace != nil {
-			if followed, _ := m.Dependencies.TablesTrackedForIndex(record.ConsumerGroupName(s.cfg.Name, name, gen.Name)); record.SameQueryDependencies(followed, gen.Trace) {
+			if followed, _ := m.Dependencies.TablesTrackedForGeneration(record.ConsumerGroupName(s.cfg.Name, name, gen.Name)); record.SameQueryDependencies(followed, gen.Trace) {
 				gen.MarkDependenciesTracked(dependency.WhyResultMayChangeUnnoticed(gen.Trace, s.classifyQueryTables(gen, m)))
 			}
 		}
 	}
 }
 
-// mustWaitForTableCapture reports whether the loading of an index must wait for the pipeline
+// mustWaitForTableCapture reports whether the loading of a generation must wait for the pipeline
 // to track the tables that the query reads. A change to an untracked table would never reach the
 // documents that are already loaded. The report r comes from the process that is in charge of the
 // store (see chooseProcessInCharge).
@@ -133,7 +133,7 @@ func (s *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r 
 	if gen.Trace == nil {
 		return r.Derives && gen.Passes.Regular == ""
 	}
-	followed, since := m.Dependencies.TablesTrackedForIndex(record.ConsumerGroupName(s.cfg.Name, name, gen.Name))
+	followed, since := m.Dependencies.TablesTrackedForGeneration(record.ConsumerGroupName(s.cfg.Name, name, gen.Name))
 	if !record.SameQueryDependencies(followed, gen.Trace) || gen.Followed == "" {
 		return true
 	}
@@ -147,9 +147,9 @@ func (s *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r 
 	return (joining || outdated) && time.Since(since) < tableCaptureTimeout
 }
 
-// classifyQueryTables returns, for each table that the index's query reads, whether a change is
-// mapped directly to the affected documents, or is found only by reconciliation. gen.Trace must not
-// be nil.
+// classifyQueryTables returns, for each table that the generation's query reads, whether a change
+// is mapped directly to the affected documents, or is found only by reconciliation. gen.Trace must
+// not be nil.
 func (s *Leader) classifyQueryTables(gen *record.Generation, m *supervisor.Pipeline) []dependency.Table {
 	covered, reasons := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered), m.Source.CaptureProblems()
 	return dependency.ClassifyQueryTables(m.Router, gen.Definition.Table, gen.Trace, func(table string) string {

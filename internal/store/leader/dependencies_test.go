@@ -51,10 +51,10 @@ func TestInitialLoad_WaitsUntilQueryTablesAreTracked(t *testing.T) {
 	if gen = w.sendReport(r).Record.Next; gen.Trace == nil || gen.Followed != "" || !w.mustWaitForTableCapture("search", gen, &r, shop) {
 		t.Errorf("got %+v, want stored dependencies, and a fill that waits for the pipeline to follow them", gen)
 	}
-	if generations := w.IndexesOfPipeline("shop"); len(generations) != 1 || generations[0].Group != record.ConsumerGroupName("k", "search", gen.Name) || len(w.IndexesOfPipeline("other")) > 0 {
+	if generations := w.GenerationsOfPipeline("shop"); len(generations) != 1 || generations[0].Group != record.ConsumerGroupName("k", "search", gen.Name) || len(w.GenerationsOfPipeline("other")) > 0 {
 		t.Fatalf("got the fills %+v, want that of the store, for its pipeline alone", generations)
 	}
-	if err := w.RequestReconciliation(t.Context(), &w.IndexesOfPipeline("shop")[0], "why", source.Commit{Xid: 7}); err != nil || w.sendReport(r).Record.Next.Passes.Requested.Xid != 7 {
+	if err := w.RequestReconciliation(t.Context(), &w.GenerationsOfPipeline("shop")[0], "why", source.Commit{Xid: 7}); err != nil || w.sendReport(r).Record.Next.Passes.Requested.Xid != 7 {
 		t.Errorf("got %v, want a stored request that waits for the commit", err)
 	}
 }

@@ -23,25 +23,26 @@ type storeCoordinator struct {
 	*Leader
 
 	name     string
-	known    *record.Record // updateIndexState keeps it up to date
+	known    *record.Record // updateGenerationState keeps it up to date
 	report   *record.Report
 	pipeline *supervisor.Pipeline
 }
 
 // advanceBackfills cancels the store's obsolete backfills, and starts or checks those that load or
-// repair an index. It runs every step even if an earlier step fails, and returns the first error.
+// repair a generation. It runs every step even if an earlier step fails, and returns the first
+// error.
 func (d *storeCoordinator) advanceBackfills(ctx context.Context) error {
 	err := d.cancelBackfills(ctx, d.name, d.known.Retired, d.pipeline)
-	for _, gen := range d.known.ActiveIndexes() {
+	for _, gen := range d.known.ActiveGenerations() {
 		if gen.Definition.Pipeline == d.pipeline.Name {
-			err = cmp.Or(err, d.resendIfTooManyRejections(ctx, gen), d.advanceIndexLoad(ctx, d.known.Generation(gen.Name)))
+			err = cmp.Or(err, d.resendIfTooManyRejections(ctx, gen), d.advanceGenerationLoad(ctx, d.known.Generation(gen.Name)))
 		}
 	}
 	return cmp.Or(err, d.reconcileWriteOnlyTarget(ctx))
 }
 
-// updateIndexState changes the Raft state of one index generation.
-func (d *storeCoordinator) updateIndexState(ctx context.Context, generation string, edit func(*record.Record, *record.Generation)) error {
+// updateGenerationState changes the Raft state of one generation.
+func (d *storeCoordinator) updateGenerationState(ctx context.Context, generation string, edit func(*record.Record, *record.Generation)) error {
 	changed, err := d.updateStoreRaftState(ctx, d.name, func(stored *record.Record) {
 		if gen := stored.Generation(generation); gen != nil {
 			edit(stored, gen)
@@ -53,10 +54,10 @@ func (d *storeCoordinator) updateIndexState(ctx context.Context, generation stri
 	return err
 }
 
-// advanceIndexLoad starts the backfill that loads an index, or checks whether that backfill
-// has finished. It acts on the index being built. It also acts on the live index after a restart of
-// the embedded Kafka broker, because the restart loses all unread messages.
-func (d *storeCoordinator) advanceIndexLoad(ctx context.Context, gen *record.Generation) error {
+// advanceGenerationLoad starts the backfill that loads a generation, or checks whether that
+// backfill has finished. It acts on the generation being built. It also acts on the live generation
+// after a restart of the embedded Kafka broker, because the restart loses all unread messages.
+func (d *storeCoordinator) advanceGenerationLoad(ctx context.Context, gen *record.Generation) error {
 	switch {
 	case gen != d.known.Next && !gen.Resending:
 	case gen.Stage == record.Created && !d.mustWaitForTableCapture(d.name, gen, d.report, d.pipeline):
@@ -76,8 +77,8 @@ const (
 	maxStarting = 16
 )
 
-// resetOffsetsAndStartBackfill sets the offsets of the consumer group that loads an index, and then
-// starts the backfill. In the opposite order, the group would skip the messages published in
+// resetOffsetsAndStartBackfill sets the offsets of the consumer group that loads a generation, and
+// then starts the backfill. In the opposite order, the group would skip the messages published in
 // between.
 func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen *record.Generation) error {
 	m, table := d.pipeline, gen.Definition.Table
@@ -97,7 +98,7 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	if gen.Resending {
-		return d.recoverIndexOnNewBroker(ctx, gen)
+		return d.recoverGenerationOnNewBroker(ctx, gen)
 	}
 	group, topic := record.ConsumerGroupName(d.cfg.Name, d.name, gen.Name), gen.Definition.Topic
 	// A new pipeline publishes a snapshot of all rows anyway. If the topic still has that snapshot
@@ -109,13 +110,13 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 			return err
 		}
 		if !topicHasExpiredMessages(lags) {
-			return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Stage = record.Backfilling })
+			return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Stage = record.Backfilling })
 		}
 	}
 	if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
 		return err
 	}
-	// The embedded broker loses its messages in a restart. If a backfill for this index began
+	// The embedded broker loses its messages in a restart. If a backfill for this generation began
 	// before a restart, its first rows are gone, so cancel it and start again.
 	if err := d.cancelBackfills(ctx, d.name, []string{gen.Name}, m); err != nil {
 		return err
@@ -142,25 +143,25 @@ func (d *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *rec
 	if b == nil {
 		return err
 	}
-	if ok, err := d.mayPurgeStaleDocuments(gen, b.Rows); !ok {
+	if ok, err := d.maySweepStaleDocuments(gen, b.Rows); !ok {
 		return err
 	}
-	return d.updateIndexState(ctx, gen.Name, func(r *record.Record, gen *record.Generation) { gen.Stage, r.Rows = record.Sent, b.Rows })
+	return d.updateGenerationState(ctx, gen.Name, func(r *record.Record, gen *record.Generation) { gen.Stage, r.Rows = record.Sent, b.Rows })
 }
 
-// mayPurgeStaleDocuments reports whether the documents that a backfill did not resend may be
+// maySweepStaleDocuments reports whether the documents that a backfill did not resend may be
 // deleted. rows is the number of rows sent. If that is less than half of the previous backfill's
 // count, an operator must confirm the deletes.
 //
 // For an in-place reindex, rows is compared with the target's current document count instead, if
 // that is lower. It is lower after a TRUNCATE that the store has already applied.
-func (d *storeCoordinator) mayPurgeStaleDocuments(gen *record.Generation, rows int64) (bool, error) {
+func (d *storeCoordinator) maySweepStaleDocuments(gen *record.Generation, rows int64) (bool, error) {
 	had, minimum := d.known.Rows, int64(0)
 	p, runs := d.report.Generations[gen.Name]
 	counted := runs && p.Documents >= 0
 	switch {
 	case gen.Resending:
-		minimum = record.MinDocsForDeleteLimit
+		minimum = record.MinDocsForDeleteGuard
 	case !gen.Definition.InPlace || gen.Definition.Queue:
 		return true, nil
 	case counted:
@@ -169,7 +170,7 @@ func (d *storeCoordinator) mayPurgeStaleDocuments(gen *record.Generation, rows i
 	if gen.Adopt || d.cfg.Ephemeral || !record.WouldDeleteOverHalf(had, rows, minimum) {
 		return true, nil
 	}
-	return false, record.NewMassDeleteBlockedError(d.name, fmt.Sprintf("%s has shrunk from %s to %s rows",
+	return false, record.NewDeleteGuardError(d.name, fmt.Sprintf("%s has shrunk from %s to %s rows",
 		gen.Definition.Table, human.WithCommas(had), human.WithCommas(rows)))
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// Groups manages the consumer groups of the stores, one for each index generation.
+// Groups manages the consumer groups of the stores, one for each generation.
 type Groups interface {
 	// Reset sets the offsets of a group in a topic, as consumer.Reset does.
 	Reset(ctx context.Context, group, topic string, to consumer.Start) ([]consumer.PartitionLag, error)
@@ -43,7 +43,7 @@ func (k KafkaGroups) Delete(ctx context.Context, name string) error {
 	return nil
 }
 
-// tryDeleteOldConsumerGroup deletes the consumer group of a replaced index generation, and
+// tryDeleteOldConsumerGroup deletes the consumer group of a replaced generation, and
 // reports whether it has succeeded or given up. Kafka rejects the deletion while the group has
 // members, and always if the ACL is missing.
 func (s *Leader) tryDeleteOldConsumerGroup(ctx context.Context, h *storeState, name, generation string) bool {

@@ -169,7 +169,7 @@ func (s *Leader) updateStoreRaftState(ctx context.Context, name string, edit fun
 			return "", err
 		}
 		edit(&r)
-		if r.NewestIndex() == nil {
+		if r.NewestGeneration() == nil {
 			return "", nil
 		}
 		data, err := json.Marshal(r)
@@ -227,7 +227,7 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	// Reindex with a changed definition only when all processes have it. During a deployment,
 	// processes with the old and the new config file would otherwise keep canceling each other's
 	// reindex. A new leader first waits until it has heard from every process, unless the store has
-	// no index yet.
+	// no generation yet.
 	agreed := !storeDefinitionsDiffer(live) && (s.allProcessesHadTimeToReport() || s.cfg.Ephemeral || s.records.EncodedStoreState(name) == "")
 	var err error
 	answer.Record, err = s.updateStoreRaftState(ctx, name, func(known *record.Record) {
@@ -235,12 +235,12 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 		if r.Event != nil {
 			known.ApplyStoreEvent(r.Event, answer.Now)
 		}
-		if newest := known.NewestIndex(); s.cfg.Ephemeral && newest != nil && newest.HasLostData() {
+		if newest := known.NewestGeneration(); s.cfg.Ephemeral && newest != nil && newest.HasLostData() {
 			newest.Losses = 0 // no backoff: tests empty their targets repeatedly
 		}
 		if agreed && r.Ready {
 			known.StartReindexIfNeeded(r.Definition, answer.Now)
-		} else if newest := known.NewestIndex(); newest != nil {
+		} else if newest := known.NewestGeneration(); newest != nil {
 			known.StartReindexIfNeeded(newest.Definition, answer.Now)
 		}
 		if r.Verifiable {
@@ -274,11 +274,11 @@ func storeDefinitionsDiffer(live []record.Report) bool {
 }
 
 // chooseProcessInCharge returns the process that runs the store's singleton tasks, such as
-// reconciliation. It prefers a process whose config matches the newest index, and then one that is
-// ready. Among equals, it takes the first by name.
+// reconciliation. It prefers a process whose config matches the newest generation, and then one
+// that is ready. Among equals, it takes the first by name.
 func chooseProcessInCharge(live []record.Report, known *record.Record) string {
 	rank := func(r record.Report) (n int) {
-		if newest := known.NewestIndex(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
+		if newest := known.NewestGeneration(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
 			n += 2
 		}
 		if r.Ready {
@@ -289,7 +289,7 @@ func chooseProcessInCharge(live []record.Report, known *record.Record) string {
 	return slices.MaxFunc(live, func(a, b record.Report) int { return cmp.Compare(rank(a), rank(b)) }).Process
 }
 
-// addPipelineProgress adds the pipeline's lag and its running fan-out backfills to the answer. If
+// addPipelineProgress adds the pipeline's lag and its running touch backfills to the answer. If
 // reserveSeq is set, it also reserves a message sequence number, from which the store process
 // derives a document version.
 func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer, reserveSeq bool) {
@@ -297,7 +297,7 @@ func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *re
 		answer.Unpublished = time.Duration(now.LagSeconds*float64(time.Second)) + m.Dependencies.OldestQueuedChangeAge()
 	}
 	for _, j := range m.Backfills.View().Backfills {
-		if j.Why == backfill.FanOut && j.State == backfill.Running {
+		if j.Why == backfill.Touch && j.State == backfill.Running {
 			answer.TouchBackfills = append(answer.TouchBackfills, j.ID)
 		}
 	}

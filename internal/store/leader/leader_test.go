@@ -91,7 +91,7 @@ func (w *leaderFixture) sendReport(r record.Report) record.Answer {
 func (w *leaderFixture) reportQuery(process, query string) string {
 	w.t.Helper()
 	answer := w.sendReport(record.Report{Process: process, Definition: definitionWith(query), Ready: true})
-	return answer.Record.NewestIndex().Definition.Hash
+	return answer.Record.NewestGeneration().Definition.Hash
 }
 
 func (w *leaderFixture) editRecord(change func(*record.Record)) {
@@ -117,7 +117,7 @@ func (w *leaderFixture) expectFault(want string) {
 func TestReindex_WaitsUntilAllProcessesHaveNewQuery(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.expectFault("no process is running the store")
-	if got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("typo")}); got.Record.NewestIndex() != nil {
+	if got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("typo")}); got.Record.NewestGeneration() != nil {
 		t.Errorf("got %+v, want no fill of a query that does not work", got.Record)
 	}
 	steps := []string{w.reportQuery("1", "old"), w.reportQuery("2", "new"), w.reportQuery("1", "old")}

@@ -17,8 +17,8 @@ import (
 // of an earlier release drops the Record fields that it does not know, and 'store drop' deletes the
 // whole Record. Ownership is implemented by *raftstate.Node.
 type Ownership interface {
-	IndexOwnershipValue(key string) string
-	UpdateIndexOwnershipValue(ctx context.Context, key string, change func(value string) string) error
+	OwnershipValue(key string) string
+	UpdateOwnershipValue(ctx context.Context, key string, change func(value string) string) error
 }
 
 const (
@@ -28,27 +28,27 @@ const (
 	installationKey = "installation"
 	// takeoverKey, followed by a store's name, is the key that holds an operator's permission to
 	// overwrite a target that belongs to another store or installation. The value names the target,
-	// such as "index products", or is anyTarget. The key is deleted once the store's new index is
-	// live.
+	// such as "index products", or is anyTarget. The key is deleted once the store's new generation
+	// is live.
 	takeoverKey = "takeover/"
 	anyTarget   = "*"
 )
 
 // installationID returns the installation's id, which the first call creates.
 func (s *Leader) installationID(ctx context.Context) (string, error) {
-	if id := s.records.IndexOwnershipValue(installationKey); id != "" {
+	if id := s.records.OwnershipValue(installationKey); id != "" {
 		return id, nil
 	}
 	s.installationMu.Lock()
 	defer s.installationMu.Unlock()
-	err := s.records.UpdateIndexOwnershipValue(ctx, installationKey, func(id string) string { return cmp.Or(id, rand.Text()) })
-	return s.records.IndexOwnershipValue(installationKey), cluster.RefusalIfNoLeader(err)
+	err := s.records.UpdateOwnershipValue(ctx, installationKey, func(id string) string { return cmp.Or(id, rand.Text()) })
+	return s.records.OwnershipValue(installationKey), cluster.RefusalIfNoLeader(err)
 }
 
-// mayOverwriteForeignTarget reports whether an operator has allowed the store's new index to
+// mayOverwriteForeignTarget reports whether an operator has allowed the store's new generation to
 // replace documents that another store or another kafkasync installation has written.
 func (s *Leader) mayOverwriteForeignTarget(name string, known *record.Record) bool {
-	place := s.records.IndexOwnershipValue(takeoverKey + name)
+	place := s.records.OwnershipValue(takeoverKey + name)
 	return !s.cfg.Ephemeral && known.Next != nil && (place == anyTarget || place == known.Next.Definition.Place)
 }
 
@@ -56,17 +56,17 @@ func (s *Leader) mayOverwriteForeignTarget(name string, known *record.Record) bo
 // or installation. targetName is a Definition.Place, such as "index products"; "" revokes the
 // permission.
 func (s *Leader) allowOverwritingTarget(ctx context.Context, name, targetName string) error {
-	if s.records.IndexOwnershipValue(takeoverKey+name) == targetName {
+	if s.records.OwnershipValue(takeoverKey+name) == targetName {
 		return nil
 	}
-	err := s.records.UpdateIndexOwnershipValue(ctx, takeoverKey+name, func(string) string { return targetName })
+	err := s.records.UpdateOwnershipValue(ctx, takeoverKey+name, func(string) string { return targetName })
 	s.wakeLongPolls(name)
 	return cluster.RefusalIfNoLeader(err)
 }
 
 // addOwnershipInfo tells a store process which installation id to record as the owner of
 // its target, and whether it may overwrite a target that someone else owns. It revokes that
-// permission once the store's index is live.
+// permission once the store's generation is live.
 func (s *Leader) addOwnershipInfo(ctx context.Context, name string, answer *record.Answer) (err error) {
 	if known := &answer.Record; known.Served != nil && known.Next == nil {
 		if err := s.allowOverwritingTarget(ctx, name, ""); err != nil {

@@ -15,10 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// startFullBackfill starts a backfill of the whole table for the index gen. Other consumer groups
-// do not apply its messages. Such a backfill serves a reindex, retries a large number of rejected
-// documents, or repairs a write-only target. recordBackfill saves the backfill's ID in the index's
-// Raft state.
+// startFullBackfill starts a backfill of the whole table for the generation gen. Other consumer
+// groups do not apply its messages. Such a backfill serves a reindex, retries a large number of
+// rejected documents, or repairs a write-only target. recordBackfill saves the backfill's ID in the
+// generation's Raft state.
 func (d *storeCoordinator) startFullBackfill(ctx context.Context, gen *record.Generation, recordBackfill func(*record.Generation, uint64)) error {
 	if err := d.pipeline.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return err
@@ -28,7 +28,7 @@ func (d *storeCoordinator) startFullBackfill(ctx context.Context, gen *record.Ge
 	if err != nil {
 		return err
 	}
-	return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { recordBackfill(gen, started[0].ID) })
+	return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { recordBackfill(gen, started[0].ID) })
 }
 
 // pollBackfill returns the backfill with the given ID if it is done, an error if it is
@@ -66,7 +66,7 @@ func (d *storeCoordinator) resendIfTooManyRejections(ctx context.Context, gen *r
 	loading := gen == d.known.Next
 	return d.startFullBackfill(ctx, gen, func(gen *record.Generation, id uint64) {
 		gen.MoreRefused, gen.Backfill = false, id
-		gen.Swept = gen.Sweep // this backfill's purge replaces any postponed purge
+		gen.Swept = gen.Sweep // this backfill's sweep replaces any postponed sweep
 		if loading {
 			gen.Stage = record.Backfilling
 		}
@@ -121,8 +121,8 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 		// Mark the reconciliation as running now, and start the backfill in the next call. The
 		// order matters, because a backfill ends by deleting the documents that were not resent. A
 		// running reconciliation postpones those deletes until they have been checked against the
-		// mass delete limit.
-		return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Passes.Apply(event, now) })
+		// delete guard.
+		return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Passes.Apply(event, now) })
 	}
 	b, err := d.pollBackfill(ctx, gen, gen.Passes.Current.Backfill, func(gen *record.Generation, id uint64) {
 		if gen.Passes.Current != nil {
@@ -133,10 +133,10 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 		return err
 	}
 	event.Progress, event.Ended = &record.PassProgress{Checked: b.Rows, Written: b.Rows}, true
-	if !d.cfg.Ephemeral && record.WouldDeleteOverHalf(d.known.Rows, b.Rows, record.MinDocsForDeleteLimit) {
+	if !d.cfg.Ephemeral && record.WouldDeleteOverHalf(d.known.Rows, b.Rows, record.MinDocsForDeleteGuard) {
 		event.Progress.Held = d.known.Rows - b.Rows
 	}
-	return d.updateIndexState(ctx, gen.Name, func(stored *record.Record, gen *record.Generation) {
+	return d.updateGenerationState(ctx, gen.Name, func(stored *record.Record, gen *record.Generation) {
 		if gen.Passes.Apply(event, now); event.Progress.Held == 0 {
 			stored.Rows = b.Rows
 		}

@@ -28,21 +28,21 @@ func TestReconcile_UsesBackfillForWriteOnlyTarget(t *testing.T) {
 	w.editRecord(func(r *record.Record) { r.Served.RequestReconciliation("public.tags has changed", source.Commit{}) })
 	gen, backfills := report(time.Minute), w.pipelines[0].Backfills
 	b := backfills.View().Backfills[0]
-	if b.ID != gen.Passes.Current.Backfill || b.For != record.ConsumerGroupName("k", "search", gen.Name) || !gen.Passes.MustPostponePurge() {
+	if b.ID != gen.Passes.Current.Backfill || b.For != record.ConsumerGroupName("k", "search", gen.Name) || !gen.Passes.MustPostponeSweep() {
 		t.Fatalf("got %+v for %+v, want a backfill for this fill alone, whose sweep waits", b, gen.Passes.Current)
 	}
 	b.State, b.Rows = backfill.Done, 3
 	if _, err := backfills.Save(t.Context(), b, nil); err != nil {
 		t.Fatal(err)
 	}
-	if gen = report(0); gen.Passes.DeletesAwaitingApproval() != 997 || !gen.Passes.MustPostponePurge() {
+	if gen = report(0); gen.Passes.DeletesAwaitingApproval() != 997 || !gen.Passes.MustPostponeSweep() {
 		t.Errorf("got %+v, want that an emptied table holds the sweep", gen.Passes.Last)
 	}
 	w.expectFault("kafkasync store adopt search")
 	if _, err := w.ExecuteStoreCommand(t.Context(), api.ManageStore{Store: "search", Do: "adopt"}); err != nil {
 		t.Fatal(err)
 	}
-	if gen = report(0); gen.Passes.MustPostponePurge() {
+	if gen = report(0); gen.Passes.MustPostponeSweep() {
 		t.Errorf("got %+v after adopt, want the sweep released", gen.Passes.Last)
 	}
 }

@@ -19,7 +19,7 @@ func TestBrokerChange_SchedulesBackfillOfEveryIndex(t *testing.T) {
 	}
 	for _, id := range []string{"first", "second", ""} {
 		known.ResetIfBrokerChanged(id, time.Now(), nil)
-		for _, gen := range known.ActiveIndexes() {
+		for _, gen := range known.ActiveGenerations() {
 			if gen.Stage != record.Created || gen.Backfill != 0 || gen.Adopt || gen.Resending != (gen == known.Served) {
 				t.Fatalf("broker %q: got %+v, want its rows ordered again", id, gen)
 			}
@@ -32,7 +32,7 @@ func TestBrokerChange_SchedulesBackfillOfEveryIndex(t *testing.T) {
 	}
 }
 
-func TestPurge_NeedsApprovalIfMostRowsAreGone(t *testing.T) {
+func TestSweep_NeedsApprovalIfMostRowsAreGone(t *testing.T) {
 	for name, tt := range map[string]struct {
 		rows         int64
 		sweeps, asks bool
@@ -41,7 +41,7 @@ func TestPurge_NeedsApprovalIfMostRowsAreGone(t *testing.T) {
 		"half of the rows":                {500, true, false},
 	} {
 		known, report := &record.Record{Rows: 1000, Served: &record.Generation{Name: "1", Resending: true}}, &record.Report{}
-		if sweeps, err := (&storeCoordinator{Leader: &Leader{cfg: &config.Config{}}, known: known, report: report}).mayPurgeStaleDocuments(known.Served, tt.rows); sweeps != tt.sweeps || (err != nil) != tt.asks {
+		if sweeps, err := (&storeCoordinator{Leader: &Leader{cfg: &config.Config{}}, known: known, report: report}).maySweepStaleDocuments(known.Served, tt.rows); sweeps != tt.sweeps || (err != nil) != tt.asks {
 			t.Errorf("%s: got %t, %v, want %t, and an operator: %t", name, sweeps, err, tt.sweeps, tt.asks)
 		}
 	}

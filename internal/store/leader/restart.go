@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// The embedded broker is empty after each start, so unread messages are lost. A store's live index
-// catches up in one of three ways:
+// The embedded broker is empty after each start, so unread messages are lost. A store's live
+// generation catches up in one of three ways:
 //
 //   - If the store had applied all messages before the shutdown (record.CleanStop), it resumes at
 //     the new broker's first offset.
@@ -64,13 +64,13 @@ func (s *Leader) lockAndUpdateStoreRaftState(ctx context.Context, name string, e
 	return err
 }
 
-// recoverIndexOnNewBroker sets the offsets of a store's consumer group after the Kafka broker was
-// restarted or replaced. After a clean shutdown, the store simply continues. Otherwise unread
+// recoverGenerationOnNewBroker sets the offsets of a store's consumer group after the Kafka broker
+// was restarted or replaced. After a clean shutdown, the store simply continues. Otherwise unread
 // messages may have been lost. The store then compares all documents with the query. If the target
 // cannot be read, all rows are resent instead.
-func (d *storeCoordinator) recoverIndexOnNewBroker(ctx context.Context, gen *record.Generation) error {
+func (d *storeCoordinator) recoverGenerationOnNewBroker(ctx context.Context, gen *record.Generation) error {
 	// The kind of recovery depends on whether the target can be read back (d.report.Verifiable). A
-	// process reports that only for the target in its own config file. If this index has a
+	// process reports that only for the target in its own config file. If this generation has a
 	// different target, wait for another report.
 	if d.report.Definition.Place != gen.Definition.Place {
 		return nil
@@ -88,7 +88,7 @@ func (d *storeCoordinator) recoverIndexOnNewBroker(ctx context.Context, gen *rec
 		replays = !topicHasExpiredMessages(lags)
 	}
 	if replays && gen.Resuming {
-		return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.ResumeWithoutBackfill() })
+		return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.ResumeWithoutBackfill() })
 	}
 	if !replays {
 		if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
@@ -99,7 +99,7 @@ func (d *storeCoordinator) recoverIndexOnNewBroker(ctx context.Context, gen *rec
 		return err
 	}
 	if d.report.Verifiable {
-		return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.RequestRepairAfterMessageLoss() })
+		return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.RequestRepairAfterMessageLoss() })
 	}
 	return d.startFullBackfill(ctx, gen, (*record.Generation).RecordBackfillStarted)
 }
@@ -110,9 +110,9 @@ func topicHasExpiredMessages(lags []consumer.PartitionLag) bool {
 }
 
 // StoppedBroker is the embedded broker during a shutdown, once nothing publishes to it any more:
-// the pipelines have stopped, and so has the sending of delayed redeliveries.
+// the pipelines have stopped, and so has the sending of delay messages.
 type StoppedBroker interface {
-	// HasPendingDelays reports whether a topic has delayed redeliveries that were not sent yet.
+	// HasPendingDelays reports whether a topic has delay messages that were not sent yet.
 	HasPendingDelays(topic string) bool
 	// Err returns an error if the broker may have lost messages that it has acknowledged.
 	Err() error
@@ -164,11 +164,11 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 }
 
 // mayLoadStaleRows reports whether the store may read a changed row before the change is visible to
-// queries. The store would then write a stale document, which only the delayed redelivery repairs.
-// One cause is fan-out (the `touches` setting), whose query does not wait for the transaction.
+// queries. The store would then write a stale document, which only the delay message repairs.
+// One cause is a touch, whose query does not wait for the transaction.
 func (s *Leader) mayLoadStaleRows(gen *record.Generation) bool {
 	m := s.pipelines.Find(gen.Definition.Pipeline)
-	if m == nil || m.Router.HasFanOutRules() && m.Router.RepublishesUnchangedRows(gen.Definition.Table) {
+	if m == nil || m.Router.HasTouchRules() && m.Router.RepublishesUnchangedRows(gen.Definition.Table) {
 		return true
 	}
 	db, ok := m.Source.(source.EarlyLoader)

@@ -48,7 +48,7 @@ func (s *Leader) AddStoresToStatus(status *api.Status) {
 		one := shown[name]
 		known, err := decodeStoreRaftState(records[name])
 		s.addStoreStatus(&one, &known, err)
-		one.Warnings = slices.Concat(one.Warnings, missedDeletesWarning(known.NewestIndex(), status.Repairs, time.Now()))
+		one.Warnings = slices.Concat(one.Warnings, missedDeletesWarning(known.NewestGeneration(), status.Repairs, time.Now()))
 		addPipelineStatus(&one, status.Pipelines)
 		status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c api.Consumer) bool {
 			// If the store's consumer group has stalled, count that time as lag. The lag that store
@@ -112,7 +112,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	s.mu.Unlock()
 	one.Embeddings = embeddingStatus(embedded, known, live)
 	one.Processes, one.Documents, one.BehindSeconds = len(live), -1, -1
-	addIndexProgressToStatus(one, known, live)
+	addGenerationProgressToStatus(one, known, live)
 	for i := range live {
 		if r := &live[i]; r.LastError != nil {
 			lastError = cmp.Or(lastError, error(r.LastError))
@@ -120,7 +120,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 		one.Warnings = live[0].Warnings
 	}
 	warnIfQueryTablesUntracked(one, known, live)
-	lastError = cmp.Or(lastError, whyLiveIndexIsStale(one.Name, known))
+	lastError = cmp.Or(lastError, whyLiveGenerationIsStale(one.Name, known))
 	switch {
 	case len(live) > 0 && storeDefinitionsDiffer(live):
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
@@ -147,9 +147,9 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	}
 }
 
-// whyLiveIndexIsStale returns why the documents that applications see are stale, or nil.
-func whyLiveIndexIsStale(name string, known *record.Record) error {
-	newest, served := known.NewestIndex(), known.Served
+// whyLiveGenerationIsStale returns why the documents that applications see are stale, or nil.
+func whyLiveGenerationIsStale(name string, known *record.Record) error {
+	newest, served := known.NewestGeneration(), known.Served
 	switch {
 	case newest != nil && newest.HasLostData():
 		return &kafkasync.Fault{
@@ -170,17 +170,17 @@ func whyLiveIndexIsStale(name string, known *record.Record) error {
 	return nil
 }
 
-// addIndexProgressToStatus adds the document count, the lag and the progress of the live index and
-// of the index being built to a store's status.
-func addIndexProgressToStatus(one *api.Store, known *record.Record, live []record.Report) {
+// addGenerationProgressToStatus adds the document count, the lag and the progress of the live
+// generation and of the generation being built to a store's status.
+func addGenerationProgressToStatus(one *api.Store, known *record.Record, live []record.Report) {
 	one.State = api.StoreStarting
-	if newest := known.NewestIndex(); newest != nil {
+	if newest := known.NewestGeneration(); newest != nil {
 		one.Pipeline, one.Table = newest.Definition.Pipeline, newest.Definition.Table
 	}
-	for _, gen := range known.ActiveIndexes() {
+	for _, gen := range known.ActiveGenerations() {
 		p := mergeProgress(gen.Name, known, live)
-		// Show the size and lag of the live index. During the initial load there is none yet, so
-		// show those of the index being built.
+		// Show the size and lag of the live generation. During the initial load there is none yet,
+		// so show those of the generation being built.
 		if gen == known.Served || known.Served == nil {
 			one.Documents, one.Target, one.Generation = p.Documents, gen.Definition.Place, gen.Name
 			if len(live) > 0 {
@@ -208,8 +208,8 @@ func addIndexProgressToStatus(one *api.Store, known *record.Record, live []recor
 	}
 }
 
-// mergeProgress combines the processes' reports about one index. It takes the highest lag, and the
-// document counts of the process in charge of the store (see chooseProcessInCharge).
+// mergeProgress combines the processes' reports about one generation. It takes the highest lag, and
+// the document counts of the process in charge of the store (see chooseProcessInCharge).
 func mergeProgress(generation string, known *record.Record, live []record.Report) record.Progress {
 	all := record.Progress{Documents: -1}
 	for i := range live {

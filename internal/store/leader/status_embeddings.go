@@ -8,17 +8,17 @@ import (
 
 // embeddingStatus returns the status of a store's vectors; nil if it has none.
 func embeddingStatus(counts record.EmbedCounts, known *record.Record, live []record.Report) *api.Embeddings {
-	if newest := known.NewestIndex(); newest == nil || len(newest.Definition.Embeds) == 0 {
+	if newest := known.NewestGeneration(); newest == nil || len(newest.Definition.Embeds) == 0 {
 		return nil
 	}
 	status := &api.Embeddings{EmbedCounts: counts}
-	for _, gen := range known.ActiveIndexes() {
+	for _, gen := range known.ActiveGenerations() {
 		status.Pending += mergeProgress(gen.Name, known, live).PendingVectors
 	}
 	return status
 }
 
-// describeMissingEmbeddings describes the vectors that the live index still lacks, if any. The
+// describeMissingEmbeddings describes the vectors that the live generation still lacks, if any. The
 // command 'store wait' prints this among the things it did not wait for.
 func (w *catchUpWaiter) describeMissingEmbeddings(known *record.Record) []string {
 	_, live := w.storeStateAndLiveReports(w.name, nil)

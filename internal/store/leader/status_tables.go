@@ -13,7 +13,7 @@ import (
 // addTableStatus lists in a store's status each table that the store's newest query reads, and how
 // long the table's changes take to reach the documents. one.BehindSeconds must already be set.
 func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
-	gen := known.NewestIndex()
+	gen := known.NewestGeneration()
 	if gen == nil || gen.Trace == nil || gen.Followed == "" {
 		return
 	}

@@ -31,7 +31,7 @@ func TestTableLag_IncludesLookupAndReconciliationDelays(t *testing.T) {
 		{name: "regular passes", table: unseen, passes: record.ReconciliationState{Regular: "a view", Last: last}, want: 30},
 		{name: "no pass since the fill", table: unseen, passes: record.ReconciliationState{Regular: "a view"}, want: 3600},
 	} {
-		gen := known.NewestIndex()
+		gen := known.NewestGeneration()
 		gen.Passes = test.passes
 		d := tableLagInputs{lag: time.Second, queued: 2 * time.Second, generation: gen, now: now}
 		if got := d.replicationLagOfTable(&test.table, test.lookups).Seconds(); got != test.want {

@@ -56,7 +56,7 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitForStore) (api.Result, erro
 	deadline := time.Now().Add(timeout)
 	limited, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	for err = errIndexReplaced; errors.Is(err, errIndexReplaced); {
+	for err = errGenerationReplaced; errors.Is(err, errGenerationReplaced); {
 		err = w.run(limited)
 	}
 	switch {
@@ -70,7 +70,7 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitForStore) (api.Result, erro
 	return api.Result{}, err
 }
 
-var errIndexReplaced = errors.New("a reindex has replaced the store's documents")
+var errGenerationReplaced = errors.New("a reindex has replaced the store's documents")
 
 // catchUpWaiter holds the state of one 'store wait' request while it waits for the store to apply
 // all earlier changes.
@@ -88,7 +88,7 @@ type catchUpWaiter struct {
 }
 
 func (w *catchUpWaiter) run(ctx context.Context) error {
-	if err := w.awaitIndexLoaded(ctx); err != nil {
+	if err := w.awaitGenerationLoaded(ctx); err != nil {
 		return err
 	}
 	m, err := w.pipelines.Require(w.records, w.served.Definition.Pipeline)
@@ -152,14 +152,14 @@ func (w *catchUpWaiter) pollUntil(ctx context.Context, step string, done func(*r
 		if err := cmp.Or(err, cluster.RequireLeader(w.records), w.failIfStoreNeedsOperator(&known)); err != nil {
 			return false, err
 		}
-		if gen := known.Served; w.served != nil && (!isIndexFullyLoaded(gen) || gen.Name != w.served.Name) {
-			return false, errIndexReplaced
+		if gen := known.Served; w.served != nil && (!isGenerationFullyLoaded(gen) || gen.Name != w.served.Name) {
+			return false, errGenerationReplaced
 		}
 		return done(&known)
 	})
 }
 
-func isIndexFullyLoaded(gen *record.Generation) bool {
+func isGenerationFullyLoaded(gen *record.Generation) bool {
 	return gen != nil && gen.Stage == record.Sent && !gen.HasLostData() && !gen.Resending && !gen.Passes.Repair
 }
 
@@ -179,7 +179,7 @@ func (w *catchUpWaiter) failIfStoreNeedsOperator(known *record.Record) error {
 
 // pipelineOf returns the store's pipeline, or nil if it is not known yet.
 func (w *catchUpWaiter) pipelineOf(known *record.Record) *supervisor.Pipeline {
-	if gen := known.NewestIndex(); gen != nil {
+	if gen := known.NewestGeneration(); gen != nil {
 		return w.pipelines.Find(gen.Definition.Pipeline)
 	}
 	for _, one := range w.currentConfig().Stores {

@@ -16,21 +16,21 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxFanOutRounds is how many rounds of fan-out backfills 'store wait' waits for. Such a
+// maxTouchRounds is how many rounds of touch backfills 'store wait' waits for. Such a
 // backfill republishes the rows affected by a change in another table, and can trigger further
 // ones. Under load, some are always running, so an unlimited wait might never end.
-const maxFanOutRounds = 5
+const maxTouchRounds = 5
 
-// awaitIndexLoaded waits until the store's live index is completely loaded and no reindex is
-// running. The index must have been built with the query and settings that are now in the config
-// file. If a restart of the embedded Kafka broker has lost messages, the index must also have been
-// repaired.
-func (w *catchUpWaiter) awaitIndexLoaded(ctx context.Context) error {
+// awaitGenerationLoaded waits until the store's live generation is completely loaded and no reindex
+// is running. The generation must have been built with the query and settings that are now in the
+// config file. If a restart of the embedded Kafka broker has lost messages, the generation must
+// also have been repaired.
+func (w *catchUpWaiter) awaitGenerationLoaded(ctx context.Context) error {
 	w.served = nil
 	return w.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
 		_, live := w.storeStateAndLiveReports(w.name, nil)
 		ready := w.records.Ready() == nil
-		if !ready || !isIndexFullyLoaded(known.Served) || known.Next != nil || len(live) == 0 || w.isConfigReloadPending(&live[0]) ||
+		if !ready || !isGenerationFullyLoaded(known.Served) || known.Next != nil || len(live) == 0 || w.isConfigReloadPending(&live[0]) ||
 			storeDefinitionsDiffer(live) || live[0].Definition.Hash != known.Served.Definition.Hash {
 			return false, nil
 		}
@@ -97,7 +97,7 @@ func (w *catchUpWaiter) awaitQueryAnalysis(ctx context.Context, requestID int64)
 		if !known.Served.HasUnhandledSchemaChange() {
 			return true, nil
 		}
-		return false, w.updateLiveIndexRecord(ctx, func(*record.Generation) {})
+		return false, w.updateLiveGenerationRecord(ctx, func(*record.Generation) {})
 	})
 }
 
@@ -112,10 +112,10 @@ func (w *catchUpWaiter) reportOfProcessInCharge(known *record.Record) *record.Re
 	return &live[slices.IndexFunc(live, func(r record.Report) bool { return r.Process == process })]
 }
 
-// updateLiveIndexRecord applies edit to the live index's Raft state. In the same write, it records
-// whether the pipeline now tracks the query's tables. Otherwise 'store wait' would have to wait
-// until the next status report records that.
-func (w *catchUpWaiter) updateLiveIndexRecord(ctx context.Context, edit func(*record.Generation)) error {
+// updateLiveGenerationRecord applies edit to the live generation's Raft state. In the same write,
+// it records whether the pipeline now tracks the query's tables. Otherwise 'store wait' would have
+// to wait until the next status report records that.
+func (w *catchUpWaiter) updateLiveGenerationRecord(ctx context.Context, edit func(*record.Generation)) error {
 	h, _ := w.storeStateAndLiveReports(w.name, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
@@ -151,13 +151,13 @@ func (w *catchUpWaiter) awaitCheckpointAtLogEnd(ctx context.Context, m *supervis
 	})
 }
 
-// awaitBackfills waits for the fan-out backfills, which republish rows after a change in another
+// awaitBackfills waits for the touch backfills, which republish rows after a change in another
 // table, and for the backfills that repair gaps (missed changes) in the given table.
 func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
 	open := func(b backfill.Backfill) bool {
-		return b.Why == backfill.FanOut && (b.State == backfill.Running || b.State == backfill.Paused)
+		return b.Why == backfill.Touch && (b.State == backfill.Running || b.State == backfill.Paused)
 	}
-	for range maxFanOutRounds {
+	for range maxTouchRounds {
 		listed := slices.DeleteFunc(slices.Clone(m.Backfills.View().Backfills), func(b backfill.Backfill) bool { return !open(b) })
 		if len(listed) == 0 {
 			break
@@ -197,7 +197,7 @@ func (w *catchUpWaiter) awaitChangesSearchable(ctx context.Context) error {
 		err := w.pollUntil(ctx, "the purge of stale documents (sweep) after a backfill", func(known *record.Record) (bool, error) {
 			gen := known.Served
 			before = gen.Sweep
-			return gen.Sweep == gen.Swept || gen.Passes.MustPostponePurge() && gen.Definition.InPlace && !w.request.Strict, nil
+			return gen.Sweep == gen.Swept || gen.Passes.MustPostponeSweep() && gen.Definition.InPlace && !w.request.Strict, nil
 		})
 		if err != nil {
 			return err
@@ -211,11 +211,11 @@ func (w *catchUpWaiter) awaitChangesSearchable(ctx context.Context) error {
 			return err
 		}
 		// Repeat the wait if the store has read a backfill's final message while catching up, which
-		// changes Served.Sweep. The store then purges stale documents, and searches see those
+		// changes Served.Sweep. The store then sweeps stale documents, and searches see those
 		// deletes only after another index refresh.
 		known, err := decodeStoreRaftState(w.records.EncodedStoreState(w.name))
 		if err != nil || known.Served == nil {
-			return cmp.Or(err, errIndexReplaced)
+			return cmp.Or(err, errGenerationReplaced)
 		}
 		after = known.Served.Sweep
 	}

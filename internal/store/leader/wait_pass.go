@@ -32,11 +32,11 @@ type awaitedReconciliation struct {
 	covers     time.Time // the pass applies everything that was committed before this time
 }
 
-// lastAwaitedReconciliationID returns the highest ID of a reconciliation of the live index that a
-// 'store wait' call has asked for, or 0. Reconciliations up to that ID are expedited (see
+// lastAwaitedReconciliationID returns the highest ID of a reconciliation of the live generation
+// that a 'store wait' call has asked for, or 0. Reconciliations up to that ID are expedited (see
 // record.Answer.Hurry). The caller holds Leader.mu.
-func (w *sharedWaitState) lastAwaitedReconciliationID(liveIndex *record.Generation) int {
-	if last := len(w.awaitedReconciliations) - 1; last >= 0 && liveIndex != nil && w.awaitedReconciliations[last].generation == liveIndex.Name {
+func (w *sharedWaitState) lastAwaitedReconciliationID(liveGeneration *record.Generation) int {
+	if last := len(w.awaitedReconciliations) - 1; last >= 0 && liveGeneration != nil && w.awaitedReconciliations[last].generation == liveGeneration.Name {
 		return w.awaitedReconciliations[last].id
 	}
 	return 0
@@ -69,7 +69,7 @@ func (w *catchUpWaiter) awaitReconciliation(ctx context.Context, m *supervisor.P
 			return false, nil
 		}
 		if n := gen.Passes.DeletesAwaitingApproval(); n > 0 {
-			hold := record.NewMassDeleteBlockedError(w.name, "the query no longer returns "+human.Pluralize(int(n), "document"))
+			hold := record.NewDeleteGuardError(w.name, "the query no longer returns "+human.Pluralize(int(n), "document"))
 			return false, w.newNeedsOperatorError(hold.What, hold.Fix)
 		}
 		return true, nil
@@ -134,7 +134,7 @@ func (w *catchUpWaiter) requestedReconciliationID() int {
 func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1
-	err = w.updateLiveIndexRecord(ctx, func(gen *record.Generation) {
+	err = w.updateLiveGenerationRecord(ctx, func(gen *record.Generation) {
 		w.mu.Lock()
 		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
 			hurried = w.state.lastAwaitedReconciliationID(gen)

@@ -104,7 +104,7 @@ func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 	return all, err
 }
 
-// MakeLive implements store.IndexSwitcher. It points the store's alias at the new index. The other
+// MakeLive implements store.Switcher. It points the store's alias at the new index. The other
 // aliases of the previous index move in the same atomic request. MakeLive refuses to replace an
 // index that is newer, or that kafkasync did not create, unless the adopt argument is true.
 func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) error {
@@ -195,7 +195,7 @@ func (x *Index) actionsToAddAliases(index *indexInfo, extraAliases aliases) (act
 	return actions
 }
 
-// Watch implements store.IndexSwitcher. It checks that the live index still has its aliases, and
+// Watch implements store.Switcher. It checks that the live index still has its aliases, and
 // restores deleted ones. If the store's alias points to some other index, Watch returns an error
 // and changes nothing, because an operator may have moved the alias on purpose, as a rollback.
 func (x *Index) Watch(ctx context.Context, generation, next string) error {
@@ -244,7 +244,7 @@ func (x *Index) aliasMovedError(other, own string) error {
 	}
 }
 
-// Remove implements store.IndexSwitcher. It refuses to delete the live index.
+// Remove implements store.Switcher. It refuses to delete the live index.
 func (x *Index) Remove(ctx context.Context, generation string) error {
 	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {

@@ -25,9 +25,9 @@ func (i *indexInfo) owner() (owner store.Owner) {
 	return owner
 }
 
-// ListIndexOwners implements store.OwnerRegistry. It lists the indexes that any kafkasync
+// ListOwners implements store.OwnerRegistry. It lists the indexes that any kafkasync
 // installation has created for this alias, each with its owner.
-func (x *Index) ListIndexOwners(ctx context.Context) ([]store.IndexOwnership, error) {
+func (x *Index) ListOwners(ctx context.Context) ([]store.Ownership, error) {
 	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return nil, err
@@ -36,10 +36,10 @@ func (x *Index) ListIndexOwners(ctx context.Context) ([]store.IndexOwnership, er
 	if err != nil {
 		return nil, err
 	}
-	var claims []store.IndexOwnership
+	var claims []store.Ownership
 	for i, index := range slices.Concat(served, named) {
-		c := store.IndexOwnership{Generation: strings.TrimPrefix(index.name, x.indexName("")), Owner: index.owner(), Served: i < len(served)}
-		listed := slices.ContainsFunc(claims, func(other store.IndexOwnership) bool { return other.Generation == c.Generation })
+		c := store.Ownership{Generation: strings.TrimPrefix(index.name, x.indexName("")), Owner: index.owner(), Served: i < len(served)}
+		listed := slices.ContainsFunc(claims, func(other store.Ownership) bool { return other.Generation == c.Generation })
 		if index.isCreatedByKafkasync() && !listed && (c.Served || indexTimestampPattern.MatchString(c.Generation)) {
 			claims = append(claims, c)
 		}

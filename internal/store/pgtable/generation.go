@@ -164,9 +164,9 @@ func (t *target) exec(ctx context.Context, sql string, args ...any) error {
 	})
 }
 
-// ListIndexOwners implements store.OwnerRegistry. It returns which store and installation own the
+// ListOwners implements store.OwnerRegistry. It returns which store and installation own the
 // target table. A table that has rows but no kafkasync metadata counts as another program's.
-func (t *target) ListIndexOwners(ctx context.Context) (claims []store.IndexOwnership, err error) {
+func (t *target) ListOwners(ctx context.Context) (claims []store.Ownership, err error) {
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		// Check for rows first, and read the metadata second. In the other order, an initial load
 		// could start in between: its rows would be seen without its metadata, and be mistaken for
@@ -177,7 +177,7 @@ func (t *target) ListIndexOwners(ctx context.Context) (claims []store.IndexOwner
 		}
 		generation, err := t.readGenerationRow(ctx, conn)
 		if generation.Name != "" || hasRows {
-			claims = []store.IndexOwnership{{Generation: generation.Name, Owner: generation.Owner, Served: true}}
+			claims = []store.Ownership{{Generation: generation.Name, Owner: generation.Owner, Served: true}}
 		}
 		return err
 	})

@@ -177,7 +177,7 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	if _, err := p.Writer.Write(t.Context(), generation, []store.Document{kept}); !errors.Is(err, store.ErrDataLost) {
 		t.Errorf("without the state: got %v, want ErrDataLost", err)
 	}
-	if claims, err := p.Owners.ListIndexOwners(t.Context()); err != nil || !slices.Equal(claims, []store.IndexOwnership{{Served: true}}) {
+	if claims, err := p.Owners.ListOwners(t.Context()); err != nil || !slices.Equal(claims, []store.Ownership{{Served: true}}) {
 		t.Errorf("got %v and %v, want the claim of another program", claims, err)
 	}
 }

@@ -13,7 +13,7 @@ type CleanStop struct {
 	// pipeline runs again, which raises the epoch. The epoch is needed because an older release
 	// would run the pipeline without clearing the CleanStop.
 	Epoch uint64 `json:"epoch"`
-	// Delayed is set if the broker still held unsent delayed redeliveries at the shutdown. They are
+	// Delayed is set if the broker still held unsent delay messages at the shutdown. They are
 	// lost with the broker, so the store must be reconciled with its query after the restart.
 	Delayed bool `json:"delayed,omitempty"`
 }
@@ -31,15 +31,16 @@ const (
 // broker, or "" for external Kafka. since is the node's start time. epoch returns the epoch of a
 // pipeline's last lease.
 //
-// A changed ID means that the store's unread messages and consumer offsets are gone. The live index
-// and the index being built then return to the stage Created, in which no process consumes until
-// the leader has set new offsets. The documents stay, and applications keep reading them.
+// A changed ID means that the store's unread messages and consumer offsets are gone. The live
+// generation and the generation being built then return to the stage Created, in which no process
+// consumes until the leader has set new offsets. The documents stay, and applications keep reading
+// them.
 func (r *Record) ResetIfBrokerChanged(id string, since time.Time, epoch func(pipeline string) uint64) {
 	if r.Broker == id {
 		return
 	}
 	r.Broker, r.BrokerSince = id, since
-	for _, gen := range r.ActiveIndexes() {
+	for _, gen := range r.ActiveGenerations() {
 		if gen.Stage != Planned {
 			gen.Stage, gen.Backfill = Created, 0
 		}
@@ -56,9 +57,9 @@ func (r *Record) ResetIfBrokerChanged(id string, since time.Time, epoch func(pip
 	}
 }
 
-// ResumeWithoutBackfill marks the index as fully loaded again after a restart of the embedded Kafka
-// broker, which starts with empty topics. No rows are resent: the index's consumer group just
-// consumes its topic from the beginning.
+// ResumeWithoutBackfill marks the generation as fully loaded again after a restart of the embedded
+// Kafka broker, which starts with empty topics. No rows are resent: the generation's consumer group
+// just consumes its topic from the beginning.
 func (gen *Generation) ResumeWithoutBackfill() {
 	gen.Stage, gen.Resending, gen.Resuming = Sent, false, false
 }
@@ -77,11 +78,11 @@ func (gen *Generation) RequestRepairAfterMessageLoss() {
 	gen.Passes.Repair, gen.Retried = true, time.Time{} // reconciliation skips rejected documents
 }
 
-// RecordBackfillStarted records the ID of the backfill that sends all rows to this index.
+// RecordBackfillStarted records the ID of the backfill that sends all rows to this generation.
 //
 // A write-only target is also reconciled by backfills. The new backfill supersedes such a
 // reconciliation, so this method drops the reconciliation and any of its deletes that await
-// approval. The new backfill gets its own mass delete check.
+// approval. The new backfill gets its own check by the delete guard.
 func (gen *Generation) RecordBackfillStarted(backfill uint64) {
 	gen.Stage, gen.Backfill, gen.Resuming = Backfilling, backfill, false
 	if pass := gen.Passes.Current; pass != nil && pass.Backfill != 0 {

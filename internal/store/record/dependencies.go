@@ -9,19 +9,19 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// HasStartedLoading reports whether the index's backfill has started, or the index is resuming
-// after a clean shutdown. In both cases, the index may hold documents that no future backfill will
-// rewrite.
+// HasStartedLoading reports whether the generation's backfill has started, or the generation is
+// resuming after a clean shutdown. In both cases, the generation may hold documents that no future
+// backfill will rewrite.
 func (gen *Generation) HasStartedLoading() bool {
 	return gen.Stage != Planned && gen.Stage != Created || gen.Resuming
 }
 
 // MarkDependenciesTracked records that the running pipeline now maps changes in the tables of
-// the query (gen.Trace) to the affected documents. whyContinuous is why the index must still be
-// reconciled continuously, or "".
+// the query (gen.Trace) to the affected documents. whyContinuous is why the generation must still
+// be reconciled continuously, or "".
 //
 // Documents that were loaded before the dependencies changed may have missed updates. In that case
-// the method requests a full comparison of the index with the query.
+// the method requests a full comparison of the generation with the query.
 func (gen *Generation) MarkDependenciesTracked(whyContinuous string) {
 	fingerprint := cmp.Or(gen.Trace.Fingerprint, "none")
 	switch {
@@ -58,7 +58,7 @@ func (gen *Generation) HasUnhandledSchemaChange() bool {
 }
 
 // QueryReadsChildTables reports whether the query also returns the rows of Postgres child tables
-// (INHERITS). The pipeline's initial snapshot omits those rows, so the index needs its own
+// (INHERITS). The pipeline's initial snapshot omits those rows, so the generation needs its own
 // backfill.
 func (gen *Generation) QueryReadsChildTables() bool { return gen.Trace != nil && gen.Trace.Children }
 

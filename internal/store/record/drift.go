@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// Drift describes the unexplained stale documents that background reconciliation has found in an
-// index. A stale document is unexplained if it is not due to a change in flight, a DDL statement,
-// or changes that the pipeline is known to have missed.
+// Drift describes the unexplained stale documents that background reconciliation has found in a
+// generation. A stale document is unexplained if it is not due to a change in flight, a DDL
+// statement, or changes that the pipeline is known to have missed.
 type Drift struct {
 	Documents int64     `json:"documents"` // since the generation began
 	Found     time.Time `json:"found"`
@@ -43,14 +43,14 @@ func (gen *Generation) RepairedStaleDocsRecently(now time.Time) bool {
 	return !gen.hasRecoveredFromDrift(gen.Drift.Repaired, now)
 }
 
-// hasRecoveredFromDrift reports whether the index counts as healthy again after stale documents
-// were seen at driftAt: DriftRecoveryPeriod has passed, and a reconciliation that began later has
-// completed.
+// hasRecoveredFromDrift reports whether the generation counts as healthy again after stale
+// documents were seen at driftAt: DriftRecoveryPeriod has passed, and a reconciliation that began
+// later has completed.
 func (gen *Generation) hasRecoveredFromDrift(driftAt, now time.Time) bool {
 	return driftAt.IsZero() || now.Sub(driftAt) >= DriftRecoveryPeriod && gen.Passes.Last != nil && gen.Passes.Last.Began.After(driftAt)
 }
 
-// IsBackgroundReconciliationDue reports whether a background reconciliation of the live index
+// IsBackgroundReconciliationDue reports whether a background reconciliation of the live generation
 // should start.
 func (r *Record) IsBackgroundReconciliationDue(now time.Time) bool {
 	gen := r.Served

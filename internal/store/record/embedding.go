@@ -16,7 +16,7 @@ type Embed struct {
 }
 
 // Embedding is the replicated state of a store's embeddings. It outlives a reindex, because the new
-// index reuses the vectors of the previous index.
+// generation reuses the vectors of the previous generation.
 type Embedding struct {
 	// Probes holds a fingerprint of each embedding model, keyed by Embed.Model. The fingerprint is
 	// computed from the vector that the model returned for a fixed text when it was first used.
@@ -51,7 +51,7 @@ func (r *Record) recordEmbeddingUsage(e *Embedding, now time.Time) {
 }
 
 func (r *Record) usesModel(model string) bool {
-	return slices.ContainsFunc(r.ActiveIndexes(), func(gen *Generation) bool {
+	return slices.ContainsFunc(r.ActiveGenerations(), func(gen *Generation) bool {
 		return slices.ContainsFunc(gen.Definition.Embeds, func(e Embed) bool { return e.Model == model })
 	})
 }
@@ -60,7 +60,7 @@ func (r *Record) usesModel(model string) bool {
 // overwrite in place, using a different embedding model. Applications would then search a mix of
 // two models' vectors. It returns "" if there is no such field.
 func (r *Record) VectorFieldWithChangedModel(d *Definition) string {
-	newest := r.NewestIndex()
+	newest := r.NewestGeneration()
 	if newest == nil || !d.InPlace || newest.Definition.Place != d.Place {
 		return ""
 	}

@@ -6,10 +6,10 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// MinDocsForDeleteLimit is the number of documents from which the mass delete limit applies. That
+// MinDocsForDeleteGuard is the number of documents from which the delete guard applies. That
 // limit requires an operator's approval to delete more than half of a store's documents. A smaller
 // table can halve in ordinary use. For a reindex, the limit applies to stores of any size.
-const MinDocsForDeleteLimit = 100
+const MinDocsForDeleteGuard = 100
 
 // WouldDeleteOverHalf reports whether a store would be left with less than half of the documents
 // that it had. Such a mass delete needs an operator's approval. The result is always false if had
@@ -23,9 +23,9 @@ type NeedsApprovalError struct{ *kafkasync.Fault }
 // Unwrap returns the Fault.
 func (h NeedsApprovalError) Unwrap() error { return h.Fault }
 
-// NewMassDeleteBlockedError returns the error for a mass delete that awaits an operator's approval.
+// NewDeleteGuardError returns the error for a mass delete that awaits an operator's approval.
 // cause begins the message, such as "the query returns only 3 documents".
-func NewMassDeleteBlockedError(store, cause string) NeedsApprovalError {
+func NewDeleteGuardError(store, cause string) NeedsApprovalError {
 	return NeedsApprovalError{&kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  cause + ", which would delete more than half of the store; the documents are not deleted yet",
@@ -35,7 +35,7 @@ func NewMassDeleteBlockedError(store, cause string) NeedsApprovalError {
 	}}
 }
 
-// DeleteGuard enforces the mass delete limit over a 24-hour window. Reconciliation and the weekly
+// DeleteGuard enforces the delete guard over a 24-hour window. Reconciliation and the weekly
 // repair delete a few documents at a time, so their deletes must be added up.
 type DeleteGuard struct {
 	Since   time.Time `json:"since,omitzero"`    // the start of the 24-hour window
@@ -51,10 +51,10 @@ type DeleteGuard struct {
 // Either condition alone can be normal. A store of the last hour's orders deletes many times its
 // size in a day, and an application may delete most of a table.
 func (g *DeleteGuard) AllowsDeleting(n, remaining int64) bool {
-	return !WouldDeleteOverHalf(g.Peak, max(g.Peak-g.Deleted-n, remaining), MinDocsForDeleteLimit)
+	return !WouldDeleteOverHalf(g.Peak, max(g.Peak-g.Deleted-n, remaining), MinDocsForDeleteGuard)
 }
 
-// CurrentDeleteGuard returns the mass delete counters for a new scan of a target that now has
+// CurrentDeleteGuard returns the delete guard's counters for a new scan of a target that now has
 // the given number of documents. The counters restart after 24 hours, unless deletes are awaiting
 // approval.
 func (p *ReconciliationState) CurrentDeleteGuard(now time.Time, documents int64) DeleteGuard {
@@ -66,20 +66,20 @@ func (p *ReconciliationState) CurrentDeleteGuard(now time.Time, documents int64)
 	return g
 }
 
-// ApproveBlockedMassDelete records an operator's consent to the deletes from the live index that
-// the safety limit on mass deletes has blocked.
-func (r *Record) ApproveBlockedMassDelete(now time.Time) {
+// ApproveHeldDeletes records an operator's consent to the deletes from the live generation that
+// the delete guard has blocked.
+func (r *Record) ApproveHeldDeletes(now time.Time) {
 	if p := &r.Served.Passes; p.Last != nil && p.Last.Backfill != 0 { // a write-only target
 		r.Rows = p.Last.Checked
-		p.resetMassDeleteCounters(now)
+		p.resetDeleteGuard(now)
 	} else {
-		r.StartVerification(true, now) // repairs the index, and then resets the counters
+		r.StartVerification(true, now) // repairs the generation, and then resets the counters
 	}
 }
 
-// resetMassDeleteCounters restarts the 24-hour count for the safety limit on mass deletes, and
+// resetDeleteGuard restarts the 24-hour count for the delete guard, and
 // forgets the deletes that the limit has blocked.
-func (p *ReconciliationState) resetMassDeleteCounters(now time.Time) {
+func (p *ReconciliationState) resetDeleteGuard(now time.Time) {
 	p.Guard = DeleteGuard{Since: now}
 	for _, one := range []*ReconciliationRun{p.Last, p.Current} {
 		if one != nil {

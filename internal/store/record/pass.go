@@ -6,12 +6,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ReconciliationState tracks the reconciliation of an index. One reconciliation (a pass) scans the
-// table, and writes or deletes the documents that differ from the query. Only the live index is
-// reconciled, so a request for an index that is still loading waits until it goes live.
+// ReconciliationState tracks the reconciliation of a generation. One reconciliation (a pass) scans
+// the table, and writes or deletes the documents that differ from the query. Only the live
+// generation is reconciled, so a request for a generation that is still loading waits until it goes
+// live.
 type ReconciliationState struct {
-	// Regular is the reason why the index must be reconciled continuously. It is "" if the index
-	// does not need that.
+	// Regular is the reason why the generation must be reconciled continuously. It is "" if the
+	// generation does not need that.
 	Regular string `json:"regular,omitempty"`
 	// Requested is the pending request for a reconciliation; nil if there is none. A reconciliation
 	// that is already running does not satisfy the request.
@@ -107,8 +108,8 @@ const (
 	DefaultReconcileShare = 0.05
 )
 
-// RequestReconciliation requests a new full comparison of the index with the query. If commit is
-// not zero, the comparison waits until queries can see that transaction. Requests that arrive
+// RequestReconciliation requests a new full comparison of the generation with the query. If commit
+// is not zero, the comparison waits until queries can see that transaction. Requests that arrive
 // before the comparison starts are merged into one.
 func (gen *Generation) RequestReconciliation(why string, commit source.Commit) {
 	if gen.Definition.Queue { // a queue holds no documents to compare
@@ -148,8 +149,8 @@ func (p *ReconciliationState) ReasonForRequestedRun() string {
 	return ""
 }
 
-// IsRunDue reports whether a reconciliation should start now. While the safety limit on mass
-// deletes is blocking deletes, reconciliation repeats, because the missing rows may come back.
+// IsRunDue reports whether a reconciliation should start now. While the delete
+// guard is blocking deletes, reconciliation repeats, because the missing rows may come back.
 func (p *ReconciliationState) IsRunDue(now time.Time) bool {
 	wanted := p.Requested != nil || p.Regular != "" || p.DeletesAwaitingApproval() > 0
 	return wanted && p.Current == nil && (p.Last == nil || p.Repair || now.Sub(p.Last.Ended) >= MinReconciliationPause)
@@ -165,7 +166,7 @@ func (p *ReconciliationState) CurrentOrNextRunID() int {
 }
 
 // DeletesAwaitingApproval returns how many documents reconciliation has not deleted, because the
-// safety limit on mass deletes requires an operator's confirmation.
+// delete guard requires an operator's confirmation.
 func (p *ReconciliationState) DeletesAwaitingApproval() (n int64) {
 	for _, one := range []*ReconciliationRun{p.Last, p.Current} {
 		if one != nil {
@@ -175,11 +176,11 @@ func (p *ReconciliationState) DeletesAwaitingApproval() (n int64) {
 	return n
 }
 
-// MustPostponePurge reports whether a write-only target must postpone the purge of the
-// documents that a backfill did not resend. If the table was emptied by mistake, the purge would
+// MustPostponeSweep reports whether a write-only target must postpone the sweep of the
+// documents that a backfill did not resend. If the table was emptied by mistake, the sweep would
 // delete everything. So it waits until the backfill's row count is known, and any mass delete is
 // approved.
-func (p *ReconciliationState) MustPostponePurge() bool {
+func (p *ReconciliationState) MustPostponeSweep() bool {
 	return p.Current != nil || p.DeletesAwaitingApproval() > 0
 }
 

@@ -19,7 +19,7 @@ import (
 type Record struct {
 	Served *Generation `json:"served,omitempty"` // complete, and visible to applications
 	Next   *Generation `json:"next,omitempty"`   // still loading; will replace Served
-	// Retired names the replaced index generations whose documents and consumer groups are
+	// Retired names the replaced generations whose documents and consumer groups are
 	// not deleted yet.
 	Retired      []string      `json:"former,omitempty"`
 	Verification *Verification `json:"verification,omitempty"` // the latest one
@@ -37,9 +37,9 @@ type Record struct {
 	Embedding Embedding `json:"embedding,omitzero"`
 }
 
-// Definition holds the settings that determine a store's documents. Each index keeps the definition
-// that it was built with. After the config file has changed, the live index can thus still be
-// updated with its old query while the new index is built.
+// Definition holds the settings that determine a store's documents. Each generation keeps the
+// definition that it was built with. After the config file has changed, the live generation can
+// thus still be updated with its old query while the new generation is built.
 type Definition struct {
 	// Hash covers everything that the documents depend on, including what is not stored here, such
 	// as the settings of an index.
@@ -54,7 +54,7 @@ type Definition struct {
 	// for example, the index name or Redis key prefix, as in "index products".
 	Place string `json:"place"`
 	// InPlace is set if a reindex overwrites the existing documents instead of building a new
-	// index.
+	// generation.
 	InPlace bool `json:"in_place,omitempty"`
 	// Queue is set if the target is a queue, such as a Redis stream. The store then forwards the
 	// Kafka messages instead of writing documents, and the applications that read the queue load
@@ -64,16 +64,16 @@ type Definition struct {
 	Embeds []Embed `json:"embeds,omitempty"`
 }
 
-// Stage is the progress of loading an index: in an initial load, in a reindex, or after a restart
-// of the embedded broker.
+// Stage is the progress of loading a generation: in an initial load, in a reindex, or after a
+// restart of the embedded broker.
 type Stage string
 
-// The stages of loading an index, in order.
+// The stages of loading a generation, in order.
 const (
-	Planned     Stage = "planned" // a store process must create the index in the target
+	Planned     Stage = "planned" // a store process must create the generation in the target
 	Created     Stage = "created" // the leader must set the consumer offsets and start a backfill
 	Backfilling Stage = "filling" // the backfill is publishing the rows
-	Sent        Stage = "sent"    // Kafka has all rows, and the message to purge stale documents
+	Sent        Stage = "sent"    // Kafka has all rows, and the message to remove stale documents
 )
 
 // Generation is one complete set of a store's documents, built by an initial load or a reindex,
@@ -84,25 +84,26 @@ type Generation struct {
 	Definition Definition `json:"definition"`
 	Why        string     `json:"why,omitempty"` // why it replaces another generation
 	Stage      Stage      `json:"stage"`
-	// Backfill is the ID of the backfill that sends all rows to this index; 0 if the index gets
-	// them from the pipeline's initial snapshot.
+	// Backfill is the ID of the backfill that sends all rows to this generation; 0 if the
+	// generation gets them from the pipeline's initial snapshot.
 	Backfill uint64 `json:"backfill,omitempty"`
-	// Adopt is set once an operator has overridden the safety checks for this index, usually with
-	// 'store adopt'. The index may then go live even if it has far fewer documents than
+	// Adopt is set once an operator has overridden the safety checks for this generation, usually
+	// with 'store adopt'. The generation may then go live even if it has far fewer documents than
 	// applications see now.
 	Adopt bool `json:"adopt,omitempty"`
-	// Resending is set while the live index recovers from a restart of the embedded Kafka broker,
-	// which loses all messages and consumer offsets. Recovery ends when the leader has reset the
-	// offsets and, if all rows must be resent, the index has them and its stale documents are gone.
+	// Resending is set while the live generation recovers from a restart of the embedded Kafka
+	// broker, which loses all messages and consumer offsets. Recovery ends when the leader has
+	// reset the offsets and, if all rows must be resent, the generation has them and its stale
+	// documents are gone.
 	Resending bool `json:"resending,omitempty"`
 	// Resuming is set together with Resending if the shutdown was clean, which means that no unread
 	// message was lost.
 	Resuming bool `json:"resuming,omitempty"`
-	// CleanStop is set at shutdown if the live index has applied all messages. The embedded Kafka
-	// broker loses its messages when it stops, so without CleanStop the index would need a repair
-	// at the next start. The field is cleared at that start.
+	// CleanStop is set at shutdown if the live generation has applied all messages. The embedded
+	// Kafka broker loses its messages when it stops, so without CleanStop the generation would need
+	// a repair at the next start. The field is cleared at that start.
 	CleanStop *CleanStop `json:"clean_stop,omitempty"`
-	// Outdated is the reason why this index must be rebuilt; "" if it need not be.
+	// Outdated is the reason why this generation must be rebuilt; "" if it need not be.
 	Outdated string `json:"outdated,omitempty"`
 	// Losses counts consecutive data losses in the target. A loss counts if it happens within an
 	// hour of the start of an initial load or reindex. The higher the count, the longer the next
@@ -115,8 +116,8 @@ type Generation struct {
 	Marked time.Time `json:"marked,omitzero"`
 
 	// A backfill ends with a sweep message, which tells consumers to delete the documents that were
-	// not resent. Sweep is the sequence number of the latest sweep that this index's consumers have
-	// read. Swept is the sequence number of the latest sweep whose deletes are complete.
+	// not resent. Sweep is the sequence number of the latest sweep that this generation's consumers
+	// have read. Swept is the sequence number of the latest sweep whose deletes are complete.
 	Sweep int64 `json:"sweep,omitempty"`
 	Swept int64 `json:"swept,omitempty"`
 
@@ -133,7 +134,7 @@ type Generation struct {
 	Passes ReconciliationState `json:"passes,omitzero"`
 	Drift  Drift               `json:"drift,omitzero"`
 	// LoadWork is the time that the process in charge (see Answer.InCharge) spent on first loading
-	// this index. It serves as an estimate of how long a reconciliation takes.
+	// this generation. It serves as an estimate of how long a reconciliation takes.
 	LoadWork time.Duration `json:"load_work,omitempty"`
 
 	// Trace describes the tables that the query reads. It is nil until a store process has analyzed
@@ -153,7 +154,7 @@ type Generation struct {
 // compared like an enum value, so it must never be reworded.
 const ReasonManualRebuild = "an operator has ordered it"
 
-// HasLostData reports whether the index has lost documents or changes, and so must be rebuilt.
+// HasLostData reports whether the generation has lost documents or changes, and so must be rebuilt.
 func (gen *Generation) HasLostData() bool {
 	return gen.Outdated != "" && gen.Outdated != ReasonManualRebuild
 }
@@ -164,9 +165,9 @@ func (gen *Generation) LoadStartTime() time.Time {
 	return at
 }
 
-// EarliestReindexTime returns the earliest time at which this index may be rebuilt after it has
-// lost data. The delay doubles with each consecutive loss. Otherwise a target that keeps losing its
-// documents, such as a cache that the application flushes, would cause constant backfills.
+// EarliestReindexTime returns the earliest time at which this generation may be rebuilt after it
+// has lost data. The delay doubles with each consecutive loss. Otherwise a target that keeps losing
+// its documents, such as a cache that the application flushes, would cause constant backfills.
 func (gen *Generation) EarliestReindexTime() time.Time {
 	if gen.Losses == 0 {
 		return time.Time{}
@@ -181,13 +182,13 @@ type Rejection struct {
 	Why string `json:"why"`
 }
 
-// MaxListedRejections is how many rejected documents are listed for an index. If more are rejected,
-// the cause is the query or the mapping rather than individual rows.
+// MaxListedRejections is how many rejected documents are listed for a generation. If more are
+// rejected, the cause is the query or the mapping rather than individual rows.
 const MaxListedRejections = 100
 
-// ActiveIndexes returns the live index generation and the one that is loading, if they exist,
+// ActiveGenerations returns the live generation and the one that is loading, if they exist,
 // oldest first.
-func (r *Record) ActiveIndexes() (all []*Generation) {
+func (r *Record) ActiveGenerations() (all []*Generation) {
 	for _, gen := range []*Generation{r.Served, r.Next} {
 		if gen != nil {
 			all = append(all, gen)
@@ -196,8 +197,8 @@ func (r *Record) ActiveIndexes() (all []*Generation) {
 	return all
 }
 
-// NewestIndex returns the generation that started last, or nil.
-func (r *Record) NewestIndex() *Generation {
+// NewestGeneration returns the generation that started last, or nil.
+func (r *Record) NewestGeneration() *Generation {
 	if r.Next != nil {
 		return r.Next
 	}
@@ -206,7 +207,7 @@ func (r *Record) NewestIndex() *Generation {
 
 // Generation returns the active generation with the given name, or nil.
 func (r *Record) Generation(name string) *Generation {
-	for _, gen := range r.ActiveIndexes() {
+	for _, gen := range r.ActiveGenerations() {
 		if gen.Name == name {
 			return gen
 		}
@@ -214,32 +215,32 @@ func (r *Record) Generation(name string) *Generation {
 	return nil
 }
 
-// ConsumerGroupName returns the name of the consumer group that keeps one index of a store up to
-// date. cluster is the name of the kafkasync cluster, from the config file.
+// ConsumerGroupName returns the name of the consumer group that keeps one generation of a store up
+// to date. cluster is the name of the kafkasync cluster, from the config file.
 func ConsumerGroupName(cluster, store, generation string) string {
 	return cluster + "-store-" + store + "-" + generation
 }
 
 // IsStoreGroup reports whether a consumer group belongs to a store. It also recognizes the groups
-// of indexes that were replaced long ago, because it looks only at the name.
+// of generations that were replaced long ago, because it looks only at the name.
 func IsStoreGroup(group, cluster, store string) bool {
 	generation, found := strings.CutPrefix(group, ConsumerGroupName(cluster, store, ""))
 	_, err := time.Parse(nameLayout, generation)
 	return found && err == nil
 }
 
-// StartReindexIfNeeded starts a new index generation, unless the newest generation has the
+// StartReindexIfNeeded starts a new generation, unless the newest generation has the
 // definition d and needs no rebuild. Every reindex starts here.
 func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 	next := &Generation{Name: now.UTC().Format(nameLayout), Definition: d, Stage: Planned}
-	if newest := r.NewestIndex(); newest != nil {
+	if newest := r.NewestGeneration(); newest != nil {
 		switch {
 		case newest.Definition.Hash != d.Hash:
 			next.Why = "its query or its settings have changed"
 		case newest.Outdated == ReasonManualRebuild:
 			// For an in-place reindex, 'store rebuild' also approves a mass delete. A reindex into
-			// a separate index still needs approval before a much smaller result replaces the live
-			// index.
+			// a separate generation still needs approval before a much smaller result replaces the
+			// live generation.
 			next.Why, next.Adopt = ReasonManualRebuild, d.InPlace
 		case newest.HasLostData() && !now.Before(newest.EarliestReindexTime()):
 			next.Why = newest.Outdated
@@ -268,11 +269,11 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 
 const nameLayout = "20060102-150405"
 
-// scheduleGenerationDeletion adds a replaced index to the list of indexes to delete. It does
-// nothing if gen is nil.
+// scheduleGenerationDeletion adds a replaced generation to the list of generations to delete. It
+// does nothing if gen is nil.
 func (r *Record) scheduleGenerationDeletion(gen *Generation) {
 	// Cap the list. It grows this long only if every deletion fails, for example because the store
-	// has no permission to delete indexes.
+	// has no permission to delete generations.
 	const maxRetired = 20
 	if gen == nil {
 		return
@@ -282,8 +283,8 @@ func (r *Record) scheduleGenerationDeletion(gen *Generation) {
 }
 
 // ApplyStoreEvent updates the store's state with an event that a store process has reported. If the
-// event is about an index that a reindex has since replaced, only Event.Removed and Event.Embedding
-// take effect.
+// event is about a generation that a reindex has since replaced, only Event.Removed and
+// Event.Embedding take effect.
 func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	if e.Removed {
 		r.Retired = slices.DeleteFunc(r.Retired, func(name string) bool { return name == e.Generation })
@@ -336,7 +337,7 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	if v := r.Verification; v != nil && e.Verified != nil && e.Verified.ID == v.ID && v.IsRunning() {
 		v.Counts, v.Ended = e.Verified.Counts, now
 		if v.Repair && !v.Automatic {
-			gen.Passes.resetMassDeleteCounters(now)
+			gen.Passes.resetDeleteGuard(now)
 		}
 	}
 }

@@ -71,9 +71,9 @@ func TestReindex_BacksOffAfterRepeatedDataLoss(t *testing.T) {
 	r, now := servedRecord(one), noon.Add(24*time.Hour)
 	var pauses []time.Duration
 	for range 10 {
-		lost, at := r.NewestIndex(), now
+		lost, at := r.NewestGeneration(), now
 		r.ApplyStoreEvent(&record.Event{Generation: lost.Name, Outdated: "flushed"}, now)
-		for r.StartReindexIfNeeded(one, now); r.NewestIndex() == lost; r.StartReindexIfNeeded(one, now) {
+		for r.StartReindexIfNeeded(one, now); r.NewestGeneration() == lost; r.StartReindexIfNeeded(one, now) {
 			now = now.Add(time.Second)
 		}
 		pauses = append(pauses, now.Sub(at))
@@ -120,7 +120,7 @@ func TestApply_LimitsListOfRejectedDocuments(t *testing.T) {
 	}
 }
 
-func TestAutomaticIndexVerification_StartsOnceAWeek(t *testing.T) {
+func TestAutomaticVerification_StartsOnceAWeek(t *testing.T) {
 	const day = 24 * time.Hour
 	r := servedRecord(one)
 	if r.StartVerificationIfDue(noon.Add(6 * day)); r.Verification != nil {

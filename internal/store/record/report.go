@@ -59,7 +59,7 @@ type Report struct {
 	Written uint64 `json:"written,omitempty"`
 	// Embedded counts the process's work on vector embeddings since it last loaded its config file.
 	Embedded EmbedCounts `json:"embedded,omitzero"`
-	// Generations holds the progress of the live index and of the index being built, by
+	// Generations holds the progress of the live generation and of the generation being built, by
 	// Generation.Name.
 	Generations map[string]Progress `json:"fills,omitempty"`
 
@@ -83,7 +83,8 @@ type Report struct {
 	Number bool `json:"number,omitempty"`
 }
 
-// Progress is a store process's progress with one index: the live index or the one being built.
+// Progress is a store process's progress with one generation: the live generation or the one being
+// built.
 type Progress struct {
 	Behind    time.Duration `json:"behind"`    // age of the oldest unfinished message
 	Documents int64         `json:"documents"` // in the target; -1 if not counted
@@ -92,8 +93,8 @@ type Progress struct {
 	PendingVectors int64 `json:"pending_vectors,omitempty"`
 }
 
-// Event is something that happened to one of a store's indexes. A store process reports it, and the
-// leader records it in Raft. Events are idempotent.
+// Event is something that happened to one of a store's generations. A store process reports it, and
+// the leader records it in Raft. Events are idempotent.
 type Event struct {
 	Generation string `json:"fill"`
 
@@ -103,8 +104,8 @@ type Event struct {
 	Outdated string `json:"outdated,omitempty"` // why the generation must be replaced
 
 	Mark  int64 `json:"mark,omitempty"`  // the target's data loss counter
-	Sweep int64 `json:"sweep,omitempty"` // sequence number of a purge request that was read
-	Swept int64 `json:"swept,omitempty"` // sequence number of a completed purge request
+	Sweep int64 `json:"sweep,omitempty"` // sequence number of a sweep that was read
+	Swept int64 `json:"swept,omitempty"` // sequence number of a completed sweep
 
 	Refused     []Rejection `json:"refused,omitempty"`
 	MoreRefused bool        `json:"more_refused,omitempty"` // more were rejected than Refused lists
@@ -115,8 +116,8 @@ type Event struct {
 
 	Fields []string `json:"fields,omitempty"` // see Generation.Fields
 	// TakeOver is set if the old query has started to fail during a reindex, as after a column was
-	// dropped. It holds the Definition.Hash of the index being built. The live index is then
-	// updated with that index's query until the reindex is complete.
+	// dropped. It holds the Definition.Hash of the generation being built. The live generation is
+	// then updated with that generation's query until the reindex is complete.
 	TakeOver string `json:"take_over,omitempty"`
 
 	Trace *source.Trace `json:"trace,omitempty"` // the query's dependencies
@@ -156,7 +157,7 @@ type Answer struct {
 	// Unpublished is the age of the oldest change that Kafka does not have yet; -1 while the
 	// pipeline is not streaming.
 	Unpublished time.Duration `json:"unpublished"`
-	// TouchBackfills are the IDs of the running fan-out backfills, which republish rows after a
+	// TouchBackfills are the IDs of the running touch backfills, which republish rows after a
 	// change in another table, such as all products of a renamed brand.
 	TouchBackfills []uint64 `json:"lookups,omitempty"`
 	// CatchUp is the ID of the latest request from a 'store wait' command. A new ID asks the store
@@ -168,8 +169,9 @@ type Answer struct {
 	// return the ID in Report.Drained. The documents need not be searchable yet, or have their
 	// embedding vectors.
 	Drain int64 `json:"drain,omitempty"`
-	// Analyze asks the process to determine again which tables the live index's query reads. It
-	// holds the request's ID while a 'store wait' command needs that analysis, and is 0 otherwise.
+	// Analyze asks the process to determine again which tables the live generation's query reads.
+	// It holds the request's ID while a 'store wait' command needs that analysis, and is 0
+	// otherwise.
 	Analyze int64 `json:"analyze,omitempty"`
 	// Hurry is the ID of the last reconciliation that a 'store wait' command is waiting for. The
 	// process runs all reconciliations up to that ID at full speed, within a limit for the whole

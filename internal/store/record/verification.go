@@ -2,7 +2,7 @@ package record
 
 import "time"
 
-// Verification is the state of one comparison of the live index with the query.
+// Verification is the state of one comparison of the live generation with the query.
 type Verification struct {
 	ID        int       `json:"id"`
 	Automatic bool      `json:"automatic"` // started by the weekly schedule
@@ -41,9 +41,9 @@ func (r *Record) StartVerification(repair bool, now time.Time) *Verification {
 // verifyInterval is the time between two automatic verifications.
 const verifyInterval = 7 * 24 * time.Hour
 
-// StartVerificationIfDue starts a verification (a comparison of the live index with the query) if
-// verifyInterval has passed since the last one. A verification finds changes for which no message
-// was published, for example because the `touches` setting is wrong.
+// StartVerificationIfDue starts a verification (a comparison of the live generation with the query)
+// if verifyInterval has passed since the last one. A verification finds changes for which no
+// message was published, for example because the `touches` setting is wrong.
 func (r *Record) StartVerificationIfDue(now time.Time) {
 	if r.Served == nil || r.Next != nil || r.Verification.IsRunning() {
 		return

@@ -54,19 +54,19 @@ type ownerRegistry struct {
 // metadata.
 func (s *Server) OwnerRegistry(key string) store.OwnerRegistry { return ownerRegistry{s.target, key} }
 
-// ListIndexOwners implements store.OwnerRegistry.
-func (o ownerRegistry) ListIndexOwners(ctx context.Context) ([]store.IndexOwnership, error) {
+// ListOwners implements store.OwnerRegistry.
+func (o ownerRegistry) ListOwners(ctx context.Context) ([]store.Ownership, error) {
 	fields, err := o.target.client.HMGet(ctx, o.key, "name", "owner").Result()
 	if err != nil || fields[0] == nil {
 		return nil, o.target.wrapWithRemedy("reading the owner of the keys in", err)
 	}
-	claim := store.IndexOwnership{Served: true}
+	claim := store.Ownership{Served: true}
 	claim.Generation, _ = fields[0].(string)
 	field, _ := fields[1].(string)
 	if text, ok := strings.CutPrefix(field, claim.Generation+" "); ok {
 		_ = json.Unmarshal([]byte(text), &claim.Owner) // a corrupt value counts as no owner
 	}
-	return []store.IndexOwnership{claim}, nil
+	return []store.Ownership{claim}, nil
 }
 
 // SetOwnerIfUnset implements store.OwnerRegistry.

@@ -148,27 +148,27 @@ func testTargetDetectsDataLoss(t *testing.T, gen generation) {
 	gen.requireDataLossError(t, baseVersion+2, "a mark that is one too low, asked again")
 
 	gen.writeDocuments(t, doc("1", 1))
-	mark(0, baseVersion)                           // a slow process does not lower the mark
-	createIndexGeneration(t, gen.Target, gen.name) // nor does one that creates the generation again
+	mark(0, baseVersion)                      // a slow process does not lower the mark
+	createGeneration(t, gen.Target, gen.name) // nor does one that creates the generation again
 	mark(baseVersion+1, baseVersion+2)
 	gen.requireDocuments(t, doc("1", 1))
 	must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, baseVersion+10))
 	mark(baseVersion+2, baseVersion+3)
 }
 
-func testOldWritesDoNotReachNewIndex(t *testing.T, old generation) {
+func testOldWritesDoNotReachNewGeneration(t *testing.T, old generation) {
 	if old.Marker == nil {
 		return
 	}
 	old.writeDocuments(t, doc("1", 1), doc("2", 1))
 	must(t, old.Marker.CheckAndRaiseDataLossCounter(t.Context(), old.name, 0, 7))
-	gen := createIndexGeneration(t, old.Target, newer)
+	gen := createGeneration(t, old.Target, newer)
 	gen.requireDataLossError(t, 7, "a newer fill, asked for the mark of the former one")
 	gen.writeDocuments(t, doc("1", 2))
 	must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, baseVersion+2))
 	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 0, 3))
 
-	// A process with the old config file keeps writing to the old index. In a target that is
+	// A process with the old config file keeps writing to the old generation. In a target that is
 	// reindexed in place, those writes may fail. But they must not fail with ErrDataLost (data
 	// loss), which would trigger yet another reindex.
 	_, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 5), doc("3", 5)})

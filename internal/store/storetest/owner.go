@@ -8,14 +8,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// requireOwner checks the name and the owner of the index generation that
+// requireOwner checks the name and the owner of the generation that
 // applications read.
 func (gen generation) requireOwner(t *testing.T, name string, owner store.Owner) {
 	t.Helper()
-	claims, err := gen.Owners.ListIndexOwners(t.Context())
+	claims, err := gen.Owners.ListOwners(t.Context())
 	must(t, err)
-	served := slices.DeleteFunc(claims, func(c store.IndexOwnership) bool { return !c.Served })
-	if want := (store.IndexOwnership{Generation: name, Owner: owner, Served: true}); len(served) != 1 || served[0] != want {
+	served := slices.DeleteFunc(claims, func(c store.Ownership) bool { return !c.Served })
+	if want := (store.Ownership{Generation: name, Owner: owner, Served: true}); len(served) != 1 || served[0] != want {
 		t.Fatalf("got the served claims %+v, want %+v", served, want)
 	}
 }
@@ -27,9 +27,9 @@ func (gen generation) pointAliasAt(t *testing.T, name string) {
 	}
 }
 
-// testFirstStoreToClaimIndexKeepsIt checks that the first store to claim an index keeps it. The
-// index begins without an owner, as an earlier release creates it.
-func testFirstStoreToClaimIndexKeepsIt(t *testing.T, gen generation) {
+// testFirstStoreToClaimGenerationKeepsIt checks that the first store to claim a generation keeps
+// it. The generation begins without an owner, as an earlier release creates it.
+func testFirstStoreToClaimGenerationKeepsIt(t *testing.T, gen generation) {
 	if gen.Owners == nil {
 		return
 	}
@@ -48,20 +48,20 @@ func testFirstStoreToClaimIndexKeepsIt(t *testing.T, gen generation) {
 	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 8, 9))
 }
 
-func testNewIndexDoesNotInheritOwnerLabel(t *testing.T, gen generation) {
+func testNewGenerationDoesNotInheritOwnerLabel(t *testing.T, gen generation) {
 	if gen.Owners == nil {
 		return
 	}
 	const newest = "20261123-090000"
 	owner := store.Owner{Installation: "1", Store: "search", Ephemeral: true}
 	must(t, gen.Marker.Create(t.Context(), newer, owner))
-	claims, err := gen.Owners.ListIndexOwners(t.Context())
-	if want := (store.IndexOwnership{Generation: newer, Owner: owner, Served: gen.Switch == nil}); err != nil || !slices.Contains(claims, want) {
+	claims, err := gen.Owners.ListOwners(t.Context())
+	if want := (store.Ownership{Generation: newer, Owner: owner, Served: gen.Switch == nil}); err != nil || !slices.Contains(claims, want) {
 		t.Fatalf("got %+v and %v, want %+v among the claims", claims, err, want)
 	}
 	gen.pointAliasAt(t, newer)
 	gen.requireOwner(t, newer, owner)
-	createIndexGeneration(t, gen.Target, newest) // as an earlier release does
+	createGeneration(t, gen.Target, newest) // as an earlier release does
 	gen.pointAliasAt(t, newest)
 	gen.requireOwner(t, newest, store.Owner{})
 	must(t, gen.Owners.SetOwnerIfUnset(t.Context(), newest, owner))

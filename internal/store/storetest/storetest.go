@@ -42,27 +42,27 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 		{"writers at the same time leave the highest version", testNewestOfConcurrentWritesWins},
 		{"a try leaves nothing behind", testTryWriteLeavesNoData},
 		{"the mark tells a loss", testTargetDetectsDataLoss},
-		{"a former fill does not disturb a newer one", testOldWritesDoNotReachNewIndex},
-		{"a fill keeps its first owner", testFirstStoreToClaimIndexKeepsIt},
-		{"a new fill does not inherit the owner", testNewIndexDoesNotInheritOwnerLabel},
+		{"a former fill does not disturb a newer one", testOldWritesDoNotReachNewGeneration},
+		{"a fill keeps its first owner", testFirstStoreToClaimGenerationKeepsIt},
+		{"a new fill does not inherit the owner", testNewGenerationDoesNotInheritOwnerLabel},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			target := open(t)
 			if closer, ok := target.Writer.(io.Closer); ok {
 				t.Cleanup(func() { must(t, closer.Close()) })
 			}
-			test.run(t, createIndexGeneration(t, target, older))
+			test.run(t, createGeneration(t, target, older))
 		})
 	}
 }
 
-// generation is one index or key space in the target under test.
+// generation is one generation in the target under test.
 type generation struct {
 	store.Target
 	name string
 }
 
-func createIndexGeneration(t *testing.T, target store.Target, name string) generation {
+func createGeneration(t *testing.T, target store.Target, name string) generation {
 	t.Helper()
 	if target.Marker != nil {
 		must(t, target.Marker.Create(t.Context(), name, store.Owner{}))

@@ -15,7 +15,7 @@ const VectorField = "embedding"
 // `document` must build a test document for each of the IDs "1" to "4".
 func RunVectorTests(t *testing.T, target store.Target, document func(id string, version int64) store.Document) {
 	t.Helper()
-	gen := createIndexGeneration(t, target, older)
+	gen := createGeneration(t, target, older)
 	with := func(id string, version int64, values string, state store.VectorState) store.Document {
 		d := document(id, baseVersion+version)
 		if d.Vectors, d.VectorState = []store.Vector{{Field: VectorField}}, state; values != "" {

@@ -198,7 +198,7 @@ func (n *Node) ExpectRefusal(t *testing.T, o api.Command) *api.Refusal {
 // idRouter turns each change into one message, whose key is the row's id.
 type idRouter struct{ pipeline.Router }
 
-func (idRouter) HasFanOutRules() bool { return false }
+func (idRouter) HasTouchRules() bool { return false }
 
 func (idRouter) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	id, err := strconv.Atoi(string(c.New[0].Bytes))
@@ -217,8 +217,8 @@ func (NoStores) AddStoresToStatus(*api.Status) {}
 // ChartSamples returns nil.
 func (NoStores) ChartSamples(time.Time) map[string]pipeline.MetricsSample { return nil }
 
-// FakeDelayers is a fake of the components that redeliver messages after a delay. It sends nothing,
-// and only holds a count of lost redeliveries that no operator has acknowledged.
+// FakeDelayers is a fake of the components that resend messages after a delay. It sends nothing,
+// and only holds a count of lost delay messages that no operator has acknowledged.
 type FakeDelayers struct{ Unacknowledged uint64 }
 
 // Status returns nil.

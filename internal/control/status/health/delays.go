@@ -27,8 +27,8 @@ type DelayError struct {
 	Topics []string
 }
 
-// SummarizeRedeliveriesByDelay groups the topics by delay, shortest delay first.
-func SummarizeRedeliveriesByDelay(all []api.Delay) (sums []DelaySum) {
+// SummarizeDelayMessagesByDelay groups the topics by delay, shortest delay first.
+func SummarizeDelayMessagesByDelay(all []api.Delay) (sums []DelaySum) {
 	all = slices.Clone(all)
 	slices.SortStableFunc(all, func(a, b api.Delay) int { return cmp.Compare(a.DelayMS, b.DelayMS) })
 	for _, d := range all {
@@ -78,7 +78,7 @@ func (sum *DelaySum) topicsWithLosses() (topics []string) {
 // topics, one per table, and by default all have the same delay.
 const maxListedTopics = 20
 
-// Worst returns the topics to list for this redelivery delay. If there are more than
+// Worst returns the topics to list for this delay. If there are more than
 // maxListedTopics, it picks the worst, and appends one entry that sums up the rest. Topics are
 // ranked by lost messages, then by how overdue they are, then by pending messages. The picked
 // topics keep their original order, so that rows do not move when a display refreshes.

@@ -91,7 +91,7 @@ func startsWithGerund(part string) bool {
 }
 
 // mergeByCause merges problems with the same cause into the first of them. For example, a Kafka
-// outage is reported once, although it affects every pipeline, store and delayed redelivery.
+// outage is reported once, although it affects every pipeline, store and delayer.
 func mergeByCause(all []Problem) (joined []Problem) {
 	for _, p := range all {
 		at := slices.IndexFunc(joined, func(first Problem) bool { return p.cause != "" && first.cause == p.cause })

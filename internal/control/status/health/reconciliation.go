@@ -39,7 +39,7 @@ func reconciliationProblems(s *api.Store) (found []Problem) {
 		if s.Documents < 0 { // the target cannot be read back, and messages may have deleted some already
 			count = "up to " + count
 		}
-		hold := record.NewMassDeleteBlockedError(s.Name, "the query no longer returns "+count)
+		hold := record.NewDeleteGuardError(s.Name, "the query no longer returns "+count)
 		p := problemFromLastError(api.LastErrorOf(hold), "store "+s.Name, "Store "+s.Name+": ")
 		p.Buttons = []StatusPageButton{storeButton("Delete", "All documents that the query does not return are deleted.", api.ManageStore{Store: s.Name, Do: "adopt"})}
 		found = append(found, p)

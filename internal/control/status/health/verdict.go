@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// maxLag is how far a pipeline, a store or a delayed redelivery may fall behind before the
+	// maxLag is how far a pipeline, a store or a delayer may fall behind before the
 	// status reports a problem.
 	maxLag = 60 // seconds
 	// maxIdle is how long a consumer may make no progress: enough for a restart and a rebalance.
@@ -22,10 +22,10 @@ const (
 	// failedShownFor is how long the status reports a failed backfill. The report ends earlier if a
 	// newer backfill of the same table is started.
 	failedShownFor = 24 * time.Hour
-	// failedFanOutShownFor is how long the status reports a failed fan-out backfill (`touches`).
+	// failedTouchShownFor is how long the status reports a failed touch backfill.
 	// The time is short because a backfill of the whole table replaces the failed backfill. If the
 	// cause persists, the replacement fails too, and is reported instead.
-	failedFanOutShownFor = time.Hour
+	failedTouchShownFor = time.Hour
 )
 
 // fixWait is the default fix for an error that may be transient.
@@ -41,7 +41,7 @@ type Verdict struct {
 func Evaluate(s *api.Status, now time.Time) Verdict {
 	found := slices.Concat(
 		pipelineErrorProblems(s), nodeProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s), backfillProblems(s, now),
-		allStoreProblems(s), unrepairedGapProblems(s), delayedRedeliveryProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
+		allStoreProblems(s), unrepairedGapProblems(s), delayProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
 	)
 	slices.SortStableFunc(found, func(a, b Problem) int {
 		switch {
@@ -221,8 +221,8 @@ func pipelineLagProblems(s *api.Status) (found []Problem) {
 	return found
 }
 
-func delayedRedeliveryProblems(s *api.Status) (found []Problem) {
-	for _, d := range SummarizeRedeliveriesByDelay(s.Delays) {
+func delayProblems(s *api.Status) (found []Problem) {
+	for _, d := range SummarizeDelayMessagesByDelay(s.Delays) {
 		due := "(due " + human.Duration(d.DelayMS) + " after each change)"
 		for _, e := range d.Errors {
 			which := due
@@ -252,7 +252,7 @@ func delayedRedeliveryProblems(s *api.Status) (found []Problem) {
 }
 
 // unusedTopicProblems reports the topics that no table is routed to any more. A topic is reported
-// only while its last messages await redelivery. The topic of a dropped table stays in the status,
+// only while its last messages await their delay. The topic of a dropped table stays in the status,
 // and would otherwise be reported forever.
 func unusedTopicProblems(s *api.Status) (found []Problem) {
 	var topics []string

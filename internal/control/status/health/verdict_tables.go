@@ -117,7 +117,7 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 	for _, of := range groupBy(s.Backfills, func(b *api.Backfill) (kind, bool) {
 		shownFor := failedShownFor
 		if b.Why == "touch" {
-			shownFor = failedFanOutShownFor
+			shownFor = failedTouchShownFor
 		}
 		return kind{b.Pipeline, b.Ended != nil}, b.Error != "" && !replaced[b.ID] && (b.Ended == nil || now.Sub(*b.Ended) <= shownFor)
 	}) {

@@ -36,20 +36,20 @@ type Repository struct {
 	mu      sync.Mutex
 	decoded map[uint64]backfill.Backfill // cache of decoded backfills, by ID
 	last    []backfill.Backfill          // the last result of Decode
-	// fanOutSupportChecked is when all responding nodes were last found to support fan-out
+	// touchSupportChecked is when all responding nodes were last found to support touch
 	// backfills.
-	fanOutSupportChecked time.Time
-	// allSupportFanOut is set once every node has confirmed that its release supports fan-out
+	touchSupportChecked time.Time
+	// allSupportTouch is set once every node has confirmed that its release supports touch
 	// backfills. The nodes are not asked again, because a completed upgrade is not undone.
-	allSupportFanOut bool
+	allSupportTouch bool
 }
 
 const (
-	// fanOutSince identifies the first release that supports fan-out, in which a change
-	// republishes rows of other tables. An older node can read a fan-out backfill from Raft, but
+	// touchSince identifies the first release that supports touches, in which a change
+	// republishes rows of other tables. An older node can read a touch backfill from Raft, but
 	// would not publish its rows if it became the leader.
-	fanOutSince = raftstate.PausesSince
-	// recheckInterval is how often the other nodes are asked whether their release supports fan-out
+	touchSince = raftstate.PausesSince
+	// recheckInterval is how often the other nodes are asked whether their release supports touch
 	// backfills, until all of them have answered.
 	recheckInterval = time.Minute
 )
@@ -58,13 +58,13 @@ const (
 // of an older release stops permanently when it reads a backfill entry, so every other node must
 // confirm its support. The nodes are not asked once the cluster has stored a backfill.
 //
-// Set forFanOut for a backfill that republishes rows because another table has changed. Such a
+// Set forTouch for a backfill that republishes rows because another table has changed. Such a
 // backfill needs an even newer release, so the nodes are asked even after the first backfill. This
 // second check ignores unreachable nodes.
-func (b *Repository) CheckNodesSupportBackfills(ctx context.Context, forFanOut bool) error {
+func (b *Repository) CheckNodesSupportBackfills(ctx context.Context, forTouch bool) error {
 	state := b.Raft.Status()
 	b.mu.Lock()
-	known := !forFanOut || b.allSupportFanOut || time.Since(b.fanOutSupportChecked) < recheckInterval
+	known := !forTouch || b.allSupportTouch || time.Since(b.touchSupportChecked) < recheckInterval
 	b.mu.Unlock()
 	if state.Backfilled && known {
 		return nil
@@ -73,17 +73,17 @@ func (b *Repository) CheckNodesSupportBackfills(ctx context.Context, forFanOut b
 	if fault := CheckNodesSupportBackfills(replies); fault != nil && !state.Backfilled {
 		return fault
 	}
-	if !forFanOut {
+	if !forTouch {
 		return nil
 	}
-	if fault := cluster.OutdatedNodesFault(fanOutSince, "touches", replies); fault != nil {
+	if fault := cluster.OutdatedNodesFault(touchSince, "touches", replies); fault != nil {
 		return fault
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.fanOutSupportChecked, b.allSupportFanOut = time.Now(), true
+	b.touchSupportChecked, b.allSupportTouch = time.Now(), true
 	for _, r := range replies {
-		b.allSupportFanOut = b.allSupportFanOut && r.Err == nil
+		b.allSupportTouch = b.allSupportTouch && r.Err == nil
 	}
 	return nil
 }
