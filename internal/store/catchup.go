@@ -17,20 +17,20 @@ func (gen *generation) serveCatchUpRequest(ctx context.Context, answer *record.A
 	if known != answer.Record.Served || answer.CatchUp == 0 || answer.CatchUp == gen.store.caughtUp.Load() {
 		return nil
 	}
-	if err := gen.awaitMessagesHandled(ctx); err != nil {
+	if err := gen.handler.awaitMessagesHandled(ctx); err != nil {
 		return err
 	}
-	if err := gen.makeWritesSearchable(ctx); err != nil {
+	if err := gen.reader.makeWritesSearchable(ctx); err != nil {
 		return err
 	}
 	// 'store wait' waits for pending vectors only while the embedding provider is available.
 	// Otherwise the command just mentions them in its result.
-	waiting, err := gen.hasDocsAwaitingEmbedding(ctx)
-	if err != nil || waiting && gen.isEmbeddingAPIAvailable() {
+	waiting, err := gen.vectors.hasDocsAwaitingEmbedding(ctx)
+	if err != nil || waiting && gen.vectors.isEmbeddingAPIAvailable() {
 		return err
 	}
 	if waiting { // recount, because the last count may predate a batch
-		if _, err := gen.listDocsAwaitingEmbedding(ctx, 0); err != nil {
+		if _, err := gen.vectors.listDocsAwaitingEmbedding(ctx, 0); err != nil {
 			return err
 		}
 	}
@@ -51,7 +51,7 @@ func (gen *generation) drainTopicForShutdown(ctx context.Context, answer *record
 	if known != answer.Record.Served || answer.Drain == 0 || answer.Drain == gen.store.drained.Load() {
 		return nil
 	}
-	if err := gen.awaitMessagesHandled(ctx); err != nil {
+	if err := gen.handler.awaitMessagesHandled(ctx); err != nil {
 		return err
 	}
 	gen.store.drained.Store(answer.Drain)
@@ -62,15 +62,15 @@ func (gen *generation) drainTopicForShutdown(ctx context.Context, answer *record
 // awaitMessagesHandled waits until the messages that are now in the topic have been handled. If
 // this process consumes all non-empty partitions, it watches its own consumer's progress. Otherwise
 // it waits for the consumer group's committed offsets, which is slower.
-func (gen *generation) awaitMessagesHandled(ctx context.Context) error {
-	endOffsets, err := gen.store.cfg.Client.Ends(ctx, gen.group)
+func (h *handler) awaitMessagesHandled(ctx context.Context) error {
+	endOffsets, err := h.gen.store.cfg.Client.Ends(ctx, h.group)
 	if err != nil || len(endOffsets) == 0 {
-		return gen.awaitConsumerGroupCaughtUp(ctx) // this call retries, or returns a clearer error
+		return h.awaitConsumerGroupCaughtUp(ctx) // this call retries, or returns a clearer error
 	}
 	foreign := false
 	err = wait.Until(ctx, func() (bool, error) {
 		var own []consumer.PartitionStatus
-		if c := gen.consumer.Load(); c != nil {
+		if c := h.consumer.Load(); c != nil {
 			own = c.Status().Partitions
 		}
 		var behind bool
@@ -78,7 +78,7 @@ func (gen *generation) awaitMessagesHandled(ctx context.Context) error {
 		return !behind || foreign, nil
 	})
 	if err == nil && foreign {
-		return gen.awaitConsumerGroupCaughtUp(ctx)
+		return h.awaitConsumerGroupCaughtUp(ctx)
 	}
 	return err
 }

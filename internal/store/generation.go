@@ -12,7 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // generation keeps one generation of a store up to date in this process: it runs the initial load
@@ -23,55 +22,30 @@ import (
 // as creating the generation or reconciling it, runs in the one process that the leader has put in
 // charge.
 type generation struct {
-	store     *Store
-	name      string
-	def       record.Definition
-	target    Target
-	documents source.Documents
-	group     consumer.Config
-	cancel    context.CancelFunc
+	store  *Store
+	name   string
+	def    record.Definition
+	target Target
+	cancel context.CancelFunc
 
-	consumer      atomic.Pointer[consumer.Consumer] // nil while not consuming
-	documentCount atomic.Int64                      // documents in the target; -1 if unknown
-	nextCount     atomic.Pointer[time.Time]         // see checkForDataLoss
-	checked       atomic.Int64                      // documents checked by the running verification
-	docsPerLoad   atomic.Int64                      // estimate of how many fit into maxBytes
-	loadDuration  atomic.Int64                      // see record.Generation.LoadWork
-	mapping       atomic.Pointer[mappingCheck]      // the latest result; nil before the first
-	// pendingVectors is the last count of the documents whose embeddings are not computed yet.
-	pendingVectors atomic.Int64
-	// countingVectors serializes the updates of pendingVectors, so that a slow count cannot
-	// overwrite the result of a count that began later.
-	countingVectors wait.Mutex
-	// inFlight maps each partition to the publish time of its oldest unfinished message.
-	inFlight sync.Map
-	// truncating lets only one TRUNCATE message be applied at a time. Every partition delivers a
-	// copy of the message, and only the first copy has many documents to delete.
-	truncating sync.Mutex
-	smallTxns  smallTxnQueues
-	// verifier holds the state of the latest 'store verify' run. Only verifyTargetAgainstQuery uses
-	// it.
-	verifier   *verifier
-	analyzedAt time.Time // only refreshDependencies uses it
-	// reconciliation is the running comparison of the target with the query, or nil. It has no
-	// lock, because only the goroutine that calls reconcileTargetWithQuery uses it.
-	reconciliation *reconciliation
+	loader  *loader
+	reader  *targetReader
+	handler *handler
+	vectors *vectorizer
 
+	// Tasks keep their own state. These are their results, for the status report.
+	documentCount  atomic.Int64                   // documents in the target; -1 if unknown
+	nextCount      atomic.Pointer[time.Time]      // see checkForDataLoss
+	checked        atomic.Int64                   // documents checked by the running verification
+	mapping        atomic.Pointer[mappingCheck]   // the latest result; nil before the first
 	replicaFailure atomic.Pointer[replicaFailure] // nil while the read replica works
-
-	ownerConflict error // the ownership conflict that blocks createIfTargetIsOurs; only that step uses it
-	monitored     bool  // only the step delayChecksWhileIdle uses it
-	ownerRecorded bool  // only the step claimIfUnowned uses it
 }
 
 func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *generation {
-	d := known.Definition
-	gen := &generation{
-		store: s, name: known.Name, def: d, target: s.cfg.Target, group: s.consumerConfig(known), cancel: end,
-		documents: s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query}),
-	}
+	gen := &generation{store: s, name: known.Name, def: known.Definition, target: s.cfg.Target, cancel: end}
+	gen.loader, gen.reader = newLoader(s, known), &targetReader{gen.target.Reader, gen.name}
+	gen.handler, gen.vectors = &handler{gen: gen, group: s.consumerConfig(known)}, &vectorizer{gen: gen}
 	gen.documentCount.Store(-1)
-	gen.docsPerLoad.Store(maxKeys)
 	return gen
 }
 
@@ -92,20 +66,22 @@ type task struct {
 // (steps) of one goroutine run in sequence, so a function that can block for long gets a goroutine
 // of its own.
 func (gen *generation) backgroundTasks() []task {
+	fill, watch, analyze := &filler{gen: gen}, &monitor{gen: gen}, &analyzer{gen: gen}
+	reconcile, verify := &reconciler{gen: gen}, &verifyTask{gen: gen}
 	tasks := []task{
-		{"load", afterReport, false, []step{gen.createPlannedGeneration, gen.retryRejectedDocuments, gen.sweepStaleDocsAndGoLive}},
-		{"consume", afterReport, true, []step{gen.consume}},
-		{"read ahead", afterReport, true, []step{gen.tailSmallTxnsWhileLagging}},
-		{"monitor", checkInterval, true, []step{gen.delayChecksWhileIdle, gen.checkForDataLoss, gen.reconcileAfterExternalChange, gen.claimIfUnowned, gen.checkAlias, gen.checkMappingFitsQuery}},
-		{"analyze", afterReport, false, []step{gen.refreshDependencies, gen.replaceBrokenQuery}},
-		{"reconcile", afterReport, false, []step{gen.reconcileTargetWithQuery}},
-		{"verify", afterReport, false, []step{gen.verifyTargetAgainstQuery}},
+		{"load", afterReport, false, []step{fill.createPlannedGeneration, fill.retryRejectedDocuments, fill.sweepStaleDocsAndGoLive}},
+		{"consume", afterReport, true, []step{gen.handler.consume}},
+		{"read ahead", afterReport, true, []step{gen.handler.tailSmallTxnsWhileLagging}},
+		{"monitor", checkInterval, true, []step{watch.delayChecksWhileIdle, gen.checkForDataLoss, watch.reconcileAfterExternalChange, watch.claimIfUnowned, watch.checkAlias, watch.checkMappingFitsQuery}},
+		{"analyze", afterReport, false, []step{analyze.refreshDependencies, analyze.replaceBrokenQuery}},
+		{"reconcile", afterReport, false, []step{reconcile.reconcileTargetWithQuery}},
+		{"verify", afterReport, false, []step{verify.verifyTargetAgainstQuery}},
 		{"catch up", afterReport, false, []step{gen.drainTopicForShutdown, gen.serveCatchUpRequest}},
 	}
 	if gen.target.Queue != nil {
 		tasks = append(tasks, task{"trim", time.Second, true, []step{gen.trimConsumedQueueEntries}})
 	}
-	return append(tasks, gen.embeddingTasks()...)
+	return append(tasks, gen.vectors.embeddingTasks()...)
 }
 
 func (gen *generation) runBackgroundTasks(ctx context.Context) {
@@ -129,7 +105,11 @@ func (gen *generation) runBackgroundTasks(ctx context.Context) {
 // cachedRaftState returns the Raft state of this generation, as last received from the leader. It
 // returns a zero value if a reindex has replaced the generation.
 func (gen *generation) cachedRaftState() *record.Generation {
-	return cmp.Or(gen.store.answer.Load().Record.Generation(gen.name), &record.Generation{})
+	return gen.store.cachedRaftState(gen.name)
+}
+
+func (s *Store) cachedRaftState(generation string) *record.Generation {
+	return cmp.Or(s.answer.Load().Record.Generation(generation), &record.Generation{})
 }
 
 // reindexOnDataLoss requests a reindex if err says that the target has lost data (ErrDataLost). Any
@@ -153,8 +133,8 @@ func (gen *generation) requestReindex(ctx context.Context, why string) error {
 // progress returns the lag and the document counts of this generation for the status report, and
 // the error that blocks its Kafka consumer, if any.
 func (gen *generation) progress() (record.Progress, error) {
-	p := record.Progress{Documents: gen.documentCount.Load(), Checked: gen.checked.Load(), PendingVectors: gen.pendingVectors.Load()}
-	c := gen.consumer.Load()
+	p := record.Progress{Documents: gen.documentCount.Load(), Checked: gen.checked.Load(), PendingVectors: gen.vectors.pendingVectors.Load()}
+	c := gen.handler.consumer.Load()
 	if c == nil {
 		return p, nil
 	}
@@ -163,11 +143,11 @@ func (gen *generation) progress() (record.Progress, error) {
 	for _, one := range status.Partitions {
 		err = cmp.Or(err, one.Failing)
 	}
-	gen.inFlight.Range(func(partition, since any) bool {
+	gen.handler.inFlight.Range(func(partition, since any) bool {
 		if slices.ContainsFunc(status.Partitions, func(one consumer.PartitionStatus) bool { return one.Partition == partition }) {
 			p.Behind = max(p.Behind, time.Since(since.(time.Time)))
 		} else {
-			gen.inFlight.Delete(partition) // reassigned to another process
+			gen.handler.inFlight.Delete(partition) // reassigned to another process
 		}
 		return true
 	})

@@ -15,46 +15,46 @@ import (
 const standaloneAfter = 2 * record.ProcessTimeout
 
 // consume reads the table's topic until ctx ends, or the consumer must change its mode.
-func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *record.Generation) error {
+func (h *handler) consume(ctx context.Context, _ *record.Answer, known *record.Generation) error {
 	// Do not consume in the stages Planned and Created, because the group's initial offsets are not
 	// set yet. Also, a process that cannot run the query must not take partitions from the other
 	// processes.
-	if known.Stage == record.Planned || known.Stage == record.Created || gen.store.whyQueryMustNotRun(gen.def.Query) != nil {
+	if known.Stage == record.Planned || known.Stage == record.Created || h.gen.store.whyQueryMustNotRun(h.gen.def.Query) != nil {
 		return nil
 	}
-	lags, err := gen.store.cfg.Client.Lag(ctx, gen.group)
+	lags, err := h.gen.store.cfg.Client.Lag(ctx, h.group)
 	if lags == nil && err != nil {
 		return err
 	}
 	if len(lags) > 0 && !slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Done >= 0 }) {
-		if err := gen.requestReindex(ctx, "Kafka no longer has the store's committed offsets"); err != nil {
+		if err := h.gen.requestReindex(ctx, "Kafka no longer has the store's committed offsets"); err != nil {
 			return err
 		}
 	}
-	cfg := gen.group
+	cfg := h.group
 	cfg.OnGap = func(ctx context.Context, gap consumer.Gap) error {
 		if gap.From == gap.To { // Kafka lost the messages; the pipeline resends all rows
 			return nil
 		}
-		return gen.requestReindex(ctx, "Kafka deleted messages before the store had read them")
+		return h.gen.requestReindex(ctx, "Kafka deleted messages before the store had read them")
 	}
-	standalone := gen.store.answer.Load().Processes == 1
-	c, err := gen.store.cfg.Client.NewConsumer(cfg, standalone)
+	standalone := h.gen.store.answer.Load().Processes == 1
+	c, err := h.gen.store.cfg.Client.NewConsumer(cfg, standalone)
 	if err != nil {
 		return err
 	}
 	// From now on, errors come from the consumer's status.
-	gen.store.setLastError("consume "+gen.name, nil)
-	gen.store.cfg.Logger.InfoContext(ctx, "the store is following changes to its table", "table", gen.def.Table, "fill", gen.name, "standalone", standalone)
-	gen.consumer.Store(c)
-	defer gen.consumer.Store(nil)
+	h.gen.store.setLastError("consume "+h.gen.name, nil)
+	h.gen.store.cfg.Logger.InfoContext(ctx, "the store is following changes to its table", "table", h.gen.def.Table, "fill", h.gen.name, "standalone", standalone)
+	h.consumer.Store(c)
+	defer h.consumer.Store(nil)
 	consuming, stop := context.WithCancel(ctx)
 	defer stop()
 	go func() {
 		defer stop()
-		gen.store.awaitConsumerModeChange(consuming, standalone)
+		h.gen.store.awaitConsumerModeChange(consuming, standalone)
 	}()
-	if err := c.Run(consuming, gen); consuming.Err() == nil {
+	if err := c.Run(consuming, h); consuming.Err() == nil {
 		return err
 	}
 	return nil

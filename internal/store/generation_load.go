@@ -13,20 +13,26 @@ import (
 // retryInterval is how often rejected documents are retried, in case the mapping was fixed.
 const retryInterval = 10 * time.Minute
 
+// filler is the task that takes a generation through the stages of its fill.
+type filler struct {
+	gen           *generation
+	ownerConflict error // what blocks createIfTargetIsOurs
+}
+
 // createPlannedGeneration creates the generation for a planned initial load or reindex. The
 // leader starts the backfill only afterwards.
-func (gen *generation) createPlannedGeneration(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+func (f *filler) createPlannedGeneration(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	// Index settings such as the mapping are in the config file, not in Raft. So only a process
 	// whose config file matches the planned definition can create the generation.
-	if known.Stage != record.Planned || gen.def.Hash != gen.store.cfg.Definition.Hash {
+	if known.Stage != record.Planned || f.gen.def.Hash != f.gen.store.cfg.Definition.Hash {
 		return nil
 	}
-	if gen.target.Marker != nil {
-		if err := gen.createIfTargetIsOurs(ctx, answer); err != nil {
+	if f.gen.target.Marker != nil {
+		if err := f.createIfTargetIsOurs(ctx, answer); err != nil {
 			return err
 		}
 	}
-	return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Created: true})
+	return f.gen.store.commitEventViaLeader(ctx, record.Event{Generation: f.gen.name, Created: true})
 }
 
 // sweepStaleDocsAndGoLive finishes a backfill: it removes the documents whose rows no longer
@@ -34,7 +40,7 @@ func (gen *generation) createPlannedGeneration(ctx context.Context, answer *reco
 //
 // Each document that the backfill has not rewritten is looked up in the database. To avoid needless
 // lookups, the function first waits until all of the backfill's messages are consumed.
-func (gen *generation) sweepStaleDocsAndGoLive(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+func (f *filler) sweepStaleDocsAndGoLive(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	isNew := known == answer.Record.Next
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
@@ -46,17 +52,17 @@ func (gen *generation) sweepStaleDocsAndGoLive(ctx context.Context, answer *reco
 	// The exception is recovery from a restart of the embedded broker (known.Resending):
 	// reconciliation waits for the recovery, which waits for the sweep, so postponing the sweep
 	// would deadlock.
-	if gen.target.Reader == nil && !known.Resending && known.Passes.MustPostponeSweep() {
+	if f.gen.target.Reader == nil && !known.Resending && known.Passes.MustPostponeSweep() {
 		return nil
 	}
-	if err := gen.awaitConsumerGroupCaughtUp(ctx); err != nil {
+	if err := f.gen.handler.awaitConsumerGroupCaughtUp(ctx); err != nil {
 		return err
 	}
 	if known.Sweep > known.Swept {
-		if err := gen.sweepStaleDocuments(ctx, 2*known.Sweep); err != nil {
+		if err := f.sweepStaleDocuments(ctx, 2*known.Sweep); err != nil {
 			return fmt.Errorf("searching for documents whose rows were deleted: %w", err)
 		}
-		if err := gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Swept: known.Sweep}); err != nil {
+		if err := f.gen.store.commitEventViaLeader(ctx, record.Event{Generation: f.gen.name, Swept: known.Sweep}); err != nil {
 			return err
 		}
 	}
@@ -64,23 +70,23 @@ func (gen *generation) sweepStaleDocsAndGoLive(ctx context.Context, answer *reco
 	// meanwhile, and its stale documents must be purged first. The state shows every such backfill:
 	// a consumer reports a backfill's end before it commits the offset, and all offsets are
 	// committed by now.
-	answer, err := gen.store.sendStatusToLeader(ctx, record.Report{})
+	answer, err := f.gen.store.sendStatusToLeader(ctx, record.Report{})
 	if err != nil {
 		return err
 	}
-	if next := answer.Record.Next; next != nil && next.Name == gen.name && next.Stage == record.Sent && next.Sweep == next.Swept && next.Outdated == "" && answer.InCharge {
-		return gen.makeLive(ctx, answer)
+	if next := answer.Record.Next; next != nil && next.Name == f.gen.name && next.Stage == record.Sent && next.Sweep == next.Swept && next.Outdated == "" && answer.InCharge {
+		return f.makeLive(ctx, answer)
 	}
 	return nil
 }
 
 // sweepStaleDocuments removes the documents whose rows were deleted without a message. Only
 // documents older than the backfill are candidates.
-func (gen *generation) sweepStaleDocuments(ctx context.Context, version int64) error {
-	if gen.target.Reader == nil {
-		return gen.sweepStaleDocsByVersion(ctx, version)
+func (f *filler) sweepStaleDocuments(ctx context.Context, version int64) error {
+	if f.gen.target.Reader == nil {
+		return f.sweepStaleDocsByVersion(ctx, version)
 	}
-	return gen.listIDsBelowVersion(ctx, version, func(ids []string) error { return gen.write(ctx, newDocumentsWithVersion(ids, version)) })
+	return f.gen.reader.listIDsBelowVersion(ctx, version, func(ids []string) error { return f.gen.write(ctx, newDocumentsWithVersion(ids, version)) })
 }
 
 // sweepStaleDocsByVersion deletes all documents with a lower version than the backfill's, in a
@@ -88,12 +94,12 @@ func (gen *generation) sweepStaleDocuments(ctx context.Context, version int64) e
 //
 // A rejected document keeps its old version, so it is deleted too. A broken query could thus empty
 // the target, so the sweep waits while more than record.MaxListedRejections documents are rejected.
-func (gen *generation) sweepStaleDocsByVersion(ctx context.Context, version int64) error {
-	answer, err := gen.store.sendStatusToLeader(ctx, record.Report{}) // fetches the rejections of all processes
+func (f *filler) sweepStaleDocsByVersion(ctx context.Context, version int64) error {
+	answer, err := f.gen.store.sendStatusToLeader(ctx, record.Report{}) // fetches the rejections of all processes
 	if err != nil {
 		return err
 	}
-	switch known := answer.Record.Generation(gen.name); {
+	switch known := answer.Record.Generation(f.gen.name); {
 	case known == nil, 2*known.Swept >= version:
 		// Skip the sweep. Either a reindex has replaced this generation, or the leader is resending
 		// all rows to retry rejected documents, and another sweep will follow.
@@ -104,48 +110,48 @@ func (gen *generation) sweepStaleDocsByVersion(ctx context.Context, version int6
 			What: fmt.Sprintf("the purge of stale documents is postponed: more than %d documents were rejected, "+
 				"and the purge would delete their last good versions",
 				record.MaxListedRejections),
-			Fix: "fix the cause of the rejections in the query or the target; or, to delete the rejected documents too: kafkasync store rebuild " + gen.store.cfg.Name,
+			Fix: "fix the cause of the rejections in the query or the target; or, to delete the rejected documents too: kafkasync store rebuild " + f.gen.store.cfg.Name,
 		}
 	}
-	return gen.target.Writer.DeleteBelowVersion(ctx, gen.name, version)
+	return f.gen.target.Writer.DeleteBelowVersion(ctx, f.gen.name, version)
 }
 
 // makeLive switches applications from the previous generation, if any, to this fully loaded
 // one.
-func (gen *generation) makeLive(ctx context.Context, answer *record.Answer) error {
+func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 	next, former := answer.Record.Next, answer.Record.Served
-	if err := gen.checkForDataLoss(ctx, answer, next); err != nil {
+	if err := f.gen.checkForDataLoss(ctx, answer, next); err != nil {
 		return err
 	}
-	if gen.target.Switch != nil {
-		if err := gen.checkSwitchIsSafe(ctx, next, former); err != nil {
+	if f.gen.target.Switch != nil {
+		if err := f.checkSwitchIsSafe(ctx, next, former); err != nil {
 			return err
 		}
 		// Point the alias at the new index only once all embeddings are computed, or vector
 		// searches would miss documents. Return no error while waiting, because
 		// checkEmbeddingProviders already reports an outage of the embedding provider.
-		if waiting, err := gen.hasDocsAwaitingEmbedding(ctx); err != nil || waiting && !next.Adopt {
+		if waiting, err := f.gen.vectors.hasDocsAwaitingEmbedding(ctx); err != nil || waiting && !next.Adopt {
 			return err
 		}
-		if err := gen.moveAliasIfTargetIsOurs(ctx, answer); err != nil {
+		if err := f.moveAliasIfTargetIsOurs(ctx, answer); err != nil {
 			return err
 		}
 	}
-	if err := gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Served: true, LoadWork: time.Duration(gen.loadDuration.Load())}); err != nil {
+	if err := f.gen.store.commitEventViaLeader(ctx, record.Event{Generation: f.gen.name, Served: true, LoadWork: time.Duration(f.gen.loader.loadDuration.Load())}); err != nil {
 		return err
 	}
-	gen.store.cfg.Logger.InfoContext(ctx, "the store is fully loaded", "table", gen.def.Table, "fill", gen.name)
+	f.gen.store.cfg.Logger.InfoContext(ctx, "the store is fully loaded", "table", f.gen.def.Table, "fill", f.gen.name)
 	return nil
 }
 
 // checkSwitchIsSafe prevents a mistake in a changed query or mapping from replacing a
 // working generation with a mostly empty one.
-func (gen *generation) checkSwitchIsSafe(ctx context.Context, next, former *record.Generation) error {
-	if former == nil || next.Adopt || gen.store.isEphemeral() {
+func (f *filler) checkSwitchIsSafe(ctx context.Context, next, former *record.Generation) error {
+	if former == nil || next.Adopt || f.gen.store.isEphemeral() {
 		return nil
 	}
-	had, err := gen.target.Reader.Count(ctx, former.Name)
-	name, has := gen.store.cfg.Name, gen.documentCount.Load()
+	had, err := f.gen.target.Reader.Count(ctx, former.Name)
+	name, has := f.gen.store.cfg.Name, f.gen.documentCount.Load()
 	switch {
 	case err != nil && !errors.Is(err, ErrDataLost):
 		return err
@@ -162,7 +168,7 @@ func (gen *generation) checkSwitchIsSafe(ctx context.Context, next, former *reco
 }
 
 // retryRejectedDocuments reloads and rewrites the rejected documents every retryInterval.
-func (gen *generation) retryRejectedDocuments(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+func (f *filler) retryRejectedDocuments(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if len(known.Refused) == 0 || answer.Now.Sub(known.Retried) < retryInterval {
 		return nil
 	}
@@ -170,8 +176,8 @@ func (gen *generation) retryRejectedDocuments(ctx context.Context, answer *recor
 	for _, r := range known.Refused {
 		ids = append(ids, r.ID)
 	}
-	if err := gen.rewriteDocuments(ctx, ids); err != nil {
+	if err := f.gen.rewriteDocuments(ctx, ids); err != nil {
 		return err
 	}
-	return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Retried: true})
+	return f.gen.store.commitEventViaLeader(ctx, record.Event{Generation: f.gen.name, Retried: true})
 }

@@ -27,14 +27,21 @@ const (
 	countIntervalFactor = 50
 )
 
+// monitor is the task that notices what others do to the target.
+type monitor struct {
+	gen           *generation
+	monitored     bool // the first check is done
+	ownerRecorded bool
+}
+
 // delayChecksWhileIdle sleeps before an idle store checks its target for data loss, so that
 // a process with many stores sends fewer requests. The sleep ends early once the store has work or
 // an error.
-func (gen *generation) delayChecksWhileIdle(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
-	s := gen.store
+func (m *monitor) delayChecksWhileIdle(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
+	s := m.gen.store
 	rest := min(time.Duration(len(s.loaded.Load().siblings))*checkIntervalPerStore, maxCheckInterval) - checkInterval
-	if !gen.monitored || rest <= 0 {
-		gen.monitored = true
+	if !m.monitored || rest <= 0 {
+		m.monitored = true
 		return nil
 	}
 	timer := time.NewTimer(wait.ClockAlignedPause(rest))
@@ -93,26 +100,26 @@ func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answ
 
 // reconcileAfterExternalChange requests a full comparison of the target with the query after a bulk
 // change that checkForDataLoss cannot detect, such as a TRUNCATE of the target table.
-func (gen *generation) reconcileAfterExternalChange(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if gen.target.Watcher == nil || !answer.InCharge || known.Stage == record.Planned || known.Outdated != "" {
+func (m *monitor) reconcileAfterExternalChange(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if m.gen.target.Watcher == nil || !answer.InCharge || known.Stage == record.Planned || known.Outdated != "" {
 		return nil
 	}
-	return gen.target.Watcher.Watch(ctx, gen.name, func(why string) error {
-		return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, RequestPass: why})
+	return m.gen.target.Watcher.Watch(ctx, m.gen.name, func(why string) error {
+		return m.gen.store.commitEventViaLeader(ctx, record.Event{Generation: m.gen.name, RequestPass: why})
 	})
 }
 
 // checkAlias detects that applications no longer see the live generation, such as after
 // its alias was deleted or moved.
-func (gen *generation) checkAlias(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if gen.target.Switch == nil || !answer.InCharge || known != answer.Record.Served {
+func (m *monitor) checkAlias(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if m.gen.target.Switch == nil || !answer.InCharge || known != answer.Record.Served {
 		return nil
 	}
 	next := ""
 	if answer.Record.Next != nil {
 		next = answer.Record.Next.Name
 	}
-	return gen.target.Switch.Watch(ctx, gen.name, next)
+	return m.gen.target.Switch.Watch(ctx, m.gen.name, next)
 }
 
 // mappingCheck holds the warnings about an index's field types. It is kept per generation, so the
@@ -124,13 +131,13 @@ type mappingCheck struct {
 
 // checkMappingFitsQuery compares the field types of the live index with the columns of its
 // query.
-func (gen *generation) checkMappingFitsQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	last := gen.mapping.Load()
-	if gen.target.Mapper == nil || known != answer.Record.Served || gen.def.Hash != gen.store.cfg.Definition.Hash ||
-		gen.store.whyQueryMustNotRun(gen.def.Query) != nil || last != nil && time.Since(last.at) < checkQueryInterval {
+func (m *monitor) checkMappingFitsQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	last := m.gen.mapping.Load()
+	if m.gen.target.Mapper == nil || known != answer.Record.Served || m.gen.def.Hash != m.gen.store.cfg.Definition.Hash ||
+		m.gen.store.whyQueryMustNotRun(m.gen.def.Query) != nil || last != nil && time.Since(last.at) < checkQueryInterval {
 		return nil //nolint:nilerr // checkQuery reports why the query is blocked
 	}
-	found, err := gen.target.Mapper.CheckMapping(ctx)
+	found, err := m.gen.target.Mapper.CheckMapping(ctx)
 	if err != nil {
 		return err
 	}
@@ -138,6 +145,6 @@ func (gen *generation) checkMappingFitsQuery(ctx context.Context, answer *record
 	for _, one := range found {
 		check.warnings = append(check.warnings, kafkasync.Fault{Class: kafkasync.Wait, What: one.What, Risk: one.Why, Fix: one.Fix})
 	}
-	gen.mapping.Store(check)
+	m.gen.mapping.Store(check)
 	return nil
 }

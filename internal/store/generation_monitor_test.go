@@ -49,10 +49,10 @@ func (e *fakeSearchEngine) CheckMapping(context.Context) ([]kafkasync.Finding, e
 func TestCheckAlias_SkipsIndexThatIsStillLoading(t *testing.T) {
 	e := newFakeSearchEngine(t, 0)
 	answer := &record.Answer{InCharge: true, Record: record.Record{Served: e.record.Served, Next: &record.Generation{Name: "next"}}}
-	if err := e.generation.checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
+	if err := (&monitor{gen: e.generation}).checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
 		t.Errorf("got %v for a fill that is not served, want no error", err)
 	}
-	if err := e.generation.checkAlias(t.Context(), answer, answer.Record.Served); !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.generation.name, "next"}) {
+	if err := (&monitor{gen: e.generation}).checkAlias(t.Context(), answer, answer.Record.Served); !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.generation.name, "next"}) {
 		t.Errorf("got %v after watching %q, want the error for the served fill", err, e.watched)
 	}
 }
@@ -62,7 +62,7 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 		e := newFakeSearchEngine(t, 0)
 		for _, found := range [][]kafkasync.Finding{{{What: "price is a long"}}, nil} {
 			e.found = found
-			err := e.run(t.Context(), e.generation.checkMappingFitsQuery)
+			err := e.run(t.Context(), (&monitor{gen: e.generation}).checkMappingFitsQuery)
 			var r record.Report
 			if e.generation.store.populateStatusReport(&r); err != nil || len(r.Warnings) != len(found) {
 				t.Errorf("got the warnings %v and %v, want %v", r.Warnings, err, found)
@@ -74,7 +74,7 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 
 func TestListDocumentIDs_ReleasesCursorOfUnfinishedListing(t *testing.T) {
 	e, failed := newFakeSearchEngine(t, maxKeys+1), errors.New("the database is away")
-	err := e.generation.listIDsBelowVersion(t.Context(), 10, func([]string) error { return failed })
+	err := e.generation.reader.listIDsBelowVersion(t.Context(), 10, func([]string) error { return failed })
 	if !errors.Is(err, failed) || !slices.Equal(e.ended, []string{key(maxKeys - 1)}) {
 		t.Errorf("got %v and ended %q, want the error and one listing ended", err, e.ended)
 	}
@@ -104,7 +104,7 @@ func TestDataLossCheck_RunsLessOftenWithManyIdleStores(t *testing.T) {
 				}
 				gen, began := &generation{store: s}, time.Now()
 				for _, want := range []time.Duration{0, test.want} { // the first check is never postponed
-					if err := gen.delayChecksWhileIdle(t.Context(), nil, nil); err != nil || time.Since(began) != want {
+					if err := (&monitor{gen: gen}).delayChecksWhileIdle(t.Context(), nil, nil); err != nil || time.Since(began) != want {
 						t.Errorf("got %v after %s, want a rest of %s", err, time.Since(began), want)
 					}
 				}

@@ -47,8 +47,8 @@ func KafkaClient() Client {
 
 // awaitConsumerGroupCaughtUp waits until the consumer group of this generation, across all
 // processes, has handled every message that is now in the topic.
-func (gen *generation) awaitConsumerGroupCaughtUp(ctx context.Context) error {
-	return gen.store.cfg.Client.Barrier(ctx, gen.group)
+func (h *handler) awaitConsumerGroupCaughtUp(ctx context.Context) error {
+	return h.gen.store.cfg.Client.Barrier(ctx, h.group)
 }
 
 // tailTopic passes the newest messages of a topic to the callback, without joining the consumer

@@ -118,8 +118,8 @@ func (e *smallTxnQueues) hasLaggedRecently() bool {
 
 // tailSmallTxnsWhileLagging reads the newest messages while the consumer lags, so that small
 // transactions can be written ahead of the backlog.
-func (gen *generation) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
-	if !gen.smallTxns.hasLaggedRecently() {
+func (h *handler) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
+	if !h.smallTxns.hasLaggedRecently() {
 		return nil
 	}
 	var watcher sync.WaitGroup
@@ -127,19 +127,19 @@ func (gen *generation) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watcher.Go(func() {
-		for wait.For(ctx, time.Second) && gen.smallTxns.hasLaggedRecently() {
+		for wait.For(ctx, time.Second) && h.smallTxns.hasLaggedRecently() {
 		}
 		cancel()
 	})
-	err := gen.store.tailTopic(ctx, gen.def.Topic, func(m kafkasync.Message) error {
+	err := h.gen.store.tailTopic(ctx, h.gen.def.Topic, func(m kafkasync.Message) error {
 		isChange := m.Op == kafkasync.Created || m.Op == kafkasync.Updated || m.Op == kafkasync.Deleted
-		if isChange && m.Delayed == 0 && m.Table == gen.def.Table && (m.For == "" || m.For == gen.group.Name) {
-			gen.smallTxns.add(&m)
+		if isChange && m.Delayed == 0 && m.Table == h.gen.def.Table && (m.For == "" || m.For == h.group.Name) {
+			h.smallTxns.add(&m)
 		}
 		return nil
 	})
 	if ctx.Err() == nil { // not fatal: the consumer reports Kafka errors
-		gen.store.cfg.Logger.WarnContext(ctx, "the store temporarily cannot prioritize small transactions over its backlog; "+
+		h.gen.store.cfg.Logger.WarnContext(ctx, "the store temporarily cannot prioritize small transactions over its backlog; "+
 			"those transactions will wait behind the backlog",
 			"err", err)
 		wait.For(ctx, tailDuration)
@@ -161,11 +161,11 @@ func (gen *generation) isReadByApplications() bool {
 // Only the partition's message handler may call this function, and it must call stop before it
 // moves on, so that a document never has two writers. Otherwise the goroutine could load a row,
 // stall while the handler applies a truncate, and then write the deleted row back.
-func (gen *generation) startPrioritizingSmallTxns(ctx context.Context, batch []kafkasync.Message, beingWritten []Document) (stop func()) {
+func (h *handler) startPrioritizingSmallTxns(ctx context.Context, batch []kafkasync.Message, beingWritten []Document) (stop func()) {
 	// Shortly after a large batch, a medium-sized batch also counts as lag. It may be the end of a
 	// bulk change, and must compete with other partitions' large batches for the writer semaphore.
-	behind := isBacklog(batch) || len(batch) > smallTxnMessages && gen.smallTxns.hasLaggedRecently()
-	if !behind || !gen.isReadByApplications() {
+	behind := isBacklog(batch) || len(batch) > smallTxnMessages && h.smallTxns.hasLaggedRecently()
+	if !behind || !h.gen.isReadByApplications() {
 		return func() {}
 	}
 	var writer sync.WaitGroup
@@ -174,16 +174,16 @@ func (gen *generation) startPrioritizingSmallTxns(ctx context.Context, batch []k
 	running, cancel := context.WithCancel(ctx)
 	writer.Go(func() {
 		for running.Err() == nil {
-			if isBacklog(batch) && gen.smallTxns.markLagging() {
-				gen.store.wakeTasks.Broadcast() // starts tailSmallTxnsWhileLagging
+			if isBacklog(batch) && h.smallTxns.markLagging() {
+				h.gen.store.wakeTasks.Broadcast() // starts tailSmallTxnsWhileLagging
 			}
-			release, err := acquireEitherSemaphore(running, gen.store.smallTxnWriter, nil)
+			release, err := acquireEitherSemaphore(running, h.gen.store.smallTxnWriter, nil)
 			if err != nil {
 				return
 			}
-			taken, arrived := gen.smallTxns.takeQueuedMessages(batch[0].Partition, batch[0].Offset, beingWritten)
-			if err := gen.writeSmallTxnsAheadOfBacklog(ctx, taken); err != nil {
-				gen.store.cfg.Logger.DebugContext(ctx, "small transactions could not be applied ahead of the backlog; "+
+			taken, arrived := h.smallTxns.takeQueuedMessages(batch[0].Partition, batch[0].Offset, beingWritten)
+			if err := h.writeSmallTxnsAheadOfBacklog(ctx, taken); err != nil {
+				h.gen.store.cfg.Logger.DebugContext(ctx, "small transactions could not be applied ahead of the backlog; "+
 					"they are applied in order instead", "err", err)
 			}
 			release()
@@ -204,15 +204,15 @@ func isBacklog(batch []kafkasync.Message) bool { return len(batch) >= backlogBat
 // writeSmallTxnsAheadOfBacklog loads and writes the documents of small transactions from the end of
 // the topic, before the lagging consumer reaches their messages. The caller holds a slot of the
 // writer semaphore.
-func (gen *generation) writeSmallTxnsAheadOfBacklog(ctx context.Context, messages []kafkasync.Message) error {
-	w := gen.planWritesForMessages(messages)
+func (h *handler) writeSmallTxnsAheadOfBacklog(ctx context.Context, messages []kafkasync.Message) error {
+	w := h.planWritesForMessages(messages)
 	if len(w.docs) == 0 {
 		return nil
 	}
 	visible, cancel := context.WithTimeout(ctx, smallTxnVisibleTimeout)
 	defer cancel()
-	if err := gen.documents.AwaitVisible(visible, w.commits); err != nil {
+	if err := h.gen.loader.documents.AwaitVisible(visible, w.commits); err != nil {
 		return err
 	}
-	return gen.writeHoldingSemaphore(ctx, w.docs)
+	return h.gen.writeHoldingSemaphore(ctx, w.docs)
 }

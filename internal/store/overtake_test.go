@@ -44,7 +44,7 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 		var tasks sync.WaitGroup
 		tasks.Go(func() { r.handle(backlog...) })
 		synctest.Wait()
-		tasks.Go(func() { _ = r.run(t.Context(), r.generation.tailSmallTxnsWhileLagging) }) // never fails
+		tasks.Go(func() { _ = r.run(t.Context(), r.generation.handler.tailSmallTxnsWhileLagging) }) // never fails
 
 		foreign := at(903, 'u', "d")
 		foreign.For = "another group"
@@ -99,11 +99,11 @@ func TestConsumerLag_SmallTransactionOvertakesWaitingBatch(t *testing.T) {
 				for range maxWriters { // other partitions are writing their backlogs
 					writers <- struct{}{}
 				}
-				r.generation.smallTxns.markLagging()
+				r.generation.handler.smallTxns.markLagging()
 				r.setRows(0, 1000, "new")
 				var worker sync.WaitGroup
 				worker.Go(func() { r.handle(tt.batch...) })
-				r.generation.smallTxns.add(&tt.edit)
+				r.generation.handler.smallTxns.add(&tt.edit)
 				synctest.Wait()
 				if got := r.docs[string(tt.edit.Key)]; string(got.Body) != string(body("new")) || r.writes != 1 {
 					t.Errorf("got %+v and %d writes, want only the edit while the batch queues", got, r.writes)
@@ -129,7 +129,7 @@ func TestPriorityQueue_NeverLoadsOneRowConcurrently(t *testing.T) {
 				var loaded []time.Time
 				r.loading, r.afterLoad = 10*time.Second, func() { loaded = append(loaded, time.Now()) }
 				time.AfterFunc(time.Second, func() { <-writers })
-				time.AfterFunc(editAfter, func() { r.generation.smallTxns.add(new(singleRowMessage(7, 5000))) })
+				time.AfterFunc(editAfter, func() { r.generation.handler.smallTxns.add(new(singleRowMessage(7, 5000))) })
 				r.handle(bulkMessages(backlogBatchSize)...)
 				r.handle(singleRowMessage(7, 5000))
 				for i := range len(loaded) - 1 {

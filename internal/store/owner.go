@@ -99,57 +99,57 @@ func (c Ownership) OwnershipConflictFault(place string, to Owner) *kafkasync.Fau
 
 // createIfTargetIsOurs creates the new generation, unless the target belongs to
 // another store or kafkasync installation.
-func (gen *generation) createIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
+func (f *filler) createIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
 	// Once a conflict was found, keep returning it, even if the other store's data has disappeared.
 	// Otherwise, after a Redis FLUSHALL for example, this store would claim the empty target, and
 	// keep the rightful owner from reloading its documents.
-	if gen.ownerConflict != nil && !answer.TakeOver {
-		return gen.ownerConflict
+	if f.ownerConflict != nil && !answer.TakeOver {
+		return f.ownerConflict
 	}
-	foreign, err := gen.store.generationsOfOtherStores(ctx, answer)
+	foreign, err := f.gen.store.generationsOfOtherStores(ctx, answer)
 	if err != nil {
 		return err
 	}
-	if gen.ownerConflict = gen.store.checkTakeoverAllowed(answer, foreign); gen.ownerConflict != nil {
-		return gen.ownerConflict
+	if f.ownerConflict = f.gen.store.checkTakeoverAllowed(answer, foreign); f.ownerConflict != nil {
+		return f.ownerConflict
 	}
-	if gen.def.InPlace && len(foreign) > 0 && foreign[0].Generation > gen.name {
+	if f.gen.def.InPlace && len(foreign) > 0 && foreign[0].Generation > f.gen.name {
 		// This store is taking over a target that is reindexed in place. The target's current
 		// generation is newer than gen (the names are start times), so the target would refuse
 		// gen's writes. Return ErrDataLost, which makes the leader start a new generation.
 		return ErrDataLost
 	}
-	gen.removeEphemeralGenerations(ctx, slices.DeleteFunc(foreign, func(c Ownership) bool { return c.Served }))
-	return gen.target.Marker.Create(ctx, gen.name, gen.store.ownerIdentity(answer))
+	f.removeEphemeralGenerations(ctx, slices.DeleteFunc(foreign, func(c Ownership) bool { return c.Served }))
+	return f.gen.target.Marker.Create(ctx, f.gen.name, f.gen.store.ownerIdentity(answer))
 }
 
 // moveAliasIfTargetIsOurs points the alias at this index, unless another store or kafkasync
 // installation has taken the alias while this generation was loading.
-func (gen *generation) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
-	foreign, err := gen.store.generationsOfOtherStores(ctx, answer)
+func (f *filler) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
+	foreign, err := f.gen.store.generationsOfOtherStores(ctx, answer)
 	if err != nil {
 		return err
 	}
 	foreign = slices.DeleteFunc(foreign, func(c Ownership) bool { return !c.Served })
-	if err := gen.store.checkTakeoverAllowed(answer, foreign); err != nil {
+	if err := f.gen.store.checkTakeoverAllowed(answer, foreign); err != nil {
 		return err
 	}
-	if err := gen.target.Switch.MakeLive(ctx, gen.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
+	if err := f.gen.target.Switch.MakeLive(ctx, f.gen.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
 		return err
 	}
-	gen.removeEphemeralGenerations(ctx, foreign)
+	f.removeEphemeralGenerations(ctx, foreign)
 	return nil
 }
 
 // removeEphemeralGenerations deletes those of the given generations that a 'run --ephemeral' has
 // left behind. Such a run keeps no Raft state, so nothing else would ever delete them.
-func (gen *generation) removeEphemeralGenerations(ctx context.Context, indexes []Ownership) {
+func (f *filler) removeEphemeralGenerations(ctx context.Context, indexes []Ownership) {
 	for _, c := range indexes {
-		if !c.Owner.Ephemeral || gen.target.Switch == nil {
+		if !c.Owner.Ephemeral || f.gen.target.Switch == nil {
 			continue
 		}
-		if err := gen.target.Switch.Remove(ctx, c.Generation); err != nil { // the next generation tries again
-			gen.store.cfg.Logger.WarnContext(ctx, "the index of an ephemeral run could not be deleted", "fill", c.Generation, "err", err)
+		if err := f.gen.target.Switch.Remove(ctx, c.Generation); err != nil { // the next generation tries again
+			f.gen.store.cfg.Logger.WarnContext(ctx, "the index of an ephemeral run could not be deleted", "fill", c.Generation, "err", err)
 		}
 	}
 }
@@ -157,17 +157,17 @@ func (gen *generation) removeEphemeralGenerations(ctx context.Context, indexes [
 // claimIfUnowned records this store as the owner of a generation that has none, such as
 // one from an earlier release. It runs again whenever this process is put in charge of the store,
 // because a process of an earlier release may have erased the owner meanwhile.
-func (gen *generation) claimIfUnowned(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	owner := gen.store.ownerIdentity(answer)
-	if !answer.InCharge || gen.target.Owners == nil || owner == (Owner{}) || known.Stage == record.Planned {
-		gen.ownerRecorded = false
+func (m *monitor) claimIfUnowned(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	owner := m.gen.store.ownerIdentity(answer)
+	if !answer.InCharge || m.gen.target.Owners == nil || owner == (Owner{}) || known.Stage == record.Planned {
+		m.ownerRecorded = false
 		return nil
 	}
-	if gen.ownerRecorded {
+	if m.ownerRecorded {
 		return nil
 	}
-	err := gen.target.Owners.SetOwnerIfUnset(ctx, gen.name, owner)
-	gen.ownerRecorded = err == nil
+	err := m.gen.target.Owners.SetOwnerIfUnset(ctx, m.gen.name, owner)
+	m.ownerRecorded = err == nil
 	return err
 }
 

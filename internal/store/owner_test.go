@@ -68,7 +68,7 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 		if c.answer != nil {
 			c.answer(answer)
 		}
-		err := gen.createIfTargetIsOurs(t.Context(), answer)
+		err := (&filler{gen: gen}).createIfTargetIsOurs(t.Context(), answer)
 		if _, waits := errors.AsType[ownershipConflictError](err); waits != (c.want == nil) || !slices.Equal(target.did, c.want) {
 			t.Errorf("%s: got %v and %q, want %q", name, err, target.did, c.want)
 		}
@@ -77,9 +77,9 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 
 func TestCreateIndex_OwnerConflictPersistsAfterTargetIsEmptied(t *testing.T) {
 	gen, target, answer := plannedGeneration(Ownership{"1", Owner{Installation: "theirs"}, true})
-	first := gen.createIfTargetIsOurs(t.Context(), answer)
+	first := (&filler{gen: gen}).createIfTargetIsOurs(t.Context(), answer)
 	target.claims = nil
-	if err := gen.createIfTargetIsOurs(t.Context(), answer); first == nil || err == nil {
+	if err := (&filler{gen: gen}).createIfTargetIsOurs(t.Context(), answer); first == nil || err == nil {
 		t.Errorf("got %v and %v, want the store to wait both times", first, err)
 	}
 }
@@ -87,14 +87,14 @@ func TestCreateIndex_OwnerConflictPersistsAfterTargetIsEmptied(t *testing.T) {
 func TestCreateIndex_TakingOverNewerIndexForcesReindex(t *testing.T) {
 	gen, _, answer := plannedGeneration(Ownership{"6", Owner{Installation: "theirs"}, true})
 	gen.def.InPlace, answer.TakeOver = true, true
-	if err := gen.createIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrDataLost) {
+	if err := (&filler{gen: gen}).createIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrDataLost) {
 		t.Errorf("got %v, want ErrDataLost", err)
 	}
 }
 
 func TestReindex_LeavesIndexOfAnotherOwnerAlone(t *testing.T) {
 	gen, target, answer := plannedGeneration(Ownership{"4", Owner{Installation: "theirs"}, true})
-	if _, waits := errors.AsType[ownershipConflictError](gen.moveAliasIfTargetIsOurs(t.Context(), answer)); !waits {
+	if _, waits := errors.AsType[ownershipConflictError]((&filler{gen: gen}).moveAliasIfTargetIsOurs(t.Context(), answer)); !waits {
 		t.Error("got the alias moved, want the store to wait")
 	}
 	err := errors.Join(gen.store.removeOwnGeneration(t.Context(), answer, "4"), gen.store.removeOwnGeneration(t.Context(), answer, "3"))

@@ -53,11 +53,17 @@ type reconciliation struct {
 	unthrottled         *pacer
 }
 
+// reconciler is the task that runs passes.
+type reconciler struct {
+	gen            *generation
+	reconciliation *reconciliation // nil between passes
+}
+
 // reconcileTargetWithQuery starts the reconciliation pass that is due, or resumes the current one.
 // For a target that cannot be read back, the leader runs the passes instead.
-func (gen *generation) reconcileTargetWithQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	mayRun := gen.store.whyQueryMustNotRun(gen.def.Query) == nil // checkQuery reports why not
-	if known != answer.Record.Served || gen.target.Reader == nil || known.HasLostData() || known.Resending || !mayRun {
+func (r *reconciler) reconcileTargetWithQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	mayRun := r.gen.store.whyQueryMustNotRun(r.gen.def.Query) == nil // checkQuery reports why not
+	if known != answer.Record.Served || r.gen.target.Reader == nil || known.HasLostData() || known.Resending || !mayRun {
 		return nil
 	}
 	passes := &known.Passes
@@ -67,12 +73,12 @@ func (gen *generation) reconcileTargetWithQuery(ctx context.Context, answer *rec
 	if answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.MinReconciliationPause && !passes.Repair && answer.Hurry < passes.CurrentOrNextRunID() {
 		return nil
 	}
-	if passes.Current == nil && !hurried && !passes.IsRunDue(answer.Now) && !gen.mayStartBackgroundReconcile(ctx, answer) {
+	if passes.Current == nil && !hurried && !passes.IsRunDue(answer.Now) && !r.mayStartBackgroundReconcile(ctx, answer) {
 		return nil
 	}
-	err := gen.startOrResumeReconciliation(ctx, passes)
+	err := r.startOrResumeReconciliation(ctx, passes)
 	if errors.Is(err, errScanSuperseded) {
-		gen.reconciliation = nil
+		r.reconciliation = nil
 	} else if err != nil {
 		return fmt.Errorf("reconciling: %w", err)
 	}
@@ -83,32 +89,32 @@ func (gen *generation) reconcileTargetWithQuery(ctx context.Context, answer *rec
 // store's share of database time. It may sleep briefly, to stagger the starts of a pipeline's
 // stores. A store that has recently repaired stale documents is exempt from that share, and does
 // not sleep.
-func (gen *generation) mayStartBackgroundReconcile(ctx context.Context, answer *record.Answer) bool {
-	pace := gen.store.backgroundPacer
+func (r *reconciler) mayStartBackgroundReconcile(ctx context.Context, answer *record.Answer) bool {
+	pace := r.gen.store.backgroundPacer
 	if pace == nil || !answer.Background || !answer.Record.IsBackgroundReconciliationDue(answer.Now) {
 		return false
 	}
 	return answer.Record.Served.RepairedStaleDocsRecently(answer.Now) || pace.budget.requiredPause(pace, 0) == 0 && pace.budget.staggerScanStart(ctx)
 }
 
-func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *record.ReconciliationState) error {
+func (r *reconciler) startOrResumeReconciliation(ctx context.Context, passes *record.ReconciliationState) error {
 	began := time.Now()
-	count, err := gen.target.Reader.Count(ctx, gen.name)
+	count, err := r.gen.target.Reader.Count(ctx, r.gen.name)
 	if err != nil {
 		return err
 	}
 	counting := time.Since(began)
 	if passes.Current == nil {
-		if err := gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Pass: &record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Documents: count}}); err != nil {
+		if err := r.gen.store.commitEventViaLeader(ctx, record.Event{Generation: r.gen.name, Pass: &record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Documents: count}}); err != nil {
 			return err
 		}
-		if passes = &gen.cachedRaftState().Passes; passes.Current == nil { // the leader runs an earlier release
+		if passes = &r.gen.cachedRaftState().Passes; passes.Current == nil { // the leader runs an earlier release
 			return errScanSuperseded
 		}
-		gen.reconciliation = nil
+		r.reconciliation = nil
 	}
 	current := passes.Current
-	if gen.reconciliation == nil || gen.reconciliation.isAbortedOrReassigned() {
+	if r.reconciliation == nil || r.reconciliation.isAbortedOrReassigned() {
 		// Abort an interrupted reconciliation instead of resuming it in two cases.
 		//
 		// The first is a background reconciliation, if those are now disabled.
@@ -116,17 +122,17 @@ func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *
 		// The second is a reconciliation whose table scan is complete. Its remaining phase, listing
 		// the target's IDs, starts over after each restart. With frequent deployments, a large
 		// store might never finish that phase, and so never scan its table again.
-		if current.Walked || current.IsRoutineDriftCheck() && gen.store.backgroundPacer == nil {
+		if current.Walked || current.IsRoutineDriftCheck() && r.gen.store.backgroundPacer == nil {
 			end := &record.ReconciliationEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
-			return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Pass: end, RequestPass: current.Why})
+			return r.gen.store.commitEventViaLeader(ctx, record.Event{Generation: r.gen.name, Pass: end, RequestPass: current.Why})
 		}
-		gen.reconciliation = newReconciliation(gen, passes, count)
+		r.reconciliation = newReconciliation(r.gen, passes, count)
 	}
-	gen.reconciliation.recordTimeSpentOnTarget(time.Now().Add(-counting))
-	if err := gen.reconciliation.runUntilDoneOrAborted(ctx); err != nil {
+	r.reconciliation.recordTimeSpentOnTarget(time.Now().Add(-counting))
+	if err := r.reconciliation.runUntilDoneOrAborted(ctx); err != nil {
 		return err
 	}
-	gen.reconciliation = nil
+	r.reconciliation = nil
 	return nil
 }
 
@@ -203,7 +209,7 @@ func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error
 	if p.stored.IsRoutineDriftCheck() {
 		p.generation.store.setLastError("reconcile "+p.generation.name, nil)
 	}
-	if err := p.generation.documents.AwaitVisible(ctx, p.stored.CommitsToAwait()); err != nil {
+	if err := p.generation.loader.documents.AwaitVisible(ctx, p.stored.CommitsToAwait()); err != nil {
 		return err
 	}
 	// If a change has triggered this reconciliation, first wait for the writes in flight. A
@@ -211,7 +217,7 @@ func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error
 	// write could land after the table scan has found the document correct. Periodic
 	// reconciliations need not wait, because their next run repairs such a document.
 	if !p.stored.IsRoutineDriftCheck() && p.stored.Why != p.generation.cachedRaftState().Passes.Regular {
-		if err := p.generation.awaitMessagesHandled(ctx); err != nil {
+		if err := p.generation.handler.awaitMessagesHandled(ctx); err != nil {
 			return err
 		}
 	}

@@ -122,7 +122,7 @@ func (p *reconciliation) findDifferingFields(ctx context.Context, ids []string) 
 	if err := p.readDocuments(ctx, ids, func(d Document) { stored[d.ID] = d.Body }); err != nil {
 		return nil, err
 	}
-	err = p.generation.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, _ map[string]error) error {
+	err = p.generation.loader.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, _ map[string]error) error {
 		for _, d := range loaded {
 			fields = append(fields, differingFields(stored[d.ID], d.Body)...)
 		}

@@ -45,7 +45,7 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 	// Without the wait, the repair could load the old row, and write it with a higher version than
 	// the transaction's message has. The target would then ignore the consumer's write of the new
 	// row.
-	if err := p.generation.awaitMessagesHandled(ctx); err != nil {
+	if err := p.generation.handler.awaitMessagesHandled(ctx); err != nil {
 		return err
 	}
 	if err := p.recountDocumentsInTarget(ctx); err != nil {
@@ -70,7 +70,7 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 // could trip the limit needlessly.
 func (p *reconciliation) recountDocumentsInTarget(ctx context.Context) error {
 	defer p.recordTimeSpentOnTarget(time.Now())
-	if err := p.generation.makeWritesSearchable(ctx); err != nil {
+	if err := p.generation.reader.makeWritesSearchable(ctx); err != nil {
 		return err
 	}
 	count, err := p.generation.target.Reader.Count(ctx, p.generation.name)
@@ -87,8 +87,8 @@ func (p *reconciliation) recountDocumentsInTarget(ctx context.Context) error {
 func (p *reconciliation) repair(ctx context.Context, docs []Document) error {
 	var changed []Document // their bodies are kept only up to maxBytes
 	size := 0
-	err := p.generation.loadDocumentsFromDB(ctx, docs, func(loaded []Document, rejected map[string]error) error {
-		stored, err := p.generation.readDocumentStates(ctx, idsOf(loaded))
+	err := p.generation.loader.loadDocumentsFromDB(ctx, docs, func(loaded []Document, rejected map[string]error) error {
+		stored, err := p.generation.reader.readDocumentStates(ctx, idsOf(loaded))
 		if err != nil {
 			return err
 		}
@@ -124,7 +124,7 @@ func (p *reconciliation) repairChangingDocuments(ctx context.Context, changed []
 		d := &changed[i]
 		bodies[d.ID], stored[d.ID], d.Body = d.Body, documentState{exists: true}, nil
 	}
-	return p.generation.loadDocumentsFromDB(ctx, changed, func(loaded []Document, rejected map[string]error) error {
+	return p.generation.loader.loadDocumentsFromDB(ctx, changed, func(loaded []Document, rejected map[string]error) error {
 		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool {
 			if want := stateOfLoadedDocument(&d, rejected); want == p.suspects[d.ID].want || !want.exists || rejected[d.ID] != nil {
 				return false

@@ -84,20 +84,26 @@ const (
 	analysisRetryInterval = 5 * time.Second
 )
 
+// analyzer is the task that follows migrations of the query's tables.
+type analyzer struct {
+	gen        *generation
+	analyzedAt time.Time
+}
+
 // refreshDependencies determines which tables the query reads, and reports them to the leader. It
 // does so periodically, and for each 'store wait' command. The leader makes the pipeline track
 // those tables: see leader/dependencies.go.
-func (gen *generation) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	s, age := gen.store, time.Since(gen.analyzedAt)
+func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	s, age := a.gen.store, time.Since(a.analyzedAt)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
 	if s.cfg.Trace == nil || !awaited && (age < analysisRetryInterval || age < analysisInterval && known.Trace != nil) {
 		return nil
 	}
-	gen.analyzedAt = time.Now()
-	s.analysisDue.Store(gen.analyzedAt.Add(analysisInterval).UnixNano())
+	a.analyzedAt = time.Now()
+	s.analysisDue.Store(a.analyzedAt.Add(analysisInterval).UnixNano())
 	trace, err := &source.Trace{}, error(nil)
-	if !gen.def.Queue { // a queue target runs no query
-		trace, err = s.cfg.Trace(ctx, source.Query{Table: gen.def.Table, SQL: gen.def.Query})
+	if !a.gen.def.Queue { // a queue target runs no query
+		trace, err = s.cfg.Trace(ctx, source.Query{Table: a.gen.def.Table, SQL: a.gen.def.Query})
 	}
 	switch {
 	case err == nil:
@@ -106,12 +112,12 @@ func (gen *generation) refreshDependencies(ctx context.Context, answer *record.A
 	case awaited:
 		return fmt.Errorf("analyzing the store's query: %w", err)
 	default:
-		s.cfg.Logger.DebugContext(ctx, "the store's query could not be analyzed", "fill", gen.name, "err", err)
+		s.cfg.Logger.DebugContext(ctx, "the store's query could not be analyzed", "fill", a.gen.name, "err", err)
 		return nil // the stored dependencies stay; checkQuery warns about the error
 	}
 	if !record.SameQueryDependencies(known.Trace, trace) {
-		if err := s.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Trace: trace}); err != nil {
-			gen.analyzedAt = time.Time{}
+		if err := s.commitEventViaLeader(ctx, record.Event{Generation: a.gen.name, Trace: trace}); err != nil {
+			a.analyzedAt = time.Time{}
 			return err
 		}
 	}

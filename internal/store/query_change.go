@@ -143,18 +143,18 @@ func (s *Store) documentFieldNames(ctx context.Context, d *record.Definition) ([
 // such as by renaming a column. If the running reindex has a new query with the same fields, the
 // live generation switches to that query. A broken query no longer reveals its fields, so this
 // function also records them in Raft while the query still works.
-func (gen *generation) replaceBrokenQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	s, next := gen.store, answer.Record.Next
+func (a *analyzer) replaceBrokenQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	s, next := a.gen.store, answer.Record.Next
 	own := &s.cfg.Definition
-	replaced := next != nil && next != known && next.Definition.Hash == own.Hash && gen.def.Query != own.Query && gen.def.Table == own.Table
-	if gen.def.InPlace || s.cfg.Columns == nil || known.Fields != nil && !replaced {
+	replaced := next != nil && next != known && next.Definition.Hash == own.Hash && a.gen.def.Query != own.Query && a.gen.def.Table == own.Table
+	if a.gen.def.InPlace || s.cfg.Columns == nil || known.Fields != nil && !replaced {
 		return nil
 	}
-	fields, err := s.documentFieldNames(ctx, &gen.def)
+	fields, err := s.documentFieldNames(ctx, &a.gen.def)
 	var queryError *source.QueryError
 	switch {
 	case err == nil && known.Fields == nil:
-		return s.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Fields: fields})
+		return s.commitEventViaLeader(ctx, record.Event{Generation: a.gen.name, Fields: fields})
 	case !errors.As(err, &queryError):
 		return err
 	case !replaced || s.whyQueryMustNotRun(own.Query) != nil:
@@ -164,6 +164,6 @@ func (gen *generation) replaceBrokenQuery(ctx context.Context, answer *record.An
 		return err
 	}
 	s.cfg.Logger.InfoContext(ctx, "the previous query fails, so the new query updates the live index until the reindex is complete",
-		"fill", gen.name)
-	return s.commitEventViaLeader(ctx, record.Event{Generation: gen.name, TakeOver: own.Hash})
+		"fill", a.gen.name)
+	return s.commitEventViaLeader(ctx, record.Event{Generation: a.gen.name, TakeOver: own.Hash})
 }

@@ -84,7 +84,7 @@ func TestReindex_LiveIndexUsesNewQueryWhenOldQueryFails(t *testing.T) {
 		}
 		step := func(want string) {
 			t.Helper()
-			if err := r.run(t.Context(), r.generation.replaceBrokenQuery); err != nil || r.record.Served.Definition.Query != want {
+			if err := r.run(t.Context(), (&analyzer{gen: r.generation}).replaceBrokenQuery); err != nil || r.record.Served.Definition.Query != want {
 				t.Errorf("%s: got %v and %+v, want the query %q", fields, err, r.record.Served, want)
 			}
 		}

@@ -94,7 +94,7 @@ func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) e
 		return nil
 	}
 	began := time.Now()
-	err := s.generation.makeWritesSearchable(ctx) // Reader.DocumentHashes may see only refreshed writes
+	err := s.generation.reader.makeWritesSearchable(ctx) // Reader.DocumentHashes may see only refreshed writes
 	if s.recordTimeSpentOnTarget(began); err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) e
 			return page.err
 		}
 		began := time.Now()
-		err := s.generation.readTargetHashes(ctx, page.comparisons)
+		err := s.generation.reader.readTargetHashes(ctx, page.comparisons)
 		if s.recordTimeSpentOnTarget(began); err != nil {
 			return err
 		}
@@ -157,12 +157,12 @@ func (s *scan) loadPages(ctx context.Context, cursor string, pages chan<- tableP
 }
 
 func (s *scan) loadPage(ctx context.Context, cursor string) (page tablePage) {
-	page.err = s.queryPreferringReplica(ctx, func(from *generation) (int, error) { return page.load(ctx, from, cursor) })
+	page.err = s.queryPreferringReplica(ctx, func(from *loader) (int, error) { return page.load(ctx, from, cursor) })
 	return page
 }
 
 // load reads the page after the cursor, and returns its number of rows.
-func (page *tablePage) load(ctx context.Context, from *generation, cursor string) (rows int, err error) {
+func (page *tablePage) load(ctx context.Context, from *loader, cursor string) (rows int, err error) {
 	var keys []string
 	if keys, page.next, err = from.documents.Keys(ctx, cursor, maxKeys); err == nil {
 		page.comparisons, err = from.loadExpectedHashes(ctx, keys)
@@ -173,7 +173,7 @@ func (page *tablePage) load(ctx context.Context, from *generation, cursor string
 // listTargetIDs passes the IDs of all documents in the target to the callback, page by page.
 func (s *scan) listTargetIDs(ctx context.Context, each func(ids []string) error) error {
 	began := time.Now()
-	return s.generation.listIDsBelowVersion(ctx, math.MaxInt64, func(ids []string) error {
+	return s.generation.reader.listIDsBelowVersion(ctx, math.MaxInt64, func(ids []string) error {
 		s.recordTimeSpentOnTarget(began)
 		err := each(ids)
 		if err == nil && s.pacer().background {
@@ -218,7 +218,7 @@ func (s *scan) findOrphanedDocuments(ctx context.Context, each func(map[string]c
 			return nil
 		}
 		var pairs map[string]comparison
-		err := s.queryPreferringReplica(ctx, func(from *generation) (_ int, err error) {
+		err := s.queryPreferringReplica(ctx, func(from *loader) (_ int, err error) {
 			pairs, err = from.loadExpectedHashes(ctx, ids)
 			return len(ids), err
 		})
@@ -226,7 +226,7 @@ func (s *scan) findOrphanedDocuments(ctx context.Context, each func(map[string]c
 			return err
 		}
 		began := time.Now()
-		stored, err := s.generation.readDocumentStates(ctx, ids)
+		stored, err := s.generation.reader.readDocumentStates(ctx, ids)
 		if s.recordTimeSpentOnTarget(began); err != nil {
 			return err
 		}
@@ -239,14 +239,14 @@ func (s *scan) findOrphanedDocuments(ctx context.Context, each func(map[string]c
 
 // listIDsBelowVersion passes the IDs of all documents with a lower version than the given one to
 // the callback, page by page.
-func (gen *generation) listIDsBelowVersion(ctx context.Context, below int64, each func(ids []string) error) error {
+func (r *targetReader) listIDsBelowVersion(ctx context.Context, below int64, each func(ids []string) error) error {
 	for after := ""; ; {
-		ids, next, err := gen.target.Reader.List(ctx, gen.name, below, after)
+		ids, next, err := r.Reader.List(ctx, r.name, below, after)
 		if err != nil {
 			return err
 		}
 		if err := each(ids); err != nil || next == "" {
-			if reader, ok := gen.target.Reader.(ListCursorCloser); ok && next != "" {
+			if reader, ok := r.Reader.(ListCursorCloser); ok && next != "" {
 				reader.CloseListCursor(ctx, next)
 			}
 			return err

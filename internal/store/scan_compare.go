@@ -33,9 +33,9 @@ func stateOfLoadedDocument(d *Document, rejected map[string]error) documentState
 
 // loadExpectedHashes runs the store's query for the given IDs, and returns comparisons in which
 // only the field want is set.
-func (gen *generation) loadExpectedHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
+func (l *loader) loadExpectedHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
-	return pairs, gen.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
+	return pairs, l.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
 		for i := range loaded {
 			pairs[loaded[i].ID] = comparison{want: stateOfLoadedDocument(&loaded[i], rejected)}
 		}
@@ -43,16 +43,22 @@ func (gen *generation) loadExpectedHashes(ctx context.Context, ids []string) (ma
 	})
 }
 
+// targetReader reads one generation from the target, in the cheapest way that the target supports.
+type targetReader struct {
+	Reader // nil for a write-only target
+	name   string
+}
+
 // readTargetHashes reads each document's hash from the target, and stores it in the document's
 // comparison, next to the hash of the query's result.
-func (gen *generation) readTargetHashes(ctx context.Context, pairs map[string]comparison) error {
+func (r *targetReader) readTargetHashes(ctx context.Context, pairs map[string]comparison) error {
 	want := make(map[string]uint64, len(pairs))
 	for id, p := range pairs {
 		if p.want.exists {
 			want[id] = p.want.hash
 		}
 	}
-	equal, err := gen.findDocsWithMatchingHash(ctx, want)
+	equal, err := r.findDocsWithMatchingHash(ctx, want)
 	if err != nil {
 		return err
 	}
@@ -67,7 +73,7 @@ func (gen *generation) readTargetHashes(ctx context.Context, pairs map[string]co
 	if len(others) == 0 {
 		return nil
 	}
-	hashes, err := gen.target.Reader.DocumentHashes(ctx, gen.name, others)
+	hashes, err := r.Reader.DocumentHashes(ctx, r.name, others)
 	for id, hash := range hashes {
 		pairs[id] = comparison{want: pairs[id].want, got: documentState{exists: true, hash: hash}}
 	}
@@ -80,9 +86,9 @@ func (gen *generation) readTargetHashes(ctx context.Context, pairs map[string]co
 //
 // The target returns hashes without IDs. A hash identifies its document, because the body contains
 // the key. If two documents have the same hash nevertheless, both are omitted.
-func (gen *generation) findDocsWithMatchingHash(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
+func (r *targetReader) findDocsWithMatchingHash(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
 	equal := make(map[string]Stored, len(want))
-	lister, ok := gen.target.Reader.(HashLister)
+	lister, ok := r.Reader.(HashLister)
 	if !ok {
 		return equal, nil
 	}
@@ -93,7 +99,7 @@ func (gen *generation) findDocsWithMatchingHash(ctx context.Context, want map[st
 		}
 		ids[hash] = id
 	}
-	listed, err := lister.ListHashes(ctx, gen.name, slices.Collect(maps.Keys(want)))
+	listed, err := lister.ListHashes(ctx, r.name, slices.Collect(maps.Keys(want)))
 	for _, one := range listed {
 		if id := ids[one.Hash]; id != "" {
 			equal[id] = one
@@ -107,8 +113,8 @@ func (gen *generation) findDocsWithMatchingHash(ctx context.Context, want map[st
 // acknowledged, even before an index refresh.
 func (gen *generation) compareQueryWithTarget(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
-	return pairs, gen.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
-		stored, err := gen.readDocumentStates(ctx, idsOf(loaded))
+	return pairs, gen.loader.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
+		stored, err := gen.reader.readDocumentStates(ctx, idsOf(loaded))
 		for i := range loaded {
 			pairs[loaded[i].ID] = comparison{want: stateOfLoadedDocument(&loaded[i], rejected), got: stored[loaded[i].ID]}
 		}
@@ -118,16 +124,16 @@ func (gen *generation) compareQueryWithTarget(ctx context.Context, ids []string)
 
 // readDocumentStates returns the state of documents in the target, and sees every acknowledged
 // write.
-func (gen *generation) readDocumentStates(ctx context.Context, ids []string) (map[string]documentState, error) {
+func (r *targetReader) readDocumentStates(ctx context.Context, ids []string) (map[string]documentState, error) {
 	states := make(map[string]documentState, len(ids))
-	if reader, ok := gen.target.Reader.(VersionReader); ok {
-		versions, err := reader.DocumentVersions(ctx, gen.name, ids)
+	if reader, ok := r.Reader.(VersionReader); ok {
+		versions, err := reader.DocumentVersions(ctx, r.name, ids)
 		for id, one := range versions {
 			states[id] = documentState{exists: true, hash: one.Hash}
 		}
 		return states, err
 	}
-	hashes, err := gen.target.Reader.DocumentHashes(ctx, gen.name, ids)
+	hashes, err := r.Reader.DocumentHashes(ctx, r.name, ids)
 	for id, hash := range hashes {
 		states[id] = documentState{exists: true, hash: hash}
 	}
@@ -135,9 +141,9 @@ func (gen *generation) readDocumentStates(ctx context.Context, ids []string) (ma
 }
 
 // makeWritesSearchable refreshes the index, if the target has such an operation.
-func (gen *generation) makeWritesSearchable(ctx context.Context) error {
-	if target, ok := gen.target.Reader.(Refresher); ok {
-		return target.Refresh(ctx, gen.name)
+func (r *targetReader) makeWritesSearchable(ctx context.Context) error {
+	if target, ok := r.Reader.(Refresher); ok {
+		return target.Refresh(ctx, r.name)
 	}
 	return nil
 }

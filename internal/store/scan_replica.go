@@ -7,7 +7,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -35,7 +34,7 @@ type replicaScan struct {
 	// mayWait reports what to do while the replica is down or lags: wait for it (true), or read the
 	// primary (false). It is nil if the scan never uses the replica.
 	mayWait func() bool
-	reader  *generation // loads the documents from the replica; nil after a failure
+	reader  *loader // loads the documents from the replica; nil after a failure
 	renewAt time.Time
 	used    bool // the scan's count of documents comes partly from the replica
 }
@@ -47,11 +46,11 @@ type replicaFailure struct {
 }
 
 // queryPreferringReplica runs a throttled query on the read replica if possible, and otherwise on
-// the primary. The callback step runs the query. It must use the generation that it is passed,
+// the primary. The callback step runs the query. It must use the loader that it is passed,
 // which reads from the chosen server. step may be called several times, and must not write.
-func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *generation) (rows int, err error)) error {
+func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *loader) (rows int, err error)) error {
 	r := &s.replica
-	for replicated, ok := s.generation.documents.(source.Replicated); ok && r.mayWait != nil; {
+	for replicated, ok := s.generation.loader.documents.(source.Replicated); ok && r.mayWait != nil; {
 		waits := r.mayWait()
 		if r.reader == nil && !waits && time.Now().Before(r.renewAt) {
 			break
@@ -70,7 +69,7 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *gener
 		case errors.As(err, new(*source.QueryError)) && s.generation.replicaFailure.Load() == nil:
 			// Blame the replica only if the query works on the primary. Otherwise a background scan
 			// would wait forever for a replica that is healthy.
-			if err := s.runThrottledQuery(ctx, func() (int, error) { return step(s.generation) }); err != nil {
+			if err := s.runThrottledQuery(ctx, func() (int, error) { return step(s.generation.loader) }); err != nil {
 				return err
 			}
 		}
@@ -82,7 +81,7 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *gener
 			return context.Cause(ctx)
 		}
 	}
-	return s.runThrottledQuery(ctx, func() (int, error) { return step(s.generation) })
+	return s.runThrottledQuery(ctx, func() (int, error) { return step(s.generation.loader) })
 }
 
 // awaitReplicaCatchUp reads the primary's current log position, and waits until the replica has
@@ -101,9 +100,7 @@ func (s *scan) awaitReplicaCatchUp(ctx context.Context, replicated source.Replic
 	if err != nil {
 		return err
 	}
-	r.reader, r.renewAt = newGeneration(gen.store, &record.Generation{Name: gen.name, Definition: gen.def}, gen.cancel), time.Now().Add(replicaRecheckInterval)
-	r.reader.documents = documents
-	r.reader.docsPerLoad.Store(gen.docsPerLoad.Load())
+	r.reader, r.renewAt = gen.loader.from(documents), time.Now().Add(replicaRecheckInterval)
 	return nil
 }
 
@@ -144,7 +141,7 @@ func (p *reconciliation) recountDocumentsOnPrimary(ctx context.Context) error {
 	}
 	for page, first := (tablePage{}), true; first || page.next != ""; first = false {
 		cursor := page.next
-		if err := p.runThrottledQuery(ctx, func() (int, error) { return page.load(ctx, p.generation, cursor) }); err != nil {
+		if err := p.runThrottledQuery(ctx, func() (int, error) { return page.load(ctx, p.generation.loader, cursor) }); err != nil {
 			return err
 		}
 		for _, one := range page.comparisons {

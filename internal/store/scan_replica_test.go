@@ -27,7 +27,7 @@ func withReplica(t *testing.T, rows int, test func(*testing.T, *replicaFixture))
 	t.Helper()
 	withBackgroundPasses(t, rows, func(t *testing.T, primary *passFixture) {
 		r := &replicaFixture{passFixture: primary, replica: &passFixture{afterLoad: func() {}}, afterReplay: func() {}}
-		r.generation.documents = r
+		r.generation.loader.documents = r
 		r.generation.store.generations[r.generation.name] = r.generation
 		test(t, r)
 	})
@@ -152,7 +152,7 @@ func TestReplica_NoWarningIfQueryAlsoFailsOnPrimary(t *testing.T) {
 			s := scan{generation: r.generation, pacer: func() *pacer { return pace }, replica: replicaScan{mayWait: func() bool { return true }}}
 			var invalid error = &source.QueryError{Err: errors.New("no such column")}
 			primaryQueries := 0
-			err := s.queryPreferringReplica(ctx, func(from *generation) (int, error) {
+			err := s.queryPreferringReplica(ctx, func(from *loader) (int, error) {
 				if from == r.generation {
 					if primaryQueries++; worksOnPrimary {
 						return 1, nil

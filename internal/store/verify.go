@@ -41,26 +41,32 @@ type verifier struct {
 // requested, or the leader has assigned the work to another process.
 var errScanSuperseded = errors.New("a newer verification or reconciliation pass has replaced this scan")
 
+// verifyTask is the task that runs verifications.
+type verifyTask struct {
+	gen      *generation
+	verifier *verifier // of the latest verification
+}
+
 // verifyTargetAgainstQuery compares the live generation with the query and reports the result to
 // the leader, if 'store verify' or the weekly schedule has requested that.
-func (gen *generation) verifyTargetAgainstQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known != answer.Record.Served || gen.target.Reader == nil || !answer.Record.Verification.IsRunning() {
+func (t *verifyTask) verifyTargetAgainstQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if known != answer.Record.Served || t.gen.target.Reader == nil || !answer.Record.Verification.IsRunning() {
 		return nil
 	}
 	// Create a verifier only for a new request. A retry after an error reuses the existing
 	// verifier, which continues where it stopped. Otherwise a large table might never be verified
 	// completely.
-	if wanted := answer.Record.Verification; gen.verifier == nil || gen.verifier.result.ID != wanted.ID {
-		gen.verifier = &verifier{generation: gen, result: *wanted, suspects: map[string]comparison{}, orphans: map[string]bool{}}
+	if wanted := answer.Record.Verification; t.verifier == nil || t.verifier.result.ID != wanted.ID {
+		t.verifier = &verifier{generation: t.gen, result: *wanted, suspects: map[string]comparison{}, orphans: map[string]bool{}}
 		pace := newRowRateLimiter(requestedRate)
 		if wanted.Automatic {
 			pace.rate = automaticRate
 		}
-		gen.verifier.scan.generation, gen.verifier.scan.pacer = gen, func() *pacer { return pace }
-		gen.verifier.scan.replica.mayWait = gen.verifier.shouldWaitForReplica
-		gen.checked.Store(0)
+		t.verifier.scan.generation, t.verifier.scan.pacer = t.gen, func() *pacer { return pace }
+		t.verifier.scan.replica.mayWait = t.verifier.shouldWaitForReplica
+		t.gen.checked.Store(0)
 	}
-	v := gen.verifier
+	v := t.verifier
 	switch err := v.run(ctx); {
 	case errors.Is(err, errScanSuperseded):
 		return nil
@@ -68,12 +74,12 @@ func (gen *generation) verifyTargetAgainstQuery(ctx context.Context, answer *rec
 		return fmt.Errorf("verifying the store's documents: %w", err)
 	}
 	r := &v.result
-	gen.store.cfg.Logger.InfoContext(ctx, "the store was verified", "checked", r.Checked, "missing", r.Missing, "different", r.Different, "extra", r.Extra, "repaired", r.Repaired)
-	event := record.Event{Generation: gen.name, Verified: r}
+	t.gen.store.cfg.Logger.InfoContext(ctx, "the store was verified", "checked", r.Checked, "missing", r.Missing, "different", r.Different, "extra", r.Extra, "repaired", r.Repaired)
+	event := record.Event{Generation: t.gen.name, Verified: r}
 	if v.withheld { // reconciliation reports blocked deletes, and drops them if the rows return
 		event.RequestPass = "the weekly verification has found documents that the query does not return"
 	}
-	return gen.store.commitEventViaLeader(ctx, event)
+	return t.gen.store.commitEventViaLeader(ctx, event)
 }
 
 // run finds the missing and different documents by scanning the table, and the extra documents by
@@ -203,7 +209,7 @@ func (v *verifier) awaitAllChangesApplied(ctx context.Context) error {
 			return err
 		}
 	}
-	return v.awaitConsumerGroupCaughtUp(ctx)
+	return v.handler.awaitConsumerGroupCaughtUp(ctx)
 }
 
 // pollLeaderUntil polls the leader until its answer satisfies wanted.

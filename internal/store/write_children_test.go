@@ -22,7 +22,7 @@ func TestChildTables_TruncatingParentTriggersReconciliation(t *testing.T) {
 		s, m := newWriteFixture(nil), c.message
 		s.record.Next.Trace = &source.Trace{Children: c.children}
 		m.Pipeline, m.Table, m.Key, m.Seq = "shop", "public.t", []byte("1"), 9
-		if err := s.generation.Handle(t.Context(), []kafkasync.Message{m}); err != nil {
+		if err := s.generation.handler.Handle(t.Context(), []kafkasync.Message{m}); err != nil {
 			t.Fatal(err)
 		}
 		if gen := s.record.Next; (gen.Passes.Requested != nil) != c.pass || gen.Sweep != c.sweep {

@@ -25,8 +25,8 @@ func isRedundantWrite(d *Document, stored Stored) bool {
 // It looks the documents up with a cheap search first, and then fetches the remaining ones by ID.
 // The search sees the target as of its last index refresh, so it can miss another process's recent
 // write. That adds no risk: the same write could also arrive right after the check.
-func (gen *generation) dropRedundantWrites(ctx context.Context, docs []Document) ([]Document, error) {
-	reader, ok := gen.target.Reader.(VersionReader)
+func (r *targetReader) dropRedundantWrites(ctx context.Context, docs []Document) ([]Document, error) {
+	reader, ok := r.Reader.(VersionReader)
 	if !ok {
 		return docs, nil
 	}
@@ -39,7 +39,7 @@ func (gen *generation) dropRedundantWrites(ctx context.Context, docs []Document)
 	if len(candidates) == 0 {
 		return docs, nil
 	}
-	stored, err := gen.findDocsWithMatchingHash(ctx, candidates)
+	stored, err := r.findDocsWithMatchingHash(ctx, candidates)
 	if err != nil {
 		return nil, err
 	}
@@ -50,6 +50,6 @@ func (gen *generation) dropRedundantWrites(ctx context.Context, docs []Document)
 			unrefreshed = append(unrefreshed, docs[i].ID)
 		}
 	}
-	stored, err = reader.DocumentVersions(ctx, gen.name, unrefreshed)
+	stored, err = reader.DocumentVersions(ctx, r.name, unrefreshed)
 	return slices.DeleteFunc(docs, func(d Document) bool { return isRedundantWrite(&d, stored[d.ID]) }), err
 }

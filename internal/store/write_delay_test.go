@@ -12,7 +12,7 @@ import (
 
 func (r *passFixture) handle(batch ...kafkasync.Message) {
 	r.t.Helper()
-	if err := r.generation.Handle(r.t.Context(), batch); err != nil {
+	if err := r.generation.handler.Handle(r.t.Context(), batch); err != nil {
 		r.t.Fatal(err)
 	}
 }

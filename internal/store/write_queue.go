@@ -25,11 +25,11 @@ type Queue interface {
 
 // forwardMessagesToQueueTarget appends the table's messages to a target that is a message queue,
 // such as a Redis stream, without loading their rows.
-func (gen *generation) forwardMessagesToQueueTarget(ctx context.Context, batch []kafkasync.Message) error {
+func (h *handler) forwardMessagesToQueueTarget(ctx context.Context, batch []kafkasync.Message) error {
 	docs, truncate := make([]Document, 0, len(batch)), int64(0)
 	for i := range batch {
 		switch m := &batch[i]; {
-		case m.Table != gen.def.Table || m.Pipeline != gen.def.Pipeline:
+		case m.Table != h.gen.def.Table || m.Pipeline != h.gen.def.Pipeline:
 			// Skip another table's message: several tables may share the topic.
 		case m.Op == kafkasync.Truncated:
 			truncate = max(truncate, consumer.Version(m))
@@ -41,15 +41,15 @@ func (gen *generation) forwardMessagesToQueueTarget(ctx context.Context, batch [
 	// error makes the consumer retry the whole batch. In the opposite order, each failure of the
 	// truncate would add another copy of those messages to the queue.
 	if truncate > 0 {
-		if err := gen.target.Writer.DeleteBelowVersion(ctx, gen.name, truncate); err != nil {
+		if err := h.gen.target.Writer.DeleteBelowVersion(ctx, h.gen.name, truncate); err != nil {
 			return err
 		}
 	}
 	for part := range slices.Chunk(docs, maxKeys) {
-		if _, err := gen.target.Writer.Write(ctx, gen.name, part); err != nil {
+		if _, err := h.gen.target.Writer.Write(ctx, h.gen.name, part); err != nil {
 			return err
 		}
-		gen.store.written.Add(uint64(len(part)))
+		h.gen.store.written.Add(uint64(len(part)))
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func (q *recordingQueue) DeleteBelowVersion(_ context.Context, _ string, version
 
 func TestHandleMessages_ForwardsToQueueTargetWithoutQueryingDatabase(t *testing.T) {
 	s, q := newWriteFixture(nil), &recordingQueue{}
-	s.generation.target, s.generation.documents = Target{Writer: q, Queue: q}, nil
+	s.generation.target, s.generation.loader.documents = Target{Writer: q, Queue: q}, nil
 	with := func(key string, op kafkasync.Op, value string) kafkasync.Message {
 		m := message(key, op, 5)
 		m.Value = []byte(value)

@@ -129,7 +129,7 @@ func (s *writeFixture) TryWrite(context.Context, Document) error { return nil }
 
 func (s *writeFixture) handle(t *testing.T, batch ...kafkasync.Message) {
 	t.Helper()
-	if err := s.generation.Handle(t.Context(), batch); err != nil {
+	if err := s.generation.handler.Handle(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -202,7 +202,7 @@ func TestHandleMessages_FailsIfLeaderCannotRecordResult(t *testing.T) {
 	for name, m := range map[string]kafkasync.Message{"a refusal": message("2", 'u', 10), "a sweep": sweep} {
 		s := newWriteFixture(map[string]string{"1": "one", "2": "ugly"})
 		s.leaderErr = errors.New("no node answers")
-		if err := s.generation.Handle(t.Context(), []kafkasync.Message{m}); !errors.Is(err, s.leaderErr) {
+		if err := s.generation.handler.Handle(t.Context(), []kafkasync.Message{m}); !errors.Is(err, s.leaderErr) {
 			t.Errorf("%s: got %v, want %v", name, err, s.leaderErr)
 		}
 		s.leaderErr = nil
@@ -235,7 +235,7 @@ func TestHandleMessages_FailsWithoutWritingIfDatabaseReadTookTooLong(t *testing.
 	synctest.Test(t, func(t *testing.T) {
 		s := newWriteFixture(map[string]string{"1": "one"})
 		s.loading = maxLoadToWriteDelay + time.Second
-		if err := s.generation.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
+		if err := s.generation.handler.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
 			t.Error("got no error, want that the batch comes again")
 		}
 		s.requireDocuments(t, "")
@@ -256,8 +256,8 @@ func TestLoad_SlowRowsDoNotBlockOtherRows(t *testing.T) {
 			t.Fatalf("got %d documents and the refused %v, want all but seven slow ones and an ugly one", len(s.docs), rejected)
 		}
 		s.rows["999"] = "row"
-		s.generation.docsPerLoad.Store(maxKeys)
-		if err := s.generation.retryRejectedDocuments(t.Context(), &record.Answer{Now: time.Now().Add(retryInterval)}, s.record.Next); err != nil || len(s.docs) != 993 {
+		s.generation.loader.docsPerLoad.Store(maxKeys)
+		if err := (&filler{gen: s.generation}).retryRejectedDocuments(t.Context(), &record.Answer{Now: time.Now().Add(retryInterval)}, s.record.Next); err != nil || len(s.docs) != 993 {
 			t.Errorf("got %v and %d documents, want the one that is ugly no more", err, len(s.docs))
 		}
 	})
@@ -273,16 +273,16 @@ func TestSweep_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 		batch = append(batch, message(id, 'r', 10))
 	}
 	s.handle(t, batch...)
-	if err := s.generation.sweepStaleDocuments(t.Context(), 20); kafkasync.ClassOf(err) != kafkasync.Wait || len(s.docs) != len(batch) {
+	if err := (&filler{gen: s.generation}).sweepStaleDocuments(t.Context(), 20); kafkasync.ClassOf(err) != kafkasync.Wait || len(s.docs) != len(batch) {
 		t.Errorf("got %v and %d documents, want that the sweep waits and all stay", err, len(s.docs))
 	}
 	// The leader does this when it resends the rows.
 	s.record.Next.MoreRefused, s.record.Next.Swept = false, 10
-	if err := s.generation.sweepStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != len(batch) {
+	if err := (&filler{gen: s.generation}).sweepStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != len(batch) {
 		t.Errorf("got %v and %d documents, want that all stay until they have been sent again", err, len(s.docs))
 	}
 	s.record.Next.MoreRefused, s.record.Next.Swept, s.record.Next.Adopt = true, 0, true
-	if err := s.generation.sweepStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != 0 {
+	if err := (&filler{gen: s.generation}).sweepStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != 0 {
 		t.Errorf("got %v and %d documents in a fill that an operator has ordered, want none", err, len(s.docs))
 	}
 }
@@ -318,7 +318,7 @@ func TestRun_PausesWritesWhileLeaderIsUnreachable(t *testing.T) {
 func TestHandleMessages_RequestsReindexAfterDataLoss(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one"})
 	s.failing = fmt.Errorf("writing: %w", ErrDataLost)
-	if err := s.generation.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
+	if err := s.generation.handler.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
 		t.Errorf("got %v and %+v, want an error and an outdated fill", err, s.record.Next)
 	}
 }
@@ -329,13 +329,13 @@ func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 	store := s.generation.store
 	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return found, nil }
 	batch := []kafkasync.Message{message("1", 'u', 10)}
-	if err := errors.Join(store.checkQuery(t.Context()), s.generation.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+	if err := errors.Join(store.checkQuery(t.Context()), s.generation.handler.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v, want the reason from both", err)
 	}
 	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) {
 		return nil, fmt.Errorf("%w: timeout", ErrUnknownTables)
 	}
-	if err := errors.Join(store.checkQuery(t.Context()), s.generation.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+	if err := errors.Join(store.checkQuery(t.Context()), s.generation.handler.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v while the database does not answer, want the reason from before", err)
 	}
 	s.requireDocuments(t, "")
@@ -363,7 +363,7 @@ func TestSweep_WaitsForRunningReconciliation(t *testing.T) {
 		s.record.ApplyStoreEvent(&record.Event{Generation: s.record.Next.Name, Served: true}, time.Now())
 		gen := s.record.Served
 		gen.Stage, gen.Sweep, gen.Resending, gen.Passes.Current = record.Sent, 5, resending, &record.ReconciliationRun{ID: 1}
-		if err := s.generation.sweepStaleDocsAndGoLive(t.Context(), &record.Answer{Record: s.record}, gen); err != nil || gen.Swept != want {
+		if err := (&filler{gen: s.generation}).sweepStaleDocsAndGoLive(t.Context(), &record.Answer{Record: s.record}, gen); err != nil || gen.Swept != want {
 			t.Errorf("resending %t: got %v and the sweep %d done, want %d", resending, err, gen.Swept, want)
 		}
 	}

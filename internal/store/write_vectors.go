@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -116,78 +117,87 @@ func (s storeLeader) Send(ctx context.Context, e record.Event) error {
 	return s.commitEventViaLeader(ctx, e)
 }
 
+// vectorizer counts and completes the documents of a generation that wait for a vector.
+type vectorizer struct {
+	gen            *generation
+	pendingVectors atomic.Int64 // the last count
+	// countingVectors serializes the updates of pendingVectors, so that a slow count cannot
+	// overwrite the result of a count that began later.
+	countingVectors wait.Mutex
+}
+
 // embeddingSettings returns the settings of each vector field that this process computes for the
 // generation, or nil if there are none.
-func (gen *generation) embeddingSettings() []record.Embed {
-	switch own := &gen.store.cfg.Definition; {
-	case gen.target.Embedder == nil:
+func (v *vectorizer) embeddingSettings() []record.Embed {
+	switch own := &v.gen.store.cfg.Definition; {
+	case v.gen.target.Embedder == nil:
 		return nil
-	case gen.def.Hash == own.Hash: // a leader of an earlier release drops Embeds from the record
+	case v.gen.def.Hash == own.Hash: // a leader of an earlier release drops Embeds from the record
 		return own.Embeds
 	}
-	return gen.def.Embeds
+	return v.gen.def.Embeds
 }
 
 // writeToTarget writes loaded documents to the target. If the generation has vector fields, it
 // computes the embeddings first.
 func (gen *generation) writeToTarget(ctx context.Context, docs []Document) (refused map[string]error, err error) {
-	if embeds := gen.embeddingSettings(); len(embeds) > 0 {
+	if embeds := gen.vectors.embeddingSettings(); len(embeds) > 0 {
 		return gen.target.Embedder.EmbedAndWrite(ctx, storeLeader{gen.store}, gen.name, embeds, docs)
 	}
 	return gen.target.Writer.Write(ctx, gen.name, docs)
 }
 
 // embeddingTasks returns the background tasks for vector embeddings, or nil if the store has none.
-func (gen *generation) embeddingTasks() []task {
-	if gen.target.Embedder == nil {
+func (v *vectorizer) embeddingTasks() []task {
+	if v.gen.target.Embedder == nil {
 		return nil
 	}
 	return []task{
-		{"embed", checkInterval, true, []step{gen.checkEmbeddingProviders}},
-		{"count vectors", checkInterval, false, []step{gen.updatePendingVectorCount}},
-		{"finish vectors", afterReport, false, []step{gen.embedPendingDocuments}},
+		{"embed", checkInterval, true, []step{v.checkEmbeddingProviders}},
+		{"count vectors", checkInterval, false, []step{v.updatePendingVectorCount}},
+		{"finish vectors", afterReport, false, []step{v.embedPendingDocuments}},
 	}
 }
 
-func (gen *generation) checkEmbeddingProviders(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+func (v *vectorizer) checkEmbeddingProviders(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known != answer.Record.NewestGeneration() {
 		return nil
 	}
-	return gen.target.Embedder.CheckProvidersAndSaveUsage(ctx, storeLeader{gen.store})
+	return v.gen.target.Embedder.CheckProvidersAndSaveUsage(ctx, storeLeader{v.gen.store})
 }
 
 // listDocsAwaitingEmbedding returns the IDs of up to limit documents whose embeddings are not
-// computed yet. It stores the total number of such documents in gen.pendingVectors.
-func (gen *generation) listDocsAwaitingEmbedding(ctx context.Context, limit int) ([]string, error) {
-	reader, ok := gen.target.Reader.(VectorReader)
-	if !ok || len(gen.embeddingSettings()) == 0 {
+// computed yet. It stores the total number of such documents in v.pendingVectors.
+func (v *vectorizer) listDocsAwaitingEmbedding(ctx context.Context, limit int) ([]string, error) {
+	reader, ok := v.gen.target.Reader.(VectorReader)
+	if !ok || len(v.embeddingSettings()) == 0 {
 		return nil, nil
 	}
-	gen.countingVectors.Lock()
-	defer gen.countingVectors.Unlock()
-	ids, total, err := reader.ListDocsAwaitingEmbedding(ctx, gen.name, limit)
+	v.countingVectors.Lock()
+	defer v.countingVectors.Unlock()
+	ids, total, err := reader.ListDocsAwaitingEmbedding(ctx, v.gen.name, limit)
 	if err != nil {
 		return nil, fmt.Errorf("listing the documents that wait for a vector: %w", err)
 	}
-	gen.pendingVectors.Store(total)
+	v.pendingVectors.Store(total)
 	return ids, nil
 }
 
-func (gen *generation) updatePendingVectorCount(ctx context.Context, _ *record.Answer, known *record.Generation) error {
+func (v *vectorizer) updatePendingVectorCount(ctx context.Context, _ *record.Answer, known *record.Generation) error {
 	if known.Stage == record.Planned {
 		return nil
 	}
-	_, err := gen.listDocsAwaitingEmbedding(ctx, 0)
+	_, err := v.listDocsAwaitingEmbedding(ctx, 0)
 	return err
 }
 
 // recountDocsAwaitingEmbedding counts the documents whose embeddings are not computed yet. It
 // refreshes the index first, so that the count includes every acknowledged write.
-func (gen *generation) recountDocsAwaitingEmbedding(ctx context.Context) error {
-	if err := gen.makeWritesSearchable(ctx); err != nil {
+func (v *vectorizer) recountDocsAwaitingEmbedding(ctx context.Context) error {
+	if err := v.gen.reader.makeWritesSearchable(ctx); err != nil {
 		return err
 	}
-	_, err := gen.listDocsAwaitingEmbedding(ctx, 0)
+	_, err := v.listDocsAwaitingEmbedding(ctx, 0)
 	return err
 }
 
@@ -197,54 +207,54 @@ func (gen *generation) recountDocsAwaitingEmbedding(ctx context.Context) error {
 // It is called several times a second, so it first checks the cached count of pending documents. If
 // that count exceeds the number of rejected documents, it returns true without asking the target.
 // The cached count may be too high.
-func (gen *generation) hasDocsAwaitingEmbedding(ctx context.Context) (bool, error) {
-	known := gen.cachedRaftState()
-	if len(gen.embeddingSettings()) == 0 {
+func (v *vectorizer) hasDocsAwaitingEmbedding(ctx context.Context) (bool, error) {
+	known := v.gen.cachedRaftState()
+	if len(v.embeddingSettings()) == 0 {
 		return false, nil
 	}
-	if gen.pendingVectors.Load() > int64(len(known.Refused)) {
+	if v.pendingVectors.Load() > int64(len(known.Refused)) {
 		return true, nil
 	}
-	if err := gen.makeWritesSearchable(ctx); err != nil {
+	if err := v.gen.reader.makeWritesSearchable(ctx); err != nil {
 		return false, err
 	}
-	ids, err := gen.listDocsAwaitingEmbedding(ctx, record.MaxListedRejections+1)
+	ids, err := v.listDocsAwaitingEmbedding(ctx, record.MaxListedRejections+1)
 	rejected := rejectionReasons(known)
 	return slices.ContainsFunc(ids, func(id string) bool { return rejected[id] == "" }), err
 }
 
-func (gen *generation) isEmbeddingAPIAvailable() bool {
-	embeds := gen.embeddingSettings()
-	return len(embeds) > 0 && gen.target.Embedder.CanEmbedNow(storeLeader{gen.store}, embeds)
+func (v *vectorizer) isEmbeddingAPIAvailable() bool {
+	embeds := v.embeddingSettings()
+	return len(embeds) > 0 && v.gen.target.Embedder.CanEmbedNow(storeLeader{v.gen.store}, embeds)
 }
 
 // embedPendingDocuments rewrites the documents whose embeddings are not computed yet. They are
 // marked as pending in the target itself, so the backlog has no size limit and survives any crash.
-func (gen *generation) embedPendingDocuments(ctx context.Context, _ *record.Answer, known *record.Generation) error {
-	for known.Stage == record.Sent && gen.pendingVectors.Load() > 0 && gen.isEmbeddingAPIAvailable() && gen.store.answer.Load().InCharge {
-		version, err := gen.reserveDocumentVersion(ctx)
+func (v *vectorizer) embedPendingDocuments(ctx context.Context, _ *record.Answer, known *record.Generation) error {
+	for known.Stage == record.Sent && v.pendingVectors.Load() > 0 && v.isEmbeddingAPIAvailable() && v.gen.store.answer.Load().InCharge {
+		version, err := v.gen.reserveDocumentVersion(ctx)
 		if err != nil {
 			return err
 		}
-		if err := gen.awaitMessagesHandled(ctx); err != nil { // see repairMismatches
+		if err := v.gen.handler.awaitMessagesHandled(ctx); err != nil { // see repairMismatches
 			return err
 		}
-		ids, err := gen.listDocsAwaitingEmbedding(ctx, maxKeys)
+		ids, err := v.listDocsAwaitingEmbedding(ctx, maxKeys)
 		if err != nil {
 			return err
 		}
-		before := gen.pendingVectors.Load()
+		before := v.pendingVectors.Load()
 		// A document that the target has rejected keeps its outdated vectors, and is left to
 		// retryRejectedDocuments.
-		rejected := rejectionReasons(gen.cachedRaftState())
+		rejected := rejectionReasons(v.gen.cachedRaftState())
 		ids = slices.DeleteFunc(ids, func(id string) bool { return rejected[id] != "" })
-		if err := gen.write(ctx, newDocumentsWithVersion(ids, version)); err != nil {
+		if err := v.gen.write(ctx, newDocumentsWithVersion(ids, version)); err != nil {
 			return err
 		}
-		if err := gen.recountDocsAwaitingEmbedding(ctx); err != nil {
+		if err := v.recountDocsAwaitingEmbedding(ctx); err != nil {
 			return err
 		}
-		if gen.pendingVectors.Load() >= before && !wait.For(ctx, checkInterval) {
+		if v.pendingVectors.Load() >= before && !wait.For(ctx, checkInterval) {
 			return context.Cause(ctx)
 		}
 	}

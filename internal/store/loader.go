@@ -1,0 +1,164 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	// maxKeys and maxBytes bound the documents that are loaded and written at once. A single
+	// document may exceed maxBytes.
+	maxKeys  = 1000
+	maxBytes = 4 << 20
+	// maxLoadToWriteDelay is the longest allowed time between loading and writing a document. A
+	// target keeps the version of a deleted document only for a while, so a process that was frozen
+	// for longer could resurrect the document.
+	maxLoadToWriteDelay = time.Minute
+)
+
+// loader loads the documents of one generation from one database server.
+type loader struct {
+	store     *Store
+	name      string // of the generation
+	def       record.Definition
+	documents source.Documents
+
+	docsPerLoad  atomic.Int64 // estimate of how many fit into maxBytes
+	loadDuration atomic.Int64 // see record.Generation.LoadWork
+}
+
+func newLoader(s *Store, known *record.Generation) *loader {
+	d := known.Definition
+	l := &loader{store: s, name: known.Name, def: d, documents: s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query})}
+	l.docsPerLoad.Store(maxKeys)
+	return l
+}
+
+// from returns a loader of the same documents from another server.
+func (l *loader) from(documents source.Documents) *loader {
+	other := &loader{store: l.store, name: l.name, def: l.def, documents: documents}
+	other.docsPerLoad.Store(l.docsPerLoad.Load())
+	return other
+}
+
+// loadDocumentsFromDB loads docs in parts, and calls use for each part. A body is nil if the query
+// does not return the document. rejected holds the errors of documents that could not be built. The
+// bodies are valid only during the call.
+func (l *loader) loadDocumentsFromDB(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
+	if len(docs) == 0 {
+		return nil
+	}
+	release, err := acquireEitherSemaphore(ctx, l.store.writers, nil)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return l.loadHoldingSemaphore(ctx, docs, use)
+}
+
+// loadHoldingSemaphore is like loadDocumentsFromDB, for a caller that already holds a slot of
+// the writer semaphore.
+func (l *loader) loadHoldingSemaphore(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
+	if err := l.store.whyQueryMustNotRun(l.def.Query); err != nil {
+		return err
+	}
+	listed := rejectionReasons(l.store.cachedRaftState(l.name))
+	for maxDocs := l.docsPerLoad.Load(); len(docs) > 0; {
+		part, began := nextChunkToLoad(docs, int(maxDocs), listed), time.Now()
+		rejected, size, err := l.loadDocumentBodies(ctx, part)
+		// Use the wall clock: the monotonic clock stops while the machine is suspended.
+		age := time.Now().Round(0).Sub(began)
+		l.loadDuration.Add(int64(min(age, maxCountedQueryTime)))
+		switch {
+		case errors.Is(err, errBatchTooLarge), err == nil && age > maxLoadToWriteDelay && len(part) > 1:
+			// The chunk was too large for memory, or took so long to load that its documents may be
+			// stale. Retry with half as many documents.
+			maxDocs = int64(len(part) / 2)
+			l.docsPerLoad.Store(maxDocs)
+			continue
+		case err != nil:
+			return err
+		case age > maxLoadToWriteDelay:
+			return fmt.Errorf("a document was read from the database %s ago and may be stale, so it will be reloaded before it is written",
+				age.Round(time.Second))
+		case len(part) == int(maxDocs) && size < maxBytes/4:
+			maxDocs = min(maxKeys, 2*maxDocs)
+			l.docsPerLoad.Store(maxDocs)
+		}
+		if err := use(part, rejected); err != nil {
+			return err
+		}
+		docs = docs[len(part):]
+	}
+	return nil
+}
+
+// nextChunkToLoad returns a copy of the documents to load with the next SQL statement. A previously
+// rejected document is loaded alone, because its query may time out again. In a shared statement,
+// that would fail the other documents too, and repeated timeouts would be blamed on the whole
+// query.
+func nextChunkToLoad(docs []Document, maxDocs int, rejectedBefore map[string]string) []Document {
+	docs = docs[:min(len(docs), maxDocs)]
+	for i := range docs {
+		if _, rejected := rejectedBefore[docs[i].ID]; rejected {
+			return slices.Clone(docs[:max(i, 1)])
+		}
+	}
+	return slices.Clone(docs)
+}
+
+// rejectionReasons returns, by document ID, why each of the generation's rejected documents could
+// not be built or written.
+func rejectionReasons(known *record.Generation) map[string]string {
+	reasons := make(map[string]string, len(known.Refused))
+	for _, r := range known.Refused {
+		reasons[r.ID] = r.Why
+	}
+	return reasons
+}
+
+// errBatchTooLarge means that documents must be loaded in smaller parts.
+var errBatchTooLarge = errors.New("the batch of documents is too large to load in one query")
+
+// loadDocumentBodies sets the bodies of docs, and returns their size.
+func (l *loader) loadDocumentBodies(ctx context.Context, docs []Document) (rejected map[string]error, size int, err error) {
+	rejected = map[string]error{}
+	// Recover from a panic. It would crash this process, and then every process that receives the
+	// same messages. Return errBatchTooLarge instead, so that the caller retries with half of the
+	// documents. The document that causes the panic is eventually loaded alone, and is rejected.
+	defer func() {
+		switch cause := recover(); {
+		case cause == nil:
+		case len(docs) > 1:
+			err = errBatchTooLarge
+		default:
+			rejected[docs[0].ID], err = fmt.Errorf("kafkasync cannot process the document because of a bug: %v", cause), nil
+		}
+	}()
+	keys := idsOf(docs)
+	var scratch []byte
+	err = l.documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
+		if why == nil {
+			scratch, why = route.AppendDocument(scratch[:0], fields, l.store.cfg.Encoding, l.def.Booleans)
+		}
+		if why != nil {
+			rejected[keys[i]] = why
+			return nil //nolint:nilerr // a rejected document does not block the others
+		}
+		if size += len(scratch); size > maxBytes && len(docs) > 1 {
+			return errBatchTooLarge
+		}
+		docs[i].Body = slices.Clone(scratch)
+		delete(rejected, keys[i])
+		return nil
+	})
+	return rejected, size, err
+}
