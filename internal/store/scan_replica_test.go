@@ -153,7 +153,7 @@ func TestReplica_NoWarningIfQueryAlsoFailsOnPrimary(t *testing.T) {
 			var invalid error = &source.QueryError{Err: errors.New("no such column")}
 			primaryQueries := 0
 			err := s.queryPreferringReplica(ctx, func(from *loader) (int, error) {
-				if from == r.generation {
+				if from == r.generation.loader {
 					if primaryQueries++; worksOnPrimary {
 						return 1, nil
 					}
