@@ -27,6 +27,7 @@ type fakeSearchEngine struct {
 func newFakeSearchEngine(t *testing.T, rows int) *fakeSearchEngine {
 	e := &fakeSearchEngine{passFixture: newPassFixture(t, rows)}
 	e.generation.target = Target{Writer: e, Reader: e, Switch: e, Mapper: e}
+	e.generation.reader.Reader = e.generation.target.Reader
 	e.generation.store.generations[e.generation.name] = e.generation
 	return e
 }
@@ -102,9 +103,9 @@ func TestDataLossCheck_RunsLessOftenWithManyIdleStores(t *testing.T) {
 				if test.writes > 0 {
 					time.AfterFunc(test.writes, func() { s.written.Add(1); s.wakeTasks.Broadcast() })
 				}
-				gen, began := &generation{store: s}, time.Now()
+				watch, began := &monitor{gen: &generation{store: s}}, time.Now()
 				for _, want := range []time.Duration{0, test.want} { // the first check is never postponed
-					if err := (&monitor{gen: gen}).delayChecksWhileIdle(t.Context(), nil, nil); err != nil || time.Since(began) != want {
+					if err := watch.delayChecksWhileIdle(t.Context(), nil, nil); err != nil || time.Since(began) != want {
 						t.Errorf("got %v after %s, want a rest of %s", err, time.Since(began), want)
 					}
 				}

@@ -77,9 +77,10 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 
 func TestCreateIndex_OwnerConflictPersistsAfterTargetIsEmptied(t *testing.T) {
 	gen, target, answer := plannedGeneration(Ownership{"1", Owner{Installation: "theirs"}, true})
-	first := (&filler{gen: gen}).createIfTargetIsOurs(t.Context(), answer)
+	fill := &filler{gen: gen}
+	first := fill.createIfTargetIsOurs(t.Context(), answer)
 	target.claims = nil
-	if err := (&filler{gen: gen}).createIfTargetIsOurs(t.Context(), answer); first == nil || err == nil {
+	if err := fill.createIfTargetIsOurs(t.Context(), answer); first == nil || err == nil {
 		t.Errorf("got %v and %v, want the store to wait both times", first, err)
 	}
 }

@@ -28,7 +28,7 @@ func (r *passFixture) awaitNextPass() record.ReconciliationRun {
 	r.t.Helper()
 	passes := &r.record.Served.Passes
 	for id, began := passes.CurrentOrNextRunID(), time.Now(); passes.CurrentOrNextRunID() == id; wait.For(r.t.Context(), time.Second) {
-		if err := r.run(r.t.Context(), (&reconciler{gen: r.generation}).reconcileTargetWithQuery); err != nil || time.Since(began) > 24*time.Hour {
+		if err := r.run(r.t.Context(), r.reconciler.reconcileTargetWithQuery); err != nil || time.Since(began) > 24*time.Hour {
 			r.t.Fatalf("got %v and %+v, want a pass", err, passes)
 		}
 	}
@@ -175,7 +175,7 @@ func TestBackgroundReconcile_IsAbortedBySchemaChange(t *testing.T) {
 			_ = r.generation.store.commitEventViaLeader(ctx, record.Event{Generation: r.generation.name, RequestPass: "DDL"})
 			r.generation.store.wakeTasks.Broadcast()
 		})
-		if err := r.run(ctx, (&reconciler{gen: r.generation}).reconcileTargetWithQuery); err != nil || r.loads != maxKeys {
+		if err := r.run(ctx, r.reconciler.reconcileTargetWithQuery); err != nil || r.loads != maxKeys {
 			t.Fatalf("got %v after %d loads, want the pass ended in its first pause", err, r.loads)
 		}
 		if got := r.awaitNextPass(); got.Why != "DDL" || got.Checked != 10*maxKeys || got.Ended.Sub(got.Began) > 7*time.Minute {
@@ -202,7 +202,7 @@ func TestBackgroundReconcile_RetryClearsErrorOfEarlierAttempt(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		s := r.generation.store
 		r.record.Served.Passes.Current, s.queryErr = &record.ReconciliationRun{ID: 1}, errNotAnalyzed
-		if err := r.run(t.Context(), (&reconciler{gen: r.generation}).reconcileTargetWithQuery); err != nil {
+		if err := r.run(t.Context(), r.reconciler.reconcileTargetWithQuery); err != nil {
 			t.Errorf("got %v right after a restart, want that the pass waits for the analysis", err)
 		}
 		s.queryErr = nil

@@ -23,6 +23,8 @@ import (
 type passFixture struct {
 	t          *testing.T
 	generation *generation
+	reconciler *reconciler
+	verifyTask *verifyTask
 
 	mu sync.Mutex
 	// The row "hidden" has no document, and the document of "random" differs on every load.
@@ -69,6 +71,7 @@ func (r *passFixture) restart() {
 	})
 	s.queryErr, s.cfg.Client.Barrier = nil, func(context.Context, consumer.Config) error { r.barrier(); return nil }
 	r.generation = newGeneration(s, r.record.Served, func() {})
+	r.reconciler, r.verifyTask = &reconciler{gen: r.generation}, &verifyTask{gen: r.generation}
 	// Without partitions, a generation falls back to the barrier.
 	s.cfg.Client.Ends = func(context.Context, consumer.Config) ([]rdkafka.PartitionOffsets, error) { return nil, nil }
 }

@@ -25,7 +25,7 @@ func withPassFixture(t *testing.T, rows int, test func(*testing.T, *passFixture)
 func (r *passFixture) reconcile() record.ReconciliationRun {
 	r.t.Helper()
 	wait.For(r.t.Context(), record.MinReconciliationPause)
-	if err := r.run(r.t.Context(), (&reconciler{gen: r.generation}).reconcileTargetWithQuery); err != nil {
+	if err := r.run(r.t.Context(), r.reconciler.reconcileTargetWithQuery); err != nil {
 		r.t.Fatal(err)
 	}
 	if last := r.record.Served.Passes.Last; last != nil {
@@ -37,7 +37,7 @@ func (r *passFixture) reconcile() record.ReconciliationRun {
 func (r *passFixture) verify(repair bool) record.Counts {
 	r.t.Helper()
 	r.record.StartVerification(repair, time.Now())
-	if err := r.run(r.t.Context(), (&verifyTask{gen: r.generation}).verifyTargetAgainstQuery); err != nil {
+	if err := r.run(r.t.Context(), r.verifyTask.verifyTargetAgainstQuery); err != nil {
 		r.t.Fatal(err)
 	}
 	return r.record.Verification.Counts
@@ -58,6 +58,7 @@ func newLister(r *passFixture, n int) *lister {
 	}
 	l := &lister{passFixture: r}
 	r.generation.target.Reader = l
+	r.generation.reader.Reader = r.generation.target.Reader
 	return l
 }
 
@@ -176,7 +177,7 @@ func TestReconcile_IsThrottledAndResumesAfterRestart(t *testing.T) {
 		r.record.Served.Passes.Regular = "now()"
 		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
 		defer cancel()
-		if err := r.run(ctx, (&reconciler{gen: r.generation}).reconcileTargetWithQuery); err == nil || r.loads > 8*maxKeys+1 || r.loads < 6*maxKeys {
+		if err := r.run(ctx, r.reconciler.reconcileTargetWithQuery); err == nil || r.loads > 8*maxKeys+1 || r.loads < 6*maxKeys {
 			t.Fatalf("got %v and %d loads in 150 s, want 5%% of that time spent on them", err, r.loads)
 		}
 		r.restart()

@@ -12,7 +12,7 @@ func (r *passFixture) verifyWeekly() record.Counts {
 	r.t.Helper()
 	wait.For(r.t.Context(), 8*24*time.Hour)
 	r.record.StartVerificationIfDue(time.Now())
-	if err := r.run(r.t.Context(), (&verifyTask{gen: r.generation}).verifyTargetAgainstQuery); err != nil {
+	if err := r.run(r.t.Context(), r.verifyTask.verifyTargetAgainstQuery); err != nil {
 		r.t.Fatal(err)
 	}
 	return r.record.Verification.Counts
