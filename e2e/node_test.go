@@ -137,6 +137,7 @@ func (s *site) get(ctx context.Context, path string) (code int, body []byte, err
 	if err != nil {
 		return 0, nil, err
 	}
+	req.Header.Set("Authorization", "Bearer "+operatorToken)
 	req.Close = true // an idle connection would outlive the process that is killed
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {

@@ -84,6 +84,13 @@ func newNodeClient(cmd *cobra.Command, file, address string, keys ...string) (*c
 	if err != nil {
 		return nil, err
 	}
+	// A node shows row data only to a token. Reading works without one, so http.token may be
+	// unavailable, and is not sent to an address that the config file does not list.
+	if cfg.HTTP.ReadToken == "" && (address == "" || isConfiguredNodeAddress(cfg, address)) {
+		if admin, err := config.LoadPart(path, "http.token"); err == nil {
+			cfg.HTTP.ReadToken = admin.HTTP.Token
+		}
+	}
 	if address != "" {
 		return client.New(cfg.HTTP, address)
 	}

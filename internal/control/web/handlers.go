@@ -69,9 +69,7 @@ func (h *handlers) requireWriteToken(next http.Handler) http.Handler {
 // Basic authentication, because a browser also sends that password with cross-site requests.
 func (h *handlers) requireReadToken(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, password, _ := r.BasicAuth()
-		if h.cfg.ReadToken != "" && !hasToken(r, h.cfg.ReadToken) && !hasToken(r, h.cfg.Token) &&
-			!tokensEqual(password, h.cfg.ReadToken) && !tokensEqual(password, h.cfg.Token) {
+		if h.cfg.ReadToken != "" && !h.hasReadAccess(r) {
 			w.Header().Add("WWW-Authenticate", `Bearer realm="kafkasync"`)
 			w.Header().Add("WWW-Authenticate", `Basic realm="kafkasync: enter any user name, and http.read_token as the password"`)
 			http.Error(w, "this endpoint requires the value of http.read_token as a bearer token, "+
@@ -119,11 +117,11 @@ func (h *handlers) readyz(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (h *handlers) serveStatus(w http.ResponseWriter, r *http.Request) {
-	h.writeJSON(w, h.report.Status(r.Context()))
+	h.writeJSON(w, h.statusFor(r))
 }
 
 func (h *handlers) serveBackfills(w http.ResponseWriter, r *http.Request) {
-	h.writeJSON(w, api.EmptyIfNil(h.report.Status(r.Context()).Backfills))
+	h.writeJSON(w, api.EmptyIfNil(h.statusFor(r).Backfills))
 }
 
 func (h *handlers) writeJSON(w http.ResponseWriter, v any) {
@@ -145,14 +143,14 @@ func marshalIndented(v any) ([]byte, error) {
 }
 
 func (h *handlers) serveOverview(w http.ResponseWriter, r *http.Request) {
-	status := h.report.Status(r.Context())
+	status := h.statusFor(r)
 	o := newOverview(&status, h.report.History(), time.Now())
 	o.TakesOrders = h.cfg.Token != ""
 	h.writeHTML(w, "overview", o)
 }
 
 func (h *handlers) serveTablesPage(w http.ResponseWriter, r *http.Request) {
-	status := h.report.Status(r.Context())
+	status := h.statusFor(r)
 	h.writeHTML(w, "tables", newTablesPage(&status, r.URL.Query(), time.Now()))
 }
 

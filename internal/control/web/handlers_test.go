@@ -94,7 +94,7 @@ func TestStatusJSON_MatchesGoldenFiles(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got := ask(t, http.MethodGet, start(t, web.Config{}, &reporter{status: tt.status}, prometheus.NewRegistry())+"/api/status", "")
+			got := ask(t, http.MethodGet, start(t, web.Config{Token: "s3cret"}, &reporter{status: tt.status}, prometheus.NewRegistry())+"/api/status", "Bearer s3cret")
 			if got.code != http.StatusOK || got.header.Get("Content-Type") != "application/json" {
 				t.Errorf("got %d %s, want 200 application/json", got.code, got.header.Get("Content-Type"))
 			}

@@ -21,7 +21,7 @@ func (h *handlers) addStoreRoutes(mux *http.ServeMux) {
 }
 
 func (h *handlers) serveStores(w http.ResponseWriter, r *http.Request) {
-	h.writeJSON(w, api.ReplaceNilListsInStores(h.report.Status(r.Context()).Stores))
+	h.writeJSON(w, api.ReplaceNilListsInStores(h.statusFor(r).Stores))
 }
 
 // StoreMetrics is a prometheus.Collector for the stores. Only the leader reports these metrics.

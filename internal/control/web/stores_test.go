@@ -39,8 +39,8 @@ func TestStores_AppearInPageAndMetrics(t *testing.T) {
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}, Stores: exampleStores()}
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(web.NewStoreMetrics(exampleStores))
-	url := start(t, web.Config{}, &reporter{status: status}, registry)
-	page := ask(t, http.MethodGet, url+"/", "").body
+	url := start(t, web.Config{Token: "s3cret"}, &reporter{status: status}, registry)
+	page := ask(t, http.MethodGet, url+"/", "Bearer s3cret").body
 	for _, want := range []string{
 		"Store search has rejected 1 document", "for example, document 7: &lt;price&gt; is out of range", "kafkasync store retry search", "19,998", "0.2 s",
 		"is being reindexed, because an operator has ordered it: 5,000 documents of about 20,000", `value="0.250"`,

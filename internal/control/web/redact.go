@@ -1,0 +1,36 @@
+package web
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+// hiddenReason replaces the reason for a rejection, which often quotes a field's value.
+const hiddenReason = "the reason needs a token, because it can quote row data; 'kafkasync store list' shows it"
+
+// hasReadAccess reports whether a request carries http.read_token or http.token.
+func (h *handlers) hasReadAccess(r *http.Request) bool {
+	_, password, _ := r.BasicAuth()
+	return hasToken(r, h.cfg.ReadToken) || hasToken(r, h.cfg.Token) ||
+		tokensEqual(password, h.cfg.ReadToken) || tokensEqual(password, h.cfg.Token)
+}
+
+// statusFor returns the status that a request may see. Listening on loopback does not protect row
+// data: with DNS rebinding, any web page that the operator opens can send a GET.
+func (h *handlers) statusFor(r *http.Request) api.Status {
+	status := h.report.Status(r.Context())
+	if h.hasReadAccess(r) {
+		return status
+	}
+	status.Stores = slices.Clone(status.Stores)
+	for i := range status.Stores {
+		s := &status.Stores[i]
+		s.Refused = slices.Clone(s.Refused)
+		for j := range s.Refused {
+			s.Refused[j].Why = hiddenReason
+		}
+	}
+	return status
+}
