@@ -25,6 +25,9 @@ const (
 	// replicaWarningTTL is how long the status keeps warning about the read replica after its
 	// latest failure.
 	replicaWarningTTL = 2 * time.Minute
+	// maxReplicaOutage is how long scans wait for a read replica that keeps failing. They then read
+	// the primary, or nothing would check the documents any more.
+	maxReplicaOutage = 2 * time.Hour
 )
 
 // replicaScan is the state of a scan's use of a read replica. The replica is used only to find
@@ -41,8 +44,24 @@ type replicaScan struct {
 
 // replicaFailure is the latest error from the source database's read replica.
 type replicaFailure struct {
-	err error
-	at  time.Time
+	err   error
+	at    time.Time
+	since time.Time // of the first failure after the last success
+}
+
+// isLasting reports whether waiting for the replica is pointless. f may be nil.
+func (f *replicaFailure) isLasting() bool {
+	return f != nil && (errors.Is(f.err, errors.ErrUnsupported) || f.at.Sub(f.since) >= maxReplicaOutage)
+}
+
+func (gen *generation) recordReplicaFailure(ctx context.Context, err error) {
+	failure := &replicaFailure{err: err, at: time.Now(), since: time.Now()}
+	if last := gen.replicaFailure.Load(); last != nil {
+		failure.since = last.since
+	}
+	if gen.replicaFailure.Swap(failure) == nil {
+		gen.store.cfg.Logger.WarnContext(ctx, "the read replica cannot be used", "err", err)
+	}
 }
 
 // queryPreferringReplica runs a throttled query on the read replica if possible, and otherwise on
@@ -51,7 +70,7 @@ type replicaFailure struct {
 func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *loader) (rows int, err error)) error {
 	r := &s.replica
 	for replicated, ok := s.generation.loader.documents.(source.Replicated); ok && r.mayWait != nil; {
-		waits := r.mayWait()
+		waits := r.mayWait() && !s.generation.replicaFailure.Load().isLasting()
 		if r.reader == nil && !waits && time.Now().Before(r.renewAt) {
 			break
 		}
@@ -74,9 +93,7 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *loade
 			}
 		}
 		r.reader, r.renewAt = nil, time.Now().Add(replicaRecheckInterval)
-		if s.generation.replicaFailure.Swap(&replicaFailure{err, time.Now()}) == nil {
-			s.generation.store.cfg.Logger.WarnContext(ctx, "the read replica cannot be used", "err", err)
-		}
+		s.generation.recordReplicaFailure(ctx, err)
 		if waits && !wait.For(ctx, replicaRetry) {
 			return context.Cause(ctx)
 		}
@@ -112,6 +129,9 @@ func (gen *generation) replicaWarnings() []kafkasync.Fault {
 	}
 	doing, fault := kafkasync.FaultOf(failure.err)
 	what := "background passes are waiting for the read replica, and other passes read the primary: " + doing + fault.Summary()
+	if failure.isLasting() {
+		what = "the read replica cannot be used, so all passes read the primary: " + doing + fault.Summary()
+	}
 	return []kafkasync.Fault{{What: truncateText(what, maxErrorBytes), Fix: fault.Fix}}
 }
 

@@ -2,11 +2,13 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 )
@@ -64,9 +66,21 @@ const visiblePositionSQL = `SELECT (SELECT system_identifier FROM pg_control_sys
 func (c *documentConn) queryVisibleWALPosition(ctx context.Context) (walPosition, error) {
 	row, err := queryRow(ctx, c.conn.PgConn(), visiblePositionSQL, 1)
 	if err != nil {
-		return walPosition{}, classifyError(err, "reading the server's WAL position")
+		return walPosition{}, classifyPositionError(err)
 	}
 	return parsePosition(source.Position(row[0]))
+}
+
+// classifyPositionError recognizes a server that will never reveal its position. Aurora's readers
+// refuse pg_stat_wal_receiver with feature_not_supported (dalibo/pg_activity#301).
+func classifyPositionError(err error) error {
+	if hasSQLState(err, "0A000") {
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait, What: "the server does not reveal its WAL position, as on Aurora", Err: errors.ErrUnsupported,
+			Fix: "remove read_url, or point it at a physical standby",
+		}
+	}
+	return classifyError(err, "reading the server's WAL position")
 }
 
 // primaryPosition returns the position that a replica must replay to see all commits so far. That

@@ -2,6 +2,7 @@ package database
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -19,7 +20,8 @@ const (
 )
 
 // checkReplica checks that a pipeline's read replica catches up with the primary and can run the
-// stores' queries. A problem is only a warning, because the stores also work without the replica.
+// stores' queries. A problem is only a warning, because the stores also work without the replica,
+// unless the replica can never be used.
 func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []kafkasync.Finding {
 	if p.Postgres.ReadURL == "" && p.MySQL.ReadURL == "" {
 		return nil
@@ -27,6 +29,9 @@ func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []
 	if err := probeReadReplica(ctx, cfg, p); err != nil {
 		found := kafkasync.FindingOf(replicaFinding, err)
 		found.Severity, found.Why = kafkasync.SeverityWarning, "background passes wait for the replica, and other passes read the primary"
+		if errors.Is(err, errors.ErrUnsupported) {
+			found.Severity, found.Why = kafkasync.SeverityError, "all passes read the primary"
+		}
 		return []kafkasync.Finding{found}
 	}
 	return []kafkasync.Finding{{ID: replicaFinding, Severity: kafkasync.SeverityOK, What: "the replica at read_url follows the primary, and runs the stores' queries"}}
