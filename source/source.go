@@ -159,8 +159,7 @@ type Stream interface {
 // LagReporter is a stream that knows its own lag.
 type LagReporter interface {
 	// Behind returns how many bytes of WAL or binlog are known to follow the last batch of Next, or
-	// -1 if that is unknown. since is when the stream was last seen to be caught up, or the time of
-	// the first check if it never was. Both stay current while Next is not being called. Behind
-	// does not block.
+	// -1 if that is unknown. since is when the stream was last seen to be caught up, or zero if it
+	// never was. Both stay current while Next is not being called. Behind does not block.
 	Behind() (bytes int64, since time.Time)
 }

@@ -48,7 +48,7 @@ type monitor struct {
 	at         uint64
 	read       gtid.MariaPosition // the stream's position, if its file is unknown
 	files      []binlogFile       // of the server, oldest first
-	caughtUpAt time.Time          // when the stream was last caught up; initially the first poll
+	caughtUpAt time.Time          // when the stream was last caught up; zero if it never was
 }
 
 // purgedGTIDs holds MySQL's gtid_purged, and the end of the binlog, which is queried after it.
@@ -221,7 +221,7 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.files = files
-	if m.caughtUpAt.IsZero() || m.lagBytesLocked() == 0 {
+	if m.lagBytesLocked() == 0 {
 		m.caughtUpAt = time.Now()
 	}
 	return nil

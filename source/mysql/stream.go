@@ -60,6 +60,16 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	return nil
 }
 
+// knownLagBytes returns a lower bound on the unread binlog. Before the monitor's first poll, it is
+// 0 only if the stream has caught up, or each reconnect would reset the pipeline's lag.
+func (s *stream) knownLagBytes() int64 {
+	lag := s.monitor.lagBytes()
+	if lag < 0 && !s.decoder.coverage.caughtUp {
+		return 1
+	}
+	return max(0, lag)
+}
+
 func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 	b.Reset()
 	var g source.BatchLinger
@@ -67,7 +77,7 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 		if err := s.addQueuedEventsToBatch(ctx, b); err != nil {
 			return s.source.withPipelineName(s.classifyDumpEnd(err))
 		}
-		b.Behind = max(0, s.monitor.lagBytes())
+		b.Behind = s.knownLagBytes()
 		if g.IsBatchReady(b, time.Now()) {
 			return nil
 		}

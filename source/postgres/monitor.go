@@ -39,8 +39,8 @@ type monitor struct {
 	slot             *slotWatch
 	withoutStreaming bool // pgoutput's streaming option is off
 	walEnd           atomic.Uint64
-	// caughtUpAt is when the stream was last at the end of the WAL, or else the time of the first
-	// poll. It is nil before the first poll.
+	// caughtUpAt is when the stream was last at the end of the WAL, or zero if it never was. It is
+	// nil before the first poll.
 	caughtUpAt atomic.Pointer[time.Time]
 	// answeredAt is when the server last answered. It starts as the time at which the stream was
 	// opened.
@@ -60,10 +60,11 @@ func (m *monitor) lagBytes(lsn pglogrepl.LSN) int64 {
 func (m *monitor) timeSinceResponse() time.Duration { return time.Since(*m.answeredAt.Load()) }
 
 // updateCaughtUpTime sets caughtUpAt to the current time if the stream has reached the end of the
-// WAL, or if caughtUpAt is still unset.
+// WAL. A new stream does not count as caught up, or each reconnect would reset the lag.
 func (m *monitor) updateCaughtUpTime(streamLSN pglogrepl.LSN) {
-	if now := time.Now(); m.caughtUpAt.Load() == nil || m.lagBytes(streamLSN) == 0 {
-		m.caughtUpAt.Store(&now)
+	m.caughtUpAt.CompareAndSwap(nil, &time.Time{})
+	if m.lagBytes(streamLSN) == 0 {
+		m.caughtUpAt.Store(new(time.Now()))
 	}
 }
 

@@ -124,7 +124,7 @@ func TestMonitor_CountsUnreadWAL(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	began := time.Now()
+	db.run(t, "INSERT INTO t VALUES (-1)")
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	stream, ok := p.stream.(source.LagReporter)
 	if !ok {
@@ -137,10 +137,10 @@ func TestMonitor_CountsUnreadWAL(t *testing.T) {
 		bytes, since = stream.Behind()
 		return bytes > 2e6
 	})
-	if since.Before(began) || since.After(time.Now()) {
-		t.Errorf("got log since %s, want it since the stream was opened, at %s", since, began)
+	if !since.IsZero() {
+		t.Errorf("got a stream that was caught up at %s, want none: a reconnect would reset the lag", since)
 	}
-	p.read(t, 2000)
+	p.read(t, 2001)
 	var b source.Batch
 	db.run(t, "INSERT INTO t VALUES (0)") // one more change, so that Next returns
 	for bytes := int64(1); bytes != 0; bytes, _ = stream.Behind() {

@@ -109,6 +109,7 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	}
 	s.streamStart.Store(&start)
 	st := s.newStream(replication, ct, start)
+	st.monitor.walEnd.Store(uint64(server.lsn)) // or a batch before the first poll would reset the lag
 	st.decoder.Binary, st.decoder.TextOnly, st.decoder.Unstreamed, st.feedbackEvery = binary, &s.textOnly, &s.streamingOffUntil, interval
 	st.serverVersion = ct.lastInventory.publication.Server
 	st.monitor.withoutStreaming = streaming == nil

@@ -78,7 +78,8 @@ func addPipelineStatus(one *api.Store, pipelines []api.Pipeline) {
 	if one.BehindSeconds >= 0 {
 		one.BehindSeconds = max(one.BehindSeconds, p.LagSeconds)
 	}
-	if one.Fault == nil && (p.State == string(pipeline.Waiting) || p.State == string(pipeline.Stopped)) {
+	retrying := p.State == string(pipeline.Starting) && p.Error != ""
+	if one.Fault == nil && (retrying || p.State == string(pipeline.Waiting) || p.State == string(pipeline.Stopped)) {
 		one.State = api.StoreWaiting
 		one.LastError = api.LastErrorOf(&kafkasync.Fault{
 			What: fmt.Sprintf("pipeline %s is %s, so no changes reach the store", p.Name, p.Shown()),
@@ -132,6 +133,8 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 		lastError = &kafkasync.Fault{What: "the stores section of the config file has an error", Fix: "kafkasync check # shows the error"}
 	case !s.allProcessesHadTimeToReport():
 		one.State = api.StoreStarting
+	case s.inConfig(one.Name) && s.cfg.Embedded:
+		lastError = &kafkasync.Fault{What: "no process is running the store", Fix: "check the node's log for the errors of its store process"}
 	case s.inConfig(one.Name):
 		lastError = &kafkasync.Fault{What: "no process is running the store", Fix: "run 'kafkasync stores'; if that process is already " +
 			"running, check its log"}

@@ -19,6 +19,8 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 			a.Text = "is being repaired, because " + f.Why
 		} else if f.Why != "" {
 			a.Text = "is being reindexed, because " + f.Why
+		} else if s.State == api.StoreWaiting {
+			a.Text = "cannot finish its initial load yet"
 		}
 		if f.Documents >= 0 {
 			a.Text += ": " + human.Pluralize(int(f.Documents), "document")
