@@ -43,14 +43,29 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 func connect(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	conn, reloadErr := reloadCertificates(conn)
-	c, err := retryOnConnReset(&conn.Config, func() (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, conn) })
+	guarded := conn.Copy()
+	guarded.ValidateConnect = checkProxyFirst(conn.ValidateConnect, func(ctx context.Context, c *pgconn.PgConn) error {
+		return requireDedicatedBackend(ctx, c, conn)
+	})
+	c, err := login(ctx, guarded)
 	if err != nil {
-		return nil, withCertificateReloadError(classifyError(err, "connecting to the database"), reloadErr)
+		return nil, err
 	}
 	if err := reapplyStartupParamsIfProxied(ctx, c.PgConn(), conn.RuntimeParams); err != nil {
 		closeConn(ctx, c)
 		return nil, err
+	}
+	return c, nil
+}
+
+// login opens a connection, and runs only the hooks in conn.
+func login(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	conn, reloadErr := reloadCertificates(conn)
+	c, err := retryOnConnReset(&conn.Config, func() (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, conn) })
+	if err != nil {
+		return nil, withCertificateReloadError(classifyError(err, "connecting to the database"), reloadErr)
 	}
 	return c, nil
 }
@@ -174,21 +189,20 @@ func splitTimeoutAmongHosts(conn *pgx.ConnConfig, limit time.Duration) {
 //
 // A server-wide default_transaction_read_only is left on: it is used to fence an old primary, or a
 // managed server with a full disk.
-const sessionSQL = `SELECT pg_backend_pid(), count(set_config(name, CASE name WHEN 'default_transaction_read_only' THEN 'off' WHEN 'synchronous_commit' THEN 'local' ELSE '0' END, false)) FROM pg_settings
+const sessionSQL = `SELECT count(set_config(name, CASE name WHEN 'default_transaction_read_only' THEN 'off' WHEN 'synchronous_commit' THEN 'local' ELSE '0' END, false)) FROM pg_settings
 	WHERE name IN ('transaction_timeout', 'idle_session_timeout', 'tcp_user_timeout') AND setting <> '0'
 	   OR name = 'synchronous_commit' AND setting NOT IN ('off', 'local')
 	   OR name = 'default_transaction_read_only' AND setting = 'on' AND source IN ('global', 'database', 'user', 'database user')`
 
-// withSessionSettings returns a ValidateConnect hook that runs sessionSQL, records the backend PID
-// and then calls validate, which may be nil.
+// withSessionSettings returns a ValidateConnect hook that runs sessionSQL and then calls validate,
+// which may be nil.
 func withSessionSettings(validate pgconn.ValidateConnectFunc) pgconn.ValidateConnectFunc {
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
-		row, err := queryRow(ctx, conn, sessionSQL, 2)
-		if err != nil {
+		if err := conn.Exec(ctx, sessionSQL).Close(); err != nil {
 			return fmt.Errorf("setting up the session: %w", err)
 		}
-		if err := recordBackendPID(conn, row[0]); err != nil || validate == nil {
-			return err
+		if validate == nil {
+			return nil
 		}
 		return validate(ctx, conn)
 	}

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
+	"net"
 	"strconv"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -16,7 +14,8 @@ import (
 // A proxy in front of the server gives its clients made-up PIDs, and may drop their startup
 // parameters. Neon's proxy does both, and cannot be bypassed. Such a proxy is harmless as long as
 // each connection has a dedicated backend, because we set the parameters again after connecting. A
-// pooler that shares backends between connections loses them, and is rejected.
+// pooler that shares backends between connections would pass them on to its other clients, and is
+// rejected before any setting is changed.
 
 // errPooled is returned for a pooler that lets connections share backends.
 var errPooled = errors.New("several connections share one Postgres backend process")
@@ -24,14 +23,31 @@ var errPooled = errors.New("several connections share one Postgres backend proce
 // backendKey is the key of the backend's process ID in the CustomData of a connection.
 const backendKey = "backend"
 
-// recordBackendPID stores the result of pg_backend_pid() with the connection.
-func recordBackendPID(conn *pgconn.PgConn, pid string) error {
-	n, err := strconv.ParseUint(pid, 10, 32)
-	if err != nil {
-		return fmt.Errorf("reading the process id of the backend: %w", err)
+func queryBackendPID(ctx context.Context, conn *pgconn.PgConn) (uint32, error) {
+	var pid uint64
+	row, err := queryRow(ctx, conn, "SELECT pg_catalog.pg_backend_pid()", 1)
+	if err == nil {
+		pid, err = strconv.ParseUint(row[0], 10, 32)
 	}
-	conn.CustomData()[backendKey] = uint32(n)
-	return nil
+	if err != nil {
+		return 0, fmt.Errorf("reading the process id of the backend: %w", err)
+	}
+	return uint32(pid), nil
+}
+
+// checkProxyFirst returns a ValidateConnect hook that records the backend's PID, calls check if the
+// connection goes through a proxy, and only then calls next, which may be nil.
+func checkProxyFirst(next, check pgconn.ValidateConnectFunc) pgconn.ValidateConnectFunc {
+	return func(ctx context.Context, conn *pgconn.PgConn) error {
+		pid, err := queryBackendPID(ctx, conn)
+		if conn.CustomData()[backendKey] = pid; err == nil && isProxied(conn) {
+			err = check(ctx, conn)
+		}
+		if err != nil || next == nil {
+			return err
+		}
+		return next(ctx, conn)
+	}
 }
 
 // backendPID returns the PID under which the server lists the connection.
@@ -51,40 +67,34 @@ func reapplyStartupParamsIfProxied(ctx context.Context, conn *pgconn.PgConn, par
 	if !isProxied(conn) {
 		return nil
 	}
-	var calls []string
-	for _, name := range slices.Sorted(maps.Keys(parameters)) {
-		if name != "replication" && name != "options" { // these two are not server settings
-			calls = append(calls, fmt.Sprintf("set_config(%s, %s, false)", quoteText(name), quoteText(parameters[name])))
-		}
-	}
-	return classifyError(conn.Exec(ctx, "SELECT "+strings.Join(calls, ", ")).Close(), "setting up the session behind a proxy")
+	return classifyError(conn.Exec(ctx, setConfigSQL(parameters, false)).Close(), "setting up the session behind a proxy")
 }
 
-// requireDedicatedBackends rejects a pooler in transaction or statement mode. Either of two signs
+// requireDedicatedBackend rejects a pooler in transaction or statement mode. Either of two signs
 // reveals such a pooler: two connections get the same backend (the most recently used), or one
-// connection gets a different backend each time.
-func requireDedicatedBackends(ctx context.Context, settings *pgx.ConnConfig) error {
-	const doing = "checking the proxy in front of the server"
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	var backends []uint32
-	for range 2 {
-		conn, err := connect(ctx, settings)
+// connection gets different backends. settings are those of an ordinary connection.
+func requireDedicatedBackend(ctx context.Context, conn *pgconn.PgConn, settings *pgx.ConnConfig) error {
+	probe, proxy := settings.Copy(), conn.Conn().RemoteAddr()
+	probe.ValidateConnect, probe.AfterConnect = nil, nil // they change settings
+	probe.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return dial(ctx, proxy.Network(), proxy.String()) // the URL may have several hosts
+	}
+	other, err := login(ctx, probe)
+	if err != nil {
+		return err
+	}
+	defer closeConn(ctx, other)
+	backends := map[*pgconn.PgConn]uint32{conn: backendPID(conn)}
+	// The order is irregular, so that a pooler that takes its backends in turn cannot match it.
+	for _, c := range []*pgconn.PgConn{conn, other.PgConn(), other.PgConn(), conn, other.PgConn(), conn} {
+		pid, err := queryBackendPID(ctx, c)
 		if err != nil {
 			return err
 		}
-		// Keep the first connection open, or the second could legitimately reuse its backend.
-		defer closeConn(ctx, conn)
-		for range 2 {
-			var pid uint32
-			if err := conn.QueryRow(ctx, "SELECT pg_backend_pid()").Scan(&pid); err != nil {
-				return classifyError(err, doing)
-			}
-			if pid != backendPID(conn.PgConn()) || slices.Contains(backends, pid) {
-				return classifyError(errPooled, doing)
-			}
+		if before, seen := backends[c]; seen && pid != before || c != conn && pid == backends[conn] {
+			return errPooled
 		}
-		backends = append(backends, backendPID(conn.PgConn()))
+		backends[c] = pid
 	}
 	return nil
 }

@@ -53,6 +53,35 @@ func TestPooler_PgBouncerIsRejected(t *testing.T) {
 	}
 }
 
+// The proxy drops the startup parameters, as Neon's does in front of its PgBouncer.
+func TestPooler_IsRejectedBeforeAnySettingChanges(t *testing.T) {
+	server := devtest.Postgres(t)
+	devtest.InstallComponents(t, devstack.ComponentPgBouncer)
+	b, err := devstack.StartPgBouncer(t.Context(), server, devstack.PgBouncerConfig{Mode: "transaction"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Close()
+	name := connectTo(t, sharedDatabase(t)).conn.Config().Database
+	cfg := postgres.Config{URL: "postgres://postgres@" + proxy(t, b.Addr(), server.Addr()) + "/" + name + "?sslmode=disable", Slot: name, Publication: name}
+	found := postgres.Check(t.Context(), cfg, columns{}, postgres.CheckOptions{})
+	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P05" && f.Severity == kafkasync.SeverityError }) {
+		t.Errorf("got %+v, want the error P05", found)
+	}
+	connector, err := postgres.NewConnector(cfg, "test", map[string]string{"search_path": "pg_catalog"})
+	if err == nil {
+		_, err = connector.Connect(t.Context())
+	}
+	if err == nil || !strings.Contains(err.Error(), "pooler") {
+		t.Errorf("got %v, want an error about the pooler", err)
+	}
+	var changed []string
+	const sql = "SELECT ARRAY(SELECT name FROM pg_settings WHERE setting <> reset_val AND source = 'session' AND name <> 'application_name')"
+	if err := connectTo(t, b.URL(name)).conn.QueryRow(t.Context(), sql).Scan(&changed); err != nil || len(changed) > 0 {
+		t.Errorf("got the changed settings %q and %v, want none", changed, err)
+	}
+}
+
 // Neon puts such a proxy in front of every server.
 func TestConnect_AcceptsProxyThatDoesNotShareServerConnections(t *testing.T) {
 	server := devtest.Postgres(t)

@@ -16,7 +16,10 @@ import (
 
 // Connector opens connections to a Postgres database that a store writes to. They have the
 // same URL syntax, authentication and text formats as the connections of a Source.
-type Connector struct{ conn *pgx.ConnConfig }
+type Connector struct {
+	conn *pgx.ConnConfig // has all settings as startup parameters
+	bare *pgx.ConnConfig // has only those of the URL, and client_encoding
+}
 
 // durableSQL restores the session's default synchronous_commit, but raises "off" to "local". It
 // undoes sessionSQL, which stops commits from waiting for a synchronous standby. A Connector writes
@@ -33,10 +36,18 @@ func NewConnector(cfg Config, application string, settings map[string]string) (*
 	}
 	maps.Copy(conn.RuntimeParams, settings)
 	conn.AfterConnect = func(ctx context.Context, c *pgconn.PgConn) error { return c.Exec(ctx, durableSQL).Close() }
-	return &Connector{conn}, nil
+	bare, err := bareConnConfig(cfg)
+	if err != nil {
+		return nil, rewordErrorForTargetDatabase(err)
+	}
+	// PgBouncer would pass the name on to its next client that has none.
+	delete(bare.RuntimeParams, "application_name")
+	bare.RuntimeParams["client_encoding"] = "UTF8"
+	return &Connector{conn, bare}, nil
 }
 
-// Connect opens a connection.
+// Connect opens a connection that has the settings for its lifetime. Unlike Open, it rejects a
+// pooler that shares backends.
 func (c *Connector) Connect(ctx context.Context) (*pgx.Conn, error) {
 	conn, err := connect(ctx, c.conn)
 	return conn, rewordErrorForTargetDatabase(err)

@@ -336,14 +336,11 @@ func (s *Source) connectReplication(ctx context.Context, w *messageReader, appli
 	if err != nil {
 		return nil, err
 	}
-	if isProxied(conn) {
-		err = requireDedicatedBackends(ctx, s.conn)
-	}
 	// A SQL_ASCII database can contain text that is not valid UTF-8. With client_encoding UTF8, the
 	// server would refuse to send a row with such text in any column, even one that we do not
 	// publish. So ask for the raw bytes. Then only a published column can fail, and the error names
 	// it.
-	if err == nil && conn.ParameterStatus("server_encoding") == "SQL_ASCII" {
+	if conn.ParameterStatus("server_encoding") == "SQL_ASCII" {
 		err = classifyError(conn.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(), doing)
 	}
 	if err != nil {

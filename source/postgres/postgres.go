@@ -21,6 +21,7 @@
 package postgres
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"maps"
@@ -134,6 +135,17 @@ func (s *Source) Tables() []string {
 
 // connConfig parses the URL, and sets the parameters that decoding relies on.
 func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
+	conn, err := bareConnConfig(cfg)
+	if err != nil {
+		return nil, err
+	}
+	conn.ValidateConnect = withSessionSettings(conn.ValidateConnect)
+	maps.Copy(conn.RuntimeParams, enforcedConnParameters(application))
+	return conn, nil
+}
+
+// bareConnConfig parses the URL, and adds no session settings.
+func bareConnConfig(cfg Config) (*pgx.ConnConfig, error) {
 	conn, err := pgx.ParseConfig(cfg.URL)
 	if err != nil {
 		return nil, classifyError(err, "reading source.postgres.url")
@@ -148,10 +160,8 @@ func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
 	}
 	conn.DialFunc = dial
 	requirePrimaryIfMultiHost(conn)
-	conn.ValidateConnect = withSessionSettings(conn.ValidateConnect)
 	splitTimeoutAmongHosts(conn, connectTimeout)
 	removeUnneededLibpqOptions(conn)
-	maps.Copy(conn.RuntimeParams, enforcedConnParameters(application))
 	// Poolers in transaction mode cannot keep prepared statements.
 	conn.DefaultQueryExecMode = pgx.QueryExecModeExec
 	return conn, nil
@@ -163,6 +173,14 @@ func (s *Source) replicationConfig(w *messageReader, application string) *pgconn
 	current, _ := reloadCertificates(s.conn) // the earlier call to connect reports the error
 	conn := &current.Config
 	setReplicationParams(conn)
+	conn.ValidateConnect = checkProxyFirst(conn.ValidateConnect, func(ctx context.Context, _ *pgconn.PgConn) error {
+		// A pooler may dedicate a backend to replication, and still share the other backends.
+		ordinary, err := connect(ctx, s.conn)
+		if err == nil {
+			closeConn(ctx, ordinary)
+		}
+		return err
+	})
 	conn.RuntimeParams["application_name"] = application
 	conn.BuildFrontend = w.newFrontend
 	return conn
