@@ -25,27 +25,32 @@ type column struct {
 	Unlimited string
 	Category  string // pg_type.typcategory
 	Required  bool   // NOT NULL, without a default
-	Generated bool
+	// Generated is "a" for GENERATED ALWAYS AS IDENTITY, "s" for a stored and "v" for a virtual
+	// generated column, and otherwise "".
+	Generated string
 	KeyOrder  int    // the 1-based position in the primary key; 0 for other columns
 	Equals    string // the equality operator of the primary key's index
 }
 
-const columnsSQL = `WITH RECURSIVE typed AS (
-		SELECT attnum, atttypid AS type, atttypmod AS typmod FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped
+// columnsSQL avoids to_regclass, which needs a privilege on the table's schema.
+const columnsSQL = `WITH RECURSIVE target AS (
+		SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = $1 AND relname = $2),
+	typed AS (
+		SELECT attnum, atttypid AS type, atttypmod AS typmod FROM pg_attribute WHERE attrelid = (TABLE target) AND attnum > 0 AND NOT attisdropped
 		UNION ALL
 		SELECT attnum, typbasetype, typtypmod FROM typed JOIN pg_type t ON t.oid = type AND typtype = 'd')
 	SELECT attname, t.oid, format_type(t.oid, typmod), format_type(t.oid, -1), typcategory::text,
-		attnotnull AND NOT atthasdef AND attidentity = '', attgenerated <> '' OR attidentity = 'a',
+		attnotnull AND NOT atthasdef AND attidentity = '', CASE attidentity WHEN 'a' THEN 'a' ELSE attgenerated::text END,
 		coalesce(k.n, 0), coalesce('OPERATOR(' || o.opcnamespace::regnamespace || '.=)', '')
 	FROM typed JOIN pg_type t ON t.oid = type AND typtype <> 'd'
-	JOIN pg_attribute a ON attrelid = to_regclass($1) AND a.attnum = typed.attnum
+	JOIN pg_attribute a ON attrelid = (TABLE target) AND a.attnum = typed.attnum
 	LEFT JOIN (pg_index i CROSS JOIN unnest(i.indkey::int2[], i.indclass::oid[]) WITH ORDINALITY k (attnum, class, n)
 		JOIN pg_opclass o ON o.oid = k.class) ON indrelid = attrelid AND indisprimary AND k.attnum = a.attnum
 	ORDER BY a.attnum`
 
 // readColumns returns the table's columns; none if the table does not exist.
-func (t *target) readColumns(ctx context.Context, conn *pgx.Conn) ([]column, error) {
-	rows, _ := conn.Query(ctx, columnsSQL, t.table) // rows has the error, too
+func (t *target) readColumns(ctx context.Context, conn *session) ([]column, error) {
+	rows := conn.Query(ctx, columnsSQL, t.schema, t.name)
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[column])
 }
 
@@ -92,7 +97,7 @@ func (t *target) newColumnLayout(generation generationRow, table []column) *colu
 func (t *target) reloadLayout(ctx context.Context) (l *columnLayout, err error) {
 	var table []column
 	var generation generationRow
-	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+	err = t.withConn(ctx, func(ctx context.Context, conn *session) (err error) {
 		if table, err = t.readColumns(ctx, conn); err == nil {
 			generation, err = t.readGenerationRow(ctx, conn)
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
@@ -25,17 +24,29 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 	}
 	args, err := t.batchArgs(l, []store.Document{doc})
 	if err == nil {
-		err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-			tx, err := conn.Begin(ctx)
-			if err != nil {
-				return err
-			}
-			defer func() { _ = tx.Rollback(ctx) }() // closes the connection if it fails
-			_, err = tx.Exec(ctx, "WITH d AS ("+l.batchAsRowsSQL(1)+") "+t.upsertSQL(l, ""), args...)
-			return err
+		err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
+			var b pgx.Batch
+			b.Queue("BEGIN")
+			b.Queue("WITH d AS ("+l.batchAsRowsSQL(1)+") "+t.upsertSQL(l, ""), args...)
+			b.Queue("ROLLBACK")
+			return conn.ExecBatch(ctx, &b)
 		})
 	}
+	if isBadValueError(err) {
+		err = (&columnFinder{t: t, columns: slices.Clone(l.columns)}).reason(ctx, &doc, err)
+	}
 	return t.wrapWithRemedy("writing the sample document "+doc.ID+" to", err)
+}
+
+// CheckFit implements store.FitChecker.
+func (t *target) CheckFit(ctx context.Context) (store.Fit, error) {
+	_, fit, err := t.inspect(ctx, nil)
+	for _, fault := range []*kafkasync.Fault{fit.Mismatch, fit.Hazard} {
+		if fault != nil {
+			fault.What = "checking the target table " + t.cfg.Table + ": " + fault.What
+		}
+	}
+	return fit, t.wrapWithRemedy("checking", err)
 }
 
 // schemaMismatchError returns the error for a target table that does not fit the documents being
@@ -54,85 +65,85 @@ type schemaProblems struct {
 	what, sql []string
 	// needsReview is set if a statement drops or converts something.
 	needsReview bool
+	// subscribed is set if the subscribers of a publication need the new tables first.
+	subscribed bool
 }
 
 func (p *schemaProblems) add(what, sql string, args ...any) {
 	p.what, p.sql = append(p.what, what), append(p.sql, fmt.Sprintf(sql, args...)+";")
 }
 
+// fault returns nil if there are no problems.
+func (p *schemaProblems) fault(database string) *kafkasync.Fault {
+	if len(p.what) == 0 {
+		return nil
+	}
+	fix := "run in the target's database " + quoteName(database) + ":\n" + strings.Join(p.sql, "\n")
+	if p.needsReview {
+		fix = "change the query; or review and " + fix
+	}
+	if p.subscribed {
+		fix = "first create the same schemas and tables in each subscribing database; then " + fix
+	}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: strings.Join(p.what, "; "), Fix: fix}
+}
+
 // checkSchema checks that the table and the role's privileges suit the configured query, and
 // returns the column layout. If they do not, it returns a Fault with the SQL that fixes them.
-func (t *target) checkSchema(ctx context.Context, sample ...store.Vector) (l *columnLayout, err error) {
+func (t *target) checkSchema(ctx context.Context, sample ...store.Vector) (*columnLayout, error) {
+	l, fit, err := t.inspect(ctx, sample)
+	if err == nil && fit.Mismatch != nil {
+		return nil, fit.Mismatch
+	}
+	return l, err
+}
+
+// inspect compares the target's database with what the configured query needs. A hazard counts as a
+// mismatch until the first load, so that it blocks a new store but not a running one.
+func (t *target) inspect(ctx context.Context, sample []store.Vector) (l *columnLayout, fit store.Fit, err error) {
 	query, err := t.cfg.Columns(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("reading the columns of the query: %w", err)
+		return nil, fit, fmt.Errorf("%w: %w", store.ErrQueryColumns, err)
 	}
-	var p schemaProblems
-	var database string
-	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		p = schemaProblems{}
+	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		a, err := t.readPrivileges(ctx, conn)
 		if err != nil {
 			return err
 		}
-		database = a.Database
 		if query, err = replaceUnknownTypesWithText(ctx, conn, query); err != nil {
 			return err
 		}
-		columns := slices.Concat(query, t.vectorColumns(sample))
-		switch {
-		case a.Kind == "":
-			t.suggestCreateTable(&p, a, columns)
-		case a.Kind != "r" && a.Kind != "p":
-			return &kafkasync.Fault{Class: kafkasync.Wait, What: "it is not an ordinary table", Fix: "set the store's postgres.table to another name"}
-		case a.Usage: // names cannot be resolved otherwise
-			if l, err = t.checkTableFitsQuery(ctx, conn, &p, columns); err != nil {
-				return err
-			}
+		var p, warnings schemaProblems
+		hazards, columns := &p, slices.Concat(query, t.vectorColumns(sample))
+		if a.loaded {
+			hazards = &warnings
 		}
-		t.checkPrivileges(&p, a)
+		switch a.Kind {
+		case "":
+			t.suggestCreateTable(&p, a, columns)
+		case "r", "p":
+			if err = findHazards(ctx, conn, hazards, a.Table); err == nil {
+				l, err = t.checkTableFitsQuery(ctx, conn, &p, a, columns)
+			}
+		default:
+			err = &kafkasync.Fault{Class: kafkasync.Wait, What: "it is not an ordinary table", Fix: "set the store's postgres.table to another name"}
+		}
+		if err == nil {
+			err = t.checkPrivileges(ctx, conn, &p, a, columns)
+		}
+		if err == nil {
+			err = t.checkState(ctx, conn, hazards, a)
+		}
 		t.suggestCreateExtension(&p)
-		return nil
+		fit = store.Fit{Mismatch: p.fault(a.Database), Hazard: warnings.fault(a.Database)}
+		return err
 	})
-	if err != nil || len(p.what) == 0 {
-		return l, err
-	}
-	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: strings.Join(p.what, "; "),
-		Fix: "run in the target's database " + quoteName(database) + ":\n" + strings.Join(p.sql, "\n"),
-	}
-	if p.needsReview {
-		fault.Fix = "change the query; or review and " + fault.Fix
-	}
-	return nil, fault
-}
-
-// rolePrivileges is what the role may do with the table and the state schema.
-type rolePrivileges struct {
-	Role, Database string
-	Kind           string // pg_class.relkind; "" if the table does not exist
-	HasSchema      bool
-	Usage, Writes  bool // privileges on the schema, and on the table
-	HasStateSchema bool
-	CreatesState   bool
-}
-
-const accessSQL = `SELECT current_user::text, current_database()::text, coalesce(c.relkind::text, ''), n.oid IS NOT NULL,
-		coalesce(has_schema_privilege(n.oid, 'USAGE'), false),
-		coalesce((SELECT bool_and(has_table_privilege(c.oid, p)) FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p), false),
-		s.oid IS NOT NULL,
-		coalesce(has_schema_privilege(s.oid, 'USAGE') AND has_schema_privilege(s.oid, 'CREATE'), has_database_privilege(current_database(), 'CREATE'))
-	FROM (SELECT) one LEFT JOIN pg_namespace n ON n.nspname = $1
-	LEFT JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = $2 LEFT JOIN pg_namespace s ON s.nspname = $3`
-
-func (t *target) readPrivileges(ctx context.Context, conn *pgx.Conn) (rolePrivileges, error) {
-	rows, _ := conn.Query(ctx, accessSQL, t.schema, t.name, route.StateSchema) // rows has the error, too
-	return pgx.CollectOneRow(rows, pgx.RowToStructByPos[rolePrivileges])
+	return l, fit, err
 }
 
 // replaceUnknownTypesWithText replaces the types that the target's database lacks, such as the
 // source's enums, with text.
-func replaceUnknownTypesWithText(ctx context.Context, conn *pgx.Conn, query []source.ResultColumn) ([]source.ResultColumn, error) {
+func replaceUnknownTypesWithText(ctx context.Context, conn *session, query []source.ResultColumn) ([]source.ResultColumn, error) {
 	var known []string
 	// Unlike to_regtype, this needs no privileges on the type's schema.
 	err := conn.QueryRow(ctx, `SELECT ARRAY(SELECT format_type(oid, NULL) FROM pg_type
@@ -175,31 +186,12 @@ func (t *target) suggestCreateTable(p *schemaProblems, a rolePrivileges, query [
 		p.sql = append(p.sql, "CREATE SCHEMA IF NOT EXISTS "+quoteName(t.schema)+";")
 	}
 	p.add("the table does not exist", "CREATE TABLE %s (%s, PRIMARY KEY (%s))", t.table,
-		joinFormatted(query, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) + " " + c.SQLType }), keyColumnList(query))
-}
-
-func (t *target) checkPrivileges(p *schemaProblems, a rolePrivileges) {
-	role, before := quoteName(a.Role), len(p.sql)
-	if !a.Usage {
-		p.sql = append(p.sql, fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s;", quoteName(t.schema), role))
-	}
-	if !a.Writes {
-		p.sql = append(p.sql, fmt.Sprintf("GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %s;", t.table, role))
-	}
-	if !a.CreatesState {
-		if !a.HasStateSchema {
-			p.sql = append(p.sql, "CREATE SCHEMA IF NOT EXISTS "+route.StateSchema+";")
-		}
-		p.sql = append(p.sql, fmt.Sprintf("GRANT USAGE, CREATE ON SCHEMA %s TO %s;", route.StateSchema, role))
-	}
-	if len(p.sql) > before && a.Kind != "" {
-		p.what = append(p.what, "role "+a.Role+" lacks privileges")
-	}
+		joinFormatted(query, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) + " " + a.qualify(c.SQLType) }), keyColumnList(query))
 }
 
 // checkTableFitsQuery compares an existing table with the query, and returns the layout for the
 // query.
-func (t *target) checkTableFitsQuery(ctx context.Context, conn *pgx.Conn, p *schemaProblems, query []source.ResultColumn) (*columnLayout, error) {
+func (t *target) checkTableFitsQuery(ctx context.Context, conn *session, p *schemaProblems, a rolePrivileges, query []source.ResultColumn) (*columnLayout, error) {
 	table, err := t.readColumns(ctx, conn)
 	if err != nil {
 		return nil, err
@@ -209,30 +201,53 @@ func (t *target) checkTableFitsQuery(ctx context.Context, conn *pgx.Conn, p *sch
 	for _, q := range query {
 		generation.Columns = append(generation.Columns, q.Name)
 		if findColumn(table, q.Name) == nil {
-			p.add("the table has no column "+quoteName(q.Name), "%s ADD COLUMN %s %s", alter, quoteName(q.Name), q.SQLType)
+			p.add("the table has no column "+quoteName(q.Name), "%s ADD COLUMN %s %s", alter, quoteName(q.Name), a.qualify(q.SQLType))
 		}
 	}
 	harmless := len(p.sql)
+	// Constraints come first, because they can prevent the changes to their columns.
+	err = t.findConflictingConstraints(ctx, conn, p, a.Table, table, query)
 	for _, c := range table {
-		name, at := quoteName(c.Name), slices.Index(generation.Columns, c.Name)
-		switch {
-		case at < 0 && c.Required && c.KeyOrder == 0:
+		if name, at := quoteName(c.Name), slices.Index(generation.Columns, c.Name); at >= 0 {
+			t.checkColumn(p, a, c, query[at].SQLType)
+		} else if c.Required {
 			p.add("column "+name+" needs a value, but the query does not return the column", "%s ALTER COLUMN %s DROP NOT NULL", alter, name)
-		case at < 0:
-		case c.Generated:
-			p.add("column "+name+" is generated, but the query returns the column", "%s DROP COLUMN %s, ADD COLUMN %[2]s %s", alter, name, query[at].SQLType)
-		case t.canStoreVector(c, query[at].SQLType):
-		case slices.Contains(t.cfg.Vectors, c.Name) && c.Type != "text":
-			p.add(fmt.Sprintf("column %s has the type %s, but embed needs %s", name, c.Type, query[at].SQLType),
-				"%s ALTER COLUMN %s TYPE %s USING NULL", alter, name, query[at].SQLType)
-		case !canStoreType(c, query[at].SQLType):
-			p.add(fmt.Sprintf("column %s has the type %s, but the query returns %s", name, c.Type, query[at].SQLType),
-				"%s ALTER COLUMN %s TYPE %s USING %[2]s::%[3]s", alter, name, query[at].SQLType)
 		}
 	}
-	err = t.findConflictingConstraints(ctx, conn, p, joinFormatted(primaryKey(table), func(_ int, c column) string { return quoteName(c.Name) }), keyColumnList(query))
 	p.needsReview = len(p.sql) > harmless
 	return t.newColumnLayout(generation, table), err
+}
+
+// checkColumn checks that the store can write values of sqlType to column c.
+func (t *target) checkColumn(p *schemaProblems, a rolePrivileges, c column, sqlType string) {
+	alter, name := "ALTER TABLE "+t.table, quoteName(c.Name)
+	switch what := "column " + name + " is generated, but the query returns the column"; c.Generated {
+	case "a":
+		p.add(what, "%s ALTER COLUMN %s DROP IDENTITY", alter, name)
+	case "s":
+		p.add(what, "%s ALTER COLUMN %s DROP EXPRESSION", alter, name)
+	case "v": // has neither data nor indexes
+		p.add(what, "%s DROP COLUMN %s, ADD COLUMN %[2]s %s", alter, name, a.qualify(sqlType))
+		return
+	}
+	switch {
+	case t.canStoreVector(c, sqlType):
+	case slices.Contains(t.cfg.Vectors, c.Name) && c.Type != "text":
+		p.add(fmt.Sprintf("column %s has the type %s, but embed needs %s", name, c.Type, sqlType),
+			"%s ALTER COLUMN %s TYPE %s USING NULL", alter, name, a.qualify(sqlType))
+	case !canStoreType(c, sqlType):
+		value := name
+		if sqlType == "json" || sqlType == "jsonb" { // few types have a cast to JSON
+			value = "to_json(" + name + ")"
+		} else if c.Category == "E" { // an enum has casts only to strings
+			value += "::text"
+		}
+		if value != name { // the default cannot be cast either, and the store does not use it
+			alter += " ALTER COLUMN " + name + " DROP DEFAULT,"
+		}
+		p.add(fmt.Sprintf("column %s has the type %s, but the query returns %s", name, c.Type, sqlType),
+			"%s ALTER COLUMN %s TYPE %s USING %s::%[3]s", alter, name, sqlType, value)
+	}
 }
 
 // canStoreType reports whether column c is safe for values of sqlType: Postgres either stores each
@@ -250,41 +265,4 @@ func canStoreType(c column, sqlType string) bool {
 	// A text value may also go into a string, enum or user-defined column, such as a uuid. The user
 	// has chosen that column type, and Postgres rejects a text that the type cannot parse.
 	return slices.Contains([]string{"text", "character varying"}, unlimited) && strings.Contains("SEU", c.Category)
-}
-
-// constraintsSQL lists the constraints that can block the store's writes: the primary key, foreign
-// keys that reference the table, exclusion indexes, and unique indexes that do not include the
-// primary key. Such a unique index fails when two rows swap their values, because the store writes
-// rows one by one, in any order.
-const constraintsSQL = `SELECT CASE WHEN contype = 'f' THEN 'f' WHEN condeferrable THEN 'd' ELSE 'p' END, conname::text,
-		format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
-	FROM pg_constraint WHERE conparentid = 0 AND (contype = 'f' AND confrelid = $1::text::regclass OR contype = 'p' AND conrelid = $1::text::regclass)
-	UNION ALL
-	SELECT 'u', i.indexrelid::regclass::text, CASE WHEN c.oid IS NULL THEN format('DROP INDEX %s', i.indexrelid::regclass)
-		ELSE format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname) END
-	FROM pg_index i LEFT JOIN pg_constraint c ON c.conindid = i.indexrelid AND contype IN ('u', 'x')
-	JOIN pg_index k ON k.indrelid = i.indrelid AND k.indisprimary
-	WHERE i.indrelid = $1::text::regclass AND (i.indisexclusion OR i.indisunique
-		AND NOT (i.indkey::int2[])[0:i.indnkeyatts - 1] @> (k.indkey::int2[])[0:k.indnkeyatts - 1])
-	ORDER BY 1, 2`
-
-func (t *target) findConflictingConstraints(ctx context.Context, conn *pgx.Conn, p *schemaProblems, tableKey, queryKey string) error {
-	var kind, name, drop string
-	wrongKey := tableKey != queryKey
-	rows, _ := conn.Query(ctx, constraintsSQL, t.table) // rows has the error, too
-	_, err := pgx.ForEachRow(rows, []any{&kind, &name, &drop}, func() error {
-		switch {
-		case kind == "f":
-			p.add("the foreign key "+name+" references the table, so deletes could fail or cascade", "%s", drop)
-		case kind == "u":
-			p.add("the index "+name+" would reject two rows that exchange their values", "%s", drop)
-		case kind == "d" || wrongKey:
-			p.sql, wrongKey = append(p.sql, drop+";"), true
-		}
-		return nil
-	})
-	if wrongKey {
-		p.add("the primary key must be ("+queryKey+"), and not deferrable", "ALTER TABLE %s ADD PRIMARY KEY (%s)", t.table, queryKey)
-	}
-	return err
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
@@ -25,21 +24,9 @@ type generationRow struct {
 	Identity string
 }
 
-const stateSQL = `
-	CREATE TABLE IF NOT EXISTS %[1]s (target text PRIMARY KEY, name text COLLATE "C" NOT NULL, owner text NOT NULL,
-		mark bigint NOT NULL, floor bigint NOT NULL, columns text[] NOT NULL, identity text NOT NULL);
-	CREATE TABLE %[2]s (version bigint NOT NULL, hash bigint, digest bigint, deleted timestamptz,
-		key text COLLATE "C" PRIMARY KEY, id text, sources text, pending boolean);
-	CREATE INDEX ON %[2]s (pending) WHERE pending;
-	CREATE INDEX ON %[2]s (deleted) WHERE deleted IS NOT NULL`
-
-// schemaLockID is the advisory lock for DDL in the schema kafkasync. Without the lock, one of two
-// concurrent CREATE ... IF NOT EXISTS statements fails.
-const schemaLockID = 0x6b61666b6173796e
-
 // readGenerationRow returns the state of the latest initial load or reindex. The result is
 // zero if there was none, or a state table is missing.
-func (t *target) readGenerationRow(ctx context.Context, conn *pgx.Conn) (generation generationRow, err error) {
+func (t *target) readGenerationRow(ctx context.Context, conn *session) (generation generationRow, err error) {
 	var owner []byte
 	err = conn.QueryRow(ctx, "SELECT name, owner, mark, columns, identity FROM "+t.generationTableName()+" WHERE to_regclass($1) IS NOT NULL",
 		t.versionsTable()).Scan(&generation.Name, &owner, &generation.Mark, &generation.Columns, &generation.Identity)
@@ -89,7 +76,7 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 	if err != nil {
 		return t.wrapWithRemedy(doing, err)
 	}
-	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		if err := t.createStateTables(ctx, conn); err != nil {
 			return err
 		}
@@ -97,10 +84,9 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 		if err != nil {
 			return err
 		}
-		_, err = conn.Exec(ctx, "INSERT INTO "+t.generationTableName()+` AS f SELECT $1, $2, $3, 0, 0, $4, $5 FROM pg_advisory_xact_lock($6::bigint)
+		return conn.Exec(ctx, "INSERT INTO "+t.generationTableName()+` AS f SELECT $1, $2, $3, 0, 0, $4, $5 FROM pg_advisory_xact_lock($6::bigint)
 			ON CONFLICT (target) DO UPDATE SET name = $2, owner = $3, mark = 0, columns = $4, identity = $5 WHERE f.name < $2`,
 			t.table, generation, encodeOwnerAsJSON(owner), l.generation.Columns, identity, t.lockID)
-		return err
 	})
 	if err == nil {
 		l, err = t.reloadLayout(ctx)
@@ -113,25 +99,6 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 		err = t.requireCurrentGeneration(generation, l.generation.Name)
 	}
 	return t.wrapWithRemedy(doing, err)
-}
-
-// createStateTables creates the schema kafkasync and the metadata tables NAME_fill and
-// NAME_versions if they are missing. It also drops the target's SQL write functions, which may be
-// for other columns. Write creates the function that it needs.
-func (t *target) createStateTables(ctx context.Context, conn *pgx.Conn) error {
-	// CREATE SCHEMA IF NOT EXISTS would need a privilege on the database even if the schema exists.
-	block := fmt.Sprintf(`DECLARE old regprocedure; BEGIN
-		PERFORM pg_advisory_xact_lock(%d);
-		IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = '%s') THEN CREATE SCHEMA %[2]s; END IF;
-		IF (SELECT count(*) FROM pg_tables WHERE schemaname || '.' || tablename IN ('%s', '%s')) < 2 THEN
-			DROP TABLE IF EXISTS %[4]s; %s;
-		END IF;
-		FOR old IN SELECT oid FROM pg_proc WHERE pronamespace = '%[2]s'::regnamespace AND starts_with('%[2]s.' || proname, '%[6]s_write_') LOOP
-			EXECUTE 'DROP FUNCTION ' || old;
-		END LOOP;
-	END`, schemaLockID, route.StateSchema, t.generationTableName(), t.versionsTable(), fmt.Sprintf(stateSQL, t.generationTableName(), t.versionsTable()), t.prefix)
-	_, err := conn.Exec(ctx, "DO "+quoteText(block))
-	return err
 }
 
 // CheckAndRaiseDataLossCounter implements store.DataLossDetector. It checks a counter in the
@@ -158,16 +125,15 @@ func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation st
 }
 
 func (t *target) exec(ctx context.Context, sql string, args ...any) error {
-	return t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		_, err := conn.Exec(ctx, sql, args...)
-		return err
+	return t.withConn(ctx, func(ctx context.Context, conn *session) error {
+		return conn.Exec(ctx, sql, args...)
 	})
 }
 
 // ListOwners implements store.OwnerRegistry. It returns which store and installation own the
 // target table. A table that has rows but no kafkasync metadata counts as another program's.
 func (t *target) ListOwners(ctx context.Context) (claims []store.Ownership, err error) {
-	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		// Check for rows first, and read the metadata second. In the other order, an initial load
 		// could start in between: its rows would be seen without its metadata, and be mistaken for
 		// another program's.
@@ -198,7 +164,7 @@ func (t *target) SetOwnerIfUnset(ctx context.Context, generation string, owner s
 // write by the store. It covers the written columns, the table's files (replaced by TRUNCATE or a
 // restore), and the server's start time. A new start time reveals a failover or point-in-time
 // recovery, which can lose writes too recent for CheckAndRaiseDataLossCounter to notice.
-func (t *target) tableFingerprint(ctx context.Context, conn *pgx.Conn, l *columnLayout) (string, error) {
+func (t *target) tableFingerprint(ctx context.Context, conn *session, l *columnLayout) (string, error) {
 	var files string
 	err := conn.QueryRow(ctx, `SELECT concat(pg_postmaster_start_time(), pg_relation_filenode($1::text), ' ', pg_relation_filenode($2::text),
 		ARRAY(SELECT pg_relation_filenode(relid) FROM pg_partition_tree($1::text) ORDER BY 1))`, t.table, t.versionsTable()).Scan(&files)
@@ -215,7 +181,12 @@ func (t *target) Watch(ctx context.Context, generation string, requestPass func(
 		return t.wrapWithRemedy(doing, err)
 	}
 	var identity string
-	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+	err = t.withConn(ctx, func(ctx context.Context, conn *session) (err error) {
+		if !t.shared.Load() { // an earlier release may have created the state tables
+			if err := t.shareState(ctx, conn); err != nil {
+				return err
+			}
+		}
 		identity, err = t.tableFingerprint(ctx, conn, l)
 		return err
 	})

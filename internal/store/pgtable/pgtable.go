@@ -53,13 +53,17 @@ const (
 	timeout = 30 * time.Second
 )
 
+// session runs each statement in a transaction of its own. Nothing may outlast that transaction,
+// because a pooler may give the backend to the application next.
+type session = postgres.Session
+
 // target reads and writes a store's documents in a Postgres table. It implements the interfaces in
 // store.Target.
 type target struct {
 	cfg       Config
 	connector *postgres.Connector
-	slots     chan struct{}  // semaphore for the connections in use
-	idle      chan *pgx.Conn // a connection is opened only if none is idle
+	slots     chan struct{} // semaphore for the connections in use
+	idle      chan *session // a connection is opened only if none is idle
 
 	schema, name string // of the table, without quotes
 	table        string // with quotes
@@ -72,12 +76,13 @@ type target struct {
 	lockID int64
 
 	layout atomic.Pointer[columnLayout] // the latest one; nil before the first
+	shared atomic.Bool                  // this process has run shareState
 }
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the
 // connections.
 func New(cfg Config, storeName string) (store.Target, error) {
-	t := &target{cfg: cfg, slots: make(chan struct{}, connections), idle: make(chan *pgx.Conn, connections)}
+	t := &target{cfg: cfg, slots: make(chan struct{}, connections), idle: make(chan *session, connections)}
 	var ok bool
 	if t.schema, t.name, ok = source.ParseName(cfg.Table); !ok {
 		return store.Target{}, errors.New("the table of the postgres target is invalid: expected SCHEMA.TABLE")
@@ -88,7 +93,6 @@ func New(cfg Config, storeName string) (store.Target, error) {
 	t.connector, err = postgres.NewConnector(postgres.Config{URL: cfg.URL, Password: cfg.Password, AWSRegion: cfg.AWSRegion},
 		"kafkasync store "+storeName, map[string]string{
 			"search_path":                         "pg_catalog, pg_temp",
-			"default_transaction_isolation":       "read committed", // see buildWriteFunction
 			"statement_timeout":                   "25s",
 			"lock_timeout":                        "10s",
 			"idle_in_transaction_session_timeout": "10s", // a frozen process must not keep its locks
@@ -104,12 +108,12 @@ func New(cfg Config, storeName string) (store.Target, error) {
 // Close closes the idle connections.
 func (t *target) Close() (err error) {
 	for conn := t.takeIdleConn(); conn != nil; conn = t.takeIdleConn() {
-		err = errors.Join(err, conn.PgConn().Conn().Close())
+		err = errors.Join(err, conn.Close())
 	}
 	return err
 }
 
-func (t *target) takeIdleConn() *pgx.Conn {
+func (t *target) takeIdleConn() *session {
 	select {
 	case conn := <-t.idle:
 		return conn
@@ -123,11 +127,11 @@ func (t *target) versionsTable() string       { return t.prefix + "_versions" }
 
 // withConn calls do with a connection. do must be idempotent, because it is called again if the
 // server has closed an idle connection.
-func (t *target) withConn(ctx context.Context, do func(context.Context, *pgx.Conn) error) error {
+func (t *target) withConn(ctx context.Context, do func(context.Context, *session) error) error {
 	return t.withConnTimeout(ctx, timeout, do)
 }
 
-func (t *target) withConnTimeout(ctx context.Context, limit time.Duration, do func(context.Context, *pgx.Conn) error) (err error) {
+func (t *target) withConnTimeout(ctx context.Context, limit time.Duration, do func(context.Context, *session) error) (err error) {
 	select {
 	case t.slots <- struct{}{}:
 	case <-ctx.Done():
@@ -147,7 +151,7 @@ func (t *target) withConnTimeout(ctx context.Context, limit time.Duration, do fu
 			return err
 		}
 	}
-	if conn, err = t.connector.Connect(ctx); err != nil {
+	if conn, err = t.connector.Open(ctx); err != nil {
 		return err
 	}
 	return do(ctx, conn)

@@ -39,11 +39,7 @@ type database struct {
 
 func newDatabase(t *testing.T) database {
 	t.Helper()
-	url := devtest.Database(t)
-	conn, err := pgx.Connect(t.Context(), url)
-	must(t, err)
-	t.Cleanup(func() { _ = conn.Close(context.Background()) })
-	return database{t, url, conn}
+	return connectTo(t, devtest.Database(t))
 }
 
 func (d database) exec(sql string) {

@@ -18,6 +18,8 @@ import (
 const (
 	// listBlocks is how many blocks of the table one List call reads: a few thousand rows at most.
 	listBlocks = 16
+	// summaryBlocks is the size of the largest table that allRowsReach scans: 1 GB.
+	summaryBlocks = 1 << 17
 	// countTimeout is the timeout of Count, which scans the whole table.
 	countTimeout = 5 * time.Minute
 )
@@ -56,10 +58,10 @@ func (t *target) readRows(ctx context.Context, ids []string, withValues bool, vi
 			texts = joinFormatted(l.values, columnAsTextSQL)
 		}
 		sql := fmt.Sprintf(readSQL, l.unnestKeysSQL(1), columnAliases(l.key), l.rowDigestSQL(tableColumnSQL), texts, t.table, l.joinOnKeySQL(), t.versionsTable(), l.keyAsTextSQL(documentColumnSQL))
-		return t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		return t.withConn(ctx, func(ctx context.Context, conn *session) error {
 			var n, hash int64
 			var row storedRow
-			rows, _ := conn.Query(ctx, sql, keys...) // rows has the error, too
+			rows := conn.Query(ctx, sql, keys...)
 			_, err := pgx.ForEachRow(rows, []any{&n, &row.Version, &hash, &row.exists, &row.values, &row.sources}, func() error {
 				row.Hash = uint64(hash)
 				visit(docs[n-1].ID, l, row)
@@ -135,15 +137,20 @@ func (t *target) List(ctx context.Context, _ string, belowVersion int64, pageTok
 		return nil, "", t.wrapWithRemedy(doing, err)
 	}
 	sql, to := fmt.Sprintf(listSQL, joinFormatted(l.key, columnAsTextSQL), t.table, t.versionsTable(), l.keyAsTextSQL(tableColumnSQL)), from+listBlocks
-	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		var blocks int64
 		if err := conn.QueryRow(ctx, blocksSQL, t.table).Scan(&blocks); err != nil {
 			return err
 		}
+		if from == 0 && to < blocks && blocks <= summaryBlocks {
+			if current, err := t.allRowsReach(ctx, conn, l, belowVersion); err != nil || current {
+				return err
+			}
+		}
 		if to < blocks {
 			next = strconv.FormatInt(to, 10)
 		}
-		rows, _ := conn.Query(ctx, sql, fmt.Sprintf("(%d,0)", from), fmt.Sprintf("(%d,0)", to), belowVersion) // rows has the error, too
+		rows := conn.Query(ctx, sql, fmt.Sprintf("(%d,0)", from), fmt.Sprintf("(%d,0)", to), belowVersion)
 		ids, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (string, error) {
 			var id *string
 			var key []string
@@ -155,6 +162,26 @@ func (t *target) List(ctx context.Context, _ string, belowVersion int64, pageTok
 		return err
 	})
 	return ids, next, t.wrapWithRemedy(doing, err)
+}
+
+// summarySQL compares the keys of the table with those of the versions table, by the sums of their
+// 64-bit hashes. It ends at the first older version.
+const summarySQL = `SELECT CASE WHEN EXISTS (SELECT FROM %[1]s WHERE version < $1 AND hash IS NOT NULL) THEN false
+	ELSE (SELECT sum(hashtextextended(key, 0)) FROM %[1]s WHERE hash IS NOT NULL)
+		IS NOT DISTINCT FROM (SELECT sum(hashtextextended(%s, 0)) FROM %s t) END`
+
+// allRowsReach reports whether the store has written every row with at least the given version, as
+// is usual after a load. Scanning both tables is much cheaper than looking up each row's version.
+// The result is false if the scans take too long.
+func (t *target) allRowsReach(ctx context.Context, conn *session, l *columnLayout, version int64) (all bool, err error) {
+	var b pgx.Batch
+	b.Queue("SELECT set_config('statement_timeout', '10s', true)")
+	b.Queue(fmt.Sprintf(summarySQL, t.versionsTable(), l.keyAsTextSQL(tableColumnSQL), t.table), version).
+		QueryRow(func(row pgx.Row) error { return row.Scan(&all) })
+	if err = conn.ExecBatch(ctx, &b); sqlState(err) == canceled {
+		return false, nil
+	}
+	return all, err
 }
 
 // documentIDOfKey returns the document ID of a row. key holds the values of the row's key columns
@@ -173,13 +200,11 @@ func (t *target) documentIDOfKey(l *columnLayout, key []string) (_ string, err e
 
 // Count implements store.Reader.
 func (t *target) Count(ctx context.Context, _ string) (n int64, err error) {
-	err = t.withConnTimeout(ctx, countTimeout, func(ctx context.Context, conn *pgx.Conn) error {
-		sql := fmt.Sprintf("SET LOCAL statement_timeout = %d; SELECT count(*) FROM %s", countTimeout.Milliseconds(), t.table)
-		results, err := conn.PgConn().Exec(ctx, sql).ReadAll()
-		if err == nil {
-			n, err = strconv.ParseInt(string(results[len(results)-1].Rows[0][0]), 10, 64)
-		}
-		return err
+	err = t.withConnTimeout(ctx, countTimeout, func(ctx context.Context, conn *session) error {
+		var b pgx.Batch
+		b.Queue("SELECT set_config('statement_timeout', $1, true)", fmt.Sprint(countTimeout.Milliseconds()))
+		b.Queue("SELECT count(*) FROM " + t.table).QueryRow(func(row pgx.Row) error { return row.Scan(&n) })
+		return conn.ExecBatch(ctx, &b)
 	})
 	if sqlState(err) == undefinedTable {
 		err = t.schemaMismatchError(ctx, "the table does not exist")

@@ -89,6 +89,11 @@ func TestWrite_RejectsOnlyBadRows(t *testing.T) {
 		!strings.Contains(rejected["2"].Error(), "too long") {
 		t.Errorf("got %v and %v, want four rejections with the server's reasons", rejected, err)
 	}
+	for id, column := range map[string]string{"2": `column "name"`, "5000000000": `column "id"`, "7": `column "name"`} {
+		if !strings.HasPrefix(fmt.Sprint(rejected[id]), column) {
+			t.Errorf("row %s: got %v, want the %s", id, rejected[id], column)
+		}
+	}
 	p.requireResult(allProducts, "1 cup, 4 pot")
 	if hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1", "2", "5000000000"}); err != nil || len(hashes) != 1 {
 		t.Errorf("got %v and %v, want the hash of row 1", hashes, err)
@@ -252,4 +257,63 @@ func TestTarget_QuotesNamesAndIgnoresSearchPath(t *testing.T) {
 
 	db.exec(fmt.Sprintf("REVOKE DELETE ON %s FROM %q", table, role))
 	db.applyFix(p.Target, "lacks privileges")
+}
+
+// The first and last documents of each batch are new, so the write begins without ON CONFLICT.
+func TestWrite_LargeBatchRespectsExistingKeys(t *testing.T) {
+	p := newProducts(t, createProducts+"INSERT INTO products VALUES (250, 'foreign'), (360, 'foreign')", "integer")
+	p.write(product("50", 9, "newer"), product("150", 9, ""))
+	for batch := range 4 {
+		var docs []store.Document
+		for n := range 100 {
+			docs = append(docs, product(strconv.Itoa(100*batch+n), 5, "loaded"))
+		}
+		docs[60].Body = nil
+		p.write(docs...)
+	}
+	p.requireResult(allProducts+" WHERE id % 100 IN (50, 60)", "50 newer, 250 loaded, 350 loaded")
+	p.requireResult("SELECT count(*) FROM products", "395")
+}
+
+func TestList_SkipsTableOnlyIfAllRowsAreCurrent(t *testing.T) {
+	p := newProducts(t, createProducts, "integer")
+	var docs []store.Document
+	for n := range 300 {
+		docs = append(docs, product(strconv.Itoa(n), 5, strings.Repeat("x", 1000)))
+	}
+	p.write(docs...)
+	if ids, next, err := p.Reader.List(t.Context(), generation, 5, ""); len(ids) > 0 || next != "" || err != nil {
+		t.Errorf("got %q, the cursor %q and %v, want one empty page", ids, next, err)
+	}
+	p.exec("UPDATE products SET id = 300 WHERE id = 299") // the number of rows stays
+	must(t, p.Writer.DeleteBelowVersion(t.Context(), generation, 5))
+	p.requireResult("SELECT max(id) FROM products", "298")
+	p.write(docs[299])
+	must(t, p.Writer.DeleteBelowVersion(t.Context(), generation, 6))
+	p.requireResult("SELECT count(*) FROM products", "0")
+}
+
+func TestReader_DetectsRoundedValues(t *testing.T) {
+	for sqlType, values := range map[string][2]string{
+		"numeric(8,2)": {"1.2300", "1.2345"}, "numeric(8,2)[]": {"{1.2}", "{1.234}"},
+		"timestamp(0) without time zone": {"2026-11-21 10:30:00", "2026-11-21 10:30:00.25"},
+	} {
+		p := newDatabase(t).openProducts(sqlType)
+		p.applyFix(p.Target, "the table does not exist")
+		must(t, p.Marker.Create(t.Context(), generation, store.Owner{}))
+		exact := product("1", 1, values[0])
+		p.write(exact, product("2", 1, values[1]))
+		hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1", "2"})
+		if want := map[string]uint64{"1": store.Hash(exact.Body), "2": 0}; err != nil || !maps.Equal(hashes, want) {
+			t.Errorf("%s: got %v and %v, want %v", sqlType, hashes, err, want)
+		}
+	}
+}
+
+func TestWrite_ReportsFailedCommit(t *testing.T) {
+	p := newProducts(t, createProducts+`CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''at commit''; END';
+		CREATE CONSTRAINT TRIGGER late AFTER INSERT ON products INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fail()`, "integer")
+	if rejected, err := p.Writer.Write(t.Context(), generation, []store.Document{product("1", 1, "cup")}); err != nil || fmt.Sprint(rejected["1"]) != "at commit" {
+		t.Errorf("got %v and %v, want the trigger's rejection", rejected, err)
+	}
 }

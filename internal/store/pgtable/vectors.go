@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -102,7 +100,7 @@ func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (m
 // whose embedding vectors still have to be computed, and the total number of such rows.
 func (t *target) ListDocsAwaitingEmbedding(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
 	sql := fmt.Sprintf("SELECT ARRAY(SELECT coalesce(id, key) FROM %s WHERE pending LIMIT $1), count(*) FROM %[1]s WHERE pending", t.versionsTable())
-	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		return conn.QueryRow(ctx, sql, limit).Scan(&ids, &total)
 	})
 	if sqlState(err) == undefinedTable {

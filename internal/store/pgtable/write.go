@@ -5,11 +5,9 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store"
@@ -27,37 +25,74 @@ import (
 // The DELETE must be a separate statement, so that it gets a new snapshot. Otherwise it would miss
 // rows that a concurrent writer committed while this call waited for the locks. The upsert needs no
 // new snapshot, because ON CONFLICT also sees such rows.
+//
+// ON CONFLICT nearly doubles the cost of an insert. So a large batch whose first and last documents
+// are new, as in an initial load, first tries the same statement without it. If any key exists after
+// all, the primary keys undo the attempt.
 const writeBody = `#variable_conflict use_column
-<<f>> DECLARE name text; floor bigint; gone text[];
+<<f>> DECLARE name text; floor bigint; gone text[]; fresh boolean := cardinality($2) >= 50;
 BEGIN
 	PERFORM pg_advisory_xact_lock_shared({lock});
 	SELECT s.name, s.floor INTO f.name, f.floor FROM {fill} s;
 	IF f.name IS DISTINCT FROM $1 THEN RETURN coalesce(f.name, ''); END IF;
-	WITH d AS MATERIALIZED ({documents} WHERE d.hash IS NULL OR d.version >= f.floor),
-	won AS (
-		INSERT INTO {versions} AS s (key, id, version, hash, digest, deleted, sources, pending)
-		SELECT d.key, nullif(d.id, d.key), d.version, d.hash, {digest}, CASE WHEN d.hash IS NULL THEN now() END, d.sources, d.pending
-		FROM d ORDER BY d.key
-		ON CONFLICT (key) DO UPDATE SET id = excluded.id, version = excluded.version, hash = excluded.hash,
-			digest = excluded.digest, deleted = excluded.deleted, sources = excluded.sources, pending = excluded.pending
-		WHERE s.version <= excluded.version
-		RETURNING s.key, s.hash),
-	upserted AS ({upsert})
-	SELECT array_agg(won.key) INTO f.gone FROM won WHERE won.hash IS NULL;
+	IF f.fresh THEN
+		f.fresh := NOT EXISTS (SELECT FROM (VALUES {ends}) d ({aliases})
+			WHERE EXISTS (SELECT FROM {versions} s WHERE s.key = {key} OFFSET 0) OR EXISTS (SELECT FROM {table} t WHERE {same} OFFSET 0));
+	END IF;
+	IF f.fresh THEN
+		BEGIN
+			` + insertVersions + ` RETURNING s.key, s.hash),
+			inserted AS ({insert})
+			SELECT array_agg(won.key) INTO f.gone FROM won WHERE won.hash IS NULL;
+		EXCEPTION WHEN unique_violation THEN f.fresh := false;
+		END;
+	END IF;
+	IF NOT f.fresh THEN
+		` + insertVersions + `
+			ON CONFLICT (key) DO UPDATE SET id = excluded.id, version = excluded.version, hash = excluded.hash,
+				digest = excluded.digest, deleted = excluded.deleted, sources = excluded.sources, pending = excluded.pending
+			WHERE s.version <= excluded.version
+			RETURNING s.key, s.hash),
+		upserted AS ({upsert})
+		SELECT array_agg(won.key) INTO f.gone FROM won WHERE won.hash IS NULL;
+	END IF;
 	IF f.gone IS NOT NULL THEN
 		DELETE FROM {table} t USING ROWS FROM ({keys}) d ({aliases}) WHERE {key} = ANY (f.gone) AND {same};
 	END IF;
 	RETURN f.name;
 END`
 
+// insertVersions begins both write statements of writeBody.
+const insertVersions = `WITH d AS MATERIALIZED ({documents} WHERE d.hash IS NULL OR d.version >= f.floor),
+		won AS (
+			INSERT INTO {versions} AS s (key, id, version, hash, digest, deleted, sources, pending)
+			SELECT d.key, nullif(d.id, d.key), d.version, d.hash, {digest}, CASE WHEN d.hash IS NULL THEN now() END, d.sources, d.pending
+			FROM d ORDER BY d.key`
+
+// intendedValueSQL returns a document's value as column c stores it, unless c would round the value.
+// The digest of a rounded row therefore never matches, so a verification reports the row, and a
+// pass rewrites it once the column is wider.
+func intendedValueSQL(i int, c column) string {
+	if c.Type != c.Unlimited && roundingType.MatchString(c.Type) {
+		return fmt.Sprintf("CASE WHEN d.c%d::%s = d.c%[1]d THEN d.c%[1]d::%[2]s ELSE d.c%[1]d END", i, c.Type)
+	}
+	return fmt.Sprintf("d.c%d::%s", i, c.Type)
+}
+
+var roundingType = regexp.MustCompile(`^(numeric|time|timestamp|interval)[( ]`)
+
 // buildWriteFunction returns the name and the CREATE FUNCTION statement of the PL/pgSQL function
 // that writes a batch to the columns in l. The name contains a hash of the body, so processes with
 // different columns or releases never replace each other's function.
 func (t *target) buildWriteFunction(l *columnLayout) (name, definition string) {
+	keyAt := func(index string) string {
+		return "(" + joinFormatted(l.key, func(i int, _ column) string { return fmt.Sprintf("$%d[%s]", 6+i, index) }) + ")"
+	}
 	body := strings.NewReplacer(
 		"{lock}", fmt.Sprint(t.lockID), "{fill}", t.generationTableName(), "{versions}", t.versionsTable(), "{table}", t.table,
 		"{documents}", l.batchAsRowsSQL(2), "{upsert}", t.upsertSQL(l, "JOIN won ON won.key = d.key WHERE d.hash IS NOT NULL"),
-		"{digest}", l.rowDigestSQL(func(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Type) }),
+		"{digest}", l.rowDigestSQL(intendedValueSQL),
+		"{ends}", keyAt("1")+", "+keyAt("cardinality($2)"), "{insert}", t.insertSQL(l, "WHERE d.hash IS NOT NULL"),
 		"{keys}", l.unnestKeysSQL(6), "{aliases}", columnAliases(l.key), "{key}", l.keyAsTextSQL(documentColumnSQL), "{same}", l.joinOnKeySQL(),
 	).Replace(writeBody)
 	name = t.prefix + "_write_" + shortHash(body)
@@ -86,14 +121,21 @@ func (l *columnLayout) batchAsRowsSQL(firstParam int) string {
 		columnAliases(l.key), joinFormatted(l.columns, func(i int, _ column) string { return fmt.Sprint("field", i) }))
 }
 
-// upsertSQL returns the statement that upserts documents into the target table. It reads them from
-// a CTE named d, which the caller must define. It does not update an unchanged row.
+func columnNameSQL(_ int, c column) string { return quoteName(c.Name) }
+
+// insertSQL returns the statement that inserts documents into the target table. It reads them from
+// a CTE named d, which the caller must define.
+func (t *target) insertSQL(l *columnLayout, filter string) string {
+	return fmt.Sprintf("INSERT INTO %s AS t (%s) SELECT %s FROM d %s", t.table, joinFormatted(l.columns, columnNameSQL),
+		joinFormatted(l.columns, func(i int, _ column) string { return fmt.Sprint("d.c", i) }), filter)
+}
+
+// upsertSQL is like insertSQL, but also updates the existing rows that differ.
 func (t *target) upsertSQL(l *columnLayout, filter string) string {
-	name := func(_ int, c column) string { return quoteName(c.Name) }
 	excluded := func(_ int, c column) string { return "excluded." + quoteName(c.Name) }
-	return fmt.Sprintf("INSERT INTO %s AS t (%s) SELECT %s FROM d %s ON CONFLICT (%s) DO UPDATE SET (%[2]s) = ROW(%[6]s) WHERE %s <> %s",
-		t.table, joinFormatted(l.columns, name), joinFormatted(l.columns, func(i int, _ column) string { return fmt.Sprint("d.c", i) }), filter,
-		joinFormatted(l.key, name), joinFormatted(l.columns, excluded), l.rowAsTextSQL(tableColumnSQL), l.rowAsTextSQL(excluded))
+	return fmt.Sprintf("%s ON CONFLICT (%s) DO UPDATE SET (%s) = ROW(%s) WHERE %s <> %s", t.insertSQL(l, filter),
+		joinFormatted(l.key, columnNameSQL), joinFormatted(l.columns, columnNameSQL), joinFormatted(l.columns, excluded),
+		l.rowAsTextSQL(tableColumnSQL), l.rowAsTextSQL(excluded))
 }
 
 // badKeyError is the error for an ID that no row of the table can have.
@@ -160,14 +202,14 @@ func (t *target) Write(ctx context.Context, generation string, docs []store.Docu
 	if at := slices.IndexFunc(docs, func(d store.Document) bool { return d.Body != nil }); err == nil && at >= 0 {
 		l, err = t.registerNewDocumentFields(ctx, l, generation, bodyWithVectors(&docs[at]))
 	}
-	rejected := map[string]error{}
+	rejected, blame := map[string]error{}, columnFinder{t: t}
 	if err == nil {
 		err = t.runIsolatingBadRows(ctx, l, docs, func(l *columnLayout, docs []store.Document) error {
 			return t.callWriteFunction(ctx, l, generation, docs)
 		},
 			func(d store.Document, why error) {
 				if d.Body != nil || !isBadValueError(why) { // deleting an invalid key is a no-op
-					rejected[d.ID] = rejectionReason(why)
+					rejected[d.ID] = blame.reason(ctx, &d, why)
 				}
 			})
 	}
@@ -182,11 +224,11 @@ func (t *target) callWriteFunction(ctx context.Context, l *columnLayout, generat
 	}
 	args = append([]any{generation}, args...)
 	sql := "SELECT " + l.function + "(" + joinFormatted(args, func(i int, _ any) string { return fmt.Sprint("$", i+1) }) + ")"
-	return t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	return t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		var stored string
 		err := conn.QueryRow(ctx, sql, args...).Scan(&stored)
 		if sqlState(err) == undefinedFunction {
-			if _, err = conn.Exec(ctx, fmt.Sprintf("SELECT pg_advisory_xact_lock(%d); %s", schemaLockID, l.functionSQL)); err == nil {
+			if err = execDDL(ctx, conn, l.functionSQL); err == nil {
 				err = conn.QueryRow(ctx, sql, args...).Scan(&stored)
 			}
 		}
@@ -247,14 +289,6 @@ func isBadRowError(err error) bool {
 	return isBadValueError(err) || slices.ContainsFunc([]string{"21", "23", "P0", "54000", "42601", "XX000"}, func(class string) bool {
 		return strings.HasPrefix(sqlState(err), class)
 	})
-}
-
-// rejectionReason returns the server's message without its severity and SQLSTATE.
-func rejectionReason(err error) error {
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return errors.New(pg.Message)
-	}
-	return err
 }
 
 // DeleteBelowVersion implements store.Writer. Before it scans the table, it raises the floor, the
