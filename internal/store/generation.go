@@ -32,6 +32,7 @@ type generation struct {
 	reader  *targetReader
 	handler *handler
 	vectors *vectorizer
+	limiter *writeLimiter
 
 	// Tasks keep their own state. These are their results, for the status report.
 	documentCount  atomic.Int64                   // documents in the target; -1 if unknown
@@ -42,7 +43,7 @@ type generation struct {
 }
 
 func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *generation {
-	gen := &generation{store: s, name: known.Name, def: known.Definition, target: s.cfg.Target, cancel: end}
+	gen := &generation{store: s, name: known.Name, def: known.Definition, target: s.cfg.Target, cancel: end, limiter: newWriteLimiter()}
 	gen.loader, gen.reader = newLoader(s, known), &targetReader{gen.target.Reader, gen.name}
 	gen.handler, gen.vectors = &handler{gen: gen, group: s.consumerConfig(known)}, &vectorizer{gen: gen}
 	gen.documentCount.Store(-1)
@@ -166,6 +167,11 @@ func (gen *generation) rewriteDocuments(ctx context.Context, ids []string) error
 
 // reserveDocumentVersion returns a version for documents that are loaded after the call. It is
 // higher than every version in the target, and lower than that of every later change.
+//
+// It also waits until the messages with lower versions are handled, and so their transactions are
+// visible. A transaction can reach Kafka before queries see it, as while a synchronous standby is
+// down. The caller could otherwise load the old row and write it with the higher version, and the
+// target would ignore the write of the new row.
 func (gen *generation) reserveDocumentVersion(ctx context.Context) (int64, error) {
 	for {
 		answer, err := gen.store.sendStatusToLeader(ctx, record.Report{Number: true})
@@ -173,7 +179,7 @@ func (gen *generation) reserveDocumentVersion(ctx context.Context) (int64, error
 		case err != nil:
 			return 0, err
 		case answer.Seq > 0:
-			return 2 * answer.Seq, nil
+			return 2 * answer.Seq, gen.handler.awaitMessagesHandled(ctx)
 		case !wait.For(ctx, record.ReportEvery): // the pipeline is down; its status says why
 			return 0, context.Cause(ctx)
 		}

@@ -38,16 +38,6 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Wait until the consumers have handled their messages. A consumer waits until a message's
-	// transaction is visible, so the repair then sees those transactions too.
-	//
-	// A transaction can reach Kafka before queries see it, as while a synchronous standby is down.
-	// Without the wait, the repair could load the old row, and write it with a higher version than
-	// the transaction's message has. The target would then ignore the consumer's write of the new
-	// row.
-	if err := p.generation.handler.awaitMessagesHandled(ctx); err != nil {
-		return err
-	}
 	if err := p.recountDocumentsInTarget(ctx); err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ func (gen *generation) writeLoadedDocuments(ctx context.Context, loaded []Docume
 		return err
 	}
 	if len(toWrite) > 0 {
-		rejectedByTarget, err := gen.writeToTarget(ctx, toWrite)
+		rejectedByTarget, err := gen.limiter.write(ctx, toWrite, gen.writeToTarget)
 		if err != nil {
 			return err
 		}

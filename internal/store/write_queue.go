@@ -45,13 +45,11 @@ func (h *handler) forwardMessagesToQueueTarget(ctx context.Context, batch []kafk
 			return err
 		}
 	}
-	for part := range slices.Chunk(docs, maxKeys) {
-		if _, err := h.gen.target.Writer.Write(ctx, h.gen.name, part); err != nil {
-			return err
-		}
-		h.gen.store.written.Add(uint64(len(part)))
+	_, err := h.gen.limiter.write(ctx, docs, h.gen.writeToTarget)
+	if err == nil {
+		h.gen.store.written.Add(uint64(len(docs)))
 	}
-	return nil
+	return err
 }
 
 // trimConsumedQueueEntries deletes the consumed entries of a Queue, and logs new warnings.

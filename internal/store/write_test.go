@@ -17,6 +17,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
@@ -42,7 +43,6 @@ func newWriteFixture(rows map[string]string) *writeFixture {
 	s.record.StartReindexIfNeeded(d, time.Now())
 	store := New(Config{
 		Definition: d, Documents: func(source.Query) source.Documents { return s }, Target: Target{Writer: s}, Logger: slog.New(slog.DiscardHandler),
-		Client: KafkaClient(),
 		Report: func(_ context.Context, r *record.Report) (record.Answer, error) {
 			if r.Event != nil && s.leaderErr == nil {
 				s.record.ApplyStoreEvent(r.Event, time.Now())
@@ -52,6 +52,8 @@ func newWriteFixture(rows map[string]string) *writeFixture {
 	})
 	store.answer.Store(&record.Answer{Record: s.record})
 	store.queryErr = nil
+	store.cfg.Client.Ends = func(context.Context, consumer.Config) ([]rdkafka.PartitionOffsets, error) { return nil, nil }
+	store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
 	s.generation = newGeneration(store, s.record.Next, func() {})
 	return s
 }

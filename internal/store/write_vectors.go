@@ -236,9 +236,6 @@ func (v *vectorizer) embedPendingDocuments(ctx context.Context, _ *record.Answer
 		if err != nil {
 			return err
 		}
-		if err := v.gen.handler.awaitMessagesHandled(ctx); err != nil { // see repairMismatches
-			return err
-		}
 		ids, err := v.listDocsAwaitingEmbedding(ctx, maxKeys)
 		if err != nil {
 			return err

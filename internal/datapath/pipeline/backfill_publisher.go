@@ -73,6 +73,20 @@ func (o *BackfillPublisher) ReserveSequenceNumbers(ctx context.Context, n int64)
 	return o.seq.reserve(ctx, o.lease, n, time.Now())
 }
 
+// ReserveAfterChanges reserves one sequence number, and returns it once Kafka has every change with
+// a lower number. A consumer that then reads to the end of its topic has seen all of them.
+func (o *BackfillPublisher) ReserveAfterChanges(ctx context.Context) (int64, error) {
+	seq, err := o.ReserveSequenceNumbers(ctx, 1)
+	if err != nil {
+		return 0, err
+	}
+	begun := o.seq.begun.Load()
+	if err := wait.Until(ctx, func() (bool, error) { return o.seq.acked.Load() >= begun, nil }); err != nil {
+		return 0, fmt.Errorf("waiting for Kafka to acknowledge earlier changes: %w", err)
+	}
+	return seq, nil
+}
+
 // Publish publishes a page of backfilled rows, and returns once they are durable. It paces itself
 // so that the call takes at least minDuration. In each message, the field Seq must be set, and the
 // field Committed must hold the time at which the row was read. In a topic with tombstones, rows

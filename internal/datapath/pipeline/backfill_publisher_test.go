@@ -387,3 +387,20 @@ func TestBackfillPublisher_OmitsRowDeletedSinceRead(t *testing.T) {
 		}
 	})
 }
+
+func TestReserveAfterChanges_WaitsForBatchInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var seq int64
+		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
+			db.Commit(insert(slowRow))
+			sleep(time.Millisecond)
+			var err error
+			if seq, err = out.ReserveAfterChanges(t.Context()); err != nil {
+				t.Error(err)
+			}
+		})
+		if len(published) != 1 || published[0].Seq >= seq {
+			t.Errorf("got the number %d after the messages %+v, want it after the change with a lower number", seq, published)
+		}
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -30,6 +31,9 @@ const (
 type sequenceAllocator struct {
 	mu   sync.Mutex
 	last int64
+
+	// begun counts the stream's batches before they are numbered, and acked once Kafka has them.
+	begun, acked atomic.Uint64
 }
 
 func newSequenceAllocator(floor int64) *sequenceAllocator { return &sequenceAllocator{last: floor - 1} }

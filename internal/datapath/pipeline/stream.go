@@ -192,6 +192,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		// another delay message, which the backfill requests only if it finds the row in
 		// recentlyChanged.
 		p.recentlyChanged.add(p.msgs, began)
+		p.seq.begun.Add(1)
 		if err := p.seq.assignNumbers(ctx, p.lease, p.msgs, began); err != nil {
 			return err
 		}
@@ -206,6 +207,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		if err := p.sink.Publish(publishCtx, p.msgs); err != nil {
 			return fmt.Errorf("publishing: %w", err)
 		}
+		p.seq.acked.Add(1)
 	}
 	// Mark the batch's position as ready for a checkpoint, even if the batch had no messages. That
 	// is safe because batches are published in order, so all earlier changes are in Kafka by now.

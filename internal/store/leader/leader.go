@@ -302,8 +302,10 @@ func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *re
 		}
 	}
 	if out := m.Outlet.Load(); out != nil && reserveSeq {
-		// Ignore the error, because the same failure also stops the pipeline. answer.Seq stays 0,
-		// so the store process asks for a sequence number again.
-		answer.Seq, _ = out.ReserveSequenceNumbers(ctx, 1)
+		// After an error answer.Seq is 0, so the store process asks again. The pipeline's status shows
+		// the cause.
+		ctx, cancel := context.WithTimeout(ctx, record.ProcessTimeout/4)
+		defer cancel()
+		answer.Seq, _ = out.ReserveAfterChanges(ctx)
 	}
 }

@@ -71,11 +71,6 @@ func httpStatusOf(err error) int {
 	return 0
 }
 
-// isTimeout reports whether this client or a proxy has given up waiting for the engine.
-func isTimeout(err error) bool {
-	return errors.Is(err, errTimeout) || httpStatusOf(err) == http.StatusGatewayTimeout
-}
-
 // transportFault explains a request that got no complete response. ctx is the request's context.
 func transportFault(ctx context.Context, host string, err error) error {
 	if failed, ok := errors.AsType[*url.Error](err); ok {
@@ -154,7 +149,7 @@ func (c *client) suggestFix(f *engineError) string {
 		return fmt.Sprintf("grant the user all privileges on the indexes %[1]s and %[1]s-* and on their aliases; on OpenSearch, "+
 			"also grant the cluster permissions cluster_composite_ops and indices:data/read/scroll/clear", c.cfg.Index)
 	case f.status == http.StatusTooManyRequests:
-		return "wait: the engine is overloaded, and the store retries; if the overload persists, lower backfill_rate or add capacity"
+		return "wait: the engine is overloaded, so the store sends smaller and fewer requests; if the overload persists, add capacity"
 	case f.status == http.StatusServiceUnavailable:
 		return "wait if a node of the search engine is restarting; otherwise see GET /_cluster/allocation/explain"
 	case f.status == http.StatusGatewayTimeout:

@@ -25,7 +25,6 @@ type Index struct {
 	store    string
 	settings []byte // see Settings
 
-	bulkSize  atomic.Int64                     // the current limit of documents per bulk request
 	docValues atomic.Pointer[docValuesSupport] // cached for the index that was read last
 	anyShard  atomic.Bool                      // the engine rejects preference=_primary
 	metaMu    sync.Mutex                       // serializes _meta updates, which replace all keys
@@ -39,7 +38,6 @@ func New(cfg Config, name string) (*Index, error) {
 		return nil, err
 	}
 	x := &Index{client: c, alias: cfg.Index, store: name}
-	x.bulkSize.Store(maxBulkSize)
 	if x.settings, err = readSettings(cfg); err != nil {
 		return nil, err
 	}

@@ -3,12 +3,10 @@ package opensearch
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -94,35 +92,15 @@ func TestBulk_ClassifiesItemErrors(t *testing.T) {
 	}
 }
 
-func TestWrite_AdaptsBulkSizeToEngineSpeed(t *testing.T) {
+func TestWrite_TimeoutIsNoOutage(t *testing.T) {
 	for _, proxyTimeout := range []time.Duration{time.Hour, 30 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			perDocument, written, largest := 400*time.Millisecond, 0, 0
-			x := newScriptedIndex(t, anyURL, func(ctx context.Context, request string) (int, string) {
-				n := strings.Count(request, `{"index"`)
-				takes := time.Duration(n) * perDocument
-				if !wait.For(ctx, min(takes, proxyTimeout)) || takes > proxyTimeout {
-					return http.StatusGatewayTimeout, ""
-				}
-				written, largest = written+n, max(largest, n)
-				return http.StatusOK, `{"errors":false}`
-			})
-			docs := slices.Repeat([]store.Document{{ID: "1", Version: 2, Body: []byte("{}")}}, 1000)
-			write := func() error {
-				_, err := x.Write(t.Context(), "1", docs)
-				return err
-			}
-			for failures, err := 0, write(); err != nil; failures, err = failures+1, write() {
-				if failures == 4 || kafkasync.Unreachable(err) || !strings.Contains(strings.ToLower(err.Error()), "timeout") {
-					t.Fatalf("got %v after %d failures, want a few timeouts", err, failures)
-				}
-			}
-			if err := write(); err != nil || written != 2000 {
-				t.Fatalf("got %v and %d documents, want 2000 and no further timeout", err, written)
-			}
-			perDocument = time.Millisecond
-			if err := errors.Join(write(), write()); err != nil || largest < 900 {
-				t.Errorf("got %v and bulks of at most %d, want large ones again from a fast engine", err, largest)
+			_, err := newScriptedIndex(t, anyURL, func(ctx context.Context, _ string) (int, string) {
+				wait.For(ctx, proxyTimeout)
+				return http.StatusGatewayTimeout, ""
+			}).Write(t.Context(), "1", []store.Document{{ID: "1", Version: 2, Body: []byte("{}")}})
+			if err == nil || kafkasync.Unreachable(err) || !strings.Contains(strings.ToLower(err.Error()), "timeout") {
+				t.Errorf("got %v, want a timeout of a reachable engine", err)
 			}
 		})
 	}

@@ -10,45 +10,21 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-const (
-	// maxIDBytes is the search engine's limit on the length of a document ID. A longer ID, or an
-	// empty one, fails the whole bulk request.
-	maxIDBytes = 512
-	// maxBulkSize is the maximum number of documents in a bulk request. Write uses smaller requests
-	// after a request has timed out.
-	maxBulkSize = 10_000
-)
+// maxIDBytes is the search engine's limit on the length of a document ID. A longer ID, or an empty
+// one, fails the whole bulk request.
+const maxIDBytes = 512
 
 func isValidID(id string) bool { return id != "" && len(id) <= maxIDBytes }
 
-// Write implements store.Writer. The bulk size is halved after a timeout and doubled after a fast
-// request: an ingest pipeline that computes embeddings may index only a few documents a second.
+// Write implements store.Writer.
 func (x *Index) Write(ctx context.Context, generation string, docs []store.Document) (map[string]error, error) {
 	rejections := map[string]error{}
-	for len(docs) > 0 {
-		limit, began := x.bulkSize.Load(), time.Now()
-		n := min(int64(len(docs)), limit)
-		switch err := x.writeBulk(ctx, generation, docs[:n], rejections); {
-		case isTimeout(err):
-			x.bulkSize.CompareAndSwap(limit, max(n/2, 1))
-			// Return the timeout instead of retrying here, so that the caller loads the documents
-			// from the database again. After several timeouts in a row, their content could be
-			// stale.
-			return rejections, err
-		case err != nil:
-			return rejections, err
-		case n == limit && time.Since(began) < requestTimeout/4:
-			x.bulkSize.CompareAndSwap(limit, min(2*limit, maxBulkSize))
-		}
-		docs = docs[n:]
-	}
-	return rejections, nil
+	return rejections, x.writeBulk(ctx, generation, docs, rejections)
 }
 
 // writeBulk sends one bulk request, and splits it if the engine rejects it as too large.

@@ -1,0 +1,92 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+func TestWriteLimiter_AdaptsToOverloadedTarget(t *testing.T) {
+	for name, limit := range map[string]struct{ docs, requests int }{
+		"small requests": {230, maxWriters}, "single documents": {1, maxWriters}, "one request at a time": {maxKeys, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var running, failures atomic.Int64
+				l, send := newWriteLimiter(), func(ctx context.Context, docs []Document) (map[string]error, error) {
+					defer running.Add(-1)
+					if int(running.Add(1)) > limit.requests || len(docs) > limit.docs {
+						return nil, errors.New("429")
+					}
+					wait.For(ctx, time.Millisecond)
+					return map[string]error{}, nil
+				}
+				const batches, maxFailures = 10, 100
+				var writers sync.WaitGroup
+				for range maxWriters {
+					writers.Go(func() {
+						for done := 0; done < batches && failures.Load() < maxFailures; {
+							if _, err := l.write(t.Context(), make([]Document, maxKeys), send); err != nil {
+								failures.Add(1)
+								wait.For(t.Context(), 100*time.Millisecond) // the consumer's backoff
+							} else {
+								done++
+							}
+						}
+					})
+				}
+				if writers.Wait(); failures.Load() >= maxFailures {
+					t.Errorf("got %d failures, want all batches written with fewer", failures.Load())
+				}
+			})
+		})
+	}
+}
+
+func TestWriteLimiter_RecoversAfterOutage(t *testing.T) {
+	l, requests, down := newWriteLimiter(), 0, errors.New("connection refused")
+	send := func(context.Context, []Document) (map[string]error, error) { requests++; return nil, down }
+	for range 50 {
+		if _, err := l.write(t.Context(), make([]Document, maxKeys), send); !errors.Is(err, down) {
+			t.Fatalf("got %v, want the target's error", err)
+		}
+	}
+	requests, down = 0, nil
+	_, err := l.write(t.Context(), make([]Document, 2*maxKeys), send)
+	if size, _ := l.limits(); err != nil || size != maxKeys || requests > 11 {
+		t.Errorf("got %v and the size %d after %d requests, want the full size after ten", err, size, requests)
+	}
+}
+
+func TestWriteLimiter_AdaptsToSlowTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 30 * time.Second
+		l, perDocument, timeouts, largest := newWriteLimiter(), 400*time.Millisecond, 0, 0
+		write := func(batches int) {
+			for range batches {
+				_, _ = l.write(t.Context(), make([]Document, maxKeys), func(ctx context.Context, docs []Document) (map[string]error, error) {
+					takes := time.Duration(len(docs)) * perDocument
+					if wait.For(ctx, min(takes, timeout)); takes > timeout {
+						timeouts++
+						return nil, errors.New("504")
+					}
+					largest = max(largest, len(docs))
+					return map[string]error{}, nil
+				})
+			}
+		}
+		if write(10); timeouts != 4 {
+			t.Errorf("got %d timeouts, want 4 and then none", timeouts)
+		}
+		perDocument = time.Millisecond
+		if write(2); largest < 900 {
+			t.Errorf("got requests of at most %d documents, want large ones again for a fast target", largest)
+		}
+	})
+}
