@@ -169,6 +169,8 @@ func changedRowsJSON(l *source.Lookup, rows [][]source.Value) []byte {
 				continue
 			case strings.HasPrefix(passed, passedHex):
 				text = hex.EncodeToString(v.Bytes)
+			case strings.HasPrefix(passed, "year") && text == "0":
+				text = "0000" // the server reads the string "0" as 2000
 			case strings.HasPrefix(passed, passedTimestamp), strings.HasPrefix(passed, "datetime"):
 				text = strings.Replace(strings.TrimSuffix(text, "Z"), "T", " ", 1)
 			}

@@ -138,6 +138,8 @@ func (c *traceCatalog) loadColumns(ctx context.Context, where string) ([]trace.C
 			column.Computed = strings.NewReplacer(`\\`, `\`, `\'`, `'`).Replace(row[8])
 		}
 		column.ZeroIsNull = column.NotNull && (row[1] == "date" || row[1] == "datetime")
+		// MySQL ignores ZEROFILL in the columns of JSON_TABLE.
+		column.LosesPadding = !c.mariaDB && strings.HasSuffix(row[2], "zerofill")
 		columns[i] = column
 	}
 	return columns, err

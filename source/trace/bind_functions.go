@@ -107,7 +107,7 @@ func (b *binder) markQueryIfTokenIsVolatile(t, after *sqltree.Token) bool {
 }
 
 // describeIfVolatile returns a description of a token that stands for the current time, a
-// random value or a variable, or "" for any other token.
+// random value, a variable or a full-text relevance, or "" for any other token.
 func (b *binder) describeIfVolatile(t, after *sqltree.Token) string {
 	name := ""
 	if t.Kind == sqltree.Name && after.IsParenGroup() {
@@ -119,6 +119,8 @@ func (b *binder) describeIfVolatile(t, after *sqltree.Token) string {
 		return strings.ToUpper(t.Text)
 	case b.MySQL && t.Is("@"):
 		return "a variable"
+	case b.MySQL && name == "against":
+		return "MATCH ... AGAINST, whose relevance depends on all rows of the table"
 	case !b.MySQL && t.Kind == sqltree.String && isRelativeTime(t.Text):
 		return t.Text
 	case name == "age" && len(sqltree.SplitAtCommas(after.Inner)) == 1, name == "unix_timestamp" && len(after.Inner) == 0,

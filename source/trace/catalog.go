@@ -94,6 +94,9 @@ type Column struct {
 	Prefix  bool // MySQL: an index needs a prefix length
 	NotNull bool
 	Hidden  bool // SELECT * omits the column
+	// LosesPadding is set for a ZEROFILL column if a changed row's value is passed without its
+	// leading zeros.
+	LosesPadding bool
 	// ZeroIsNull is set for a NOT NULL date column on MySQL, where IS NULL matches the zero date.
 	ZeroIsNull bool
 	// Generated is the expression of a generated column that is missing from the WAL or binlog.

@@ -74,6 +74,7 @@ func (a *analysis) findJoinPathsUsingColumns(it *fromItem, canUseColumn func(nam
 	return findJoinPathsToDocumentKey(it, a.key, func(term expr, column int) bool {
 		columns := it.relation.Columns
 		return columns[column].Type != "" && !a.generatedColumnExpr(it, column).isUnsafeInGeneratedSQL() && (!columns[column].Enum || comparesText(term)) &&
+			(!columns[column].LosesPadding || term.onlyCompares(columnRef{item: it, column: column})) &&
 			!slices.ContainsFunc(a.underlyingLoggedColumns(it, column), func(i int) bool { return columns[i].Type == "" || !canUseColumn(columns[i].Name) })
 	})
 }

@@ -100,6 +100,7 @@ func typeCases(kind string) []typeCase {
 		{"date", "'0000-00-00'", "date", "'0000-00-00'"},
 		{"time(1)", "'-838:00:00.5'", "time(2)", "'-838:00:00.5'"},
 		{"year", "2026", "int", "2026"},
+		{"year", "0", "year", "0"},
 		{"json", `'{"a": 1}'`, "json", `'{"a": 1}'`},
 	}
 	if kind == mysql.MariaDB {

@@ -54,6 +54,8 @@ func (p *sqlPrinter) printExpr(e expr) string {
 			b.WriteByte(' ')
 		}
 		switch {
+		case p.MySQL && e.isTextEquatedWithUint64(i):
+			b.WriteString(" CONCAT(" + p.printExpr(e[i:i+1]) + ")")
 		case n.ref.item != nil:
 			b.WriteString(p.printColumnRef(n.ref))
 		case n.sub != nil:

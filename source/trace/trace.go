@@ -281,7 +281,9 @@ func (a *analysis) checkForeignKeyCascades(key []string) {
 	for _, it := range a.tableReferences() {
 		d := a.tables[it.relation.Name]
 		for _, c := range it.relation.Cascades {
-			read := d.Reads.All || slices.ContainsFunc(c.Columns, func(name string) bool { return slices.Contains(d.Reads.Columns, name) })
+			read := d.Reads.All || slices.ContainsFunc(a.columnsAndTheirInputs(it.relation, d.Reads.Columns), func(input *Column) bool {
+				return a.hasColumn(c.Columns, input.Name)
+			})
 			follows := a.unsupported == nil && c.Parent == a.key.relation.Name && d.Table != c.Parent && slices.Equal(c.ParentColumns, key) &&
 				d.Untraced == "" && !slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool { return !l.Direct || !slices.Equal(l.Inputs, c.Columns) })
 			if (c.Deletes || read) && !follows {

@@ -242,8 +242,10 @@ func TestAnalyzeDependencies_ReportsForeignKeyCascadesThatBinlogOmits(t *testing
 	db := newDatabase(t, mysql.MariaDB)
 	db.script(t, shopTables+";CREATE TABLE own (r int, FOREIGN KEY (r) REFERENCES r (id) ON DELETE CASCADE);"+
 		"CREATE TABLE links (r int, other int, FOREIGN KEY (r) REFERENCES r (id) ON DELETE CASCADE, FOREIGN KEY (other) REFERENCES r (id) ON DELETE CASCADE);"+
-		"CREATE TABLE nulled (r int, p int, FOREIGN KEY (p) REFERENCES p (id) ON DELETE SET NULL)")
-	for subquery, want := range map[string]int{"count(*) FROM own": 0, "count(*) FROM links": 1, "count(*) FROM nulled": 0, "count(p) FROM nulled": 1} {
+		"CREATE TABLE nulled (r int, p int, orphan bool AS (p IS NULL) VIRTUAL, FOREIGN KEY (p) REFERENCES p (id) ON DELETE SET NULL)")
+	for subquery, want := range map[string]int{
+		"count(*) FROM own": 0, "count(*) FROM links": 1, "count(*) FROM nulled": 0, "count(p) FROM nulled": 1, "sum(orphan) FROM nulled": 1,
+	} {
 		if tr := db.trace(t, "SELECT id, (SELECT "+subquery+" c WHERE c.r = r.id) AS n FROM r"); len(tr.Volatile) != want {
 			t.Errorf("%s: got the reasons %q, want %d", subquery, tr.Volatile, want)
 		}
