@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/kafkasync/kafkasync"
 )
@@ -84,14 +85,14 @@ func (s *storage) open(c Config) error {
 		BoltOptions: &bbolt.Options{Timeout: lockWait},
 	})
 	switch {
-	case errors.Is(err, bbolt.ErrTimeout):
+	case errors.Is(err, bolterrors.ErrTimeout):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("another process is using the data directory %s", s.dir),
 			Fix:   "stop that process, or give this node its own data directory",
 			Err:   err,
 		}
-	case errors.Is(err, bbolt.ErrInvalid), errors.Is(err, bbolt.ErrChecksum), errors.Is(err, bbolt.ErrVersionMismatch):
+	case errors.Is(err, bolterrors.ErrInvalid), errors.Is(err, bolterrors.ErrChecksum), errors.Is(err, bolterrors.ErrVersionMismatch):
 		return s.damagedDataDirFault(err)
 	case err != nil:
 		return fmt.Errorf("opening Raft log: %w", err)
