@@ -42,7 +42,11 @@ func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 		s := offsetPoll{began: time.Now(), recommit: m.cfg.pool.IsStandalone() && n%pollsPerRecommit == 0}
 		var err error
 		s.partitions, err = m.group.FetchOffsets(ctx, m.cfg.Topics)
-		if s.lost = contact.Check(ctx, m.group, err); err != nil && s.lost == nil {
+		s.lost = contact.Check(ctx, m.group, err)
+		if member, ok := m.group.(*group.Kafka); ok && s.lost == nil && errors.Is(err, rdkafka.ErrFetchCommitted) {
+			s.lost = member.CheckCoordinator(ctx, m.cfg.Topics[0]) // contact needs a minute
+		}
+		if err != nil && s.lost == nil {
 			continue // the member's own requests will report an outage
 		}
 		select {

@@ -2,7 +2,6 @@ package group
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -160,17 +159,9 @@ func (k *Kafka) ExpectedPartitionCount() int { return k.expectedPartitions }
 // group own. It asks the coordinator through a new Kafka client, because calls are rare and are
 // made when k's own client may be broken.
 func (k *Kafka) ExcludePartitionsOfOthers(ctx context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error) {
-	admin, err := rdkafka.NewGroupAdmin(k.properties, k.token)
-	if err != nil {
+	described, err := k.describeWithNewClient(ctx)
+	if err != nil || !described.Stable {
 		return nil, err
-	}
-	defer admin.Close()
-	described, err := admin.Describe(ctx, k.name)
-	if err != nil {
-		return nil, fmt.Errorf("listing the members of group %s: %w", k.name, err)
-	}
-	if !described.Stable {
-		return nil, nil
 	}
 	self := k.MemberID()
 	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Position) bool {

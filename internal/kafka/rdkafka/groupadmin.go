@@ -47,6 +47,8 @@ type GroupListing struct {
 type GroupDescription struct {
 	Stable bool                    // it has members, and is not rebalancing
 	Owners map[PartitionKey]string // the member ID for each assigned partition
+
+	Rebalancing bool
 }
 
 // NewGroupAdmin starts librdkafka with the properties of a consumer. It does not wait for a broker,
@@ -231,7 +233,9 @@ func parseGroupDescription(result *C.rd_kafka_event_t) (GroupDescription, error)
 		if err := toGoError(C.rd_kafka_ConsumerGroupDescription_error(g)); err != nil {
 			return GroupDescription{}, err
 		}
-		described.Stable = C.rd_kafka_ConsumerGroupDescription_state(g) == C.RD_KAFKA_CONSUMER_GROUP_STATE_STABLE
+		state := C.rd_kafka_ConsumerGroupDescription_state(g)
+		described.Stable = state == C.RD_KAFKA_CONSUMER_GROUP_STATE_STABLE
+		described.Rebalancing = !described.Stable && state != C.RD_KAFKA_CONSUMER_GROUP_STATE_EMPTY && state != C.RD_KAFKA_CONSUMER_GROUP_STATE_DEAD
 		for i := range C.rd_kafka_ConsumerGroupDescription_member_count(g) {
 			member := C.rd_kafka_ConsumerGroupDescription_member(g, i)
 			id := C.GoString(C.rd_kafka_MemberDescription_consumer_id(member))
