@@ -128,7 +128,7 @@ func (c Config) producerProperties(inFlight int64) map[string]string {
 	m := rdkafka.DefaultProperties("kafkasync")
 	// Without linger.ms, a batch's first records would go out in small requests, and a broker's
 	// load grows with the request count. Publish flushes after its last record, so no record waits
-	// the full time.
+	// the full time. 20 ms, or 5 ms without the flush, delays small batches and speeds up none.
 	m["linger.ms"] = "5"
 	// A broker may wait request.timeout.ms for its replicas, so the socket timeout must be longer.
 	m["request.timeout.ms"] = "10000"

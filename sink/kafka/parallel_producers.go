@@ -19,6 +19,7 @@ import (
 //
 // The order within a partition holds, because all of a batch's records for a partition use one
 // producer, and Publish returns only after all producers have their acknowledgements.
+// Keeping several batches in flight instead saves the broker CPU, but costs us more cache misses.
 const (
 	extraProducerCount = 5
 	// minParallelPartitions is the fewest partitions for which a batch is sent through several
@@ -29,6 +30,9 @@ const (
 	maxParallelMessages = 256
 	// extraProducerRetryDelay is the pause after an additional producer has failed to connect.
 	extraProducerRetryDelay = time.Minute
+	// iamConnectPause precedes each additional producer on Amazon MSK. With IAM, its smallest
+	// broker accepts four connections a second (aws/aws-msk-iam-auth#70), and a producer opens two.
+	iamConnectPause = time.Second
 )
 
 // parallelProducers holds the additional producers of a Sink. They open in the background when a
@@ -118,6 +122,13 @@ func (s *Sink) parallelProducersIfConnected(partitions []partitionMessages) *par
 // Each producer then fetches the partition counts of the given topics.
 func (s *Sink) connectParallelProducers(l *parallelProducers, topics []string) error {
 	for len(l.producers) < extraProducerCount {
+		if s.cfg.AWSRegion != "" {
+			select {
+			case <-time.After(iamConnectPause):
+			case <-s.watcherDone:
+				return errClosed
+			}
+		}
 		properties := s.cfg.producerProperties(s.maxInFlightBytes)
 		properties["linger.ms"] = "1" // Flush blocks, so Publish can flush only the main producer
 		p, err := rdkafka.NewProducer(properties)

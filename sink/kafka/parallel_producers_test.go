@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -142,5 +143,17 @@ func TestParallelProducers_ReportStalledPartition(t *testing.T) {
 	f.refused.Store(nil)
 	if err := next(t, done, "Publish"); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestParallelProducers_ConnectOneASecondOnMSK(t *testing.T) {
+	t.Parallel()
+	f := newLaneFixture(t)
+	f.cfg.AWSRegion = "eu-west-1"
+	f.Sink = open(t, f.cfg, kafka.Options{})
+	began := time.Now()
+	eventually(t, "a small batch uses six producers", func() bool { return f.publish(t, f.changes(100)) == 6 })
+	if got := time.Since(began); got < 5*time.Second {
+		t.Errorf("got five more producers after %s, want a second before each", got)
 	}
 }

@@ -86,6 +86,9 @@ func (c ClientSettings) ExplainConnectionError(err error) *kafkasync.Fault {
 		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " closed a connection, because the renewed token names another principal"
 		fault.Fix = "wait: the client reconnects. EKS Pod Identity changes the session name at each renewal; " +
 			"to avoid that, set AWS_PROFILE to a profile that assumes a second role with a fixed role_session_name"
+	case IsAuthFailure(err) && strings.Contains(err.Error(), "Too many connects"): // aws/aws-msk-iam-auth#28
+		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " limits the rate of new connections"
+		fault.Fix = "wait: the client reconnects. If this recurs, set reconnect.backoff.ms to 1000 " + c.PropertiesPlace + ", or use a larger MSK broker type"
 	case IsAuthFailure(err) && usesIAM(c.Properties):
 		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " rejects the credentials"
 		fault.Fix = "allow kafka-cluster:Connect in the IAM policy, use the IAM port in the broker addresses, and check kafka.aws_iam_region"

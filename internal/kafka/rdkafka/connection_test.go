@@ -12,7 +12,8 @@ import (
 func TestFault_SuggestsIAMPolicyChangeOnlyIfAccessIsDenied(t *testing.T) {
 	client := rdkafka.ClientSettings{Brokers: []string{"msk:9098"}, Properties: rdkafka.IAMProperties()}
 	for reason, want := range map[string]string{
-		"Access denied": "kafka-cluster:Connect",
+		"Access denied":          "kafka-cluster:Connect",
+		"[1]: Too many connects": "reconnect.backoff.ms",
 		"Cannot change principals during re-authentication from IAM.a: IAM.b": "role_session_name",
 	} {
 		fault := client.ExplainConnectionError(ck.NewError(ck.ErrAuthentication, "SASL authentication error: "+reason, false))
