@@ -23,7 +23,7 @@ import (
 )
 
 // DefaultRows is the number of rows of the bulk update.
-const DefaultRows = 200_000
+const DefaultRows = 30_000
 
 // MinRows is the smallest table size. It makes the bulk update large enough for the demo to kill
 // the leader halfway through.
