@@ -1,5 +1,5 @@
-# kafkasync: `make` lists the targets. Needs Go, gcc (librdkafka is linked with cgo), and a JDK
-# with Maven for the test servers. Everything else is installed on first use.
+# kafkasync: `make` lists the targets. Needs Go, gcc (librdkafka is linked with cgo), and micromamba
+# for the tests' OpenSearch. Everything else is installed on first use.
 SHELL       := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 CACHE       := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kafkasync
@@ -8,6 +8,8 @@ LINT        := $(CACHE)/bin/golangci-lint-v2.12.2/golangci-lint
 # One cache per checkout: an issue cached by another checkout keeps that checkout's path, and so
 # escapes the path exclusions.
 export GOLANGCI_LINT_CACHE := $(CURDIR)/.cache/golangci-lint
+ZIG_VERSION := 0.17.1
+ZIG         := $(CACHE)/zig-$(ZIG_VERSION)/ziglang/zig
 T           ?= 30s
 MINUTES     ?= 30
 SEED        ?=
@@ -17,6 +19,8 @@ LIMIT       := 15m
 # The tiers of internal/dev/tier that make test runs beside the unit tests.
 TIERS       ?= smoke
 ifndef PACKAGES
+# The tests cannot install micromamba, and would miss it only after minutes of compiling.
+NO_MAMBA    := $(if $(wildcard $(CACHE)/opensearch-*)$(shell command -v micromamba),,yes)
 # These packages start no goroutine, so the race detector can find nothing in them, and makes their
 # parsers ten times slower.
 SEQUENTIAL  := $(if $(RACE),./source/mysql/rows ./source/trace ./config ./source/mysql/ddl ./source/sqltree .)
@@ -39,7 +43,7 @@ export CGO_ENABLED := 1
 # hundreds of commands.
 export GORACE := atexit_sleep_ms=0
 .DEFAULT_GOAL := help
-.PHONY: help all build package try-packages demo page test test-e2e test-others test-all soak chaos chaos-consumers short lint fmt bench servers fuzz versions embeddings
+.PHONY: help all build darwin vulncheck package try-packages demo page test test-e2e test-others test-all soak chaos chaos-consumers short lint fmt bench servers fuzz versions embeddings
 
 help: ## Lists the targets
 	@sed -n 's/^\([a-z-]*\):.*## /  make \1	/p' Makefile | expand -t 24
@@ -49,16 +53,23 @@ all: lint test-all build ## Everything a change has to pass, and the binary
 build: ## bin/kafkasync
 	go build -trimpath -o bin/kafkasync ./cmd/kafkasync
 
+darwin: $(ZIG) ## Compiles the program and the library for macOS, without linking, which needs Apple's SDK; needs pip
+	GOOS=darwin GOARCH=arm64 CC='$(ZIG) cc -target aarch64-macos' go list -export ./cmd/kafkasync ./consumer/...
+
+vulncheck: ## Known vulnerabilities in the Go code that the program and the library call
+	go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./cmd/kafkasync ./consumer/...
+
 package: build ## dist/: a tarball, a .deb and an .rpm for amd64 and arm64; ARCHS=amd64 for one of them
 	deploy/package/build.sh $(ARCHS)
 
 try-packages: ## Unpacks what is in dist/ and runs it, also the packages for other architectures
 	deploy/package/try.sh
 
-demo: build ## The whole system on this machine; a minute or two with Redis, several with OpenSearch
+demo: build ## The whole system on this machine, in a minute or two
 	bin/kafkasync demo
 
 test: ## The unit tests and a smoke test of each real server; TIERS=integration,outage,delivery selects others, RACE=-race adds the race detector
+	$(if $(NO_MAMBA),$(error the tests install OpenSearch with micromamba, which is missing: see https://mamba.readthedocs.io. 'make short' needs no servers))
 	go build $(RACE) -ldflags='-s -w' -o bin/servers ./internal/dev/devstack/servers
 	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) bin/servers -share $(SHARED) $(MAKE) --no-print-directory -k -j 2 test-e2e test-others
 
@@ -121,7 +132,7 @@ embeddings: ## Search by meaning with a real model, llama.cpp and pgvector; also
 bench: ## The comparison benchmarks; results in bench/out; SOURCE=mysql, SOURCE=mariadb; PEER=debezium or PEER=pgsync measures that too
 	go run ./bench -source $(or $(SOURCE),postgres) -peer '$(PEER)'
 
-servers: ## Real Postgres and Kafka on this machine, to play with, until Ctrl-C; SOURCE=mysql, SOURCE=mariadb
+servers: ## Real Postgres, Kafka and Redis on this machine, to play with, until Ctrl-C; SOURCE=mysql, SOURCE=mariadb
 	go build -o bin/servers ./internal/dev/devstack/servers
 	@# Not go run, which leaves its child process running when it is terminated.
 	bin/servers -source $(or $(SOURCE),postgres)
@@ -132,3 +143,6 @@ fuzz: ## Every fuzz target in turn, T=30s each
 
 $(LINT):
 	GOBIN=$(@D) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.12.2
+
+$(ZIG):
+	python3 -m pip install --quiet --only-binary :all: --target $(dir $(@D)) ziglang==$(ZIG_VERSION)

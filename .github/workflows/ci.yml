@@ -28,3 +28,15 @@ jobs:
     with:
       arguments: ${{ matrix.arguments }}
       minutes: 60
+
+  # The test servers are Debian's, so this job runs only tests that need none.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@v6
+        with: {go-version: "1.26", check-latest: true}
+      - run: make build && bin/kafkasync version
+      - run: go test -short ./config ./consumer/consumertest ./internal/kafka/embedded ./internal/kafka/group ./internal/control/node

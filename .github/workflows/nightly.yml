@@ -23,6 +23,7 @@ jobs:
           - versions
           - embeddings
           - fuzz
+          - vulncheck
     uses: ./.github/workflows/make.yml
     with:
       arguments: ${{ matrix.arguments }}

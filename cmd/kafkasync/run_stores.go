@@ -78,7 +78,11 @@ func (c *storesSupervisor) runChildRetryingOnSIGHUP(ctx context.Context, program
 func (c *storesSupervisor) runChildForwardingReloads(ctx context.Context, program string) error {
 	cmd := exec.CommandContext(ctx, program, append([]string{"stores", "--supervised"}, c.args...)...)
 	cmd.Stdout, cmd.Stderr = c.stderr, c.stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	release, err := attachParentPipe(cmd)
+	if err != nil {
+		return err
+	}
+	defer release()
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	if c.drains {
 		stdin, err := cmd.StdinPipe()

@@ -44,6 +44,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	hangups, release := catchSIGHUP()
 	defer release()
 	if supervised {
+		exitWithParent()
 		ctx, stop := newContextForChildProcess(cmd.Context(), os.Stdin)
 		defer stop()
 		cmd.SetContext(ctx)

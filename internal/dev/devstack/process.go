@@ -29,7 +29,7 @@ type Process struct {
 }
 
 // StartProcess starts a command, with its output in the file log. Unless cmd.SysProcAttr is set,
-// the kernel kills the child when the current process dies, even by SIGKILL.
+// Linux kills the child when the current process dies, even by SIGKILL.
 func StartProcess(name string, cmd *exec.Cmd, log string) (*Process, error) {
 	file, err := os.Create(log)
 	if err != nil {
@@ -37,7 +37,7 @@ func StartProcess(name string, cmd *exec.Cmd, log string) (*Process, error) {
 	}
 	cmd.Stdout, cmd.Stderr = file, file
 	if cmd.SysProcAttr == nil {
-		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		cmd.SysProcAttr = killedWithParent()
 	}
 	err = cmd.Start()
 	if closed := file.Close(); err == nil {
