@@ -18,6 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
+const lastRelease = "09dd229d"
+
 // touchesRelease is the last release whose stores need touches, and touchRules are the rules that
 // it needs for storeQuery.
 const (
@@ -191,7 +193,13 @@ func TestUpgrade_StoresMatchQueryAcrossRollingUpgrade(t *testing.T) {
 func TestUpgrade_NeedsNoReindex(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
-	old, w := release(t, "445db8a8"), newStoreCluster(t, newPostgresDB(t))
+	for _, commit := range []string{"445db8a8", lastRelease} {
+		t.Run(commit, func(t *testing.T) { upgradesWithoutReindex(t, release(t, commit)) })
+	}
+}
+
+func upgradesWithoutReindex(t *testing.T, old string) {
+	w := newStoreCluster(t, newPostgresDB(t))
 	program := w.sites["a"].binary
 	for _, s := range w.sites {
 		s.binary = old
