@@ -13,6 +13,7 @@ import (
 type database struct {
 	name   string // as it is printed
 	addr   string
+	url    string
 	source string // the pipeline's source in the config file
 	match  string // the table pattern in the config file
 	shell  string // the command that opens a client
@@ -65,7 +66,7 @@ func startPostgres(ctx context.Context) (*database, error) {
 		return nil, errors.Join(err, pg.Close())
 	}
 	return &database{
-		name: "Postgres", addr: pg.Addr(), source: "postgres:\n        url: " + pg.URL("shop"), match: "public.*",
+		name: "Postgres", addr: pg.Addr(), url: pg.URL("shop"), source: "postgres:\n        url: " + pg.URL("shop"), match: "public.*",
 		shell: "psql " + pg.URL("shop"), run: "-c", close: pg.Close,
 	}, nil
 }
@@ -93,7 +94,7 @@ func newMySQLStarter(name string, start func(context.Context, devstack.MySQLConf
 			return nil, errors.Join(err, m.Close())
 		}
 		return &database{
-			name: name, addr: m.Addr(), source: m.Flavour() + ":\n        url: " + m.URL(""), match: "shop.*",
+			name: name, addr: m.Addr(), url: m.URL(""), source: m.Flavour() + ":\n        url: " + m.URL(""), match: "shop.*",
 			shell: strings.Join(shell, " "), run: "-e", close: m.Close,
 		}, nil
 	}

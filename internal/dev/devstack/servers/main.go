@@ -1,8 +1,8 @@
-// Program servers runs a real Postgres, MySQL or MariaDB and a real Kafka on this machine, to
+// Program servers runs a real Postgres, MySQL or MariaDB, Kafka and Redis on this machine, to
 // try kafkasync with, until Ctrl-C: `make servers`.
 //
-// It writes a kafkasync.yaml for them, and prints commands to try. It overwrites only
-// files that it has written itself, and leaves no data behind.
+// It writes a kafkasync.yaml and a servers.env for them, and prints commands to try. It overwrites
+// only files that it has written itself, and leaves no data behind.
 //
 // With -share, it instead runs the test command of `make test`, and starts the servers that the
 // test processes share.
@@ -35,7 +35,7 @@ func main() {
 }
 
 // run starts the servers and stops them when ctx ends.
-func run(ctx context.Context, args []string, out io.Writer) (err error) {
+func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("servers", flag.ContinueOnError)
 	dir := flags.String("dir", ".", "write kafkasync.yaml into this `folder`")
 	source := flags.String("source", "postgres", "start this kind of `database`: postgres, mysql or mariadb")
@@ -54,16 +54,21 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	file := filepath.Join(*dir, "kafkasync.yaml")
-	if err := checkOverwritable(file); err != nil {
+	return serve(ctx, kind, *dir, out)
+}
+
+// serve runs the servers until ctx ends, and writes their addresses to files in dir.
+func serve(ctx context.Context, kind kind, dir string, out io.Writer) (err error) {
+	file, env := filepath.Join(dir, "kafkasync.yaml"), filepath.Join(dir, "servers.env")
+	if err := errors.Join(checkOverwritable(file), checkOverwritable(env)); err != nil {
 		return err // fail before anything is started
 	}
 	say := printer{out: out}
-	err = devstack.Install(ctx, out, kind.component, devstack.ComponentKafka, devstack.ComponentKcat)
+	err = devstack.Install(ctx, out, kind.component, devstack.ComponentKafka, devstack.ComponentRedis, devstack.ComponentKcat)
 	if err != nil {
 		return err
 	}
-	say.printLine("starting %s and Kafka ...", kind.name)
+	say.printLine("starting %s, Kafka and Redis ...", kind.name)
 	db, err := kind.start(ctx)
 	if err != nil {
 		return err
@@ -74,6 +79,11 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, kafka.Close()) }()
+	redis, err := devstack.StartRedis(ctx, devstack.RedisConfig{})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, redis.Close()) }()
 	listen, err := findFreeHTTPAddress(ctx)
 	if err != nil {
 		return err
@@ -81,11 +91,15 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if err := writeConfig(file, listen, db, kafka); err != nil {
 		return err
 	}
-	say.printWelcome(file, listen, db, kafka)
+	exports := fmt.Sprintf("export DATABASE_URL='%s' BROKERS='%s' REDIS_URL='%s' LISTEN='%s'\n", db.url, kafka.Brokers(), redis.URL(), listen)
+	if err := os.WriteFile(env, []byte(mark+exports), 0o600); err != nil {
+		return fmt.Errorf("writing the addresses: %w", err)
+	}
+	say.printWelcome(file, listen, db, kafka, redis)
 	if say.err == nil {
 		<-ctx.Done()
 	}
-	say.printLine("\nstopping %s and Kafka; their data goes with them, %s stays", kind.name, file)
+	say.printLine("\nstopping %s, Kafka and Redis; their data goes with them, %s stays", kind.name, file)
 	return say.err
 }
 
@@ -102,7 +116,7 @@ func (p *printer) printLine(format string, args ...any) {
 }
 
 // printWelcome prints the addresses of the servers and commands to try.
-func (p *printer) printWelcome(file, listen string, db *database, kafka *devstack.Kafka) {
+func (p *printer) printWelcome(file, listen string, db *database, kafka *devstack.Kafka, redis *devstack.Redis) {
 	option := ""
 	if file != "kafkasync.yaml" {
 		option = " -c " + file
@@ -110,7 +124,8 @@ func (p *printer) printWelcome(file, listen string, db *database, kafka *devstac
 	p.printLine("")
 	p.printLine("  %-14s %s   database shop, table products", db.name, db.addr)
 	p.printLine("  Kafka          %s", kafka.Brokers())
-	p.printLine("  configuration  %s", file)
+	p.printLine("  Redis          %s", redis.Addr())
+	p.printLine("  configuration  %s; servers.env beside it exports the addresses", file)
 	p.printLine("")
 	p.printLine("Build, then run a node:")
 	p.printLine("  make build")
@@ -126,5 +141,5 @@ func (p *printer) printWelcome(file, listen string, db *database, kafka *devstac
 	p.printLine("  bin/kafkasync consume products --from-beginning%s", option)
 	p.printLine("  kcat -b %s -C -t products -f '%%k %%s %%h\\n'", kafka.Brokers())
 	p.printLine("")
-	p.printLine("Ctrl-C stops both.")
+	p.printLine("Ctrl-C stops the servers.")
 }
