@@ -85,7 +85,7 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 	}
 	if os.Getenv("GOGC") == "" {
 		// The live heap is small and stable, so running the garbage collector twice as often costs
-		// little, and saves 8 MB.
+		// little, and saves 8 MB. GOGC=20 saves only 4 to 8 MB.
 		debug.SetGCPercent(50)
 	}
 	p := &nodeProcess{cfg: cfg, log: log, hangups: hangups, file: r.file}
