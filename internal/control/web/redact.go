@@ -2,6 +2,7 @@ package web
 
 import (
 	"net/http"
+	"regexp"
 	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
@@ -9,6 +10,10 @@ import (
 
 // hiddenReason replaces the reason for a rejection, which often quotes a field's value.
 const hiddenReason = "the reason needs a token, because it can quote row data; 'kafkasync store list' shows it"
+
+// quotedResponse matches the body that an error quotes from an HTTP target or an embedding provider,
+// either of which may echo a document. Store processes send their errors as text.
+var quotedResponse = regexp.MustCompile(`(?s)((?:responds with|status) \d{3}[^:]*|unexpected body): .*`)
 
 // hasReadAccess reports whether a request carries http.read_token or http.token.
 func (h *handlers) hasReadAccess(r *http.Request) bool {
@@ -27,6 +32,10 @@ func (h *handlers) statusFor(r *http.Request) api.Status {
 	status.Stores = slices.Clone(status.Stores)
 	for i := range status.Stores {
 		s := &status.Stores[i]
+		if fault := s.AsFault(); quotedResponse.MatchString(fault.What) {
+			fault.What = quotedResponse.ReplaceAllString(fault.What, "$1")
+			s.LastError = api.LastErrorOf(&fault)
+		}
 		s.Refused = slices.Clone(s.Refused)
 		for j := range s.Refused {
 			s.Refused[j].Why = hiddenReason
