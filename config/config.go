@@ -84,6 +84,8 @@ type Pipeline struct {
 	// BackgroundShare limits background reconciliation (comparing documents with the database) to
 	// this fraction of the time, for all stores of the pipeline. Zero turns it off.
 	BackgroundShare float64
+	// RepeatShare is the fraction of one connection's time for rows that keep changing.
+	RepeatShare float64
 	// ByHand is set by "recover: manual": after losing WAL or binlog, the pipeline waits for an
 	// operator to run `kafkasync recover`.
 	ByHand bool

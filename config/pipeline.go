@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -33,7 +34,7 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 	routes := &allPipelineRules{delays: map[string]bool{}}
 	_, hasStores := o.get("stores")
 	for _, entry := range entries {
-		p := r.readMapping(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share", "recover", "tables")
+		p := r.readMapping(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share", "repeat_share", "recover", "tables")
 		name := r.readPipelineName(p, names)
 		var c Pipeline
 		c.Name = name.value
@@ -41,6 +42,7 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 		c.Encoding.BigintAsString = p.readOneOfTwoValues("bigint", "number", "string")
 		c.Encoding.BinaryAsBase64 = p.readOneOfTwoValues("binary", "hex", "base64")
 		c.Backfill, c.BackgroundShare = p.readBackfill(), p.readBackgroundShare()
+		c.RepeatShare = cmp.Or(p.readShare("repeat_share"), 0.05)
 		c.ByHand = p.readOneOfTwoValues("recover", "auto", "manual")
 		c.Encoding.MySQL = c.MySQL.Flavour != ""
 		const fix = "list the tables to capture, such as - match: public.*"

@@ -29,7 +29,7 @@ func redactionClassOf(key string) redactionClass {
 	case "name", "data_dir", "id", "raft", "http", "raft_listen", "http_listen", "cert", "key", "ca",
 		"election_timeout", "listen", "brokers", "create", "partitions", "replication", "slot", "publication", "server_id",
 		"bigint", "binary", "match", "skip", "topic", "delay", "truncate", "tombstones",
-		"pipeline", "table", "backfill", "backfill_rate", "background_share", "recover", "refresh", "publish",
+		"pipeline", "table", "backfill", "backfill_rate", "background_share", "repeat_share", "recover", "refresh", "publish",
 		"format", "subject", "schema_id", "avro_unions", "key_format":
 		return classPlain
 	case "url", "read_url":

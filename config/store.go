@@ -111,7 +111,7 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 		if t, ok := s.readString("query"); ok {
 			one.Query, one.QueryAt = t.value, r.filePositionOf(t)
 		}
-		one.PassShare = s.readReconcileShare()
+		one.PassShare = s.readShare("reconcile_share")
 		r.readStoreTarget(s, &one, c.Embedded)
 		r.readEmbeddingConfigs(s, &one)
 		destinations = append(destinations, one.Target.Destination())
@@ -123,11 +123,11 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 	}
 }
 
-func (o *yamlMapping) readReconcileShare() float64 {
-	t, ok := o.readString("reconcile_share")
+func (o *yamlMapping) readShare(key string) float64 {
+	t, ok := o.readString(key)
 	share := parsePercentage(t.value)
 	if ok && share == 0 {
-		o.reportInvalidValue("reconcile_share", t, "write a percentage from 0.1% to 100%, such as 5%")
+		o.reportInvalidValue(key, t, "write a percentage from 0.1% to 100%, such as 5%")
 	}
 	return share
 }

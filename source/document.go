@@ -87,7 +87,7 @@ type KeyCodec interface {
 	ParseKey(b *Batch, key string, kinds []Kind) ([]Value, error)
 }
 
-// Loader loads documents. All readers that it creates share two database connections.
+// Loader loads documents. All readers that it creates share three database connections.
 type Loader interface {
 	// NewDocumentReader returns an object that reads the documents of a query. It does not connect.
 	NewDocumentReader(q Query) Documents
@@ -124,6 +124,12 @@ type Documents interface {
 	// Pass an empty cursor for the first page, and the returned cursor for each following page. The
 	// returned cursor is empty after the last page.
 	Keys(ctx context.Context, cursor string, limit int) (keys []string, nextCursor string, err error)
+}
+
+// CostEstimator is an optional interface of Documents.
+type CostEstimator interface {
+	// DocumentCost returns the database time that one of many documents takes to load; 0 if unknown.
+	DocumentCost() time.Duration
 }
 
 // Replicated is an optional interface of Documents, for loading documents from a read replica

@@ -85,9 +85,13 @@ func ColumnsReadByStores(s Selector, table string, columns []string) []string {
 
 // AppendColumnsReadByStores extends wanted with the columns that the queries of stores read. It
 // considers only the columns in logged, which are those in the WAL or binlog. optional is the
-// number of columns appended.
-func AppendColumnsReadByStores(s Selector, table string, wanted, logged []string) (all []string, optional int) {
-	added := withoutNames(ColumnsReadByStores(s, table, logged), wanted)
+// number of columns appended. If stores read any, the columns for Table.Identity are appended too.
+func AppendColumnsReadByStores(s Selector, table string, wanted, logged []string, identity ...string) (all []string, optional int) {
+	read := ColumnsReadByStores(s, table, logged)
+	if len(read) > 0 {
+		read = slices.Concat(read, withoutNames(identity, read))
+	}
+	added := withoutNames(read, wanted)
 	return append(slices.Clip(wanted), added...), len(added)
 }
 

@@ -35,6 +35,9 @@ type Table struct {
 	// OldUnknown names the columns that stores read and whose old values are not in the WAL or
 	// binlog. Ignore what Change.Old holds for these columns.
 	OldUnknown []string
+	// Identity names columns that are unique among all rows, and whose old values are logged if
+	// they change. It is set only together with OldUnknown, and only if there are such columns.
+	Identity []string
 	// Lossy names the columns whose decoded values may differ from the values in the database.
 	Lossy []string
 }

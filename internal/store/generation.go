@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // generation keeps one generation of a store up to date in this process: it runs the initial load
@@ -135,6 +136,9 @@ func (gen *generation) requestReindex(ctx context.Context, why string) error {
 // the error that blocks its Kafka consumer, if any.
 func (gen *generation) progress() (record.Progress, error) {
 	p := record.Progress{Documents: gen.documentCount.Load(), Checked: gen.checked.Load(), PendingVectors: gen.vectors.pendingVectors.Load()}
+	if estimator, ok := gen.loader.documents.(source.CostEstimator); ok {
+		p.DocumentCost = estimator.DocumentCost()
+	}
 	c := gen.handler.consumer.Load()
 	if c == nil {
 		return p, nil
@@ -144,9 +148,10 @@ func (gen *generation) progress() (record.Progress, error) {
 	for _, one := range status.Partitions {
 		err = cmp.Or(err, one.Failing)
 	}
-	gen.handler.inFlight.Range(func(partition, since any) bool {
+	gen.handler.inFlight.Range(func(partition, message any) bool {
 		if slices.ContainsFunc(status.Partitions, func(one consumer.PartitionStatus) bool { return one.Partition == partition }) {
-			p.Behind = max(p.Behind, time.Since(since.(time.Time)))
+			m := message.(unfinished)
+			p.Behind, p.Unfinished = max(p.Behind, time.Since(m.since)), min(cmp.Or(p.Unfinished, m.seq), m.seq)
 		} else {
 			gen.handler.inFlight.Delete(partition) // reassigned to another process
 		}

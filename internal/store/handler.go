@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
@@ -18,19 +19,27 @@ type handler struct {
 	gen      *generation
 	group    consumer.Config
 	consumer atomic.Pointer[consumer.Consumer] // nil while not consuming
-	// inFlight maps each partition to the publish time of its oldest unfinished message.
+	// inFlight maps each partition to its oldest unfinished message.
 	inFlight sync.Map
 	// truncating lets only one TRUNCATE message be applied at a time. Every partition delivers a
 	// copy of the message, and only the first copy has many documents to delete.
 	truncating sync.Mutex
 	smallTxns  smallTxnQueues
+	recent     recentDocuments
+	repeats    pacer // holds the debt of collectRepeats
+}
+
+// unfinished is a message that is being handled. A delay message counts from when it was due.
+type unfinished struct {
+	since time.Time
+	seq   int64
 }
 
 // Handle implements consumer.Handler. The row's current state, not the message's operation, decides
 // whether a document is written or deleted.
 func (h *handler) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	partition := batch[0].Partition
-	h.inFlight.Store(partition, batch[0].Committed.Add(batch[0].Delayed))
+	h.inFlight.Store(partition, unfinished{batch[0].Committed.Add(batch[0].Delayed), batch[0].Seq + batch[0].Delayed.Microseconds()})
 	if err := h.applyBatch(ctx, batch); err != nil {
 		return cmp.Or(h.gen.reindexOnDataLoss(ctx, err), err) // the batch is retried either way
 	}
@@ -130,6 +139,7 @@ func (h *handler) loadAndWriteBatch(ctx context.Context, batch []kafkasync.Messa
 	if len(docs) == 0 {
 		return nil
 	}
+	charge := h.collectRepeats(ctx, batch, docs)
 	var express chan struct{}
 	// A reindex or other partitions' backlog can occupy all writer slots, so a small batch may also
 	// use the slot reserved for small transactions.
@@ -143,7 +153,12 @@ func (h *handler) loadAndWriteBatch(ctx context.Context, batch []kafkasync.Messa
 	}
 	defer h.startPrioritizingSmallTxns(ctx, batch, docs)()
 	defer release()
-	return h.gen.writeHoldingSemaphore(ctx, docs)
+	began := time.Now()
+	return h.gen.loader.loadHoldingSemaphore(ctx, docs, func(loaded []Document, rejected map[string]error) error {
+		charge(time.Since(began))
+		defer func() { began = time.Now() }()
+		return h.gen.writeLoadedDocuments(ctx, loaded, rejected)
+	})
 }
 
 // acquireEitherSemaphore takes a token from whichever semaphore has one first. others may be nil.

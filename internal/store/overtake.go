@@ -19,7 +19,7 @@ const (
 	// edit does not wait behind a bulk update. Only the first smallTxnMessages messages of each
 	// transaction in a partition get this priority. Each partition queues at most
 	// maxQueuedSmallTxnMessages such messages.
-	smallTxnMessages, maxQueuedSmallTxnMessages = 10, 100
+	smallTxnMessages, maxQueuedSmallTxnMessages = 100, 300
 	// tailDuration is how long the store keeps tailing the topic for small transactions after the
 	// consumer was last seen to lag, that is, after the last large batch.
 	tailDuration = 10 * time.Second
@@ -168,13 +168,18 @@ func (h *handler) startPrioritizingSmallTxns(ctx context.Context, batch []kafkas
 	if !behind || !h.gen.isReadByApplications() {
 		return func() {}
 	}
+	return h.startOvertaking(ctx, batch, beingWritten, isBacklog(batch))
+}
+
+// startOvertaking is startPrioritizingSmallTxns for any batch. lags keeps the topic's end tailed.
+func (h *handler) startOvertaking(ctx context.Context, batch []kafkasync.Message, beingWritten []Document, lags bool) (stop func()) {
 	var writer sync.WaitGroup
 	// Canceling this context ends the goroutine's wait for the semaphore or for new messages. It
 	// does not interrupt a write, which uses the parent context.
 	running, cancel := context.WithCancel(ctx)
 	writer.Go(func() {
 		for running.Err() == nil {
-			if isBacklog(batch) && h.smallTxns.markLagging() {
+			if lags && h.smallTxns.markLagging() {
 				h.gen.store.wakeTasks.Broadcast() // starts tailSmallTxnsWhileLagging
 			}
 			release, err := acquireEitherSemaphore(running, h.gen.store.smallTxnWriter, nil)

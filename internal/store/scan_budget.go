@@ -16,6 +16,7 @@ type Budgets struct {
 	background *timeBudget // nil if background passes are off
 	waits      *pacer      // for the passes that 'store wait' needs
 	repairs    *pacer      // nil if their rate is not limited
+	repeats    *timeBudget // see SetRepeatShare; may be nil
 }
 
 // NewBudgets returns the limits on reconciliation that all stores of a pipeline share.

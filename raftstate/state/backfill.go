@@ -27,10 +27,13 @@ const (
 	// the joined tables from the stores' saved state. An older leader also captures only the tables
 	// that the config file lists, so it would wait for the operator to add the joined tables.
 	DependenciesSince = 3
+	// DeferredRowsSince is the lowest feature level (see Level) at which a leader looks up the
+	// deferred rows that another node has saved.
+	DeferredRowsSince = 4
 	// Level is this release's feature level, which says which Raft commands it supports. An unknown
 	// command halts a node, so a command is proposed only if every member has the required level. A
 	// release that predates feature levels has level 0.
-	Level = DependenciesSince
+	Level = DeferredRowsSince
 )
 
 // SaveBackfill is the Raft command that creates, updates or deletes one backfill, and atomically

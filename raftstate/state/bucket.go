@@ -90,6 +90,9 @@ func StoreRecordsBucket() Bucket[string] { return newStringBucket("stores/") }
 // permissions to take over another installation's index, which `kafkasync store adopt` grants.
 func OwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
 
+// DeferredRowsBucket holds the deferred rows of each pipeline, in the format of package dependency.
+func DeferredRowsBucket() Bucket[string] { return newStringBucket("deferred/") }
+
 func newStringBucket(prefix string) Bucket[string] {
 	return Bucket[string]{
 		prefix: prefix,
@@ -103,10 +106,12 @@ func newStringBucket(prefix string) Bucket[string] {
 	}
 }
 
-// CommandsToDeletePipeline returns the Raft commands that delete a pipeline's pause time, its
-// acknowledged Kafka offsets, and the times at which its slot exceeded the WAL retention limit.
+// CommandsToDeletePipeline returns the Raft commands that delete a pipeline from all buckets.
 func CommandsToDeletePipeline(pipeline string) []SetDelayRules {
-	return []SetDelayRules{PauseTimesBucket().BuildPutCommand(pipeline, time.Time{}), TopicOffsetsBucket().BuildPutCommand(pipeline, nil), SlotOverflowsBucket().BuildPutCommand(pipeline, nil)}
+	return []SetDelayRules{
+		PauseTimesBucket().BuildPutCommand(pipeline, time.Time{}), TopicOffsetsBucket().BuildPutCommand(pipeline, nil),
+		SlotOverflowsBucket().BuildPutCommand(pipeline, nil), DeferredRowsBucket().BuildPutCommand(pipeline, ""),
+	}
 }
 
 // newSliceBucket returns a Bucket whose values are slices. To stay readable by older releases, a

@@ -92,6 +92,7 @@ type documents[C Conn] struct {
 
 	query    source.Query
 	maxBatch atomic.Int64 // keys per statement; less than maxKeys after a timeout
+	cost     costSamples
 	// checkCaughtUp fails unless a connection's read replica has caught up with the primary. It is
 	// nil on the primary.
 	checkCaughtUp func(context.Context, C) error
@@ -200,7 +201,11 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 func (l *load[C]) loadKeysOrBisect(ctx context.Context, start, end int) error {
 	var failed *RowError
 	err := l.withPrioritizedConn(ctx, end-start, func(ctx context.Context, k *pooledConn[C]) error {
+		began := time.Now()
 		err := l.runStatement(ctx, k, start, end)
+		if err == nil {
+			l.cost.add(end-start, time.Since(began))
+		}
 		if !errors.As(err, &failed) {
 			return err
 		}

@@ -24,11 +24,9 @@ const (
 	Timeout = 5 * time.Second
 	// responseTimeout limits each use of a connection, in case the server stops responding.
 	responseTimeout = 3 * Timeout
-	// maxConns is the maximum number of connections that a Loader opens.
-	maxConns = 2
-	// maxSmallKeys is the largest number of keys in a small statement. Small statements get a
-	// connection ahead of large ones, such as those of a reindex or a bulk change.
-	maxSmallKeys = 100
+	// maxConns is the maximum number of connections that a Loader opens. One of them never runs a
+	// bulk statement, such as those of a reindex or a bulk change.
+	maxConns = 3
 )
 
 // Conn is a read-only connection. It is used by one goroutine at a time, and closed after an error.
@@ -85,7 +83,7 @@ type pooledConn[C Conn] struct {
 
 // New returns a loader without connecting. checkpoint returns the pipeline's committed position.
 func New[C Conn](db Database[C], checkpoint func() source.Position) *Loader[C] {
-	l := &Loader[C]{db: db, checkpoint: checkpoint, slots: make(chan struct{}, maxConns), bulkSlots: make(chan struct{}, maxConns)}
+	l := &Loader[C]{db: db, checkpoint: checkpoint, slots: make(chan struct{}, maxConns), bulkSlots: make(chan struct{}, maxConns-1)}
 	if db.Replica != nil {
 		l.replica = newReplicaLoader(db)
 	}
@@ -120,11 +118,9 @@ var (
 	errServerChanged = errors.New("the pipeline has switched to a different database server")
 )
 
-// withPrioritizedConn is like withPooledConn, but gives priority to a statement with few
-// keys. Large statements wait in a queue of their own before they wait for a connection, so a small
-// statement gets the next free connection.
-func (l *Loader[C]) withPrioritizedConn(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
-	if keyCount > maxSmallKeys {
+// withPrioritizedConn is like withPooledConn, but a bulk statement leaves one connection free.
+func (l *Loader[C]) withPrioritizedConn(ctx context.Context, bulk bool, do func(context.Context, *pooledConn[C]) error) error {
+	if bulk {
 		select {
 		case l.bulkSlots <- struct{}{}:
 			defer func() { <-l.bulkSlots }()

@@ -120,8 +120,8 @@ func TestLoad_SmallQueriesRunBeforeLargeOnes(t *testing.T) {
 		}
 		synctest.Wait()
 		began := time.Now()
-		if _, _, err := count(t.Context(), d, 1); err != nil || time.Since(began) != (maxKeys+1)*each {
-			t.Errorf("got %v after %s, want a wait for one large statement", err, time.Since(began))
+		if _, _, err := count(t.Context(), d, 1); err != nil || time.Since(began) != each {
+			t.Errorf("got %v after %s, want no wait", err, time.Since(began))
 		}
 	})
 }
@@ -136,7 +136,7 @@ func TestLoad_FailsAfterConsecutiveTimeouts(t *testing.T) {
 	})
 }
 
-func TestLoad_TimesOutOnUnresponsiveServerAndOpensAtMostTwoConnections(t *testing.T) {
+func TestLoad_TimesOutOnUnresponsiveServerAndOpensAtMostThreeConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeDatabase{run: func(ctx context.Context, _ []Key) error { <-ctx.Done(); return errors.New("closed") }}
 		l := s.loader(t)
@@ -148,8 +148,8 @@ func TestLoad_TimesOutOnUnresponsiveServerAndOpensAtMostTwoConnections(t *testin
 				}
 			})
 		}
-		if synctest.Wait(); s.open.Load() != 2 {
-			t.Errorf("got %d connections, want 2", s.open.Load())
+		if synctest.Wait(); s.open.Load() != 3 {
+			t.Errorf("got %d connections, want 3", s.open.Load())
 		}
 		if all.Wait(); s.open.Load() != 0 {
 			t.Errorf("got %d connections that are still open, want none", s.open.Load())

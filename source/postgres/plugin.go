@@ -62,7 +62,11 @@ func (s *Source) typesOfWantedColumns(t *table) []uint32 {
 	if err != nil {
 		return nil
 	}
-	wanted, _ = source.AppendColumnsReadByStores(s.selector, t.Name, wanted, attributeNames(t.Columns))
+	var identity []string
+	if x := t.replicaIdentityIndex(); x != nil {
+		identity = x.Columns
+	}
+	wanted, _ = source.AppendColumnsReadByStores(s.selector, t.Name, wanted, attributeNames(t.Columns), identity...)
 	var oids []uint32
 	for _, a := range t.Columns {
 		if slices.Contains(wanted, a.Name) {

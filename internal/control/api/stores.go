@@ -73,6 +73,17 @@ type StoreTable struct {
 	// DelaySeconds bounds the staleness: every change to the table that is more than this many
 	// seconds old has reached the documents. Absent if unknown.
 	DelaySeconds *float64 `json:"delay_seconds,omitempty"`
+	// Updates counts the documents that the table's changes have sent to the store, since the
+	// leader's process started.
+	Updates  uint64        `json:"updates,omitempty"`
+	Deferred *DeferredRows `json:"deferred,omitempty"`
+}
+
+// DeferredRows describes the changed rows of a table whose documents are updated later.
+type DeferredRows struct {
+	Rows         int     `json:"rows"`
+	Column       string  `json:"column,omitempty"` // one that has changed; absent if unknown
+	StaleSeconds float64 `json:"stale_seconds"`    // the age of the oldest change
 }
 
 // NameWithMaxLag returns the table's name for display, with the longest time that a change takes to

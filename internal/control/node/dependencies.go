@@ -5,19 +5,23 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // newDependencyTracker returns a pipeline's dependency tracker, which maps each changed row to the
 // store documents that depend on that row.
-func (n *Node) newDependencyTracker(name string, router *route.Router, db database.Source, log *slog.Logger) *dependency.Tracker {
+func (n *Node) newDependencyTracker(p config.Pipeline, router *route.Router, db database.Source, log *slog.Logger) *dependency.Tracker {
+	state := storeStateOfPipeline{n, p.Name}
 	return dependency.New(dependency.Config{
-		Cluster: n.cfg.Name, Router: router, Records: storeStateOfPipeline{n, name}, Database: db, Logger: log,
-		Targets: func() []string { return n.stores.TablesWrittenByStores(name) },
+		Cluster: n.cfg.Name, Router: router, Records: state, Deferred: state, RepeatShare: p.RepeatShare, Database: db, Logger: log,
+		Targets: func() []string { return n.stores.TablesWrittenByStores(p.Name) },
 	})
 }
 
@@ -44,6 +48,22 @@ func (r storeStateOfPipeline) Changed() <-chan struct{} { return r.node.stores.S
 
 func (r storeStateOfPipeline) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, after source.Commit) error {
 	return r.node.stores.RequestReconciliation(ctx, gen, why, after)
+}
+
+func (r storeStateOfPipeline) StoreLoad(gen *dependency.Generation) dependency.StoreLoad {
+	return r.node.stores.StoreLoad(gen)
+}
+
+func (r storeStateOfPipeline) CanDefer(ctx context.Context) bool {
+	raft := r.node.raft
+	replies := cluster.PollNodes[cluster.SelfReport](ctx, raft, cluster.OtherNodeIDs(raft.Status()), cluster.AskSelfReport, nil)
+	return cluster.OutdatedNodesFault(raftstate.DeferredRowsSince, "deferred rows", replies) == nil
+}
+
+func (r storeStateOfPipeline) DeferredRows() string { return r.node.raft.DeferredRows(r.pipeline) }
+
+func (r storeStateOfPipeline) SaveDeferredRows(ctx context.Context, encoded string) error {
+	return r.node.raft.SaveDeferredRows(ctx, r.pipeline, encoded)
 }
 
 // newTableMatcher returns a function that reports whether this node's config covers a captured

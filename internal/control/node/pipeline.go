@@ -50,7 +50,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	var pipe *pipeline.Pipeline
 	writers := &sharedTopicCheck{cfg: n.cfg, check: n.deps.CheckWriters, log: log}
 	outlet := &atomic.Pointer[pipeline.BackfillPublisher]{}
-	tracker := n.newDependencyTracker(p.Name, router, source, log)
+	tracker := n.newDependencyTracker(p, router, source, log)
 	for _, one := range append(router.DelayRules(), route.DelayRuleForStoreTables(n.cfg.Name)) {
 		n.delayRules = append(n.delayRules, raftstate.DelayRule(one))
 	}

@@ -240,3 +240,12 @@ func pageOf(ids []string, after string, limit int) (page []string, next string) 
 	}
 	return ids, ""
 }
+
+// idleFinder is the finder of a database whose queries need no lookups.
+type idleFinder struct{ source.Finder }
+
+func (idleFinder) Close(context.Context) {}
+
+func (*simDatabase) NewAffectedDocumentFinder(func() source.Position) source.Finder {
+	return idleFinder{}
+}

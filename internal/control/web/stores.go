@@ -29,6 +29,7 @@ type StoreMetrics struct {
 	stores func() []api.Store
 
 	waiting, filling, processes, documents, behind, refused, differences *prometheus.Desc
+	updates, deferred, deferredAge                                       *prometheus.Desc
 	drift, drifting, passAge                                             *prometheus.Desc
 	tokens, embedded, cut, reused, pending                               *prometheus.Desc
 }
@@ -38,7 +39,14 @@ func NewStoreMetrics(stores func() []api.Store) *StoreMetrics {
 	desc := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc("kafkasync_store_"+name, help, []string{"store"}, nil)
 	}
+	byTable := func(name, help string) *prometheus.Desc {
+		return prometheus.NewDesc("kafkasync_store_"+name, help, []string{"store", "table"}, nil)
+	}
 	return &StoreMetrics{
+		updates:     byTable("updates_total", "Documents that the table's changes have sent to the store."),
+		deferred:    byTable("deferred_rows", "Changed rows of the table whose documents are updated later."),
+		deferredAge: byTable("deferred_seconds", "Age of the oldest change to a deferred row of the table."),
+
 		stores:    stores,
 		waiting:   desc("waiting", "1 if the store is waiting for its target, the database, a store process or an operator, otherwise 0."),
 		filling:   desc("filling", "1 during the store's initial load or a reindex, otherwise 0."),
@@ -63,7 +71,7 @@ func NewStoreMetrics(stores func() []api.Store) *StoreMetrics {
 func (m *StoreMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		m.waiting, m.filling, m.processes, m.documents, m.behind, m.refused, m.differences, m.drift, m.drifting, m.passAge,
-		m.tokens, m.embedded, m.cut, m.reused, m.pending,
+		m.tokens, m.embedded, m.cut, m.reused, m.pending, m.updates, m.deferred, m.deferredAge,
 	} {
 		ch <- d
 	}
@@ -81,6 +89,12 @@ func (m *StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 		}
 		drift, passes := cmp.Or(s.Drift, &api.Drift{}), cmp.Or(s.Reconciliation, &api.Reconciliation{AgeSeconds: -1})
 		sendMetric(ch, m.drift, prometheus.CounterValue, float64(drift.Documents), s.Name)
+		for _, t := range s.Tables {
+			deferred := cmp.Or(t.Deferred, &api.DeferredRows{})
+			sendMetric(ch, m.updates, prometheus.CounterValue, float64(t.Updates), s.Name, t.Name)
+			sendMetric(ch, m.deferred, prometheus.GaugeValue, float64(deferred.Rows), s.Name, t.Name)
+			sendMetric(ch, m.deferredAge, prometheus.GaugeValue, deferred.StaleSeconds, s.Name, t.Name)
+		}
 		if e := s.Embeddings; e != nil {
 			for d, n := range map[*prometheus.Desc]uint64{m.tokens: e.Tokens, m.embedded: e.Embedded, m.cut: e.Cut, m.reused: e.Reused} {
 				sendMetric(ch, d, prometheus.CounterValue, float64(n), s.Name)

@@ -63,6 +63,13 @@ type trackerFixture struct {
 	sends           int // calls of Send
 	sendTakes       time.Duration
 	rejected        string // the consumer whose messages Kafka rejects
+
+	stop      func() // ends the run, and waits for it
+	load      dependency.StoreLoad
+	finds     map[string]int // how many documents a row has, if not one
+	saved     string
+	saveTakes time.Duration
+	oldNodes  bool
 }
 
 func newTrackerFixture(t *testing.T, rules ...route.Rule) *trackerFixture {
@@ -72,13 +79,14 @@ func newTrackerFixture(t *testing.T, rules ...route.Rule) *trackerFixture {
 	}
 	r := &trackerFixture{t: t, router: router}
 	r.generations = []dependency.Generation{{Store: "search", Name: "a", Group: "a", Table: products, Started: true, Trace: shopTrace()}}
-	r.Tracker = dependency.New(dependency.Config{Cluster: "ks", Router: router, Records: r, Database: r, Logger: slog.New(slog.DiscardHandler)})
+	r.Tracker = dependency.New(dependency.Config{Cluster: "ks", Router: router, Records: r, Database: r, Deferred: r, RepeatShare: 0.05, Logger: slog.New(slog.DiscardHandler)})
 	return r
 }
 
 // start begins a run, which ends with the test.
 func (r *trackerFixture) start() {
-	ctx := r.t.Context()
+	ctx, cancel := context.WithCancel(r.t.Context())
+	r.stop = func() { cancel(); <-r.ended }
 	if err := r.SelectTablesToCapture(ctx, r); err != nil {
 		r.t.Fatal(err)
 	}
@@ -86,6 +94,7 @@ func (r *trackerFixture) start() {
 	ended := make(chan error, 1)
 	r.ended = ended
 	go func() { ended <- r.Run(ctx, r) }()
+	synctest.Wait()
 }
 
 // with runs do under the lock of the rig.
@@ -164,7 +173,7 @@ func (r *trackerFixture) Find(ctx context.Context, _ string, _ *source.Lookup, r
 	}
 	var keys [][]source.Value
 	for _, one := range rows {
-		keys = append(keys, row("10"+string(one[0].Bytes)))
+		keys = append(keys, slices.Repeat([][]source.Value{row("10" + string(one[0].Bytes))}, max(1, r.finds[string(one[0].Bytes)]))...)
 	}
 	return found(keys)
 }
@@ -178,7 +187,8 @@ func (r *trackerFixture) Send(ctx context.Context, messages []kafkasync.Message)
 	}
 	r.with(func() {
 		r.sends++
-		for _, m := range messages {
+		for i, m := range messages {
+			messages[i].Seq = time.Now().UnixMicro()
 			r.sent = append(r.sent, string(m.Key)+" for "+m.For)
 		}
 	})
@@ -209,4 +219,19 @@ func (r *trackerFixture) has(what string, list *[]string, want ...string) {
 	if !slices.Equal(*list, want) {
 		r.t.Errorf("got the %s %q, want %q", what, *list, want)
 	}
+}
+
+func (r *trackerFixture) StoreLoad(*dependency.Generation) (load dependency.StoreLoad) {
+	r.with(func() { load = r.load })
+	return load
+}
+
+func (r *trackerFixture) CanDefer(context.Context) bool { return !r.oldNodes }
+func (r *trackerFixture) DeferredRows() string          { return r.saved }
+
+func (r *trackerFixture) SaveDeferredRows(ctx context.Context, encoded string) error {
+	if wait.For(ctx, r.saveTakes) {
+		r.with(func() { r.saved = encoded })
+	}
+	return context.Cause(ctx)
 }

@@ -1,10 +1,10 @@
 package dependency
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -18,7 +18,9 @@ import (
 type trackedGenerations struct {
 	generations     []Generation
 	byGroup         map[string]*trackedGeneration
-	byTable         map[string][]*tableDependency
+	byTable         map[string]*trackedTable
+	byLookup        map[lookupID]*tableDependency
+	memory          *memory
 	builtAt         time.Time
 	rootDefinitions map[string]source.Description // definitions of the generations' root tables, by name
 	// describeFailed is set if the definition of a generation's root table (one document per row)
@@ -26,6 +28,20 @@ type trackedGenerations struct {
 	// each change requests a reconciliation of the whole generation instead.
 	describeFailed bool
 	partial        bool // the pipeline has stopped, or does not capture all that the generations need
+}
+
+// trackedTable is a table that stores read.
+type trackedTable struct {
+	edges  []*tableDependency
+	rootOf []*usage // of the generations that have a document for each row
+	memory tableMemory
+}
+
+func (g *trackedGenerations) table(name string) *trackedTable {
+	if g.byTable[name] == nil {
+		g.byTable[name] = &trackedTable{}
+	}
+	return g.byTable[name]
 }
 
 // trackedGeneration is one generation of a store, live or being built, with the state that is
@@ -36,23 +52,28 @@ type trackedGeneration struct {
 	reconciliationJobs jobGroup
 	// These build the messages for the affected documents. There are two because a builder is not
 	// safe for concurrent use. streamBuilder is for keys found in the changed row, and
-	// workerBuilder for keys that the worker finds with a query. Both are nil if the root table's
+	// workerBuilder for keys that a worker finds with a query. Both are nil if the root table's
 	// definition could not be read.
 	streamBuilder, workerBuilder *route.UpdateMessageBuilder
+	building                     sync.Mutex // guards the use of workerBuilder
 }
 
 // tableDependency says how a change to one table is mapped to the affected documents of one
 // generation.
 type tableDependency struct {
-	table      string
-	reads      source.Reads
-	lookup     *source.Lookup // nil: a change requests a reconciliation of the whole generation
-	index      *trackedGeneration
-	lookupJobs jobGroup
+	table  string
+	reads  source.Reads
+	lookup *source.Lookup // nil: a change requests a reconciliation of the whole generation
+	gen    *trackedGeneration
+	id     lookupID
+	usage  *usage
+	// lookupJobs holds the first change of each row, and repeatJobs the further ones.
+	lookupJobs, repeatJobs jobGroup
 
-	// layout, now and old are used only by the goroutine that publishes the change stream.
+	// These fields are used only by the goroutine that publishes the change stream.
 	layout   columnLayout
 	now, old []source.Value
+	column   string // that the current change has changed; "" if unknown
 }
 
 func (e *tableDependency) joinColumns() []string {
@@ -62,19 +83,19 @@ func (e *tableDependency) joinColumns() []string {
 	return e.lookup.Inputs
 }
 
-// tableDependenciesOf returns the dependencies of a search index on the tables that its SQL query
+// tableDependenciesOf returns the dependencies of a generation on the tables that its SQL query
 // reads. Each dependency says how to find the documents that a changed row affects. The caller must
-// set the field tableDependency.index.
+// set the field tableDependency.gen.
 //
 // A table that cannot be captured is left out. Its changes are found by regularly comparing the
 // whole generation with the query.
-func tableDependenciesOf(rules *route.Router, index *Generation) (all []*tableDependency) {
-	if index.Trace == nil {
+func tableDependenciesOf(rules *route.Router, gen *Generation) (all []*tableDependency) {
+	if gen.Trace == nil {
 		return nil
 	}
-	root, _ := rules.Rule(index.Table)
-	for i := range index.Trace.Tables {
-		d := &index.Trace.Tables[i]
+	root, _ := rules.Rule(gen.Table)
+	for i := range gen.Trace.Tables {
+		d := &gen.Trace.Tables[i]
 		if rule, _ := rules.Rule(d.Table); d.Unlogged || rule.Skip {
 			continue
 		}
@@ -89,7 +110,7 @@ func tableDependenciesOf(rules *route.Router, index *Generation) (all []*tableDe
 				// could arrive after the tombstone for its deletion, and so reappear in a compacted
 				// topic.
 				all = append(all, &tableDependency{table: d.Table, reads: d.WatchedColumns(l.Reads)})
-			case !rules.TouchRuleCoversJoin(d.Table, index.Table, index.Trace.Key, l):
+			case !rules.TouchRuleCoversJoin(d.Table, gen.Table, gen.Trace.Key, l):
 				all = append(all, &tableDependency{table: d.Table, reads: d.WatchedColumns(l.Reads), lookup: l})
 			}
 		}
@@ -101,11 +122,12 @@ func tableDependenciesOf(rules *route.Router, index *Generation) (all []*tableDe
 // generations. It reuses the table definitions in before, the previous state, which is nil after a
 // pipeline start.
 func (t *Tracker) buildTrackedGenerations(ctx context.Context, generations []Generation, before *trackedGenerations) *trackedGenerations {
-	made := &trackedGenerations{generations: generations, byGroup: map[string]*trackedGeneration{}, byTable: map[string][]*tableDependency{}}
+	made := &trackedGenerations{generations: generations, byGroup: map[string]*trackedGeneration{}, byTable: map[string]*trackedTable{}}
+	made.byLookup, made.memory = map[lookupID]*tableDependency{}, &memory{}
 	made.rootDefinitions = t.describeRootTables(ctx, generations, before)
 	for i := range generations {
 		f, edges := &trackedGeneration{Generation: generations[i]}, tableDependenciesOf(t.cfg.Router, &generations[i])
-		f.reconciliationJobs, made.byGroup[f.Group] = jobGroup{index: f}, f
+		f.reconciliationJobs, made.byGroup[f.Group] = jobGroup{gen: f}, f
 		if anyHasLookup(edges) {
 			if err := t.createMessageBuilders(ctx, f, made.rootDefinitions); err != nil && ctx.Err() == nil {
 				t.cfg.Logger.WarnContext(ctx, "cannot map changes in a store's joined tables to the affected documents; "+
@@ -113,10 +135,18 @@ func (t *Tracker) buildTrackedGenerations(ctx context.Context, generations []Gen
 				made.describeFailed = true
 			}
 		}
+		root := made.table(f.Table)
+		root.rootOf = append(root.rootOf, t.usageOf(f.Store, f.Table))
 		for _, e := range edges {
-			e.index, e.lookupJobs = f, jobGroup{index: f, table: e.table, lookup: e.lookup}
+			e.gen, e.usage = f, t.usageOf(f.Store, e.table)
+			e.lookupJobs, e.repeatJobs = jobGroup{gen: f, edge: e}, jobGroup{gen: f, edge: e, repeats: true}
+			if e.lookup != nil && f.workerBuilder != nil {
+				e.id = newLookupID(e)
+				made.byLookup[e.id] = e
+			}
 			e.now, e.old = make([]source.Value, len(e.joinColumns())), make([]source.Value, len(e.joinColumns()))
-			made.byTable[e.table] = append(made.byTable[e.table], e)
+			table := made.table(e.table)
+			table.edges = append(table.edges, e)
 		}
 	}
 	made.builtAt = time.Now()
@@ -161,20 +191,20 @@ func (t *Tracker) describeRootTables(ctx context.Context, generations []Generati
 	return described
 }
 
-func (t *Tracker) createMessageBuilders(ctx context.Context, index *trackedGeneration, described map[string]source.Description) error {
-	if _, known := described[index.Table]; !known {
-		found, err := t.cfg.Database.Describe(ctx, []string{index.Table})
+func (t *Tracker) createMessageBuilders(ctx context.Context, gen *trackedGeneration, described map[string]source.Description) error {
+	if _, known := described[gen.Table]; !known {
+		found, err := t.cfg.Database.Describe(ctx, []string{gen.Table})
 		if err != nil {
 			return err
 		}
-		described[index.Table] = found[index.Table]
+		described[gen.Table] = found[gen.Table]
 	}
-	direct, errDirect := t.cfg.Router.NewUpdateMessageBuilder(index.Table, described[index.Table], index.Group)
-	found, errFound := t.cfg.Router.NewUpdateMessageBuilder(index.Table, described[index.Table], index.Group)
+	direct, errDirect := t.cfg.Router.NewUpdateMessageBuilder(gen.Table, described[gen.Table], gen.Group)
+	found, errFound := t.cfg.Router.NewUpdateMessageBuilder(gen.Table, described[gen.Table], gen.Group)
 	if errDirect != nil || errFound != nil {
 		return errors.Join(errDirect, errFound)
 	}
-	index.streamBuilder, index.workerBuilder = direct, found
+	gen.streamBuilder, gen.workerBuilder = direct, found
 	return nil
 }
 
@@ -210,18 +240,33 @@ func (gen *Generation) readsTable(table string) bool {
 // the affected documents, it appends a message for each. Otherwise it queues a query for those
 // documents or, if they cannot be found that way, a reconciliation of the whole generation.
 func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message {
-	for _, e := range t.tracked.Load().byTable[c.Table.Name] {
+	tracked := t.tracked.Load()
+	table := tracked.byTable[c.Table.Name]
+	if table == nil {
+		return dst
+	}
+	for _, u := range table.rootOf {
+		u.updates.Add(1)
+	}
+	remembered := tracked.memory.exchange(table, c)
+	for _, e := range table.edges {
 		if e.layout.table != c.Table {
 			e.layout = newColumnLayout(c.Table, e)
 		}
+		changed := true
+		if e.column = ""; c.Op == kafkasync.Updated {
+			e.column, changed = e.layout.watchedColumnChanged(c, remembered)
+		}
 		switch {
-		case c.Op == kafkasync.Updated && !e.layout.watchedColumnChanged(c):
+		case !changed:
 		case c.Op == kafkasync.Truncated:
-			t.queue.addReconciliation(e.index, commitOf(c), e.table, "was truncated")
-		case e.lookup == nil || e.index.streamBuilder == nil:
-			t.queue.addReconciliation(e.index, commitOf(c), e.table, "has changed")
+			t.queue.addReconciliation(e.gen, commitOf(c), e.table, "was truncated")
+		case e.lookup == nil || e.gen.streamBuilder == nil:
+			t.queue.addReconciliation(e.gen, commitOf(c), e.table, "has changed")
 		default:
-			dst = t.updateDocumentsForRow(dst, buf, e, c)
+			before := len(dst)
+			dst = t.updateDocumentsForRow(dst, buf, e, c, remembered)
+			e.usage.updates.Add(uint64(len(dst) - before))
 		}
 	}
 	return dst
@@ -230,9 +275,9 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 // updateDocumentsForRow updates the documents that depend on a changed row, using both the row's
 // old and new values. It appends messages for those documents, or queues a lookup or a
 // reconciliation.
-func (t *Tracker) updateDocumentsForRow(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change) []kafkasync.Message {
+func (t *Tracker) updateDocumentsForRow(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change, remembered []source.Value) []kafkasync.Message {
 	for i, column := range e.layout.joinColumns {
-		e.now[i], e.old[i] = e.layout.newAndOldValue(c, column)
+		e.now[i], e.old[i] = e.layout.newAndOldValue(c, remembered, column)
 	}
 	if c.Op != kafkasync.Deleted {
 		dst = t.appendOrQueueAffectedDocuments(dst, buf, e, c, e.now)
@@ -246,16 +291,16 @@ func (t *Tracker) updateDocumentsForRow(dst []kafkasync.Message, buf *route.Buff
 func (t *Tracker) appendOrQueueAffectedDocuments(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change, inputs []source.Value) []kafkasync.Message {
 	switch {
 	case e.layout.lossy, slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Absent || v.Kind == source.Undecoded }):
-		t.queue.addReconciliation(e.index, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
+		t.queue.addReconciliation(e.gen, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
 			"affected documents")
 	case !e.lookup.Direct:
-		t.queue.addChangedRow(&e.lookupJobs, commitOf(c), inputs)
+		t.queue.addChangedRow(e, commitOf(c), inputs)
 	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Null }):
 		// A NULL refers to no document, because keys are never NULL.
 	default:
 		var err error
-		if dst, err = e.index.streamBuilder.AppendUpdateForKey(dst, buf, c, inputs); err != nil {
-			t.queue.addReconciliation(e.index, commitOf(c), e.table, "has changed, and a changed row refers to a key that cannot be encoded as a message key")
+		if dst, err = e.gen.streamBuilder.AppendUpdateForKey(dst, buf, c, inputs); err != nil {
+			t.queue.addReconciliation(e.gen, commitOf(c), e.table, "has changed, and a changed row refers to a key that cannot be encoded as a message key")
 		}
 	}
 	return dst
@@ -263,68 +308,4 @@ func (t *Tracker) appendOrQueueAffectedDocuments(dst []kafkasync.Message, buf *r
 
 func commitOf(c *source.Change) source.Commit {
 	return source.Commit{Pos: c.Place, Xid: c.Xid, At: c.Committed}
-}
-
-// columnLayout holds the offsets, within a row, of the columns that a store depends on. It is valid
-// for one version of the table's schema. A column that the WAL or binlog lacks has the offset -1.
-type columnLayout struct {
-	table              *source.Table
-	reads, joinColumns []int
-	oldUnknown         []bool // by column of the table
-	lossy              bool   // the decoded value of a join column may be wrong
-}
-
-func newColumnLayout(table *source.Table, e *tableDependency) columnLayout {
-	l := columnLayout{table: table}
-	reads := e.reads.Columns
-	if e.reads.All {
-		reads = table.Columns
-	}
-	for _, name := range slices.Concat(reads, e.joinColumns()) {
-		l.reads = append(l.reads, slices.Index(table.Columns, name))
-	}
-	l.joinColumns = l.reads[len(reads):]
-	l.lossy = slices.ContainsFunc(e.joinColumns(), func(name string) bool { return slices.Contains(table.Lossy, name) })
-	for _, name := range table.Columns {
-		l.oldUnknown = append(l.oldUnknown, slices.Contains(table.OldUnknown, name))
-	}
-	return l
-}
-
-// newAndOldValue returns a column's value after and before a change. A value that the WAL or binlog
-// lacks is Absent.
-func (l *columnLayout) newAndOldValue(c *source.Change, column int) (now, old source.Value) {
-	if column < 0 {
-		return now, old
-	}
-	if c.New != nil {
-		now = c.New[column]
-	}
-	switch {
-	case l.oldUnknown[column]:
-	case c.Old == nil: // Postgres logs no old row if the replica identity is unchanged
-		old = now
-	default:
-		old = c.Old[column]
-	}
-	if now.Kind == source.Absent { // unchanged TOAST
-		now = old
-	}
-	return now, old
-}
-
-// watchedColumnChanged reports whether an update may have changed a column that the store's query
-// reads.
-func (l *columnLayout) watchedColumnChanged(c *source.Change) bool {
-	for _, column := range l.reads {
-		if !areCertainlyEqual(l.newAndOldValue(c, column)) {
-			return true
-		}
-	}
-	return c.Concealed
-}
-
-func areCertainlyEqual(a, b source.Value) bool {
-	known := a.Kind != source.Absent && (a.Kind != source.Undecoded || len(a.Bytes) > 0)
-	return known && a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes)
 }

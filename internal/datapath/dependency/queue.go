@@ -1,8 +1,8 @@
 package dependency
 
 import (
+	"cmp"
 	"encoding/binary"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -24,21 +24,31 @@ const (
 	// queued or running, and thus how long it holds back the checkpoint. After maxWait, a
 	// reconciliation of the whole generation replaces the lookup.
 	maxWait = time.Minute
+	// A change is a repeat if its row has changed within the last one to two repeatWindows.
+	repeatWindow = time.Minute
+	// A lookup is small if it has at most smallRows changed rows, and finds at most smallResult
+	// documents.
+	smallRows, smallResult = 100, 500
 )
 
 // jobGroup is the state shared by the queued jobs that do the same work for the same generation.
 // Either they all run the same query for affected documents, or they all request a reconciliation
 // of the whole generation. queue.mu guards open and the fields below it.
 type jobGroup struct {
-	index  *trackedGeneration
-	table  string
-	lookup *source.Lookup // nil: the jobs request a reconciliation
+	gen     *trackedGeneration
+	edge    *tableDependency // nil: the jobs request a reconciliation
+	repeats bool             // the jobs may be deferred
 
 	open    *job      // the job that still accepts rows, or nil
 	readyAt time.Time // no job starts earlier, unless it has expired
+	// collectUntil holds back only the open job, while the rows would be deferred anyway.
+	collectUntil time.Time
 	// The query for affected documents has failed, and is not used before suspendedUntil. Until
 	// then, a change requests a reconciliation of the whole generation instead.
 	suspendedUntil time.Time
+	commit         source.Commit // the transaction of the last changed row
+	commitRows     int           // its changed rows so far
+	commits        uint64        // counts the transactions
 }
 
 // job is one unit of queued work: either a batch of changed rows whose affected documents must be
@@ -52,28 +62,40 @@ type job struct {
 	rows    map[string]struct{} // encoded by encodeRow
 	commits []source.Commit     // a reconciliation request keeps only the last one
 	why     string              // the reason for a reconciliation request
+	column  string              // a changed column, for the status
 
-	// Once a job has found the affected documents, a separate sender goroutine publishes their
-	// messages. These fields track that step, during which queue.mu guards them.
-	sending      bool // the query is done, and the sender has its messages
+	// queue.mu guards these fields.
+	state        jobState
+	large        bool // the lookup has found more than smallResult documents
 	publishAlone bool // the sender has failed, so the job is rerun and published on its own
 }
 
+type jobState uint8
+
+const (
+	queued jobState = iota
+	running
+	handedOver // the sender publishes its messages, or its rows are deferred and not saved yet
+)
+
+func (j *job) isBulk() bool { return j.large || len(j.rows) > smallRows }
+
 func (j *job) deadline() time.Time { return j.created.Add(maxWait) }
 
-// queue holds the unfinished jobs. The publisher adds jobs, and one worker takes them.
+// queue holds the unfinished jobs. The publisher adds jobs, and two workers take them.
 type queue struct {
-	wake chan struct{} // signaled when a job is added
+	wake chan struct{} // signaled when a job may have become ready
 
-	mu         sync.Mutex
-	jobs       []*job // ordered by id; includes the running job
-	last       uint64 // the highest id so far
-	bytes      int
-	tookNewest bool   // takeReadyJob last searched from the newest job backward
-	packed     []byte // scratch buffer
+	mu      sync.Mutex
+	jobs    []*job // ordered by id; includes the running jobs
+	last    uint64 // the highest id so far
+	bytes   int
+	packed  []byte         // scratch buffer
+	seen    recent[uint64] // by lookup and row, the jobGroup.commits of its first recent change
+	rotated time.Time
 }
 
-func newQueue() *queue { return &queue{wake: make(chan struct{}, 1)} }
+func newQueue() *queue { return &queue{wake: make(chan struct{}, workers)} }
 
 // reset drops the jobs of an earlier run. The new run rereads their changes.
 func (q *queue) reset() {
@@ -84,16 +106,28 @@ func (q *queue) reset() {
 
 // addChangedRow queues a changed row, so that the worker queries the documents that the row
 // affects. inputs holds the row's values for the query's parameters.
-func (q *queue) addChangedRow(l *jobGroup, commit source.Commit, inputs []source.Value) {
+func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs []source.Value) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	l := &e.lookupJobs
 	if q.bytes >= maxBytes {
-		q.addReconciliationLocked(l.index, commit, l.table, "has changed faster than the affected documents can be looked up")
+		q.addReconciliationLocked(e.gen, commit, e.table, "has changed faster than the affected documents can be looked up")
 		return
 	}
 	if !l.suspendedUntil.IsZero() && time.Now().Before(l.suspendedUntil) {
-		q.addReconciliationLocked(l.index, commit, l.table, "has changed, and the query that finds the affected documents failed recently")
+		q.addReconciliationLocked(e.gen, commit, e.table, "has changed, and the query that finds the affected documents failed recently")
 		return
+	}
+	if l.commit != commit {
+		if l.commitRows > smallRows { // an edit must not join the job of a bulk change
+			l.open, e.repeatJobs.open = nil, nil
+		}
+		l.commit, l.commitRows, l.commits = commit, 0, l.commits+1
+	}
+	l.commitRows++
+	q.packed = encodeRow(q.packed[:0], inputs)
+	if q.isRepeat(l) {
+		l = &e.repeatJobs
 	}
 	if l.open == nil || len(l.open.rows) >= maxRows || len(l.open.commits) >= maxCommits {
 		q.startNewJob(l).rows = map[string]struct{}{}
@@ -102,7 +136,7 @@ func (q *queue) addChangedRow(l *jobGroup, commit source.Commit, inputs []source
 	if n := len(j.commits); n == 0 || j.commits[n-1] != commit {
 		j.commits, size = append(j.commits, commit), commitBytes
 	}
-	q.packed = encodeRow(q.packed[:0], inputs)
+	j.column = cmp.Or(e.column, j.column)
 	if _, known := j.rows[string(q.packed)]; !known {
 		j.rows[string(q.packed)] = struct{}{}
 		size += len(q.packed) + rowOverhead
@@ -110,20 +144,42 @@ func (q *queue) addChangedRow(l *jobGroup, commit source.Commit, inputs []source
 	j.bytes, q.bytes = j.bytes+size, q.bytes+size
 }
 
+// isRepeat reports whether another transaction has changed the row in q.packed lately, and records
+// this change. l holds the first changes. Only the first maxRows rows of a transaction count, so
+// that two bulk changes in a row do not overflow the deferred rows.
+func (q *queue) isRepeat(l *jobGroup) bool {
+	if l.commitRows > maxRows {
+		return false
+	}
+	if l.open != nil {
+		if _, waiting := l.open.rows[string(q.packed)]; waiting && len(l.open.commits) < maxCommits {
+			return false
+		}
+	}
+	for range min(2, time.Since(q.rotated)/repeatWindow) {
+		q.seen.rotate()
+		q.rotated = time.Now()
+	}
+	key := binary.BigEndian.AppendUint64(q.packed, l.edge.id.Hash)
+	first, seen := q.seen.get(key)
+	q.seen.put(key, cmp.Or(first, l.commits), 0)
+	return seen && first != l.commits
+}
+
 // addReconciliation queues a request to compare a whole generation with its query and fix the
 // differences. The reason shown to operators is table followed by whatHappened, as in "public.tags
 // was truncated".
-func (q *queue) addReconciliation(index *trackedGeneration, commit source.Commit, table, whatHappened string) {
+func (q *queue) addReconciliation(gen *trackedGeneration, commit source.Commit, table, whatHappened string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.addReconciliationLocked(index, commit, table, whatHappened)
+	q.addReconciliationLocked(gen, commit, table, whatHappened)
 }
 
-func (q *queue) addReconciliationLocked(index *trackedGeneration, commit source.Commit, table, whatHappened string) {
-	if index.reconciliationJobs.open == nil {
-		q.startNewJob(&index.reconciliationJobs).why = table + " " + whatHappened
+func (q *queue) addReconciliationLocked(gen *trackedGeneration, commit source.Commit, table, whatHappened string) {
+	if gen.reconciliationJobs.open == nil {
+		q.startNewJob(&gen.reconciliationJobs).why = table + " " + whatHappened
 	}
-	index.reconciliationJobs.open.commits = append(index.reconciliationJobs.open.commits[:0], commit)
+	gen.reconciliationJobs.open.commits = append(gen.reconciliationJobs.open.commits[:0], commit)
 }
 
 // startNewJob appends an empty job to the queue, and wakes the worker. The new job collects the
@@ -149,36 +205,46 @@ func (q *queue) expediteReconciliations() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, j := range q.jobs {
-		if j.group.lookup == nil {
+		if j.group.edge == nil {
 			j.group.readyAt = time.Time{}
 			q.wakeWorker()
 		}
 	}
 }
 
-// takeReadyJob returns a job that may start now. If no job is ready, next is the earliest time at
+// takeReadyJob returns the oldest job that may start now. If there is none, next is the time at
 // which one will be, or zero if no job is waiting to start.
 //
-// Calls alternate between the newest and the oldest job. Taking the newest lets a single edit
-// overtake a bulk change, and taking the oldest lets the checkpoint advance.
+// A job starts only if no other job of its class, small or bulk, is running. So an edit does not
+// wait for a large lookup, and changes collect while a lookup runs.
 func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	order, now := slices.All(q.jobs), time.Now()
-	if !q.tookNewest {
-		order = slices.Backward(q.jobs)
+	now := time.Now()
+	var bulkRuns, smallRuns bool
+	for _, j := range q.jobs {
+		if j.state == running {
+			bulkRuns, smallRuns = bulkRuns || j.isBulk(), smallRuns || !j.isBulk()
+		}
 	}
-	for _, j := range order {
-		if j.sending {
+	for _, j := range q.jobs {
+		if j.state != queued || j.isBulk() && bulkRuns || !j.isBulk() && smallRuns {
 			continue
 		}
 		at := j.group.readyAt
+		if j.group.open == j && j.group.collectUntil.After(at) {
+			at = j.group.collectUntil
+		}
 		if at.After(j.deadline()) {
 			at = j.deadline()
 		}
 		if !at.After(now) {
-			if q.tookNewest = !q.tookNewest; j.group.open == j {
+			if j.group.open == j {
 				j.group.open = nil
+			}
+			j.state = running
+			if len(q.jobs) > 1 {
+				q.wakeWorker() // the other worker takes over the wait for the remaining jobs
 			}
 			return j, time.Time{}
 		}
@@ -196,21 +262,11 @@ func (q *queue) postponeJobGroup(l *jobGroup, d time.Duration) {
 	l.readyAt = time.Now().Add(d)
 }
 
-// suspendFailedLookup temporarily disables a query for affected documents after it has failed.
-// Until suspendFor has elapsed, a change that needs the query requests a reconciliation of the
-// whole generation instead.
-func (q *queue) suspendFailedLookup(l *jobGroup) {
+// update changes the fields of a job or its group that q.mu guards.
+func (q *queue) update(edit func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	l.suspendedUntil = time.Now().Add(suspendFor)
-}
-
-// markJobAsPublishing records that a job's query is done and its messages are being published.
-// takeReadyJob skips the job until finish or retryIndividually is called.
-func (q *queue) markJobAsPublishing(j *job) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	j.sending = true
+	edit()
 }
 
 // retryIndividually is called when the combined messages of several jobs could not be published.
@@ -219,7 +275,7 @@ func (q *queue) retryIndividually(jobs []*job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, j := range jobs {
-		j.sending, j.publishAlone = false, true
+		j.state, j.publishAlone = queued, true
 	}
 	q.wakeWorker()
 }
@@ -242,7 +298,7 @@ func (q *queue) remove(selected func(*job) bool) {
 }
 
 // removeJobAndEarlierInGroup removes the given job from the queue, along with all earlier jobs that
-// do the same work for the same search index. It is called once Raft holds a request to reconcile
+// do the same work for the same generation. It is called once Raft holds a request to reconcile
 // the whole generation, which makes those jobs unnecessary.
 func (q *queue) removeJobAndEarlierInGroup(last *job) {
 	q.mu.Lock()
@@ -251,13 +307,13 @@ func (q *queue) removeJobAndEarlierInGroup(last *job) {
 }
 
 // closeOpenJob closes the job that is collecting a group's changed rows, so that further rows start
-// a new job. It returns the group's newest job.
-func (q *queue) closeOpenJob(l *jobGroup) (newest *job) {
+// a new job. It returns the group's newest job, which may be the given one.
+func (q *queue) closeOpenJob(newest *job) *job {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	l.open = nil
+	newest.group.open = nil
 	for _, j := range q.jobs {
-		if j.group == l {
+		if j.group == newest.group && j.id > newest.id {
 			newest = j
 		}
 	}
@@ -283,26 +339,4 @@ func (q *queue) oldestJobAge() time.Duration {
 		return 0
 	}
 	return time.Since(q.jobs[0].created)
-}
-
-// encodeRow appends values, each as its kind, its length and its bytes.
-func encodeRow(dst []byte, values []source.Value) []byte {
-	for _, v := range values {
-		dst = append(binary.BigEndian.AppendUint32(append(dst, byte(v.Kind)), uint32(len(v.Bytes))), v.Bytes...)
-	}
-	return dst
-}
-
-// decodeRows returns the changed rows in this batch. It is the inverse of encodeRow.
-func (j *job) decodeRows() [][]source.Value {
-	const header = 5
-	rows := make([][]source.Value, len(j.rows))
-	for i, packed := range slices.Sorted(maps.Keys(j.rows)) {
-		for rest := []byte(packed); len(rest) > 0; {
-			end := header + int(binary.BigEndian.Uint32(rest[1:]))
-			rows[i] = append(rows[i], source.Value{Kind: source.Kind(rest[0]), Bytes: rest[header:end:end]})
-			rest = rest[end:]
-		}
-	}
-	return rows
 }

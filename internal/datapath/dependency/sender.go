@@ -9,9 +9,8 @@ import (
 )
 
 const (
-	// If a query for affected documents yields at most smallResult messages, they are published in
-	// the background. Otherwise the goroutine that runs the query publishes them itself.
-	smallResult = 100
+	// maxSend is the most messages in one publish. Small results are published in between.
+	maxSend = 5000
 	// maxResults is how many finished lookups may wait for the sender to publish their messages.
 	maxResults = 64
 )
@@ -50,7 +49,7 @@ func (s *sender) send(ctx context.Context, messages []kafkasync.Message) error {
 // the job from the queue once Kafka has acknowledged them. Until then, the pipeline's checkpoint
 // cannot advance past the job's changes.
 func (s *sender) publishInBackground(ctx context.Context, j *job, messages []kafkasync.Message) {
-	s.queue.markJobAsPublishing(j)
+	s.queue.update(func() { j.state = handedOver })
 	select {
 	case s.results <- jobMessages{j, messages}:
 	case <-ctx.Done():

@@ -1,20 +1,3 @@
-// Package dependency keeps a store's documents up to date when a table that the store's query joins
-// changes. For each changed row it finds the affected documents, with a query if necessary (a
-// "lookup"), and publishes a message for each. If the documents cannot be found, it requests a
-// reconciliation: a full comparison of the generation with the store's query. It runs inside a
-// pipeline:
-//
-//	tracker.go   decides which tables the pipeline captures for stores, and when it restarts
-//	follower.go  turns a changed row or DDL into messages, lookups and reconciliation requests
-//	queue.go     holds the pending lookups and reconciliation requests
-//	worker.go    runs the queued jobs
-//	sender.go    publishes the results of several lookups together
-//	tables.go    reports whether a table's changes map to documents, for check and status
-//
-// Each message is addressed to a single generation, and never causes further lookups, so
-// dependencies may form cycles. The queue is in memory: the pipeline's checkpoint waits until the
-// queue is drained. A lookup that cannot finish in time becomes a reconciliation request in Raft,
-// so no dependency stops a pipeline.
 package dependency
 
 import (
@@ -54,7 +37,9 @@ type Records interface {
 	// comparison starts only once the given commit is visible in the database.
 	// RequestReconciliation returns when the request is stored in Raft. It is not an error if the
 	// generation is no longer in use.
-	RequestReconciliation(ctx context.Context, index *Generation, why string, after source.Commit) error
+	RequestReconciliation(ctx context.Context, gen *Generation, why string, after source.Commit) error
+	// StoreLoad returns how much work a generation can take now. It is called for every lookup.
+	StoreLoad(gen *Generation) StoreLoad
 }
 
 // Database reads table definitions, and runs the queries that find the documents affected by a
@@ -73,15 +58,21 @@ type Config struct {
 	Logger   *slog.Logger
 	// Targets returns the tables in the pipeline's database that are the destination of a store. It
 	// is optional.
-	Targets func() []string
+	Targets  func() []string
+	Deferred DeferredStorage
+	// RepeatShare is the fraction of one database connection's time for rows that keep changing:
+	// for their lookups, and for loading their documents. It must be above 0.
+	RepeatShare float64
 }
 
 // Tracker maps the row changes of one pipeline to the store documents that they affect. It
 // implements pipeline.Dependents, and is reused when the pipeline restarts.
 type Tracker struct {
-	cfg     Config
-	queue   *queue
-	tracked atomic.Pointer[trackedGenerations] // nil before the first run
+	cfg      Config
+	queue    *queue
+	deferred *deferredRows
+	usage    sync.Map                           // *usage, by store and table
+	tracked  atomic.Pointer[trackedGenerations] // nil before the first run
 
 	// SelectTablesToCapture sets these each time the pipeline starts.
 	checkpoint func() source.Position
@@ -101,7 +92,9 @@ const (
 )
 
 // New returns a tracker; it starts nothing.
-func New(cfg Config) *Tracker { return &Tracker{cfg: cfg, queue: newQueue()} }
+func New(cfg Config) *Tracker {
+	return &Tracker{cfg: cfg, queue: newQueue(), deferred: &deferredRows{share: cfg.RepeatShare}}
+}
 
 // SelectTablesToCapture implements pipeline.Dependents. Before the pipeline starts, it tells the
 // router which tables and columns to capture for stores.
@@ -129,8 +122,8 @@ func (t *Tracker) SelectTablesToCapture(ctx context.Context, run pipeline.StoreC
 	t.cfg.Router.SetTablesNeededByStores(needs)
 	t.captured, t.checkpoint = needs, run.Position
 	t.queue.reset()
-	if !run.HasSkippedChanges() {
-		return nil
+	if err := t.deferred.restore(t.cfg.Deferred.DeferredRows()); err != nil || !run.HasSkippedChanges() {
+		return err
 	}
 	// The pipeline has skipped part of the WAL or binlog, so request a reconciliation of each
 	// generation that depends on joined tables. HandleMissedChanges normally does this, but is not
@@ -230,13 +223,16 @@ func isSubset(some, all []string) bool {
 	return !slices.ContainsFunc(some, func(name string) bool { return !slices.Contains(all, name) })
 }
 
-// HandleMissedChanges implements pipeline.Dependents. For each search index that joins a table with
+// HandleMissedChanges implements pipeline.Dependents. For each generation that joins a table with
 // missed changes, it requests a full comparison of the generation with its query.
 //
 // It returns the missed changes that also need a backfill. A table needs one if a rule in the
 // config file matches it, or if its rows are the documents of a generation.
 func (t *Tracker) HandleMissedChanges(ctx context.Context, capturedBefore []source.Coverage, gaps []source.Gap) (needBackfill []source.Gap, err error) {
 	generations := t.cfg.Records.Generations()
+	if tracked := t.tracked.Load(); tracked != nil && len(gaps) > 0 {
+		tracked.memory.missed.Store(true)
+	}
 	requested := map[string]bool{} // by group
 	for _, g := range gaps {
 		// The rows that existed before the table was first captured are also reported as missed
@@ -278,16 +274,24 @@ func (t *Tracker) BeginTracking(ctx context.Context) {
 func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	w := &worker{queue: t.queue, records: t.cfg.Records, sender: newSender(t.queue, out), log: t.cfg.Logger}
-	w.newFinder = func() source.Finder { return t.cfg.Database.NewAffectedDocumentFinder(t.checkpoint) }
+	finder, send := t.cfg.Database.NewAffectedDocumentFinder(t.checkpoint), newSender(t.queue, out)
+	defer finder.Close(ctx)
+	newWorker := func() *worker {
+		return &worker{queue: t.queue, records: t.cfg.Records, sender: send, log: t.cfg.Logger, deferred: t.deferred, finder: finder}
+	}
 	var working sync.WaitGroup
-	working.Go(func() { end(w.run(ctx)) })
-	working.Go(func() { w.sender.publishQueuedMessages(ctx) })
+	for range workers {
+		working.Go(func() { end(newWorker().run(ctx)) })
+	}
+	working.Go(func() { send.publishQueuedMessages(ctx) })
+	working.Go(func() { end(newWorker().serveDeferredRows(ctx, t.tracked.Load)) })
+	working.Go(func() { end(t.deferred.keepSaved(ctx, t.cfg.Deferred, t.queue)) })
+	working.Go(func() { t.deferred.enable(ctx, t.cfg.Deferred) })
 	end(t.watchGenerations(ctx))
 	working.Wait()
 	// The pipeline is stopping. Keep the mapping from changes to documents, because the publisher
 	// may still be routing a batch. Setting the flag below makes TablesTrackedForGeneration return
-	// nil, so the leader no longer assumes that this pipeline keeps the search indexes up to date.
+	// nil, so the leader no longer assumes that this pipeline keeps the generations up to date.
 	last := *t.tracked.Load()
 	last.partial = true
 	t.tracked.Store(&last)
@@ -295,7 +299,7 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 }
 
 // watchGenerations rebuilds the mapping from row changes to documents whenever a
-// search index is added or removed, or its SQL query turns out to depend on other tables or
+// generation is added or removed, or its SQL query turns out to depend on other tables or
 // columns. It returns when the pipeline must restart, or when ctx ends.
 func (t *Tracker) watchGenerations(ctx context.Context) error {
 	for wait.For(ctx, pollInterval) {

@@ -114,7 +114,8 @@ func TestQueue_SingleEditOvertakesBulkChange(t *testing.T) {
 		})
 		r.pass(20 * time.Second)
 		r.with(func() {
-			if keys := slices.Compact(slices.Sorted(slices.Values(r.sent))); len(keys) != 10_001 || len(r.batches) > 12 || len(r.passes) > 0 || !r.JobsDoneUpTo(r.LastQueuedJobID()) {
+			// Ten full batches, the edit, and what each of the two workers took while the change was queued.
+			if keys := slices.Compact(slices.Sorted(slices.Values(r.sent))); len(keys) != 10_001 || len(r.batches) > 13 || len(r.passes) > 0 || !r.JobsDoneUpTo(r.LastQueuedJobID()) {
 				t.Errorf("got %d keys from the batches %v and the passes %q, want 10001 from full batches and no pass", len(keys), r.batches, r.passes)
 			}
 		})

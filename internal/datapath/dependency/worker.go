@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -27,6 +29,8 @@ const (
 	// duration of the scan. Such a lookup thus uses a connection only 5% of the time, as a
 	// reconciliation does.
 	scanDelayFactor = 19
+	// workers is one for small jobs and one for bulk jobs: see queue.takeReadyJob.
+	workers = 2
 )
 
 // worker runs the jobs of a queue, one at a time.
@@ -36,8 +40,8 @@ type worker struct {
 	sender  *sender
 	log     *slog.Logger
 
-	newFinder func() source.Finder
-	finder    source.Finder // nil until the first lookup
+	deferred *deferredRows
+	finder   source.Finder
 
 	failed   wait.ErrorDeduper
 	buf      route.Buffer
@@ -47,20 +51,15 @@ type worker struct {
 // run runs the queued jobs until ctx ends, or until a request to reconcile a generation cannot be
 // written to Raft.
 func (w *worker) run(ctx context.Context) error {
-	defer func() {
-		if w.finder != nil {
-			w.finder.Close(ctx)
-		}
-	}()
 	for ctx.Err() == nil {
 		j, next := w.queue.takeReadyJob()
 		var err error
 		switch {
 		case j == nil:
 			w.waitForNewJobOrDeadline(ctx, next)
-		case j.group.lookup == nil:
-			err = w.replaceJobsWithReconciliation(ctx, j, j.why)
+		case j.group.edge == nil:
 			w.queue.postponeJobGroup(j.group, requestInterval)
+			err = w.replaceJobsWithReconciliation(ctx, j, j.why)
 		default:
 			err = w.republishAffectedDocuments(ctx, j)
 		}
@@ -89,7 +88,7 @@ func (w *worker) waitForNewJobOrDeadline(ctx context.Context, until time.Time) {
 // replaceJobsWithReconciliation stores in Raft a request to compare j's whole generation with its
 // query. It then removes j and the earlier jobs of j's group, which the request makes unnecessary.
 func (w *worker) replaceJobsWithReconciliation(ctx context.Context, j *job, why string) error {
-	gen := &j.group.index.Generation
+	gen := &j.group.gen.Generation
 	if err := w.records.RequestReconciliation(ctx, gen, why, j.commits[len(j.commits)-1]); err != nil {
 		return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
 	}
@@ -102,71 +101,154 @@ func (w *worker) replaceJobsWithReconciliation(ctx context.Context, j *job, why 
 // other error, or once the job is overdue, a reconciliation of the whole generation replaces all
 // queued jobs for the same query.
 func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
-	l := j.group
+	e := j.group.edge
 	if !time.Now().Before(j.deadline()) {
-		return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(l),
-			"finding the documents affected by a change to "+l.table+" took longer than "+maxWait.String())
+		return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(j),
+			"finding the documents affected by a change to "+e.table+" took longer than "+maxWait.String())
 	}
-	w.buf.Reset()
-	w.messages = w.messages[:0]
-	took, err := w.runLookupQuery(ctx, j)
-	switch {
+	switch err := w.runJob(ctx, j); {
+	case err == nil && len(w.messages) == 0:
+		w.queue.finish(j)
 	case err == nil:
-		if l.lookup.Scans {
-			w.queue.postponeJobGroup(l, scanDelayFactor*took)
-		}
-		if len(w.messages) == 0 {
-			w.queue.finish(j)
-			return nil
-		}
 		w.sender.publishInBackground(ctx, j, w.messages)
 		w.buf, w.messages = route.Buffer{}, nil // the sender owns their memory now
-		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case w.failed.IsNewError(err):
-		w.log.WarnContext(ctx, "the query for the documents affected by a change failed; "+
-			"kafkasync will retry the query or reconcile the whole store",
-			"store", l.index.Store, "table", l.table, "err", err)
+	case errors.Is(err, errDeferred):
+		w.queue.update(func() { j.state, e.repeatJobs.collectUntil = handedOver, time.Now().Add(saveInterval/2) })
+		if !w.deferred.add(j) {
+			return w.replaceJobsWithReconciliation(ctx, j, e.table+" has more changed rows than can be deferred")
+		}
+	case w.isTransient(ctx, e, err):
+		w.queue.update(func() { j.state, j.group.readyAt = queued, time.Now().Add(retryAfter) })
+	default:
+		return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(j), w.suspend(e))
 	}
-	if !errors.Is(err, source.ErrLookupFailed) && kafkasync.ClassOf(err) != kafkasync.Stop {
-		w.queue.postponeJobGroup(l, retryAfter)
-		return nil
-	}
-	w.queue.suspendFailedLookup(l)
-	return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(l), "the query that finds the documents affected by a change to "+l.table+" failed")
+	return nil
 }
 
-// runLookupQuery runs a job's lookup, and publishes a message for each affected document. took is
-// the time spent in the database.
-func (w *worker) runLookupQuery(ctx context.Context, j *job) (took time.Duration, err error) {
-	if w.finder == nil {
-		w.finder = w.newFinder()
+// isTransient logs the error of a lookup, and reports whether a retry may succeed.
+func (w *worker) isTransient(ctx context.Context, e *tableDependency, err error) bool {
+	if w.failed.IsNewError(err) {
+		w.log.WarnContext(ctx, "the query for the documents affected by a change failed; "+
+			"kafkasync will retry the query or reconcile the whole store",
+			"store", e.gen.Store, "table", e.table, "err", err)
 	}
-	// The deadline applies only to the database calls. Publishing uses ctx, because canceling a
-	// publish to Kafka would make the whole pipeline restart.
+	return !errors.Is(err, source.ErrLookupFailed) && kafkasync.ClassOf(err) != kafkasync.Stop
+}
+
+// suspend disables a failed lookup for suspendFor, and returns the reason for a reconciliation.
+func (w *worker) suspend(e *tableDependency) string {
+	w.queue.update(func() { e.lookupJobs.suspendedUntil = time.Now().Add(suspendFor) })
+	return "the query that finds the documents affected by a change to " + e.table + " failed"
+}
+
+var errDeferred = errors.New("the lookup must be deferred")
+
+// runJob runs a job's lookup, or returns errDeferred. It leaves a small result in w.messages.
+func (w *worker) runJob(ctx context.Context, j *job) error {
+	e := j.group.edge
+	load := w.records.StoreLoad(&e.gen.Generation)
+	if load.Paused {
+		return errDeferred
+	}
+	// Wait also if the rows are then deferred, so that their commits need not be saved.
 	limited, cancel := context.WithDeadline(ctx, j.deadline())
 	defer cancel()
 	if err := w.finder.AwaitVisible(limited, j.commits); err != nil {
-		return 0, fmt.Errorf("waiting for committed transactions to become visible: %w", err)
+		return fmt.Errorf("waiting for committed transactions to become visible: %w", err)
 	}
-	to, began := j.group.index, time.Now()
-	cause := &source.Change{Committed: j.commits[0].At}
-	var sending time.Duration
-	err = w.finder.Find(limited, to.Table, j.group.lookup, j.decodeRows(), func(keys [][]source.Value) (err error) {
-		defer func(since time.Time) { sending += time.Since(since) }(time.Now())
-		for _, key := range keys {
-			if w.messages, err = to.workerBuilder.AppendUpdateForKey(w.messages, &w.buf, cause, key); err != nil {
-				return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
+	if j.group.repeats && w.deferred.mustDefer(load) {
+		return errDeferred
+	}
+	l := &lookup{edge: e, rows: slices.Sorted(maps.Keys(j.rows)), changed: j.commits[0].At, deadline: j.deadline(), publishAll: j.publishAlone}
+	l.onLarge = func() error {
+		if load.Throttled && w.deferred.enabled.Load() {
+			return errDeferred
+		}
+		w.queue.update(func() { j.large = true })
+		w.queue.wakeWorker()
+		return nil
+	}
+	err := w.runLookupQuery(ctx, l)
+	if err == nil && j.group.repeats {
+		w.deferred.charge(l, load)
+	}
+	if err == nil && e.lookup.Scans {
+		w.queue.postponeJobGroup(&e.lookupJobs, scanDelayFactor*l.took)
+		w.queue.postponeJobGroup(&e.repeatJobs, scanDelayFactor*l.took)
+	}
+	return err
+}
+
+// lookup is one run of the query for the documents that some changed rows affect.
+type lookup struct {
+	edge       *tableDependency
+	rows       []string  // encoded by encodeRow
+	changed    time.Time // of the oldest row
+	deadline   time.Time
+	publishAll bool         // otherwise a small result is left in worker.messages
+	onLarge    func() error // called before a large result is published; may be nil
+
+	took    time.Duration // in the database
+	found   int
+	lastSeq int64 // of the published messages
+}
+
+// runLookupQuery runs a lookup, and publishes a message for each affected document.
+func (w *worker) runLookupQuery(ctx context.Context, l *lookup) error {
+	w.buf.Reset()
+	w.messages = w.messages[:0]
+	rows := make([][]source.Value, len(l.rows))
+	for i, row := range l.rows {
+		rows[i] = decodeRow(nil, []byte(row))
+	}
+	// The deadline applies only to the database calls. Publishing uses ctx, because canceling a
+	// publish to Kafka would make the whole pipeline restart.
+	limited, cancel := context.WithDeadline(ctx, l.deadline)
+	defer cancel()
+	e, began := l.edge, time.Now()
+	err := w.finder.Find(limited, e.gen.Table, e.lookup, rows, func(keys [][]source.Value) error {
+		defer func(since time.Time) { l.took -= time.Since(since) }(time.Now())
+		if l.found += len(keys); l.found > smallResult && l.onLarge != nil {
+			if err := l.onLarge(); err != nil {
+				return err
 			}
 		}
-		if len(w.messages) == 0 || len(w.messages) <= smallResult && !j.publishAlone {
-			return nil // republishAffectedDocuments passes them to the sender
+		e.usage.updates.Add(uint64(len(keys)))
+		return w.publishKeys(ctx, l, keys)
+	})
+	l.took += time.Since(began)
+	e.usage.lookupTime.Add(int64(l.took))
+	return err
+}
+
+func (w *worker) publishKeys(ctx context.Context, l *lookup, keys [][]source.Value) error {
+	for part := range slices.Chunk(keys, maxSend) {
+		if err := w.appendMessages(l, part); err != nil {
+			return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
 		}
-		err = w.sender.send(ctx, w.messages)
+		if l.found <= smallResult && !l.publishAll {
+			continue
+		}
+		if err := w.sender.send(ctx, w.messages); err != nil {
+			return err
+		}
+		l.lastSeq = w.messages[len(w.messages)-1].Seq
 		w.buf.Reset()
 		w.messages = w.messages[:0]
-		return err
-	})
-	return time.Since(began) - sending, err
+	}
+	return nil
+}
+
+func (w *worker) appendMessages(l *lookup, keys [][]source.Value) (err error) {
+	to, cause := l.edge.gen, &source.Change{Committed: l.changed}
+	to.building.Lock()
+	defer to.building.Unlock()
+	for _, key := range keys {
+		if w.messages, err = to.workerBuilder.AppendUpdateForKey(w.messages, &w.buf, cause, key); err != nil {
+			return err
+		}
+	}
+	return nil
 }

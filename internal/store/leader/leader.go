@@ -265,6 +265,9 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	}
 	s.mu.Unlock()
 	addPipelineProgress(ctx, m, &answer, r.Number)
+	if _, age := s.deferredRows(name, answer.Record.Served); answer.Unpublished >= 0 {
+		answer.Unpublished += age
+	}
 	return answer, nil
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -65,7 +66,8 @@ func (w *leaderFixture) startLeader() {
 	}
 	devtest.Until(w.t, 20*time.Second, "the node to be ready", func() bool { return raft.Ready() == nil })
 	shop := supervisor.Pipeline{
-		Name: "shop", Status: pipeline.NewStatus("shop"), Outlet: &atomic.Pointer[pipeline.BackfillPublisher]{},
+		Dependencies: dependency.New(dependency.Config{}),
+		Name:         "shop", Status: pipeline.NewStatus("shop"), Outlet: &atomic.Pointer[pipeline.BackfillPublisher]{},
 		Backfills: &raftstore.Repository{Pipeline: "shop", Mode: backfill.All, Raft: raft},
 	}
 	w.Leader = New(&config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}}, raft, KafkaGroups{}, supervisor.Pipelines{shop}, quiet)

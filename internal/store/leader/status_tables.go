@@ -11,7 +11,8 @@ import (
 )
 
 // addTableStatus lists in a store's status each table that the store's newest query reads, and how
-// long the table's changes take to reach the documents. one.BehindSeconds must already be set.
+// long the table's changes take to reach the documents. one.BehindSeconds must already be set; the
+// age of deferred rows is added to it.
 func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 	gen := known.NewestGeneration()
 	if gen == nil || gen.Trace == nil || gen.Followed == "" {
@@ -22,13 +23,22 @@ func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 		return
 	}
 	d := tableLagInputs{lag: time.Duration(one.BehindSeconds * float64(time.Second)), queued: m.Dependencies.OldestQueuedChangeAge(), generation: gen, now: time.Now()}
+	deferred, age := s.deferredRows(one.Name, known.Served)
+	if one.BehindSeconds >= 0 {
+		one.BehindSeconds = max(one.BehindSeconds, age.Seconds())
+	}
 	for i, t := range s.classifyQueryTables(gen, m) {
 		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.EmptyIfNil(t.Advice)}
+		shown.Updates = m.Dependencies.Usage(one.Name, t.Name).Updates
+		rows := deferred[t.Name]
+		if rows.Rows > 0 {
+			shown.Deferred = &api.DeferredRows{Rows: rows.Rows, Column: rows.Column, StaleSeconds: rows.Age.Seconds()}
+		}
 		if t.Reason != "" {
 			shown.Mode = api.TableReconciled
 		}
 		if gen == known.Served && one.State != api.StoreWaiting && one.BehindSeconds >= 0 {
-			shown.DelaySeconds = new(d.replicationLagOfTable(&t, gen.Trace.Tables[i].Lookups).Seconds())
+			shown.DelaySeconds = new(max(rows.Age, d.replicationLagOfTable(&t, gen.Trace.Tables[i].Lookups)).Seconds())
 		}
 		one.Tables = append(one.Tables, shown)
 	}

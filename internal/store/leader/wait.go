@@ -27,7 +27,8 @@ type sharedWaitState struct {
 	// two phases of Leader.Wait. The first phase waits until changes are published to Kafka, and
 	// the second until they are searchable.
 	publishPhaseBegan, searchablePhaseBegan time.Time
-	step                                    string // what the running phase is waiting for
+	step                                    string    // what the running phase is waiting for
+	published                               time.Time // when the first phase last ended
 
 	catchUp, drain, analyze int64                   // request IDs: see record.Answer
 	lastRequestID           int64                   // the last request ID issued
@@ -96,6 +97,9 @@ func (w *catchUpWaiter) run(ctx context.Context) error {
 		return err
 	}
 	err = w.runSharedPhase(ctx, &w.state.publishPhaseBegan, w.called, func() error { return w.awaitChangesPublished(ctx, m) })
+	if err == nil {
+		err = w.awaitDeferredRows(ctx, m)
+	}
 	if err == nil {
 		err = w.awaitReconciliation(ctx, m)
 	}

@@ -56,7 +56,7 @@ func (w *catchUpWaiter) awaitChangesPublished(ctx context.Context, m *supervisor
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.state.analyze = 0
+		w.state.analyze, w.state.published = 0, time.Now()
 	}()
 	if err := w.awaitCheckpointAtLogEnd(ctx, m); err != nil {
 		return err

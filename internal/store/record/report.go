@@ -91,6 +91,9 @@ type Progress struct {
 	Checked   int64         `json:"checked"`   // documents checked by the running verification
 	// PendingVectors counts the documents whose vectors are missing or outdated.
 	PendingVectors int64 `json:"pending_vectors,omitempty"`
+	// The leader paces the lookups of rows that keep changing by these: see dependency.StoreLoad.
+	Unfinished   int64         `json:"unfinished,omitempty"` // seq of the oldest unfinished message
+	DocumentCost time.Duration `json:"document_cost,omitempty"`
 }
 
 // Event is something that happened to one of a store's generations. A store process reports it, and

@@ -117,6 +117,7 @@ func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalS
 	if o.sources[p.Name] == nil {
 		s := &Source{pipeline: p, Encoding: p.Encoding, budgets: store.NewBudgets(p.BackgroundShare)}
 		s.budgets.SetRepairRowsPerSecond(p.Backfill.Rate)
+		s.budgets.SetRepeatShare(p.RepeatShare)
 		s.checkpoint.Store(new(source.Position))
 		var err error
 		if s.Router, err = route.NewWithCatchAllRule(cfg.Name, p.Name, p.Rules, p.Encoding); err != nil {

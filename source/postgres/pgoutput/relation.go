@@ -153,7 +153,7 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 	if err != nil {
 		return fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
-	wanted, optional := source.AppendColumnsReadByStores(d.Selector, name, wanted, columns)
+	wanted, optional := source.AppendColumnsReadByStores(d.Selector, name, wanted, columns, m.uniqueColumns()...)
 	rel.columns, rel.last = m.columns, -1
 	types := make([]source.Type, len(wanted))
 	for slot, want := range wanted {
@@ -172,6 +172,9 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.walLacksOldValues(rel, source.ColumnsReferencingParents(d.Selector, name))}
 	rel.table.Optional = optional
 	rel.table.OldUnknown = slices.DeleteFunc(d.columnsReadByStoreQueries(rel), func(column string) bool { return !d.walLacksOldValues(rel, []string{column}) })
+	if unique := m.uniqueColumns(); len(rel.table.OldUnknown) > 0 && !d.walLacksOldValues(rel, unique) {
+		rel.table.Identity = unique
+	}
 	rel.resolved = true
 	return nil
 }
@@ -239,6 +242,15 @@ func (m *relationMessage) identityColumns() (names []string) {
 		}
 	}
 	return names
+}
+
+// uniqueColumns returns the columns of the replica identity, if that is a unique index. The index
+// of a partitioned table is unique across its partitions.
+func (m *relationMessage) uniqueColumns() []string {
+	if m.identity == 'f' {
+		return nil
+	}
+	return m.identityColumns()
 }
 
 // hasColumns reports whether the Relation message lists all of these columns.

@@ -156,7 +156,7 @@ func (d *Decoder) chooseColumnsToBuffer(m *relationMessage) *bufferedColumns {
 		identity = d.Catalog.NewestMatchingPrimaryKey(m.oid, m.hasColumns)
 	}
 	wanted, err := d.Selector.WantedColumns(m.tableName(), columns, identity)
-	wanted, _ = source.AppendColumnsReadByStores(d.Selector, m.tableName(), wanted, columns)
+	wanted, _ = source.AppendColumnsReadByStores(d.Selector, m.tableName(), wanted, columns, m.uniqueColumns()...)
 	for i, name := range columns {
 		if err != nil || len(identity) == 0 || slices.Contains(wanted, name) {
 			keep[i] = 1

@@ -1,0 +1,26 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+func TestStoreStatus_NamesBusyTable(t *testing.T) {
+	for stale, problems := range map[float64]int{12: 0, 90: 1} {
+		s := &api.Store{Name: "search", BehindSeconds: stale, Tables: []api.StoreTable{
+			{Name: "public.products", Mode: api.TableTraced, Updates: 500},
+			{Name: "public.sellers", Mode: api.TableTraced, Updates: 9500, Deferred: &api.DeferredRows{Rows: 3, Column: "sales", StaleSeconds: stale}},
+		}}
+		for _, want := range []string{"public.sellers (95%), public.products (5%)", "public.sellers.sales in 3 rows", "remove sales from the query"} {
+			if got := fmt.Sprint(ProgressLinesOfStore(s)); !strings.Contains(got, want) {
+				t.Errorf("got %s, want %q", got, want)
+			}
+		}
+		if got := SingleStoreProblems(s); len(got) != problems || problems > 0 && !strings.Contains(got[0].What, "public.sellers.sales") {
+			t.Errorf("got the problems %+v after %v s, want %d about the column", got, stale, problems)
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package dependency
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+// saveInterval is the minimum time between two writes of the deferred rows to Raft.
+const saveInterval = time.Second
+
+// DeferredStorage keeps a pipeline's deferred rows in Raft.
+type DeferredStorage interface {
+	// CanDefer reports whether every node would look up the saved rows if it became the leader.
+	CanDefer(ctx context.Context) bool
+	DeferredRows() string
+	SaveDeferredRows(ctx context.Context, encoded string) error
+}
+
+// savedSet is the stored form of a deferredSet. Raft holds a list of them, as gzipped JSON.
+type savedSet struct {
+	lookupID
+
+	Column  string    `json:"column,omitempty"`
+	Changed time.Time `json:"changed"` // of the oldest row
+	Rows    [][]byte  `json:"rows"`    // encoded by encodeRow
+}
+
+// restore replaces the rows with the saved ones. The new run rereads the changes of all others.
+func (d *deferredRows) restore(encoded string) error {
+	var saved []savedSet
+	if encoded != "" {
+		unzipped, err := gzip.NewReader(strings.NewReader(encoded))
+		if err == nil {
+			err = json.NewDecoder(unzipped).Decode(&saved)
+		}
+		if err != nil {
+			return fmt.Errorf("decoding the deferred rows: %w", err)
+		}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.sets, d.lastSeq, d.bytes, d.unsaved = map[lookupID]*deferredSet{}, map[string]int64{}, 0, nil
+	for _, s := range saved {
+		for _, row := range s.Rows {
+			d.addRow(s.lookupID, string(row), s.Column, s.Changed) // they fitted when they were saved
+		}
+	}
+	for _, s := range d.sets {
+		for _, row := range s.rows {
+			row.deferred = time.Unix(0, 0) // before any wait, also one that spans the restart
+		}
+	}
+	d.dirty = false
+	return nil
+}
+
+// enable lets repeats be deferred once all nodes support that.
+func (d *deferredRows) enable(ctx context.Context, storage DeferredStorage) {
+	d.enabled.Store(wait.Poll(ctx, describeInterval, func() bool { return storage.CanDefer(ctx) }))
+}
+
+// keepSaved writes the rows to Raft as they change, and then finishes the jobs that added them.
+func (d *deferredRows) keepSaved(ctx context.Context, storage DeferredStorage, q *queue) error {
+	for ctx.Err() == nil {
+		changed := d.changed.Next()
+		sets, jobs, dirty := d.snapshot()
+		if dirty {
+			encoded, err := encodeSets(sets)
+			if err == nil {
+				err = storage.SaveDeferredRows(ctx, encoded)
+			}
+			if err != nil {
+				return fmt.Errorf("saving the deferred rows: %w", err)
+			}
+		}
+		if q.finish(jobs...); dirty {
+			wait.For(ctx, saveInterval)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// snapshot returns the rows if they have changed, and the jobs that wait for them to be saved.
+func (d *deferredRows) snapshot() (sets []savedSet, jobs []*job, dirty bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if jobs, dirty, d.unsaved, d.dirty = d.unsaved, d.dirty, nil, false; !dirty {
+		return nil, jobs, false
+	}
+	for id, s := range d.sets {
+		saved := savedSet{lookupID: id, Column: s.column, Changed: oldestChange(s.rows)}
+		for _, row := range s.rows {
+			saved.Rows = append(saved.Rows, []byte(row.values))
+		}
+		sets = append(sets, saved)
+	}
+	return sets, jobs, true
+}
+
+func encodeSets(sets []savedSet) (string, error) {
+	if len(sets) == 0 {
+		return "", nil
+	}
+	var encoded bytes.Buffer
+	zipped := gzip.NewWriter(&encoded)
+	err := errors.Join(json.NewEncoder(zipped).Encode(sets), zipped.Close())
+	return encoded.String(), err
+}

@@ -1,0 +1,122 @@
+package dependency
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// documentsPerTurn is how many documents a lookup of deferred rows should find. Fewer would cost
+// more statements, and more would give the store a backlog.
+const documentsPerTurn = 2000
+
+// serveDeferredRows looks up the deferred rows, oldest first, until ctx ends or a request for a
+// reconciliation fails.
+func (w *worker) serveDeferredRows(ctx context.Context, tracked func() *trackedGenerations) error {
+	for ctx.Err() == nil {
+		changed, sets, served := w.deferred.changed.Next(), w.deferred.oldestFirst(), false
+		for i := 0; i < len(sets) && !served; i++ {
+			var err error
+			if served, err = w.serveSet(ctx, sets[i], tracked()); err != nil {
+				return err
+			}
+		}
+		if served {
+			continue
+		}
+		var poll <-chan time.Time
+		if len(sets) > 0 {
+			poll = time.After(pollInterval)
+		}
+		select {
+		case <-changed:
+		case <-poll:
+		case <-ctx.Done():
+		}
+	}
+	return context.Cause(ctx)
+}
+
+func (d *deferredRows) oldestFirst() []*deferredSet {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.SortedFunc(maps.Values(d.sets), func(a, b *deferredSet) int { return a.rows[0].deferred.Compare(b.rows[0].deferred) })
+}
+
+// serveSet looks up the oldest rows of a set, and reports whether it was their turn.
+func (w *worker) serveSet(ctx context.Context, s *deferredSet, tracked *trackedGenerations) (bool, error) {
+	e := tracked.byLookup[s.id]
+	if e == nil {
+		return true, w.abandonSet(ctx, s, tracked, "the query that finds the documents of deferred rows of "+s.id.Table+" has changed")
+	}
+	load := w.records.StoreLoad(&e.gen.Generation)
+	l, released := w.deferred.nextLookup(s, e, load)
+	if l == nil {
+		return false, nil
+	}
+	switch err := w.runLookupQuery(ctx, l); {
+	case err == nil:
+	case ctx.Err() != nil:
+		return true, context.Cause(ctx)
+	case w.isTransient(ctx, e, err) && time.Now().Before(l.deadline):
+		w.deferred.putBack(s)
+		return true, nil
+	default:
+		return true, w.abandonSet(ctx, s, tracked, w.suspend(e))
+	}
+	var pause time.Duration
+	if e.lookup.Scans {
+		pause = scanDelayFactor * l.took
+	}
+	if !released { // a test suite's waits must not use up the budget of the next hours
+		w.deferred.charge(l, load)
+	}
+	s.batch = max(1, min(maxRows, 8*s.batch, len(l.rows)*documentsPerTurn/max(1, l.found)))
+	w.deferred.finish(s, len(l.rows), pause)
+	return true, nil
+}
+
+// nextLookup takes the oldest rows of a set, or returns nil if they must wait.
+func (d *deferredRows) nextLookup(s *deferredSet, e *tableDependency, load StoreLoad) (_ *lookup, released bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	n, now := 0, time.Now()
+	for n < min(len(s.rows), maxRows) && !s.rows[n].deferred.After(s.released) {
+		n++
+	}
+	// Only a backlog that includes the previous repeat counts. Otherwise a store that always lags a
+	// little would never get these rows.
+	lags := load.Backlog > 0 && load.Backlog <= d.lastSeq[s.id.Group]
+	switch released = n > 0; {
+	case load.Paused, load.Throttled, now.Before(s.readyAt):
+		return nil, false
+	case released:
+	case lags, now.Before(d.paidAt):
+		return nil, false
+	case e.lookup.Scans: // one row costs as much as many
+		n = maxRows
+	default:
+		n = s.batch
+	}
+	l := &lookup{edge: e, deadline: now.Add(maxWait), publishAll: true}
+	l.rows, l.changed = s.take(n)
+	return l, released
+}
+
+// abandonSet replaces a set's rows with a reconciliation, unless their generation is gone.
+func (w *worker) abandonSet(ctx context.Context, s *deferredSet, tracked *trackedGenerations, why string) error {
+	w.deferred.mu.Lock()
+	rows, _ := s.take(len(s.rows))
+	w.deferred.mu.Unlock()
+	if gen := tracked.byGroup[s.id.Group]; gen != nil {
+		if err := w.records.RequestReconciliation(ctx, &gen.Generation, why, source.Commit{}); err != nil {
+			return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
+		}
+	}
+	w.deferred.finish(s, len(rows), 0)
+	return nil
+}

@@ -1,0 +1,194 @@
+package dependency_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// rename changes a category in a transaction of its own, and lets the given time pass.
+func (r *trackerFixture) rename(id int, then time.Duration) {
+	r.change(tableOf(categories), kafkasync.Updated, fmt.Sprint(id, " 0 0 0"), fmt.Sprint(id, " 0 1 0"), fmt.Sprint(id, time.Now()))
+	r.pass(then)
+}
+
+// deferRow overdraws the budget for over three minutes, and defers category 1.
+func (r *trackerFixture) deferRow() {
+	r.t.Helper()
+	r.load.DocumentCost = 11 * time.Second
+	r.start()
+	for range 3 {
+		r.rename(1, time.Second)
+	}
+	r.has("messages", &r.sent, "101 for a", "101 for a")
+	r.with(func() { r.sent = nil })
+}
+
+func TestRepeats_CostTheSameAtAnyRate(t *testing.T) {
+	const cost, rows, lasts = 50 * time.Millisecond, 5, 2 * time.Minute
+	for name, tt := range map[string]struct {
+		every  time.Duration
+		stores int
+	}{"the base": {200 * time.Millisecond, 1}, "ten times the rate": {20 * time.Millisecond, 1}, "20 stores": {200 * time.Millisecond, 20}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newTrackerFixture(t)
+				r.addGenerations(tt.stores - 1)
+				r.load.DocumentCost = cost
+				r.start()
+				for n := range int(lasts / tt.every) {
+					r.rename(n%rows, tt.every)
+					if _, age := r.Deferred("a"); age > time.Duration(tt.stores)*12*time.Second || r.OldestQueuedChangeAge() > 2*time.Second {
+						t.Fatalf("got rows that are %s stale and a checkpoint that is %s old, want both bounded", age, r.OldestQueuedChangeAge())
+					}
+				}
+				r.with(func() {
+					// 5% of two minutes, a second of burst, and the last lookup.
+					if spent := time.Duration(len(r.sent)-rows*tt.stores) * cost; spent < 6*time.Second || spent > 7*time.Second+rows*cost || len(r.passes) > 0 {
+						t.Errorf("got repeats for %s and the passes %q, want about 7s and none", spent, r.passes)
+					}
+				})
+			})
+		})
+	}
+}
+
+func TestDeferredRow_IsNeverLost(t *testing.T) {
+	restart := func(r *trackerFixture) { r.stop(); r.start() }
+	fail := func(r *trackerFixture, err error) { r.with(func() { r.fails = err }); r.pass(5 * time.Minute) }
+	for name, tt := range map[string]struct {
+		then         func(*trackerFixture)
+		sent, passes int
+	}{
+		"it waits":       {func(*trackerFixture) {}, 1, 0},
+		"a restart":      {restart, 1, 0},
+		"an outage":      {func(r *trackerFixture) { fail(r, errors.New("connection refused")); fail(r, nil) }, 1, 0},
+		"a failed query": {func(r *trackerFixture) { fail(r, source.ErrLookupFailed) }, 0, 1},
+		"a changed query": {func(r *trackerFixture) {
+			trace := shopTrace()
+			trace.Tables[0].Lookups[0].SQL = "another"
+			r.with(func() { r.generations[0].Trace = trace })
+		}, 0, 1},
+		"a reindex": {func(r *trackerFixture) { r.with(func() { r.generations[0].Group = "b" }) }, 0, 0},
+		"a change during its lookup": {func(r *trackerFixture) {
+			r.with(func() { r.takes = 10 * time.Second })
+			r.HasDeferredRows("a", time.Now(), true)
+			r.pass(time.Second)
+			r.rename(1, time.Second)
+		}, 2, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newTrackerFixture(t)
+				r.deferRow()
+				tt.then(r)
+				r.pass(5 * time.Minute)
+				if r.stop(); len(r.sent) != tt.sent || len(r.passes) != tt.passes || r.saved != "" {
+					t.Errorf("got %q, the passes %q and %d saved bytes, want %d, %d and none", r.sent, r.passes, len(r.saved), tt.sent, tt.passes)
+				}
+			})
+		})
+	}
+}
+
+func TestDeferredRow_HoldsCheckpointOnlyUntilSaved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.saveTakes = 5 * time.Second
+		r.deferRow()
+		early := r.JobsDoneUpTo(r.LastQueuedJobID())
+		r.rename(2, 5*time.Second)
+		r.has("messages of a first change", &r.sent, "102 for a")
+		want := dependency.Deferred{Rows: 1, Column: "name", Age: 6 * time.Second}
+		if got, _ := r.Deferred("a"); early || !r.JobsDoneUpTo(r.LastQueuedJobID()) || got[categories] != want || r.Usage("search", categories).Updates != 3 {
+			t.Errorf("got done early %t, %+v and %+v, want done once saved, %+v and 3 updates", early, got, r.Usage("search", categories), want)
+		}
+	})
+}
+
+func TestDeferredRow_IsReleasedOnceByItsOwnStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.deferRow()
+		asked := time.Now()
+		if r.HasDeferredRows("b", asked, true) || !r.HasDeferredRows("a", asked, false) {
+			t.Error("the row does not belong to its store")
+		}
+		r.pass(time.Second)
+		r.has("messages before the release", &r.sent)
+		for range 3 {
+			r.HasDeferredRows("a", asked, true)
+			r.pass(time.Second)
+			r.rename(1, time.Second)
+		}
+		r.has("messages", &r.sent, "101 for a")
+	})
+}
+
+func TestRepeats_WaitForStore(t *testing.T) {
+	for name, tt := range map[string]struct {
+		load                     dependency.StoreLoad
+		oldNodes                 bool
+		documents, during, after int
+	}{
+		"no backlog":                 {documents: 1, during: 5, after: 5},
+		"a backlog":                  {load: dependency.StoreLoad{Backlog: 1}, documents: 1, during: 2, after: 3},
+		"a backlog beside old nodes": {load: dependency.StoreLoad{Backlog: 1}, oldNodes: true, documents: 1, during: 5, after: 5},
+		"a pause":                    {load: dependency.StoreLoad{Paused: true}, documents: 1, after: 1},
+		"a throttled edit":           {load: dependency.StoreLoad{Throttled: true}, documents: 1, during: 5, after: 5},
+		"a throttled large lookup":   {load: dependency.StoreLoad{Throttled: true}, documents: 1000, after: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newTrackerFixture(t)
+				r.load, r.oldNodes, r.finds = tt.load, tt.oldNodes, map[string]int{"1": tt.documents}
+				r.start()
+				for range 5 {
+					r.rename(1, 2*time.Second)
+				}
+				var during int
+				r.with(func() { during, r.load = r.sends, dependency.StoreLoad{} })
+				r.pass(time.Second)
+				if r.stop(); during != tt.during || r.sends != tt.after {
+					t.Errorf("got %d and then %d lookups, want %d and %d", during, r.sends, tt.during, tt.after)
+				}
+			})
+		})
+	}
+}
+
+func TestDeferredRows_OverflowRequestsPass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.load.Paused = true
+		r.start()
+		for id := range 300 {
+			r.change(tableOf(categories), kafkasync.Created, "", fmt.Sprintf("%01000d 0 0 0", id), "x")
+		}
+		r.pass(5 * time.Second)
+		if r.stop(); !strings.Contains(fmt.Sprint(r.passes), "than can be deferred") || !r.JobsDoneUpTo(r.LastQueuedJobID()) {
+			t.Errorf("got the passes %q, want one for the overflow, and a free checkpoint", r.passes)
+		}
+	})
+}
+
+func TestQueue_EditOvertakesLargeLookup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.finds, r.sendTakes = map[string]int{"1": 50_000}, time.Second
+		r.start()
+		r.rename(1, time.Millisecond)
+		r.rename(2, 2*time.Second)
+		if r.stop(); !slices.Contains(r.sent, "102 for a") || len(r.sent) > 10_000 {
+			t.Errorf("got %d messages, want the edit's among the first", len(r.sent))
+		}
+	})
+}

@@ -1,0 +1,22 @@
+// Package dependency keeps a store's documents up to date when a table that the store's query joins
+// changes. For each changed row it finds the affected documents, with a query if necessary (a
+// "lookup"), and publishes a message for each. If the documents cannot be found, it requests a
+// reconciliation: a full comparison of the generation with the store's query. It runs inside a
+// pipeline:
+//
+//	tracker.go   decides which tables the pipeline captures for stores, and when it restarts
+//	follower.go  turns a changed row or DDL into messages, lookups and reconciliation requests
+//	memory.go    remembers the old values that the WAL lacks
+//	queue.go     holds the pending lookups and reconciliation requests
+//	worker.go    runs the queued jobs
+//	sender.go    publishes the results of several lookups together
+//	deferred.go  merges the lookups of rows that keep changing, within a budget
+//	tables.go    reports whether a table's changes map to documents, for check and status
+//
+// Each message is addressed to a single generation, and never causes further lookups, so
+// dependencies may form cycles. The queue is in memory: the pipeline's checkpoint waits until the
+// queue is drained, or its rows are deferred in Raft.
+//
+// A lookup that cannot finish in time becomes a reconciliation request in Raft, so no dependency
+// stops a pipeline.
+package dependency

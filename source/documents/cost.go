@@ -1,0 +1,49 @@
+package documents
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// A statement is small if it has at most maxSmallKeys keys, and is expected to take at most
+	// maxSmallTime.
+	maxSmallKeys, maxSmallTime = 300, 100 * time.Millisecond
+	// minSampleKeys is the number of keys from which a statement's time is mostly that of its rows.
+	minSampleKeys = 100
+)
+
+// costSamples holds the time per key of a query's latest large statements.
+type costSamples struct {
+	mu      sync.Mutex
+	samples [15]time.Duration
+	count   int
+}
+
+func (c *costSamples) add(keys int, took time.Duration) {
+	if keys < minSampleKeys {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.samples[c.count%len(c.samples)] = took / time.Duration(keys)
+	c.count++
+}
+
+// DocumentCost implements source.CostEstimator. It is the lower quartile of the samples, because
+// the slower statements have also waited for a core or a lock.
+func (d *documents[C]) DocumentCost() time.Duration {
+	d.cost.mu.Lock()
+	samples, n := d.cost.samples, min(d.cost.count, len(d.cost.samples))
+	d.cost.mu.Unlock()
+	if n < 4 {
+		return 0
+	}
+	slices.Sort(samples[:n])
+	return samples[n/4]
+}
+
+func (d *documents[C]) isBulk(keys int) bool {
+	return keys > maxSmallKeys || keys > 1 && time.Duration(keys)*d.DocumentCost() > maxSmallTime
+}
