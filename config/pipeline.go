@@ -32,7 +32,9 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 	names := map[string]bool{}
 	taken := usedReplicationIDs{slots: map[string]string{}, nodes: max(1, len(cfg.Cluster.Nodes))}
 	routes := &allPipelineRules{delays: map[string]bool{}}
+	// Stores need no rules. Nor do commands such as 'pipeline drop', which follows the last store.
 	_, hasStores := o.get("stores")
+	needsRules := !hasStores && (r.isKeyNeeded == nil || r.isKeyNeeded("pipelines.tables"))
 	for _, entry := range entries {
 		p := r.readMapping(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share", "repeat_share", "recover", "tables")
 		name := r.readPipelineName(p, names)
@@ -46,8 +48,8 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 		c.ByHand = p.readOneOfTwoValues("recover", "auto", "manual")
 		c.Encoding.MySQL = c.MySQL.Flavour != ""
 		const fix = "list the tables to capture, such as - match: public.*"
-		if !hasStores { // stores need no rules
-			p.requireKey("tables", fix)
+		if needsRules {
+			p.requireKey("tables", fix+"; or, to remove the last store, write stores: []")
 		}
 		if f, ok := p.get("tables"); ok {
 			var systemSchemas []string
@@ -55,7 +57,7 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 				systemSchemas = mysql.SystemSchemas()
 			}
 			c.Rules = r.readTableRules(f, fix, name, systemSchemas, routes)
-			if c.Rules != nil && !hasStores && !slices.ContainsFunc(c.Rules, func(one route.Rule) bool { return !one.Skip }) {
+			if c.Rules != nil && needsRules && !slices.ContainsFunc(c.Rules, func(one route.Rule) bool { return !one.Skip }) {
 				r.reportProblem(f.key, f.path+" captures no table, because all of its rules have skip: true", "add a rule without skip: true")
 			}
 		}

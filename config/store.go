@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/goccy/go-yaml/ast"
+
 	"github.com/goccy/go-yaml/token"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
@@ -67,6 +69,13 @@ func (s *Store) ReferencedFilePaths() []string {
 	return paths
 }
 
+// isEmptyList reports whether a value is [], or is what remains of a list without its last entry.
+func isEmptyList(node ast.Node) bool {
+	list, isList := node.(*ast.SequenceNode)
+	_, isNull := node.(*ast.NullNode)
+	return isNull || isList && len(list.Values) == 0
+}
+
 // readStores reads the stores section. Its errors go to c.StoresProblem, because a mistake in a
 // store must not keep a node from running its pipelines.
 func (r *reader) readStores(o *yamlMapping, c *Config) {
@@ -79,7 +88,7 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 	}()
 	const fix = "write stores: as a list, in which each entry has name, table and a target, such as opensearch"
 	f, ok := o.get("stores")
-	if !ok {
+	if !ok || isEmptyList(f.node) {
 		return
 	}
 	entries, _ := r.readList(f, fix)

@@ -27,7 +27,7 @@ func commandKinds() []commandKind {
 		newCommandKind("recover", (*Operator).recoverPipeline, func(cmd *api.Recover) *string { return &cmd.Pipeline }),
 		newCommandKind("position", (*Operator).setPosition, func(cmd *api.SetPosition) *string { return &cmd.Pipeline }),
 		newCommandKind("forget", (*Operator).forgetTable, nil),
-		newCommandKind("drop", (*Operator).dropPipeline, func(cmd *api.Drop) *string { return &cmd.Pipeline }),
+		newCommandKind("drop", (*Operator).drop, func(cmd *api.Drop) *string { return &cmd.Pipeline }),
 		newCommandKind("pause", (*Operator).pause, func(cmd *api.Pause) *string { return &cmd.Pipeline }),
 		newCommandKind("resume", (*Operator).resume, func(cmd *api.Resume) *string { return &cmd.Pipeline }),
 		newCommandKind("backfill", (*Operator).startBackfill, nil),

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
@@ -116,6 +117,19 @@ func (op *Operator) deletePipelineFromRaft(ctx context.Context, pipeline string,
 			"otherwise a node that missed the drop starts the pipeline from scratch when it becomes the leader.", human.FormatNodeIDs(unreachable))
 	}
 	return l.DeletePipelineState(ctx)
+}
+
+// drop drops a pipeline, and names the stores whose state stays in a database.
+func (op *Operator) drop(ctx context.Context, cmd api.Drop) (api.Result, error) {
+	result, err := op.dropPipeline(ctx, cmd)
+	if err != nil || op.Stores == nil {
+		return result, err
+	}
+	if names := op.Stores.TableStores(cmd.Pipeline); len(names) > 0 {
+		result.Text += " The target tables of its stores (" + strings.Join(names, ", ") + ") remain, " +
+			"as do their tables and functions in the schema kafkasync: see 'kafkasync store drop'."
+	}
+	return result, nil
 }
 
 // dropPipeline removes a pipeline from its server and then from the Raft state. A crash in between

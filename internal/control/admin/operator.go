@@ -39,6 +39,7 @@ type Stores interface {
 	LongPollStore(ctx context.Context, cmd api.StoreLongPoll) (api.Result, error)
 	LongPollAllStores(ctx context.Context, cmd api.AllStoresLongPoll) (api.Result, error)
 	AllowTargetTakeover(ctx context.Context, pipeline string) error
+	TableStores(pipeline string) []string
 }
 
 // Delays gives access to this node's delayers, which re-send messages after a delay.

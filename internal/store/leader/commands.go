@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -36,6 +37,11 @@ func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (ap
 		names := slices.Sorted(maps.Keys(all))
 		fix := "'kafkasync store list' shows the stores; a new store appears only after 'kafkasync stores' has loaded it from the config file"
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", typo.DidYouMean(o.Store, names, fix))
+	}
+	if o.Do == "drop" {
+		if err := s.awaitRemovedStoreStopped(ctx, o.Store); err != nil {
+			return api.Result{}, err
+		}
 	}
 	h, live := s.storeStateAndLiveReports(o.Store, nil)
 	h.recordMu.Lock()
@@ -176,6 +182,18 @@ func (s *Leader) pendingApprovalFault(name string, known *record.Record) *kafkas
 	return nil
 }
 
+// awaitRemovedStoreStopped lets 'store drop' follow 'reload' at once. A process does not report that
+// it has stopped a store, so its last report has to expire.
+func (s *Leader) awaitRemovedStoreStopped(ctx context.Context, name string) error {
+	s.mu.Lock()
+	expired := s.reloadedAt.Add(record.ProcessTimeout + 2*record.ReportEvery)
+	s.mu.Unlock()
+	return wait.Until(ctx, func() (bool, error) {
+		_, live := s.storeStateAndLiveReports(name, nil)
+		return len(live) == 0 || s.inConfig(name) || time.Now().After(expired), nil
+	})
+}
+
 // drop deletes the record of a store that was removed from the config file. The documents stay,
 // because the target's address is no longer known.
 func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
@@ -195,7 +213,10 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 	}
 	text := fmt.Sprintf("kafkasync stops tracking store %s and deletes its consumer groups. The store's documents remain (%s), "+
 		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.NewestGeneration().Definition.Place)
-	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { *r = record.Record{} })
+	remark, left := o.leftoverSQL()
+	result, err := o.applyUnlessDryRun(ctx, text+remark, func(r *record.Record) { *r = record.Record{} })
+	result.Left = left
+	return result, err
 }
 
 // cleanUpGenerations cancels the backfills of generations and deletes their consumer groups.
