@@ -81,6 +81,7 @@ const (
 	analysisInterval = 30 * time.Second
 	// analysisRetryInterval replaces analysisInterval while the Raft state does not list the
 	// query's tables. During a rolling upgrade, a leader of an earlier release drops that list.
+	// It also applies while the target does not fit the query.
 	analysisRetryInterval = 5 * time.Second
 )
 
@@ -96,7 +97,7 @@ type analyzer struct {
 func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	s, age := a.gen.store, time.Since(a.analyzedAt)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
-	if s.cfg.Trace == nil || !awaited && (age < analysisRetryInterval || age < analysisInterval && known.Trace != nil) {
+	if s.cfg.Trace == nil || !awaited && (age < analysisRetryInterval || age < analysisInterval && known.Trace != nil && s.currentFit().Mismatch == nil) {
 		return nil
 	}
 	a.analyzedAt = time.Now()
@@ -120,6 +121,10 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 			a.analyzedAt = time.Time{}
 			return err
 		}
+	}
+	// Other tasks report an outage of the target, so only 'store wait' needs the error.
+	if err := a.recheckTarget(ctx, answer, known); err != nil && awaited {
+		return err
 	}
 	if awaited {
 		s.analyzed.Store(answer.Analyze)

@@ -81,6 +81,7 @@ type Store struct {
 	analyzed    atomic.Int64                  // see record.Report.Analyzed
 	reported    atomic.Pointer[record.Report] // the status in the last successful report
 	analysisDue atomic.Int64                  // the next refreshDependencies, in Unix nanoseconds
+	fit         atomic.Pointer[Fit]           // see recheckTarget
 	wakeTasks   wait.Signal                   // wakes the tasks that run afterReport
 
 	mu               sync.Mutex
@@ -270,6 +271,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 		doing, fault := kafkasync.FaultOf(lastError)
 		r.LastError = &kafkasync.Fault{What: truncateText(doing+fault.Summary(), maxErrorBytes), Risk: fault.Risk, Fix: fault.Fix}
 	}
+	s.currentFit().addTo(r)
 }
 
 // maxErrorBytes limits the length of a reported error.

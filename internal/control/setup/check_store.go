@@ -86,13 +86,31 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 		found, trial = checkQuery(ctx, one)
 	}
 	found = append(found, checkEmbeddings(ctx, cfg, one, &trial)...)
+	found = append(found, checkTargetHazards(ctx, one)...)
 	switch err := one.Target.Writer.TryWrite(ctx, trial); {
+	case errors.Is(err, store.ErrQueryColumns) && slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }):
+		return found // checkQuery has reported the cause
 	case err != nil:
 		return append(found, kafkasync.FindingOf("S03", err))
 	case trial.Body == nil:
 		return append(found, okFinding("S03", "the "+one.Store.Target.Kind+" target responds"))
 	}
 	return append(found, okFinding("S03", "the "+one.Store.Target.Kind+" target responds, and accepts the sample document "+trial.ID))
+}
+
+// checkTargetHazards warns if the target of a running store can harm the application.
+func checkTargetHazards(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+	checker, ok := one.Target.Writer.(store.FitChecker)
+	if !ok {
+		return nil
+	}
+	fit, _ := checker.CheckFit(ctx) // TryWrite reports the error and the mismatch
+	if fit.Hazard == nil {
+		return nil
+	}
+	f := kafkasync.FindingOf("S03", fit.Hazard)
+	f.Severity = kafkasync.SeverityWarning
+	return []kafkasync.Finding{f}
 }
 
 // checkQuery checks a store's query. If the query is valid and safe to run, it also loads sample

@@ -39,7 +39,8 @@ type sharedWaitState struct {
 // Wait returns once searches in a store reflect all changes that were committed before the call. It
 // waits for three phases in turn:
 //
-//  1. The pipeline publishes the changes to Kafka.
+//  1. The pipeline publishes the changes to Kafka, including those that other stores make to the
+//     tables of the query (see awaitUpstream).
 //  2. If some changes produce no message, as in a table that is not captured, the store compares
 //     all documents with the query.
 //  3. The store applies the messages, and makes the documents searchable.
@@ -86,6 +87,8 @@ type catchUpWaiter struct {
 	served  *record.Generation
 	step    string // what the call is waiting for; "" while another call runs a phase
 	skipped string // the reason for a reconciliation that the call did not wait for
+
+	upstream upstreamWait
 }
 
 func (w *catchUpWaiter) run(ctx context.Context) error {
@@ -99,6 +102,9 @@ func (w *catchUpWaiter) run(ctx context.Context) error {
 	err = w.runSharedPhase(ctx, &w.state.publishPhaseBegan, w.called, func() error { return w.awaitChangesPublished(ctx, m) })
 	if err == nil {
 		err = w.awaitDeferredRows(ctx, m)
+	}
+	if err == nil {
+		err = w.awaitUpstream(ctx, m)
 	}
 	if err == nil {
 		err = w.awaitReconciliation(ctx, m)
@@ -217,6 +223,12 @@ func (w *catchUpWaiter) result() (api.Result, error) {
 	if err != nil || gen == nil {
 		return result, err
 	}
+	if r := w.reportOfProcessInCharge(&known); r != nil && r.Mismatch != nil {
+		if w.request.Strict {
+			return api.Result{}, w.newNeedsOperatorError(r.Mismatch.What, r.Mismatch.Fix)
+		}
+		result.Except = append(result.Except, "values that the target cannot hold: "+r.Mismatch.What)
+	}
 	if len(gen.Refused) > 0 || gen.MoreRefused {
 		var ids []string
 		for _, r := range gen.Refused[:min(len(gen.Refused), 10)] {
@@ -234,6 +246,7 @@ func (w *catchUpWaiter) result() (api.Result, error) {
 	if w.skipped == "" && gen.Trace != nil && len(gen.Trace.Volatile) > 0 {
 		result.Except = append(result.Except, "results that change later without a logged write: "+gen.Trace.Volatile[0])
 	}
+	result.Except = append(result.Except, w.upstream.except...)
 	for _, except := range result.Except {
 		result.Text += "\nNot included: " + except
 	}
@@ -241,6 +254,9 @@ func (w *catchUpWaiter) result() (api.Result, error) {
 }
 
 func (w *catchUpWaiter) timeoutError(timeout time.Duration) error {
+	if other := w.upstream.pending; other != nil {
+		return other.timeoutError(timeout)
+	}
 	known, err := decodeStoreRaftState(w.records.EncodedStoreState(w.name))
 	shown := api.Store{Name: w.name}
 	w.addStoreStatus(&shown, &known, err)

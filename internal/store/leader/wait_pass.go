@@ -139,7 +139,9 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun b
 		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
 			hurried = w.state.lastAwaitedReconciliationID(gen)
 		}
-		covers = w.state.publishPhaseBegan
+		if covers = w.state.publishPhaseBegan; len(w.upstream.stores) > 0 {
+			covers = w.called // the upstream stores may lack later commits
+		}
 		w.mu.Unlock()
 		p := &gen.Passes
 		// Abort a throttled reconciliation, because it may be in a pause that lasts minutes. The
