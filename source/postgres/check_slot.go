@@ -189,11 +189,7 @@ func (c *checker) checkOpenTransactions(ctx context.Context, conn *pgx.Conn) {
 }
 
 func (c *checker) reportOpenTransaction(t openTransaction) {
-	fix := fmt.Sprintf("SELECT pg_terminate_backend(%d); -- or wait until the transaction ends", t.PID)
-	if t.PID == 0 {
-		fix = "ROLLBACK PREPARED " + quoteText(t.Prepared) + "; -- or COMMIT PREPARED; run it in the transaction's database"
-	}
-	c.Warnf("P27", "the slot cannot be created until the transaction ends", fix, "a transaction is open: %s", t.Holder)
+	c.Warnf("P27", "the slot cannot be created until the transaction ends", t.endSQL(), "a transaction is open: %s", t.Holder)
 }
 
 // checkInactiveSlots reports inactive slots that a removed pipeline may have left behind.

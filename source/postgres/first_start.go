@@ -82,7 +82,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err := s.saveInitialCapturedTables(ctx, conn, memory, found, server); err != nil {
 		return "", err
 	}
-	server.lsn, err = createSlot(ctx, replication, s.cfg.Slot)
+	server.lsn, err = s.createSlotReportingBlockers(ctx, conn, replication)
 	return server.position(), err
 }
 

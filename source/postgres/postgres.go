@@ -79,6 +79,7 @@ type Source struct {
 	selector    source.Selector
 	log         *slog.Logger
 	conn        *pgx.ConnConfig
+	blocked     func(error) // see NotifyBlocked
 	// reconnectAt maps the publication membership ID of a new table to the LSN that must be
 	// confirmed before the stream reconnects. The reconnect clears a walsender cache that may list
 	// the table as unpublished (see invalidateWalsenderCache). Only the captureTracker uses it.

@@ -289,7 +289,7 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 	if err := s.dropSlot(ctx, conn); err != nil {
 		return "", err
 	}
-	server.lsn, err = createSlot(ctx, replication, s.cfg.Slot)
+	server.lsn, err = s.createSlotReportingBlockers(ctx, conn, replication)
 	return server.position(), err
 }
 

@@ -1,0 +1,74 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+// blockerPollInterval is how often the creation of a slot looks for the transaction that blocks it.
+const blockerPollInterval = 5 * time.Second
+
+// awaitedTransactionSQL returns the ID of the transaction that a process waits for, or "".
+const awaitedTransactionSQL = `SELECT coalesce(max(transactionid::text), '') FROM pg_locks WHERE pid = $1::bigint AND NOT granted`
+
+// NotifyBlocked sets a function that is called with the cause while another session blocks the
+// creation of the slot, and with nil afterwards. Call it before the source is used.
+func (s *Source) NotifyBlocked(notify func(error)) { s.blocked = notify }
+
+// createSlotReportingBlockers is createSlot, and names the transactions that it waits for. It does
+// not give up: each new attempt would wait for the transactions that have begun meanwhile.
+func (s *Source) createSlotReportingBlockers(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn) (pglogrepl.LSN, error) {
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	creating, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if pid := replication.PID(); s.blocked != nil {
+		watcher.Go(func() {
+			defer s.blocked(nil)
+			var logged wait.ErrorDeduper
+			for wait.For(creating, blockerPollInterval) {
+				cause := whySlotCreationWaits(ctx, conn, pid)
+				if s.blocked(cause); logged.IsNewError(cause) {
+					s.log.WarnContext(ctx, "the pipeline is waiting", "err", cause)
+				}
+			}
+		})
+	}
+	return createSlot(ctx, replication, s.cfg.Slot)
+}
+
+// whySlotCreationWaits returns nil if the process with this PID waits for no transaction.
+func whySlotCreationWaits(ctx context.Context, conn *pgx.Conn, pid uint32) error {
+	ctx, cancel := context.WithTimeout(ctx, catalogPollTimeout)
+	defer cancel()
+	var xid string
+	if err := conn.QueryRow(ctx, awaitedTransactionSQL, pid).Scan(&xid); err != nil {
+		return classifyError(err, "finding out why the replication slot is not created yet")
+	}
+	open, err := openTransactions(ctx, conn)
+	for _, t := range open {
+		if t.XID == xid {
+			return &kafkasync.Fault{
+				Class: kafkasync.Wait, What: "the replication slot cannot be created until an open transaction ends: " + t.Holder, Fix: t.endSQL(),
+			}
+		}
+	}
+	return err
+}
+
+// endSQL returns the statement with which an operator can end the transaction.
+func (t openTransaction) endSQL() string {
+	if t.PID == 0 {
+		return "ROLLBACK PREPARED " + quoteText(t.Prepared) + "; -- or COMMIT PREPARED; run it in the transaction's database"
+	}
+	return fmt.Sprintf("SELECT pg_terminate_backend(%d); -- or wait until the transaction ends", t.PID)
+}
