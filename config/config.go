@@ -84,6 +84,12 @@ type Pipeline struct {
 	// BackgroundShare limits background reconciliation (comparing documents with the database) to
 	// this fraction of the time, for all stores of the pipeline. Zero turns it off.
 	BackgroundShare float64
+	// StoreConnections is how many connections each store process may open for loading documents.
+	// Zero selects the default.
+	StoreConnections int
+	// ReplicaLoads is set by "bulk_loads: replica": stores load large batches from the replica.
+	ReplicaLoads bool
+	Throttle     Throttle
 	// RepeatShare is the fraction of one connection's time for rows that keep changing.
 	RepeatShare float64
 	// ByHand is set by "recover: manual": after losing WAL or binlog, the pipeline waits for an

@@ -36,7 +36,8 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 	_, hasStores := o.get("stores")
 	needsRules := !hasStores && (r.isKeyNeeded == nil || r.isKeyNeeded("pipelines.tables"))
 	for _, entry := range entries {
-		p := r.readMapping(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share", "repeat_share", "recover", "tables")
+		p := r.readMapping(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share", "repeat_share", "recover", "tables",
+			"store_connections", "throttle", "bulk_loads")
 		name := r.readPipelineName(p, names)
 		var c Pipeline
 		c.Name = name.value
@@ -46,6 +47,7 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 		c.Backfill, c.BackgroundShare = p.readBackfill(), p.readBackgroundShare()
 		c.RepeatShare = cmp.Or(p.readShare("repeat_share"), 0.05)
 		c.ByHand = p.readOneOfTwoValues("recover", "auto", "manual")
+		r.readLoadLimits(p, &c)
 		c.Encoding.MySQL = c.MySQL.Flavour != ""
 		const fix = "list the tables to capture, such as - match: public.*"
 		if needsRules {

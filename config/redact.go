@@ -30,6 +30,7 @@ func redactionClassOf(key string) redactionClass {
 		"election_timeout", "listen", "brokers", "create", "partitions", "replication", "slot", "publication", "server_id",
 		"bigint", "binary", "match", "skip", "topic", "delay", "truncate", "tombstones",
 		"pipeline", "table", "backfill", "backfill_rate", "background_share", "repeat_share", "recover", "refresh", "publish",
+		"store_connections", "bulk_loads", "replica_lag",
 		"format", "subject", "schema_id", "avro_unions", "key_format":
 		return classPlain
 	case "url", "read_url":

@@ -57,6 +57,9 @@ const (
 	// DependenciesSince is the lowest feature level (see Level) at which a node tracks changes in
 	// all tables that a store's query reads.
 	DependenciesSince = state.DependenciesSince
+	// StorePausesSince is the lowest feature level (see Level) at which a leader keeps a store
+	// paused. An older leader would drop the pause from the store's saved state.
+	StorePausesSince = state.DeferredRowsSince
 	// Level is this release's feature level, which determines the commands that it supports.
 	Level = state.Level
 )

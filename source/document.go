@@ -138,7 +138,6 @@ type Replicated interface {
 	// ReaderOnReplica returns a reader that queries the read replica. It first waits, up to the
 	// timeout, for the replica to replay the primary's current position. Every query of the reader
 	// either fails or sees all commits that were visible before this call. The reader may miss
-	// later commits, so use its documents only for comparisons. Never write them to an index or
-	// cache.
+	// later commits, so write its documents only with versions from before this call.
 	ReaderOnReplica(ctx context.Context, timeout time.Duration) (Documents, error)
 }

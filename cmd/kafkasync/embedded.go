@@ -17,7 +17,7 @@ import (
 // cancels run's context. The broker is closed only after run returns, because run still publishes
 // during its shutdown.
 func withEmbeddedBroker(ctx context.Context, cfg *config.Config, log *slog.Logger, run func(context.Context, node.Broker) error) error {
-	retention := max(node.DefaultTiming().Retention, 2*cfg.Kafka.Topics.Delay)
+	retention := node.EmbeddedRetention(cfg)
 	broker, err := embedded.Open(ctx, embedded.Config{DataDir: cfg.DataDir, Retention: retention, Logger: log})
 	if err != nil {
 		return err

@@ -32,10 +32,10 @@ func newStoreCmd() *cobra.Command {
 			return storeAPIPath(args[0], cmd.Name()), api.ManageStore{DryRun: dry}
 		})
 	}
-	return newParentCmd("store", "Manage stores: list, wait, verify, rebuild, retry, adopt, drop", "",
+	return newParentCmd("store", "Manage stores: list, explain, pause, wait, verify, rebuild and more", "",
 		`  kafkasync store list
   kafkasync store verify search`,
-		newStoreListCmd(), newStoreWaitCmd(), newStoreVerifyCmd(),
+		newStoreListCmd(), newStoreWaitCmd(), newStoreVerifyCmd(), newStoreExplainCmd(), newStorePauseCmd(), newStoreResumeCmd(),
 		plain(subcommand("rebuild", "Reindex a store from scratch",
 			`Builds a new index next to the live index, and switches the alias when the new index is
 complete. For Redis and HTTP targets, all documents are written again. kafkasync
@@ -122,7 +122,7 @@ func appendStores(text *strings.Builder, stores []api.Store) {
 	rows := [][]string{{"STORE", "TABLE", "STATE", "DOCUMENTS", "BEHIND", "PROCESSES"}}
 	for i := range stores {
 		s := &stores[i]
-		rows = append(rows, []string{s.Name, s.Table, s.State, s.DocumentsText(), human.Seconds(s.BehindSeconds), strconv.Itoa(s.Processes)})
+		rows = append(rows, []string{s.Name, s.Table, s.Shown(), s.DocumentsText(), human.Seconds(s.BehindSeconds), strconv.Itoa(s.Processes)})
 	}
 	appendTableIfNotEmpty(text, rows)
 	for i := range stores {

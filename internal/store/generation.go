@@ -39,6 +39,7 @@ type generation struct {
 	documentCount  atomic.Int64                   // documents in the target; -1 if unknown
 	nextCount      atomic.Pointer[time.Time]      // see checkForDataLoss
 	checked        atomic.Int64                   // documents checked by the running verification
+	backfilled     atomic.Int64                   // see record.Progress.Backfilled
 	mapping        atomic.Pointer[mappingCheck]   // the latest result; nil before the first
 	replicaFailure atomic.Pointer[replicaFailure] // nil while the read replica works
 }
@@ -70,14 +71,15 @@ type task struct {
 func (gen *generation) backgroundTasks() []task {
 	fill, watch, analyze := &filler{gen: gen}, &monitor{gen: gen}, &analyzer{gen: gen}
 	reconcile, verify := &reconciler{gen: gen}, &verifyTask{gen: gen}
+	m, cost := &gen.store.meter, &gen.store.meter.cost
 	tasks := []task{
-		{"load", afterReport, false, []step{fill.createPlannedGeneration, fill.retryRejectedDocuments, fill.sweepStaleDocsAndGoLive}},
+		{"load", afterReport, false, []step{fill.createPlannedGeneration, m.charged(&cost.Changes, fill.retryRejectedDocuments), m.charged(&cost.Loads, fill.sweepStaleDocsAndGoLive)}},
 		{"consume", afterReport, true, []step{gen.handler.consume}},
 		{"read ahead", afterReport, true, []step{gen.handler.tailSmallTxnsWhileLagging}},
 		{"monitor", checkInterval, true, []step{watch.delayChecksWhileIdle, gen.checkForDataLoss, watch.reconcileAfterExternalChange, watch.claimIfUnowned, watch.checkAlias, watch.checkMappingFitsQuery}},
 		{"analyze", afterReport, false, []step{analyze.refreshDependencies, analyze.replaceBrokenQuery}},
-		{"reconcile", afterReport, false, []step{reconcile.reconcileTargetWithQuery}},
-		{"verify", afterReport, false, []step{verify.verifyTargetAgainstQuery}},
+		{"reconcile", afterReport, false, []step{m.charged(&cost.Passes, reconcile.reconcileTargetWithQuery)}},
+		{"verify", afterReport, false, []step{m.charged(&cost.Passes, verify.verifyTargetAgainstQuery)}},
 		{"catch up", afterReport, false, []step{gen.drainTopicForShutdown, gen.serveCatchUpRequest}},
 	}
 	if gen.target.Queue != nil {
@@ -139,6 +141,7 @@ func (gen *generation) progress() (record.Progress, error) {
 	if estimator, ok := gen.loader.documents.(source.CostEstimator); ok {
 		p.DocumentCost = estimator.DocumentCost()
 	}
+	p.Backfilled = gen.backfilled.Load()
 	c := gen.handler.consumer.Load()
 	if c == nil {
 		return p, nil
@@ -157,6 +160,9 @@ func (gen *generation) progress() (record.Progress, error) {
 		}
 		return true
 	})
+	if p.Behind > 0 {
+		p.Bottleneck = gen.store.meter.bottleneck()
+	}
 	return p, err
 }
 

@@ -54,7 +54,7 @@ func (h *handler) consume(ctx context.Context, _ *record.Answer, known *record.G
 		defer stop()
 		h.gen.store.awaitConsumerModeChange(consuming, standalone)
 	}()
-	if err := c.Run(consuming, h); consuming.Err() == nil {
+	if err := c.Run(consuming, consumer.HandlerFunc(h.handleMetered)); consuming.Err() == nil {
 		return err
 	}
 	return nil

@@ -109,7 +109,7 @@ func (h *handler) applyBatch(ctx context.Context, batch []kafkasync.Message) err
 	if pass := h.gen.cachedRaftState().Passes.Current; pass != nil && h.gen.target.Reader == nil {
 		w.commits = append(w.commits, pass.CommitsToAwait()...)
 	}
-	if err := h.gen.loader.documents.AwaitVisible(ctx, w.commits); err != nil {
+	if err := h.gen.loader.awaitVisible(ctx, w.commits); err != nil {
 		return err
 	}
 	if err := h.loadAndWriteBatch(ctx, batch, w.docs); err != nil {
@@ -153,8 +153,10 @@ func (h *handler) loadAndWriteBatch(ctx context.Context, batch []kafkasync.Messa
 	}
 	defer h.startPrioritizingSmallTxns(ctx, batch, docs)()
 	defer release()
+	from := h.gen.loaderFor(ctx, len(docs))
+	defer h.gen.loader.learnFrom(from)
 	began := time.Now()
-	return h.gen.loader.loadHoldingSemaphore(ctx, docs, func(loaded []Document, rejected map[string]error) error {
+	return from.loadHoldingSemaphore(ctx, docs, func(loaded []Document, rejected map[string]error) error {
 		charge(time.Since(began))
 		defer func() { began = time.Now() }()
 		return h.gen.writeLoadedDocuments(ctx, loaded, rejected)

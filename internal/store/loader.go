@@ -143,6 +143,7 @@ func (l *loader) loadDocumentBodies(ctx context.Context, docs []Document) (rejec
 			rejected[docs[0].ID], err = fmt.Errorf("kafkasync cannot process the document because of a bug: %v", cause), nil
 		}
 	}()
+	defer l.store.meter.waitFor(record.OnDatabase)()
 	keys := idsOf(docs)
 	var scratch []byte
 	err = l.documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {

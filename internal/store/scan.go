@@ -30,6 +30,9 @@ type scan struct {
 
 // runThrottledQuery runs a database query, throttled to the scan's rate.
 func (s *scan) runThrottledQuery(ctx context.Context, step func() (rows int, err error)) error {
+	if err := s.generation.store.awaitThrottle(ctx); err != nil {
+		return err
+	}
 	took, err := s.pacer().runPaced(ctx, step)
 	s.work.Add(int64(took))
 	return err
@@ -50,6 +53,8 @@ func (s *scan) runRecheckQuery(ctx context.Context, query func() (rows int, err 
 // recordTimeSpentOnTarget counts the time since began, which was spent waiting for the target, as
 // the scan's work time.
 func (s *scan) recordTimeSpentOnTarget(began time.Time) {
+	m := &s.generation.store.meter
+	m.add(&m.cost.Target, time.Since(began))
 	took := min(time.Since(began), maxCountedFailureTime)
 	if s.work.Add(int64(took)); s.pacer().background {
 		s.pacer().budget.recordQueryTime(s.pacer(), took)

@@ -132,6 +132,9 @@ func (gen *generation) replicaWarnings() []kafkasync.Fault {
 	if failure.isLasting() {
 		what = "the read replica cannot be used, so all passes read the primary: " + doing + fault.Summary()
 	}
+	if gen.store.cfg.ReplicaLoads {
+		what += "; bulk loads also read the primary"
+	}
 	return []kafkasync.Fault{{What: truncateText(what, maxErrorBytes), Fix: fault.Fix}}
 }
 

@@ -39,8 +39,10 @@ type Config struct {
 	Target   Target
 	// PassShare is the fraction of one database connection's time, up to 1, that may be spent on
 	// comparing the target with the query (reconciliation). 0 means record.DefaultReconcileShare.
-	PassShare float64
-	Budgets   *Budgets // shared by the stores of a pipeline
+	PassShare    float64
+	Budgets      *Budgets // shared by the stores of a pipeline
+	Connections  int      // the pipeline's store_connections; 0: the default
+	ReplicaLoads bool     // large batches are loaded from the read replica
 	// CheckQuery returns the problems of the store's query. As long as any of them is an error, the
 	// store loads no documents with that query. See also ErrUnknownTables.
 	CheckQuery func(ctx context.Context) ([]kafkasync.Finding, error)
@@ -72,6 +74,8 @@ type Store struct {
 	smallTxnWriter  chan struct{} // one more token, reserved for small transactions
 	pacer           *pacer        // throttles reconciliation to Config.PassShare
 	backgroundPacer *pacer        // throttles background reconciliation; nil if that is off
+	meter           meter
+	checking        atomic.Bool // runChecksUntilPaused is running
 
 	reporting   wait.Mutex                    // serializes reports, so answers stay in order
 	answer      atomic.Pointer[record.Answer] // the leader's latest answer; read-only
@@ -112,7 +116,7 @@ const (
 
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg, writers: make(chan struct{}, maxWriters), generations: map[string]*generation{}, lastErrors: map[string]error{}, queryErr: errNotAnalyzed}
+	s := &Store{cfg: cfg, writers: make(chan struct{}, max(maxWriters, cfg.Connections)), generations: map[string]*generation{}, lastErrors: map[string]error{}, queryErr: errNotAnalyzed}
 	s.pacer = newScanPacer(cmp.Or(cfg.PassShare, record.DefaultReconcileShare))
 	if cfg.Budgets != nil && cfg.Budgets.background != nil {
 		s.backgroundPacer = &pacer{budget: cfg.Budgets.background, burst: backgroundBurst, background: true}
@@ -128,10 +132,8 @@ func New(cfg Config) *Store {
 func (s *Store) Run(ctx context.Context) error {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
-	tasks.Go(func() { s.repeatTask(ctx, "test target", checkQueryInterval, s.probeTarget) })
-	tasks.Go(func() { s.repeatTask(ctx, "examine query", checkQueryInterval, s.checkQuery) })
-	tasks.Go(func() { s.repeatTask(ctx, "delete old fills", afterReport, s.removeReplacedGenerations) })
-	tasks.Go(func() { s.repeatTask(ctx, "count new query", afterReport, s.blockDestructiveQueryChange) })
+	tasks.Go(func() { s.runChecksUnlessPaused(ctx) })
+	tasks.Go(func() { s.serveExplainRequests(ctx) })
 	var reported time.Time // when the leader last counted this process as alive
 	s.repeatTask(ctx, "report", time.Millisecond, func(ctx context.Context) error {
 		answer, err := s.sendStatusToLeader(ctx, record.Report{})
@@ -219,6 +221,7 @@ func (s *Store) sendStatusToLeader(ctx context.Context, r record.Report) (*recor
 		return nil, fmt.Errorf("reporting the store's status to the nodes: %w", err)
 	}
 	r.Event, r.Number = nil, false
+	r.Explained = nil
 	s.reported.Store(&r)
 	s.answer.Store(&answer)
 	return &answer, nil
@@ -233,6 +236,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
 	r.Analyzed, r.Started = new(s.analyzed.Load()), s.loaded.Load().at
 	r.Written, r.CaughtUp, r.Drained, r.Derives = s.written.Load(), s.caughtUp.Load(), s.drained.Load(), s.cfg.Trace != nil
+	r.Cost, r.Paused = s.meter.total(), new(s.hasPausedLocked())
 	if embedder := s.cfg.Target.Embedder; embedder != nil {
 		r.Embedded = embedder.Counts()
 	}
@@ -280,7 +284,7 @@ const maxErrorBytes = 2000
 // startAndStopGenerationWorkers runs a set of goroutines for each generation that the store's Raft
 // state lists: the live generation, and the one being built. It skips a generation that was created
 // for a different target or pipeline than this process's config file names. It stops the goroutines
-// of a generation that was replaced, or whose query has changed.
+// of a generation that was replaced or whose query has changed, and all of them for a pause.
 func (s *Store) startAndStopGenerationWorkers(ctx context.Context, tasks *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -288,14 +292,14 @@ func (s *Store) startAndStopGenerationWorkers(ctx context.Context, tasks *sync.W
 	for name, gen := range s.generations {
 		// The query of a running generation changes if replaceBrokenQuery has replaced it. The loop
 		// below then starts the generation again with the new query.
-		if one := known.Generation(name); one == nil || one.Definition.Query != gen.def.Query {
+		if one := known.Generation(name); one == nil || one.Definition.Query != gen.def.Query || known.IsPaused() {
 			gen.cancel()
 			delete(s.generations, name)
 		}
 	}
 	for _, one := range known.ActiveGenerations() {
 		d, own := &one.Definition, &s.cfg.Definition
-		if s.generations[one.Name] != nil || d.Place != own.Place || d.Pipeline != own.Pipeline {
+		if s.generations[one.Name] != nil || d.Place != own.Place || d.Pipeline != own.Pipeline || known.IsPaused() {
 			continue
 		}
 		s.startGenerationLocked(ctx, tasks, one)

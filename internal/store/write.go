@@ -43,7 +43,9 @@ func (gen *generation) writeLoadedDocuments(ctx context.Context, loaded []Docume
 	if len(rejected) > 0 {
 		toWrite = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return rejected[d.ID] != nil })
 	}
+	done := gen.store.meter.waitFor(record.OnTarget)
 	toWrite, err := gen.reader.dropRedundantWrites(ctx, toWrite)
+	done()
 	if err != nil {
 		return err
 	}

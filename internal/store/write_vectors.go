@@ -142,8 +142,11 @@ func (v *vectorizer) embeddingSettings() []record.Embed {
 // computes the embeddings first.
 func (gen *generation) writeToTarget(ctx context.Context, docs []Document) (refused map[string]error, err error) {
 	if embeds := gen.vectors.embeddingSettings(); len(embeds) > 0 {
+		ctx, done := gen.store.meter.embedding(ctx)
+		defer done()
 		return gen.target.Embedder.EmbedAndWrite(ctx, storeLeader{gen.store}, gen.name, embeds, docs)
 	}
+	defer gen.store.meter.waitFor(record.OnTarget)()
 	return gen.target.Writer.Write(ctx, gen.name, docs)
 }
 
@@ -152,10 +155,11 @@ func (v *vectorizer) embeddingTasks() []task {
 	if v.gen.target.Embedder == nil {
 		return nil
 	}
+	m := &v.gen.store.meter
 	return []task{
 		{"embed", checkInterval, true, []step{v.checkEmbeddingProviders}},
 		{"count vectors", checkInterval, false, []step{v.updatePendingVectorCount}},
-		{"finish vectors", afterReport, false, []step{v.embedPendingDocuments}},
+		{"finish vectors", afterReport, false, []step{m.charged(&m.cost.Changes, v.embedPendingDocuments)}},
 	}
 }
 

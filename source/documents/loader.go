@@ -24,7 +24,7 @@ const (
 	Timeout = 5 * time.Second
 	// responseTimeout limits each use of a connection, in case the server stops responding.
 	responseTimeout = 3 * Timeout
-	// maxConns is the maximum number of connections that a Loader opens. One of them never runs a
+	// maxConns is the default number of connections that a Loader opens. One of them never runs a
 	// bulk statement, such as those of a reindex or a bulk change.
 	maxConns = 3
 )
@@ -179,6 +179,7 @@ func (l *Loader[C]) takeIdleConn() (k *pooledConn[C], err error) {
 // after an error. It skips the call if k leads to the wrong server, because the checkpoint shows
 // that the pipeline has switched servers, as after a failover.
 func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint source.Position, do func(context.Context, *pooledConn[C]) error) error {
+	defer source.RecordTime(ctx, time.Now())
 	kept := false
 	defer func() { // also runs on a panic, which the store recovers from
 		if !kept {

@@ -33,7 +33,7 @@ type Replica[C Conn] struct {
 }
 
 var (
-	errBehind   = errors.New("the replica is too far behind the primary")
+	errBehind   = source.ErrReplicaBehind
 	errDiverged = errors.New("the replica is not in the primary's history: the server was promoted, " +
 		"has writes of its own, or replicates another primary")
 )
@@ -81,7 +81,8 @@ func (d replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duratio
 	admit := func(ctx context.Context, replica C) error { return d.awaitReplicaCaughtUp(ctx, replica, mark) }
 	limited, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the replica has not responded within %s", timeout))
 	defer cancel()
-	var refusal error // reported instead of the timeout, because it is more specific
+	limited = source.WithTimer(limited, func(time.Duration) {}) // waiting for the replay is no load
+	var refusal error                                           // reported instead of the timeout, because it is more specific
 	for {
 		err := d.replica.WithConn(limited, func(ctx context.Context, replica C) error {
 			err := admit(ctx, replica)

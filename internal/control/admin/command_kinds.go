@@ -36,6 +36,8 @@ func commandKinds() []commandKind {
 		newCommandKind("acknowledge", (*Operator).acknowledgeLostMessages, nil),
 		newCommandKind("store/steer", (*Operator).executeStoreCommand, nil),
 		newCommandKind("store/wait", (*Operator).awaitStoreCaughtUp, nil),
+		newCommandKind("store/pause", (*Operator).pauseStore, nil),
+		newCommandKind("store/explain", (*Operator).explainDocument, nil),
 		newCommandKind("store/report", (*Operator).handleStoreHeartbeat, nil),
 		newCommandKind("store/listen", (*Operator).longPollForStoreUpdate, nil),
 		newCommandKind("stores/listen", (*Operator).longPollForAnyStoreUpdate, nil),
@@ -121,4 +123,12 @@ func (op *Operator) longPollForAnyStoreUpdate(ctx context.Context, cmd api.AllSt
 
 func (op *Operator) awaitStoreCaughtUp(ctx context.Context, cmd api.WaitForStore) (api.Result, error) {
 	return op.Stores.Wait(ctx, cmd)
+}
+
+func (op *Operator) pauseStore(ctx context.Context, cmd api.PauseStore) (api.Result, error) {
+	return op.Stores.Pause(ctx, cmd)
+}
+
+func (op *Operator) explainDocument(ctx context.Context, cmd api.ExplainDocument) (api.Result, error) {
+	return op.Stores.Explain(ctx, cmd)
 }

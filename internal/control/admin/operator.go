@@ -35,6 +35,8 @@ type Operator struct {
 type Stores interface {
 	ExecuteStoreCommand(ctx context.Context, cmd api.ManageStore) (api.Result, error)
 	Wait(ctx context.Context, cmd api.WaitForStore) (api.Result, error)
+	Pause(ctx context.Context, cmd api.PauseStore) (api.Result, error)
+	Explain(ctx context.Context, cmd api.ExplainDocument) (api.Result, error)
 	HandleHeartbeat(ctx context.Context, cmd api.StoreHeartbeat) (api.Result, error)
 	LongPollStore(ctx context.Context, cmd api.StoreLongPoll) (api.Result, error)
 	LongPollAllStores(ctx context.Context, cmd api.AllStoresLongPoll) (api.Result, error)
@@ -113,6 +115,8 @@ func (op *Operator) executeLocally(ctx context.Context, cmd api.Command) (api.Re
 	switch {
 	case err != nil:
 		op.Logger.InfoContext(ctx, "admin command not executed", "order", cmd.CommandLine(), "err", err)
+	case result.Explanation != nil: // its text can quote row data
+		op.Logger.InfoContext(ctx, "admin command executed", "order", cmd.CommandLine(), "result", result.Explanation.Reason)
 	case result.Done:
 		op.Logger.InfoContext(ctx, "admin command executed", "order", cmd.CommandLine(), "result", result.Text)
 	}

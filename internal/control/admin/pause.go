@@ -46,7 +46,8 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 		}
 		text = "Pipeline %s is paused at %s. The pause survives restarts. " +
 			"To resume, run '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server retains the WAL or binlog. " +
-			"'kafkasync status' shows whether the WAL or binlog is at risk."
+			"'kafkasync status' shows whether the WAL or binlog is at risk. " +
+			"Any stores keep reading the database; 'kafkasync store pause --all' stops them."
 		if len(unreachable) > 0 {
 			text += " There was no response from " + human.FormatNodeIDs(unreachable) + ". Older releases ignore the pause, " +
 				"so do not let a node that runs an older release become the leader."

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
 // Command is an admin command, such as Recover, Pause or StartBackfill.
@@ -93,6 +94,8 @@ type Result struct {
 	// Except is set by the command "store wait". It describes what may still be missing from the
 	// store although the wait succeeded, such as rejected documents.
 	Except []string `json:"except,omitempty"`
+	// Explanation is set by the command "store explain".
+	Explanation *record.Explanation `json:"explanation,omitempty"`
 	// Answer is the leader's reply to a store process: a record.Answer for StoreHeartbeat, or a
 	// record.LongPollResponse for AllStoresLongPoll.
 	Answer json.RawMessage `json:"answer,omitempty"`

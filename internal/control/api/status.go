@@ -94,6 +94,8 @@ type Pipeline struct {
 	CatchUpSeconds *float64 `json:"catch_up_seconds"`
 	// Transaction is a large, partly published transaction; null if there is none.
 	Transaction *Transaction `json:"transaction"`
+	// Throttle is absent unless the pipeline's bulk work is throttled.
+	Throttle *Throttle `json:"throttle,omitempty"`
 	// Removed is set if the pipeline is no longer in the config file. The JSON lists removed
 	// pipelines separately, so that clients can count the configured ones. For example, the
 	// consumer library requires a pipeline name only if several are configured.

@@ -56,6 +56,15 @@ type Store struct {
 	// Tables lists the tables that the store's query reads; during a reindex, those of the new
 	// query. It is absent until the pipeline has begun to track their changes.
 	Tables []StoreTable `json:"tables,omitempty"`
+
+	PausedSince *time.Time        `json:"paused_since,omitempty"` // a paused store's State is "waiting"
+	Throttle    *Throttle         `json:"throttle,omitempty"`     // absent unless the pipeline is throttled
+	Cost        *StoreCost        `json:"cost,omitempty"`
+	WaitingFor  record.Bottleneck `json:"waiting_for,omitempty"` // absent unless the store lags
+	WriteOnly   bool              `json:"write_only,omitempty"`  // the target cannot be read back
+	// UncheckedSeconds is the time since the last pass ended, or else since the fill began. It is
+	// absent for a store without background passes.
+	UncheckedSeconds *float64 `json:"unchecked_seconds,omitempty"`
 }
 
 // Embeddings is the status of a store's vectors. The counters start at 0 on a new leader.

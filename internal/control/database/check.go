@@ -34,7 +34,7 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	}
 	o.backfill = backfill.AutoStartMode(p.Backfill.Mode) != backfill.Off
 	kind := engineOf(cfg, p)
-	return slices.Concat(kind.check(ctx, sel, o), checkTouchRules(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
+	return slices.Concat(kind.check(ctx, sel, o), checkTouchRules(ctx, kind, sel, o), checkReplica(ctx, cfg, p), checkThrottle(ctx, cfg, p))
 }
 
 // touchSelector is a table selector that has touch rules. These

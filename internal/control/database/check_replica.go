@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -38,11 +36,7 @@ func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []
 }
 
 func probeReadReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) error {
-	rules, err := route.NewWithCatchAllRule(cfg.Name, p.Name, p.Rules, p.Encoding)
-	if err != nil {
-		return err
-	}
-	loader, err := NewLoader(cfg, p, rules, func() source.Position { return "" }, slog.New(slog.DiscardHandler))
+	loader, err := newCheckLoader(cfg, p)
 	if err != nil {
 		return err
 	}

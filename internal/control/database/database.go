@@ -82,7 +82,11 @@ func NewLoader(cfg *config.Config, p config.Pipeline, sel source.Selector, check
 	if err != nil {
 		return Loader{}, err
 	}
-	return Loader{db.NewLoader(checkpoint), db}, nil
+	loader := db.NewLoader(checkpoint)
+	if pool, ok := loader.(source.Pool); ok && p.StoreConnections > 0 {
+		pool.SetMaxConns(p.StoreConnections)
+	}
+	return Loader{loader, db}, nil
 }
 
 // configuredSlotNames returns the slot names of all configured pipelines.

@@ -67,6 +67,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	}
 	n.delays = delays.New(n.raft, n.openDelayer, parts.Timing.ReleaseDelayAfter, log)
 	n.stores = leader.New(cfg, n.raft, parts.StoreGroups, n.pipelines, log)
+	n.stores.EmbeddedRetention = EmbeddedRetention(cfg)
 	n.report = status.New(status.Config{
 		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.DelayedTopics,
 		Address: ownHTTPAddress(cfg), Addresses: httpAddresses(cfg), ListedPeers: settings.Peers,

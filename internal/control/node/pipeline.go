@@ -73,9 +73,10 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
+	showBlockersInStatus(source, pipe.Status())
 	formats := &schemaRegistryCache{}
 	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withTopicMappingReset(router, writers.withNewPipelineDetection(pipe.Run)))
-	run = n.withLeftoverStateCleanup(run, p, source, log)
+	run = n.withLeftoverStateCleanup(n.withThrottle(run, p, source, log), p, source, log)
 	supervised := supervisor.Config{
 		Name: p.Name, Raft: n.raft, Run: n.withDelayRulesSavedToRaft(run), Source: source, Status: pipe.Status(), Logger: n.log,
 		Siblings: func() supervisor.Pipelines { return n.pipelines },
@@ -88,6 +89,13 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: n.newTableMatcher(p.Name, router), RefusedSchemas: formats.rejectedSchemas,
 		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.SaveQueuedReconciliationsNow(); pipe.RequestCheckpoint() },
 	}, nil
+}
+
+// showBlockersInStatus lets a source say which session of the database it is waiting for.
+func showBlockersInStatus(db database.Source, status *pipeline.Status) {
+	if db, ok := db.(interface{ NotifyBlocked(func(error)) }); ok {
+		db.NotifyBlocked(status.SetStallError)
+	}
 }
 
 // withLeftoverStateCleanup wraps run to clear what the previous process left behind. With the

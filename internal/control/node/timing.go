@@ -25,6 +25,11 @@ func DefaultTiming() Timing {
 	}
 }
 
+// EmbeddedRetention returns how long the embedded broker keeps a message.
+func EmbeddedRetention(cfg *config.Config) time.Duration {
+	return max(DefaultTiming().Retention, 2*cfg.Kafka.Topics.Delay)
+}
+
 // timingOf returns the intervals for cfg. An ephemeral node gets no grace periods or delete guards,
 // because it has no production data to protect.
 func timingOf(cfg *config.Config) Timing {

@@ -89,6 +89,10 @@ func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db sou
 	runner, err := backfill.New(backfill.Config{
 		Pipeline: p.Name, Source: db, Router: router, Repository: store, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
 		Refresh: router.PeriodicBackfillInterval, Timing: n.deps.Timing.Backfill, Children: storeStateOfPipeline{n, p.Name}.groupNeedsChildTables,
+		Held: func(b *backfill.Backfill) bool { return n.stores.HoldsBackfill(p.Name, b) },
+		PageRead: func(b *backfill.Backfill, rows int, took time.Duration) {
+			n.stores.RecordBackfillPage(p.Name, b, rows, took)
+		},
 		Again: func(err error) bool { return errors.Is(err, pipeline.ErrReadAgain) },
 	})
 	if err != nil {

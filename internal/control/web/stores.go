@@ -15,6 +15,14 @@ func (h *handlers) addStoreRoutes(mux *http.ServeMux) {
 	addCommandRoute(h, mux, "stores/{name}/listen", func(o *api.StoreLongPoll, r *http.Request) { o.Store = r.PathValue("name") })
 	addCommandRoute(h, mux, "stores/listen", func(*api.AllStoresLongPoll, *http.Request) {})
 	addCommandRoute(h, mux, "stores/{name}/wait", func(o *api.WaitForStore, r *http.Request) { o.Store = r.PathValue("name") })
+	addCommandRoute(h, mux, "stores/{name}/explain", func(o *api.ExplainDocument, r *http.Request) { o.Store = r.PathValue("name") })
+	for verb, resume := range map[string]bool{"pause": false, "resume": true} {
+		set := func(o *api.PauseStore, r *http.Request) {
+			o.Store, o.Resume = cmp.Or(r.PathValue("name"), o.Store), resume
+		}
+		addCommandRoute(h, mux, "stores/"+verb, set)
+		addCommandRoute(h, mux, "stores/{name}/"+verb, set)
+	}
 	for _, do := range []string{"rebuild", "verify", "retry", "adopt", "drop"} {
 		addCommandRoute(h, mux, "stores/{name}/"+do, func(o *api.ManageStore, r *http.Request) { o.Store, o.Do = r.PathValue("name"), do })
 	}
@@ -30,14 +38,15 @@ type StoreMetrics struct {
 
 	waiting, filling, processes, documents, behind, refused, differences *prometheus.Desc
 	updates, deferred, deferredAge                                       *prometheus.Desc
+	paused, throttled, unchecked, database, target                       *prometheus.Desc
 	drift, drifting, passAge                                             *prometheus.Desc
 	tokens, embedded, cut, reused, pending                               *prometheus.Desc
 }
 
 // NewStoreMetrics returns the collector; the caller registers it.
 func NewStoreMetrics(stores func() []api.Store) *StoreMetrics {
-	desc := func(name, help string) *prometheus.Desc {
-		return prometheus.NewDesc("kafkasync_store_"+name, help, []string{"store"}, nil)
+	desc := func(name, help string, labels ...string) *prometheus.Desc {
+		return prometheus.NewDesc("kafkasync_store_"+name, help, append([]string{"store"}, labels...), nil)
 	}
 	byTable := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc("kafkasync_store_"+name, help, []string{"store", "table"}, nil)
@@ -59,6 +68,11 @@ func NewStoreMetrics(stores func() []api.Store) *StoreMetrics {
 		drift:       desc("drift_total", "Stale documents that background passes found and no change explains, since the last reindex."),
 		drifting:    desc("drifting", "1 from a finding of drift until the store has been clean for an hour, otherwise 0."),
 		passAge:     desc("pass_age_seconds", "Time since the start of the last complete reconciliation pass; absent before the first."),
+		paused:      desc("paused", "1 if an operator has paused the store, otherwise 0."),
+		throttled:   desc("throttled", "1 while the pipeline's throttle holds the store's bulk work, otherwise 0."),
+		unchecked:   desc("unchecked_seconds", "Time since the last pass ended, or else since the fill began; absent without background passes."),
+		database:    desc("database_seconds_total", "Time that the store's statements have spent in the database.", "work"),
+		target:      desc("target_seconds_total", "Time that the store's writes and comparisons have spent in the target."),
 		tokens:      desc("embedding_tokens_total", "Tokens that the embedding provider has processed."),
 		embedded:    desc("embedded_texts_total", "Texts that the embedding provider has turned into vectors."),
 		cut:         desc("cut_texts_total", "Embedded texts that were cut at max_bytes."),
@@ -71,6 +85,7 @@ func NewStoreMetrics(stores func() []api.Store) *StoreMetrics {
 func (m *StoreMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		m.waiting, m.filling, m.processes, m.documents, m.behind, m.refused, m.differences, m.drift, m.drifting, m.passAge,
+		m.paused, m.throttled, m.unchecked, m.database, m.target,
 		m.tokens, m.embedded, m.cut, m.reused, m.pending, m.updates, m.deferred, m.deferredAge,
 	} {
 		ch <- d
@@ -95,6 +110,7 @@ func (m *StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 			sendMetric(ch, m.deferred, prometheus.GaugeValue, float64(deferred.Rows), s.Name, t.Name)
 			sendMetric(ch, m.deferredAge, prometheus.GaugeValue, deferred.StaleSeconds, s.Name, t.Name)
 		}
+		m.collectLoad(ch, &s)
 		if e := s.Embeddings; e != nil {
 			for d, n := range map[*prometheus.Desc]uint64{m.tokens: e.Tokens, m.embedded: e.Embedded, m.cut: e.Cut, m.reused: e.Reused} {
 				sendMetric(ch, d, prometheus.CounterValue, float64(n), s.Name)
@@ -111,4 +127,20 @@ func (m *StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 			}
 		}
 	}
+}
+
+func (m *StoreMetrics) collectLoad(ch chan<- prometheus.Metric, s *api.Store) {
+	sendMetric(ch, m.paused, prometheus.GaugeValue, boolToFloat(s.PausedSince != nil), s.Name)
+	sendMetric(ch, m.throttled, prometheus.GaugeValue, boolToFloat(s.Throttle != nil), s.Name)
+	if s.UncheckedSeconds != nil {
+		sendMetric(ch, m.unchecked, prometheus.GaugeValue, *s.UncheckedSeconds, s.Name)
+	}
+	if s.Cost == nil {
+		return
+	}
+	c := s.Cost.Total
+	for work, seconds := range map[string]float64{"changes": c.Changes, "lookups": c.Lookups, "loads": c.Loads, "passes": c.Passes} {
+		sendMetric(ch, m.database, prometheus.CounterValue, seconds, s.Name, work)
+	}
+	sendMetric(ch, m.target, prometheus.CounterValue, c.Target, s.Name)
 }

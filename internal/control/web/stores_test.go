@@ -20,12 +20,16 @@ func exampleStores() []api.Store {
 	began := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
 	return []api.Store{{
 		Name: "search", Pipeline: "shop", Table: "public.products", State: api.StoreFilling, Processes: 2, Documents: 19998, BehindSeconds: 0.25,
-		Filling:        &api.StoreLoadProgress{Why: "an operator has ordered it", Documents: 5000, Total: 20000},
-		Refused:        []record.Rejection{{ID: "7", Why: "<price> is out of range"}},
-		Warnings:       []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: "add a rule with touches"}},
-		Reconciliation: &api.Reconciliation{AgeSeconds: 42},
-		Drift:          &api.Drift{Documents: 3, Examples: []string{"7"}, Fields: []string{"price"}},
-		Embeddings:     &api.Embeddings{EmbedCounts: record.EmbedCounts{Tokens: 9000, Embedded: 300, Reused: 20, Cut: 1}, Pending: 4},
+		Filling:          &api.StoreLoadProgress{Why: "an operator has ordered it", Documents: 5000, Total: 20000},
+		Refused:          []record.Rejection{{ID: "7", Why: "<price> is out of range"}},
+		Warnings:         []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: "add a rule with touches"}},
+		Reconciliation:   &api.Reconciliation{AgeSeconds: 42},
+		UncheckedSeconds: new(40.0),
+		Cost: &api.StoreCost{
+			Total: record.Cost{Changes: 120, Lookups: 30, Loads: 400, Passes: 9, Target: 700}, Recent: record.Cost{Changes: 3, Loads: 45, Target: 80}, RecentSeconds: 60,
+		},
+		Drift:      &api.Drift{Documents: 3, Examples: []string{"7"}, Fields: []string{"price"}},
+		Embeddings: &api.Embeddings{EmbedCounts: record.EmbedCounts{Tokens: 9000, Embedded: 300, Reused: 20, Cut: 1}, Pending: 4},
 		Verification: &record.Verification{
 			ID: 2, Began: began, Ended: began.Add(time.Second), Counts: record.Counts{Checked: 19999, Missing: 1, Examples: []string{"7"}},
 		},

@@ -77,8 +77,8 @@ type Router interface {
 	IsUnpublishedTable(table string) bool
 }
 
-// Config holds the dependencies and settings of a Runner. Rate, Again, Children, Wake and Timing
-// are optional.
+// Config holds the dependencies and settings of a Runner. Rate, Again, Children, Held, PageRead,
+// Wake and Timing are optional.
 type Config struct {
 	Pipeline   string // the pipeline's name, for the commands that error messages suggest
 	Source     source.Readable
@@ -94,12 +94,18 @@ type Config struct {
 	// child tables (Postgres table inheritance). Those rows are needed if the group feeds a search
 	// index or cache whose SQL query returns them.
 	Children func(consumer string) bool
+	// Held reports whether a backfill must wait before its next page, as for a throttle.
+	Held func(*Backfill) bool
+	// PageRead is called with the number of rows of each page, and the time that reading it took.
+	PageRead func(b *Backfill, rows int, took time.Duration)
 	// Wake signals that a backfill was stored and can start immediately. If Wake is nil, the
 	// backfill starts at the next poll.
 	Wake   <-chan struct{}
 	Logger *slog.Logger
 	Timing Timing
 }
+
+func (c *Config) isHeld(b *Backfill) bool { return c.Held != nil && c.Held(b) }
 
 // Timing holds the waiting periods of a Runner. A zero duration means one minute.
 type Timing struct {

@@ -48,6 +48,9 @@ func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, 
 	if err != nil {
 		return fmt.Errorf("reading rows of %s: %w", b.Table, err)
 	}
+	if c.PageRead != nil {
+		c.PageRead(&b.Backfill, len(p.batch.Changes), p.progress.Took)
+	}
 	p.full = p.progress.More || p.progress.Read >= limit
 	b.Total, b.retryBackoff, b.failures = p.progress.Total, backoff{}, 0
 	if page.Indexed {

@@ -158,7 +158,7 @@ func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
 		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPageDueTime(&b.Backfill)) || !s.covered[b.Table] || s.mustWaitForRunningTouch(&b.Backfill) || s.mustWaitForTransactions(b, now) {
 			continue
 		}
-		if s.nextPageAllowedAt(b).Sub(now) > pollInterval {
+		if s.nextPageAllowedAt(b).Sub(now) > pollInterval || s.isHeld(&b.Backfill) {
 			// This backfill is throttled. Picking it would block other backfills that could run
 			// now.
 			continue

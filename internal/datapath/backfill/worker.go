@@ -178,7 +178,7 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 		}
 		before, after = p, p.progress.Last
 		w.copier.startPublish(ctx, b, p)
-		if p.full && laterTime(time.Now(), w.schedule.nextPageAllowedAt(b)).Before(until) && b.Why != Refresh {
+		if p.full && laterTime(time.Now(), w.schedule.nextPageAllowedAt(b)).Before(until) && b.Why != Refresh && !w.isHeld(&b.Backfill) {
 			continue
 		}
 		if err := w.copier.awaitPublish(b, before); err != nil {

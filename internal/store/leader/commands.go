@@ -66,7 +66,11 @@ func (o *storeCommand) applyUnlessDryRun(ctx context.Context, text string, edit 
 	if o.DryRun {
 		return api.Result{Text: text}, nil
 	}
-	if len(o.live) == 0 && o.Do != "drop" {
+	switch {
+	case o.Do == "drop":
+	case o.known.IsPaused():
+		text += " The store is paused: the command takes effect after '" + resumeCommand(o.Store) + "'."
+	case len(o.live) == 0:
 		text += " No process is running the store: the command takes effect once 'kafkasync stores' runs."
 	}
 	_, err := o.leader.updateStoreRaftState(ctx, o.Store, edit)
@@ -92,6 +96,8 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 	case len(o.live) > 0 && !o.live[0].Verifiable:
 		return api.Result{}, api.Refuse(api.Conflict, "the documents of store "+o.Store+" cannot be read back from its target", "",
 			"this kind of target cannot be verified; to resend all documents instead: kafkasync store rebuild "+o.Store)
+	case o.known.IsPaused():
+		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is paused", "", resumeCommand(o.Store))
 	case o.known.Served == nil:
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still loading", "", "try again when the initial load is "+
 			"complete; 'kafkasync store list' shows the progress")

@@ -22,6 +22,7 @@ func (s *Leader) StoreLoad(gen *dependency.Generation) (load dependency.StoreLoa
 			load.Backlog = min(cmp.Or(load.Backlog, p.Unfinished), p.Unfinished)
 		}
 	}
+	load.Paused, load.Throttled = s.holds(gen.Store)
 	return load
 }
 

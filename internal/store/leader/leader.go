@@ -42,6 +42,9 @@ type Records interface {
 // that must not run twice: setting the consumer group's initial offsets, and starting the backfill.
 // It never contacts a target.
 type Leader struct {
+	// EmbeddedRetention is how long the embedded broker keeps the messages of a stalled store.
+	EmbeddedRetention time.Duration
+
 	cfg *config.Config
 	// reloaded holds the stores from the latest config reload; nil before the first.
 	reloaded        atomic.Pointer[config.Config]
@@ -57,9 +60,11 @@ type Leader struct {
 	installationMu  wait.Mutex    // held while the installation's id is created
 
 	mu          sync.Mutex
-	leaderSince time.Time              // when this node became leader; zero on a follower
-	reloadedAt  time.Time              // of the last SetStores
-	stores      map[string]*storeState // by store name
+	leaderSince time.Time                   // when this node became leader; zero on a follower
+	reloadedAt  time.Time                   // of the last SetStores
+	stores      map[string]*storeState      // by store name
+	throttles   map[string]api.Throttle     // by pipeline
+	lookupTimes map[[2]string]time.Duration // by store and table: see recordLookupTime
 }
 
 // New returns the Leader for the stores in cfg.
@@ -67,7 +72,7 @@ func New(cfg *config.Config, records Records, groups Groups, pipelines superviso
 	return &Leader{
 		cfg: cfg, records: records, groups: groups, pipelines: pipelines, log: log,
 		started: time.Now().UTC().Truncate(time.Millisecond), stores: map[string]*storeState{},
-		starting: make(chan struct{}, maxStarting),
+		starting: make(chan struct{}, maxStarting), throttles: map[string]api.Throttle{}, lookupTimes: map[[2]string]time.Duration{},
 	}
 }
 
@@ -79,6 +84,9 @@ type storeState struct {
 	written         uint64                    // documents written since this node became leader
 	embedded        record.EmbedCounts        // likewise
 	waits           sharedWaitState
+	cost            costHistory
+	lead            backfillLead
+	explain         explainCall
 	revision        int64       // the revision: see record.Answer.News
 	revisionChanged wait.Signal // signaled when news changes
 
@@ -127,7 +135,9 @@ func (s *Leader) storeStateAndLiveReports(name string, latest *record.Report) (*
 		}
 		if known {
 			h.embedded.AddDifference(before.Embedded, latest.Embedded)
+			h.recordWork(&before.Report, latest)
 		}
+		h.explain.receive(latest)
 		// A new or changed process can alter which process is in charge of the store. Wake the long
 		// polls, because an idle process would otherwise not ask the leader for a while.
 		if len(h.reports) > 0 && (!known || before.Ready != latest.Ready || before.Definition.Hash != latest.Definition.Hash) {
@@ -252,13 +262,15 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 		return answer, err
 	}
 	answer.InCharge = chooseProcessInCharge(live, &answer.Record) == r.Process
-	if answer.InCharge {
+	s.recordLookupTime(name, h, &answer.Record)
+	if answer.InCharge && !answer.Record.IsPaused() {
 		lastError := (&storeCoordinator{s, name, &answer.Record, r, m}).advanceBackfills(ctx)
 		s.mu.Lock()
 		h.lastError = lastError
 		s.mu.Unlock()
 	}
 	s.mu.Lock()
+	answer.Explain, answer.Throttled = h.explain.request, s.throttles[m.Name].Why != ""
 	answer.News, answer.CatchUp, answer.Drain, answer.Analyze = h.revision, h.waits.catchUp, h.waits.drain, h.waits.analyze
 	if answer.Hurry = h.waits.lastAwaitedReconciliationID(answer.Record.Served); r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
 		h.waits.traced = time.Now()

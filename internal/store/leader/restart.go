@@ -137,6 +137,9 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	if err != nil || gen == nil || !s.inConfig(name) { // an initial load restarts anyway
 		return err
 	}
+	if known.IsPaused() {
+		return errors.New("the store is paused")
+	}
 	h, live := s.storeStateAndLiveReports(name, nil)
 	if len(live) == 0 || gen.Resending || known.Broker != s.cfg.BrokerID {
 		return errors.New("the store is not following its table yet")

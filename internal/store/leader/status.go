@@ -34,6 +34,9 @@ func (s *Leader) inConfig(name string) bool {
 // the config file but still have Raft state. It removes the stores' consumer groups from the list
 // of consumers, because each store shows its own lag.
 func (s *Leader) AddStoresToStatus(status *api.Status) {
+	for i := range status.Pipelines {
+		status.Pipelines[i].Throttle = s.throttleOf(status.Pipelines[i].Name)
+	}
 	records, shown := s.records.Stores(), map[string]api.Store{}
 	for name := range records {
 		shown[name] = api.Store{Name: name}
@@ -60,6 +63,7 @@ func (s *Leader) AddStoresToStatus(status *api.Status) {
 			return record.IsStoreGroup(c.Group, s.cfg.Name, name)
 		})
 		s.addTableStatus(&one, &known)
+		s.addLoadStatus(&one, &known, status.Pipelines)
 		if next := known.Next; next != nil {
 			one.Filling.Total = estimateTotalRows(status.Backfills, next)
 		}
@@ -148,6 +152,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	if lastError != nil {
 		one.State, one.LastError = api.StoreWaiting, api.LastErrorOf(lastError)
 	}
+	s.addPauseStatus(one, known, live)
 }
 
 // whyLiveGenerationIsStale returns why the documents that applications see are stale, or nil.

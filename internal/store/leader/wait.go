@@ -175,6 +175,9 @@ func isGenerationFullyLoaded(gen *record.Generation) bool {
 
 // failIfStoreNeedsOperator returns an error if the store cannot catch up without an operator.
 func (w *catchUpWaiter) failIfStoreNeedsOperator(known *record.Record) error {
+	if known.IsPaused() {
+		return w.newNeedsOperatorError("the store is paused", resumeCommand(w.name))
+	}
 	if hold := w.pendingApprovalFault(w.name, known); hold != nil {
 		return w.newNeedsOperatorError(hold.What, hold.Fix)
 	}
@@ -271,6 +274,9 @@ func (w *catchUpWaiter) timeoutError(timeout time.Duration) error {
 	fault := kafkasync.Fault{What: fmt.Sprintf("after %s, store %s is still waiting for %s", timeout, w.name, step), Fix: "kafkasync status"}
 	if shown.Fault != nil {
 		fault.What, fault.Fix = fault.What+": "+shown.Fault.What, cmp.Or(shown.Fault.Fix, fault.Fix)
+	}
+	if t := w.throttleOf(shown.Pipeline); t != nil {
+		fault.What += "; bulk work is throttled, because " + t.Why
 	}
 	return &api.Refusal{Code: api.TimedOut, Fault: fault}
 }

@@ -34,8 +34,14 @@ type Record struct {
 	// reindex with that query starts.
 	Adopted string `json:"adopted,omitempty"`
 
+	// Paused is when an operator paused the store; zero unless it is paused.
+	Paused time.Time `json:"paused,omitzero"`
+
 	Embedding Embedding `json:"embedding,omitzero"`
 }
+
+// IsPaused reports whether an operator has paused the store.
+func (r *Record) IsPaused() bool { return !r.Paused.IsZero() }
 
 // Definition holds the settings that determine a store's documents. Each generation keeps the
 // definition that it was built with. After the config file has changed, the live generation can

@@ -61,6 +61,13 @@ type Report struct {
 	Written uint64 `json:"written,omitempty"`
 	// Embedded counts the process's work on vector embeddings since it last loaded its config file.
 	Embedded EmbedCounts `json:"embedded,omitzero"`
+	// Cost is the time that the process has spent since it started the store.
+	Cost Cost `json:"cost,omitzero"`
+	// Paused is true once the process has stopped its work for a pause. It is nil from a process of
+	// an earlier release, which also does not support Answer.Explain.
+	Paused *bool `json:"paused,omitempty"`
+	// Explained answers Answer.Explain. It is sent once.
+	Explained *ExplainResponse `json:"explained,omitempty"`
 	// Generations holds the progress of the live generation and of the generation being built, by
 	// Generation.Name.
 	Generations map[string]Progress `json:"fills,omitempty"`
@@ -93,6 +100,10 @@ type Progress struct {
 	Checked   int64         `json:"checked"`   // documents checked by the running verification
 	// PendingVectors counts the documents whose vectors are missing or outdated.
 	PendingVectors int64 `json:"pending_vectors,omitempty"`
+	// Backfilled counts the messages of backfills that the process has applied.
+	Backfilled int64 `json:"backfilled,omitempty"`
+	// Bottleneck is set only while a message is unfinished.
+	Bottleneck Bottleneck `json:"bottleneck,omitempty"`
 	// The leader paces the lookups of rows that keep changing by these: see dependency.StoreLoad.
 	Unfinished   int64         `json:"unfinished,omitempty"` // seq of the oldest unfinished message
 	DocumentCost time.Duration `json:"document_cost,omitempty"`
@@ -182,6 +193,10 @@ type Answer struct {
 	// process runs all reconciliations up to that ID at full speed, within a limit for the whole
 	// pipeline.
 	Hurry int `json:"hurry,omitempty"`
+	// Explain is the 'store explain' command that is waiting, or nil.
+	Explain *ExplainRequest `json:"explain,omitempty"`
+	// Throttled is set while scans must wait.
+	Throttled bool `json:"throttled,omitempty"`
 	// Background is set if the leader supports background reconciliation, the slow routine
 	// comparison of all documents with the query.
 	Background bool `json:"background,omitempty"`

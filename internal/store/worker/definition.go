@@ -53,7 +53,7 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 	d.Hash = hex.EncodeToString(hash[:8])
 	o.Definition = d
 	if len(o.Embed) > 0 {
-		o.Target.Embedder, err = embedding.New(o.Target, o.Embed)
+		o.Target.Embedder, err = embedding.New(o.Target.ForEmbedder(), o.Embed)
 	}
 	return err
 }

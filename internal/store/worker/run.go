@@ -119,7 +119,7 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 		Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: r.Parts.Kafka,
 		Documents: one.documentLoaderFor, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: r.log.With("store", one.Name),
 		Trace: one.Loader.AnalyzeDependencies, Columns: one.Loader.ResultColumns, PassShare: one.PassShare, Budgets: one.budgets,
-		Listen: subscription.awaitStoreStateChange, Warnings: r.Warnings,
+		Listen: subscription.awaitStoreStateChange, Warnings: r.Warnings, Connections: one.pipeline.StoreConnections, ReplicaLoads: one.pipeline.ReplicaLoads,
 		Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
 			return one.sendReportToLeader(ctx, &node, r)
 		},

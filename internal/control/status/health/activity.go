@@ -43,6 +43,9 @@ func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all [
 			all = append(all, ProgressLine{Text: fmt.Sprintf("is catching up: %s of WAL or binlog left", human.Size(p.LagBytes)), Share: -1, Left: left})
 		}
 	}
+	if p.Throttle != nil {
+		all = append(all, ProgressLine{Text: "is throttling its backfills, because " + p.Throttle.Why, Share: -1})
+	}
 	var begun, waiting []*api.Backfill
 	for i := range s.Backfills {
 		b := &s.Backfills[i]

@@ -14,7 +14,8 @@ import (
 const minShownUpdates = 1000
 
 // describeBusyTables returns the tables that cause a store's writes, and its deferred rows.
-func describeBusyTables(tables []api.StoreTable) (all []ProgressLine) {
+func describeBusyTables(s *api.Store) (all []ProgressLine) {
+	tables := s.Tables
 	var total uint64
 	for _, t := range tables {
 		total += t.Updates
@@ -30,19 +31,25 @@ func describeBusyTables(tables []api.StoreTable) (all []ProgressLine) {
 	}
 	for i := range tables {
 		if tables[i].Deferred != nil {
-			what, fix := describeDeferredRows(&tables[i])
+			what, fix := describeDeferredRows(s, &tables[i])
 			all = append(all, ProgressLine{Share: -1, Text: what + "; " + fix})
 		}
 	}
 	return all
 }
 
-func describeDeferredRows(t *api.StoreTable) (what, fix string) {
+func describeDeferredRows(s *api.Store, t *api.StoreTable) (what, fix string) {
 	d, changes := t.Deferred, t.Name
 	if d.Column != "" {
 		changes += "." + d.Column
 	}
 	what = fmt.Sprintf("defers the changes to %s in %s, whose documents are up to %s stale", changes, human.Pluralize(d.Rows, "row"), human.Seconds(max(d.StaleSeconds, 0.1)))
+	switch {
+	case s.PausedSince != nil:
+		return what, "they are updated once the store resumes"
+	case s.Throttle != nil:
+		return what, "they are updated once the throttle ends"
+	}
 	return what, "for fresher documents, remove " + cmp.Or(d.Column, "the columns that keep changing") + " from the query, or raise the pipeline's repeat_share"
 }
 
@@ -50,7 +57,7 @@ func describeDeferredRows(t *api.StoreTable) (what, fix string) {
 func deferredRowsProblem(s *api.Store) *Problem {
 	for i := range s.Tables {
 		if d := s.Tables[i].Deferred; d != nil && d.StaleSeconds >= max(maxLag, s.BehindSeconds) {
-			what, fix := describeDeferredRows(&s.Tables[i])
+			what, fix := describeDeferredRows(s, &s.Tables[i])
 			return &Problem{What: "Store " + s.Name + " " + what, Fix: fix}
 		}
 	}

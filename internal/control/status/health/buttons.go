@@ -46,16 +46,19 @@ func storeButton(label, effect string, o api.ManageStore) StatusPageButton {
 	return newButton(label, effect, "stores/"+url.PathEscape(o.Store)+"/"+o.Do, o)
 }
 
-// VerifyAndRebuildButtons returns the buttons that are always available for a fully loaded, running
-// store.
+// VerifyAndRebuildButtons returns the buttons of a fully loaded, running store.
 func VerifyAndRebuildButtons(s *api.Store) []StatusPageButton {
-	if s.Removed || s.State == api.StoreStarting || s.Filling != nil || s.Processes == 0 {
+	if s.Removed || s.State == api.StoreStarting || s.Filling != nil || s.Processes == 0 || s.PausedSince != nil {
 		return nil
 	}
-	return []StatusPageButton{
+	all := []StatusPageButton{
 		storeButton("Verify", "Every document is loaded from the database and compared with the store. Nothing is changed.", api.ManageStore{Store: s.Name, Do: "verify"}),
 		storeButton("Rebuild", "All documents are loaded and written again. The store stays readable.", api.ManageStore{Store: s.Name, Do: "rebuild"}),
 	}
+	if s.WriteOnly {
+		return all[1:]
+	}
+	return all
 }
 
 // maxRebuildButtonTables is the maximum number of tables for which a consumer gets a Rebuild

@@ -49,7 +49,7 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 			human.Pluralize(int(e.Embedded), "text"), human.Pluralize(int(e.Tokens), "token"), human.WithCommas(int64(e.Cut)),
 			human.Pluralize(int(e.Reused), "vector"), human.WithCommas(e.Pending))})
 	}
-	return slices.Concat(all, describeTableTracking(s.Tables), describeBusyTables(s.Tables), describeLastReconciliation(s.Reconciliation))
+	return slices.Concat(all, describeLoad(s), describeTableTracking(s.Tables), describeBusyTables(s), describeLastReconciliation(s.Reconciliation))
 }
 
 // SingleStoreProblems returns the problems of a store.
@@ -63,10 +63,7 @@ func SingleStoreProblems(s *api.Store) (found []Problem) {
 	case deferredRowsProblem(s) != nil:
 		found = append(found, *deferredRowsProblem(s))
 	case s.BehindSeconds >= maxLag && s.Filling == nil:
-		found = append(found, Problem{
-			What: about + " is " + human.Seconds(s.BehindSeconds) + " behind its topic",
-			Fix:  "if the lag persists, check the load on the target and the database, or run more 'kafkasync stores' processes",
-		})
+		found = append(found, lagProblem(s))
 	}
 	if len(s.Refused) > 0 || s.MoreRefused {
 		found = append(found, rejectedDocumentsProblem(s))
@@ -74,9 +71,12 @@ func SingleStoreProblems(s *api.Store) (found []Problem) {
 	if HasUnrepairedDocuments(s) {
 		found = append(found, verificationProblem(s))
 	}
-	found = slices.Concat(found, reconciliationProblems(s), driftProblems(s))
+	found = slices.Concat(found, throttleProblems(s), reconciliationProblems(s), driftProblems(s))
 	for _, w := range s.Warnings {
 		found = append(found, problemFromLastError(api.LastError{Fault: &w}, "store "+s.Name, about+": "))
+	}
+	for i := 1; s.PausedSince != nil && i < len(found); i++ {
+		found[i].Buttons = nil // the first problem is the pause, which blocks the other commands
 	}
 	return found
 }
@@ -85,6 +85,9 @@ func SingleStoreProblems(s *api.Store) (found []Problem) {
 func ProblemFromStoreError(s *api.Store) Problem {
 	p := problemFromLastError(s.LastError, "store "+s.Name, "Store "+s.Name+" is waiting: ")
 	p.Fix = cmp.Or(p.Fix, fixWait)
+	if s.PausedSince != nil {
+		p.Buttons = PauseButtons(s)
+	}
 	return p
 }
 

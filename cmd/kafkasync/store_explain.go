@@ -1,0 +1,125 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/worker"
+)
+
+func newStoreExplainCmd() *cobra.Command {
+	var r nodeClientFlags
+	var repair, preview bool
+	cmd := &cobra.Command{
+		Use:   "explain STORE ID",
+		Short: "Show why a document is missing or differs from the query",
+		Long: `Prints the document that the store's query returns for an id, the stored document, the
+fields that differ, and the reason. The exit code is 1 if the document is left stale or
+rejected.
+
+If no node is running, or with --preview, the command runs the query in the config file,
+and does not read the target. Use this to work on a query before indexing anything.`,
+		Example: "  kafkasync store explain search 42\n  kafkasync store explain search 42 --repair",
+		Args:    requireArgs("STORE", "ID"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if preview && (repair || r.address != "") {
+				return usageErrorf("--preview uses no node, so it cannot be combined with --repair or --address")
+			}
+			request, explain := api.ExplainDocument{Store: args[0], ID: args[1], Repair: repair}, r.explainDocument
+			if preview {
+				explain = r.previewDocument
+			}
+			found, err := explain(cmd, request)
+			if err != nil {
+				return err
+			}
+			if r.asJSON {
+				err = writeJSON(cmd.OutOrStdout(), found)
+			} else {
+				_, err = io.WriteString(cmd.OutOrStdout(), formatExplanation(found, request))
+			}
+			if err == nil && !found.Repaired && (found.Differs || found.Reason == record.ReasonRejected) {
+				return errReported
+			}
+			return err
+		},
+	}
+	r.addFlags(cmd)
+	cmd.ValidArgsFunction = r.completeStoreNames
+	cmd.Flags().BoolVar(&repair, "repair", false, "also rewrite the document, or delete it if the query does not return it")
+	cmd.Flags().BoolVar(&preview, "preview", false, "run the config file's query, even if a node is running")
+	return cmd
+}
+
+func (r *nodeClientFlags) explainDocument(cmd *cobra.Command, request api.ExplainDocument) (record.Explanation, error) {
+	node, err := r.newClient(cmd, "http.token")
+	if err != nil {
+		return record.Explanation{}, err
+	}
+	if !request.Repair && r.address == "" {
+		if _, err := node.Status(cmd.Context()); kafkasync.Unreachable(err) {
+			_, fault := kafkasync.FaultOf(err)
+			cmd.PrintErrln("This is a preview, because " + fault.What + ".")
+			return r.previewDocument(cmd, request)
+		}
+	}
+	result, err := node.Execute(cmd.Context(), storeAPIPath(request.Store, "explain"), request)
+	switch {
+	case err != nil:
+		return record.Explanation{}, err
+	case result.Explanation == nil:
+		return record.Explanation{}, errors.New("the node's response has no explanation")
+	}
+	return *result.Explanation, nil
+}
+
+func (r *nodeClientFlags) previewDocument(cmd *cobra.Command, request api.ExplainDocument) (record.Explanation, error) {
+	path, err := findConfigFile(cmd, r.file)
+	if err != nil {
+		return record.Explanation{}, err
+	}
+	cfg, err := loadConfig(cmd.Context(), path)
+	if err != nil {
+		return record.Explanation{}, err
+	}
+	return worker.Preview(cmd.Context(), cfg, request.Store, request.ID)
+}
+
+func formatExplanation(found record.Explanation, request api.ExplainDocument) string {
+	escapeNewlines(&found)
+	text := found.Summary() + "\n"
+	if len(found.Fields) > 0 {
+		text += "Fields that differ: " + strings.Join(found.Fields, ", ") + "\n"
+	}
+	if !request.Repair && (found.Reason == record.ReasonEdited || found.Reason == record.ReasonDrift || found.Reason == record.ReasonPass) {
+		request.Repair = true
+		text += "To fix: " + request.CommandLine() + "\n"
+	}
+	if found.Omitted {
+		return text + "\nThe documents are too large to show; --preview prints the query's document.\n"
+	}
+	text += "\nThe query returns: " + formatDocument(found.Query)
+	if found.Compared {
+		text += "\nThe target has: " + formatDocument(found.Stored)
+	}
+	return text
+}
+
+// formatDocument indents a document, and sorts its fields so that two documents line up.
+func formatDocument(body json.RawMessage) string {
+	var value any
+	var text strings.Builder
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	if decoder.UseNumber(); decoder.Decode(&value) != nil || writeJSON(&text, value) != nil {
+		return "no document\n"
+	}
+	return text.String()
+}

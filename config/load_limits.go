@@ -1,0 +1,43 @@
+package config
+
+import (
+	"cmp"
+	"time"
+)
+
+// Throttle says when a pipeline's bulk work must wait.
+type Throttle struct {
+	ReplicaLag time.Duration // the lag of the read replica from which it waits; 0: no limit
+	Query      string        // it waits while this SQL returns true or a positive number
+}
+
+// IsSet reports whether the pipeline has a throttle.
+func (t Throttle) IsSet() bool { return t != Throttle{} }
+
+// defaultReplicaLag is Throttle.ReplicaLag if bulk loads read the replica.
+const defaultReplicaLag = 5 * time.Second
+
+// readLoadLimits reads the settings for the load of a pipeline's stores. c has its source.
+func (r *reader) readLoadLimits(p *yamlMapping, c *Pipeline) {
+	requireReplica := func(o *yamlMapping, key string) {
+		if f, ok := o.get(key); ok && c.Postgres.ReadURL == "" && c.MySQL.ReadURL == "" {
+			r.reportConflict(f.key, f.path+" needs a read replica", "set read_url in the pipeline's source")
+		}
+	}
+	if n, ok := p.readPositiveInt("store_connections", false); ok {
+		if c.StoreConnections = n; n < 2 || n > 64 {
+			t, _ := p.readString("store_connections")
+			p.reportInvalidValue("store_connections", t, "write a whole number from 2 to 64")
+		}
+	}
+	if f, ok := p.get("throttle"); ok {
+		t := r.readMapping(f, "replica_lag", "query")
+		c.Throttle.ReplicaLag, _ = t.readDuration("replica_lag", 2*time.Second, time.Hour, "write a duration from 2s to 1h, such as 5s")
+		requireReplica(t, "replica_lag")
+		t.readStrings(map[string]*string{"query": &c.Throttle.Query})
+	}
+	if c.ReplicaLoads = p.readOneOfTwoValues("bulk_loads", "primary", "replica"); c.ReplicaLoads {
+		requireReplica(p, "bulk_loads")
+		c.Throttle.ReplicaLag = cmp.Or(c.Throttle.ReplicaLag, defaultReplicaLag)
+	}
+}

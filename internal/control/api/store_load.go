@@ -1,0 +1,69 @@
+package api
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// StoreCost is the time that a store spends in the database and the target.
+type StoreCost struct {
+	Total         record.Cost `json:"total"`          // since this node became the leader
+	Recent        record.Cost `json:"recent"`         // in the last RecentSeconds
+	RecentSeconds float64     `json:"recent_seconds"` // up to a minute
+}
+
+// Throttle says why a pipeline's bulk work is waiting.
+type Throttle struct {
+	Why   string    `json:"why"`
+	Since time.Time `json:"since"`
+}
+
+// Shown returns the state for display. A paused store's State is "waiting".
+func (s *Store) Shown() string {
+	if s.PausedSince != nil {
+		return "paused"
+	}
+	return s.State
+}
+
+// PauseStore stops a store's statements and writes, or resumes them.
+type PauseStore struct {
+	Store  string `json:"store"` // "": all stores
+	Resume bool   `json:"resume"`
+}
+
+// Verb returns the name of the command: pause or resume.
+func (o PauseStore) Verb() string {
+	if o.Resume {
+		return "resume"
+	}
+	return "pause"
+}
+
+// CommandLine implements Command.
+func (o PauseStore) CommandLine() string {
+	return CommandLine{"store", o.Verb()}.WithFlagIf(o.Store != "", o.Store).WithFlagIf(o.Store == "", "--all").String()
+}
+
+// ExplainDocument compares one document of a store with the store's query.
+type ExplainDocument struct {
+	Store  string `json:"store"`
+	ID     string `json:"id"`
+	Repair bool   `json:"repair"` // also rewrites the document
+}
+
+// Validate returns a Refusal if the ID cannot be that of a document.
+func (o ExplainDocument) Validate() error {
+	const maxBytes = 8 << 10
+	if o.ID == "" || len(o.ID) > maxBytes {
+		return Refuse(Invalid, fmt.Sprintf("id must have 1 to %d bytes", maxBytes), "", `send the document's id as a string, such as "42"`)
+	}
+	return nil
+}
+
+// CommandLine implements Command.
+func (o ExplainDocument) CommandLine() string {
+	return CommandLine{"store", "explain", o.Store, o.ID}.WithFlagIf(o.Repair, "--repair").String()
+}

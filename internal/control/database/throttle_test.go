@@ -1,0 +1,33 @@
+package database
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+type failingReplica struct{ err error }
+
+func (r failingReplica) ReaderOnReplica(context.Context, time.Duration) (source.Documents, error) {
+	return nil, r.err
+}
+
+func TestThrottle_OnlyLagHoldsIndefinitely(t *testing.T) {
+	for err, want := range map[error][2]bool{
+		nil: {}, errors.ErrUnsupported: {}, source.ErrReplicaBehind: {true, true}, errors.New("promoted"): {true, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			check := replicaLagCheck(failingReplica{err}, time.Second)
+			first := check(t.Context())
+			wait.For(t.Context(), replicaGrace)
+			if later := check(t.Context()); [2]bool{first != "", later != ""} != want {
+				t.Errorf("%v: got %q and later %q, want reasons: %v", err, first, later, want)
+			}
+		})
+	}
+}

@@ -1,0 +1,77 @@
+package node_test
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+func TestStorePause_SurvivesFailoverAndNeedsNoReindex(t *testing.T) {
+	simulateEach(t, []targetKind{index, receiver}, func(s *simStoreCluster) {
+		before, generation := s.documents(allItems), s.servedGeneration()
+		s.order("stores/pause", api.PauseStore{})
+		s.change(6)
+		s.keeps(before, time.Minute)
+		if got := s.command("stores/search/wait", api.WaitForStore{}); !strings.Contains(got, "the store is paused") {
+			s.t.Errorf("got %q for a wait, want it refused", got)
+		}
+		s.crashLeader()
+		s.deploy(allItems)
+		s.change(7)
+		s.keeps(before, 2*time.Minute)
+		s.shows(time.Second, "a paused store that lags", func(one api.Store) bool {
+			return one.PausedSince != nil && one.BehindSeconds > 60 && strings.Contains(one.Error, "forces a reindex")
+		})
+		s.order("stores/search/resume", api.PauseStore{})
+		if s.follows(time.Minute, allItems); s.servedGeneration() != generation {
+			s.t.Errorf("got the fill %s, want still %s", s.servedGeneration(), generation)
+		}
+	})
+}
+
+func TestStorePause_HoldsReindex(t *testing.T) {
+	simulateStore(t, storeSetup{rate: 10}, func(s *simStoreCluster) {
+		former := s.servedGeneration()
+		s.reindexes()
+		s.order("stores/search/pause", api.PauseStore{})
+		sleep(time.Minute)
+		if all := s.status().Backfills; !slices.ContainsFunc(all, func(b api.Backfill) bool { return b.State == "running" && b.Rows < storeRows }) {
+			s.t.Errorf("got %+v, want an unfinished backfill", all)
+		}
+		s.order("stores/resume", api.PauseStore{})
+		s.switchesFrom(former)
+	})
+}
+
+// explains fails the test unless a node gives this reason for a document.
+func (s *simStoreCluster) explains(node, id string, want record.Reason) {
+	s.t.Helper()
+	var result api.Result
+	s.request(node, http.MethodPost, "/api/stores/search/explain", api.ExplainDocument{ID: id}, &result)
+	if result.Explanation == nil || result.Explanation.Reason != want {
+		s.t.Errorf("document %s: got %+v, want the reason %s", id, result.Explanation, want)
+	}
+}
+
+func TestStoreExplain_NamesUnfinishedWork(t *testing.T) {
+	simulateStore(t, storeSetup{latency: 12 * time.Second}, func(s *simStoreCluster) {
+		for _, node := range []string{"a", "b", "c"} {
+			s.explains(node, "1", record.ReasonCurrent)
+		}
+		s.change(6)
+		s.explains("a", "1", record.ReasonBacklog)
+		s.shows(8*time.Second, "a store that waits for its target", func(one api.Store) bool { return one.WaitingFor == record.OnTarget })
+		s.follows(time.Minute, allItems)
+		s.shows(time.Minute, "the target's cost, and no bottleneck", func(one api.Store) bool { return one.WaitingFor == "" && one.Cost.Recent.Target >= 12 })
+		s.order("stores/pause", api.PauseStore{})
+		s.change(7)
+		s.explains("a", "1", record.ReasonPaused)
+		s.shows(2*time.Minute, "no recent cost", func(one api.Store) bool { return one.Cost.Recent == record.Cost{} })
+	})
+	simulateStore(t, storeSetup{kind: receiver}, func(s *simStoreCluster) { s.explains("a", "1", record.ReasonUncompared) })
+}

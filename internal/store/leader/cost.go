@@ -1,0 +1,116 @@
+package leader
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+const (
+	// A store's recent cost covers about costWindow, and is sampled every costSampleEvery.
+	costWindow, costSampleEvery = time.Minute, 10 * time.Second
+	// minExplainedLag is the lag, in seconds, from which the status names a store's bottleneck.
+	minExplainedLag = 5
+)
+
+// costHistory is what a store has cost since this node became the leader. Leader.mu guards it.
+type costHistory struct {
+	total   record.Cost
+	samples []costSample // oldest first
+}
+
+type costSample struct {
+	at    time.Time
+	total record.Cost
+}
+
+func (c *costHistory) add(cost record.Cost, now time.Time) {
+	c.samples = slices.DeleteFunc(c.samples, func(s costSample) bool { return now.Sub(s.at) > costWindow })
+	if n := len(c.samples); n == 0 || now.Sub(c.samples[n-1].at) >= costSampleEvery {
+		c.samples = append(c.samples, costSample{now, c.total})
+	}
+	c.total = c.total.Plus(cost)
+}
+
+func (c *costHistory) status(now time.Time) *api.StoreCost {
+	c.add(record.Cost{}, now)
+	first := c.samples[0]
+	return &api.StoreCost{Total: c.total, Recent: c.total.Since(first.total), RecentSeconds: now.Sub(first.at).Seconds()}
+}
+
+// recordLookupTime adds the time of the pipeline's new lookups to a store's cost.
+func (s *Leader) recordLookupTime(name string, h *storeState, known *record.Record) {
+	for _, gen := range known.ActiveGenerations() {
+		m := s.pipelines.Find(gen.Definition.Pipeline)
+		if m == nil || gen.Trace == nil {
+			continue
+		}
+		for _, t := range gen.Trace.Tables {
+			key, total := [2]string{name, t.Table}, m.Dependencies.Usage(name, t.Table).LookupTime
+			s.mu.Lock()
+			if grown := total - s.lookupTimes[key]; grown > 0 {
+				s.lookupTimes[key] = total
+				h.cost.add(record.Cost{Lookups: grown.Seconds()}, time.Now())
+			}
+			s.mu.Unlock()
+		}
+	}
+}
+
+// addLoadStatus adds a store's cost, throttle and bottleneck. The store's lag must be complete.
+func (s *Leader) addLoadStatus(one *api.Store, known *record.Record, pipelines []api.Pipeline) {
+	h, live := s.storeStateAndLiveReports(one.Name, nil)
+	s.mu.Lock()
+	one.Cost = h.cost.status(time.Now())
+	s.mu.Unlock()
+	one.WriteOnly, one.Throttle = len(live) > 0 && !live[0].Verifiable, s.throttleOf(one.Pipeline)
+	if gen := known.Served; gen != nil && len(live) > 0 && !one.WriteOnly && s.pipelineConfig(one.Pipeline).BackgroundShare > 0 {
+		checked := gen.LoadStartTime()
+		if last := gen.Passes.Last; last != nil {
+			checked = last.Ended
+		}
+		one.UncheckedSeconds = new(max(0, time.Since(checked).Seconds()))
+	}
+	if one.BehindSeconds >= minExplainedLag && !known.IsPaused() {
+		one.WaitingFor = bottleneckOf(one, live, pipelines)
+	}
+}
+
+// bottleneckOf returns the stage that has the most lag; "" if the measurements do not say.
+func bottleneckOf(one *api.Store, live []record.Report, pipelines []api.Pipeline) record.Bottleneck {
+	// If no stage accounts for half of the lag, the lag is that of the consumer group.
+	worst, most := record.OnKafka, one.BehindSeconds/2
+	consider := func(stage record.Bottleneck, lag float64) {
+		if lag > most {
+			worst, most = stage, lag
+		}
+	}
+	for i := range pipelines {
+		if pipelines[i].Name == one.Pipeline {
+			consider(record.OnPipeline, pipelines[i].LagSeconds)
+		}
+	}
+	for i := range live {
+		p := live[i].Generations[one.Generation]
+		consider(p.Bottleneck, p.Behind.Seconds())
+	}
+	for i := range one.Tables {
+		if d := one.Tables[i].Deferred; d != nil {
+			consider(record.OnLookups, d.StaleSeconds)
+		}
+	}
+	return worst
+}
+
+// pipelineConfig returns the settings of a pipeline, or zero settings if it is not configured.
+func (s *Leader) pipelineConfig(name string) *config.Pipeline {
+	for i := range s.cfg.Pipelines {
+		if s.cfg.Pipelines[i].Name == name {
+			return &s.cfg.Pipelines[i]
+		}
+	}
+	return &config.Pipeline{}
+}

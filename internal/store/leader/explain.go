@@ -1,0 +1,125 @@
+package leader
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// explainCall is the 'store explain' command that a store process is asked to serve. Leader.mu
+// guards it.
+type explainCall struct {
+	request  *record.ExplainRequest // nil if there is none
+	response *record.ExplainResponse
+}
+
+// receive moves a response out of a report, so that the leader keeps no row data.
+func (c *explainCall) receive(r *record.Report) {
+	if r.Explained != nil && c.request != nil && r.Explained.Request == c.request.Request {
+		c.response = r.Explained
+	}
+	r.Explained = nil
+}
+
+// Explain compares one document with the store's query. A store process does the work, because the
+// leader never contacts a target.
+func (s *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result, error) {
+	if err := cmp.Or(o.Validate(), cluster.RequireLeader(s.records)); err != nil {
+		return api.Result{}, err
+	}
+	known, err := decodeStoreRaftState(s.records.EncodedStoreState(o.Store))
+	switch {
+	case err != nil:
+		return api.Result{}, err
+	case known.NewestGeneration() == nil && !s.inConfig(o.Store):
+		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "",
+			"'kafkasync store list' shows the stores; for a store that is only in the config file, add --preview")
+	case o.Repair && known.IsPaused():
+		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is paused, so it writes nothing", "", resumeCommand(o.Store))
+	}
+	h, live := s.storeStateAndLiveReports(o.Store, nil)
+	if len(live) == 0 && s.allProcessesHadTimeToReport() {
+		return api.Result{}, api.Refuse(api.Conflict, "no process is running store "+o.Store, "", "to see only the query's document, add --preview")
+	}
+	if fault := outdatedProcessFault(live, "store explain"); fault != nil {
+		return api.Result{}, &api.Refusal{Code: api.Unavailable, Fault: *fault}
+	}
+	response := s.askToExplain(ctx, h, o)
+	switch {
+	case response == nil:
+		return api.Result{}, api.Refuse(api.TimedOut, "no process of store "+o.Store+" has responded", "", "kafkasync status")
+	case response.Fault != nil:
+		return api.Result{}, &api.Refusal{Code: api.Conflict, Fault: *response.Fault}
+	}
+	found, shown := &response.Explanation, api.Store{Name: o.Store}
+	s.addStoreStatus(&shown, &known, nil)
+	s.addTableStatus(&shown, &known)
+	if m := s.pipelines.Find(shown.Pipeline); m != nil && shown.Fault == nil {
+		if now := m.Status.Snapshot(time.Now()); now.Err != nil {
+			shown.Fault = pipelineFault(&now)
+		}
+	}
+	refineReason(found, &shown)
+	return api.Result{Done: true, Text: found.Summary(), Explanation: found}, nil
+}
+
+// askToExplain passes one request at a time to the process in charge. It returns nil on a timeout.
+func (s *Leader) askToExplain(ctx context.Context, h *storeState, o api.ExplainDocument) (response *record.ExplainResponse) {
+	ctx, cancel := context.WithTimeout(ctx, api.MaxWait)
+	defer cancel()
+	request := &record.ExplainRequest{ID: o.ID, Repair: o.Repair}
+	_ = wait.Until(ctx, func() (bool, error) { // fails only on a timeout
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if h.explain.request == nil {
+			s.wakeLongPollsLocked(h)
+			request.Request, h.explain.request = h.revision, request
+		}
+		if h.explain.request == request {
+			response = h.explain.response
+		}
+		return response != nil, nil
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if h.explain.request == request {
+		h.explain = explainCall{}
+	}
+	return response
+}
+
+// refineReason looks in the store's status for the cause of a difference that the store process
+// could not explain.
+func refineReason(found *record.Explanation, s *api.Store) {
+	backlog := found.Reason == record.ReasonBacklog
+	if !backlog && found.Reason != record.ReasonDrift {
+		return
+	}
+	deferred := slices.IndexFunc(s.Tables, func(t api.StoreTable) bool { return t.Deferred != nil })
+	passes := cmp.Or(s.Reconciliation, &api.Reconciliation{})
+	switch {
+	case s.PausedSince != nil:
+		found.Reason = record.ReasonPaused
+	case backlog && s.Fault != nil:
+		found.Detail = s.Fault.What
+	case s.Filling != nil:
+		found.Reason = record.ReasonLoading
+	case passes.HeldDeletes > 0 && found.Query == nil:
+		found.Reason, found.Detail = record.ReasonPass, "the delete guard is withholding deletes"
+	case deferred >= 0:
+		found.Reason, found.Detail = record.ReasonDeferred, "rows of "+s.Tables[deferred].Name+" are waiting"
+	case backlog:
+	case passes.Pending != "" || passes.Regular != "":
+		found.Reason, found.Detail = record.ReasonPass, cmp.Or(passes.Pending, passes.Regular)
+	case s.MoreRefused:
+		found.Reason = record.ReasonRejected
+		found.Detail = fmt.Sprintf("this is presumed, because the store lists only %d of its rejected documents", record.MaxListedRejections)
+	}
+}

@@ -1,0 +1,54 @@
+package store
+
+import (
+	"context"
+	"sync"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// awaitAnswer blocks until the leader's latest answer meets a condition.
+func (s *Store) awaitAnswer(ctx context.Context, met func(*record.Answer) bool) error {
+	for next := s.wakeTasks.Next(); !met(s.answer.Load()); next = s.wakeTasks.Next() {
+		select {
+		case <-next:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// awaitThrottle blocks while the pipeline's throttle holds bulk work.
+func (s *Store) awaitThrottle(ctx context.Context) error {
+	return s.awaitAnswer(ctx, func(a *record.Answer) bool { return !a.Throttled })
+}
+
+// runChecksUnlessPaused runs the tasks that belong to no generation, and stops them for a pause.
+// They start only after the leader's first answer, because a pause outlasts a restart.
+func (s *Store) runChecksUnlessPaused(ctx context.Context) {
+	active := func(a *record.Answer) bool { return !a.Now.IsZero() && !a.Record.IsPaused() }
+	for ctx.Err() == nil && s.awaitAnswer(ctx, active) == nil {
+		s.runChecksUntilPaused(ctx)
+	}
+}
+
+func (s *Store) runChecksUntilPaused(ctx context.Context) {
+	s.checking.Store(true)
+	defer s.checking.Store(false)
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	counting := s.meter.charging(ctx, &s.meter.cost.Loads)
+	tasks.Go(func() { s.repeatTask(ctx, "test target", checkQueryInterval, s.probeTarget) })
+	tasks.Go(func() { s.repeatTask(ctx, "examine query", checkQueryInterval, s.checkQuery) })
+	tasks.Go(func() { s.repeatTask(ctx, "delete old fills", afterReport, s.removeReplacedGenerations) })
+	tasks.Go(func() { s.repeatTask(counting, "count new query", afterReport, s.blockDestructiveQueryChange) })
+	_ = s.awaitAnswer(ctx, func(a *record.Answer) bool { return a.Record.IsPaused() }) // fails only when ctx ends
+}
+
+// hasPausedLocked reports whether all work has ended for a pause. The caller holds s.mu.
+func (s *Store) hasPausedLocked() bool {
+	return s.answer.Load().Record.IsPaused() && len(s.stopped) == 0 && !s.checking.Load()
+}

@@ -1,0 +1,33 @@
+package documents
+
+import (
+	"context"
+	"errors"
+)
+
+// SetMaxConns implements source.Pool.
+func (l *Loader[C]) SetMaxConns(n int) {
+	n = max(n, 2)
+	l.slots, l.bulkSlots = make(chan struct{}, n), make(chan struct{}, n-1)
+	if l.replica != nil {
+		l.replica.SetMaxConns(n)
+	}
+}
+
+// valueQuerier is a Conn that supports source.Pool.QueryValue.
+type valueQuerier interface {
+	QueryValue(ctx context.Context, sql string) (string, error)
+}
+
+// QueryValue implements source.Pool.
+func (l *Loader[C]) QueryValue(ctx context.Context, sql string) (value string, err error) {
+	err = l.WithConn(ctx, func(ctx context.Context, c C) (err error) {
+		querier, ok := any(c).(valueQuerier)
+		if !ok {
+			return errors.ErrUnsupported
+		}
+		value, err = querier.QueryValue(ctx, sql)
+		return err
+	})
+	return value, err
+}
