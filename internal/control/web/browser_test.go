@@ -19,6 +19,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/web"
+	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
 // screenshotDir holds the screenshots. `make page` prints its path at the end.
@@ -65,6 +66,27 @@ func TestPage_WorksInBrowser(t *testing.T) {
 		}
 	}
 	t.Run("buttons", pressButtons)
+	t.Run("store", func(t *testing.T) { useStorePage(t, hour["shop"]) })
+}
+
+// useStorePage explains a document whose values must stay as they are, and presses every button.
+func useStorePage(t *testing.T, hour []api.Minute) {
+	found := &record.Explanation{
+		Query: []byte(`{"name":"<b>cup</b>","id":9007199254740993}`), Stored: []byte(`{"id":9007199254740993,"name":"mug"}`),
+		Compared: true, Differs: true, Fields: []string{"name"},
+	}
+	r := &reporter{
+		status: busyStore(), hours: map[string][]api.Minute{api.ChartKeyForStore("search"): hour},
+		result: api.Result{Done: true, Text: "Done.", Explanation: found},
+	}
+	r.status.Stores[0].BehindSeconds, r.status.Stores[0].WaitingFor = 75, record.OnTarget
+	site := framed(t, start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry()))
+	got := show(t, site+"/frame?token=s3cret&path="+url.QueryEscape("/store?name=search"), "store", "light")
+	want := `width 390, As of; width 1200, As of; Done. Fields that differ: name; { "id": 9007199254740993, "name": "&lt;b&gt;cup&lt;/b&gt;" }; ` +
+		"Verify: Invalid token.; Verify: Done.; Rebuild: Done.; Pause: Done.;"
+	if got = strings.Join(strings.Fields(got), " "); got != want || r.commands[0] != (api.ExplainDocument{Store: "search", ID: "42"}) {
+		t.Errorf("got %q and the orders %v, want %q", got, r.commands, want)
+	}
 }
 
 // pressButtons presses every button on a phone, the first one also with a wrong token.
@@ -93,6 +115,15 @@ async function press(page, button, token) {
   await answered;
   note(button.textContent + ": " + outcome.textContent);
 }
+async function explain(part, token) {
+  const { elements } = part.querySelector("form"), outcome = part.querySelector("p");
+  const answered = new Promise((resolve) => new MutationObserver(resolve).observe(outcome, { childList: true }));
+  [elements.document.value, elements.token.value] = ["42", token];
+  elements.give.click();
+  await answered;
+  note(outcome.textContent);
+  note(part.querySelector("pre").textContent);
+}
 const frames = [...document.querySelectorAll("iframe")], query = new URLSearchParams(location.search);
 Promise.all(frames.map((frame) => new Promise((resolve) => Object.assign(frame, { onload: resolve, src: query.get("path") })))).then(async () => {
   for (const { contentDocument: page } of frames) {
@@ -100,6 +131,7 @@ Promise.all(frames.map((frame) => new Promise((resolve) => Object.assign(frame, 
   }
   const page = frames[0].contentDocument, buttons = () => page.querySelectorAll("button[data-path]");
   if (!query.has("token")) return;
+  for (const part of frames[1].contentDocument.querySelectorAll("#explain")) await explain(part, query.get("token"));
   await press(page, buttons()[0], "wrong");
   for (let i = 0; i < buttons().length; i++) await press(page, buttons()[i], query.get("token"));
 }).catch(note).finally(() => fetch("/finished"));

@@ -2,7 +2,9 @@ package web
 
 import (
 	"fmt"
+	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
@@ -14,6 +16,7 @@ type chart struct {
 	Title string // what the chart shows, as a sentence for a screen reader
 	Now   string
 	Most  string // the value of the highest bar
+	Top   string // the value at the top of the vertical axis
 	Bars  []bar
 }
 
@@ -68,11 +71,11 @@ func newChart(minutes []api.Minute, now time.Time, value func(api.Minute) float6
 	for _, m := range minutes {
 		peak = max(peak, value(m))
 	}
-	c := chart{Most: text(peak)}
+	top := axisTop(peak)
+	c := chart{Most: text(peak), Top: strings.Replace(text(top), " messages", "", 1)}
 	for _, m := range minutes {
 		ago, v := age(m), value(m)
-		// Scale to a peak of at least 1, so that a lag of milliseconds does not fill the chart.
-		height := max(minBarHeight, chartHeight*v/max(peak, 1))
+		height := max(minBarHeight, chartHeight*v/top)
 		when := "this minute"
 		if ago > 0 {
 			when = fmt.Sprintf("%d min ago", ago)
@@ -81,4 +84,12 @@ func newChart(minutes []api.Minute, now time.Time, value func(api.Minute) float6
 		c.Bars = append(c.Bars, bar{X: float64(at * barStep), Y: chartHeight - height, Height: height, Text: when + ": " + text(v)})
 	}
 	return c
+}
+
+// axisTop rounds a peak up to one significant digit. It is at least 1, so that a lag of
+// milliseconds does not fill the chart.
+func axisTop(peak float64) float64 {
+	peak = max(peak, 1)
+	unit := math.Pow10(int(math.Log10(peak)))
+	return math.Ceil(peak/unit) * unit
 }

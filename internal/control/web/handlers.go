@@ -36,6 +36,7 @@ func (h *handlers) routes(metrics prometheus.Gatherer) http.Handler {
 	read := http.NewServeMux()
 	read.HandleFunc("GET /{$}", h.serveOverview)
 	read.HandleFunc("GET /tables", h.serveTablesPage)
+	read.HandleFunc("GET /store", h.serveStorePage)
 	read.HandleFunc("GET /api/status", h.serveStatus)
 	read.HandleFunc("GET /api/backfills", h.serveBackfills)
 	read.HandleFunc("GET /api/stores", h.serveStores)

@@ -23,9 +23,9 @@ var pageCSS string
 //go:embed page.js
 var pageJS string
 
-// page renders the status page and the tables page. Both work without JavaScript; the script only
-// refetches the page and swaps in the parts that changed. The pages load no external resources, so
-// they work without internet access.
+// page renders the overview, and the store and tables pages. They work without JavaScript; the
+// script refetches the page and swaps in the parts that changed. The pages load no external
+// resources, so they work without internet access.
 type page struct {
 	template *template.Template
 	// Content-Security-Policy: allows this style, this script and requests to this node, and
@@ -53,7 +53,7 @@ func cspHash(text string) string {
 	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
 }
 
-// pageLayout is the layout data that both pages share.
+// pageLayout is the layout data that all pages share.
 type pageLayout struct {
 	Title string
 	// Live makes the page reload itself if JavaScript is off. It is unset on the page with a search
@@ -71,7 +71,7 @@ func newPageLayout(s *api.Status, now time.Time) pageLayout {
 	return f
 }
 
-// render executes one of the templates: "overview" or "tables".
+// render executes one of the templates: "overview", "store" or "tables".
 func (p *page) render(name string, data any) ([]byte, error) {
 	var out bytes.Buffer
 	if err := p.template.ExecuteTemplate(&out, name, data); err != nil {

@@ -66,7 +66,7 @@ async function refresh() {
 
 document.addEventListener("visibilitychange", () => { if (!document.hidden) refresh(); });
 
-const form = document.querySelector("main form");
+const form = document.querySelector("form[role=search]");
 if (form) {
   form.querySelector("button").hidden = true;
   form.addEventListener("submit", (event) => event.preventDefault());
@@ -89,9 +89,45 @@ async function give(path, body, token) {
   });
   if (answer.status === 401) throw new Error("Invalid token.");
   if (answer.headers.get("Content-Type") !== "application/json") throw new Error("HTTP " + answer.status + ": " + await answer.text());
-  const result = await answer.json();
+  const result = JSON.parse(await answer.text(), keepDigits);
   if (!answer.ok) throw new Error(result.error + (result.fix && "\nTo fix: " + result.fix));
-  return result.text;
+  return result;
+}
+
+// A bigint or a decimal would lose digits as a JavaScript number.
+function keepDigits(_, value, context) {
+  return typeof value === "number" && JSON.rawJSON ? JSON.rawJSON(context.source) : value;
+}
+
+// The fields are sorted, so that two documents line up.
+function formatDocument(body) {
+  if (body === undefined) return "no document";
+  const sorted = typeof body === "object" ? Object.fromEntries(Object.keys(body).sort().map((name) => [name, body[name]])) : body;
+  return JSON.stringify(sorted, null, 2);
+}
+
+const explain = document.getElementById("explain");
+if (explain) {
+  const asking = explain.querySelector("form"), outcome = explain.querySelector("p"), documents = explain.querySelector(".documents");
+  const [query, stored] = documents.querySelectorAll("pre"), { document: id, token, give: submit } = asking.elements;
+  explain.hidden = false;
+  asking.addEventListener("submit", async (event) => {
+    event.preventDefault();
+    submit.disabled = documents.hidden = true;
+    try {
+      const path = "api/stores/" + encodeURIComponent(asking.dataset.store) + "/explain";
+      const { text, explanation: found } = await give(path, { id: id.value }, token.value);
+      query.textContent = formatDocument(found.query);
+      stored.textContent = found.compared ? formatDocument(found.stored) : "not read";
+      documents.hidden = Boolean(found.omitted);
+      outcome.className = "";
+      outcome.textContent = text + (found.fields ? "\nFields that differ: " + found.fields.join(", ") : "");
+    } catch (problem) {
+      outcome.className = "refused";
+      outcome.textContent = problem.message;
+    }
+    submit.disabled = false;
+  });
 }
 
 const dialog = document.getElementById("order");
@@ -118,7 +154,7 @@ if (dialog) {
     let refused = false;
     submit.disabled = true; // also afterwards: a second click would begin a rebuild anew
     try {
-      for (const body of JSON.parse(given.bodies)) told.push(await give(given.path, body, token.value));
+      for (const body of JSON.parse(given.bodies)) told.push((await give(given.path, body, token.value)).text);
     } catch (problem) {
       told.push(problem.message);
       refused = true;

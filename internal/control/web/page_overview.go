@@ -38,13 +38,6 @@ type pipelineView struct {
 	Rate, Lag  chart
 }
 
-type storeView struct {
-	api.Store
-	Rate, Lag  chart
-	Activities []health.ProgressLine
-	Buttons    []health.StatusPageButton
-}
-
 type consumerView struct {
 	api.Consumer
 	Note  string
@@ -92,13 +85,7 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 		})
 	}
 	for i := range s.Stores {
-		store := &s.Stores[i]
-		minutes := history[api.ChartKeyForStore(store.Name)]
-		o.Stores = append(o.Stores, storeView{
-			Store: *store, Activities: health.ProgressLinesOfStore(store), Buttons: health.VerifyAndRebuildButtons(store),
-			Rate: rateChart("Documents written by "+store.Name, store.WritesPerSecond, minutes, now),
-			Lag:  lagChart(store.Name, store.BehindSeconds, minutes, now),
-		})
+		o.Stores = append(o.Stores, newStoreView(&s.Stores[i], history, now))
 	}
 	o.addConsumers(s)
 	for _, d := range health.SummarizeDelayMessagesByDelay(s.Delays) {

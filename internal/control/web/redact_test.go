@@ -15,7 +15,7 @@ func TestRejectionReasons_NeedToken(t *testing.T) {
 	stores := exampleStores()
 	stores[1].LastError = lastError("the receiver responds with 500 Internal Server Error: 12.50 is out of range", "")
 	url := start(t, web.Config{Token: "s3cret"}, &reporter{status: api.Status{Stores: stores}}, prometheus.NewRegistry())
-	for _, path := range []string{"/", "/api/status", "/api/stores"} {
+	for _, path := range []string{"/", "/store?name=search", "/api/status", "/api/stores"} {
 		for authorization, want := range map[string]bool{"": false, "Bearer wrong": false, "Bearer s3cret": true, password("s3cret"): true} {
 			got := ask(t, http.MethodGet, url+path, authorization)
 			if shown := strings.Contains(got.body, "is out of range"); got.code != http.StatusOK || shown != want {

@@ -1,0 +1,71 @@
+package web_test
+
+import (
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/web"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// busyStore returns a status with one healthy store that reads three tables.
+func busyStore() api.Status {
+	return api.Status{Stores: []api.Store{{
+		Name: "search", Table: "public.products", State: api.StoreFollowing, Processes: 1, Documents: 20000, Generation: "20261121-103000",
+		Cost: exampleStores()[0].Cost, Tables: []api.StoreTable{
+			{Name: "public.products", Mode: api.TableTraced, Updates: 100},
+			{Name: "public.sellers", Mode: api.TableTraced, Updates: 300},
+			{Name: "public.ranks", Mode: api.TableReconciled, Reason: "it is a materialized view"},
+		},
+	}}}
+}
+
+func TestStorePage_ShowsTablesAndCost(t *testing.T) {
+	url := start(t, web.Config{}, &reporter{status: busyStore()}, prometheus.NewRegistry())
+	got := textOf(between(t, ask(t, http.MethodGet, url+"/store?name=search", "").body, "<main>", "</main>"))
+	for _, want := range []string{"public.products traced 25%", "public.sellers traced 75%", "Database: loads 75.0% 400.0 s"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q in it", got, want)
+		}
+	}
+	if code := ask(t, http.MethodGet, url+"/store?name=other", "").code; code != http.StatusNotFound {
+		t.Errorf("got %d for an unknown store, want 404", code)
+	}
+}
+
+func TestStorePage_IsGreenOnlyIfHealthyAndOffersOnlyPossibleActions(t *testing.T) {
+	rejected := []record.Rejection{{ID: "7"}}
+	for name, test := range map[string]struct {
+		edit    func(*api.Store)
+		green   bool
+		actions string
+	}{
+		"healthy":    {func(*api.Store) {}, true, "verify rebuild pause"},
+		"write-only": {func(s *api.Store) { s.WriteOnly = true }, true, "rebuild pause"},
+		"lagging":    {func(s *api.Store) { s.BehindSeconds = 90 }, false, "verify rebuild pause"},
+		"throttled":  {func(s *api.Store) { s.Throttle = &api.Throttle{Why: "lag"} }, false, "verify rebuild pause"},
+		"rejecting":  {func(s *api.Store) { s.Refused = rejected }, false, "verify rebuild pause retry"},
+		"paused": {func(s *api.Store) {
+			s.PausedSince, s.LastError, s.Refused = &time.Time{}, lastError("paused", "resume"), rejected
+		}, false, "resume"},
+		"removed": {func(s *api.Store) { s.Removed, s.LastError = true, lastError("removed", "drop") }, false, ""},
+	} {
+		status := busyStore()
+		test.edit(&status.Stores[0])
+		page := pageAt(t, "/store?name=search", &reporter{status: status}).body
+		var actions []string
+		for _, found := range regexp.MustCompile(`data-path="api/stores/search/(\w+)"`).FindAllStringSubmatch(page, -1) {
+			actions = append(actions, found[1])
+		}
+		if got, green := strings.Join(slices.Compact(actions), " "), strings.Contains(page, `"state following"`); got != test.actions || green != test.green {
+			t.Errorf("%s: got %q and green: %t, want %q and %t", name, got, green, test.actions, test.green)
+		}
+	}
+}
