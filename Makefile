@@ -43,7 +43,7 @@ export CGO_ENABLED := 1
 # hundreds of commands.
 export GORACE := atexit_sleep_ms=0
 .DEFAULT_GOAL := help
-.PHONY: help all build darwin vulncheck package try-packages demo page test test-e2e test-others test-all soak chaos chaos-consumers short lint fmt bench servers fuzz versions embeddings
+.PHONY: help all build darwin vulncheck package try-packages demo page test test-e2e test-others test-all soak soak-busy chaos chaos-consumers short lint fmt bench servers fuzz versions embeddings
 
 help: ## Lists the targets
 	@sed -n 's/^\([a-z-]*\):.*## /  make \1	/p' Makefile | expand -t 24
@@ -131,6 +131,9 @@ embeddings: ## Search by meaning with a real model, llama.cpp and pgvector; also
 
 bench: ## The comparison benchmarks; results in bench/out; SOURCE=mysql, SOURCE=mariadb; PEER=debezium or PEER=pgsync measures that too
 	go run ./bench -source $(or $(SOURCE),postgres) -peer '$(PEER)'
+
+soak-busy: ## A store beside all kinds of busy rows for an hour; fails unless lag, memory, goroutines and retained WAL level off
+	go run ./bench -only busy -busy all -busy-for 1h -out bench/out/soak.md
 
 servers: ## Real Postgres, Kafka and Redis on this machine, to play with, until Ctrl-C; SOURCE=mysql, SOURCE=mariadb
 	go build -o bin/servers ./internal/dev/devstack/servers

@@ -207,6 +207,7 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 		{"many", "-rest 0 -only many,restarts -many 3x20 -restarts 3x20 -brokers embedded -rounds 1", []string{
 			"| | 3 stores of 20 rows, embedded |", "| " + manySharedEdit + " | ", "| SIGKILL" + restartWrites + " | ",
 		}},
+		{"busy", "-rest 0 -only busy -busy counter,pgbench -busy-for 5s -products 2000", []string{"| `counter` | ", "| `pgbench` | "}},
 		// Only the part "readers" depends on the database. MariaDB stands in for MySQL, which takes
 		// longer to start.
 		{"mariadb", "-rest 0 -source mariadb -only readers -rows 3000 -txs 0 -rounds 1", []string{

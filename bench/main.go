@@ -38,6 +38,7 @@ type options struct {
 	brokers                 string // comma-separated: kafka, embedded
 	out, binary             string
 	command                 string // the command line, for the report
+	busy                    busyOptions
 }
 
 func main() {
@@ -76,6 +77,7 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	flags.StringVar(&o.peer, "peer", "", "measure another `program` too: "+peerDebezium+" in the parts commit and latency, "+peerPGSync+" in stores")
 	flags.StringVar(&o.out, "out", "bench/out/result.md", "write the result into this `file` as well; \"\": nowhere")
 	flags.StringVar(&o.binary, "binary", "", "measure this kafkasync `program` instead of one built now")
+	o.busy.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -86,7 +88,7 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 		}
 		o.command += " " + a
 	}
-	return o, errors.Join(o.validate(), o.checkManyStoresFlags())
+	return o, errors.Join(o.validate(), o.checkManyStoresFlags(), o.busy.validate())
 }
 
 func (o options) validate() error {

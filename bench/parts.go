@@ -36,7 +36,7 @@ func benchmarkNames() []string {
 	for _, p := range pipelineBenchmarks() {
 		names = append(names, p.name)
 	}
-	return append(names, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts)
+	return append(names, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy)
 }
 
 // selectedBenchmarks returns the per-round benchmarks that the command-line flags do not exclude.
@@ -56,14 +56,17 @@ func (o options) isSelectedByFlag(name string) bool {
 
 // shouldRunBenchmark reports whether the named benchmark runs with these command-line flags.
 func (o options) shouldRunBenchmark(name string) bool {
-	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts}, name) {
+	if name == partBusy && o.busy.lasts == 0 {
+		return false
+	}
+	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy}, name) {
 		return o.isSelectedByFlag(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.selectedBenchmarks(), func(p benchmarkPart) bool { return p.name == name })
 }
 
 func (o options) needsOpenSearch() bool {
-	return o.shouldBenchmarkIndexers() || len(o.manyStoresBenchmarks()) > 0
+	return o.shouldBenchmarkIndexers() || len(o.manyStoresBenchmarks()) > 0 || o.shouldRunBenchmark(partBusy)
 }
 
 // shouldBenchmarkIndexers reports whether the flags select a benchmark of a single store (an index

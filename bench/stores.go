@@ -141,7 +141,11 @@ func (b *bench) runOpenSearchBenchmarks(ctx context.Context) (report string, err
 		}
 		report += text
 	}
-	return report, nil
+	if !b.o.shouldRunBenchmark(partBusy) {
+		return report, nil
+	}
+	busy, err := b.compareBusyCases(ctx, engine)
+	return report + busy, err
 }
 
 // compareIndexers measures all scenarios in each round, and returns the report. Round 0 only warms

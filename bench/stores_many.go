@@ -162,11 +162,11 @@ func (f *manyStores) measureSteadyState(ctx context.Context, got metricValues) e
 	if err := sleep(ctx, settleTime); err != nil {
 		return err
 	}
-	before, err := f.readResourceUsage()
+	before, err := readResourceUsage(f.process.PID())
 	if err = errors.Join(err, sleep(ctx, span)); err != nil {
 		return err
 	}
-	after, err := f.readResourceUsage()
+	after, err := readResourceUsage(f.process.PID())
 	var sessions float64
 	const count = "SELECT count(*) - 1 FROM pg_stat_activity WHERE datname = current_database()"
 	if err = errors.Join(err, f.conn.QueryRow(ctx, count).Scan(&sessions)); err != nil {
@@ -177,7 +177,7 @@ func (f *manyStores) measureSteadyState(ctx context.Context, got metricValues) e
 	if err := f.measureRowUpdateLatency(ctx, got); err != nil {
 		return err
 	}
-	after, err = f.readResourceUsage()
+	after, err = readResourceUsage(f.process.PID())
 	got[storeMemory] = megabytes(after.peak)
 	return err
 }

@@ -85,7 +85,7 @@ func (f *manyStores) withLoadedStores(ctx context.Context, measure func(*manySto
 		return nil, fmt.Errorf("loading the stores: %w", err)
 	}
 	got := metricValues{loadTime: time.Since(f.began).Seconds()}
-	used, err := f.readResourceUsage()
+	used, err := readResourceUsage(f.process.PID())
 	if err != nil {
 		return nil, err
 	}
@@ -220,8 +220,8 @@ type resourceUsage struct {
 	peak    int64 // bytes
 }
 
-func (f *manyStores) readResourceUsage() (u resourceUsage, err error) {
-	for pids := []int{f.process.PID()}; len(pids) > 0; pids = pids[1:] {
+func readResourceUsage(node int) (u resourceUsage, err error) {
+	for pids := []int{node}; len(pids) > 0; pids = pids[1:] {
 		cpu, cpuErr := cpuTime(pids[0])
 		peak, peakErr := peakMemory(pids[0])
 		threads, globErr := filepath.Glob(fmt.Sprintf("/proc/%d/task/[0-9]*", pids[0]))
