@@ -33,8 +33,9 @@ type sourceDB struct {
 	loseUnread func()
 }
 
-func newPostgresDB(t *testing.T) *sourceDB {
-	server := devtest.Postgres(t)
+func newPostgresDB(t *testing.T) *sourceDB { return newPostgresDBOn(t, devtest.Postgres(t)) }
+
+func newPostgresDBOn(t *testing.T, server *devstack.Postgres) *sourceDB {
 	url := devtest.DatabaseOnPostgres(t, server)
 	name := "mirror" + strconv.Itoa(int(sites.Add(1)))
 	db := &pgClient{url: url}

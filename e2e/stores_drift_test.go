@@ -17,7 +17,11 @@ import (
 
 // withoutBackgroundPasses is for a test of tracing, whose mistakes those passes would hide.
 func withoutBackgroundPasses(pipeline string) string {
-	return regexp.MustCompile(`(?m)^( +)backfill: .*`).ReplaceAllString(pipeline, "$0\n${1}background_share: off")
+	return withPipelineKey(pipeline, "background_share: off")
+}
+
+func withPipelineKey(pipeline, line string) string {
+	return regexp.MustCompile(`(?m)^( +)backfill: .*`).ReplaceAllString(pipeline, "$0\n${1}"+line)
 }
 
 // thousandRows returns the VALUES of the IDs from 1 to 1,000. rest returns the other columns.

@@ -122,6 +122,7 @@ type storeCluster struct {
 	rules      string
 	keys       string // further config lines of the pipeline
 	query      string
+	busy       bool // see randomBusyChange
 	storeProcs [2]process
 
 	search searchIndex
@@ -217,6 +218,9 @@ func (w *storeCluster) change(count int) {
 		for ; count > 0 && len(script) < 50; count-- {
 			w.changes++
 			script = append(script, randomShopChange(w.r, w.changes))
+			if w.busy {
+				script = append(script, randomBusyChange(w.r))
+			}
 		}
 		w.db.exec(strings.Join(script, ";"))
 	}

@@ -19,6 +19,7 @@ jobs:
           - chaos SOURCE=postgres
           - chaos SOURCE=mysql
           - chaos SOURCE=mariadb
+          - soak-busy
           - chaos-consumers
           - versions
           - embeddings
