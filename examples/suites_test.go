@@ -42,12 +42,49 @@ func TestRailsShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
 	p.env = append(p.env, "RAILS_ENV=test", "RUBYOPT=-W0")
 	for range 2 {
 		p.run(t, "bin/rails", "db:create", "db:schema:load")
-		p.passes(t, "4 runs", "env", "PARALLEL_WORKERS=1", "bin/rails", "test")
+		p.passes(t, "6 runs", "env", "PARALLEL_WORKERS=1", "bin/rails", "test")
 		p.run(t, "bin/rails", "db:drop")
 		p.wantNone(t, "databases", "SELECT datname FROM pg_database WHERE strpos(datname, $1) > 0")
 	}
 	p.run(t, "bin/rails", "db:create", "db:schema:load")
-	p.passes(t, "4 runs", "env", "PARALLEL_WORKERS=2", "bin/rails", "test")
+	p.passes(t, "6 runs", "env", "PARALLEL_WORKERS=2", "bin/rails", "test")
+}
+
+// The application has an ordinary role, and kafkasync has another one.
+func TestRailsShop_MigratesAndDumpsWhileStoreRuns(t *testing.T) {
+	tier.Set(t, tier.Delivery)
+	devtest.InstallComponents(t, devstack.ComponentRuby)
+	p := newProject(t, "rails-shop")
+	database := p.database + "_development"
+	sql := func(database, text string) string {
+		return strings.TrimSpace(string(p.run(t, "env", "psql", "-XAtc", text, p.postgres.URL(database))))
+	}
+	sql("postgres", "CREATE ROLE "+p.database+" LOGIN CREATEDB")
+	p.env = append(p.env, "RAILS_ENV=development", "RUBYOPT=-W0", "PGUSER="+p.database,
+		"KAFKASYNC_LISTEN="+devtest.FreeAddress(t), "KAFKASYNC_TOKEN=0123456789abcdef")
+	p.run(t, "bin/rails", "db:create", "db:migrate", "VERSION=20261101000000")
+	sql(database, "INSERT INTO categories VALUES (1, 'kitchen'); INSERT INTO products VALUES (1, 1, 'teapot')")
+
+	node := exec.CommandContext(t.Context(), "env", "PGUSER=postgres", "PGDATABASE="+database, "kafkasync", "run", "--ephemeral")
+	node.Dir, node.Env, node.Stderr = p.dir, p.env, t.Output()
+	node.Cancel, node.WaitDelay = func() error { return node.Process.Signal(syscall.SIGTERM) }, waitLimit
+	if err := node.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = node.Wait() }) // it reports the canceled context
+	for _, task := range []string{"db:migrate", "db:migrate:redo"} {
+		p.run(t, "bin/rails", task)
+		p.run(t, "env", "kafkasync", "store", "wait", "search_entries", "--strict", "--timeout", "3m")
+		if got, want := sql(database, "SELECT words FROM search_entries"), "'kitchen':2 'teapot':1"; got != want {
+			t.Errorf("after %s: got %q, want %q", task, got, want)
+		}
+	}
+	p.run(t, "bin/rails", "runner", "ActiveRecord::Tasks::DatabaseTasks.dump_schema(ActiveRecord::Base.connection_db_config, :sql)")
+	for _, dump := range []string{"schema.rb", "structure.sql"} {
+		if !bytes.Contains(content(t, filepath.Join(p.dir, "db", dump)), []byte("index_search_entries_on_words")) {
+			t.Errorf("got a %s without the target's index", dump)
+		}
+	}
 }
 
 // project is a copy of an application whose own test runner starts kafkasync.
@@ -75,7 +112,7 @@ func newProject(t *testing.T, name string) *project {
 	// Rails would create and drop the database that an inherited DATABASE_URL names.
 	isURL := func(variable string) bool { return strings.Contains(variable, "DATABASE_URL=") }
 	p.env = append(slices.DeleteFunc(os.Environ(), isURL),
-		"PATH="+bin+string(filepath.ListSeparator)+os.Getenv("PATH"),
+		"PATH="+strings.Join([]string{bin, p.postgres.BinDir(), os.Getenv("PATH")}, string(filepath.ListSeparator)),
 		"PGHOST="+host, "PGPORT="+port, "PGUSER=postgres", "PGDATABASE="+p.database,
 		"SEARCH_URL="+devtest.OpenSearch(t).URL())
 	return p
