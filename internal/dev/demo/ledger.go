@@ -39,7 +39,7 @@ type rowSeqs struct{ instant, delayMessage int64 }
 type backfillMessages struct {
 	rows  map[string]bool // by payload
 	first []receivedMessage
-	swept bool // the backfill's final message (the sweep) has arrived
+	swept bool // the backfill's sweep has arrived
 }
 
 // receivedTransaction holds the messages of one transaction.
