@@ -8,6 +8,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/credentials v1.21.7
 	github.com/aws/aws-sdk-go-v2/feature/rds/auth v1.7.15
 	github.com/cespare/xxhash/v2 v2.3.0
+	github.com/clipperhouse/uax29/v2 v2.7.0
 	github.com/confluentinc/confluent-kafka-go/v2 v2.15.0
 	github.com/go-mysql-org/go-mysql v1.17.1
 	github.com/goccy/go-yaml v1.19.2

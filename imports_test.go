@@ -54,6 +54,9 @@ func mayImport() map[string][]string {
 		// Formats numbers, durations, lists and text for display.
 		"internal/lib/human": nil,
 
+		// Splits long texts into passages.
+		"internal/lib/chunk": {"github.com/cespare/xxhash/v2", "github.com/clipperhouse/uax29/v2"},
+
 		// Shared by the sources: preflight findings, and the mapping of errors to faults.
 		"source/faults":   {"."},
 		"source/findings": {".", "source/faults", "internal/lib/human", "internal/lib/typo"},
@@ -146,8 +149,8 @@ func mayImport() map[string][]string {
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route"},
-		"internal/store":            {".", "source", "internal/kafka/group", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
-		"internal/store/embedding":  {".", "internal/lib/human", "internal/lib/wait", "internal/store", "internal/store/record"},
+		"internal/store":            {".", "internal/lib/human", "source", "internal/kafka/group", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
+		"internal/store/embedding":  {".", "internal/lib/chunk", "internal/lib/slicesx", "internal/lib/human", "internal/lib/wait", "internal/store", "internal/store/record"},
 		"internal/store/opensearch": {".", "internal/lib/awsiam", "source", "internal/store"},
 
 		// The other targets of a store, and the test suite that all must pass.
@@ -199,12 +202,12 @@ func mayImport() map[string][]string {
 		"internal/store/leader":                {".", "config", "consumer", "source", "sink/kafka", "internal/kafka/group", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
-		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml"},
+		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml"},
 		"internal/control/node":            append(everyone, "internal/lib/slicesx", "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/datapath/dependency", "internal/control/status", "internal/store/leader", "internal/control/supervisor", "github.com/prometheus"),
 		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/wait"},
 		"internal/kafka/embedded":          {".", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
-		"internal/control/setup":           {".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web"},
+		"internal/control/setup":           {".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web"},
 		"internal/dev/devstack":            {pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka},
 		"internal/dev/devstack/devaws":     {pgx, embedded},
