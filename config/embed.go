@@ -1,11 +1,16 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
+	"github.com/goccy/go-yaml/ast"
+
+	"github.com/kafkasync/kafkasync/internal/lib/chunk"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
@@ -13,10 +18,12 @@ import (
 // vectorField matches the names that need no quoting in JSON or in a search engine's field list.
 var vectorField = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_]{0,62}$`)
 
+var headerName = regexp.MustCompile(`^[A-Za-z0-9_.-]+$`)
+
 func embeddingConfigKeys() []string {
 	return []string{
 		"from", "to", "url", "api_key", "ca", "model", "dimensions", "revision",
-		"max_bytes", "batch_size", "concurrency", "tokens_per_minute", "tokens_per_day",
+		"max_bytes", "batch_size", "concurrency", "tokens_per_minute", "tokens_per_day", "headers", "request", "chunk",
 	}
 }
 
@@ -27,7 +34,8 @@ func (r *reader) readEmbeddingConfigs(s *yamlMapping, one *Store) {
 	if !ok {
 		return
 	}
-	if kind, known := targets.Find(one.Target.Kind); known && !kind.Vectors {
+	kind, known := targets.Find(one.Target.Kind)
+	if known && !kind.Vectors {
 		r.reportProblem(f.key, fmt.Sprintf("%s cannot be used with the target %s, which cannot be read back, so every write would pay for its text again",
 			f.path, kind.Name), "remove embed, or use a search index, a Postgres table or Redis as the target")
 		return
@@ -38,6 +46,10 @@ func (r *reader) readEmbeddingConfigs(s *yamlMapping, one *Store) {
 		e := o.readEmbeddingConfig()
 		if e.To != "" && slices.ContainsFunc(one.Embed, func(other embedding.Config) bool { return other.To == e.To }) {
 			r.reportProblem(o.at, fmt.Sprintf("two entries of %s write to the same field", f.path), "give each entry its own field in to")
+		}
+		if known && !kind.Chunks && e.Chunk.Size > 0 {
+			r.reportProblem(o.fields["chunk"].key, fmt.Sprintf("%s.chunk cannot be used with the target %s, which cannot search chunks", o.path, kind.Name),
+				"remove chunk, or use a search index or a Postgres table as the target")
 		}
 		one.Embed = append(one.Embed, e)
 	}
@@ -65,7 +77,96 @@ func (o *yamlMapping) readEmbeddingConfig() (e embedding.Config) {
 	e.Concurrency = o.readNumberInRange("concurrency", 1, 32)
 	e.TokensPerMinute, _ = o.readPositiveInt("tokens_per_minute", false)
 	e.TokensPerDay, _ = o.readPositiveInt("tokens_per_day", false)
+	e.Headers, e.Request = o.readHeaders(), o.readRequestFields()
+	o.readChunk(&e)
 	return e
+}
+
+func (o *yamlMapping) readChunk(e *embedding.Config) {
+	f, ok := o.get("chunk")
+	if !ok {
+		return
+	}
+	c := o.r.readMapping(f, "size", "max", "prefix")
+	e.Chunk.Size = cmp.Or(c.readNumberInRange("size", chunk.MinSize, embedding.DefaultMaxBytes), embedding.DefaultChunkSize)
+	// Search engines accept 10,000 nested objects in a document.
+	e.Chunk.Max = cmp.Or(c.readNumberInRange("max", 1, 10_000), embedding.DefaultMaxChunks)
+	c.readStrings(map[string]*string{"prefix": &e.Chunk.Prefix})
+	if e.MaxBytes > 0 {
+		o.r.reportProblem(f.key, o.path+" has both chunk and max_bytes", "remove max_bytes; chunk.size and chunk.max limit the text")
+	}
+}
+
+func (o *yamlMapping) readHeaders() map[string]string {
+	f, ok := o.get("headers")
+	if !ok {
+		return nil
+	}
+	headers := map[string]string{}
+	entries, _ := o.r.readMappingEntries(f)
+	for _, entry := range entries {
+		entry.path = f.path // after a stray comma, the key is part of a secret
+		t, _ := o.r.readScalar(entry, true)
+		if headers[entry.key.Value] = t.value; !headerName.MatchString(entry.key.Value) || strings.ContainsFunc(t.value, unicode.IsControl) {
+			o.r.reportProblem(entry.key, f.path+" has an invalid HTTP header", "write a name of letters, digits and -, and a value on one line")
+		}
+	}
+	return headers
+}
+
+func (o *yamlMapping) readRequestFields() map[string]any {
+	f, ok := o.get("request")
+	if !ok {
+		return nil
+	}
+	fields := o.r.readJSONObject(f, 0)
+	for _, name := range []string{"model", "input", "dimensions"} {
+		if _, set := fields[name]; set {
+			o.r.reportProblem(f.key, f.path+" cannot set the field "+name, "remove the field; model, from and dimensions under embed set these fields")
+		}
+	}
+	return fields
+}
+
+func (r *reader) readJSONObject(f field, depth int) map[string]any {
+	object := map[string]any{}
+	entries, _ := r.readMappingEntries(f)
+	for _, entry := range entries {
+		object[entry.key.Value] = r.readJSONValue(entry, depth+1)
+	}
+	return object
+}
+
+// readJSONValue reads a value of any type, for encoding as JSON.
+func (r *reader) readJSONValue(f field, depth int) any {
+	const maxDepth = 8 // an alias may refer to its own parent
+	if depth > maxDepth {
+		r.reportProblem(f.tokenToReportErrorAt(), "a field under request is nested too deeply", fmt.Sprintf("use at most %d levels", maxDepth))
+	}
+	if len(r.problems) > 0 { // the value is not used; a cycle would repeat its problem on every path
+		return nil
+	}
+	node, _ := r.resolveAliases(f.node)
+	switch n := node.(type) {
+	case nil, *ast.NullNode:
+		return nil
+	case *ast.BoolNode:
+		return n.Value
+	case *ast.IntegerNode:
+		return n.Value
+	case *ast.FloatNode:
+		return n.Value
+	case ast.MapNode:
+		return r.readJSONObject(f, depth)
+	case *ast.SequenceNode:
+		list := make([]any, len(n.Values))
+		for i, value := range n.Values {
+			list[i] = r.readJSONValue(field{path: f.path, node: value}, depth+1)
+		}
+		return list
+	}
+	t, _ := r.readScalar(f, true)
+	return t.value
 }
 
 // readNumberInRange reads an integer and checks that least <= n <= most. It returns 0 if the key is

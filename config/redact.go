@@ -31,14 +31,14 @@ func redactionClassOf(key string) redactionClass {
 		"bigint", "binary", "match", "skip", "topic", "delay", "truncate", "tombstones",
 		"pipeline", "table", "backfill", "backfill_rate", "background_share", "repeat_share", "recover", "refresh", "publish",
 		"store_connections", "bulk_loads", "replica_lag",
-		"format", "subject", "schema_id", "avro_unions", "key_format":
+		"format", "subject", "schema_id", "avro_unions", "key_format", "size", "max":
 		return classPlain
 	case "url", "read_url":
 		return classURL
 	case "payload", "ignore", "touches":
 		return classColumns
 	}
-	if kafka.WhyPropertyIsForbidden(key) != "" || key != "api_key" && slices.Contains(embeddingConfigKeys(), key) {
+	if kafka.WhyPropertyIsForbidden(key) != "" || !slices.Contains([]string{"api_key", "headers", "request"}, key) && slices.Contains(embeddingConfigKeys(), key) {
 		return classPlain
 	}
 	c, _ := redactionClassOfStoreKey(key)

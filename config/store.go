@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
@@ -40,12 +41,22 @@ func (s *Store) TargetTableIn(p *Pipeline) string {
 	return route.UnquoteTableName(s.Target.TextSetting("table"))
 }
 
+// ChunkTablesIn is like TargetTableIn, for the tables that hold the chunks of the store's texts.
+func (s *Store) ChunkTablesIn(p *Pipeline) (tables []string) {
+	for _, e := range s.Embed {
+		if schema, table, ok := source.ParseName(s.TargetTableIn(p)); ok && e.Chunk.Size > 0 {
+			tables = append(tables, source.FullName(schema, table+"_"+e.To))
+		}
+	}
+	return tables
+}
+
 // TablesWrittenByStores returns the tables that stores write in the database of the named pipeline.
 func (c *Config) TablesWrittenByStores(pipelineName string) (tables []string) {
 	at := slices.IndexFunc(c.Pipelines, func(p Pipeline) bool { return p.Name == pipelineName })
 	for i := 0; at >= 0 && i < len(c.Stores); i++ {
 		if table := c.Stores[i].TargetTableIn(&c.Pipelines[at]); table != "" {
-			tables = append(tables, table)
+			tables = append(append(tables, table), c.Stores[i].ChunkTablesIn(&c.Pipelines[at])...)
 		}
 	}
 	return tables

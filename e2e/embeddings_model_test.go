@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
@@ -26,9 +27,8 @@ const catalogSchema = `
 	INSERT INTO products VALUES (1, 'porcelain teapot', 1), (2, 'waterproof jacket', 2), (3, 'oak table', 3), (4, 'model X200', 4),
 		(5, 'piano stool', 3)`
 
-// The test follows the manual, from init to a search, with llama.cpp and pgvector.
-func TestEmbeddings_SearchByMeaningWithRealModel(t *testing.T) {
-	tier.Set(t, tier.Model)
+// startModel returns a database with pgvector, and llama.cpp with a real model.
+func startModel(t *testing.T) (string, searchIndex) {
 	url, address := devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, devstack.PostgresWithVectors)), devtest.FreeAddress(t)
 	server, err := devstack.LlamaCommand(context.WithoutCancel(t.Context()), os.Stderr, address)
 	must(t, err)
@@ -38,23 +38,42 @@ func TestEmbeddings_SearchByMeaningWithRealModel(t *testing.T) {
 		answer, err := model.ask(t.Context(), http.MethodPost, "/embeddings", `{"input": "ready"}`)
 		return contains("llama.cpp", fmt.Sprint(answer, err), `"embedding"`)
 	})
+	return url, model
+}
+
+func embedQuestion(t *testing.T, model searchIndex, question string) string {
+	var answer struct {
+		Data []struct{ Embedding json.RawMessage }
+	}
+	must(t, json.Unmarshal([]byte(model.must(t, http.MethodPost, "/embeddings", fmt.Sprintf(`{"input": %q}`, question))), &answer))
+	return string(answer.Data[0].Embedding)
+}
+
+func createPrintedTables(t *testing.T, url, said string) {
+	created := map[string]bool{}
+	for _, sql := range regexp.MustCompile(`(CREATE (EXTENSION|SCHEMA|TABLE) |ALTER TABLE \S+ ADD FOREIGN )[^;]+;`).FindAllString(oneLine(said), -1) {
+		if !created[sql] {
+			created[sql] = true
+			execute(t, url, sql)
+		}
+	}
+}
+
+// The test follows the manual, from init to a search, with llama.cpp and pgvector.
+func TestEmbeddings_SearchByMeaningWithRealModel(t *testing.T) {
+	tier.Set(t, tier.Model)
+	url, model := startModel(t)
 
 	execute(t, url, catalogSchema)
 	s := newInitSite(t, binary(t, raced))
 	must(t, os.WriteFile(filepath.Join(s.dir, "products.sql"),
 		[]byte("SELECT p.id, concat_ws(', ', p.name, c.name) AS text FROM products p LEFT JOIN categories c ON c.id = p.category_id"), 0o600))
 	said := s.mustRun(t, "init", "--store", "postgres="+url, "--table", "products", "--query", "products.sql", "--database", url,
-		"--brokers", "embedded", "--listen", s.http, "--embed", "text=http://"+address+"/v1", "--embed-model", "all-MiniLM-L6-v2")
+		"--brokers", "embedded", "--listen", s.http, "--embed", "text="+model.url+"/v1", "--embed-model", "all-MiniLM-L6-v2")
 	if problem := contains("what init says", oneLine(said), `"embedding" vector(384)`); problem != "" {
 		t.Fatal(problem)
 	}
-	created := map[string]bool{}
-	for _, sql := range regexp.MustCompile(`CREATE (EXTENSION|SCHEMA|TABLE) [^;]+;`).FindAllString(oneLine(said), -1) {
-		if !created[sql] {
-			created[sql] = true
-			execute(t, url, sql)
-		}
-	}
+	createPrintedTables(t, url, said)
 	execute(t, url, "CREATE INDEX ON search.products USING hnsw (embedding vector_cosine_ops)", "ALTER TABLE search.products ALTER embedding TYPE vector(3)")
 	if out, _, code := s.command(t, "check"); code == 0 || !strings.Contains(oneLine(out), "vector(384)") {
 		t.Errorf("got exit status %d and %s, want that check names the right dimensions", code, out)
@@ -67,11 +86,7 @@ func TestEmbeddings_SearchByMeaningWithRealModel(t *testing.T) {
 	finds := func(search string, want int) {
 		t.Helper()
 		s.mustRun(t, "store", "wait", "products")
-		var answer struct {
-			Data []struct{ Embedding json.RawMessage }
-		}
-		must(t, json.Unmarshal([]byte(model.must(t, http.MethodPost, "/embeddings", fmt.Sprintf(`{"input": %q}`, search))), &answer))
-		got := queryAll[int](t, url, fmt.Sprintf("SELECT id FROM search.products ORDER BY embedding <=> '%s' LIMIT 5", answer.Data[0].Embedding))
+		got := queryAll[int](t, url, fmt.Sprintf("SELECT id FROM search.products ORDER BY embedding <=> '%s' LIMIT 5", embedQuestion(t, model, search)))
 		if len(got) == 0 || got[0] != want {
 			t.Errorf("%s: got the products %v, want %d first", search, got, want)
 		}
@@ -92,4 +107,44 @@ func TestEmbeddings_SearchByMeaningWithRealModel(t *testing.T) {
 	finds("a musical instrument", 4)
 	s.mustRun(t, "store", "verify", "products")
 	s.awaitMetrics(t, `kafkasync_store_embedded_texts_total{store="products"} 7`)
+}
+
+func TestChunks_QuestionFindsPassageWithRealModel(t *testing.T) {
+	tier.Set(t, tier.Model)
+	url, model := startModel(t)
+	const fact, newFact = "Honeybees survive the winter by huddling around their queen and shivering.", "Sourdough rises because wild yeast ferments the flour."
+	execute(t, url, "CREATE TABLE articles (id int PRIMARY KEY, title text, body text)",
+		`INSERT INTO articles SELECT 1, 'Minutes', string_agg(format('Meeting %s approved the budget of department %s. The auditors asked about invoice %s.',
+			g, g % 17, g * 31), E'\n\n' ORDER BY g) || E'\n\n# Other business\n\n`+fact+` That was all.' FROM generate_series(1, 600) g`,
+		"INSERT INTO articles VALUES (2, 'Cars', 'Change the engine oil once a year.')")
+	s := newInitSite(t, binary(t, raced))
+	createPrintedTables(t, url, s.mustRun(t, "init", "--store", "postgres="+url, "--table", "articles", "--database", url, "--brokers", "embedded",
+		"--listen", s.http, "--embed", "body="+model.url+"/v1", "--embed-model", "all-MiniLM-L6-v2", "--embed-chunks"))
+	s.mustRun(t, "check")
+
+	execute(t, url, "ALTER TABLE search.articles_embedding ALTER embedding TYPE vector(3)")
+	s.start(t)
+	s.awaitStores(t, "the wrong dimensions", func(all []api.Store) bool { return len(all) == 1 && strings.Contains(all[0].Error, "vector(384)") })
+	s.awaitMetrics(t, `kafkasync_store_embedded_texts_total{store="articles"} 0`)
+	execute(t, url, "ALTER TABLE search.articles_embedding ALTER embedding TYPE halfvec(384)",
+		"CREATE INDEX ON search.articles_embedding USING hnsw (embedding halfvec_cosine_ops)")
+	s.awaitStores(t, "the corrected column", func(all []api.Store) bool { return all[0].Error == "" })
+
+	manual, err := os.ReadFile("../docs/embeddings.md")
+	must(t, err)
+	search := regexp.MustCompile("(?s)```sql\n(WITH.*?);").FindSubmatch(manual)[1]
+	finds := func(question, passage string) {
+		t.Helper()
+		s.mustRun(t, "store", "wait", "--strict", "articles")
+		got := queryAll[string](t, url, "SELECT chunk_text FROM ("+strings.ReplaceAll(string(search), "$1", "'"+embedQuestion(t, model, question)+"'")+") q")
+		if len(got) == 0 || len(got) > 2 || !strings.Contains(got[0], passage) {
+			t.Errorf("%s: got %q, want each article at most once, and first %q", question, got, passage)
+		}
+	}
+	finds("How do insects keep warm?", fact)
+	execute(t, url, "UPDATE articles SET body = replace(body, '"+fact+"', '"+newFact+"')")
+	finds("What makes bread grow?", newFact)
+	s.mustRun(t, "store", "verify", "articles")
+	chunks := query[int64](t, url, "SELECT count(*) FROM search.articles_embedding JOIN articles USING (id) WHERE substr(body, chunk_start + 1, length(chunk_text)) = chunk_text")
+	s.awaitMetrics(t, fmt.Sprintf(`kafkasync_store_embedded_texts_total{store="articles"} %d`, chunks+1))
 }

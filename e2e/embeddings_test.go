@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http/httptest"
@@ -27,8 +28,8 @@ const (
 
 // startProvider returns a fake embedding provider, and the config line of a store that uses it with
 // the model "small".
-func startProvider(t *testing.T) (*devembed.Provider, string) {
-	provider := &devembed.Provider{Dimensions: embedDimensions, APIKey: embedKey}
+func startProvider(t *testing.T, dimensions int) (*devembed.Provider, string) {
+	provider := &devembed.Provider{Dimensions: dimensions, APIKey: embedKey}
 	server := httptest.NewServer(provider)
 	t.Cleanup(server.Close)
 	return provider, fmt.Sprintf("embed: [{from: text, to: embedding, url: %q, api_key: %s, model: small}]", server.URL+"/v1", embedKey)
@@ -77,7 +78,7 @@ func newEmbedFixture(t *testing.T) *embedFixture {
 	e.site = newSite(t, raced, "embedded", strings.Replace(pipelineText("shop"+fmt.Sprint(sites.Add(1)), e.database, rules), "backfill: off", "backfill: all", 1))
 	e.addToken(t)
 	var embed, stores string
-	e.provider, embed = startProvider(t)
+	e.provider, embed = startProvider(t, embedDimensions)
 	for name, target := range map[string]string{
 		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias),
 		"cache":  fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", redis.URL()),
@@ -223,9 +224,13 @@ func (e *embedFixture) checkProviderOutage() {
 
 // checkModelChange changes the model during an outage, which keeps the new index incomplete.
 func (e *embedFixture) checkModelChange() {
-	e.provider.SetFault(devembed.Broken)
 	e.edit("model: small", "model: large")
+	e.run("check", 0, "no reusable vector for 100 of the first 100 texts")
+	e.provider.SetFault(devembed.Broken)
 	e.run("reload", 0)
+	e.awaitAll("the estimate", func(s *api.Store) bool {
+		return s.Name != "search" || strings.Contains(fmt.Sprint(s.Warnings), "embedding them all takes about")
+	})
 	e.awaitAll("a refusal in place, and a loaded index", func(s *api.Store) bool {
 		return strings.Contains(s.Error, "holds the vectors of the previous model") || s.Name == "search" && s.Embeddings.Pending == 590
 	})
@@ -247,22 +252,35 @@ func TestEmbeddings_EachVectorMatchesItsDocumentTextDespiteFaults(t *testing.T) 
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	w := newStoreCluster(t, newPostgresDB(t))
-	provider, embed := startProvider(t)
-	for _, target := range []string{"\n  opensearch: ", "\n  redis: "} {
-		w.text = strings.Replace(w.text, target, "\n  "+embed+target, 1)
+	provider, embed := startProvider(t, embedDimensions)
+	crash := w.addTableStores()
+	// The texts get from one to about ten chunks.
+	w.query = "SELECT id, repeat(text || '. ', 1 + length(text) % 9) AS text FROM (" + storeQuery + ") q"
+	w.text = strings.ReplaceAll(w.text, indent(indent(storeQuery)), indent(indent(w.query)))
+	for target, line := range map[string]string{"\n  opensearch: ": withChunks(embed), "\n  postgres: {url": withChunks(embed), "\n  redis: ": embed} {
+		w.text = strings.ReplaceAll(w.text, target, "\n  "+line+target)
 	}
-	w.inspect = func(store string, docs map[string]map[string]any) string {
-		if store == "app" {
-			return ""
+	for _, url := range w.tables {
+		execute(t, url, "ALTER TABLE search.products ADD embedding text", fmt.Sprintf(createChunkTable, "search.products"))
+	}
+	w.inspect = func(store string, docs map[string]map[string]any) (problem string) {
+		switch store {
+		case "search":
+			return cmp.Or(takeChunks(docs), takeVectors(docs, "small"))
+		case "cache":
+			return takeVectors(docs, "small")
 		}
-		return takeVectors(docs, "small")
+		for _, url := range w.tables { // the store app has no vectors, so its turn is used for the tables
+			problem = cmp.Or(problem, tableChunkProblem(t.Context(), url, "search.products"))
+		}
+		return problem
 	}
 	w.keys = "\n  background_share: 100%"
 	w.startAll()
 	outages := []devembed.Fault{
 		devembed.Broken, devembed.RateLimited, devembed.Short, devembed.Reordered, devembed.WrongDimensions, devembed.OtherModel, devembed.Silent,
 	}
-	faults := w.faults()
+	faults := append(w.faults(), crash)
 	for n, i := range w.r.Perm(len(faults)) {
 		outage := outages[n%len(outages)]
 		w.runFault(storeFault{faults[i].name + " and " + string(outage), func() func() {

@@ -80,6 +80,7 @@ func addInitFlags(cmd *cobra.Command, i *setup.Init) {
 	flags.StringVar(&i.Embed, "embed", "", "with --store: add a vector to each document, given as `COLUMN=URL`: the query's text column, "+
 		"and an OpenAI-compatible provider, whose key is in EMBED_API_KEY")
 	flags.StringVar(&i.EmbedModel, "embed-model", "", "with --embed: the `NAME` of the embedding model")
+	flags.BoolVar(&i.EmbedChunks, "embed-chunks", false, "with --embed: split long texts into passages, each with its own vector")
 	flags.StringVar(&i.Pipeline, "pipeline", "", "the `NAME` of the pipeline (default: the database name)")
 	flags.StringVar(&i.DataDir, "data-dir", "", "keep the node's state in `DIRECTORY` (default ./data; /var/lib/kafkasync for a config file under /etc)")
 	flags.StringVar(&i.Listen, "listen", setup.DefaultListen, "serve the status page at `HOST:PORT`")

@@ -32,6 +32,9 @@ func (f *filler) createPlannedGeneration(ctx context.Context, answer *record.Ans
 			return err
 		}
 	}
+	if err := f.gen.vectors.announceCost(ctx, &answer.Record); err != nil {
+		return err
+	}
 	return f.gen.store.commitEventViaLeader(ctx, record.Event{Generation: f.gen.name, Created: true})
 }
 

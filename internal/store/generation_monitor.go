@@ -105,6 +105,9 @@ func (m *monitor) reconcileAfterExternalChange(ctx context.Context, answer *reco
 		return nil
 	}
 	return m.gen.target.Watcher.Watch(ctx, m.gen.name, func(why string) error {
+		if err := m.gen.vectors.announceCost(ctx, &answer.Record); err != nil {
+			return err
+		}
 		return m.gen.store.commitEventViaLeader(ctx, record.Event{Generation: m.gen.name, RequestPass: why})
 	})
 }

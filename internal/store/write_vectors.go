@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -11,16 +10,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
-
-// Vector is one embedding of a document.
-type Vector struct {
-	Field  string
-	Values []byte // a JSON array of numbers; nil if the document has no vector in this field
-	Source string // a hash, in hex, of the model and the text that Values was computed from
-}
-
-// Dimensions returns the number of elements in v.Values, which must not be empty.
-func (v Vector) Dimensions() int { return bytes.Count(v.Values, []byte(",")) + 1 }
 
 // VectorState says whether the vectors of a document were computed from its current texts.
 type VectorState uint8
@@ -44,33 +33,11 @@ func (d *Document) ContentHashForTarget() uint64 {
 	return Hash(d.Body)
 }
 
-// AppendVectors appends `"field":[...],` for each vector that the document has.
-func (d *Document) AppendVectors(dst []byte) []byte {
-	for _, v := range d.Vectors {
-		if v.Values != nil {
-			dst = append(append(append(append(append(dst, '"'), v.Field...), `":`...), v.Values...), ',')
-		}
-	}
-	return dst
-}
-
-// AppendEmbeddedTextHashes appends a JSON object that maps each vector field of the document to the
-// hash of the model and text that the vector was computed from (Vector.Source).
-func (d *Document) AppendEmbeddedTextHashes(dst []byte) []byte {
-	dst = append(dst, '{')
-	separator := ""
-	for _, v := range d.Vectors {
-		if v.Values != nil {
-			dst, separator = fmt.Appendf(dst, `%s"%s":"%s"`, separator, v.Field, v.Source), ","
-		}
-	}
-	return append(dst, '}')
-}
-
 // VectorReader is a Reader whose Writer stores Document.Vectors and Document.VectorState.
 type VectorReader interface {
 	// Vectors returns the stored vectors of the listed documents in the given fields, by document
-	// ID. It sees every acknowledged write, even before an index refresh.
+	// ID. It sees every acknowledged write, even before an index refresh. It omits invalid and edited
+	// vectors, and returns those of chunks one by one, in order.
 	Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]Vector, error)
 	// ListDocsAwaitingEmbedding returns up to limit IDs of documents whose vectors are missing or
 	// outdated (VectorsPending), and their total number. It may miss writes since the last index
@@ -95,6 +62,8 @@ type Embedder interface {
 	// the embedding provider fails, it returns no error, and writes the documents with the state
 	// VectorsPending.
 	EmbedAndWrite(ctx context.Context, leader Leader, generation string, embeds []record.Embed, docs []Document) (refused map[string]error, err error)
+	// AddCost adds to cost what EmbedAndWrite would send to the provider for one field.
+	AddCost(ctx context.Context, cost *EmbedCost, known *record.Record, generation string, e record.Embed, docs []Document) error
 	// CheckProvidersAndSaveUsage is called every few seconds. It records in Raft how many model
 	// tokens were used, and tests whether an embedding API that has failed works again. It returns
 	// why an API is unavailable, or nil.
@@ -124,6 +93,7 @@ type vectorizer struct {
 	// countingVectors serializes the updates of pendingVectors, so that a slow count cannot
 	// overwrite the result of a count that began later.
 	countingVectors wait.Mutex
+	announced       atomic.Pointer[[]kafkasync.Fault] // see announceCost
 }
 
 // embeddingSettings returns the settings of each vector field that this process computes for the

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
+	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -47,20 +48,58 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 		rows = estimateRows(ctx, cfg, one)
 	}
 	for _, e := range one.Embed {
-		found = append(append(found, checkTextToEmbedIsStable(e, keys, loads)...), estimateEmbeddingTokens(e, loads[0], rows))
+		var texts [len(loads)][]string
+		var cut int
+		for n := range loads {
+			if texts[n], cut, err = textsToEmbed(ctx, step, e, loads[n]); err != nil {
+				return append(found, kafkasync.FindingOf("S31", err))
+			}
+		}
+		found = append(append(found, checkTextToEmbedIsStable(e, keys, texts)...), estimateEmbeddingTokens(e, texts[0], cut, rows))
+		found = append(found, checkVectorsAreReusable(ctx, one.Target, e, keys, loads[0], rows)...)
 	}
 	return found
 }
 
+// textsToEmbed returns the text that each document sends to the provider, and how many are cut.
+func textsToEmbed(ctx context.Context, step *embedding.Embedder, e embedding.Config, bodies [][]byte) (texts []string, cut int, err error) {
+	for _, body := range bodies {
+		text, wasCut, err := step.TextToEmbed(ctx, body, e.ReplicatedSettings())
+		if err != nil {
+			return nil, 0, err
+		}
+		if texts = append(texts, text); wasCut {
+			cut++
+		}
+	}
+	return texts, cut, nil
+}
+
+// checkVectorsAreReusable warns if a target is already loaded, but the config file would embed most
+// texts again.
+func checkVectorsAreReusable(ctx context.Context, target store.Target, e embedding.Config, keys []string, bodies [][]byte, rows int64) []kafkasync.Finding {
+	claims, _ := target.Owners.ListOwners(ctx) // the target check (S03) reports this error
+	at := slices.IndexFunc(claims, func(c store.Ownership) bool { return c.Served && c.Generation != "" })
+	if at < 0 {
+		return nil
+	}
+	docs := make([]store.Document, len(keys))
+	for i, key := range keys {
+		docs[i] = store.Document{ID: key, Body: bodies[i]}
+	}
+	var cost store.EmbedCost
+	err := target.Embedder.AddCost(ctx, &cost, &record.Record{}, claims[at].Generation, e.ReplicatedSettings(), docs)
+	if w := cost.Warning(e.To, len(keys), rows); err == nil && w != nil {
+		return []kafkasync.Finding{{ID: "S32", Severity: kafkasync.SeverityWarning, What: w.What, Why: w.Risk, Fix: w.Fix}}
+	}
+	return nil
+}
+
 // checkTextToEmbedIsStable reports an error if a document's text to embed differs each time the
 // document is loaded.
-func checkTextToEmbedIsStable(e embedding.Config, keys []string, loads [3][][]byte) []kafkasync.Finding {
+func checkTextToEmbedIsStable(e embedding.Config, keys []string, texts [3][]string) []kafkasync.Finding {
 	for i, key := range keys {
-		var texts [len(loads)]string
-		for n := range loads {
-			texts[n], _ = embedding.TextToEmbed(loads[n][i], e.ReplicatedSettings())
-		}
-		if texts[0] != texts[1] && texts[1] != texts[2] {
+		if texts[0][i] != texts[1][i] && texts[1][i] != texts[2][i] {
 			return []kafkasync.Finding{{
 				ID: "S31", Severity: kafkasync.SeverityError,
 				What: fmt.Sprintf("the column %s has a different text on every load of the row %s", e.From, key),
@@ -74,14 +113,10 @@ func checkTextToEmbedIsStable(e embedding.Config, keys []string, loads [3][][]by
 
 // estimateEmbeddingTokens estimates from sample documents how many tokens it takes to embed the
 // whole table. rows is the table's row count, or 0 if unknown.
-func estimateEmbeddingTokens(e embedding.Config, sample [][]byte, rows int64) kafkasync.Finding {
+func estimateEmbeddingTokens(e embedding.Config, sample []string, cut int, rows int64) kafkasync.Finding {
 	var tokens int64
-	cut := 0
-	for _, body := range sample {
-		text, wasCut := embedding.TextToEmbed(body, e.ReplicatedSettings())
-		if tokens += embedding.EstimateTokens(text); wasCut {
-			cut++
-		}
+	for _, text := range sample {
+		tokens += embedding.EstimateTokens(text)
 	}
 	perRow := float64(tokens) / float64(max(len(sample), 1))
 	f := okFinding("S32", fmt.Sprintf("a full load of %s needs about %s per 1,000 rows", e.To, human.Pluralize(int(1000*perRow), "token")))
@@ -91,7 +126,9 @@ func estimateEmbeddingTokens(e embedding.Config, sample [][]byte, rows int64) ka
 			f.What += fmt.Sprintf(", which takes %d days at tokens_per_day", (total+e.TokensPerDay-1)/e.TokensPerDay)
 		}
 	}
-	if cut > 0 {
+	if cut > 0 && e.Chunk.Size > 0 {
+		f.What += fmt.Sprintf("; %d of the first %d texts are cut after %s", cut, len(sample), human.Pluralize(e.Chunk.Max, "chunk"))
+	} else if cut > 0 {
 		f.What += fmt.Sprintf("; %d of the first %d texts are cut at %s bytes", cut, len(sample), human.WithCommas(e.ReplicatedSettings().MaxBytes))
 	}
 	return f

@@ -31,6 +31,7 @@ type Init struct {
 	File, URL, PasswordVariable, PasswordFile string
 	Brokers, Pipeline, DataDir, Listen        string
 	Store, Table, QueryFile, Index            string
+	EmbedChunks                               bool
 	Embed, EmbedModel                         string
 	Properties, Tables                        []string
 	Ask                                       Prompter // nil without a terminal

@@ -15,6 +15,7 @@ import (
 type draftEmbed struct {
 	From, URL, Model string
 	HasKey           bool // EMBED_API_KEY is set
+	ChunkSize        int  // 0: no chunks
 }
 
 const draftEmbedText = `{{with .Embed}}    embed:
@@ -23,12 +24,13 @@ const draftEmbedText = `{{with .Embed}}    embed:
         url: {{yaml .URL}}
         model: {{yaml .Model}}
         {{if not .HasKey}}# {{end}}api_key: "${EMBED_API_KEY}"
-        # tokens_per_day: 50000000
+{{if .ChunkSize}}        chunk: {size: {{.ChunkSize}}}   # add prefix: COLUMN to embed a title with each chunk
+{{end}}        # tokens_per_day: 50000000
 {{end}}`
 
 // parseEmbedFlags reads the flags for embeddings; it returns nil without them.
 func (i *Init) parseEmbedFlags(kind targets.Kind) (*draftEmbed, error) {
-	if i.Embed == "" && i.EmbedModel == "" {
+	if i.Embed == "" && i.EmbedModel == "" && !i.EmbedChunks {
 		return nil, nil
 	}
 	e := &draftEmbed{Model: i.EmbedModel, HasKey: os.Getenv("EMBED_API_KEY") != ""}
@@ -40,6 +42,10 @@ func (i *Init) parseEmbedFlags(kind targets.Kind) (*draftEmbed, error) {
 		return nil, usageErrorf("--embed contains a password, which would be written to the config file: set EMBED_API_KEY instead")
 	case !kind.Vectors:
 		return nil, usageErrorf("--embed does not apply to the target %s, which cannot be read back", kind.Name)
+	case i.EmbedChunks && !kind.Chunks:
+		return nil, usageErrorf("--embed-chunks does not apply to the target %s, which cannot search chunks", kind.Name)
+	case i.EmbedChunks:
+		e.ChunkSize = embedding.DefaultChunkSize
 	}
 	return e, nil
 }
@@ -50,7 +56,11 @@ func (e *draftEmbed) embeddingConfigs() []embedding.Config {
 	if e == nil {
 		return nil
 	}
-	return []embedding.Config{{From: e.From, To: "embedding", URL: os.ExpandEnv(e.URL), APIKey: os.Getenv("EMBED_API_KEY"), Model: e.Model}}
+	cfg := embedding.Config{From: e.From, To: "embedding", URL: os.ExpandEnv(e.URL), APIKey: os.Getenv("EMBED_API_KEY"), Model: e.Model}
+	if e.ChunkSize > 0 {
+		cfg.Chunk.Size, cfg.Chunk.Max = e.ChunkSize, embedding.DefaultMaxChunks
+	}
+	return []embedding.Config{cfg}
 }
 
 // embedSampleDocument calls a store's embedding providers, and returns a test document that
@@ -66,7 +76,7 @@ func embedSampleDocument(ctx context.Context, one *worker.Store) (doc store.Docu
 // ok is false if a call fails; 'kafkasync check' reports that error.
 func fetchVectorDimensions(ctx context.Context, one *worker.Store) (vectors []targets.Vector, ok bool) {
 	for _, v := range embedSampleDocument(ctx, one).Vectors {
-		vectors = append(vectors, targets.Vector{Name: v.Field, Dimensions: v.Dimensions()})
+		vectors = append(vectors, targets.Vector{Name: v.Field, Dimensions: v.Dimensions(), Chunks: v.Chunks != nil})
 	}
 	return vectors, len(vectors) == len(one.Embed)
 }

@@ -167,6 +167,9 @@ func (i *Init) commandLine() string {
 			words = append(words, "--"+f[0], shellQuote(f[1]))
 		}
 	}
+	if i.EmbedChunks {
+		words = append(words, "--embed-chunks")
+	}
 	return strings.Join(words, " ")
 }
 

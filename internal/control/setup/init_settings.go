@@ -9,7 +9,6 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // writeMappingForNewStore writes the index mapping file for the store that init is creating, and
@@ -44,28 +43,29 @@ func writeIndexMappingFile(ctx context.Context, cfg *config.Config, s *config.St
 	if path == "" {
 		return "", nil
 	}
-	columns, vectors := fetchColumnsAndVectors(ctx, *cfg, s)
-	if len(columns) == 0 {
-		return "", nil
+	mapping, err := draftIndexMapping(ctx, *cfg, s)
+	if err != nil || mapping == "" {
+		return "", err
 	}
-	kind, _ := targets.Find(s.Target.Kind)
 	const readable = 0o644 // it holds no secret
-	return path, writeNewFile(path, kind.Settings(columns, vectors), readable)
+	return path, writeNewFile(path, mapping, readable)
 }
 
-// fetchColumnsAndVectors returns the columns and vectors of a store; none if the database rejects
-// its query, or an embedding provider fails.
-func fetchColumnsAndVectors(ctx context.Context, cfg config.Config, s *config.Store) ([]source.ResultColumn, []targets.Vector) {
+// draftIndexMapping returns the mapping for the columns and vectors of a store; "" if the database
+// rejects its query, or an embedding provider fails.
+func draftIndexMapping(ctx context.Context, cfg config.Config, s *config.Store) (string, error) {
 	cfg.Stores = []config.Store{*s}
 	stores, _ := worker.Open(&cfg, slog.New(slog.DiscardHandler))
 	defer stores.Close(ctx)
 	if len(stores.All) == 0 {
-		return nil, nil
+		return "", nil
 	}
-	vectors, ok := fetchVectorDimensions(ctx, &stores.All[0])
-	if !ok {
-		return nil, nil
+	one := &stores.All[0]
+	vectors, ok := fetchVectorDimensions(ctx, one)
+	columns, _ := one.Columns(ctx)
+	if !ok || len(columns) == 0 {
+		return "", nil
 	}
-	columns, _ := stores.All[0].Columns(ctx)
-	return columns, vectors
+	kind, _ := targets.Find(s.Target.Kind)
+	return kind.Settings(ctx, one.Target, columns, vectors)
 }

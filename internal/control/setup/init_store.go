@@ -39,7 +39,7 @@ var urlPassword = regexp.MustCompile(`^[a-z]+://[^/@:]*:([^$/@]|\$[^{])[^/]*@`)
 
 // parseStoreFlags reads the flags for a store; it returns nil without them.
 func (i *Init) parseStoreFlags() (*draftStore, error) {
-	if i.Store == "" && i.Table == "" && i.QueryFile == "" && i.Index == "" && i.Embed+i.EmbedModel == "" {
+	if i.Store == "" && i.Table == "" && i.QueryFile == "" && i.Index == "" && i.Embed+i.EmbedModel == "" && !i.EmbedChunks {
 		return nil, nil
 	}
 	s := &draftStore{Table: route.UnquoteTableName(i.Table), Index: i.Index, queryFile: i.QueryFile}

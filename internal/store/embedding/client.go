@@ -9,9 +9,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,6 +30,13 @@ const (
 	maxBytesPerVector = 256 << 10
 	maxRetryAfter     = time.Hour
 	maxMessageBytes   = 200
+)
+
+var (
+	errInvalidVector = errors.New("the provider returns an invalid vector: it has NaN or null, only zeros, or the wrong length")
+	errBadIndex      = errors.New("the response has an invalid or repeated index")
+	// nonFinite matches what Python writes for the numbers that JSON lacks.
+	nonFinite = regexp.MustCompile(`([\[,]\s*)-?(NaN|Infinity)`)
 )
 
 // client sends requests to one provider.
@@ -86,7 +95,8 @@ func mayBeCausedByInputText(err error) bool {
 	}, status)
 }
 
-// embed returns the vectors of texts, in order. tokens is 0 if the provider reports no usage.
+// embed returns the vectors of texts, in order. An invalid vector is nil, except that the first
+// text must get a valid one. tokens is 0 if the provider reports no usage.
 func (c *client) embed(ctx context.Context, texts []string) (vectors [][]float32, tokens int64, err error) {
 	body, err := c.post(ctx, texts)
 	if err != nil {
@@ -101,21 +111,31 @@ func (c *client) embed(ctx context.Context, texts []string) (vectors [][]float32
 			Total int64 `json:"total_tokens"`
 		} `json:"usage"`
 	}
-	if json.Unmarshal(body, &answer) != nil {
+	if json.Unmarshal(body, &answer) != nil && json.Unmarshal(nonFinite.ReplaceAll(body, []byte("${1}null")), &answer) != nil {
 		return nil, 0, errors.New("the response is not a list of embeddings")
 	}
 	if len(answer.Data) != len(texts) {
 		return nil, 0, fmt.Errorf("the response has %d vectors for %d texts", len(answer.Data), len(texts))
 	}
 	vectors = make([][]float32, len(texts))
+	seen := make([]bool, len(texts))
 	for _, one := range answer.Data {
-		switch want := cmp.Or(c.cfg.Dimensions, len(answer.Data[0].Embedding)); {
-		case one.Index < 0 || one.Index >= len(texts) || vectors[one.Index] != nil:
-			return nil, 0, fmt.Errorf("the response has an invalid or repeated index %d", one.Index)
-		case len(one.Embedding) != want || want == 0:
-			return nil, 0, fmt.Errorf("the response has a vector with %d dimensions instead of %d", len(one.Embedding), want)
+		if one.Index < 0 || one.Index >= len(texts) || seen[one.Index] {
+			return nil, 0, fmt.Errorf("%w %d", errBadIndex, one.Index)
 		}
-		vectors[one.Index] = one.Embedding
+		vectors[one.Index], seen[one.Index] = one.Embedding, true
+	}
+	want := cmp.Or(c.cfg.Dimensions, len(vectors[0]))
+	if !isValidVector(vectors[0]) {
+		return nil, 0, errInvalidVector
+	}
+	if len(vectors[0]) != want {
+		return nil, 0, fmt.Errorf("the response has a vector with %d dimensions instead of %d", len(vectors[0]), want)
+	}
+	for i, vector := range vectors {
+		if len(vector) != want || !isValidVector(vector) {
+			vectors[i] = nil
+		}
 	}
 	return vectors, max(answer.Usage.Total, 0), nil
 }
@@ -123,7 +143,10 @@ func (c *client) embed(ctx context.Context, texts []string) (vectors [][]float32
 func (c *client) post(ctx context.Context, texts []string) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, fmt.Errorf("no response within %s", requestTimeout))
 	defer cancel()
-	fields := map[string]any{"model": c.cfg.Model, "input": texts, "encoding_format": "base64"}
+	// No value of encoding_format works everywhere: Voyage rejects "float", and LiteLLM rejects or
+	// misreads "base64" (BerriAI/litellm pull requests 17150 and 14687).
+	fields := map[string]any{"model": c.cfg.Model, "input": texts}
+	maps.Copy(fields, c.cfg.Request)
 	if c.cfg.Dimensions > 0 {
 		fields["dimensions"] = c.cfg.Dimensions
 	}
@@ -138,6 +161,13 @@ func (c *client) post(ctx context.Context, texts []string) ([]byte, error) {
 	request.Header.Set("Content-Type", "application/json")
 	if c.cfg.APIKey != "" {
 		request.Header.Set("Authorization", "Bearer "+c.cfg.APIKey)
+		// Azure's deployment URLs take a key in this header, and only a JWT as a bearer token.
+		if strings.Contains(c.endpoint.Path, "/openai/deployments/") && !strings.Contains(c.cfg.APIKey, ".") {
+			request.Header.Set("Api-Key", c.cfg.APIKey)
+		}
+	}
+	for name, value := range c.cfg.Headers {
+		request.Header.Set(name, value)
 	}
 	response, err := c.http.Do(request)
 	if err != nil {
@@ -153,7 +183,7 @@ func (c *client) post(ctx context.Context, texts []string) ([]byte, error) {
 	return body, nil
 }
 
-// errorMessage returns the message of an error response, without the API key.
+// errorMessage returns the message of an error response, without the API key and the headers.
 func (c *client) errorMessage(status int, body []byte) string {
 	if status == http.StatusUnauthorized || status == http.StatusForbidden { // may quote the key
 		return ""
@@ -163,8 +193,10 @@ func (c *client) errorMessage(status int, body []byte) string {
 	}
 	_ = json.Unmarshal(body, &answer) // any other format is shown as it is
 	message := cmp.Or(answer.Error.Message, string(body))
-	if c.cfg.APIKey != "" {
-		message = strings.ReplaceAll(message, c.cfg.APIKey, "***")
+	for _, secret := range slices.AppendSeq([]string{c.cfg.APIKey}, maps.Values(c.cfg.Headers)) {
+		if words := strings.Fields(secret); len(words) > 0 { // a scheme such as Bearer may come first
+			message = strings.ReplaceAll(message, words[len(words)-1], "***")
+		}
 	}
 	return fmt.Sprintf("%q", truncateUTF8(strings.TrimSpace(message), maxMessageBytes))
 }
@@ -192,19 +224,32 @@ func (c *client) explainRequestError(err error) error {
 		fault.Fix = "correct api_key under embed"
 	case status == http.StatusTooManyRequests:
 		fault.Fix = "check the account's quota, and set tokens_per_minute under embed below the provider's rate limit"
+	case c.cfg.Dimensions > 0 && (status == http.StatusBadRequest || status == http.StatusUnprocessableEntity):
+		fault.Fix = "check model under embed, and remove dimensions if the provider does not support it; " +
+			"Voyage and Mistral take request: {output_dimension: N} instead"
+	case errors.Is(err, errBadIndex): // BerriAI/litellm issue 41002
+		fault.Fix = "switch off the provider's cache; for LiteLLM, set request: {cache: {no-cache: true}} under embed"
 	case errors.Is(err, errModelChanged):
 		fault.Fix = "restore the previous model; or, to embed all texts again with the new model, set a new revision under embed"
 	}
 	return fault
 }
 
-// floats is a vector in a response: base64 as requested, or an array from a server that ignores
-// encoding_format.
+// floats is a vector in a response: an array, or base64 if the config file asks for that. Anything
+// but a number becomes NaN, so that only this vector is invalid.
 type floats []float32
 
 func (f *floats) UnmarshalJSON(text []byte) error {
 	if text[0] != '"' {
-		return json.Unmarshal(text, (*[]float32)(f))
+		*f = make(floats, 0, bytes.Count(text, []byte(","))+1)
+		for number := range bytes.SplitSeq(bytes.Trim(text, "[]"), []byte(",")) {
+			value, err := strconv.ParseFloat(string(bytes.TrimSpace(number)), 32)
+			if err != nil {
+				value = math.NaN()
+			}
+			*f = append(*f, float32(value))
+		}
+		return nil
 	}
 	var packed []byte
 	if err := json.Unmarshal(text, &packed); err != nil {
@@ -212,13 +257,18 @@ func (f *floats) UnmarshalJSON(text []byte) error {
 	}
 	*f = make(floats, 0, len(packed)/4)
 	for ; len(packed) >= 4; packed = packed[4:] {
-		value := math.Float32frombits(binary.LittleEndian.Uint32(packed))
-		if math.IsNaN(float64(value)) || math.IsInf(float64(value), 0) {
-			return errors.New("a vector contains NaN or infinity")
-		}
-		*f = append(*f, value)
+		*f = append(*f, math.Float32frombits(binary.LittleEndian.Uint32(packed)))
 	}
 	return nil
+}
+
+// isValidVector reports whether a vector has a direction, without which no similarity is defined.
+func isValidVector(vector []float32) bool {
+	var sum float64
+	for _, value := range vector {
+		sum += math.Abs(float64(value))
+	}
+	return sum > 0 && !math.IsInf(sum, 0)
 }
 
 // bytesPerValue is the approximate size of one vector element in JSON.

@@ -26,6 +26,9 @@ const (
 	DefaultMaxBytes    = 8000
 	DefaultBatchSize   = 128
 	DefaultConcurrency = 4
+	// DefaultChunkSize is about the 256 tokens of English that the smallest models read.
+	DefaultChunkSize = 1000
+	DefaultMaxChunks = 1000
 )
 
 // Config is one entry under stores[].embed in the config file. A zero number means the default, or
@@ -37,6 +40,13 @@ type Config struct {
 	URL    string `json:"-"` // without /embeddings
 	APIKey string `json:"-"`
 	CA     string // file with additional trusted CA certificates; optional
+
+	Headers map[string]string `json:"-"`
+	// Request holds extra fields for the body of each request. They are not part of the model's
+	// hash, because most change no vector. The Probe text reveals those that do.
+	Request map[string]any `json:"-"`
+
+	Chunk record.Chunk // with its defaults filled in; zero for one vector per document
 
 	Model      string
 	Dimensions int
@@ -59,5 +69,5 @@ func (c Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, c.From+" 
 // vector, so a different hash would make every installation embed all texts again.
 func (c Config) ReplicatedSettings() record.Embed {
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q %d %q", c.Model, c.Dimensions, c.Revision))
-	return record.Embed{From: c.From, To: c.To, Model: hex.EncodeToString(hash[:4]), MaxBytes: cmp.Or(c.MaxBytes, DefaultMaxBytes)}
+	return record.Embed{From: c.From, To: c.To, Model: hex.EncodeToString(hash[:4]), MaxBytes: cmp.Or(c.MaxBytes, DefaultMaxBytes), Chunk: c.Chunk}
 }

@@ -26,20 +26,24 @@ const (
 // fixture is a step with an in-memory target, leader and connection to the provider.
 type fixture struct {
 	store.Reader // only VectorReader is used
-	store.Writer // only Write is used
+	store.Writer // only Write and TryWrite are used
 
 	t        *testing.T
 	cfg      Config
 	step     *Embedder
 	provider *devembed.Provider
 	latency  func(texts int) time.Duration
+	// refuse returns the status with which a request fails, or 0.
+	refuse func(texts []string) int
 
 	mu          sync.Mutex
 	record      record.Record
 	processes   int
 	generations map[string]map[string]store.Document
 	writeErr    error
-	largest     int // bytes of vectors in one write
+	rejection   error // of every document with a vector
+	largestRead int   // vectors
+	largest     int   // bytes of vectors in one write
 }
 
 func newFixture(t *testing.T, cfg Config) *fixture {
@@ -75,6 +79,12 @@ func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	w := httptest.NewRecorder()
+	if f.refuse != nil {
+		if status := f.refuse(in.Input); status != 0 {
+			w.WriteHeader(status)
+			return w.Result(), nil
+		}
+	}
 	if wait.For(r.Context(), f.latency(len(in.Input))) {
 		f.provider.ServeHTTP(w, r)
 	}
@@ -110,21 +120,50 @@ func (f *fixture) Write(_ context.Context, generation string, docs []store.Docum
 	if f.generations[generation] == nil {
 		f.generations[generation] = map[string]store.Document{}
 	}
-	size := 0
+	size, refused := 0, map[string]error{}
 	for _, d := range docs {
+		if f.rejection != nil && len(vectorsOf(d)) > 0 {
+			refused[d.ID] = f.rejection
+			continue
+		}
 		f.generations[generation][d.ID], size = d, size+len(d.AppendVectors(nil))
 	}
 	f.largest = max(f.largest, size)
-	return nil, nil
+	return refused, nil
 }
 
-func (f *fixture) Vectors(_ context.Context, generation string, ids, _ []string) (map[string][]store.Vector, error) {
+func (f *fixture) TryWrite(context.Context, store.Document) error { return f.rejection }
+
+// vectorsOf returns the vectors of a document and of its chunks.
+func vectorsOf(d store.Document) (all []store.Vector) {
+	for _, v := range d.Vectors {
+		all = append(all, v)
+		for _, c := range v.Chunks {
+			all = append(all, store.Vector{Field: v.Field, Values: c.Values, Source: c.Source})
+		}
+	}
+	return slices.DeleteFunc(all, func(v store.Vector) bool { return v.Values == nil })
+}
+
+func (f *fixture) CountChunks(_ context.Context, generation string, ids []string) (map[string]int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	found := map[string][]store.Vector{}
+	counts := map[string]int{}
 	for _, id := range ids {
-		found[id] = slices.DeleteFunc(slices.Clone(f.generations[generation][id].Vectors), func(v store.Vector) bool { return v.Values == nil })
+		counts[id] = len(vectorsOf(f.generations[generation][id]))
 	}
+	return counts, nil
+}
+
+func (f *fixture) Vectors(_ context.Context, generation string, ids, fields []string) (map[string][]store.Vector, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	found, n := map[string][]store.Vector{}, 0
+	for _, id := range ids {
+		found[id] = slices.DeleteFunc(vectorsOf(f.generations[generation][id]), func(v store.Vector) bool { return !slices.Contains(fields, v.Field) })
+		n += len(found[id])
+	}
+	f.largestRead = max(f.largestRead, n)
 	return found, nil
 }
 

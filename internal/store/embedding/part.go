@@ -2,65 +2,74 @@ package embedding
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/kafkasync/kafkasync/internal/store"
-	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// documentChunk is a subset of the documents of one write. The vectors of a chunk are held in
-// memory at the same time.
-type documentChunk struct {
-	embedder   *Embedder
-	call       writeContext
-	generation string
-	embeds     []record.Embed
-	docs       []store.Document
-	refused    map[string]error
+// part is a subset of the documents of one write. The vectors of a part are held in memory at the
+// same time.
+type part struct {
+	*plan
 
-	missing []missingVector
+	docs    []store.Document
+	size    int // estimated bytes of the vectors
+	refused map[string]error
+
+	wanted, missing []wantedVector // all vectors of docs, and those that are not found yet
 }
 
-// missingVector identifies a vector that must still be computed for a document's current text.
-// Until then, the document keeps its previous vector, if any.
-type missingVector struct {
-	doc   *store.Document
-	embed int // index into documentChunk.embeds and Document.Vectors
-	text  *text
+// wantedVector is the place for the vector of one of a document's current texts.
+type wantedVector struct {
+	doc    int // index into part.docs
+	embed  int // index into plan.embeds and Document.Vectors
+	text   *text
+	vector *store.Vector
 }
 
-func (g missingVector) vector() *store.Vector { return &g.doc.Vectors[g.embed] }
-
-func (g missingVector) setValues(values []byte) {
-	g.vector().Values, g.vector().Source = values, g.text.source
+func (w wantedVector) setValues(values []byte) {
+	w.vector.Values, w.vector.Source = values, w.text.source
 }
 
-// embedAndWriteToTarget gets a vector for each text in the chunk's documents, and then writes the
-// documents to the target. loadedAt is when they were read from the database; the write fails if
-// that is more than maxLoadToWriteDelay ago.
-func (p *documentChunk) embedAndWriteToTarget(ctx context.Context, loadedAt time.Time) error {
-	p.findMissingVectors()
-	if err := p.reuseStoredVectors(ctx, p.generation); err != nil {
-		return err
+// add adds a document, with the texts of each of its vector fields.
+func (p *part) add(doc store.Document, texts [][]*text) {
+	if doc.Body != nil {
+		doc.Vectors = make([]store.Vector, len(p.embeds))
 	}
-	known := &p.call.leader.CachedState().Record
-	if served, next := known.Served, known.Next; served != nil && next != nil && next.Name == p.generation && !served.HasLostData() &&
-		served.Definition.Place == next.Definition.Place {
-		if err := p.reuseStoredVectors(ctx, served.Name); err != nil && !errors.Is(err, store.ErrDataLost) {
-			return err
+	for n := range doc.Vectors {
+		field := &doc.Vectors[n]
+		if field.Field = p.embeds[n].To; p.embeds[n].Chunk.Size > 0 {
+			field.Chunks = make([]store.Chunk, len(texts[n]))
+		}
+		for i, t := range texts[n] {
+			vector := field
+			if field.Chunks != nil {
+				field.Chunks[i] = store.Chunk{Start: t.start, Text: t.passage}
+				vector = &field.Chunks[i].Vector
+			}
+			p.wanted = append(p.wanted, wantedVector{len(p.docs), n, t, vector})
 		}
 	}
+	p.docs = append(p.docs, doc)
+}
+
+// embedAndWriteToTarget gets a vector for each text in the part's documents, and then writes the
+// documents to the target. loadedAt is when they were read from the database; the write fails if
+// that is more than maxLoadToWriteDelay ago.
+func (p *part) embedAndWriteToTarget(ctx context.Context, c writeContext, loadedAt time.Time) error {
+	if err := p.reuseVectors(ctx); err != nil {
+		return err
+	}
+	p.embedder.counts.reused.Add(uint64(len(p.wanted) - len(p.missing)))
+	c.isSmallWrite = c.isSmallWrite && len(p.missing) <= maxSmallWrite*len(p.embeds)
+	maySpend := len(p.missing) > 0 && p.passesTrial(ctx, c)
 	for i := range p.embeds {
-		p.embedField(ctx, i)
+		p.embedField(ctx, c, i, maySpend)
 	}
 	if err := context.Cause(ctx); err != nil {
 		return err
@@ -70,144 +79,114 @@ func (p *documentChunk) embedAndWriteToTarget(ctx context.Context, loadedAt time
 		return fmt.Errorf("documents have waited %s for their vectors and may be stale, so they will be reloaded", age.Round(time.Second))
 	}
 	refused, err := p.embedder.writer.Write(ctx, p.generation, p.docs)
+	if maySpend && err == nil {
+		p.countWastedVectors(refused)
+	}
 	maps.Copy(p.refused, refused)
 	return err
 }
 
-// findMissingVectors fills in the documents' vectors from the cache, and lists those that are not
-// cached in p.missing.
-func (p *documentChunk) findMissingVectors() {
-	for i := range p.docs {
-		doc := &p.docs[i]
-		if doc.Body == nil {
-			continue
-		}
-		doc.Vectors = make([]store.Vector, len(p.embeds))
-		for n, t := range extractTexts(doc.Body, p.embeds) {
-			if doc.Vectors[n].Field = p.embeds[n].To; t == nil {
-				continue
-			}
-			g := missingVector{doc, n, t}
-			if values := p.embedder.cache.cachedVector(t.source); values != nil {
-				g.setValues(values)
-				p.embedder.counts.reused.Add(1)
-			} else {
-				p.missing = append(p.missing, g)
-			}
+// reuseVectors fills in the vectors that are cached or stored, and lists the others in p.missing.
+func (p *part) reuseVectors(ctx context.Context) error {
+	for _, w := range p.wanted {
+		if values := p.embedder.cache.cachedVector(w.text.source); values != nil {
+			w.setValues(values)
+		} else {
+			p.missing = append(p.missing, w)
 		}
 	}
-}
-
-// reuseStoredVectors reads the documents' existing vectors from the named index, and reuses each
-// one whose model and text are unchanged. For a changed text, the old vector stays as a fallback
-// until the new one is computed.
-func (p *documentChunk) reuseStoredVectors(ctx context.Context, generation string) error {
-	if len(p.missing) == 0 {
-		return nil
-	}
-	var ids, fields []string
-	for _, g := range p.missing {
-		ids = append(ids, g.doc.ID)
-	}
-	for _, e := range p.embeds {
-		fields = append(fields, e.To)
-	}
-	stored, err := p.embedder.reader.Vectors(ctx, generation, slices.Compact(ids), fields)
-	if err != nil {
-		return fmt.Errorf("reading the stored vectors: %w", err)
-	}
-	p.missing = slices.DeleteFunc(p.missing, func(g missingVector) bool {
-		for _, v := range stored[g.doc.ID] {
-			if v.Source == g.text.source {
-				g.setValues(v.Values)
-				p.embedder.counts.reused.Add(1)
-				return true
-			}
-			if e := p.embeds[g.embed]; v.Field == e.To && strings.HasPrefix(v.Source, e.Model) && g.vector().Values == nil {
-				*g.vector() = v
-			}
+	for _, generation := range p.sources {
+		if len(p.missing) == 0 {
+			break
 		}
-		return false
-	})
+		var ids []string
+		for _, w := range p.missing {
+			ids = append(ids, p.docs[w.doc].ID)
+		}
+		stored, err := p.embedder.reader.Vectors(ctx, generation, slices.Compact(ids), p.fields)
+		if err != nil && (generation == p.generation || !errors.Is(err, store.ErrDataLost)) {
+			return fmt.Errorf("reading the stored vectors: %w", err)
+		}
+		p.reuseStoredVectors(stored)
+		p.keepPreviousVectors(stored)
+	}
 	return nil
 }
 
-// embedField asks the provider for the missing vectors of one field.
-func (p *documentChunk) embedField(ctx context.Context, embed int) {
-	gaps := slices.DeleteFunc(slices.Clone(p.missing), func(g missingVector) bool { return g.embed != embed })
-	flights, done := make([]inFlightText, len(gaps)), make(chan struct{})
-	var own []*text
-	for i, g := range gaps {
-		var isOwn bool
-		if flights[i], isOwn = p.embedder.cache.claimTextIfNew(g.text, done); isOwn {
-			own = append(own, g.text)
+// reuseStoredVectors reuses each vector whose model and text are unchanged, wherever the text has
+// moved.
+func (p *part) reuseStoredVectors(stored map[string][]store.Vector) {
+	bySource := map[string][]byte{}
+	for _, vectors := range stored {
+		for _, v := range vectors {
+			bySource[v.Source] = v.Values
 		}
 	}
-	if provider := p.embedder.providerForField(p.embeds[embed]); provider != nil {
-		provider.embed(ctx, p.call, own)
+	p.missing = slices.DeleteFunc(p.missing, func(w wantedVector) bool {
+		values := bySource[w.text.source]
+		if values != nil {
+			w.setValues(values)
+		}
+		return values != nil
+	})
+}
+
+// keepPreviousVectors gives a document's changed texts, in order, the vectors of the texts that
+// they replace. Searches then still find the document until the new vectors are computed.
+func (p *part) keepPreviousVectors(stored map[string][]store.Vector) {
+	type use struct {
+		doc, embed int
+		source     string
+	}
+	used := map[use]bool{}
+	for _, w := range p.wanted {
+		used[use{w.doc, w.embed, w.vector.Source}] = true
+	}
+	var rest []store.Vector
+	for i, w := range p.missing {
+		if i == 0 || p.missing[i-1].doc != w.doc || p.missing[i-1].embed != w.embed {
+			rest = stored[p.docs[w.doc].ID]
+		}
+		for e := p.embeds[w.embed]; len(rest) > 0 && w.vector.Values == nil; rest = rest[1:] {
+			if v := rest[0]; v.Field == e.To && strings.HasPrefix(v.Source, e.Model) && !used[use{w.doc, w.embed, v.Source}] {
+				*w.vector = v
+			}
+		}
+	}
+}
+
+// embedField asks the provider for the missing vectors of one field. Unless maySpend is set, it
+// leaves them pending.
+func (p *part) embedField(ctx context.Context, c writeContext, embed int, maySpend bool) {
+	gaps := slices.DeleteFunc(slices.Clone(p.missing), func(w wantedVector) bool { return w.embed != embed })
+	flights, isOwn, done := make([]inFlightText, len(gaps)), make([]bool, len(gaps)), make(chan struct{})
+	var own []*text
+	for i, w := range gaps {
+		if flights[i], isOwn[i] = p.embedder.cache.claimTextIfNew(w.text, done); isOwn[i] {
+			own = append(own, w.text)
+		}
+	}
+	if provider := p.embedder.providerForField(p.embeds[embed]); provider != nil && maySpend {
+		provider.embed(ctx, c, own)
 	}
 	p.embedder.cache.storeResults(own)
 	close(done) // before waiting for other writes, which may be waiting for this one
-	for i, g := range gaps {
+	for i, w := range gaps {
 		select {
 		case <-flights[i].done:
 		case <-ctx.Done():
 			return
 		}
-		switch result := flights[i].text; {
+		switch result, doc := flights[i].text, &p.docs[w.doc]; {
 		case result.values != nil:
-			if g.setValues(result.values); !slices.Contains(own, g.text) {
+			if w.setValues(result.values); !isOwn[i] {
 				p.embedder.counts.reused.Add(1)
 			}
 		case result.refusal != nil:
-			*g.vector() = store.Vector{Field: g.vector().Field}
-			g.doc.VectorState, p.refused[g.doc.ID] = store.VectorsRefused, result.refusal
+			*w.vector = store.Vector{Field: w.vector.Field}
+			doc.VectorState, p.refused[doc.ID] = store.VectorsRefused, result.refusal
 		default:
-			g.doc.VectorState = max(g.doc.VectorState, store.VectorsPending)
+			doc.VectorState = max(doc.VectorState, store.VectorsPending)
 		}
 	}
-}
-
-// extractTexts returns the text to embed for each of a document's vector fields, or nil where the
-// column is NULL or blank. If a column is not a string, its JSON encoding is used as the text.
-func extractTexts(body []byte, embeds []record.Embed) []*text {
-	var fields map[string]json.RawMessage
-	_ = json.Unmarshal(body, &fields) // a body is an object, or nil
-	texts := make([]*text, len(embeds))
-	for i, e := range embeds {
-		var whole string
-		if json.Unmarshal(fields[e.From], &whole) != nil {
-			whole = string(fields[e.From])
-		}
-		if content := truncateUTF8(whole, e.MaxBytes); strings.TrimSpace(content) != "" {
-			texts[i] = &text{source: hashOfModelAndText(e, content), content: content, wasCut: len(content) < len(whole)}
-		}
-	}
-	return texts
-}
-
-// TextToEmbed returns the text that a document sends to the provider, and whether it was cut.
-func TextToEmbed(body []byte, e record.Embed) (content string, wasCut bool) {
-	if t := extractTexts(body, []record.Embed{e})[0]; t != nil {
-		return t.content, t.wasCut
-	}
-	return "", false
-}
-
-// hashOfModelAndText returns the hash of the model followed by the hash of the text. It is stored
-// with each vector, to tell later whether the vector can be reused.
-func hashOfModelAndText(e record.Embed, content string) string {
-	hash := sha256.Sum256([]byte(content))
-	return e.Model + hex.EncodeToString(hash[:16])
-}
-
-// truncateUTF8 returns at most limit bytes of s, and splits no character.
-func truncateUTF8(s string, limit int) string {
-	if len(s) <= limit {
-		return s
-	}
-	for limit > 0 && !utf8.RuneStart(s[limit]) {
-		limit--
-	}
-	return s[:limit]
 }

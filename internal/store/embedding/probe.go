@@ -55,12 +55,15 @@ func isSameModel(a, b []byte) bool {
 }
 
 // checkModelUnchanged detects a replaced model: it compares the vector of the fixed Probe text with
-// the first such vector that any process has recorded.
-func (p *provider) checkModelUnchanged(ctx context.Context, leader store.Leader, vector []float32) error {
+// the first such vector that any process has recorded. Only a request with texts records one.
+func (p *provider) checkModelUnchanged(ctx context.Context, leader store.Leader, vector []float32, hasTexts bool) error {
 	seen := fingerprint(vector)
 	first := p.firstProbe.Load()
 	if first == nil {
 		if leader.CachedState().Record.Embedding.Probes[p.model] == nil {
+			if !hasTexts {
+				return nil
+			}
 			if err := leader.Send(ctx, record.Event{Embedding: &record.Embedding{Probes: map[string][]byte{p.model: seen}}}); err != nil {
 				return err
 			}

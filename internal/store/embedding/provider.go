@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -16,12 +17,16 @@ import (
 // text succeeds, before the text counts as rejected.
 const maxAttempts = 3
 
-var errSendDeadline = errors.New("the request was not sent before its deadline")
+var (
+	errSendDeadline = errors.New("the request was not sent before its deadline")
+	errOverQuota    = errors.New("the request may exceed the provider's quota")
+)
 
 // provider embeds texts with one model, within the configured rate and concurrency limits.
 type provider struct {
 	client *client
 	limits rateLimiter
+	size   sizeLimit
 	model  string // see record.Embed.Model
 	counts *counts
 
@@ -32,6 +37,7 @@ type provider struct {
 	batchSize  atomic.Int64
 	dimensions atomic.Int64 // 0 until they are known
 	firstProbe atomic.Pointer[[]byte]
+	lastProbe  atomic.Pointer[[]float32]
 }
 
 func newProvider(cfg Config, counts *counts) (*provider, error) {
@@ -55,17 +61,6 @@ func (p *provider) maxBatchSize() int64 {
 	return int64(max(cmp.Or(p.client.cfg.BatchSize, DefaultBatchSize)-1, 1))
 }
 
-// text is one input for the embedding provider, with its outcome: values holds the computed vector,
-// or refusal says why the provider has rejected the input. Neither is set if the provider was
-// unavailable.
-type text struct {
-	source, content string
-	wasCut          bool
-
-	values  []byte
-	refusal error
-}
-
 // writeContext holds the state that is common to all requests of one EmbedAndWrite call.
 type writeContext struct {
 	leader       store.Leader
@@ -78,7 +73,9 @@ type writeContext struct {
 func (p *provider) embed(ctx context.Context, c writeContext, texts []*text) {
 	for len(texts) > 0 {
 		n, tokens := 1, EstimateTokens(texts[0].content)
-		for limit := p.limits.tokenLimitPerRequest(c.leader); n < min(len(texts), int(p.batchSize.Load())); n++ {
+		learned := p.size.current()
+		limit := min(p.limits.tokenLimitPerRequest(c.leader), learned.tokens)
+		for ; n < min(len(texts), int(min(p.batchSize.Load(), learned.texts))); n++ {
 			if tokens += EstimateTokens(texts[n].content); tokens > limit {
 				break
 			}
@@ -90,12 +87,13 @@ func (p *provider) embed(ctx context.Context, c writeContext, texts []*text) {
 
 // embedBatch sends texts in one request. If the request fails, one of the texts may be the cause,
 // so embedBatch sends the known-good Probe text alone. If that succeeds, it bisects the batch to
-// find the text that the provider rejects.
+// find the text that the provider rejects. If there is none, the request was too large.
 func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text) {
 	for attempt := 1; ; attempt++ {
 		err := p.sendWithinLimits(ctx, c, texts)
 		if err == nil {
 			p.limits.resetBackoff()
+			p.size.recordAccepted(sizeOf(texts))
 			if size := p.batchSize.Load(); len(texts) == int(size) {
 				p.batchSize.CompareAndSwap(size, min(size+size/8+1, p.maxBatchSize()))
 			}
@@ -107,14 +105,20 @@ func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text
 		}
 		switch status, _ := httpStatusOf(err); {
 		case errors.Is(outage, errSendDeadline) || ctx.Err() != nil:
+		case errors.Is(err, errOverQuota):
+			p.embed(ctx, c, texts)
 		case outage != nil:
 			p.recordOutage(outage)
 			if status == 0 {
 				p.batchSize.Store(min(p.batchSize.Load(), int64(len(texts)+1)/2))
 			}
 		case len(texts) > 1:
-			p.embedBatch(ctx, c, texts[:len(texts)/2])
-			p.embedBatch(ctx, c, texts[len(texts)/2:])
+			p.embed(ctx, c, texts[:len(texts)/2])
+			p.embed(ctx, c, texts[len(texts)/2:])
+			// Status 500 is too often transient to reveal a limit.
+			if status != http.StatusInternalServerError && !slices.ContainsFunc(texts, func(t *text) bool { return t.values == nil }) {
+				p.size.recordTooLarge(sizeOf(texts))
+			}
 		case status == http.StatusInternalServerError && attempt < maxAttempts:
 			continue
 		default:
@@ -134,20 +138,25 @@ func (p *provider) recordOutage(err error) {
 // sendWithinLimits sends the texts to the embedding API as soon as the concurrency limit and the
 // rate limit allow. After HTTP status 429, it retries the request until the write's deadline.
 func (p *provider) sendWithinLimits(ctx context.Context, c writeContext, texts []*text) error {
-	tokens := EstimateTokens(Probe)
-	for _, t := range texts {
-		tokens += EstimateTokens(t.content)
-	}
+	size := sizeOf(texts)
+	tokens := EstimateTokens(Probe) + size.tokens
 	release, ok := acquireSlot(ctx, p.slots, p.smallWriteSlot, c.isSmallWrite)
 	if !ok {
 		return errSendDeadline
 	}
 	defer release()
-	for p.limits.awaitRateLimit(ctx, c.leader, tokens, c.isSmallWrite, c.deadline) {
+	for attempt := 1; p.limits.awaitRateLimit(ctx, c.leader, tokens, c.isSmallWrite, c.deadline); attempt++ {
 		err := p.send(ctx, c.leader, texts, tokens)
 		status, retryAfter := httpStatusOf(err)
-		if status != http.StatusTooManyRequests || p.limits.delayRequests(retryAfter).After(c.deadline) {
+		if status != http.StatusTooManyRequests {
 			return err
+		}
+		if p.limits.delayRequests(retryAfter).After(c.deadline) {
+			p.size.recordOverQuota(size)
+			return err
+		}
+		if attempt > 1 && p.size.recordOverQuota(size) {
+			return errOverQuota
 		}
 	}
 	return errSendDeadline
@@ -170,11 +179,16 @@ func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text,
 	tokens = cmp.Or(tokens, estimate)
 	p.limits.adjustTokenUsage(leader, tokens-estimate)
 	p.counts.tokens.Add(uint64(tokens))
-	if err := p.checkModelUnchanged(ctx, leader, vectors[0]); err != nil {
+	if err := p.checkModelUnchanged(ctx, leader, vectors[0], len(texts) > 0); err != nil {
 		return err
 	}
 	p.dimensions.Store(int64(len(vectors[0])))
+	p.lastProbe.Store(new(vectors[0]))
 	for i, t := range texts {
+		if vectors[i+1] == nil {
+			t.refusal = fmt.Errorf("embedding the text for %s: %w", p.client.cfg.To, errInvalidVector)
+			continue
+		}
 		if t.values = encodeVector(vectors[i+1]); t.wasCut {
 			p.counts.cut.Add(1)
 		}

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -23,13 +23,12 @@ const (
 	// maxLoadToWriteDelay is the longest allowed time between loading a document and writing it. A
 	// later write could resurrect a deleted document. Package store has the same limit.
 	maxLoadToWriteDelay = time.Minute
-	// A write of at most maxSmallWriteDocuments documents is probably a user's edit, so it gets its
-	// embeddings ahead of bulk writes.
-	maxSmallWriteDocuments = 10
-	// maxChunkBytes bounds the size of the vectors in one chunk of documents.
-	maxChunkBytes = 2 << 20
-	// assumedDimensions is the vector length used to size chunks of documents until the provider
-	// has answered.
+	// A write of at most maxSmallWrite documents and new chunks is probably a user's edit, so it
+	// gets its embeddings ahead of bulk writes.
+	maxSmallWrite = 10
+	// maxPartBytes bounds the size of the vectors in one part of a write.
+	maxPartBytes = 2 << 20
+	// assumedDimensions is the vector length used to size parts until the provider has answered.
 	assumedDimensions = 1536
 )
 
@@ -41,11 +40,14 @@ type Embedder struct {
 	providers []*provider
 	cache     cache
 	counts    counts
-	// chunkSlots is a semaphore with one slot for each chunk of documents in progress, which bounds
-	// the memory for vectors. smallWriteSlot is one more slot, reserved for writes of only a few
+	trials    trials
+	// partSlots is a semaphore with one slot for each maxPartBytes in progress, which bounds the
+	// memory for vectors. smallWriteSlot is one more slot, reserved for writes of only a few
 	// documents.
-	chunkSlots, smallWriteSlot chan struct{}
-	maintaining                atomic.Bool
+	partSlots, smallWriteSlot chan struct{}
+	// gathering is held while a part takes several slots. Two such parts would block each other.
+	gathering   wait.Mutex
+	maintaining atomic.Bool
 }
 
 type counts struct{ tokens, embedded, reused, cut atomic.Uint64 }
@@ -66,7 +68,7 @@ func New(target store.Target, configs []Config) (*Embedder, error) {
 		}
 		s.providers, concurrency = append(s.providers, p), max(concurrency, cap(p.slots))
 	}
-	s.chunkSlots = make(chan struct{}, concurrency)
+	s.partSlots = make(chan struct{}, concurrency)
 	return s, nil
 }
 
@@ -84,7 +86,7 @@ func (s *Embedder) providerForField(e record.Embed) (found *provider) {
 
 // CanEmbedNow implements store.Embedder.
 func (s *Embedder) CanEmbedNow(leader store.Leader, embeds []record.Embed) bool {
-	return !slices.ContainsFunc(embeds, func(e record.Embed) bool {
+	return s.trials.failedWithin(trialPause) == nil && !slices.ContainsFunc(embeds, func(e record.Embed) bool {
 		p := s.providerForField(e)
 		return p == nil || p.limits.whyCannotEmbed(leader) != nil
 	})
@@ -99,7 +101,7 @@ func (s *Embedder) CheckProvidersAndSaveUsage(ctx context.Context, leader store.
 	for _, p := range s.providers {
 		err = cmp.Or(err, p.checkAvailability(ctx, leader))
 	}
-	return err
+	return cmp.Or(err, s.trials.failedWithin(trialErrorAge))
 }
 
 // Counts implements store.Embedder.
@@ -108,75 +110,66 @@ func (s *Embedder) Counts() record.EmbedCounts {
 	return record.EmbedCounts{Tokens: c.tokens.Load(), Embedded: c.embedded.Load(), Reused: c.reused.Load(), Cut: c.cut.Load()}
 }
 
-// EmbedAndWrite implements store.Embedder. It splits docs into chunks, embeds the chunks
-// concurrently, and writes each chunk as soon as its vectors are ready. After an error, the chunks
+// EmbedAndWrite implements store.Embedder. It splits docs into parts, embeds the parts
+// concurrently, and writes each part as soon as its vectors are ready. After an error, the parts
 // in progress still complete, because the provider has already billed their texts.
 func (s *Embedder) EmbedAndWrite(ctx context.Context, leader store.Leader, generation string, embeds []record.Embed, docs []store.Document) (map[string]error, error) {
 	began := time.Now()
-	c := writeContext{leader: leader, isSmallWrite: len(docs) <= maxSmallWriteDocuments, deadline: began.Add(requestWindow)}
+	c := writeContext{leader: leader, isSmallWrite: len(docs) <= maxSmallWrite, deadline: began.Add(requestWindow)}
 	var (
 		running  sync.WaitGroup
 		mu       sync.Mutex
 		firstErr atomic.Pointer[error]
 	)
 	refused := map[string]error{}
-	for len(docs) > 0 {
-		release, ok := acquireSlot(ctx, s.chunkSlots, s.smallWriteSlot, c.isSmallWrite)
+	err := s.newPlan(&leader.CachedState().Record, generation, embeds).forEachPart(ctx, docs, func(p *part) error {
+		release, ok := s.reserveMemory(ctx, p.size, c.isSmallWrite)
 		if !ok {
-			break
+			return context.Cause(ctx)
 		}
-		if firstErr.Load() != nil {
+		if err := firstErr.Load(); err != nil {
 			release()
-			break
+			return *err
 		}
-		n := min(len(docs), s.documentsPerChunk(embeds))
-		p := &documentChunk{embedder: s, call: c, generation: generation, embeds: embeds, docs: slices.Clone(docs[:n]), refused: map[string]error{}}
-		docs = docs[n:]
 		running.Go(func() {
 			defer release()
-			if err := p.embedAndWriteToTarget(ctx, began); err != nil {
+			if err := p.embedAndWriteToTarget(ctx, c, began); err != nil {
 				firstErr.CompareAndSwap(nil, &err)
 			}
 			mu.Lock()
 			defer mu.Unlock()
 			maps.Copy(refused, p.refused)
 		})
-	}
+		return nil
+	})
 	running.Wait()
 	if err := firstErr.Load(); err != nil {
 		return nil, *err
 	}
-	return refused, context.Cause(ctx)
+	return refused, cmp.Or(err, context.Cause(ctx))
 }
 
-// documentsPerChunk returns how many documents are embedded and written together.
-func (s *Embedder) documentsPerChunk(embeds []record.Embed) int {
-	var dimensions, batch int64 = 0, DefaultBatchSize - 1
-	for _, e := range embeds {
-		if p := s.providerForField(e); p != nil {
-			dimensions, batch = dimensions+cmp.Or(p.dimensions.Load(), assumedDimensions), max(batch, p.maxBatchSize())
-		} else {
-			dimensions += assumedDimensions
+// reserveMemory takes the slots for size bytes of vectors, or all slots if they are too few. ok is
+// false if ctx ends first.
+func (s *Embedder) reserveMemory(ctx context.Context, size int, isSmallWrite bool) (release func(), ok bool) {
+	if size <= maxPartBytes {
+		return acquireSlot(ctx, s.partSlots, s.smallWriteSlot, isSmallWrite)
+	}
+	s.gathering.Lock()
+	defer s.gathering.Unlock()
+	held := 0
+	release = func() {
+		for range held {
+			<-s.partSlots
 		}
 	}
-	return int(max(min(batch, maxChunkBytes/(bytesPerValue*dimensions)), 1))
-}
-
-// EmbedTrialDocument adds vectors to one document, with one request to each provider, so that
-// 'kafkasync check' and 'kafkasync init' can test the settings. If the document has no text, it
-// gets the vector of the fixed text Probe instead.
-func (s *Embedder) EmbedTrialDocument(ctx context.Context, doc *store.Document) error {
-	for _, p := range s.providers {
-		e, input := p.client.cfg.ReplicatedSettings(), []string{Probe}
-		if texts := extractTexts(doc.Body, []record.Embed{e}); texts[0] != nil {
-			input = append(input, texts[0].content)
+	for ; held < cap(s.partSlots) && held*maxPartBytes < size; held++ {
+		select {
+		case s.partSlots <- struct{}{}:
+		case <-ctx.Done():
+			release()
+			return nil, false
 		}
-		vectors, _, err := p.client.embed(ctx, input)
-		if err != nil {
-			return fmt.Errorf("embedding a sample text: %w", p.client.explainRequestError(err))
-		}
-		last := len(input) - 1
-		doc.Vectors = append(doc.Vectors, store.Vector{Field: e.To, Values: encodeVector(vectors[last]), Source: hashOfModelAndText(e, input[last])})
 	}
-	return nil
+	return release, true
 }

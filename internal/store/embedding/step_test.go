@@ -53,7 +53,7 @@ func TestWrite_SendsEachTextToProviderOnce(t *testing.T) {
 		both.Wait()
 		f.wantEmbeddedCount("a change of 1% in both fills", 5)
 		f.wantCurrentVectors(docs...)
-		if got, want := f.step.Counts(), (record.EmbedCounts{Tokens: 54, Embedded: 5, Reused: 1495}); got != want {
+		if got, want := f.step.Counts(), (record.EmbedCounts{Tokens: 58, Embedded: 5, Reused: 1495}); got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	})
@@ -128,6 +128,8 @@ func TestWrite_StoresDocumentsWithoutNewVectorsDuringProviderOutage(t *testing.T
 
 func TestWrite_HonorsRetryAfter(t *testing.T) {
 	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+		f.write(document(0, "the trial", 1))
+		f.provider.ReadAndResetRequestCounts()
 		f.provider.SetFault(devembed.RateLimited)
 		time.AfterFunc(time.Second, func() { f.provider.SetFault(devembed.None) })
 		began := time.Now()
@@ -220,8 +222,8 @@ func TestWrite_LimitsMemoryUsedForVectors(t *testing.T) {
 	withFixture(t, Config{Dimensions: 3072, BatchSize: 2048}, func(t *testing.T, f *fixture) {
 		f.provider.Dimensions = 3072
 		f.write(documents(120, "cup", 1)...)
-		if f.largest > maxChunkBytes || f.largest < maxChunkBytes/2 {
-			t.Errorf("got %d bytes of vectors in one write, want almost %d", f.largest, maxChunkBytes)
+		if f.largest > maxPartBytes || f.largest < maxPartBytes/2 {
+			t.Errorf("got %d bytes of vectors in one write, want almost %d", f.largest, maxPartBytes)
 		}
 		var c cache
 		for i := range 100 {
@@ -235,8 +237,8 @@ func TestWrite_LimitsMemoryUsedForVectors(t *testing.T) {
 
 func TestWrite_FailsIfDocumentsWereLoadedTooLongAgo(t *testing.T) {
 	withFixture(t, Config{Concurrency: 1}, func(t *testing.T, f *fixture) {
-		f.step.chunkSlots <- struct{}{}
-		time.AfterFunc(2*maxLoadToWriteDelay, func() { <-f.step.chunkSlots })
+		f.step.partSlots <- struct{}{}
+		time.AfterFunc(2*maxLoadToWriteDelay, func() { <-f.step.partSlots })
 		if _, err := f.step.EmbedAndWrite(t.Context(), f, "", f.record.Next.Definition.Embeds, documents(20, "cup", 1)); err == nil || len(f.generations) > 0 {
 			t.Errorf("got %v and %d fills, want an error and no write", err, len(f.generations))
 		}
@@ -266,8 +268,8 @@ func TestEncodeVector_FormatsEveryNumberAsFloat(t *testing.T) {
 	if err := got.UnmarshalJSON([]byte(`[0, -1, 0.25, 1e-9, 2000000]`)); err != nil || string(encodeVector(got)) != "[0.0,-1.0,0.25,1e-09,2e+06]" {
 		t.Errorf("got %s and %v", encodeVector(got), err)
 	}
-	if err := got.UnmarshalJSON([]byte(`"AADAfw=="`)); err == nil {
-		t.Error("got no error for NaN")
+	if err := got.UnmarshalJSON([]byte(`"AADAfw=="`)); err != nil || isValidVector(got) {
+		t.Errorf("got %v and %v, want an invalid vector for NaN", got, err)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -284,7 +285,11 @@ func (x *Index) Count(ctx context.Context, generation string) (int64, error) {
 
 // Get implements store.Getter.
 func (x *Index) Get(ctx context.Context, generation string, ids []string) (docs []store.Document, err error) {
-	err = x.multiGet(ctx, generation, ids, "", func(id string, version int64, source json.RawMessage) {
+	query := ""
+	if fields := x.client.cfg.Vectors; len(fields) > 0 { // chunks can take many megabytes
+		query = "?_source_excludes=" + strings.Join(fields, ",")
+	}
+	err = x.multiGet(ctx, generation, ids, query, func(id string, version int64, source json.RawMessage) {
 		if source == nil { // the mapping disables _source
 			source = json.RawMessage("{}")
 		}

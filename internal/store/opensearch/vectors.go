@@ -6,25 +6,10 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store"
 )
-
-// VectorField is a field for vector search.
-type VectorField struct {
-	Name          string
-	Dimensions    int
-	Elasticsearch bool // the engines name the type differently
-}
-
-func (v VectorField) mapping() string {
-	if v.Elasticsearch {
-		return fmt.Sprintf(`{"type": "dense_vector", "dims": %d, "index": true, "similarity": "cosine"}`, v.Dimensions)
-	}
-	return fmt.Sprintf(`{"type": "knn_vector", "dimension": %d, "method": {"name": "hnsw", "engine": "lucene", "space_type": "cosinesimil"}}`, v.Dimensions)
-}
 
 // metadataMapping returns the mapping of each document's "kafkasync" object. "v" repeats _version,
 // which cannot be searched, and "h" is the content hash. "e" holds the hash of each vector's model
@@ -51,24 +36,56 @@ func appendEmbeddingMetadata(body []byte, doc *store.Document) []byte {
 }
 
 // Vectors implements store.VectorReader. It requests the vector fields by name, because
-// Elasticsearch 9.2 otherwise omits them from _source. It skips documents that another program has
-// changed.
+// Elasticsearch 9.2 otherwise omits them from _source.
 func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]store.Vector, error) {
 	vectors := make(map[string][]store.Vector, len(ids))
-	query := "?_source_includes=kafkasync," + url.QueryEscape(strings.Join(fields, ","))
-	return vectors, x.multiGet(ctx, generation, ids, query, func(id string, version int64, source json.RawMessage) {
+	query := "?_source_includes=kafkasync"
+	for _, field := range fields {
+		query += url.QueryEscape("," + field + "," + field + ".vector")
+	}
+	return vectors, x.multiGet(ctx, generation, ids, query, func(id string, _ int64, source json.RawMessage) {
 		var values map[string]json.RawMessage
-		var own struct {
-			V int64             `json:"v"`
-			E map[string]string `json:"e"`
-		}
-		if json.Unmarshal(source, &values) != nil || json.Unmarshal(values["kafkasync"], &own) != nil || own.V != version {
+		var own struct{ E store.VectorHashes }
+		if json.Unmarshal(source, &values) != nil || json.Unmarshal(values["kafkasync"], &own) != nil {
 			return
 		}
 		for _, field := range fields {
-			if own.E[field] != "" && values[field] != nil {
-				vectors[id] = append(vectors[id], store.Vector{Field: field, Values: values[field], Source: own.E[field]})
+			if v, ok := own.E.Vector(field, values[field]); ok {
+				vectors[id] = append(vectors[id], v)
+			} else {
+				vectors[id] = append(vectors[id], chunkVectors(field, values[field])...)
 			}
+		}
+	})
+}
+
+// chunkVectors returns the reusable vectors of a nested field.
+func chunkVectors(field string, value []byte) (vectors []store.Vector) {
+	if len(value) > 0 && value[0] == '{' { // a synthetic _source unwraps a single object
+		value = slices.Concat([]byte("["), value, []byte("]"))
+	}
+	var chunks []struct {
+		Hash   string
+		Vector json.RawMessage
+	}
+	_ = json.Unmarshal(value, &chunks) // any other value has nothing to reuse
+	for _, c := range chunks {
+		if v, ok := store.ChunkVector(field, c.Vector, c.Hash); ok {
+			vectors = append(vectors, v)
+		}
+	}
+	return vectors
+}
+
+// CountChunks implements store.ChunkCounter.
+func (x *Index) CountChunks(ctx context.Context, generation string, ids []string) (map[string]int, error) {
+	counts := make(map[string]int, len(ids))
+	return counts, x.multiGet(ctx, generation, ids, "?_source_includes=kafkasync", func(id string, _ int64, source json.RawMessage) {
+		var doc struct {
+			Kafkasync struct{ E store.VectorHashes }
+		}
+		if json.Unmarshal(source, &doc) == nil {
+			counts[id] = doc.Kafkasync.E.CountChunks()
 		}
 	})
 }
@@ -90,6 +107,11 @@ func (x *Index) ListDocsAwaitingEmbedding(ctx context.Context, generation string
 // checkVectorsCanBeReadBack checks that the vectors of a written document can be read back.
 func (x *Index) checkVectorsCanBeReadBack(ctx context.Context, generation string, doc *store.Document) error {
 	for _, v := range doc.Vectors {
+		// Before a refresh, the engine answers from its translog. Afterwards OpenSearch may return
+		// a placeholder instead of the vector (opensearch-project/k-NN issue 3333).
+		if err := x.Refresh(ctx, generation); err != nil {
+			return err
+		}
 		stored, err := x.Vectors(ctx, generation, []string{doc.ID}, []string{v.Field})
 		if err != nil {
 			return err
@@ -122,7 +144,11 @@ func (x *Index) unmappedVectorWarnings() (found []kafkasync.Finding) {
 // unsearchableVectorWarnings returns a warning for each vector that an index maps as plain numbers.
 func (x *Index) unsearchableVectorWarnings(index *indexInfo) (found []kafkasync.Finding) {
 	for _, field := range x.client.cfg.Vectors {
-		if mapped := index.Mappings.Properties[field].Type; index.isCreatedByKafkasync() && slices.Contains([]string{"float", "double"}, mapped) {
+		info := index.Mappings.Properties[field]
+		if vector, hasChunks := info.Properties["vector"]; hasChunks {
+			field, info = field+".vector", vector
+		}
+		if mapped := info.Type; index.isCreatedByKafkasync() && slices.Contains([]string{"float", "double"}, mapped) {
 			found = append(found, kafkasync.Finding{
 				ID: "S16", Severity: kafkasync.SeverityWarning,
 				What: fmt.Sprintf("the index %s maps the vector %q as %s", index.name, field, mapped), Why: "vector searches fail on this field",

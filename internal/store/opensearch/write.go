@@ -34,7 +34,7 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []store.D
 	for i := range docs {
 		size += overhead + len(docs[i].ID) + len(docs[i].Body)
 		for _, v := range docs[i].Vectors {
-			size += overhead + len(v.Values)
+			size += v.Size()
 		}
 	}
 	body := make([]byte, 0, size)

@@ -73,12 +73,13 @@ type columnLayout struct {
 	values     []column // the written columns outside the key
 	kinds      []source.Kind
 	columns    []column // key and values
+	table      []column // also those that are not written
 
 	function, functionSQL string
 }
 
 func (t *target) newColumnLayout(generation generationRow, table []column) *columnLayout {
-	l := &columnLayout{generation: generation, key: primaryKey(table)}
+	l := &columnLayout{generation: generation, key: primaryKey(table), table: table}
 	for _, c := range l.key {
 		l.kinds = append(l.kinds, pgoutput.KindOf(c.OID))
 	}

@@ -12,10 +12,12 @@ import (
 // constraintsSQL lists the constraints that can block the store's writes: the primary key, foreign
 // keys that reference the table, exclusion indexes, and unique indexes that do not include the key
 // columns $2. Such a unique index fails when two rows swap their values, because the store writes
-// rows one by one, in any order.
+// rows one by one, in any order. The foreign key of a chunk table is allowed, also after its field
+// has left the config file.
 const constraintsSQL = `SELECT CASE WHEN contype = 'f' THEN 'f' WHEN condeferrable THEN 'd' ELSE 'p' END, conname::text,
 		format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname), ''
 	FROM pg_constraint WHERE conparentid = 0 AND (contype = 'f' AND confrelid = $1 OR contype = 'p' AND conrelid = $1)
+		AND NOT (confupdtype = 'c' AND confdeltype = 'c' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = conrelid AND attname = 'chunk_hash'))
 	UNION ALL
 	SELECT 'u', i.indexrelid::regclass::text, CASE WHEN c.oid IS NULL THEN format('DROP INDEX %s', i.indexrelid::regclass)
 		ELSE format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname) END,

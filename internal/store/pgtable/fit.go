@@ -28,6 +28,9 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 			var b pgx.Batch
 			b.Queue("BEGIN")
 			b.Queue("WITH d AS ("+l.batchAsRowsSQL(1)+") "+t.upsertSQL(l, ""), args...)
+			for _, sql := range t.replaceChunksSQL(l, 1, "true") {
+				b.Queue(sql, args...)
+			}
 			b.Queue("ROLLBACK")
 			return conn.ExecBatch(ctx, &b)
 		})
@@ -105,6 +108,7 @@ func (t *target) inspect(ctx context.Context, sample []store.Vector) (l *columnL
 	if err != nil {
 		return nil, fit, fmt.Errorf("%w: %w", store.ErrQueryColumns, err)
 	}
+	t.query.Store(new(query))
 	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		a, err := t.readPrivileges(ctx, conn)
 		if err != nil {
@@ -113,8 +117,12 @@ func (t *target) inspect(ctx context.Context, sample []store.Vector) (l *columnL
 		if query, err = replaceUnknownTypesWithText(ctx, conn, query); err != nil {
 			return err
 		}
+		vectors, chunked, err := t.vectorColumns(ctx, conn, sample)
+		if err != nil {
+			return err
+		}
 		var p, warnings schemaProblems
-		hazards, columns := &p, slices.Concat(query, t.vectorColumns(sample))
+		hazards, columns := &p, slices.Concat(query, vectors)
 		if a.loaded {
 			hazards = &warnings
 		}
@@ -130,6 +138,9 @@ func (t *target) inspect(ctx context.Context, sample []store.Vector) (l *columnL
 		}
 		if err == nil {
 			err = t.checkPrivileges(ctx, conn, &p, a, columns)
+		}
+		for i := 0; err == nil && i < len(chunked); i++ {
+			err = t.checkChunkTable(ctx, conn, &p, l, query, chunked[i])
 		}
 		if err == nil {
 			err = t.checkState(ctx, conn, hazards, a)
@@ -215,6 +226,9 @@ func (t *target) checkTableFitsQuery(ctx context.Context, conn *session, p *sche
 		}
 	}
 	p.needsReview = len(p.sql) > harmless
+	for _, field := range t.cfg.Chunks {
+		generation.Columns = append(generation.Columns, chunksMarker+field)
+	}
 	return t.newColumnLayout(generation, table), err
 }
 

@@ -168,6 +168,11 @@ func (t *target) tableFingerprint(ctx context.Context, conn *session, l *columnL
 	var files string
 	err := conn.QueryRow(ctx, `SELECT concat(pg_postmaster_start_time(), pg_relation_filenode($1::text), ' ', pg_relation_filenode($2::text),
 		ARRAY(SELECT pg_relation_filenode(relid) FROM pg_partition_tree($1::text) ORDER BY 1))`, t.table, t.versionsTable()).Scan(&files)
+	for _, field := range l.generation.chunkFields() {
+		if err == nil {
+			err = conn.QueryRow(ctx, "SELECT concat($1::text, ' ', pg_relation_filenode(to_regclass($2)))", files, t.chunkTable(field)).Scan(&files)
+		}
+	}
 	return shortHash(files + joinFormatted(l.columns, func(_ int, c column) string { return quoteName(c.Name) + c.Type })), err
 }
 

@@ -43,6 +43,8 @@ type Config struct {
 	Keys source.KeyCodec
 	// Vectors names the columns that hold embedding vectors, from the store's embed setting.
 	Vectors []string
+	// Chunks names those of Vectors that have a table of chunks instead: see chunks.go.
+	Chunks []string
 }
 
 const (
@@ -75,8 +77,9 @@ type target struct {
 	// and so must wait for the writes in progress.
 	lockID int64
 
-	layout atomic.Pointer[columnLayout] // the latest one; nil before the first
-	shared atomic.Bool                  // this process has run shareState
+	query  atomic.Pointer[[]source.ResultColumn] // the latest result of cfg.Columns
+	layout atomic.Pointer[columnLayout]          // the latest one; nil before the first
+	shared atomic.Bool                           // this process has run shareState
 }
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the
@@ -86,6 +89,11 @@ func New(cfg Config, storeName string) (store.Target, error) {
 	var ok bool
 	if t.schema, t.name, ok = source.ParseName(cfg.Table); !ok {
 		return store.Target{}, errors.New("the table of the postgres target is invalid: expected SCHEMA.TABLE")
+	}
+	for _, field := range cfg.Chunks {
+		if name := t.name + "_" + field; len(name) > maxNameBytes {
+			return store.Target{}, fmt.Errorf("the name of the chunk table %s is longer than %d bytes: shorten to under embed", name, maxNameBytes)
+		}
 	}
 	t.table = pgx.Identifier{t.schema, t.name}.Sanitize()
 	t.prefix, t.lockID = route.BookkeepingTableNamePrefix(t.schema, t.name), int64(xxhash.Sum64String(t.table)>>1)

@@ -28,14 +28,13 @@ const (
 type storedRow struct {
 	store.Stored
 
-	exists  bool      // the table has the row
-	values  []*string // of layout.values, if requested
-	sources []byte    // see sourcesField
+	exists bool      // the table has the row
+	values []*string // of layout.values, if requested
 }
 
 // readSQL reads the rows and versions for a list of keys. OFFSET 0 makes the planner look up each
 // key separately, instead of scanning the tables.
-const readSQL = `SELECT d.n, coalesce(s.version, 0), CASE WHEN s.digest = t.digest THEN s.hash ELSE 0 END, t.digest IS NOT NULL, t.texts, s.sources
+const readSQL = `SELECT d.n, coalesce(s.version, 0), CASE WHEN s.digest = t.digest%s THEN s.hash ELSE 0 END, t.digest IS NOT NULL, t.texts
 	FROM ROWS FROM (%s) WITH ORDINALITY d (%s, n)
 	LEFT JOIN LATERAL (SELECT %s AS digest, ARRAY[%s]::text[] AS texts FROM %s t WHERE %s OFFSET 0) t ON true
 	LEFT JOIN LATERAL (SELECT * FROM %s s WHERE s.key = %s AND s.hash IS NOT NULL OFFSET 0) s ON true
@@ -57,12 +56,12 @@ func (t *target) readRows(ctx context.Context, ids []string, withValues bool, vi
 		if withValues {
 			texts = joinFormatted(l.values, columnAsTextSQL)
 		}
-		sql := fmt.Sprintf(readSQL, l.unnestKeysSQL(1), columnAliases(l.key), l.rowDigestSQL(tableColumnSQL), texts, t.table, l.joinOnKeySQL(), t.versionsTable(), l.keyAsTextSQL(documentColumnSQL))
+		sql := fmt.Sprintf(readSQL, t.chunksIntactSQL(l), l.unnestKeysSQL(1), columnAliases(l.key), l.rowDigestSQL(tableColumnSQL), texts, t.table, l.joinOnKeySQL(), t.versionsTable(), l.keyAsTextSQL(documentColumnSQL))
 		return t.withConn(ctx, func(ctx context.Context, conn *session) error {
 			var n, hash int64
 			var row storedRow
 			rows := conn.Query(ctx, sql, keys...)
-			_, err := pgx.ForEachRow(rows, []any{&n, &row.Version, &hash, &row.exists, &row.values, &row.sources}, func() error {
+			_, err := pgx.ForEachRow(rows, []any{&n, &row.Version, &hash, &row.exists, &row.values}, func() error {
 				row.Hash = uint64(hash)
 				visit(docs[n-1].ID, l, row)
 				return nil

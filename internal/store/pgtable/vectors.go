@@ -2,7 +2,6 @@ package pgtable
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,13 +21,16 @@ const (
 	pendingField = `"kafkasync pending"`
 )
 
-// bodyWithVectors returns a document's body with a field for each vector.
+// bodyWithVectors returns a document's body with a field for each vector column.
 func bodyWithVectors(d *store.Document) []byte {
 	if len(d.Vectors) == 0 {
 		return d.Body
 	}
 	body := slices.Clip(d.Body[:len(d.Body)-1])
 	for _, v := range d.Vectors {
+		if v.Chunks != nil {
+			continue
+		}
 		if v.Values == nil {
 			body = fmt.Appendf(body, `,"%s":null`, v.Field)
 		} else {
@@ -38,36 +40,59 @@ func bodyWithVectors(d *store.Document) []byte {
 	return append(body, '}')
 }
 
-// bodyWithVectorsAndMetadata returns the JSON that is passed to the SQL function that writes a
-// batch (see writeBody): the document's fields, its vectors, and the vectors' metadata.
-func bodyWithVectorsAndMetadata(d *store.Document) []byte {
-	body := bodyWithVectors(d)
-	if len(d.Vectors) == 0 {
+// appendDocument appends the JSON that is passed to the SQL function that writes a batch (see
+// writeBody): the document's fields, its vectors and chunks, and the vectors' metadata.
+func appendDocument(body []byte, d *store.Document) []byte {
+	if body = append(body, bodyWithVectors(d)...); len(d.Vectors) == 0 {
 		return body
 	}
-	body = d.AppendEmbeddedTextHashes(append(body[:len(body)-1], ","+sourcesField+":"...))
+	body = body[:len(body)-1]
+	for _, v := range d.Vectors {
+		if v.Chunks != nil {
+			body = v.AppendChunks(fmt.Appendf(body, `,"%s":`, v.Field), chunkColumnPrefix, v.Field)
+		}
+	}
+	body = d.AppendEmbeddedTextHashes(append(body, ","+sourcesField+":"...))
 	if d.VectorState == store.VectorsPending {
 		body = append(body, ","+pendingField+":true"...)
 	}
 	return append(body, '}')
 }
 
-// vectorColumns returns the columns that the table needs for the store's embeddings. Their
+// vectorColumns returns the vector columns that the table and the chunk tables need. Their
 // dimensions are known only if sample, which may be nil, has vectors.
-func (t *target) vectorColumns(sample []store.Vector) (columns []source.ResultColumn) {
+func (t *target) vectorColumns(ctx context.Context, conn *session, sample []store.Vector) (own, chunked []source.ResultColumn, err error) {
 	for _, name := range t.cfg.Vectors {
 		c := source.ResultColumn{Name: name, SQLType: "vector"}
 		if at := slices.IndexFunc(sample, func(v store.Vector) bool { return v.Field == name }); at >= 0 {
-			c.SQLType = fmt.Sprintf("vector(%d)", sample[at].Dimensions())
+			if c.SQLType, err = indexableType(ctx, conn, sample[at].Dimensions()); err != nil {
+				return nil, nil, err
+			}
 		}
-		columns = append(columns, c)
+		if slices.Contains(t.cfg.Chunks, name) {
+			chunked = append(chunked, c)
+		} else {
+			own = append(own, c)
+		}
 	}
-	return columns
+	return own, chunked, nil
+}
+
+// indexableType returns the column type for a vector. pgvector indexes up to 2,000 dimensions of a
+// vector, and up to 4,000 of a halfvec, which it has had since version 0.7.
+func indexableType(ctx context.Context, conn *session, dimensions int) (sqlType string, err error) {
+	name := "vector"
+	if dimensions > 2000 && dimensions <= 4000 {
+		err = conn.QueryRow(ctx, `SELECT coalesce((SELECT 'vector' FROM pg_available_extensions
+			WHERE name = 'vector' AND coalesce(installed_version, default_version) ~ '^0[.][0-6][.]'), 'halfvec')`).Scan(&name)
+	}
+	return fmt.Sprintf("%s(%d)", name, dimensions), err
 }
 
 // canStoreVector reports whether c is the column for one of the store's embeddings, and can store
 // vectors of type sqlType.
 func (t *target) canStoreVector(c column, sqlType string) bool {
+	sqlType = strings.Replace(sqlType, "halfvec", "vector", 1)
 	have := strings.Replace(schemaPrefix.ReplaceAllString(c.Type, ""), "halfvec", "vector", 1)
 	return slices.Contains(t.cfg.Vectors, c.Name) && (have == sqlType || have == "vector" || sqlType == "vector" && strings.HasPrefix(have, "vector("))
 }
@@ -75,25 +100,9 @@ func (t *target) canStoreVector(c column, sqlType string) bool {
 // suggestCreateExtension prepends CREATE EXTENSION to the suggested statements if any of them uses
 // pgvector's type.
 func (t *target) suggestCreateExtension(p *schemaProblems) {
-	if len(t.cfg.Vectors) > 0 && slices.ContainsFunc(p.sql, func(sql string) bool { return strings.Contains(sql, " vector") }) {
+	if len(t.cfg.Vectors) > 0 && slices.ContainsFunc(p.sql, func(sql string) bool { return strings.Contains(sql, " vector") || strings.Contains(sql, " halfvec") }) {
 		p.sql = slices.Insert(p.sql, 0, "CREATE EXTENSION IF NOT EXISTS vector;")
 	}
-}
-
-// Vectors implements store.VectorReader. It skips rows that another program has changed.
-func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (map[string][]store.Vector, error) {
-	vectors := make(map[string][]store.Vector, len(ids))
-	return vectors, t.readRows(ctx, ids, true, func(id string, l *columnLayout, row storedRow) {
-		var sources map[string]string
-		if vectors[id] = nil; row.Hash == 0 || json.Unmarshal(row.sources, &sources) != nil {
-			return
-		}
-		for i, c := range l.values {
-			if slices.Contains(fields, c.Name) && sources[c.Name] != "" && row.values[i] != nil {
-				vectors[id] = append(vectors[id], store.Vector{Field: c.Name, Values: []byte(*row.values[i]), Source: sources[c.Name]})
-			}
-		}
-	})
 }
 
 // ListDocsAwaitingEmbedding implements store.VectorReader. It returns the IDs of up to limit rows

@@ -3,6 +3,7 @@ package pgtable
 import (
 	"context"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
@@ -59,7 +60,7 @@ BEGIN
 	IF f.gone IS NOT NULL THEN
 		DELETE FROM {table} t USING ROWS FROM ({keys}) d ({aliases}) WHERE {key} = ANY (f.gone) AND {same};
 	END IF;
-	RETURN f.name;
+	{chunks}RETURN f.name;
 END`
 
 // insertVersions begins both write statements of writeBody.
@@ -94,6 +95,7 @@ func (t *target) buildWriteFunction(l *columnLayout) (name, definition string) {
 		"{digest}", l.rowDigestSQL(intendedValueSQL),
 		"{ends}", keyAt("1")+", "+keyAt("cardinality($2)"), "{insert}", t.insertSQL(l, "WHERE d.hash IS NOT NULL"),
 		"{keys}", l.unnestKeysSQL(6), "{aliases}", columnAliases(l.key), "{key}", l.keyAsTextSQL(documentColumnSQL), "{same}", l.joinOnKeySQL(),
+		"{chunks}", t.writeChunksSQL(l),
 	).Replace(writeBody)
 	name = t.prefix + "_write_" + shortHash(body)
 	// Force custom plans: a generic plan that was cached while the table was empty would keep
@@ -175,22 +177,28 @@ func (t *target) keyArgs(l *columnLayout, docs []store.Document) ([]any, error) 
 // batchArgs returns the IDs, versions, hashes, bodies and keys of documents. A delete has no hash.
 func (t *target) batchArgs(l *columnLayout, docs []store.Document) ([]any, error) {
 	ids, versions, hashes := make([]string, len(docs)), make([]int64, len(docs)), make([]*int64, len(docs))
-	var bodies strings.Builder
+	size := len("]")
+	for i := range docs {
+		size += len(",{}") + len(docs[i].Body)
+		for _, v := range docs[i].Vectors {
+			size += v.Size()
+		}
+	}
+	bodies := make(json.RawMessage, 0, size) // growing would copy megabytes of chunks
 	separator := byte('[')
 	for i := range docs {
 		d := &docs[i]
 		ids[i], versions[i] = d.ID, d.Version
-		bodies.WriteByte(separator)
+		bodies = append(bodies, separator)
 		if separator = ','; d.Body == nil {
-			bodies.WriteString("{}")
+			bodies = append(bodies, "{}"...)
 			continue
 		}
-		bodies.Write(bodyWithVectorsAndMetadata(d))
+		bodies = appendDocument(bodies, d)
 		hashes[i] = new(int64(d.ContentHashForTarget()))
 	}
-	bodies.WriteByte(']')
 	keys, err := t.keyArgs(l, docs)
-	return append([]any{ids, versions, hashes, bodies.String()}, keys...), err
+	return append([]any{ids, versions, hashes, append(bodies, ']')}, keys...), err
 }
 
 // Write implements store.Writer.

@@ -13,6 +13,14 @@ type Embed struct {
 	// Model is a hash of the model's name, dimensions and revision.
 	Model    string `json:"model"`
 	MaxBytes int    `json:"max_bytes"` // longer texts are cut
+	Chunk    Chunk  `json:"chunk,omitzero"`
+}
+
+// Chunk says how a text is split into passages, which each get a vector.
+type Chunk struct {
+	Size   int    `json:"size"`             // in bytes; 0 if the text is not split
+	Max    int    `json:"max"`              // chunks per document
+	Prefix string `json:"prefix,omitempty"` // the column that is embedded before each chunk
 }
 
 // Embedding is the replicated state of a store's embeddings. It outlives a reindex, because the new
@@ -66,7 +74,7 @@ func (r *Record) VectorFieldWithChangedModel(d *Definition) string {
 	}
 	for _, old := range newest.Definition.Embeds {
 		replaced := slices.ContainsFunc(d.Embeds, func(e Embed) bool { return e.To == old.To && e.Model != old.Model })
-		// Probes has an entry for each model that has ever returned a vector. If the old model has
+		// Probes has an entry for each model that has ever embedded a text. If the old model has
 		// none, as after a typo in its name, the target has no old vectors that could get mixed
 		// with the new ones.
 		if replaced && r.Embedding.Probes[old.Model] != nil {
@@ -81,7 +89,7 @@ type EmbedCounts struct {
 	Tokens   uint64 `json:"tokens"`   // as reported by the provider, or else estimated
 	Embedded uint64 `json:"embedded"` // texts that the provider has embedded
 	Reused   uint64 `json:"reused"`   // vectors written without a request
-	Cut      uint64 `json:"cut"`      // embedded texts that were longer than max_bytes
+	Cut      uint64 `json:"cut"`      // embedded texts that were longer than max_bytes or chunk.max
 }
 
 // AddDifference adds the growth of a process's counters between two reports. The counters restart

@@ -66,14 +66,14 @@ func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (m
 	return vectors, t.readValuesAndScores(ctx, ids, func(id string, value []byte, _ any) {
 		var values map[string]json.RawMessage
 		var own struct {
-			E map[string]string `json:"e"`
+			E store.VectorHashes `json:"e"`
 		}
 		if _, object := decodeValue(value); json.Unmarshal(object, &values) != nil || json.Unmarshal(values["kafkasync"], &own) != nil {
 			return
 		}
 		for _, field := range fields {
-			if own.E[field] != "" && values[field] != nil {
-				vectors[id] = append(vectors[id], store.Vector{Field: field, Values: values[field], Source: own.E[field]})
+			if v, ok := own.E.Vector(field, values[field]); ok {
+				vectors[id] = append(vectors[id], v)
 			}
 		}
 	})

@@ -1,12 +1,14 @@
 package targets
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
 	"unicode"
 
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
+	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
@@ -34,7 +36,7 @@ func urlConfigKey(example, plainScheme, tlsScheme string) Key {
 
 func searchEngineTargetKind(name string) Kind {
 	return Kind{
-		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true,
+		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true, Chunks: true,
 		Keys: []Key{
 			urlConfigKey("https://search:9200", "http://", "https://"),
 			{Name: "index", Required: true, Fix: "name the index that your application searches, such as index: products", Check: checkIndexName},
@@ -48,12 +50,8 @@ func searchEngineTargetKind(name string) Kind {
 		Namespace: []string{"index"},
 		Template: `index: {{yaml (or .Index .Name)}}
 {{if .Settings}}settings: {{yaml .Settings}}{{else}}# settings: {{.Name}}.json{{end}}   # mappings and analyzers; a change starts a reindex`,
-		Settings: func(columns []source.ResultColumn, vectors []Vector) string {
-			var fields []opensearch.VectorField
-			for _, v := range vectors {
-				fields = append(fields, opensearch.VectorField{Name: v.Name, Dimensions: v.Dimensions, Elasticsearch: name == "elasticsearch"})
-			}
-			return opensearch.InitialIndexSettingsJSON(columns, fields...)
+		Settings: func(ctx context.Context, target store.Target, columns []source.ResultColumn, vectors []Vector) (string, error) {
+			return initialIndexSettings(ctx, target, opensearch.Engine{Elasticsearch: name == "elasticsearch"}, columns, vectors)
 		},
 		Rename:      opensearch.AvoidDataStreamName,
 		Destination: "as the index {{or .Index .Name}}",
@@ -71,6 +69,21 @@ func searchEngineTargetKind(name string) Kind {
 			return Opened{Target: index.Target(), Place: "index " + c.TextSetting("index"), Settings: index.Settings(), Booleans: index.BooleanFields()}, nil
 		},
 	}
+}
+
+// initialIndexSettings returns a settings file whose vectors the server can index.
+func initialIndexSettings(ctx context.Context, target store.Target, engine opensearch.Engine, columns []source.ResultColumn, vectors []Vector) (string, error) {
+	if index, ok := target.Writer.(*opensearch.Index); ok && len(vectors) > 0 {
+		engine = index.DetectEngine(ctx, engine)
+	}
+	fields := make([]opensearch.VectorField, len(vectors))
+	for i, v := range vectors {
+		fields[i] = opensearch.VectorField{Engine: engine, Name: v.Name, Dimensions: v.Dimensions, Chunks: v.Chunks}
+		if err := fields[i].CheckIndexable(); err != nil {
+			return "", err
+		}
+	}
+	return opensearch.InitialIndexSettingsJSON(columns, fields...), nil
 }
 
 func checkIndexName(_, name, quoted string) (what, fix string) {
@@ -102,13 +115,14 @@ func postgresTargetKind() Kind {
 		},
 		Exact:       true,
 		Vectors:     true,
+		Chunks:      true,
 		Namespace:   []string{"table"},
 		Template:    "table: " + StarterSchema + ".{{.Name}}",
 		Destination: "as the rows of the table " + StarterSchema + ".{{.Name}}",
 		Open: func(c Config, storeName string) (Opened, error) {
 			target, err := pgtable.New(pgtable.Config{
 				URL: c.TextSetting("url"), Password: c.TextSetting("password"), AWSRegion: c.TextSetting("aws_iam_region"), Table: c.TextSetting("table"),
-				Columns: c.Columns, Keys: c.Keys, Vectors: c.Vectors,
+				Columns: c.Columns, Keys: c.Keys, Vectors: c.Vectors, Chunks: c.Chunks,
 			}, storeName)
 			schema, table, _ := source.ParseName(c.TextSetting("table"))
 			return Opened{Target: target, Place: "table " + source.FullName(schema, table)}, err

@@ -27,6 +27,8 @@ type Kind struct {
 	// Vectors is set if the target can store vector embeddings: its Reader is a store.VectorReader.
 	// The `embed` setting requires that.
 	Vectors bool
+	// Chunks is set if the target can also store a vector for each chunk of a text.
+	Chunks bool
 	// Exact is set if the target needs each column value in Postgres's lossless text format,
 	// instead of as JSON: see source.Query.Exact.
 	Exact bool
@@ -42,7 +44,7 @@ type Kind struct {
 	Destination string
 	// Settings returns the text of the settings file that `kafkasync init` writes. It is nil if the
 	// target has no such file.
-	Settings func(columns []source.ResultColumn, vectors []Vector) string
+	Settings func(ctx context.Context, target store.Target, columns []source.ResultColumn, vectors []Vector) (string, error)
 	// Rename turns a store name that `kafkasync init` has derived from a table name into a name
 	// that the target accepts. It is nil if the target accepts any name.
 	Rename func(name string) string
@@ -55,6 +57,7 @@ type Kind struct {
 type Vector struct {
 	Name       string
 	Dimensions int
+	Chunks     bool
 }
 
 // Type is the type of a config key's value.
@@ -132,6 +135,7 @@ type Config struct {
 	// Vectors names the fields that hold embeddings. Package worker sets it just before it opens
 	// the target.
 	Vectors []string `json:"-"`
+	Chunks  []string `json:"-"` // those of Vectors that have chunks
 	// Keys formats and parses the IDs of documents. It does not come from the config file: package
 	// worker sets it just before it opens the target.
 	Keys source.KeyCodec `json:"-"`

@@ -32,12 +32,13 @@ func (o *Store) diagnoseFeedbackLoop(ctx context.Context, trace *source.Trace) [
 func (o *Store) findStoreDependencyChain(ctx context.Context, goal string, trace *source.Trace, visited map[string]bool) []string {
 	for key := range o.set.open.Range {
 		writer, _ := key.(*Store)
-		table := writer.TargetTableIn(&o.pipeline)
-		if visited[writer.Name] || !slices.ContainsFunc(trace.Tables, func(d source.Dependency) bool { return d.Table == table }) {
+		written := append(writer.ChunkTablesIn(&o.pipeline), writer.TargetTableIn(&o.pipeline))
+		at := slices.IndexFunc(trace.Tables, func(d source.Dependency) bool { return slices.Contains(written, d.Table) })
+		if visited[writer.Name] || at < 0 {
 			continue
 		}
 		visited[writer.Name] = true
-		step := []string{table + ", the target of store " + writer.Name}
+		step := []string{trace.Tables[at].Table + ", the target of store " + writer.Name}
 		if writer.Name == goal {
 			return step
 		}

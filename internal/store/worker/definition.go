@@ -35,6 +35,9 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 	target.Columns, target.Keys = o.Columns, o.Router
 	for _, e := range o.Embed {
 		target.Vectors, d.Embeds = append(target.Vectors, e.To), append(d.Embeds, e.ReplicatedSettings())
+		if e.Chunk.Size > 0 {
+			target.Chunks = append(target.Chunks, e.To)
+		}
 	}
 	opened, err := parts.OpenTarget(kind, target, o.Name)
 	if err != nil {
@@ -49,6 +52,9 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 		o.Encoding.BigintAsString, o.Encoding.BinaryAsBase64))
 	for _, e := range d.Embeds {
 		hash = sha256.Sum256(fmt.Appendf(hash[:], "%q %d", []string{e.From, e.To, e.Model}, e.MaxBytes))
+		if c := e.Chunk; c.Size > 0 {
+			hash = sha256.Sum256(fmt.Appendf(hash[:], "%d %d %q", c.Size, c.Max, c.Prefix))
+		}
 	}
 	d.Hash = hex.EncodeToString(hash[:8])
 	o.Definition = d
@@ -78,6 +84,11 @@ func (o *Store) CheckEmbeddingColumns(ctx context.Context) error {
 			return &kafkasync.Fault{
 				Class: kafkasync.Wait, What: fmt.Sprintf("embed reads the column %q, which the query does not return", e.From),
 				Fix: "set from to one of the query's columns: " + strings.Join(names, ", "),
+			}
+		case e.Chunk.Prefix != "" && !slices.Contains(names, e.Chunk.Prefix):
+			return &kafkasync.Fault{
+				Class: kafkasync.Wait, What: fmt.Sprintf("embed reads the column %q, which the query does not return", e.Chunk.Prefix),
+				Fix: "set chunk.prefix to one of the query's columns: " + strings.Join(names, ", "),
 			}
 		case slices.Contains(names, e.To):
 			return &kafkasync.Fault{

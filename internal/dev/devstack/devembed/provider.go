@@ -36,6 +36,9 @@ const (
 	// Poison makes a request fail with status 500 if any of its texts contains this string.
 	// llama.cpp fails in the same way on a long text.
 	Poison = "POISON"
+	// NotANumber gives a text that contains this string a vector of nulls, which is how TEI writes
+	// NaN.
+	NotANumber = "NOT A NUMBER"
 	// probe is the text with which kafkasync tests a provider (embedding.Probe).
 	// ReadAndResetRequestCounts does not count it as a text.
 	probe = "kafkasync probe"
@@ -129,6 +132,9 @@ func (p *Provider) writeEmbeddings(w http.ResponseWriter, in *request, fault Fau
 		item := map[string]any{"object": "embedding", "index": i, "embedding": vector}
 		if in.Encoding == "base64" {
 			item["embedding"], _ = binary.Append(nil, binary.LittleEndian, vector) // never fails for floats
+		}
+		if strings.Contains(text, NotANumber) {
+			item["embedding"] = make([]any, dimensions)
 		}
 		data, tokens = append(data, item), tokens+(len(text)+3)/4
 	}

@@ -1,0 +1,106 @@
+package embedding
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// plan is what the parts of one write have in common.
+type plan struct {
+	embedder   *Embedder
+	generation string
+	embeds     []record.Embed
+
+	// sources and fields name the generations and fields that may hold reusable vectors.
+	sources, fields []string
+	hasChunks       bool // in one of these fields
+}
+
+func (s *Embedder) newPlan(known *record.Record, generation string, embeds []record.Embed) *plan {
+	p := &plan{embedder: s, generation: generation, embeds: embeds, sources: []string{generation}}
+	if served, next := known.Served, known.Next; served != nil && next != nil && next.Name == generation &&
+		served.Definition.Place == next.Definition.Place {
+		if embeds = slices.Concat(embeds, served.Definition.Embeds); !next.Definition.InPlace {
+			p.sources = append(p.sources, served.Name)
+		}
+	}
+	for _, e := range embeds {
+		if p.hasChunks = p.hasChunks || e.Chunk.Size > 0; !slices.Contains(p.fields, e.To) {
+			p.fields = append(p.fields, e.To)
+		}
+	}
+	return p
+}
+
+// forEachPart divides docs into parts that fit into one request and into maxPartBytes. A larger
+// document is a part by itself.
+func (p *plan) forEachPart(ctx context.Context, docs []store.Document, do func(*part) error) error {
+	stored, err := p.countStoredChunks(ctx, docs)
+	if err != nil || len(docs) == 0 {
+		return err
+	}
+	next, inputs := &part{plan: p, refused: map[string]error{}}, 0
+	for _, doc := range docs {
+		texts, err := p.embedder.extractTexts(ctx, doc.Body, p.embeds)
+		if err != nil {
+			return err
+		}
+		size, n, batch := 0, 1, DefaultBatchSize-1
+		for i, e := range p.embeds {
+			dimensions := assumedDimensions
+			if provider := p.embedder.providerForField(e); provider != nil {
+				dimensions, batch = cmp.Or(int(provider.dimensions.Load()), dimensions), max(batch, int(provider.maxBatchSize()))
+			}
+			size, n = size+max(len(texts[i]), stored[doc.ID]/len(p.embeds), 1)*dimensions*bytesPerValue, max(n, len(texts[i]))
+		}
+		if inputs > 0 && (next.size+size > maxPartBytes || inputs+n > batch) {
+			if err := do(next); err != nil {
+				return err
+			}
+			next, inputs = &part{plan: p, refused: map[string]error{}}, 0
+		}
+		next.add(doc, texts)
+		next.size, inputs = next.size+size, inputs+n
+	}
+	return do(next)
+}
+
+// countStoredChunks returns how many chunks the search for reusable vectors may read for each
+// document. A text that is short now may have been long before.
+func (p *plan) countStoredChunks(ctx context.Context, docs []store.Document) (map[string]int, error) {
+	most := map[string]int{}
+	counter, ok := p.embedder.reader.(store.ChunkCounter)
+	if !ok || !p.hasChunks {
+		return most, nil
+	}
+	ids := slicesx.Map(docs, func(d store.Document) string { return d.ID })
+	for _, generation := range p.sources {
+		counts, err := counter.CountChunks(ctx, generation, ids)
+		if err != nil && !errors.Is(err, store.ErrDataLost) { // the write reports the loss
+			return nil, fmt.Errorf("counting the stored chunks: %w", err)
+		}
+		for id, n := range counts {
+			most[id] = max(most[id], n)
+		}
+	}
+	return most, nil
+}
+
+// AddCost implements store.Embedder.
+func (s *Embedder) AddCost(ctx context.Context, cost *store.EmbedCost, known *record.Record, generation string, e record.Embed, docs []store.Document) error {
+	return s.newPlan(known, generation, []record.Embed{e}).forEachPart(ctx, docs, func(p *part) error {
+		err := p.reuseVectors(ctx)
+		cost.Texts, cost.Missing = cost.Texts+len(p.wanted), cost.Missing+len(p.missing)
+		for _, w := range p.missing {
+			cost.Tokens += EstimateTokens(w.text.content)
+		}
+		return err
+	})
+}
