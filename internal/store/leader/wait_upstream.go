@@ -67,7 +67,7 @@ func (w *catchUpWaiter) findUpstream() (names []string) {
 		}
 		// A store that also reads a table of that name copies the table to another database.
 		table, ok := targetTable(gen)
-		if !ok || !readsTable(own.Served, table) || gen.Definition.Pipeline == own.Served.Definition.Pipeline && readsTable(gen, table) {
+		if !ok || !readsTarget(own.Served, table, gen.Definition.Embeds) || gen.Definition.Pipeline == own.Served.Definition.Pipeline && readsTable(gen, table) {
 			continue
 		}
 		if _, live := w.storeStateAndLiveReports(name, nil); len(live) > 0 || w.inConfig(name) {
@@ -75,6 +75,14 @@ func (w *catchUpWaiter) findUpstream() (names []string) {
 		}
 	}
 	return names
+}
+
+// readsTarget reports whether a generation reads a target table, or one of its chunk tables.
+func readsTarget(gen *record.Generation, table string, embeds []record.Embed) bool {
+	schema, name, _ := source.ParseName(table)
+	return readsTable(gen, table) || slices.ContainsFunc(embeds, func(e record.Embed) bool {
+		return e.Chunk.Size > 0 && readsTable(gen, source.FullName(schema, name+"_"+e.To))
+	})
 }
 
 func readsTable(gen *record.Generation, table string) bool {
