@@ -24,9 +24,9 @@ const (
 	publishedTargets = "SELECT coalesce(string_agg(schemaname || '.' || tablename, ' '), '') FROM pg_publication_tables WHERE schemaname <> 'public'"
 )
 
-// addTableStores adds the store named "table", whose target has its own server. On Postgres it also
-// adds the store "twin", whose target is in the captured database. It returns the fault of the
-// target's server.
+// addTableStores adds the store named "table", whose target has its own server behind a pooler. On
+// Postgres it also adds the store "twin", whose target is in the captured database. It returns the
+// fault of the target's server.
 func (w *storeCluster) addTableStores() storeFault {
 	t := w.t
 	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{})
@@ -37,7 +37,9 @@ func (w *storeCluster) addTableStores() storeFault {
 		w.tables["twin"] = w.db.url
 	}
 	for name, url := range w.tables {
-		execute(t, url, createCopy)
+		if execute(t, url, createCopy); name == "table" {
+			url = sharePool(t, server, "postgres")
+		}
 		// The reconciliation after a crash must not delay the test.
 		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n  postgres: {url: %q, table: search.products}\n  reconcile_share: 100%%\n",
 			name, w.db.schema, indent(indent(storeQuery)), url)
@@ -157,7 +159,10 @@ func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 	}
 
 	execute(t, s.database, "ALTER TABLE search.products ADD CONSTRAINT cheap CHECK (price < 1000)", "UPDATE products SET price = 1000 WHERE id = 7")
-	s.awaitStores(t, "a rejected row", func(all []api.Store) bool { return strings.Contains(fmt.Sprint(all[0].Refused), "cheap") })
+	s.awaitStores(t, "a rejected row", func(all []api.Store) bool { return len(all[0].Refused) > 0 })
+	if out, _, _ := s.command(t, "store", "list"); !strings.Contains(out, "cheap") { // the reason needs the token
+		t.Errorf("got\n%s\nwant the violated constraint", out)
+	}
 	execute(t, s.database, "UPDATE products SET price = 1 WHERE id = 7")
 	s.awaitFollowing(t)
 
