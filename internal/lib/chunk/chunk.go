@@ -11,6 +11,7 @@ package chunk
 import (
 	"iter"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/cespare/xxhash/v2"
@@ -22,6 +23,7 @@ const (
 	MinSize = 64
 	// lookahead is how many bytes after a boundary decide on its rank.
 	lookahead = 32
+	maxRun    = 32 // see forSegmenting
 	spaces    = " \t\r\n"
 )
 
@@ -112,15 +114,34 @@ func (c *cut) offerLines() {
 }
 
 func (c *cut) offerSentences() {
-	// Unicode ends a sentence at every line break, but many texts are wrapped at a fixed width.
-	unwrapped := strings.ReplaceAll(strings.ReplaceAll(c.text, "\r", " "), "\n", " ")
-	for all := sentences.FromString(unwrapped); all.Next(); {
+	for all := sentences.FromBytes(forSegmenting(c.text)); all.Next(); {
 		if at := all.End(); c.text[at-1] == '\n' {
 			c.offer(at, item)
 		} else {
 			c.offer(at, sentence)
 		}
 	}
+}
+
+// forSegmenting returns a copy of text with the same offsets, for the sentence library.
+//
+// It has no line breaks: Unicode ends a sentence at each, but many texts are wrapped at a fixed
+// width. And a digit interrupts long runs without a letter, because the library takes quadratic
+// time for the spaces and brackets after a period.
+func forSegmenting(text string) []byte {
+	out, run := []byte(text), 0
+	for at, r := range text {
+		switch run++; {
+		case unicode.IsLetter(r):
+			run = 0
+		case run%maxRun == 0:
+			_, width := utf8.DecodeRuneInString(text[at:])
+			copy(out[at:at+width], "0000")
+		case r == '\r', r == '\n':
+			out[at] = ' '
+		}
+	}
+	return out
 }
 
 func isSpace(b byte) bool { return strings.IndexByte(spaces, b) >= 0 }

@@ -95,7 +95,7 @@ func TestSplit_IsStableAcrossReleases(t *testing.T) {
 		text := randomText(r, style.pieces, 30_000)
 		all = slices.Concat(all, split(t, text, 100), split(t, text, 1000))
 	}
-	if got, want := fmt.Sprintf("%.8x", sha256.Sum256([]byte(strings.Join(all, "\x00")))), "30ed19e07d6707cf"; got != want {
+	if got, want := fmt.Sprintf("%.8x", sha256.Sum256([]byte(strings.Join(all, "\x00")))), "c63bb35812c69adf"; got != want {
 		t.Errorf("got the digest %s, want %s", got, want)
 	}
 }
