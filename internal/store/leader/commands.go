@@ -188,7 +188,7 @@ func (s *Leader) pendingApprovalFault(name string, known *record.Record) *kafkas
 	return nil
 }
 
-// awaitRemovedStoreStopped lets 'store drop' follow 'reload' at once. A process does not report that
+// awaitRemovedStoreStopped lets 'store drop' follow 'reload' at once. A process never reports that
 // it has stopped a store, so its last report has to expire.
 func (s *Leader) awaitRemovedStoreStopped(ctx context.Context, name string) error {
 	s.mu.Lock()

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// upstreamWait is the part of a 'store wait' that concerns the stores whose targets the query reads.
+// upstreamWait is the part of a 'store wait' for the stores whose targets the query reads.
 type upstreamWait struct {
 	readers []string       // the stores that wait for this one; they end a cycle
 	stores  []string       // the stores that this one waits for

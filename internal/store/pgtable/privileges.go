@@ -60,7 +60,7 @@ func (a rolePrivileges) qualify(sqlType string) string {
 
 // grantsSQL lists what the role lacks besides the privileges on the table $1 and its schema, each
 // with a remark: the schemas $2 and those of the key's operators, the sequences behind the columns
-// other than $3, a row security policy, and the state tables $5 and write functions $6 in schema $4.
+// other than $3, a row security policy, and the state tables $5 and functions $6 in schema $4.
 const grantsSQL = `SELECT format('GRANT USAGE ON SCHEMA %I TO %I;', nspname, current_user), '' FROM pg_namespace n
 	WHERE NOT has_schema_privilege(oid, 'USAGE') AND (quote_ident(nspname) || '.' = ANY ($2::text[])
 		OR oid IN (SELECT opcnamespace FROM pg_index JOIN pg_opclass o ON o.oid = ANY (indclass::oid[]) WHERE indrelid = $1::oid AND indisprimary))

@@ -67,7 +67,7 @@ type dumpGrant struct {
 }
 
 // dumpGrantsSQL lists the dumpGrants that are missing for the target $1.$2, the state schema $3 and
-// the state tables $4. The state reveals the target's keys, so only these roles count: the owners of
+// the state tables $4. The state reveals the target's keys, so only these count: the owners of
 // the target and of the database, and a backup role, which may read all rows of all other tables.
 const dumpGrantsSQL = `WITH target AS (SELECT c.* FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = $1 AND relname = $2),
 	dumpers AS (

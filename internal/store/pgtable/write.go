@@ -28,7 +28,7 @@ import (
 // new snapshot, because ON CONFLICT also sees such rows.
 //
 // ON CONFLICT nearly doubles the cost of an insert. So a large batch whose first and last documents
-// are new, as in an initial load, first tries the same statement without it. If any key exists after
+// are new, as in an initial load, first tries the same statement without it. If a key exists after
 // all, the primary keys undo the attempt.
 const writeBody = `#variable_conflict use_column
 <<f>> DECLARE name text; floor bigint; gone text[]; fresh boolean := cardinality($2) >= 50;
@@ -70,7 +70,7 @@ const insertVersions = `WITH d AS MATERIALIZED ({documents} WHERE d.hash IS NULL
 			SELECT d.key, nullif(d.id, d.key), d.version, d.hash, {digest}, CASE WHEN d.hash IS NULL THEN now() END, d.sources, d.pending
 			FROM d ORDER BY d.key`
 
-// intendedValueSQL returns a document's value as column c stores it, unless c would round the value.
+// intendedValueSQL returns a document's value as column c stores it, unless c rounds the value.
 // The digest of a rounded row therefore never matches, so a verification reports the row, and a
 // pass rewrites it once the column is wider.
 func intendedValueSQL(i int, c column) string {
