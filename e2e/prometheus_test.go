@@ -41,8 +41,14 @@ func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	execute(t, database, "CREATE TABLE products (id int PRIMARY KEY)")
 	s := newSite(t, plain, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
 		pipelineText("scraped", database, fmt.Sprintf("- {match: public.products, topic: %s, delay: 1s}", topic)))
+	s.addToken(t)
+	text, err := os.ReadFile(s.file)
+	must(t, err)
+	_, target := ownCache(t)
+	s.write(t, string(text)+"stores: [{name: cache, table: public.products, "+target+"}]\n")
 	n := s.start(t)
 	n.awaitState(t, "streaming")
+	s.awaitFollowing(t)
 	prometheus := startPrometheus(t, s.http)
 	execute(t, database, "INSERT INTO products SELECT generate_series(1, 100)",
 		// The restart counter appears only after a restart.

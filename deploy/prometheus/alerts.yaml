@@ -140,7 +140,7 @@ groups:
   - name: kafkasync-stores
     rules:
       - alert: KafkasyncStoreWaits
-        expr: max by (job, store) (kafkasync_store_waiting) == 1
+        expr: max by (job, store) (kafkasync_store_waiting) == 1 unless max by (job, store) (kafkasync_store_paused) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -160,8 +160,8 @@ groups:
         annotations:
           summary: Store {{ $labels.store }} lags by {{ $value | humanizeDuration }}
           description: >-
-            If the lag is shrinking, wait for the bulk change to finish. Otherwise check the load on the target and the database,
-            or run more `kafkasync stores` processes.
+            If the lag is shrinking, wait for the bulk change to finish. Otherwise `kafkasync store list` says what the store
+            waits for.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/stores.md#processes
 
       - alert: KafkasyncStoreWrong
@@ -184,3 +184,34 @@ groups:
             A background pass has rewritten them. `kafkasync store list` shows example ids and fields, and whether the repair
             has helped.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reconciliation.md#drift
+
+      - alert: KafkasyncStorePaused
+        expr: max by (job, store) (kafkasync_store_paused) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Store {{ $labels.store }} is still paused
+          description: >-
+            Its documents are not updated. `kafkasync store list` says when the pause would force a reindex.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/store-load.md#pausing
+
+      - alert: KafkasyncStoreThrottled
+        expr: max by (job, store) (kafkasync_store_throttled) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: Store {{ $labels.store }} has been throttled for an hour
+          description: >-
+            Reindexes, large lookups and passes are waiting. `kafkasync store list` gives the reason.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/store-load.md#throttle
+
+      - alert: KafkasyncStoreUnchecked
+        # 3 days: raise it if a background pass of your largest store takes longer.
+        expr: max by (job, store) (kafkasync_store_unchecked_seconds) > 3 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Store {{ $labels.store }} has completed no pass for {{ $value | humanizeDuration }}
+          description: >-
+            Stale documents would go unnoticed. Check `kafkasync store list` for a replica or throttle warning, or raise background_share.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reconciliation.md#background-passes

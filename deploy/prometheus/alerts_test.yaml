@@ -171,3 +171,20 @@ tests:
           - {labels: 'ALERTS{alertname="KafkasyncStoreBehind", alertstate="firing", job="k", severity="warning", store="slow"}', value: 1}
           - {labels: 'ALERTS{alertname="KafkasyncStoreWrong", alertstate="firing", job="k", severity="warning", store="picky"}', value: 1}
           - {labels: 'ALERTS{alertname="KafkasyncStoreDrift", alertstate="firing", job="k", severity="warning", store="stale"}', value: 1}
+
+  - name: stores that are paused, throttled or unchecked
+    interval: 1m
+    input_series:
+      - {series: 'kafkasync_store_waiting{job="k", instance="a", store="paused"}', values: 1x70}
+      - {series: 'kafkasync_store_paused{job="k", instance="a", store="paused"}', values: 1x70}
+      - {series: 'kafkasync_store_throttled{job="k", instance="a", store="held"}', values: 1x70}
+      - {series: 'kafkasync_store_throttled{job="k", instance="a", store="brief"}', values: 0x50 1x20}
+      - {series: 'kafkasync_store_unchecked_seconds{job="k", instance="a", store="old"}', values: 300000x70}
+      - {series: 'kafkasync_store_unchecked_seconds{job="k", instance="a", store="brief"}', values: 600x70}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing", store!=""}
+        eval_time: 65m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KafkasyncStorePaused", alertstate="firing", job="k", severity="warning", store="paused"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncStoreThrottled", alertstate="firing", job="k", severity="warning", store="held"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncStoreUnchecked", alertstate="firing", job="k", severity="warning", store="old"}', value: 1}
