@@ -209,6 +209,10 @@ func (e *embedFixture) checkProviderOutage() {
 	}
 	e.awaitAll("the outage", func(s *api.Store) bool { return s.Embeddings.Pending == 50 && strings.Contains(s.Error, "status 500") })
 	e.run("store list", 0, "50 pending")
+	for name := range e.targets {
+		e.run("store explain "+name+" 1", 0, "waits for a vector")
+		e.run("store explain "+name+" 51", 0, "equals the query's document")
+	}
 
 	// Only the targets know what is pending.
 	e.node.kill(e.t)
