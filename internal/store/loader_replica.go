@@ -22,7 +22,11 @@ func (gen *generation) loaderFor(ctx context.Context, n int) *loader {
 		return gen.loader
 	}
 	// Edits wait behind the batch, so do not wait for a replica that has just failed.
-	if failure := gen.replicaFailure.Load(); failure != nil && time.Since(failure.at) < replicaRetry {
+	retry := replicaRetry
+	if gen.store.answer.Load().Throttled { // the leader may still see it lag
+		retry = replicaRecheckInterval
+	}
+	if failure := gen.replicaFailure.Load(); failure != nil && time.Since(failure.at) < retry {
 		return gen.loader
 	}
 	replica, err := replicated.ReaderOnReplica(ctx, maxUrgentReplicaLag)
