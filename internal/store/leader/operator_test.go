@@ -1,9 +1,12 @@
 package leader
 
 import (
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -54,5 +57,14 @@ func TestOutdatedProcessFault_NamesOnlyOlderReleases(t *testing.T) {
 	live := []record.Report{{Definition: older.Definition, Paused: new(false)}, {Process: "could not set the store up"}}
 	if before, after := outdatedProcessFault(live, ""), outdatedProcessFault(append(live, older), ""); before != nil || after == nil {
 		t.Errorf("got %v and %v, want a fault only with the older process", before, after)
+	}
+}
+
+func TestStoreAdvice_FitsTheBroker(t *testing.T) {
+	for embedded, want := range map[bool]string{false: "correct kafka.brokers", true: "the embedded broker"} {
+		s := &Leader{cfg: &config.Config{Embedded: embedded}}
+		if got := s.withAdviceForConfigFile(kafkasync.Fault{Fix: "start Kafka, or correct Config.Brokers"}); !strings.Contains(got.Error(), want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 }

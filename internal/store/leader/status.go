@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -120,7 +121,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	addGenerationProgressToStatus(one, known, live)
 	for i := range live {
 		if r := &live[i]; r.LastError != nil {
-			lastError = cmp.Or(lastError, error(r.LastError))
+			lastError = cmp.Or(lastError, s.withAdviceForConfigFile(*r.LastError))
 		}
 		one.Warnings = live[0].Warnings
 	}
@@ -153,6 +154,17 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 		one.State, one.LastError = api.StoreWaiting, api.LastErrorOf(lastError)
 	}
 	s.addPauseStatus(one, known, live)
+}
+
+// withAdviceForConfigFile rewrites the advice of package consumer, which names the fields of its Go
+// API, and assumes an external Kafka.
+func (s *Leader) withAdviceForConfigFile(fault kafkasync.Fault) error {
+	fix := strings.NewReplacer("Config.Brokers", "kafka.brokers", "Config.Kafka", "kafka.config", "Config.Topics", "the table's rule").Replace(fault.Fix)
+	if s.cfg.Embedded && strings.Contains(fault.Fix, "Config.Brokers") {
+		fix = "check the node's log for errors of the embedded broker; if the problem persists, restart the node"
+	}
+	fault.Fix = fix
+	return &fault
 }
 
 // whyLiveGenerationIsStale returns why the documents that applications see are stale, or nil.
@@ -266,7 +278,7 @@ func (s *Leader) ChartSamples(now time.Time) map[string]pipeline.MetricsSample {
 	for name, h := range s.stores {
 		pulse := pipeline.MetricsSample{Messages: h.written, LagBytes: -1, LagSeconds: -1}
 		for _, r := range h.reports {
-			if now.Sub(r.lastSeen) > record.ProcessTimeout {
+			if now.Sub(r.lastSeen) > record.ProcessTimeout || r.Paused != nil && *r.Paused {
 				continue
 			}
 			for _, progress := range r.Generations {

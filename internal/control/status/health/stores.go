@@ -95,7 +95,7 @@ func rejectedDocumentsProblem(s *api.Store) Problem {
 	b := storeButton("Retry", "The rejected documents will be reloaded from the database and written again.", api.ManageStore{Store: s.Name, Do: "retry"})
 	p := Problem{
 		What: "Store " + s.Name + " has rejected " + human.Pluralize(len(s.Refused), "document"), Risk: "these documents are missing or stale",
-		Fix: "correct the table rows, the store's query or the index mapping\nthen: " + b.Command, Buttons: []StatusPageButton{b},
+		Fix: "correct the table rows" + causesOfRejection(s.Kind) + "\nthen: " + b.Command, Buttons: []StatusPageButton{b},
 	}
 	if s.MoreRefused {
 		p.What = "Store " + s.Name + " has rejected more than " + human.Pluralize(len(s.Refused), "document")
@@ -104,6 +104,19 @@ func rejectedDocumentsProblem(s *api.Store) Problem {
 		p.Detail = "for example, document " + s.Refused[0].ID + ": " + s.Refused[0].Why
 	}
 	return p
+}
+
+// causesOfRejection lists what else can make this kind of target reject a document.
+func causesOfRejection(kind string) string {
+	switch kind {
+	case "redis":
+		return " or the store's query"
+	case "postgres":
+		return ", the store's query or the target table"
+	case "http":
+		return ", the store's query or the receiver"
+	}
+	return ", the store's query or the index mapping"
 }
 
 func verificationProblem(s *api.Store) Problem {
