@@ -95,7 +95,7 @@ func pressButtons(t *testing.T) {
 	site := framed(t, start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry()))
 	got := show(t, site+"/frame?path=/&token=s3cret", "buttons", "light")
 	want := "width 390, As of; width 1200, As of; Resume billing: Invalid token.; Resume billing: Done.; Retry: Done.; Repair: Done.; " +
-		"Acknowledge: Done.; Resume: Done.; Verify: Done.; Rebuild: Done.; Rebuild: Done.; "
+		"Acknowledge: Done.; Verify: Done.; Rebuild: Done.; Resume: Done.; Rebuild: Done.; "
 	if got != want || len(r.commands) != 8 {
 		t.Errorf("got %q and the orders %v, want %q and one order for each button", got, r.commands, want)
 	}
