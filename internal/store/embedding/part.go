@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -77,6 +78,12 @@ func (p *part) embedAndWriteToTarget(ctx context.Context, c writeContext, loaded
 	// Use the wall clock: the monotonic clock stops while the machine is suspended.
 	if age := time.Now().Round(0).Sub(loadedAt); age > maxLoadToWriteDelay {
 		return fmt.Errorf("documents have waited %s for their vectors and may be stale, so they will be reloaded", age.Round(time.Second))
+	}
+	if p.size > DefaultConcurrency*maxPartBytes {
+		// The target's client copies the document several times. A collection that sees these copies
+		// lets the heap grow to twice their size, so collect while they do not exist.
+		runtime.GC()
+		defer runtime.GC()
 	}
 	refused, err := p.embedder.writer.Write(ctx, p.generation, p.docs)
 	if maySpend && err == nil {
