@@ -57,7 +57,7 @@ func randomShopChange(r *rand.Rand, n int) string {
 		return fmt.Sprintf("NOT EXISTS (SELECT 1 FROM %s x WHERE x.id = %d)", table, id)
 	}
 	all := []string{
-		fmt.Sprintf("INSERT INTO categories SELECT %d, 'new %d' FROM brands WHERE %s", category, n, absent("categories", category)),
+		fmt.Sprintf("INSERT INTO categories (id, name) SELECT %d, 'new %d' FROM brands WHERE %s", category, n, absent("categories", category)),
 		fmt.Sprintf("UPDATE categories SET name = 'category %d' WHERE id = %d", n, category),
 		fmt.Sprintf("DELETE FROM categories WHERE id = %d AND id %% 3 = 0", category),
 		fmt.Sprintf("UPDATE products SET name = 'product %d' WHERE id = %d", n, product),
