@@ -93,7 +93,10 @@ func (l *loader) loadHoldingSemaphore(ctx context.Context, docs []Document, use 
 			maxDocs = min(maxKeys, 2*maxDocs)
 			l.docsPerLoad.Store(maxDocs)
 		}
-		if err := use(part, rejected); err != nil {
+		err = use(part, rejected)
+		if reload, ok := errors.AsType[reloadError](err); ok {
+			part = part[:reload.done]
+		} else if err != nil {
 			return err
 		}
 		docs = docs[len(part):]

@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -149,6 +150,9 @@ func (p *reconciliation) writeWithinDeleteLimit(ctx context.Context, docs []Docu
 		docs, p.progress.Held, deletes = slices.DeleteFunc(docs, isDelete), p.progress.Held+deletes, 0
 	}
 	if err := p.generation.writeLoadedDocuments(ctx, docs, rejected); err != nil {
+		if errors.Is(err, errSlowTarget) { // docs are not the loader's, so the whole repair is retried
+			return errSlowTarget
+		}
 		return err
 	}
 	for _, d := range docs {

@@ -1,10 +1,13 @@
 package store
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -49,16 +52,29 @@ func (gen *generation) writeLoadedDocuments(ctx context.Context, loaded []Docume
 	if err != nil {
 		return err
 	}
-	if len(toWrite) > 0 {
-		rejectedByTarget, err := gen.limiter.write(ctx, toWrite, gen.writeToTarget)
+	for began := time.Now().Round(0); len(toWrite) > 0; { // the wall clock, as in the loader
+		n, rejectedByTarget, err := gen.limiter.writeNext(ctx, toWrite, gen.writeToTarget)
 		if err != nil {
 			return err
 		}
 		maps.Copy(rejected, rejectedByTarget)
-		gen.store.written.Add(uint64(len(toWrite) - len(rejectedByTarget)))
+		gen.store.written.Add(uint64(n - len(rejectedByTarget)))
+		if toWrite = toWrite[n:]; len(toWrite) > 0 && time.Since(began) > maxLoadToWriteDelay/2 {
+			done := slices.Index(idsOf(loaded), toWrite[0].ID)
+			return cmp.Or(gen.reportRejections(ctx, loaded[:done], rejected), error(reloadError{done}))
+		}
 	}
 	return gen.reportRejections(ctx, loaded, rejected)
 }
+
+// reloadError means that writing the first documents took so long that the others may be stale. The
+// loader then loads those again.
+type reloadError struct{ done int }
+
+var errSlowTarget = errors.New("the target is slow, so the remaining documents are loaded again")
+
+func (reloadError) Error() string { return errSlowTarget.Error() }
+func (reloadError) Unwrap() error { return errSlowTarget }
 
 // reportRejections tells the leader which documents are newly rejected, and which are no longer
 // rejected.

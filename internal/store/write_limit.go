@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"errors"
-	"maps"
 	"sync"
 	"time"
 )
@@ -36,22 +35,8 @@ func newWriteLimiter() *writeLimiter {
 
 type writeFunc func(context.Context, []Document) (rejected map[string]error, err error)
 
-// write passes docs to send in parts. It does not retry: the caller loads the documents again,
-// because they may be stale by then.
-func (l *writeLimiter) write(ctx context.Context, docs []Document, send writeFunc) (map[string]error, error) {
-	all := map[string]error{}
-	for len(docs) > 0 {
-		n, rejected, err := l.writeNext(ctx, docs, send)
-		if err != nil {
-			return nil, err
-		}
-		maps.Copy(all, rejected)
-		docs = docs[n:]
-	}
-	return all, nil
-}
-
-// writeNext sends one request, with the first n documents.
+// writeNext sends one request, with the first n documents. It does not retry: the caller loads the
+// documents again, because they may be stale by then.
 func (l *writeLimiter) writeNext(ctx context.Context, docs []Document, send writeFunc) (n int, rejected map[string]error, err error) {
 	size, serial := l.limits()
 	if serial {

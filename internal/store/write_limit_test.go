@@ -12,6 +12,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
+func writeAll(t *testing.T, l *writeLimiter, docs int, send writeFunc) (err error) {
+	for n := 0; docs > 0 && err == nil; docs -= n {
+		n, _, err = l.writeNext(t.Context(), make([]Document, docs), send)
+	}
+	return err
+}
+
 func TestWriteLimiter_AdaptsToOverloadedTarget(t *testing.T) {
 	for name, limit := range map[string]struct{ docs, requests int }{
 		"small requests": {230, maxWriters}, "single documents": {1, maxWriters}, "one request at a time": {maxKeys, 1},
@@ -32,7 +39,7 @@ func TestWriteLimiter_AdaptsToOverloadedTarget(t *testing.T) {
 				for range maxWriters {
 					writers.Go(func() {
 						for done := 0; done < batches && failures.Load() < maxFailures; {
-							if _, err := l.write(t.Context(), make([]Document, maxKeys), send); err != nil {
+							if err := writeAll(t, l, maxKeys, send); err != nil {
 								failures.Add(1)
 								wait.For(t.Context(), 100*time.Millisecond) // the consumer's backoff
 							} else {
@@ -53,12 +60,12 @@ func TestWriteLimiter_RecoversAfterOutage(t *testing.T) {
 	l, requests, down := newWriteLimiter(), 0, errors.New("connection refused")
 	send := func(context.Context, []Document) (map[string]error, error) { requests++; return nil, down }
 	for range 50 {
-		if _, err := l.write(t.Context(), make([]Document, maxKeys), send); !errors.Is(err, down) {
+		if err := writeAll(t, l, maxKeys, send); !errors.Is(err, down) {
 			t.Fatalf("got %v, want the target's error", err)
 		}
 	}
 	requests, down = 0, nil
-	_, err := l.write(t.Context(), make([]Document, 2*maxKeys), send)
+	err := writeAll(t, l, 2*maxKeys, send)
 	if size, _ := l.limits(); err != nil || size != maxKeys || requests > 11 {
 		t.Errorf("got %v and the size %d after %d requests, want the full size after ten", err, size, requests)
 	}
@@ -70,7 +77,7 @@ func TestWriteLimiter_AdaptsToSlowTarget(t *testing.T) {
 		l, perDocument, timeouts, largest := newWriteLimiter(), 400*time.Millisecond, 0, 0
 		write := func(batches int) {
 			for range batches {
-				_, _ = l.write(t.Context(), make([]Document, maxKeys), func(ctx context.Context, docs []Document) (map[string]error, error) {
+				_ = writeAll(t, l, maxKeys, func(ctx context.Context, docs []Document) (map[string]error, error) {
 					takes := time.Duration(len(docs)) * perDocument
 					if wait.For(ctx, min(takes, timeout)); takes > timeout {
 						timeouts++
@@ -87,6 +94,30 @@ func TestWriteLimiter_AdaptsToSlowTarget(t *testing.T) {
 		perDocument = time.Millisecond
 		if write(2); largest < 900 {
 			t.Errorf("got requests of at most %d documents, want large ones again for a fast target", largest)
+		}
+	})
+}
+
+// slowWriter takes a second for each document.
+type slowWriter struct{ *writeFixture }
+
+func (s slowWriter) Write(ctx context.Context, generation string, docs []Document) (map[string]error, error) {
+	wait.For(ctx, time.Duration(len(docs))*time.Second)
+	s.rows[key(99)] = "new"
+	return s.writeFixture.Write(ctx, generation, docs)
+}
+
+func TestWrite_ReloadsDocumentsThatWaitedForSlowTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newWriteFixture(map[string]string{})
+		for i := range 100 {
+			s.rows[key(i)] = "old"
+		}
+		s.generation.target.Writer = slowWriter{s}
+		s.generation.limiter.shrink(20)
+		s.handle(t, bulkMessages(100)...)
+		if got, written := string(s.docs[key(99)].Body), s.generation.store.written.Load(); got != `{"name":"new"}` || written != 100 || len(s.docs) != 100 {
+			t.Errorf("got %s and %d writes of %d documents, want the new row, and each of 100 written once", got, written, len(s.docs))
 		}
 	})
 }

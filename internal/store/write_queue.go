@@ -45,11 +45,15 @@ func (h *handler) forwardMessagesToQueueTarget(ctx context.Context, batch []kafk
 			return err
 		}
 	}
-	_, err := h.gen.limiter.write(ctx, docs, h.gen.writeToTarget)
-	if err == nil {
-		h.gen.store.written.Add(uint64(len(docs)))
+	for len(docs) > 0 {
+		n, _, err := h.gen.limiter.writeNext(ctx, docs, h.gen.writeToTarget)
+		if err != nil {
+			return err
+		}
+		h.gen.store.written.Add(uint64(n))
+		docs = docs[n:]
 	}
-	return err
+	return nil
 }
 
 // trimConsumedQueueEntries deletes the consumed entries of a Queue, and logs new warnings.
