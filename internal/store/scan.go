@@ -246,7 +246,7 @@ func (s *scan) findOrphanedDocuments(ctx context.Context, each func(map[string]c
 // the callback, page by page.
 func (r *targetReader) listIDsBelowVersion(ctx context.Context, below int64, each func(ids []string) error) error {
 	for after := ""; ; {
-		ids, next, err := r.Reader.List(ctx, r.name, below, after)
+		ids, next, err := r.List(ctx, r.name, below, after)
 		if err != nil {
 			return err
 		}

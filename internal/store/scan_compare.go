@@ -73,7 +73,7 @@ func (r *targetReader) readTargetHashes(ctx context.Context, pairs map[string]co
 	if len(others) == 0 {
 		return nil
 	}
-	hashes, err := r.Reader.DocumentHashes(ctx, r.name, others)
+	hashes, err := r.DocumentHashes(ctx, r.name, others)
 	for id, hash := range hashes {
 		pairs[id] = comparison{want: pairs[id].want, got: documentState{exists: true, hash: hash}}
 	}
@@ -133,7 +133,7 @@ func (r *targetReader) readDocumentStates(ctx context.Context, ids []string) (ma
 		}
 		return states, err
 	}
-	hashes, err := r.Reader.DocumentHashes(ctx, r.name, ids)
+	hashes, err := r.DocumentHashes(ctx, r.name, ids)
 	for id, hash := range hashes {
 		states[id] = documentState{exists: true, hash: hash}
 	}

@@ -48,30 +48,30 @@ func TestStorePause_HoldsReindex(t *testing.T) {
 	})
 }
 
-// explains fails the test unless a node gives this reason for a document.
-func (s *simStoreCluster) explains(node, id string, want record.Reason) {
+// explains fails the test unless a node gives this reason for document 1.
+func (s *simStoreCluster) explains(node string, want record.Reason) {
 	s.t.Helper()
 	var result api.Result
-	s.request(node, http.MethodPost, "/api/stores/search/explain", api.ExplainDocument{ID: id}, &result)
+	s.request(node, http.MethodPost, "/api/stores/search/explain", api.ExplainDocument{ID: "1"}, &result)
 	if result.Explanation == nil || result.Explanation.Reason != want {
-		s.t.Errorf("document %s: got %+v, want the reason %s", id, result.Explanation, want)
+		s.t.Errorf("node %s: got %+v, want the reason %s", node, result.Explanation, want)
 	}
 }
 
 func TestStoreExplain_NamesUnfinishedWork(t *testing.T) {
 	simulateStore(t, storeSetup{latency: 12 * time.Second}, func(s *simStoreCluster) {
 		for _, node := range []string{"a", "b", "c"} {
-			s.explains(node, "1", record.ReasonCurrent)
+			s.explains(node, record.ReasonCurrent)
 		}
 		s.change(6)
-		s.explains("a", "1", record.ReasonBacklog)
+		s.explains("a", record.ReasonBacklog)
 		s.shows(8*time.Second, "a store that waits for its target", func(one api.Store) bool { return one.WaitingFor == record.OnTarget })
 		s.follows(time.Minute, allItems)
 		s.shows(time.Minute, "the target's cost, and no bottleneck", func(one api.Store) bool { return one.WaitingFor == "" && one.Cost.Recent.Target >= 12 })
 		s.order("stores/pause", api.PauseStore{})
 		s.change(7)
-		s.explains("a", "1", record.ReasonPaused)
+		s.explains("a", record.ReasonPaused)
 		s.shows(2*time.Minute, "no recent cost", func(one api.Store) bool { return one.Cost.Recent == record.Cost{} })
 	})
-	simulateStore(t, storeSetup{kind: receiver}, func(s *simStoreCluster) { s.explains("a", "1", record.ReasonUncompared) })
+	simulateStore(t, storeSetup{kind: receiver}, func(s *simStoreCluster) { s.explains("a", record.ReasonUncompared) })
 }

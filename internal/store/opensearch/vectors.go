@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store"
@@ -39,10 +40,11 @@ func appendEmbeddingMetadata(body []byte, doc *store.Document) []byte {
 // Elasticsearch 9.2 otherwise omits them from _source.
 func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]store.Vector, error) {
 	vectors := make(map[string][]store.Vector, len(ids))
-	query := "?_source_includes=kafkasync"
+	included := []string{"kafkasync"}
 	for _, field := range fields {
-		query += url.QueryEscape("," + field + "," + field + ".vector")
+		included = append(included, field, field+".vector")
 	}
+	query := "?_source_includes=" + url.QueryEscape(strings.Join(included, ","))
 	return vectors, x.multiGet(ctx, generation, ids, query, func(id string, _ int64, source json.RawMessage) {
 		var values map[string]json.RawMessage
 		var own struct{ E store.VectorHashes }
