@@ -70,8 +70,8 @@ type Dependency struct {
 	Table string `json:"table"` // as the source names it: a partitioned table, not its partitions
 	Reads Reads  `json:"reads"` // the union over all occurrences in the query
 	// Mentioned lists every column of the table whose name appears in the query, or in a view or
-	// generated column that the query uses. Only names are compared, so a column is listed even if
-	// the name refers to a column of another table. See WatchedColumns.
+	// generated column that the query uses. Names are not resolved, so a column is omitted only if
+	// each use has the alias of another table. See WatchedColumns.
 	Mentioned []string `json:"mentioned,omitempty"`
 	// Lookups are the queries that find the documents affected by a changed row of this table, one
 	// for each analyzable occurrence of the table in the query. An occurrence whose rows are

@@ -27,7 +27,11 @@ type binder struct {
 	volatile    []string // see source.Trace
 	definitions []string // of views and functions, for the fingerprint
 	usedAliases []string // the names that may refer to an alias in a select list
-	mentioned   []string // all names in the query and its views
+
+	mentioned [][]string // the parts of each name in the query and its views
+	// aliases holds everything that a lowercase alias stands for, in any scope: a table's FROM item,
+	// or nil for anything else.
+	aliases map[string][]*fromItem
 
 	unsupported error // the first construct that the analysis does not support
 	err         error // returned by the catalog
@@ -65,7 +69,7 @@ func (b *binder) bindSQL(sql string) *query {
 	if err != nil {
 		b.markUnsupported(err)
 	}
-	b.mentioned = append(b.mentioned, identifiersIn(tokens)...)
+	b.mentioned = append(b.mentioned, namesIn(tokens)...)
 	return b.bindSubquery(nil, tokens, true).query
 }
 

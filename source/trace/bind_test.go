@@ -34,20 +34,27 @@ func (db *database) findsRow1(t *testing.T, sql string) {
 	}
 }
 
-func TestTrace_DependsOnEveryColumnNamedInQuery(t *testing.T) {
+func TestTrace_DependsOnEveryColumnThatQueryMayName(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, queried int, viewed int, total int);"+
 			"CREATE TABLE p (id int PRIMARY KEY, queried int, viewed int, net int, unread int, "+
 			"total int GENERATED ALWAYS AS (net + ascii('''@\\\\')) STORED);"+
-			"CREATE VIEW v AS SELECT id, viewed FROM r")
-		tr := db.trace(t, "SELECT r.id, r.queried, r.total FROM r JOIN v USING (id) JOIN p ON p.id = r.id")
-		d := db.dependency(tr, "p")
-		if got := strings.Join(d.Reads.Columns, " "); got != "id" || len(tr.Volatile) > 0 {
-			t.Errorf("got the bound columns %q, want id%s", got, describe(tr))
-		}
-		want := db.either("id net queried viewed", "id net queried total viewed")
-		if got := strings.Join(d.WatchedColumns(db.onlyLookup(t, tr, "p").Reads).Columns, " "); got != want {
-			t.Errorf("got the watched columns %q, want %q", got, want)
+			"CREATE VIEW v AS SELECT id, viewed FROM (SELECT id, viewed FROM r) s")
+		all := db.either("id net queried viewed", "id net queried total viewed")
+		for sql, want := range map[string]string{
+			"SELECT r.id, r.queried, r.total FROM r JOIN v USING (id) JOIN p ON p.id = r.id": "id viewed",
+			// The alias x also stands for something that is not a table.
+			"SELECT x.id, x.queried, x.total FROM r x JOIN v USING (id) JOIN p ON p.id = x.id WHERE EXISTS (SELECT 1 FROM (SELECT 1 AS n) x)":  all,
+			"SELECT r.id, w.queried, w.total FROM r JOIN v USING (id) JOIN p ON p.id = r.id JOIN (SELECT * FROM r) w ON w.id = r.id": all,
+		} {
+			tr := db.trace(t, sql)
+			d := db.dependency(tr, "p")
+			if got := strings.Join(d.Reads.Columns, " "); got != "id" || len(tr.Volatile) > 0 {
+				t.Errorf("%s: got the bound columns %q, want id%s", sql, got, describe(tr))
+			}
+			if got := strings.Join(d.WatchedColumns(db.onlyLookup(t, tr, "p").Reads).Columns, " "); got != want {
+				t.Errorf("%s: got the watched columns %q, want %q", sql, got, want)
+			}
 		}
 	})
 }

@@ -2,27 +2,60 @@ package trace
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// identifiersIn returns every part of every name in tokens, at any depth.
-func identifiersIn(tokens []sqltree.Token) (names []string) {
+// namesIn returns the parts of every name in tokens, at any depth.
+func namesIn(tokens []sqltree.Token) (names [][]string) {
 	for i := range tokens {
-		names = append(append(names, tokens[i].Path...), identifiersIn(tokens[i].Inner)...)
+		if len(tokens[i].Path) > 0 {
+			names = append(names, tokens[i].Path)
+		}
+		names = append(names, namesIn(tokens[i].Inner)...)
 	}
 	return names
 }
 
-// recordColumnsNamedInQuery lists in Dependency.Mentioned every column whose name appears anywhere
-// in the query. Updates of these columns are never skipped, even if name resolution has made a
+func (b *binder) recordAlias(alias string, it *fromItem) {
+	if b.aliases == nil {
+		b.aliases = map[string][]*fromItem{}
+	}
+	if it != nil && it.relation == nil {
+		it = nil
+	}
+	alias = strings.ToLower(alias)
+	b.aliases[alias] = append(b.aliases[alias], it)
+}
+
+// possibleColumnNames returns the identifiers in the query that may name a column of table. That is
+// all of them but the c of each t.c, if t stands for other tables in every scope. Most tables have
+// an updated_at, and reading one of them must not make every touch of the others a change.
+func (b *binder) possibleColumnNames(table *Relation) (names []string) {
+	mayBeTable := func(it *fromItem) bool {
+		return it == nil || slices.ContainsFunc(it.tables(), func(r *Relation) bool { return r.Name == table.Name })
+	}
+	for _, path := range b.mentioned {
+		if n := len(path); n > 1 {
+			if items := b.aliases[strings.ToLower(path[n-2])]; len(items) > 0 && !slices.ContainsFunc(items, mayBeTable) {
+				path = path[:n-1]
+			}
+		}
+		names = append(names, path...)
+	}
+	return names
+}
+
+// recordColumnsNamedInQuery lists in Dependency.Mentioned every column whose name the query may
+// use. Updates of these columns are never skipped, even if name resolution has made a
 // mistake. It also records the generated columns that use the current time.
 func (a *analysis) recordColumnsNamedInQuery() {
 	for _, it := range a.tableReferences() {
 		a.checkGeneratedColumnVolatility(it)
 		for _, table := range it.tables() {
 			d := a.getOrCreateDependency(table.Name)
-			for _, c := range a.columnsAndTheirInputs(table, a.mentioned) {
+			for _, c := range a.columnsAndTheirInputs(table, a.possibleColumnNames(table)) {
 				if c.Generated == "" { // otherwise only the column's inputs are logged
 					d.Mentioned = append(d.Mentioned, c.Name)
 				}
@@ -75,7 +108,7 @@ func (a *analysis) columnsAndTheirInputs(table *Relation, names []string) (found
 	add(func(name string) bool { return a.hasColumn(names, name) })
 	for i := 0; i < len(found); i++ {
 		tokens, err := sqltree.Lex(found[i].Generated+found[i].Computed, a.Syntax)
-		inputs := identifiersIn(tokens)
+		inputs := slices.Concat(namesIn(tokens)...)
 		add(func(name string) bool { return err != nil || a.hasColumn(inputs, name) })
 	}
 	return found
