@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -16,9 +15,8 @@ const (
 	// consumer delivers such large batches only when it lags.
 	backlogBatchSize = 500
 	// While a partition has a backlog, new small transactions are written first, so that a user's
-	// edit does not wait behind a bulk update. Only the first smallTxnMessages messages of each
-	// transaction in a partition get this priority. Each partition queues at most
-	// maxQueuedSmallTxnMessages such messages.
+	// edit does not wait behind a bulk update. A small transaction has at most smallTxnMessages
+	// messages in a partition. Each partition queues at most maxQueuedSmallTxnMessages such messages.
 	smallTxnMessages, maxQueuedSmallTxnMessages = 100, 300
 	// tailDuration is how long the store keeps tailing the topic for small transactions after the
 	// consumer was last seen to lag, that is, after the last large batch.
@@ -28,93 +26,6 @@ const (
 	// consumer group applies it in offset order.
 	smallTxnVisibleTimeout = time.Second
 )
-
-// smallTxnQueues holds each partition's newest small transactions while the consumer lags, so that
-// they can be written ahead of the backlog. Dropping a queued message is safe, because the consumer
-// group still handles every message in offset order.
-type smallTxnQueues struct {
-	mu       sync.Mutex
-	behindAt time.Time // when a partition last had a large batch
-	queues   map[int32]*smallTxnQueue
-}
-
-// smallTxnQueue holds one partition's messages that are to be applied ahead of its backlog.
-type smallTxnQueue struct {
-	arrived chan struct{} // signaled when a message is queued
-
-	// The fields below are guarded by smallTxnQueues.mu. The last three describe the newest
-	// transaction in the partition, so that only its first few messages are queued.
-	waiting   []kafkasync.Message
-	pos       string // its WAL or binlog position; "" if its messages carry none
-	committed time.Time
-	seen      int // how many of its messages were read
-}
-
-// queueFor returns the queue of a partition. The caller holds e.mu.
-func (e *smallTxnQueues) queueFor(partition int32) *smallTxnQueue {
-	if e.queues == nil {
-		e.queues = map[int32]*smallTxnQueue{}
-	}
-	if e.queues[partition] == nil {
-		e.queues[partition] = &smallTxnQueue{arrived: make(chan struct{}, 1)}
-	}
-	return e.queues[partition]
-}
-
-func (e *smallTxnQueues) add(m *kafkasync.Message) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	l := e.queueFor(m.Partition)
-	if m.Pos != l.pos || !m.Committed.Equal(l.committed) {
-		l.pos, l.committed, l.seen = m.Pos, m.Committed, 0
-	}
-	if l.seen++; l.seen > smallTxnMessages {
-		return
-	}
-	edit := *m
-	edit.Value, edit.Sweep = nil, 0 // a sweep must not be applied out of order
-	l.waiting = append(l.waiting[max(0, len(l.waiting)+1-maxQueuedSmallTxnMessages):], edit)
-	select {
-	case l.arrived <- struct{}{}:
-	default:
-	}
-}
-
-// takeQueuedMessages removes and returns a partition's queued messages, and discards those before
-// minOffset. A message stays queued if its document is being written right now. The returned
-// channel is signaled when another message is queued.
-func (e *smallTxnQueues) takeQueuedMessages(partition int32, minOffset int64, beingWritten []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	l := e.queueFor(partition)
-	all := l.waiting
-	l.waiting = nil
-	for i := range all {
-		switch m := &all[i]; {
-		case m.Offset < minOffset:
-		case slices.ContainsFunc(beingWritten, func(d Document) bool { return d.ID == string(m.Key) }):
-			l.waiting = append(l.waiting, *m)
-		default:
-			taken = append(taken, *m)
-		}
-	}
-	return taken, l.arrived
-}
-
-// markLagging records that a partition is lagging now. It returns true if no partition has
-// lagged recently, in which case the caller must start tailSmallTxnsWhileLagging.
-func (e *smallTxnQueues) markLagging() (isNewBacklog bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	isNewBacklog, e.behindAt = time.Since(e.behindAt) >= tailDuration, time.Now()
-	return isNewBacklog
-}
-
-func (e *smallTxnQueues) hasLaggedRecently() bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return time.Since(e.behindAt) < tailDuration
-}
 
 // tailSmallTxnsWhileLagging reads the newest messages while the consumer lags, so that small
 // transactions can be written ahead of the backlog.
@@ -155,11 +66,11 @@ func (gen *generation) isReadByApplications() bool {
 }
 
 // startPrioritizingSmallTxns lets new small transactions overtake a large batch. If the batch's
-// size shows that the consumer lags, a goroutine applies the partition's newest small transactions,
-// except to the documents in beingWritten. stop ends the goroutine and waits for its last write.
+// size shows that the consumer lags, the partition's newest small transactions are applied,
+// except to the documents in beingWritten. stop ends that, and waits for the last write.
 //
 // Only the partition's message handler may call this function, and it must call stop before it
-// moves on, so that a document never has two writers. Otherwise the goroutine could load a row,
+// moves on, so that a document never has two writers. Otherwise such a write could load a row,
 // stall while the handler applies a truncate, and then write the deleted row back.
 func (h *handler) startPrioritizingSmallTxns(ctx context.Context, batch []kafkasync.Message, beingWritten []Document) (stop func()) {
 	// Shortly after a large batch, a medium-sized batch also counts as lag. It may be the end of a
@@ -173,6 +84,8 @@ func (h *handler) startPrioritizingSmallTxns(ctx context.Context, batch []kafkas
 
 // startOvertaking is startPrioritizingSmallTxns for any batch. lags keeps the topic's end tailed.
 func (h *handler) startOvertaking(ctx context.Context, batch []kafkasync.Message, beingWritten []Document, lags bool) (stop func()) {
+	partition := batch[0].Partition
+	arrived := h.smallTxns.open(partition, batch[0].Offset, beingWritten)
 	var writer sync.WaitGroup
 	// Canceling this context ends the goroutine's wait for the semaphore or for new messages. It
 	// does not interrupt a write, which uses the parent context.
@@ -186,8 +99,7 @@ func (h *handler) startOvertaking(ctx context.Context, batch []kafkasync.Message
 			if err != nil {
 				return
 			}
-			taken, arrived := h.smallTxns.takeQueuedMessages(batch[0].Partition, batch[0].Offset, beingWritten)
-			if err := h.writeSmallTxnsAheadOfBacklog(ctx, taken); err != nil {
+			if err := h.writeSmallTxnsAheadOfBacklog(ctx, partition); err != nil {
 				h.gen.store.cfg.Logger.DebugContext(ctx, "small transactions could not be applied ahead of the backlog; "+
 					"they are applied in order instead", "err", err)
 			}
@@ -200,6 +112,7 @@ func (h *handler) startOvertaking(ctx context.Context, batch []kafkasync.Message
 	})
 	return func() {
 		cancel()
+		h.smallTxns.close(ctx, partition)
 		writer.Wait()
 	}
 }
@@ -207,10 +120,14 @@ func (h *handler) startOvertaking(ctx context.Context, batch []kafkasync.Message
 func isBacklog(batch []kafkasync.Message) bool { return len(batch) >= backlogBatchSize }
 
 // writeSmallTxnsAheadOfBacklog loads and writes the documents of small transactions from the end of
-// the topic, before the lagging consumer reaches their messages. The caller holds a slot of the
-// writer semaphore.
-func (h *handler) writeSmallTxnsAheadOfBacklog(ctx context.Context, messages []kafkasync.Message) error {
-	w := h.planWritesForMessages(messages)
+// the topic, before the lagging consumer reaches their messages. The caller holds the store's
+// smallTxnWriter.
+func (h *handler) writeSmallTxnsAheadOfBacklog(ctx context.Context, partition int32) error {
+	ctx, abort := context.WithCancel(ctx)
+	defer abort()
+	write := &smallTxnWrite{abort: abort, done: make(chan struct{})}
+	defer close(write.done)
+	w := h.planWritesForMessages(h.smallTxns.take(partition, write))
 	if len(w.docs) == 0 {
 		return nil
 	}

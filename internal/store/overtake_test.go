@@ -31,6 +31,7 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 		for range maxWriters { // other partitions are writing
 			s.writers <- struct{}{}
 		}
+		s.smallTxnWriter <- struct{}{} // until the bulk is known to be large
 		r.setRows(0, 1000, "new")
 		at := func(i int, op kafkasync.Op, pos string) kafkasync.Message {
 			m := message(key(i), op, int64(10+i))
@@ -54,13 +55,14 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 		for _, m := range []kafkasync.Message{at(900, 't', "a"), at(901, 'r', "b"), asDelayMessage(at(902, 'u', "c")), foreign, at(904, 'u', "edit")} {
 			topicEnd <- m
 		}
+		<-s.smallTxnWriter
 		synctest.Wait()
-		if edit := r.docs[key(904)]; string(edit.Body) != string(body("new")) || edit.Version != 2*914 || r.writes != smallTxnMessages+1 {
-			t.Errorf("got %+v and %d writes, want the edit and the first messages of the bulk while the backlog waits", edit, r.writes)
+		if edit := r.docs[key(904)]; string(edit.Body) != string(body("new")) || edit.Version != 2*914 || r.writes != 1 {
+			t.Errorf("got %+v and %d writes, want only the edit while the backlog waits", edit, r.writes)
 		}
 		<-s.writers
 		wait.For(t.Context(), tailDuration+2*time.Second)
-		if tasks.Wait(); reading || r.writes != smallTxnMessages+1+backlogBatchSize {
+		if tasks.Wait(); reading || r.writes != 1+backlogBatchSize {
 			t.Errorf("got %d writes, want the backlog written, and the reader ended", r.writes)
 		}
 	})
@@ -146,11 +148,41 @@ func TestPriorityQueue_DefersChangeWhileItsDocumentIsBeingWritten(t *testing.T) 
 	var e smallTxnQueues
 	e.add(&kafkasync.Message{Offset: 10, Key: []byte("busy")})
 	e.add(&kafkasync.Message{Offset: 11, Key: []byte("other")})
-	first, _ := e.takeQueuedMessages(0, 5, []Document{{ID: "busy"}})
-	second, _ := e.takeQueuedMessages(0, 9, nil)
+	e.open(0, 5, []Document{{ID: "busy"}})
+	first := e.take(0, nil)
+	e.open(0, 9, nil)
+	second := e.take(0, nil)
 	if len(first) != 1 || string(first[0].Key) != "other" || len(second) != 1 || string(second[0].Key) != "busy" {
 		t.Errorf("got %+v and then %+v, want the other document first, and the busy one with the next batch", first, second)
 	}
+}
+
+func TestPriorityQueue_WritesOpenPartitionsTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var e smallTxnQueues
+		for partition := range int32(3) {
+			e.add(&kafkasync.Message{Partition: partition})
+		}
+		e.open(0, 0, nil)
+		e.open(1, 0, nil)
+		aborted, closed := make(chan struct{}), make(chan struct{})
+		write := &smallTxnWrite{abort: func() { close(aborted) }, done: make(chan struct{})}
+		if got := e.take(0, write); len(got) != 2 || got[1].Partition != 1 {
+			t.Errorf("got %+v, want the messages of the partitions 0 and 1", got)
+		}
+		handling, revoke := context.WithCancel(t.Context())
+		go func() { e.close(handling, 1); close(closed) }()
+		revoke()
+		<-aborted
+		synctest.Wait()
+		select {
+		case <-closed:
+			t.Error("got a closed partition, want it to wait for the write of its message")
+		default:
+		}
+		close(write.done)
+		<-closed
+	})
 }
 
 func TestWriteBatch_SmallBatchBypassesBusyWriters(t *testing.T) {
@@ -171,7 +203,8 @@ func TestPriorityQueue_HoldsLimitedNumberOfChanges(t *testing.T) {
 	for i := range 10 * maxQueuedSmallTxnMessages {
 		e.add(&kafkasync.Message{Offset: int64(i), Committed: time.Unix(int64(i), 0)})
 	}
-	if got, _ := e.takeQueuedMessages(0, 0, nil); len(got) != maxQueuedSmallTxnMessages || got[maxQueuedSmallTxnMessages-1].Offset != 10*maxQueuedSmallTxnMessages-1 {
+	e.open(0, 0, nil)
+	if got := e.take(0, nil); len(got) != maxQueuedSmallTxnMessages || got[maxQueuedSmallTxnMessages-1].Offset != 10*maxQueuedSmallTxnMessages-1 {
 		t.Errorf("got %d edits, want the newest %d", len(got), maxQueuedSmallTxnMessages)
 	}
 }
