@@ -180,15 +180,22 @@ func TestDeferredRows_OverflowRequestsPass(t *testing.T) {
 	})
 }
 
-func TestQueue_EditOvertakesLargeLookup(t *testing.T) {
+func TestQueue_EditOvertakesLargeLookups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
-		r.finds, r.sendTakes = map[string]int{"1": 50_000}, time.Second
+		r.finds, r.sendTakes = map[string]int{"1": 50_000, "3": 50_000}, time.Second
 		r.start()
 		r.rename(1, time.Millisecond)
+		r.rename(3, time.Millisecond)
 		r.rename(2, 2*time.Second)
-		if r.stop(); !slices.Contains(r.sent, "102 for a") || len(r.sent) > 10_000 {
-			t.Errorf("got %d messages, want the edit's among the first", len(r.sent))
+		r.with(func() {
+			if !slices.Contains(r.sent, "102 for a") || len(r.sent) > 10_000 {
+				t.Errorf("got %d messages, want the edit's among the first", len(r.sent))
+			}
+		})
+		r.pass(30 * time.Second)
+		if r.stop(); len(r.sent) != 100_001 || len(r.passes) > 0 {
+			t.Errorf("got %d messages and the passes %q, want each message once", len(r.sent), r.passes)
 		}
 	})
 }

@@ -3,6 +3,7 @@ package dependency
 import (
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -253,6 +254,24 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 		}
 	}
 	return nil, next
+}
+
+var errBulkRuns = errors.New("another bulk lookup is running")
+
+// markLarge makes a running job a bulk job. If another one is running, it returns errBulkRuns, and
+// the job must be queued again, or the two would leave no worker for small jobs.
+func (q *queue) markLarge(j *job) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if j.isBulk() {
+		return nil
+	}
+	j.large = true
+	if slices.ContainsFunc(q.jobs, func(other *job) bool { return other != j && other.state == running && other.isBulk() }) {
+		return errBulkRuns
+	}
+	q.wakeWorker()
+	return nil
 }
 
 // postponeJobGroup keeps the jobs of a group from starting for the given time.

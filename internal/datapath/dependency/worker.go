@@ -119,6 +119,8 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 		if !w.deferred.add(j) {
 			return w.replaceJobsWithReconciliation(ctx, j, e.table+" has more changed rows than can be deferred")
 		}
+	case errors.Is(err, errBulkRuns):
+		w.queue.update(func() { j.state = queued })
 	case w.isTransient(ctx, e, err):
 		w.queue.update(func() { j.state, j.group.readyAt = queued, time.Now().Add(retryAfter) })
 	default:
@@ -166,9 +168,7 @@ func (w *worker) runJob(ctx context.Context, j *job) error {
 		if load.Throttled && w.deferred.enabled.Load() {
 			return errDeferred
 		}
-		w.queue.update(func() { j.large = true })
-		w.queue.wakeWorker()
-		return nil
+		return w.queue.markLarge(j)
 	}
 	err := w.runLookupQuery(ctx, l)
 	if err == nil && j.group.repeats {
