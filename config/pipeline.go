@@ -45,7 +45,7 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 		c.Encoding.BigintAsString = p.readOneOfTwoValues("bigint", "number", "string")
 		c.Encoding.BinaryAsBase64 = p.readOneOfTwoValues("binary", "hex", "base64")
 		c.Backfill, c.BackgroundShare = p.readBackfill(), p.readBackgroundShare()
-		c.RepeatShare = cmp.Or(p.readShare("repeat_share"), 0.05)
+		c.RepeatShare = cmp.Or(p.readShare("repeat_share"), 0.08)
 		c.ByHand = p.readOneOfTwoValues("recover", "auto", "manual")
 		r.readLoadLimits(p, &c)
 		c.Encoding.MySQL = c.MySQL.Flavour != ""
