@@ -68,12 +68,12 @@ func (b *bench) compareBusyCases(ctx context.Context, engine *devstack.OpenSearc
 			runs++
 			s := &shop{index: index{engine.URL(), fmt.Sprintf("busy%03d", runs)}, server: b.db.(*postgres).server, products: b.o.products}
 			r := &busyRun{shop: s, busyCase: busyCases(s.products)[name], bench: b, soak: name == busySoak}
-			_, err := s.withDatabase(ctx, func(ctx context.Context, _ *shop) (metricValues, error) {
-				figures, err := r.run(ctx, side[0])
+			err := r.withNode(ctx, side[0], func() error {
+				figures, err := r.run(ctx)
 				line := fmt.Sprintf("| `%s`%s | %s", name, side[1], figures)
 				b.progressf("%s", line)
 				report.WriteString(line + "\n")
-				return nil, err
+				return err
 			})
 			if err != nil {
 				return "", fmt.Errorf("the case %s%s of the part %s: %w", name, side[1], partBusy, err)
@@ -90,7 +90,9 @@ type busyRun struct {
 
 	bench *bench
 	soak  bool
-	node  *indexer
+	// replica is set if bulk loads read it.
+	replica *devstack.Postgres
+	node    *indexer
 }
 
 const busyConfig = `
@@ -99,7 +101,7 @@ data_dir: %[2]s.data
 http: {listen: %[3]q, token: %[4]s}
 kafka: %[5]s
 pipelines:
-  - {name: %[1]s, backfill_rate: max, source: {postgres: {url: %[6]q}}}
+  - {name: %[1]s, backfill_rate: max, source: {postgres: {url: %[6]q%[7]s}
 stores:
 `
 
@@ -110,8 +112,12 @@ func (r *busyRun) prepare(ctx context.Context, file, address string) (stores []s
 	if o.kafka {
 		brokers = fmt.Sprintf("{brokers: [%q]}", r.bench.kafka.Brokers())
 	}
+	rest := "}}"
+	if r.replica != nil {
+		rest = fmt.Sprintf(", read_url: %q}}, bulk_loads: replica", r.replica.URL(r.name))
+	}
 	var config, sql strings.Builder
-	fmt.Fprintf(&config, busyConfig, r.name, file, address, token, brokers, url)
+	fmt.Fprintf(&config, busyConfig, r.name, file, address, token, brokers, url, rest)
 	sql.WriteString(fmt.Sprintf(busyTables, r.products, busySellers(r.products)) + r.setup)
 	for i := range o.stores * len(r.tables) {
 		table, suffix := r.tables[i%len(r.tables)], strings.TrimSuffix(fmt.Sprint("_", i), "_0")
@@ -130,31 +136,39 @@ func (r *busyRun) prepare(ctx context.Context, file, address string) (stores []s
 	return stores, cmp.Or(os.WriteFile(file, []byte(config.String()), 0o600), r.exec(ctx, sql.String()), r.exec(ctx, "VACUUM ANALYZE"), r.bench.awaitIdle(ctx))
 }
 
-// run starts a node, runs the case, and returns the figures of its row in the report.
-func (r *busyRun) run(ctx context.Context, binary string) (_ string, err error) {
+// withNode creates the database, starts a node, and calls do once the stores are loaded.
+func (r *busyRun) withNode(ctx context.Context, binary string, do func() error) error {
 	address, err := devstack.FreeAddress(ctx)
 	if err != nil {
-		return "", err
+		return err
 	}
 	file := filepath.Join(r.bench.dir, r.name+".yaml")
-	stores, err := r.prepare(ctx, file, address)
-	if err != nil {
-		return "", fmt.Errorf("preparing: %w", err)
-	}
-	r.node = &indexer{began: time.Now(), node: &program{address: address}, command: func(ctx context.Context, args ...string) *exec.Cmd {
-		return exec.CommandContext(ctx, binary, append(args, "-c", file)...)
-	}}
-	node, err := devstack.StartProcess("kafkasync", r.node.command(ctx, "run"), file+".log")
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = errors.Join(err, process{node}.stop()) }()
-	r.node.helperPID = node.PID()
-	for _, name := range stores {
-		if err := r.awaitStore(ctx, name); err != nil {
-			return "", err
+	_, err = r.withDatabase(ctx, func(ctx context.Context, _ *shop) (_ metricValues, err error) {
+		stores, err := r.prepare(ctx, file, address)
+		if err != nil {
+			return nil, fmt.Errorf("preparing: %w", err)
 		}
-	}
+		r.node = &indexer{began: time.Now(), node: &program{address: address}, command: func(ctx context.Context, args ...string) *exec.Cmd {
+			return exec.CommandContext(ctx, binary, append(args, "-c", file)...)
+		}}
+		node, err := devstack.StartProcess("kafkasync", r.node.command(ctx, "run"), file+".log")
+		if err != nil {
+			return nil, err
+		}
+		defer func() { err = errors.Join(err, process{node}.stop()) }()
+		r.node.helperPID = node.PID()
+		for _, name := range stores {
+			if err := r.awaitStore(ctx, name); err != nil {
+				return nil, err
+			}
+		}
+		return nil, do()
+	})
+	return err
+}
+
+// run runs the case, and returns the figures of its row in the report.
+func (r *busyRun) run(ctx context.Context) (string, error) {
 	loaded := time.Since(r.node.began)
 	figures, err := r.measure(ctx)
 	if err != nil {

@@ -34,7 +34,7 @@ func (r *busyRun) measure(ctx context.Context) (string, error) {
 		return "", err
 	}
 	var f busyFigures
-	tasks := []func(context.Context, *pgx.Conn, *busyFigures) error{r.editAndWatch, r.watchCPU, r.watchStaleness, r.rebuildNeighbour, r.sampleResources}
+	tasks := []busyTask{r.editAndWatch, r.watchCPU, r.watchStaleness, r.rebuildNeighbour, r.sampleResources}
 	const clients = 4
 	for _, w := range slices.Repeat(r.writers, clients) {
 		tasks = append(tasks, func(ctx context.Context, conn *pgx.Conn, f *busyFigures) (err error) {
@@ -47,7 +47,7 @@ func (r *busyRun) measure(ctx context.Context) (string, error) {
 			return err
 		})
 	}
-	if err := r.runTasks(ctx, tasks, &f); err != nil {
+	if err := r.runTasks(ctx, o.lasts, &f, tasks...); err != nil {
 		return "", err
 	}
 	after, err := r.written(ctx)
@@ -65,14 +65,18 @@ func (r *busyRun) measure(ctx context.Context) (string, error) {
 		stalest, milliseconds(percentile(f.edits, 50)), milliseconds(percentile(f.edits, 99))), err
 }
 
-// runTasks runs each task on a connection of its own, until the case's time is over or one fails.
-func (r *busyRun) runTasks(ctx context.Context, tasks []func(context.Context, *pgx.Conn, *busyFigures) error, f *busyFigures) error {
+type busyTask func(context.Context, *pgx.Conn, *busyFigures) error
+
+// errOver ends all tasks without an error.
+var errOver = errors.New("the measurement is over")
+
+// runTasks runs each task on a connection of its own, until the time is over or one fails.
+func (r *busyRun) runTasks(ctx context.Context, lasts time.Duration, f *busyFigures, tasks ...busyTask) error {
 	cfg := r.conn.Config()
 	cfg.RuntimeParams["application_name"] = "application"
 	running, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	over := errors.New("the time is over")
-	defer time.AfterFunc(r.bench.o.busy.lasts, func() { end(over) }).Stop()
+	defer time.AfterFunc(lasts, func() { end(errOver) }).Stop()
 	var all sync.WaitGroup
 	for _, task := range tasks {
 		all.Go(func() {
@@ -85,7 +89,7 @@ func (r *busyRun) runTasks(ctx context.Context, tasks []func(context.Context, *p
 			}
 		})
 	}
-	if all.Wait(); !errors.Is(context.Cause(running), over) {
+	if all.Wait(); !errors.Is(context.Cause(running), errOver) {
 		return context.Cause(running)
 	}
 	return nil

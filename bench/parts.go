@@ -36,7 +36,7 @@ func benchmarkNames() []string {
 	for _, p := range pipelineBenchmarks() {
 		names = append(names, p.name)
 	}
-	return append(names, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy)
+	return append(names, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex)
 }
 
 // selectedBenchmarks returns the per-round benchmarks that the command-line flags do not exclude.
@@ -59,14 +59,14 @@ func (o options) shouldRunBenchmark(name string) bool {
 	if name == partBusy && o.busy.lasts == 0 {
 		return false
 	}
-	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy}, name) {
+	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex}, name) {
 		return o.isSelectedByFlag(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.selectedBenchmarks(), func(p benchmarkPart) bool { return p.name == name })
 }
 
 func (o options) needsOpenSearch() bool {
-	return o.shouldBenchmarkIndexers() || len(o.manyStoresBenchmarks()) > 0 || o.shouldRunBenchmark(partBusy)
+	return o.shouldBenchmarkIndexers() || len(o.manyStoresBenchmarks()) > 0 || o.shouldRunBenchmark(partBusy) || o.shouldRunBenchmark(partReindex)
 }
 
 // shouldBenchmarkIndexers reports whether the flags select a benchmark of a single store (an index
