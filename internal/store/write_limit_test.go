@@ -12,11 +12,15 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-func writeAll(t *testing.T, l *writeLimiter, docs int, send writeFunc) (err error) {
-	for n := 0; docs > 0 && err == nil; docs -= n {
-		n, _, err = l.writeNext(t.Context(), make([]Document, docs), send)
+func writeAll(t *testing.T, l *writeLimiter, docs int, send writeFunc) error {
+	for docs > 0 {
+		n, _, err := l.writeNext(t.Context(), make([]Document, docs), send)
+		if err != nil {
+			return err
+		}
+		docs -= n
 	}
-	return err
+	return nil
 }
 
 func TestWriteLimiter_AdaptsToOverloadedTarget(t *testing.T) {

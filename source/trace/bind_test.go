@@ -44,8 +44,8 @@ func TestTrace_DependsOnEveryColumnThatQueryMayName(t *testing.T) {
 		for sql, want := range map[string]string{
 			"SELECT r.id, r.queried, r.total FROM r JOIN v USING (id) JOIN p ON p.id = r.id": "id viewed",
 			// The alias x also stands for something that is not a table.
-			"SELECT x.id, x.queried, x.total FROM r x JOIN v USING (id) JOIN p ON p.id = x.id WHERE EXISTS (SELECT 1 FROM (SELECT 1 AS n) x)":  all,
-			"SELECT r.id, w.queried, w.total FROM r JOIN v USING (id) JOIN p ON p.id = r.id JOIN (SELECT * FROM r) w ON w.id = r.id": all,
+			"SELECT x.id, x.queried, x.total FROM r x JOIN v USING (id) JOIN p ON p.id = x.id WHERE EXISTS (SELECT 1 FROM (SELECT 1 AS n) x)": all,
+			"SELECT r.id, w.queried, w.total FROM r JOIN v USING (id) JOIN p ON p.id = r.id JOIN (SELECT * FROM r) w ON w.id = r.id":          all,
 		} {
 			tr := db.trace(t, sql)
 			d := db.dependency(tr, "p")
