@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -228,6 +229,20 @@ func TestRegistry_RefusesSchemaChangeIfMessagesHaveNoSchemaID(t *testing.T) {
 	event += "_v2"
 	has(t, g.roundTrip(r, bare(number), one), "\x02\x02\x00")
 	has(t, g.roundTrip(r, bare(number, words), one, two), "\x02\x02\x02\x06two")
+}
+
+func TestRegistry_RegistersSchemasOfSeveralTablesAtOnce(t *testing.T) {
+	g := newRegistryProxy(t)
+	var tables sync.WaitGroup
+	for range 12 {
+		r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
+		tables.Go(func() {
+			if _, err := r.Encoder(t.Context(), p); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	tables.Wait()
 }
 
 func TestRegistry_OutageBlocksOnlyNewSchemas(t *testing.T) {

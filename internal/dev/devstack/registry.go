@@ -71,6 +71,9 @@ func StartRegistry(ctx context.Context) (*Registry, error) {
 			"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Djava.io.tmpdir=" + r.dir,
 			"-Dquarkus.http.host=127.0.0.1", fmt.Sprintf("-Dquarkus.http.port=%d", r.port),
 			"-Dquarkus.datasource.jdbc.initial-size=1", "-Dquarkus.datasource.jdbc.min-size=1",
+			// One request at a time: concurrent registrations, even under different subjects, fail
+			// with a lock timeout in its in-memory database (Apicurio/apicurio-registry#4351).
+			"-Dquarkus.thread-pool.max-threads=1",
 			"-jar", filepath.Join(dir, "apicurio-registry-app-"+registryVersion+"-runner.jar"),
 		}})
 		if err != nil {
