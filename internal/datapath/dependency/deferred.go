@@ -64,6 +64,11 @@ type deferredRows struct {
 	unsaved []*job           // they hold the checkpoint until Raft has their rows
 	paidAt  time.Time        // when the budget is no longer overdrawn
 	lastSeq map[string]int64 // by group, of the messages of its last repeat
+	// blocked is the group of the oldest set, while that set waits for its store. A repeat that
+	// overtakes it reserves as much of the budget for the oldest set as it has used. Otherwise one
+	// large row could take the whole budget after each small turn of a slow store.
+	blocked       string
+	reservedUntil time.Time
 }
 
 // deferredSet holds the deferred rows of one lookup.
@@ -166,7 +171,7 @@ func (d *deferredRows) putBack(s *deferredSet) {
 func (d *deferredRows) mustDefer(load StoreLoad) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.enabled.Load() && (load.Backlog > 0 || time.Since(d.paidAt) < d.timeToEarn(repeatBurst/2))
+	return d.enabled.Load() && (load.Backlog > 0 || time.Now().Before(d.reservedUntil) || time.Since(d.paidAt) < d.timeToEarn(repeatBurst/2))
 }
 
 // charge takes from the budget the time of a repeat's lookup, and of loading its documents.
@@ -180,6 +185,9 @@ func (d *deferredRows) charge(l *lookup, load StoreLoad) {
 	d.paidAt = d.paidAt.Add(d.timeToEarn(cost))
 	group := l.edge.id.Group
 	d.lastSeq[group] = max(d.lastSeq[group], l.lastSeq)
+	if d.blocked != "" && d.blocked != group {
+		d.reservedUntil = d.paidAt.Add(d.timeToEarn(cost))
+	}
 }
 
 func (d *deferredRows) timeToEarn(cost time.Duration) time.Duration {

@@ -21,7 +21,7 @@ func (w *worker) serveDeferredRows(ctx context.Context, tracked func() *trackedG
 		changed, sets, served := w.deferred.changed.Next(), w.deferred.oldestFirst(), false
 		for i := 0; i < len(sets) && !served; i++ {
 			var err error
-			if served, err = w.serveSet(ctx, sets[i], tracked()); err != nil {
+			if served, err = w.serveSet(ctx, sets[i], i == 0, tracked()); err != nil {
 				return err
 			}
 		}
@@ -48,13 +48,13 @@ func (d *deferredRows) oldestFirst() []*deferredSet {
 }
 
 // serveSet looks up the oldest rows of a set, and reports whether it was their turn.
-func (w *worker) serveSet(ctx context.Context, s *deferredSet, tracked *trackedGenerations) (bool, error) {
+func (w *worker) serveSet(ctx context.Context, s *deferredSet, oldest bool, tracked *trackedGenerations) (bool, error) {
 	e := tracked.byLookup[s.id]
 	if e == nil {
 		return true, w.abandonSet(ctx, s, tracked, "the query that finds the documents of deferred rows of "+s.id.Table+" has changed")
 	}
 	load := w.records.StoreLoad(&e.gen.Generation)
-	l, released := w.deferred.nextLookup(s, e, load)
+	l, released := w.deferred.nextLookup(s, oldest, e, load)
 	if l == nil {
 		return false, nil
 	}
@@ -81,7 +81,7 @@ func (w *worker) serveSet(ctx context.Context, s *deferredSet, tracked *trackedG
 }
 
 // nextLookup takes the oldest rows of a set, or returns nil if they must wait.
-func (d *deferredRows) nextLookup(s *deferredSet, e *tableDependency, load StoreLoad) (_ *lookup, released bool) {
+func (d *deferredRows) nextLookup(s *deferredSet, oldest bool, e *tableDependency, load StoreLoad) (_ *lookup, released bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n, now := 0, time.Now()
@@ -91,11 +91,16 @@ func (d *deferredRows) nextLookup(s *deferredSet, e *tableDependency, load Store
 	// Only a backlog that includes the previous repeat counts. Otherwise a store that always lags a
 	// little would never get these rows.
 	lags := load.Backlog > 0 && load.Backlog <= d.lastSeq[s.id.Group]
+	if oldest {
+		if d.blocked = ""; lags && !load.Paused {
+			d.blocked = s.id.Group
+		}
+	}
 	switch released = n > 0; {
 	case load.Paused, load.Throttled, now.Before(s.readyAt):
 		return nil, false
 	case released:
-	case lags, now.Before(d.paidAt):
+	case lags, now.Before(d.paidAt), !oldest && now.Before(d.reservedUntil):
 		return nil, false
 	case e.lookup.Scans: // one row costs as much as many
 		n = maxRows

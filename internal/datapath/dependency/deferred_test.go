@@ -61,6 +61,42 @@ func TestRepeats_CostTheSameAtAnyRate(t *testing.T) {
 	}
 }
 
+func TestRepeats_OfExpensiveStoreDoNotStarveSlowStore(t *testing.T) {
+	// Store a has one turn for each row, and then lags. A turn of t1 costs 40 seconds of the budget.
+	const rows = 20
+	for name, tt := range map[string]struct{ lags, staleA, staleT1 time.Duration }{
+		"for seconds": {3 * time.Second, 4 * time.Minute, 2 * time.Minute},
+		"for good":    {time.Hour, time.Hour, 2 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newTrackerFixture(t)
+				r.addGenerations(1)
+				r.finds = map[string]int{}
+				for id := range rows {
+					r.finds[fmt.Sprint(products, " ", id)] = 1500
+				}
+				r.loadOf = func(group string) (load dependency.StoreLoad) {
+					if group != "a" {
+						load.DocumentCost = 2 * time.Second / rows
+					} else if time.Since(r.lastSent[group]) < tt.lags {
+						load.Backlog = 1
+					}
+					return load
+				}
+				r.start()
+				for n := range 1200 {
+					r.rename(n%rows, time.Second/2)
+					_, a := r.Deferred("a")
+					if _, t1 := r.Deferred("t1"); a > tt.staleA || t1 > tt.staleT1 {
+						t.Fatalf("got rows that are %s and %s stale, want at most %s and %s", a, t1, tt.staleA, tt.staleT1)
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestDeferredRow_IsNeverLost(t *testing.T) {
 	restart := func(r *trackerFixture) { r.stop(); r.start() }
 	fail := func(r *trackerFixture, err error) { r.with(func() { r.fails = err }); r.pass(5 * time.Minute) }

@@ -62,11 +62,13 @@ type trackerFixture struct {
 	describedTables []string
 	sends           int // calls of Send
 	sendTakes       time.Duration
-	rejected        string // the consumer whose messages Kafka rejects
+	lastSent        map[string]time.Time // by consumer
+	rejected        string               // the consumer whose messages Kafka rejects
 
 	stop      func() // ends the run, and waits for it
 	load      dependency.StoreLoad
-	finds     map[string]int // how many documents a row has, if not one
+	loadOf    func(group string) dependency.StoreLoad // replaces load
+	finds     map[string]int                          // how many documents a row has, if not one; by id, or root table and id
 	saved     string
 	saveTakes time.Duration
 	oldNodes  bool
@@ -77,7 +79,7 @@ func newTrackerFixture(t *testing.T, rules ...route.Rule) *trackerFixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &trackerFixture{t: t, router: router}
+	r := &trackerFixture{t: t, router: router, lastSent: map[string]time.Time{}}
 	r.generations = []dependency.Generation{{Store: "search", Name: "a", Group: "a", Table: products, Started: true, Trace: shopTrace()}}
 	r.Tracker = dependency.New(dependency.Config{Cluster: "ks", Router: router, Records: r, Database: r, Deferred: r, RepeatShare: 0.05, Logger: slog.New(slog.DiscardHandler)})
 	return r
@@ -162,7 +164,7 @@ func (r *trackerFixture) AwaitVisible(ctx context.Context, _ []source.Commit) er
 	return context.Cause(ctx)
 }
 
-func (r *trackerFixture) Find(ctx context.Context, _ string, _ *source.Lookup, rows [][]source.Value, found func([][]source.Value) error) (err error) {
+func (r *trackerFixture) Find(ctx context.Context, root string, _ *source.Lookup, rows [][]source.Value, found func([][]source.Value) error) (err error) {
 	var takes time.Duration
 	r.with(func() { r.batches, takes, err = append(r.batches, len(rows)), r.takes, r.fails })
 	if !wait.For(ctx, takes) {
@@ -173,7 +175,8 @@ func (r *trackerFixture) Find(ctx context.Context, _ string, _ *source.Lookup, r
 	}
 	var keys [][]source.Value
 	for _, one := range rows {
-		keys = append(keys, slices.Repeat([][]source.Value{row("10" + string(one[0].Bytes))}, max(1, r.finds[string(one[0].Bytes)]))...)
+		id := string(one[0].Bytes)
+		keys = append(keys, slices.Repeat([][]source.Value{row("10" + id)}, max(1, r.finds[id], r.finds[root+" "+id]))...)
 	}
 	return found(keys)
 }
@@ -189,7 +192,7 @@ func (r *trackerFixture) Send(ctx context.Context, messages []kafkasync.Message)
 		r.sends++
 		for i, m := range messages {
 			messages[i].Seq = time.Now().UnixMicro()
-			r.sent = append(r.sent, string(m.Key)+" for "+m.For)
+			r.sent, r.lastSent[m.For] = append(r.sent, string(m.Key)+" for "+m.For), time.Now()
 		}
 	})
 	return nil
@@ -221,8 +224,12 @@ func (r *trackerFixture) has(what string, list *[]string, want ...string) {
 	}
 }
 
-func (r *trackerFixture) StoreLoad(*dependency.Generation) (load dependency.StoreLoad) {
-	r.with(func() { load = r.load })
+func (r *trackerFixture) StoreLoad(gen *dependency.Generation) (load dependency.StoreLoad) {
+	r.with(func() {
+		if load = r.load; r.loadOf != nil {
+			load = r.loadOf(gen.Group)
+		}
+	})
 	return load
 }
 

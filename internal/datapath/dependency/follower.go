@@ -34,12 +34,20 @@ type trackedGenerations struct {
 type trackedTable struct {
 	edges  []*tableDependency
 	rootOf []*usage // of the generations that have a document for each row
-	memory tableMemory
+	memory *tableMemory
+}
+
+// joinColumns returns the columns whose values find the documents of a changed row, sorted.
+func (t *trackedTable) joinColumns() (columns []string) {
+	for _, e := range t.edges {
+		columns = append(columns, e.joinColumns()...)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(columns)))
 }
 
 func (g *trackedGenerations) table(name string) *trackedTable {
 	if g.byTable[name] == nil {
-		g.byTable[name] = &trackedTable{}
+		g.byTable[name] = &trackedTable{memory: &tableMemory{}}
 	}
 	return g.byTable[name]
 }
@@ -119,8 +127,8 @@ func tableDependenciesOf(rules *route.Router, gen *Generation) (all []*tableDepe
 }
 
 // buildTrackedGenerations builds the state for mapping row changes to the documents of the given
-// generations. It reuses the table definitions in before, the previous state, which is nil after a
-// pipeline start.
+// generations. It reuses the table definitions and the memory of before, the previous state, which
+// is nil after a pipeline start.
 func (t *Tracker) buildTrackedGenerations(ctx context.Context, generations []Generation, before *trackedGenerations) *trackedGenerations {
 	made := &trackedGenerations{generations: generations, byGroup: map[string]*trackedGeneration{}, byTable: map[string]*trackedTable{}}
 	made.byLookup, made.memory = map[lookupID]*tableDependency{}, &memory{}
@@ -149,6 +157,7 @@ func (t *Tracker) buildTrackedGenerations(ctx context.Context, generations []Gen
 			table.edges = append(table.edges, e)
 		}
 	}
+	made.inheritMemory(before)
 	made.builtAt = time.Now()
 	return made
 }

@@ -40,7 +40,22 @@ type tableMemory struct {
 	limits  []int  // for each of columns, the longest value that is kept whole
 }
 
-func (m *memory) newTableMemory(table *source.Table, edges []*tableDependency) tableMemory {
+// inheritMemory keeps the remembered rows of the tables that before has also tracked. Otherwise
+// each reindex of one store would make every busy row of all stores count as changed again.
+func (g *trackedGenerations) inheritMemory(before *trackedGenerations) {
+	if before == nil {
+		return
+	}
+	g.memory = before.memory
+	for name, table := range g.byTable {
+		// Of a new join column, only hashes may have been kept.
+		if old := before.byTable[name]; old != nil && slices.Equal(old.joinColumns(), table.joinColumns()) {
+			table.memory = old.memory
+		}
+	}
+}
+
+func (m *memory) newTableMemory(table *source.Table, joinColumns []string) tableMemory {
 	m.epochs++
 	t := tableMemory{table: table, epoch: m.epochs}
 	if len(table.OldUnknown) == 0 {
@@ -51,7 +66,7 @@ func (m *memory) newTableMemory(table *source.Table, edges []*tableDependency) t
 	}
 	for _, name := range table.OldUnknown {
 		limit := sha256.Size
-		if slices.ContainsFunc(edges, func(e *tableDependency) bool { return slices.Contains(e.joinColumns(), name) }) {
+		if slices.Contains(joinColumns, name) {
 			limit = maxJoinValueBytes
 		}
 		t.columns, t.limits = append(t.columns, slices.Index(table.Columns, name)), append(t.limits, limit)
@@ -68,9 +83,9 @@ func (m *memory) exchange(tracked *trackedTable, c *source.Change) (old []source
 	}
 	// Each Relation message makes a new Table, also if it looks the same. DDL may have rewritten A
 	// to B, and an update back to A must not be skipped.
-	t := &tracked.memory
+	t := tracked.memory
 	if t.table != c.Table || c.Op == kafkasync.Truncated {
-		*t = m.newTableMemory(c.Table, tracked.edges)
+		*t = m.newTableMemory(c.Table, tracked.joinColumns())
 	}
 	if t.key == nil || c.Op == kafkasync.Truncated {
 		return nil

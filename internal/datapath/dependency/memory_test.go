@@ -48,6 +48,8 @@ func TestMemory_SuppliesOldRow(t *testing.T) {
 		"DDL":                       {"c||1 7 0 0; relation; u||1 7 0 0", "7 pass"},
 		"a truncate":                {"c||1 7 0 0; t||; u||1 7 0 0", "7 pass"},
 		"a gap":                     {"c||1 7 0 0; gap; u||1 7 0 0", "7 pass"},
+		"a reindex":                 {"c||1 7 0 0; reindex; u||1 7 0 1", ""},
+		"another join column":       {"c||1 7 0 0; join; u||1 7 0 1", "0 pass"},
 		"a replayed change":         {"u||1 7 0 0; restart; u||1 7 0 0", "7 pass"},
 		"a row that was forgotten":  {"c||1 7 0 0; bulk; u||1 7 0 0", "7 pass"},
 	} {
@@ -72,6 +74,12 @@ func runSteps(t *testing.T, steps string) string {
 		case "restart":
 			r.stop()
 			r.start()
+		case "reindex":
+			r.with(func() { r.generations[0].Group = "b" })
+		case "join":
+			trace := shopTrace()
+			trace.Tables[3].Lookups[0].Inputs = []string{"name"}
+			r.with(func() { r.generations[0].Trace = trace })
 		case "gap":
 			if _, err := r.HandleMissedChanges(t.Context(), nil, []source.Gap{{Table: variants}}); err != nil {
 				t.Fatal(err)
