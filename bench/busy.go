@@ -20,16 +20,17 @@ const partBusy = "busy"
 
 // busyOptions holds the flags of the part busy.
 type busyOptions struct {
-	cases, before  string
-	lasts          time.Duration
-	factor, stores int
-	table, kafka   bool
+	cases, before string
+	lasts         time.Duration
+	factor        float64
+	stores        int
+	table, kafka  bool
 }
 
 func (o *busyOptions) addFlags(flags *flag.FlagSet) {
 	flags.StringVar(&o.cases, "busy", busyCaseNames, "the `cases` of the part "+partBusy+"; "+busySoak+" runs them together, and fails unless lag and resources level off")
 	flags.DurationVar(&o.lasts, "busy-for", 2*time.Minute, "how `long` each case runs; 0: leave this part out")
-	flags.IntVar(&o.factor, "busy-factor", 1, "multiply the application's rate by this `number`")
+	flags.Float64Var(&o.factor, "busy-factor", 1, "multiply the application's rate by this `number`")
 	flags.IntVar(&o.stores, "busy-stores", 1, "the `number` of stores with the same query")
 	flags.BoolVar(&o.table, "busy-table", false, "write to a Postgres table instead of OpenSearch")
 	flags.BoolVar(&o.kafka, "busy-kafka", false, "use Kafka instead of the embedded broker")
@@ -37,7 +38,7 @@ func (o *busyOptions) addFlags(flags *flag.FlagSet) {
 }
 
 func (o *busyOptions) validate() error {
-	if o.factor < 1 || o.stores < 1 || o.lasts < 0 {
+	if o.factor <= 0 || o.stores < 1 || o.lasts < 0 {
 		return errors.New("-busy-factor, -busy-stores and -busy-for must be positive")
 	}
 	for name := range strings.SplitSeq(o.cases, ",") {

@@ -39,7 +39,7 @@ func (r *busyRun) measure(ctx context.Context) (string, error) {
 	for _, w := range slices.Repeat(r.writers, clients) {
 		tasks = append(tasks, func(ctx context.Context, conn *pgx.Conn, f *busyFigures) (err error) {
 			for next := time.Now(); err == nil; f.transactions.Add(1) {
-				next = next.Add(time.Duration(rand.ExpFloat64() * float64(clients*time.Second) / float64(w.rate*o.factor)))
+				next = next.Add(time.Duration(rand.ExpFloat64() * float64(clients*time.Second) / (float64(w.rate) * o.factor)))
 				if err = sleep(ctx, time.Until(next)); err == nil {
 					_, err = conn.Exec(ctx, w.sql())
 				}
