@@ -48,6 +48,9 @@ func mayImport() map[string][]string {
 		// The functions on slices that the standard library lacks.
 		"internal/lib/slicesx": nil,
 
+		// Limits on the rate and the size of requests.
+		"internal/lib/pace": nil,
+
 		// "Did you mean" suggestions.
 		"internal/lib/typo": nil,
 
@@ -62,7 +65,7 @@ func mayImport() map[string][]string {
 		"source/findings": {".", "source/faults", "internal/lib/human", "internal/lib/typo"},
 
 		// Shared by the sources: loading the documents of stores.
-		"source/documents": {".", "source", "internal/lib/wait"},
+		"source/documents": {".", "internal/lib/pace", "source", "internal/lib/wait"},
 
 		// Traces a changed row to the documents that it affects, and the SQL parser for that.
 		"source/sqltree": nil,
@@ -83,10 +86,10 @@ func mayImport() map[string][]string {
 		// The data path, independent of the database and of Kafka.
 		"internal/datapath/route":    {".", "source", "internal/lib/glob"},
 		"internal/datapath/pipeline": {".", "source", "sink", "internal/datapath/route", "internal/lib/histogram", "internal/lib/wait"},
-		"internal/datapath/backfill": {".", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait"},
+		"internal/datapath/backfill": {".", "internal/lib/pace", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait"},
 
 		// Propagates changes in the tables of a store's query to the affected documents.
-		"internal/datapath/dependency": {".", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait"},
+		"internal/datapath/dependency": {".", "internal/lib/pace", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait"},
 
 		// The admin API: its JSON, the verdict on a status, the server and the client.
 		"internal/control/api":           {".", "source", "internal/store/record", "internal/lib/histogram", "internal/lib/human"},
@@ -149,8 +152,8 @@ func mayImport() map[string][]string {
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route"},
-		"internal/store":            {".", "internal/lib/human", "source", "internal/kafka/group", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
-		"internal/store/embedding":  {".", "internal/lib/chunk", "internal/lib/slicesx", "internal/lib/human", "internal/lib/wait", "internal/store", "internal/store/record"},
+		"internal/store":            {".", "internal/lib/pace", "internal/lib/human", "source", "internal/kafka/group", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
+		"internal/store/embedding":  {".", "internal/lib/pace", "internal/lib/chunk", "internal/lib/slicesx", "internal/lib/human", "internal/lib/wait", "internal/store", "internal/store/record"},
 		"internal/store/opensearch": {".", "internal/lib/awsiam", "source", "internal/store"},
 
 		// The other targets of a store, and the test suite that all must pass.
@@ -199,7 +202,7 @@ func mayImport() map[string][]string {
 		"internal/control/database":            {".", "internal/lib/slicesx", "config", "source", "source/mysql", "source/postgres", "internal/datapath/backfill", "internal/datapath/route", "internal/datapath/schema"},
 		"internal/control/status":              {".", "source", "sink/kafka", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
 		"internal/control/admin":               {".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "internal/control/database", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
-		"internal/store/leader":                {".", "config", "consumer", "source", "sink/kafka", "internal/kafka/group", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
+		"internal/store/leader":                {".", "internal/lib/pace", "config", "consumer", "source", "sink/kafka", "internal/kafka/group", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
 		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml"},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -26,7 +27,7 @@ type handler struct {
 	truncating sync.Mutex
 	smallTxns  smallTxnQueues
 	recent     recentDocuments
-	repeats    pacer // holds the debt of collectRepeats
+	repeats    atomic.Pointer[pace.Account] // holds the debt of collectRepeats
 }
 
 // unfinished is a message that is being handled. A delay message counts from when it was due.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -22,7 +23,7 @@ const (
 
 // SetRepeatShare sets the fraction of time that the stores of a pipeline may spend on loading the
 // same documents again and again. It must be called before the stores run.
-func (b *Budgets) SetRepeatShare(share float64) { b.repeats = newTimeBudget(share) }
+func (b *Budgets) SetRepeatShare(share float64) { b.repeats = pace.NewBudget(share) }
 
 // recentDocuments holds the IDs of the documents that small batches have loaded lately.
 type recentDocuments struct {
@@ -56,8 +57,9 @@ func (h *handler) collectRepeats(ctx context.Context, batch []kafkasync.Message,
 	if budgets == nil || budgets.repeats == nil || len(docs) > smallTxnMessages || !h.recent.add(docs) {
 		return func(time.Duration) {}
 	}
-	budget := budgets.repeats
-	pause := budget.requiredPause(&h.repeats, repeatBurst)
+	h.repeats.CompareAndSwap(nil, budgets.repeats.NewAccount())
+	account := h.repeats.Load()
+	pause := account.Pause(repeatBurst)
 	// With a backlog, the changes have collected already, and a pause would add to the lag.
 	if pause > 0 && !isOverdue(batch) {
 		stop := h.startOvertaking(ctx, batch, docs, true)
@@ -66,7 +68,7 @@ func (h *handler) collectRepeats(ctx context.Context, batch []kafkasync.Message,
 	}
 	return func(took time.Duration) {
 		if pause < maxRepeatPause { // more debt would only outlast the changes that caused it
-			budget.recordQueryTime(&h.repeats, min(took, repeatBurst))
+			account.Charge(min(took, repeatBurst))
 		}
 	}
 }

@@ -94,7 +94,7 @@ func (r *reconciler) mayStartBackgroundReconcile(ctx context.Context, answer *re
 	if pace == nil || !answer.Background || !answer.Record.IsBackgroundReconciliationDue(answer.Now) {
 		return false
 	}
-	return answer.Record.Served.RepairedStaleDocsRecently(answer.Now) || pace.budget.requiredPause(pace, 0) == 0 && pace.budget.staggerScanStart(ctx)
+	return answer.Record.Served.RepairedStaleDocsRecently(answer.Now) || pace.account.Pause(0) == 0 && r.gen.store.cfg.Budgets.staggerScanStart(ctx)
 }
 
 func (r *reconciler) startOrResumeReconciliation(ctx context.Context, passes *record.ReconciliationState) error {

@@ -57,7 +57,7 @@ func (s *scan) recordTimeSpentOnTarget(began time.Time) {
 	m.add(&m.cost.Target, time.Since(began))
 	took := min(time.Since(began), maxCountedFailureTime)
 	if s.work.Add(int64(took)); s.pacer().background {
-		s.pacer().budget.recordQueryTime(s.pacer(), took)
+		s.pacer().account.Charge(took)
 	}
 }
 

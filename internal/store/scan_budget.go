@@ -2,21 +2,22 @@ package store
 
 import (
 	"context"
-	"maps"
-	"math"
-	"slices"
 	"sync"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // Budgets throttle the reconciliation passes of all stores that read from one pipeline's database.
 type Budgets struct {
-	background *timeBudget // nil if background passes are off
-	waits      *pacer      // for the passes that 'store wait' needs
-	repairs    *pacer      // nil if their rate is not limited
-	repeats    *timeBudget // see SetRepeatShare; may be nil
+	background *pace.Budget // nil if background passes are off
+	waits      *pacer       // for the passes that 'store wait' needs
+	repairs    *pacer       // nil if their rate is not limited
+	repeats    *pace.Budget // see SetRepeatShare; may be nil
+
+	mu        sync.Mutex
+	nextStart time.Time // of a background pass
 }
 
 // NewBudgets returns the limits on reconciliation that all stores of a pipeline share.
@@ -25,7 +26,7 @@ type Budgets struct {
 func NewBudgets(backgroundShare float64) *Budgets {
 	b := &Budgets{waits: newScanPacer(waitShare)}
 	if b.waits.burst = waitBurst; backgroundShare > 0 {
-		b.background = newTimeBudget(backgroundShare)
+		b.background = pace.NewBudget(backgroundShare)
 	}
 	return b
 }
@@ -50,69 +51,9 @@ const (
 	maxCountedQueryTime, maxCountedFailureTime = 10 * time.Second, time.Second
 )
 
-// timeBudget limits a group of table scans to a fraction of the elapsed time. With a share of 0.1,
-// for example, a query that took 1 s is followed by a pause of about 10 s.
-//
-// Each scan has a pacer. A query runs first, and its duration is then recorded as the pacer's debt,
-// which the scan must wait out. Elapsed time, multiplied by the share, reduces the debts of all
-// pacers equally, so a small store never waits behind a large store.
-type timeBudget struct {
-	share float64 // above 0 and up to 1
-
-	mu        sync.Mutex
-	debts     map[*pacer]time.Duration
-	settled   time.Time
-	nextStart time.Time
-}
-
-func newTimeBudget(timeFraction float64) *timeBudget {
-	return &timeBudget{share: timeFraction, debts: map[*pacer]time.Duration{}}
-}
-
-// recordQueryTime adds a query's duration to p's debt: the query time that p must still make up for
-// by pausing. It also reduces all debts for the time elapsed since the last call. With a share of
-// 0.1, for example, 10 s cancel 1 s of debt in total.
-func (b *timeBudget) recordQueryTime(p *pacer, cost time.Duration) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.debts[p] += cost
-	credit := time.Duration(float64(min(time.Since(b.settled), math.MaxInt64/2)) * b.share)
-	b.settled = time.Now()
-	// Split the credit equally among the scans. If a scan's debt is less than its part, the
-	// remainder goes to the others.
-	left := time.Duration(len(b.debts))
-	for _, debt := range slices.Sorted(maps.Values(b.debts)) {
-		if debt > credit/left {
-			break
-		}
-		if credit, left = credit-debt, left-1; left == 0 {
-			clear(b.debts)
-			return
-		}
-	}
-	for one, debt := range b.debts {
-		if b.debts[one] = debt - credit/left; b.debts[one] <= 0 {
-			delete(b.debts, one)
-		}
-	}
-}
-
-// requiredPause returns how long p must pause until its debt falls to allowedDebt. The debt is the
-// query time that p has not yet made up for by pausing.
-func (b *timeBudget) requiredPause(p *pacer, allowedDebt time.Duration) time.Duration {
-	b.recordQueryTime(p, 0)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	due, total := max(0, b.debts[p]-allowedDebt), time.Duration(0)
-	for _, debt := range b.debts {
-		total += min(debt, due)
-	}
-	return time.Duration(float64(total) / b.share)
-}
-
 // staggerScanStart sleeps as needed to keep the starts of two table scans startInterval apart.
 // It returns false if ctx ends first.
-func (b *timeBudget) staggerScanStart(ctx context.Context) bool {
+func (b *Budgets) staggerScanStart(ctx context.Context) bool {
 	b.mu.Lock()
 	pause := max(0, time.Until(b.nextStart))
 	b.nextStart = time.Now().Add(pause + startInterval)
@@ -122,9 +63,9 @@ func (b *timeBudget) staggerScanStart(ctx context.Context) bool {
 
 // pacer throttles a table scan by pausing between its queries.
 type pacer struct {
-	budget *timeBudget
-	rate   int           // rows per second; 0: unlimited
-	burst  time.Duration // the debt up to which steps run without a pause
+	account *pace.Account
+	rate    int           // rows per second; 0: unlimited
+	burst   time.Duration // the debt up to which steps run without a pause
 	// background is set for routine background reconciliation. Its requests to the target also
 	// count against the time budget; other scans count only their database queries.
 	background bool
@@ -133,21 +74,21 @@ type pacer struct {
 // newScanPacer returns a throttle that lets one scan spend the given fraction of the time in
 // queries, regardless of other scans.
 func newScanPacer(timeFraction float64) *pacer {
-	return &pacer{budget: newTimeBudget(timeFraction)}
+	return &pacer{account: pace.NewAccount(timeFraction)}
 }
 
 // newRowRateLimiter returns a pacer that limits only the rows per second.
-func newRowRateLimiter(rows int) *pacer { return &pacer{budget: newTimeBudget(1), rate: rows} }
+func newRowRateLimiter(rows int) *pacer { return &pacer{account: pace.NewAccount(1), rate: rows} }
 
 // isAtFullSpeed reports whether the scan's queries follow each other without a noticeable pause.
 func (p *pacer) isAtFullSpeed() bool {
-	return p.burst >= waitBurst || p.budget.share == 1 && (p.rate == 0 || p.rate >= requestedRate)
+	return p.burst >= waitBurst || p.account.Share() == 1 && (p.rate == 0 || p.rate >= requestedRate)
 }
 
 // awaitTurn sleeps until the throttle allows the scan's next query, for at most maxPause.
 func (p *pacer) awaitTurn(ctx context.Context) error {
 	for deadline := time.Now().Add(maxPause); ; { // other scans' queries can prolong the pause
-		pause := min(p.budget.requiredPause(p, p.burst), time.Until(deadline))
+		pause := min(p.account.Pause(p.burst), time.Until(deadline))
 		if pause < time.Millisecond || !wait.For(ctx, pause) {
 			return context.Cause(ctx)
 		}
@@ -165,7 +106,6 @@ func (p *pacer) runPaced(ctx context.Context, step func() (rows int, err error))
 // runWithoutPause runs a query without pausing first, and returns its duration. The query still
 // counts against the throttle, so it lengthens the scan's next pause.
 func (p *pacer) runWithoutPause(step func() (rows int, err error)) (time.Duration, error) {
-	p.budget.recordQueryTime(p, 0) // idle time before the query must not shorten the pause after it
 	began := time.Now()
 	rows, err := step()
 	took := min(time.Since(began), maxCountedQueryTime)
@@ -174,8 +114,8 @@ func (p *pacer) runWithoutPause(step func() (rows int, err error)) (time.Duratio
 	}
 	cost := took
 	if p.rate > 0 {
-		cost = time.Duration(rows) * time.Second / time.Duration(p.rate)
+		cost = pace.AtRate(rows, float64(p.rate))
 	}
-	p.budget.recordQueryTime(p, cost)
+	p.account.ChargeSince(began, cost)
 	return took, err
 }

@@ -7,18 +7,19 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // keepBusy runs steps of each duration, one pacer for each, and returns the work of each pacer.
-func keepBusy(t *testing.T, b *timeBudget, total time.Duration, steps ...time.Duration) []time.Duration {
+func keepBusy(t *testing.T, b *pace.Budget, total time.Duration, steps ...time.Duration) []time.Duration {
 	ctx, cancel := context.WithTimeout(t.Context(), total)
 	defer cancel()
 	work := make([]time.Duration, len(steps))
 	var scans sync.WaitGroup
 	for i, step := range steps {
 		scans.Go(func() {
-			for p := (&pacer{budget: b}); ctx.Err() == nil; {
+			for p := (&pacer{account: b.NewAccount()}); ctx.Err() == nil; {
 				// Fails only at the end.
 				took, _ := p.runPaced(ctx, func() (int, error) { wait.For(ctx, step); return 0, nil })
 				work[i] += took
@@ -29,14 +30,14 @@ func keepBusy(t *testing.T, b *timeBudget, total time.Duration, steps ...time.Du
 	return work
 }
 
-func TestTimeBudget_IsSharedEquallyByScansWithLongAndShortQueries(t *testing.T) {
+func TestPacer_IsSharedEquallyByScansWithLongAndShortQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const total = 10 * time.Hour
 		steps := []time.Duration{500 * time.Millisecond}
 		for range 4 {
 			steps = append(steps, 20*time.Millisecond)
 		}
-		for i, got := range keepBusy(t, newTimeBudget(0.01), total, steps...) {
+		for i, got := range keepBusy(t, pace.NewBudget(0.01), total, steps...) {
 			if want := total / 100 / 5; got < want*95/100 || got > want*101/100 {
 				t.Errorf("store %d: got %s of work, want about %s", i, got, want)
 			}
@@ -44,25 +45,25 @@ func TestTimeBudget_IsSharedEquallyByScansWithLongAndShortQueries(t *testing.T) 
 	})
 }
 
-func TestTimeBudget_UnlimitedBudgetNeverPausesScan(t *testing.T) {
+func TestPacer_UnlimitedBudgetNeverPausesScan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if got := keepBusy(t, newTimeBudget(1), time.Minute, time.Second)[0]; got != time.Minute {
+		if got := keepBusy(t, pace.NewBudget(1), time.Minute, time.Second)[0]; got != time.Minute {
 			t.Errorf("got %s of work in a minute, want no pause", got)
 		}
 	})
 }
 
-func TestTimeBudget_DoesNotCountOutageAsScanTime(t *testing.T) {
+func TestPacer_DoesNotCountOutageAsScanTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newScanPacer(0.01)
 		_, err := p.runPaced(t.Context(), func() (int, error) { wait.For(t.Context(), time.Hour); return 0, context.DeadlineExceeded })
-		if got := p.budget.requiredPause(p, 0); err == nil || got > 2*time.Minute {
+		if got := p.account.Pause(0); err == nil || got > 2*time.Minute {
 			t.Errorf("got %v and a pause of %s after a request that hung, want at most two minutes", err, got)
 		}
 	})
 }
 
-func TestTimeBudget_UrgentScanStartsAtFullSpeedThenSlowsToHalf(t *testing.T) {
+func TestPacer_UrgentScanStartsAtFullSpeedThenSlowsToHalf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, began := NewBudgets(0).waits, time.Now()
 		for n := 1; n <= 600; n++ {

@@ -119,7 +119,7 @@ func New(cfg Config) *Store {
 	s := &Store{cfg: cfg, writers: make(chan struct{}, max(maxWriters, cfg.Connections)), generations: map[string]*generation{}, lastErrors: map[string]error{}, queryErr: errNotAnalyzed}
 	s.pacer = newScanPacer(cmp.Or(cfg.PassShare, record.DefaultReconcileShare))
 	if cfg.Budgets != nil && cfg.Budgets.background != nil {
-		s.backgroundPacer = &pacer{budget: cfg.Budgets.background, burst: backgroundBurst, background: true}
+		s.backgroundPacer = &pacer{account: cfg.Budgets.background.NewAccount(), burst: backgroundBurst, background: true}
 	}
 	s.smallTxnWriter, s.stopped = make(chan struct{}, 1), map[string]chan struct{}{}
 	s.RecordConfigReload(cfg.Siblings)

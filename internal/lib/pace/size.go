@@ -1,0 +1,49 @@
+package pace
+
+import "sync"
+
+// Size is the number of items per request. It halves after a failure, and doubles again after
+// successes. It is safe for concurrent use.
+type Size struct {
+	mu          sync.Mutex
+	size, limit int
+	// size doubles after patience requests of that size have succeeded. patience grows whenever the
+	// doubled size fails, so that a server with a fixed limit is seldom tried beyond it.
+	successes, patience int
+	probing             bool // size has doubled, and no request of that size has ended yet
+}
+
+// NewSize returns a size that starts at its limit.
+func NewSize(limit int) *Size { return &Size{size: limit, limit: limit, patience: 1} }
+
+// Get returns how many items the next request may have.
+func (s *Size) Get() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.size
+}
+
+// Shrink records that a request of n items may have been too large.
+func (s *Size) Shrink(n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.probing && n > s.size/2 {
+		s.patience = min(4*s.patience, s.limit)
+	}
+	s.size, s.successes, s.probing = max(1, min(s.size, n/2)), 0, false
+}
+
+// Grow records that a request of n items has succeeded with time to spare.
+func (s *Size) Grow(n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n < s.size {
+		return
+	}
+	if s.probing {
+		s.patience, s.probing = max(1, s.patience/2), false
+	}
+	if s.successes++; s.successes >= s.patience && s.size < s.limit {
+		s.size, s.successes, s.probing = min(2*s.size, s.limit), 0, true
+	}
+}
