@@ -1,7 +1,6 @@
 package kafkasync_test
 
 import (
-	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -20,22 +19,12 @@ var (
 
 func TestDocs_LinksResolve(t *testing.T) {
 	pages := map[string]string{}
-	err := filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if name := entry.Name(); entry.IsDir() && (name == "node_modules" || len(name) > 1 && name[0] == '.') {
-			return filepath.SkipDir
-		}
-		if filepath.Ext(path) != ".md" {
-			return nil
-		}
+	for _, path := range matching(repoPaths(t), "*.md") {
 		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
 		pages[path] = codeBlock.ReplaceAllString(string(text), "")
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 	links := 0
 	for page, text := range pages {
@@ -63,11 +52,11 @@ func TestDocs_LinksResolve(t *testing.T) {
 
 // The examples' tests run these files, so the manual must show them unchanged.
 func TestDocs_TestingPageQuotesExampleFilesUnchanged(t *testing.T) {
-	page, err := os.ReadFile("docs/testing.md")
+	page, err := os.ReadFile("docs/guides/testing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	linkThenCode := regexp.MustCompile("(?s)\\]\\(\\.\\./(examples/[^)]+)\\):\n\n```\\w+\n(.*?)```")
+	linkThenCode := regexp.MustCompile("(?s)\\]\\(\\.\\./\\.\\./(examples/[^)]+)\\):\n\n```\\w+\n(.*?)```")
 	listings := linkThenCode.FindAllStringSubmatch(string(page), -1)
 	if len(listings) != 3 {
 		t.Errorf("got %d listings, want a config file and two fixtures", len(listings))
@@ -75,7 +64,7 @@ func TestDocs_TestingPageQuotesExampleFilesUnchanged(t *testing.T) {
 	for _, listing := range listings {
 		path, got := listing[1], listing[2]
 		if want, err := os.ReadFile(path); err != nil || got != string(want) {
-			t.Errorf("docs/testing.md shows %s as\n%s\nwant\n%s(%v)", path, got, want, err)
+			t.Errorf("docs/guides/testing.md shows %s as\n%s\nwant\n%s(%v)", path, got, want, err)
 		}
 	}
 }
@@ -83,16 +72,9 @@ func TestDocs_TestingPageQuotesExampleFilesUnchanged(t *testing.T) {
 // A file name without its directory must be unique, or be in a directory that its section has named
 // before.
 func TestDocs_FilesOnArchitecturePageExist(t *testing.T) {
-	var paths []string
-	err := filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
-		if err == nil && entry.IsDir() && (entry.Name() == "node_modules" || len(path) > 1 && entry.Name()[0] == '.') {
-			return filepath.SkipDir
-		}
-		paths = append(paths, path)
-		return err
-	})
-	text, unread := os.ReadFile("docs/architecture.md")
-	if err := errors.Join(err, unread); err != nil {
+	paths := repoPaths(t)
+	text, err := os.ReadFile("docs/architecture.md")
+	if err != nil {
 		t.Fatal(err)
 	}
 	name := regexp.MustCompile("`((?:internal|source|sink|raftstate|cmd|consumer|delayer|e2e)/[\\w/.*]+|[\\w/*]+\\.(?:go|c|h))`")
@@ -124,10 +106,10 @@ func TestDocs_FilesOnArchitecturePageExist(t *testing.T) {
 // "go test -run" passes if its pattern matches no test, so a renamed test would silently stop
 // running.
 func TestDocs_GoTestCommandsNameExistingTests(t *testing.T) {
-	documents, _ := filepath.Glob("docs/*.md")
+	documents, _ := filepath.Glob("docs/*/*.md")
 	command := regexp.MustCompile(`(?m)go test .*-run '?([^\s'/` + "`" + `]+).*$`)
 	checked := 0
-	for _, document := range append(documents, "Makefile", "README.md", "CONTRIBUTING.md") {
+	for _, document := range append(documents, "Makefile", "README.md", "CONTRIBUTING.md", "docs/architecture.md") {
 		text, err := os.ReadFile(document)
 		if err != nil {
 			t.Fatal(err)
@@ -189,7 +171,7 @@ func TestDocs_ListEveryMetric(t *testing.T) {
 		return found
 	}
 	// Tests of package web compare these files with what a node exports.
-	for file, page := range map[string]string{"metrics.txt": "docs/operations.md", "metrics_stores.txt": "docs/stores.md"} {
+	for file, page := range map[string]string{"metrics.txt": "docs/operations/operations.md", "metrics_stores.txt": "docs/guides/stores.md"} {
 		want := names("internal/control/web/testdata/"+file, `(?m)^# TYPE (\w+)`)
 		if got := names(page, "(?m)^\\| `(kafkasync_\\w+)`"); !slices.Equal(got, want) {
 			t.Errorf("the table in %s has\n%q\nwant\n%q", page, got, want)
@@ -197,25 +179,48 @@ func TestDocs_ListEveryMetric(t *testing.T) {
 	}
 }
 
-// The alerts and the dashboard are copied to other servers, so their links are absolute URLs.
-func TestDocs_AlertLinksResolve(t *testing.T) {
-	address := regexp.MustCompile(`https://github\.com/kafkasync/kafkasync/blob/main/([\w./-]+)#?([\w-]*)`)
-	for _, file := range []string{"deploy/prometheus/alerts.yaml", "deploy/grafana/kafkasync.json"} {
+// Error messages, alerts and the dashboard name pages by their path in the repository.
+func TestDocs_PrintedLinksResolve(t *testing.T) {
+	address := regexp.MustCompile(`\b(docs/[\w/-]+\.md)#?([\w-]*)`)
+	links := 0
+	for _, file := range repoPaths(t) {
+		if !slices.Contains([]string{".go", ".json", ".sh", ".txt", ".yaml"}, filepath.Ext(file)) {
+			continue
+		}
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		links := address.FindAllStringSubmatch(string(text), -1)
-		if len(links) == 0 {
-			t.Errorf("%s has no link", file)
-		}
-		for _, link := range links {
+		for _, link := range address.FindAllStringSubmatch(string(text), -1) {
+			links++
 			page, err := os.ReadFile(link[1])
 			if err != nil || link[2] != "" && !hasAnchor(codeBlock.ReplaceAllString(string(page), ""), link[2]) {
 				t.Errorf("%s: %s: there is no such page, or it has no such heading (%v)", file, link[0], err)
 			}
+			if strings.HasPrefix(string(page), "Moved to") && file != "testdata/released-links.txt" {
+				t.Errorf("%s: %s: the page has moved", file, link[0])
+			}
 		}
 	}
+	if links < 50 {
+		t.Errorf("got %d links, want those of the program, the alerts and earlier releases", links)
+	}
+}
+
+// repoPaths returns the repository's files and directories, without hidden and installed ones.
+func repoPaths(t *testing.T) (paths []string) {
+	t.Helper()
+	err := filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.IsDir() && (entry.Name() == "node_modules" || len(path) > 1 && entry.Name()[0] == '.') {
+			return filepath.SkipDir
+		}
+		paths = append(paths, path)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return paths
 }
 
 // hasAnchor reports whether a page has this anchor: one that GitHub derives from a heading, or an

@@ -17,7 +17,7 @@ var yamlBlock = regexp.MustCompile("(?s)```yaml\n(.*?)```")
 // The example in the manual must be accepted as it is, and also with its second database instead of
 // the first.
 func TestParse_AcceptsExamplesInDocs(t *testing.T) {
-	pages, err := filepath.Glob("../docs/*.md")
+	pages, err := filepath.Glob("../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-// The bounds that docs/embedded.md states.
+// The bounds that docs/get-started/embedded.md states.
 const (
 	maxEmbeddedMemory     = 200_000_000 / 1024 // of each of the two processes, in kB
 	maxEmbeddedPerMessage = 150                // bytes on disk
@@ -124,8 +124,8 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 	}
 }
 
-// The test prints the times of docs/embedded.md, and asserts none of them. With -run NAME/load it
-// ends after the initial load.
+// The test prints the times of docs/get-started/embedded.md, and asserts none of them. With -run
+// NAME/load it ends after the initial load.
 func TestEmbeddedBroker_LargeIndexIsRecheckedWithoutWritesAfterNodeIsKilled(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	rows := envInt(t, "E2E_REPAIR_ROWS", 50_000)

@@ -130,7 +130,7 @@ func TestChunks_QuestionFindsPassageWithRealModel(t *testing.T) {
 		"CREATE INDEX ON search.articles_embedding USING hnsw (embedding halfvec_cosine_ops)")
 	s.awaitStores(t, "the corrected column", func(all []api.Store) bool { return all[0].Error == "" })
 
-	manual, err := os.ReadFile("../docs/embeddings.md")
+	manual, err := os.ReadFile("../docs/guides/embeddings.md")
 	must(t, err)
 	search := regexp.MustCompile("(?s)```sql\n(WITH.*?);").FindSubmatch(manual)[1]
 	finds := func(question, passage string) {

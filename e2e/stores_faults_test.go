@@ -80,7 +80,8 @@ func randomShopChange(r *rand.Rand, n int) string {
 	return all[11]
 }
 
-// httpReceiver is an application behind the target http, by the contract of docs/store-http.md.
+// httpReceiver is an application behind the target http, by the contract of
+// docs/guides/store-http.md.
 type httpReceiver struct {
 	mu       sync.Mutex
 	docs     map[string]map[string]any

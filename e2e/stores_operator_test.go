@@ -54,7 +54,7 @@ func newOperatorFixture(t *testing.T) *operatorFixture {
 // documented runs a command that the troubleshooting page must show.
 func (s *operatorFixture) documented(line string, wantCode int, parts ...string) {
 	s.t.Helper()
-	page, err := os.ReadFile("../docs/operations.md")
+	page, err := os.ReadFile("../docs/operations/operations.md")
 	must(s.t, err)
 	if !strings.Contains(string(page), "    kafkasync "+line+"\n") {
 		s.t.Errorf("the troubleshooting page lacks %q", line)

@@ -181,7 +181,7 @@ func requireMajorityHasData(members []raft.Server, nodes []nodeInfo) error {
 		// indexes, so the states would diverge permanently.
 		Fix: "if the lost directories still exist, for example on an unmounted disk, put them back and restart these nodes (never restore a " +
 			"backup or a machine snapshot); otherwise force a recovery of the cluster: " +
-			"see \"A majority of the data directories is lost\" in docs/operations.md",
+			"see \"A majority of the data directories is lost\" in docs/operations/operations.md",
 	}
 }
 

@@ -10,7 +10,7 @@ type JSONFormat uint8
 
 // The ways to write a field's value as JSON.
 const (
-	Plain   JSONFormat = iota // as docs/messages.md describes for the value's kind
+	Plain   JSONFormat = iota // as docs/reference/messages.md describes for the value's kind
 	Decimal                   // digits, which become a number; NaN and the infinities become null
 	JSON                      // valid JSON already
 )

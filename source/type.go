@@ -11,7 +11,7 @@ type Type struct {
 type BaseType uint8
 
 // The base types. Values of TypeText and the types after it have the Kind Text, formatted as in
-// docs/messages.md.
+// docs/reference/messages.md.
 const (
 	TypeUnknown  BaseType = iota
 	TypeInt               // Kind Int

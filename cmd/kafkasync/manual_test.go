@@ -61,7 +61,7 @@ func TestManual_CoversEveryCommandAndFlag(t *testing.T) {
 }
 
 func TestDocs_ListEveryCommand(t *testing.T) {
-	page, err := os.ReadFile("../../docs/commands.md")
+	page, err := os.ReadFile("../../docs/reference/commands.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func TestDocs_ListEveryCommand(t *testing.T) {
 		}
 	}
 	if !strings.Contains(string(page), table.String()+"\n") {
-		t.Errorf("docs/commands.md needs this table:\n%s", &table)
+		t.Errorf("docs/reference/commands.md needs this table:\n%s", &table)
 	}
 }
 

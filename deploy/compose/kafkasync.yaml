@@ -1,4 +1,4 @@
-# The config file of all three nodes in compose.yaml. docs/configuration.md lists all keys.
+# The config file of all three nodes in compose.yaml. docs/reference/configuration.md lists all keys.
 data_dir: /var/lib/kafkasync
 
 cluster:

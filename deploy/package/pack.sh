@@ -53,7 +53,7 @@ gzip -9n "$PREFIX"/share/man/man1/*.1
 licences | put share/doc/kafkasync/copyright
 put share/doc/kafkasync/CHANGELOG.md <CHANGELOG.md
 # The example of the manual has every key, and a test of package config reads it.
-awk '/^```yaml$/ { on = 1; next } /^```$/ && on { exit } on' docs/configuration.md | put share/doc/kafkasync/examples/kafkasync.yaml
+awk '/^```yaml$/ { on = 1; next } /^```$/ && on { exit } on' docs/reference/configuration.md | put share/doc/kafkasync/examples/kafkasync.yaml
 
 find "$PREFIX" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
 

@@ -12,7 +12,7 @@ groups:
           description: >-
             Capture has stopped and Postgres retains WAL, or a node is not scraped. Run `kafkasync status`, and start the nodes
             that it reports as unreachable.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#node-problems
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#node-problems
 
       - alert: KafkasyncPipelineStopped
         expr: >-
@@ -24,7 +24,7 @@ groups:
           summary: Pipeline {{ $labels.pipeline }} is not streaming
           description: >-
             Consumers get no changes. `kafkasync status` gives the cause, the data at risk and the fix.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#when-a-pipeline-has-stopped
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#when-a-pipeline-has-stopped
 
       - alert: KafkasyncPipelinePaused
         expr: max by (job, pipeline) (kafkasync_pipeline_paused) == 1
@@ -35,7 +35,7 @@ groups:
           description: >-
             Consumers get no changes, and Postgres retains WAL. If the maintenance is over, run
             `kafkasync pipeline resume {{ $labels.pipeline }}`.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#pausing-a-pipeline
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#pausing-a-pipeline
 
       - alert: KafkasyncPipelineRestarts
         expr: sum by (job, pipeline, cause) (increase(kafkasync_pipeline_restarts_total[15m])) > 3
@@ -45,7 +45,7 @@ groups:
           description: >-
             It restarted {{ $value | printf "%.0f" }} times in 15 minutes (cause {{ $labels.cause }}). See `kafkasync status` and
             the leader's log.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#when-a-pipeline-has-stopped
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#when-a-pipeline-has-stopped
 
       - alert: KafkasyncPipelineBehind
         # 60: the staleness that you tolerate, in seconds.
@@ -59,7 +59,7 @@ groups:
           description: >-
             Fix any error in `kafkasync status`. If the lag is shrinking, wait for the large transaction or catch-up to finish. If
             it is growing, Kafka is slow or unreachable: check the brokers.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#replication-lag
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#replication-lag
 
       - alert: KafkasyncLogFillsTheDisk
         # Half of the spare disk space on your primary.
@@ -72,7 +72,7 @@ groups:
             A full disk stops the primary. If the pipeline is stopped or lagging, see `kafkasync status`. Otherwise an open
             transaction holds the WAL, and the leader's log names it. In an emergency, set `max_slot_wal_keep_size`: the lost
             changes become a gap, which a backfill closes.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/postgres.md#wal-retention-and-disk-usage
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/get-started/postgres.md#wal-retention-and-disk-usage
 
       - alert: KafkasyncGapOpen
         expr: max by (job, pipeline) (kafkasync_pipeline_gaps_open) > 0
@@ -83,7 +83,7 @@ groups:
           description: >-
             Changes were not published, and the backfills that resend the tables have not finished. `kafkasync backfill list`
             shows their progress, and `kafkasync status` what they wait for.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/backfill.md#gaps
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/backfill.md#gaps
 
       - alert: KafkasyncBackfillWaits
         expr: max by (job, pipeline) (kafkasync_pipeline_backfills{state="waiting"}) > 0
@@ -93,7 +93,7 @@ groups:
           summary: A backfill of pipeline {{ $labels.pipeline }} needs an operator
           description: >-
             Its table is unreadable or has lost most of its rows. `kafkasync status` prints the fix.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/backfill.md#gaps
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/backfill.md#gaps
 
       - alert: KafkasyncDelayMessagesLate
         # Newer versions of Prometheus write the bucket bound as 1.0.
@@ -107,7 +107,7 @@ groups:
           description: >-
             {{ $value | humanizePercentage }} were more than a second late, so stale rows are repaired later. `kafkasync status`
             shows the lateness and its cause.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#delay-messages
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#delay-messages
 
       - alert: KafkasyncDelayMessagesStuck
         expr: >-
@@ -119,7 +119,7 @@ groups:
           summary: Delay messages of {{ $labels.topic }} are stuck
           description: >-
             Up to {{ $value }} are pending. `kafkasync status` gives the cause, such as a topic that rejects writes.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#delay-messages
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#delay-messages
 
       - alert: KafkasyncDelayMessagesLost
         # Losses are mostly found right after a start. A counter whose first sample is above 0 has not increased.
@@ -134,7 +134,7 @@ groups:
           description: >-
             Kafka deleted them before they were due, so a consumer that failed meanwhile may hold stale rows. Resend the topic's
             tables with `kafkasync backfill start`, and raise its `retention.ms`.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#delay-messages
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#delay-messages
 
   # These never fire without stores in the config file.
   - name: kafkasync-stores
@@ -148,7 +148,7 @@ groups:
           description: >-
             Its documents may go stale. `kafkasync store list` says whether it waits for its target, the database, a process or an
             operator, and gives the fix.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/stores.md#processes
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/guides/stores.md#processes
 
       - alert: KafkasyncStoreBehind
         # 60: the staleness that you tolerate, in seconds.
@@ -162,7 +162,7 @@ groups:
           description: >-
             If the lag is shrinking, wait for the bulk change to finish. Otherwise `kafkasync store list` says what the store
             waits for.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/stores.md#processes
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/guides/stores.md#processes
 
       - alert: KafkasyncStoreWrong
         expr: max by (job, store) (kafkasync_store_refused + kafkasync_store_differences) > 0
@@ -173,7 +173,7 @@ groups:
           description: >-
             They were rejected, or a verification found differences. `kafkasync store list` names them, with the reason and the
             fix.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/stores.md#documents
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/guides/stores.md#documents
 
       - alert: KafkasyncStoreDrift
         expr: max by (job, store) (kafkasync_store_drifting) > 0
@@ -183,7 +183,7 @@ groups:
           description: >-
             A background pass has rewritten them. `kafkasync store list` shows example ids and fields, and whether the repair
             has helped.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reconciliation.md#drift
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/reconciliation.md#drift
 
       - alert: KafkasyncStorePaused
         expr: max by (job, store) (kafkasync_store_paused) == 1
@@ -193,7 +193,7 @@ groups:
           summary: Store {{ $labels.store }} is still paused
           description: >-
             Its documents are not updated. `kafkasync store list` says when the pause would force a reindex.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/store-load.md#pausing
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/guides/store-load.md#pausing
 
       - alert: KafkasyncStoreThrottled
         expr: max by (job, store) (kafkasync_store_throttled) == 1
@@ -203,7 +203,7 @@ groups:
           summary: Store {{ $labels.store }} has been throttled for an hour
           description: >-
             Reindexes, large lookups and passes are waiting. `kafkasync store list` gives the reason.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/store-load.md#throttle
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/guides/store-load.md#throttle
 
       - alert: KafkasyncStoreUnchecked
         # 3 days: raise it if a background pass of your largest store takes longer.
@@ -214,4 +214,4 @@ groups:
           summary: Store {{ $labels.store }} has completed no pass for {{ $value | humanizeDuration }}
           description: >-
             Stale documents would go unnoticed. Check `kafkasync store list` for a replica or throttle warning, or raise background_share.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reconciliation.md#background-passes
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/reconciliation.md#background-passes

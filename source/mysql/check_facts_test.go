@@ -99,16 +99,16 @@ func TestCheck_SuggestedRemediesMatchHostingProvider(t *testing.T) {
 		variables   variables
 		want        string
 	}{
-		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL"}, "SET PERSIST binlog_row_metadata = 'FULL'; -- for a hosted server, see docs/hosted.md"},
+		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL"}, "SET PERSIST binlog_row_metadata = 'FULL'; -- for a hosted server, see docs/get-started/hosted.md"},
 		{"R02", "11.4.5-MariaDB", variables{"binlog_row_metadata": "NO_LOG"}, "SET GLOBAL binlog_row_metadata = 'FULL'; -- also set this in the " +
-			"server's option file, so that it survives a restart; for a hosted server, see docs/hosted.md"},
+			"server's option file, so that it survives a restart; for a hosted server, see docs/get-started/hosted.md"},
 		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL", "datadir": dataDir}, "in the DB parameter group of RDS, set binlog_row_metadata=FULL"},
 		{"M06", "8.0.39", variables{"binlog_row_metadata": "MINIMAL", "datadir": dataDir, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora, set binlog_row_metadata=FULL"},
 		{"M06", "8.0.37-google", variables{"binlog_row_metadata": "MINIMAL"}, "in the database flags of Cloud SQL, set binlog_row_metadata=FULL"},
 		{"M06", "8.0.21", variables{"binlog_row_metadata": "MINIMAL", "azure_server_name": "shop"}, "in the server parameters of the Azure portal, set binlog_row_metadata=FULL"},
 		{"M08", "8.4.3", variables{"gtid_mode": "OFF", "datadir": dataDir}, "in the DB parameter group of RDS, set enforce_gtid_consistency=ON, gtid-mode=OFF_PERMISSIVE, gtid-mode=ON_PERMISSIVE, gtid-mode=ON; raise gtid_mode one step at a time"},
 		{"M03", "8.4.3", variables{"log_bin": "OFF"}, "add log_bin=binlog and server_id=1 to the server's option file, under [mysqld], and " +
-			"restart the server (for a hosted server, see docs/hosted.md)"},
+			"restart the server (for a hosted server, see docs/get-started/hosted.md)"},
 		{"M03", "8.4.3", variables{"log_bin": "OFF", "datadir": dataDir}, "enable automated backups on RDS"},
 		{"M03", "8.0.39", variables{"log_bin": "OFF", "datadir": dataDir, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora, set binlog_format=ROW, then restart"},
 		{"M03", "8.0.37", variables{"log_bin": "OFF", "cloudsql_iam_authentication": "OFF"}, "enable point-in-time recovery"},
@@ -138,8 +138,8 @@ func TestCheckRetention_ReportsServerThatDeletesBinlogFilesTooSoon(t *testing.T)
 	}{
 		{"M13", "8.0.40-azure", 0, variables{seconds: "0"}, fails, "as soon as no client is reading it", "Azure portal, set binlog_expire_logs_seconds=604800"},
 		{"M13", "8.0.40-azure", 0, variables{seconds: "604800"}, ok, "7 days", ""},
-		{"M13", "8.0.35", 12 * time.Minute, nil, warns, "binlog files for only the last 12m0s", "docs/hosted.md"},
-		{"M13", "8.0.35", 12 * time.Minute, variables{seconds: "0"}, warns, "binlog files for only the last 12m0s", "docs/hosted.md"},
+		{"M13", "8.0.35", 12 * time.Minute, nil, warns, "binlog files for only the last 12m0s", "docs/get-started/hosted.md"},
+		{"M13", "8.0.35", 12 * time.Minute, variables{seconds: "0"}, warns, "binlog files for only the last 12m0s", "docs/get-started/hosted.md"},
 		{"M13", "8.0.35", 8 * 24 * time.Hour, nil, ok, "30 days", ""},
 		{"M13", "8.0.35", 49 * time.Hour, variables{seconds: "172800"}, warns, "only 48h0m0s", seconds},
 		{"M13", "8.0.35-27", 0, variables{"binlog_space_limit": "1073741824"}, ok, "only 1024 MiB", "binlog_space_limit = 0"},

@@ -119,7 +119,7 @@ func (c *checker) checkSemiSync(f serverFacts) {
 		"so consumers may keep values that the database no longer has"
 	if f.storesBinlogInInnoDB() {
 		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, "+
-			"and enable semi-synchronous replication; see docs/mysql.md",
+			"and enable semi-synchronous replication; see docs/get-started/mysql.md",
 			"%s cannot wait for a replica before it commits, because its binlog is stored in InnoDB (binlog_storage_engine)", f.displayName())
 		return
 	}
@@ -128,7 +128,7 @@ func (c *checker) checkSemiSync(f serverFacts) {
 			"%s commits each transaction before a replica has acknowledged it: %s is %s", f.displayName(), point, waits)
 	}
 	if !f.isEnabled(enabled) && !f.standby {
-		c.Hintf("M33", why, "enable semi-synchronous replication, with AFTER_SYNC as the wait point and a long timeout; see docs/mysql.md",
+		c.Hintf("M33", why, "enable semi-synchronous replication, with AFTER_SYNC as the wait point and a long timeout; see docs/get-started/mysql.md",
 			"%s does not wait for a replica before it commits", f.displayName())
 	}
 	c.Okf("M33", "a transaction commits only after a replica has received it")

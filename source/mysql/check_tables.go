@@ -77,7 +77,7 @@ func (c *checker) checkTables() {
 		}
 		if t.kind == "SYSTEM VERSIONED" {
 			c.Warnf("R10", "each change also sends an insert message (op=c) for the history row, and a delete arrives as an update (op=u)",
-				"have consumers load rows by id (see docs/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.fullName())
+				"have consumers load rows by id (see docs/guides/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.fullName())
 		}
 		if t.partitioned {
 			c.Hintf("M24", "TRUNCATE PARTITION, DROP PARTITION and EXCHANGE PARTITION write no row events to the binlog, "+

@@ -690,11 +690,11 @@ func TestCheck_ReportsRDSRetention(t *testing.T) {
 	p.provoke(t, problemCase{severity: warns, id: "M14", what: "only 12 hours", cause: "CALL mysql.rds_set_configuration('binlog retention hours', 12)"})
 }
 
-// documentedSemiSyncSettings returns the semi-sync settings from docs/mysql.md, but disabled,
-// because commits would block on a server without a replica.
+// documentedSemiSyncSettings returns the semi-sync settings from docs/get-started/mysql.md, but
+// disabled, because commits would block on a server without a replica.
 func documentedSemiSyncSettings(t *testing.T) map[string]string {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/mysql.md")
+	text, err := os.ReadFile("../../docs/get-started/mysql.md")
 	if err != nil {
 		t.Fatal(err)
 	}

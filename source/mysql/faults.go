@@ -193,7 +193,7 @@ func (s *Source) authFault(err error) *kafkasync.Fault {
 		}
 		return faults.NewRetryableFault(fmt.Sprintf("the server rejects user %s or the password", s.address.user),
 			fmt.Sprintf("set source.%s.password to the user's password, and restart the node; "+
-				"if the user does not exist, create it as described in docs/mysql.md", s.cfg.Flavour))
+				"if the user does not exist, create it as described in docs/get-started/mysql.md", s.cfg.Flavour))
 	case erLocked, erLockedMariaDB, erBlocked:
 		return faults.NewRetryableFault(fmt.Sprintf("the account of user %s is locked", s.address.user),
 			"ALTER USER "+quoteForDisplay(s.address.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")

@@ -9,7 +9,7 @@ import (
 
 // hostedServerHint is appended to advice that needs administrator privileges or the server's option
 // file, neither of which is available on a hosted server.
-const hostedServerHint = "for a hosted server, see docs/hosted.md"
+const hostedServerHint = "for a hosted server, see docs/get-started/hosted.md"
 
 // hostingProvider is a managed database service.
 type hostingProvider int

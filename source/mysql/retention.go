@@ -51,7 +51,7 @@ func (c *checker) checkRetention(f serverFacts) {
 	case early && limit != "":
 		c.Warnf("M13", why, more, "%s keeps only %s of binlog, which covers the last %s", f.displayName(), limit, f.oldestBinlogAge)
 	case early:
-		c.Warnf("M13", why, "if a hosting provider or a scheduled job purges the binlog, configure it to keep 7 days (see docs/hosted.md). "+
+		c.Warnf("M13", why, "if a hosting provider or a scheduled job purges the binlog, configure it to keep 7 days (see docs/get-started/hosted.md). "+
 			"After a one-time purge, or if you recently raised the retention, ignore this warning",
 			"%s has binlog files for only the last %s, although its retention settings allow more", f.displayName(), f.oldestBinlogAge)
 	case kept > 0 && kept < goodRetention:

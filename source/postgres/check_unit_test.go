@@ -136,7 +136,7 @@ func TestLoginError_GivesRDSOrAzureAdviceDependingOnHostName(t *testing.T) {
 	for _, c := range []struct{ host, message, want string }{
 		{"shop.abc.eu-west-1.rds.amazonaws.com", noRole, `CREATE ROLE "cdc" LOGIN PASSWORD '...'; GRANT rds_replication TO "cdc";`},
 		{"shop.postgres.database.azure.com", hba, "Azure: allow this machine through the server's firewall"},
-		{"db", hba, "10.0.0.1/32 scram-sha-256 # on a managed server, see docs/hosted.md"},
+		{"db", hba, "10.0.0.1/32 scram-sha-256 # on a managed server, see docs/get-started/hosted.md"},
 	} {
 		if got := loginFault(&pgconn.PgError{Code: "28000", Message: c.message}, &pgconn.Config{Host: c.host, User: "cdc"}).Fix; !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q in it", c.host, got, c.want)

@@ -10,7 +10,7 @@ import (
 )
 
 // hostedDocsPath is the manual page with the settings for each provider.
-const hostedDocsPath = "docs/hosted.md"
+const hostedDocsPath = "docs/get-started/hosted.md"
 
 // managedServerNote is appended to a fix that needs a superuser or shell access, when the provider
 // is unknown.

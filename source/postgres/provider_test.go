@@ -41,7 +41,7 @@ func TestCheck_FixesAreProviderSpecific(t *testing.T) {
 					t.Errorf("%s: got %q, want %q in it", id, said[id], want)
 				}
 			}
-			if got := said["P02"] + said["P20"]; strings.Count(got, "docs/hosted.md") != 2 || strings.Contains(got, "ALTER SYSTEM") != (c.name == "not known") {
+			if got := said["P02"] + said["P20"]; strings.Count(got, "docs/get-started/hosted.md") != 2 || strings.Contains(got, "ALTER SYSTEM") != (c.name == "not known") {
 				t.Errorf("got %q, want the page of the manual, and ALTER SYSTEM only where it may work", got)
 			}
 		})

@@ -58,7 +58,8 @@ func ids(rows []source.Change) string {
 	return strings.Join(texts, " ")
 }
 
-// A URL with several servers sets target_session_attrs=read-write (see docs/postgres.md).
+// A URL with several servers sets target_session_attrs=read-write (see
+// docs/get-started/postgres.md).
 func TestReader_IsReadOnlyEvenIfURLAsksForReadWrite(t *testing.T) {
 	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE SEQUENCE s")
 	r.cfg.URL += "?target_session_attrs=read-write"

@@ -54,7 +54,7 @@ type draftRule struct {
 	Comments     []string
 }
 
-const draftText = `# kafkasync config file. All keys: https://github.com/kafkasync/kafkasync/blob/main/docs/configuration.md
+const draftText = `# kafkasync config file. All keys: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/configuration.md
 # ${NAME} stands for an environment variable, ${file:/path} for the content of a file.
 
 # The node's state, including its WAL or binlog position. Keep this directory between restarts.

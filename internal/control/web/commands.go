@@ -65,7 +65,7 @@ func serveCommand[O api.Command](h *handlers, w http.ResponseWriter, r *http.Req
 		if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
 			code = http.StatusRequestEntityTooLarge
 		}
-		h.writeCommandResponse(w, code, api.Failure{Error: "reading the request body: " + err.Error(), Fix: "send one JSON object; see docs/http.md"})
+		h.writeCommandResponse(w, code, api.Failure{Error: "reading the request body: " + err.Error(), Fix: "send one JSON object; see docs/reference/http.md"})
 		return
 	}
 	setPathFields(&command, r)

@@ -10,9 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// appendJSON appends a value in the payload format of docs/messages.md. problem says why the value
-// cannot be encoded, or is "". It is a string and not an error, because only the caller knows the
-// column that the error must name.
+// appendJSON appends a value in the payload format of docs/reference/messages.md. problem says why
+// the value cannot be encoded, or is "". It is a string and not an error, because only the caller
+// knows the column that the error must name.
 func appendJSON(dst []byte, v *source.Value, enc Encoding) (out []byte, problem string) {
 	switch v.Kind {
 	case source.Null:

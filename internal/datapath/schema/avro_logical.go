@@ -53,7 +53,7 @@ func decimalText(b []byte, scale int) []byte {
 
 const secondsPerDay = 24 * 60 * 60
 
-// timeLayout returns the date or time format that docs/messages.md specifies.
+// timeLayout returns the date or time format that docs/reference/messages.md specifies.
 func timeLayout(base source.BaseType) string {
 	switch base {
 	case source.TypeDate:

@@ -36,7 +36,7 @@ func (f *fixture) wantChunkVectors(id int, prefix string) {
 }
 
 func TestChunks_InsertedSentenceEmbedsAtMostThree(t *testing.T) {
-	pages, _ := filepath.Glob("../../../docs/*.md")
+	pages, _ := filepath.Glob("../../../docs/*/*.md")
 	withFixture(t, Config{Chunk: record.Chunk{Size: DefaultChunkSize, Max: DefaultMaxChunks}}, func(t *testing.T, f *fixture) {
 		r, places := rand.New(rand.NewPCG(1, 2)), regexp.MustCompile(`\s+`)
 		var costs []int

@@ -138,7 +138,7 @@ func TestSettingsFile_AcceptsGetIndexResponse(t *testing.T) {
 }
 
 func TestSettings_ExampleInManualWorks(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/store-opensearch.md")
+	page, err := os.ReadFile("../../../docs/guides/store-opensearch.md")
 	must(t, err)
 	e := open(t, "")
 	example := regexp.MustCompile("(?s)```json\n(.*?)```").FindSubmatch(page)[1]

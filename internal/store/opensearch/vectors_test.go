@@ -65,7 +65,7 @@ func TestChunks_AreKeptInANestedField(t *testing.T) {
 	if !searchable {
 		return
 	}
-	manual, err := os.ReadFile("../../../docs/embeddings.md")
+	manual, err := os.ReadFile("../../../docs/guides/embeddings.md")
 	must(t, err)
 	_, search, _ := strings.Cut(string(manual), "```json\n")
 	search, _, _ = strings.Cut(strings.Replace(search, "[0.1, 0.2]", "[1, 2, 4]", 1), "```")

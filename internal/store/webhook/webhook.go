@@ -1,5 +1,5 @@
 // Package webhook sends the documents of a store to an HTTP endpoint (the target http).
-// docs/store-http.md is its contract.
+// docs/guides/store-http.md is its contract.
 package webhook
 
 import (
@@ -156,7 +156,7 @@ func statusError(status int, responseBody []byte) error {
 	case status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable:
 		fault.Class = kafkasync.Retry
 	default:
-		fault.Fix = "check the receiver's log; to reject individual documents, the receiver must respond with 200 and list them (docs/store-http.md)"
+		fault.Fix = "check the receiver's log; to reject individual documents, the receiver must respond with 200 and list them (docs/guides/store-http.md)"
 	}
 	return fault
 }
@@ -166,7 +166,7 @@ func statusError(status int, responseBody []byte) error {
 func (r *receiver) protocolError(violation string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: r.host + " " + violation,
-		Fix: `correct the store's url, or make the receiver respond with an empty body or with {"refused": {"ID": "reason"}} (docs/store-http.md)`,
+		Fix: `correct the store's url, or make the receiver respond with an empty body or with {"refused": {"ID": "reason"}} (docs/guides/store-http.md)`,
 	}
 }
 

@@ -123,7 +123,7 @@ func TestTarget_Conformance(t *testing.T) {
 }
 
 func TestRequests_MatchExamplesInDocs(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/store-http.md")
+	page, err := os.ReadFile("../../../docs/guides/store-http.md")
 	must(t, err)
 	var want []string
 	for _, block := range regexp.MustCompile(`(?s)json\n(\{"store".*?)`+"```").FindAllSubmatch(page, -1) {

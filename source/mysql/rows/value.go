@@ -36,7 +36,7 @@ func (a *arena) valueAppendedSince(kind source.Kind, start int) (source.Value, e
 }
 
 // decoderOf returns the decoder for a wanted column. Its values follow the table of types in
-// docs/messages.md.
+// docs/reference/messages.md.
 func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	if info.DataType != "" && len(binlogTypeCodes(info.DataType)) == 0 {
 		return nil, fmt.Errorf("the column's type %s is not supported", info.DataType)

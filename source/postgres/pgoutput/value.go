@@ -30,8 +30,8 @@ type builtin struct {
 // xid8OID is missing from package pgtype.
 const xid8OID = 5069
 
-// builtinTypes returns the types that docs/messages.md lists. A value of any other type is the text
-// that the database prints.
+// builtinTypes returns the types that docs/reference/messages.md lists. A value of any other type
+// is the text that the database prints.
 func builtinTypes() []builtin {
 	number, bigNumber, text := verbatimDecoder(source.Int), verbatimDecoder(source.BigInt), verbatimDecoder(source.Text)
 	return []builtin{

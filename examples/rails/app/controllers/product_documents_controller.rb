@@ -1,4 +1,4 @@
-# Receives requests from a kafkasync HTTP store (docs/store-http.md). On an exception, Rails returns 500 and the store retries.
+# Receives requests from a kafkasync HTTP store (docs/guides/store-http.md). On an exception, Rails returns 500 and the store retries.
 class ProductDocumentsController < ActionController::API
   include ActionController::HttpAuthentication::Token::ControllerMethods
 

@@ -56,7 +56,7 @@ func makeBuildServers(t *testing.T) (clone string) {
 func TestTutorial_PrintsWhatItShows(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	clone := makeBuildServers(t)
-	page, err := os.ReadFile(filepath.Join(clone, "docs/tutorial.md"))
+	page, err := os.ReadFile(filepath.Join(clone, "docs/get-started/tutorial.md"))
 	must(t, err)
 	steps := tutorialStep.FindAllStringSubmatch(string(page), -1)
 	if len(steps) < 8 {
