@@ -86,7 +86,8 @@ type Store struct {
 	reported    atomic.Pointer[record.Report] // the status in the last successful report
 	analysisDue atomic.Int64                  // the next refreshDependencies, in Unix nanoseconds
 	fit         atomic.Pointer[Fit]           // see recheckTarget
-	wakeTasks   wait.Signal                   // wakes the tasks that run afterReport
+	leaderClock source.Clock
+	wakeTasks   wait.Signal // wakes the tasks that run afterReport
 
 	mu               sync.Mutex
 	generations      map[string]*generation   // the running generations, by name
@@ -216,12 +217,13 @@ func (s *Store) sendStatusToLeader(ctx context.Context, r record.Report) (*recor
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	s.populateStatusReport(&r)
+	asked := time.Now()
 	answer, err := s.cfg.Report(ctx, &r)
 	if err != nil {
 		return nil, fmt.Errorf("reporting the store's status to the nodes: %w", err)
 	}
-	r.Event, r.Number = nil, false
-	r.Explained = nil
+	s.leaderClock.Observe(asked, cmp.Or(answer.Now, asked), time.Now())
+	r.Event, r.Number, r.Explained = nil, false, nil
 	s.reported.Store(&r)
 	s.answer.Store(&answer)
 	return &answer, nil

@@ -2,9 +2,6 @@ package mysql
 
 import (
 	"context"
-	"fmt"
-	"strconv"
-	"time"
 
 	"github.com/go-mysql-org/go-mysql/client"
 )
@@ -148,32 +145,4 @@ func (c *checker) checkForLoadBalancer(ctx context.Context) {
 			"two connections to %s reach different servers", c.server.host)
 	}
 	c.Okf("M29", "all connections reach the same server")
-}
-
-// maxClockSkew is the largest tolerated difference between the server's clock and the local one.
-const maxClockSkew = 2 * time.Second
-
-func (c *checker) checkClock(ctx context.Context) {
-	asked := time.Now()
-	rows, err := queryStrings(ctx, c.conn, "reading the server's clock", "SELECT UNIX_TIMESTAMP(NOW(6))")
-	if err != nil {
-		c.reportFailure("M28", err)
-		return
-	}
-	answered := time.Now()
-	seconds, err := strconv.ParseFloat(rows[0][0], 64)
-	if err != nil {
-		c.reportFailure("M28", fmt.Errorf("reading the server's clock: %w", err))
-		return
-	}
-	says := time.UnixMicro(int64(seconds * 1e6))
-	// The server read its clock between the times `asked` and `answered`. If the server's time lies
-	// outside that interval, the clocks differ by at least its distance from the interval.
-	by := max(asked.Sub(says), says.Sub(answered))
-	if by > maxClockSkew {
-		c.Warnf("M28", "the reported lag is inaccurate, because it is computed from message timestamps (ts), which come from the server's clock",
-			"synchronize the clocks of both machines (NTP)",
-			"the clocks of %s and this machine differ by %s", c.server.displayName(), by.Round(time.Second))
-	}
-	c.Okf("M28", "the clocks of the server and this machine agree")
 }

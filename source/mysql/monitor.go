@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 const (
@@ -35,6 +36,7 @@ type monitor struct {
 	onResponse func() // called when the server responds
 	endStream  func(error)
 	done       chan struct{}
+	clock      source.Clock
 
 	listing atomic.Pointer[tableListing] // the latest listing; nil once the stream has taken it
 	listed  chan struct{}                // signaled after each listing
@@ -200,6 +202,9 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 	// Tell the binlog connection now that the server is alive, so that its read does not time out.
 	// The queries below can block while the server is logging a large transaction.
 	m.onResponse()
+	if err := observeClock(ctx, c.conn, &m.clock); err != nil {
+		return err
+	}
 	read := m.streamPosition()
 	gone, err := c.queryPurgedGTIDs(ctx, m.server.source.mariaDB())
 	if err != nil {

@@ -96,6 +96,7 @@ func (c *checker) run(ctx context.Context) {
 	c.checkOpenTransactions(ctx, conn)
 	c.checkInactiveSlots(ctx, conn)
 	c.checkSyncReplication(ctx, conn)
+	c.checkClock(ctx, conn)
 }
 
 // loadServerState reads what the checks need, and reports whether they can run.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 const (
@@ -39,6 +40,7 @@ type monitor struct {
 	slot             *slotWatch
 	withoutStreaming bool // pgoutput's streaming option is off
 	walEnd           atomic.Uint64
+	clock            source.Clock
 	// caughtUpAt is when the stream was last at the end of the WAL, or zero if it never was. It is
 	// nil before the first poll.
 	caughtUpAt atomic.Pointer[time.Time]
@@ -108,6 +110,9 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 	var refreshAt, slotCheckedAt time.Time
 	var refreshes wait.DutyCycle
 	for {
+		if err := observeClock(ctx, conn, &m.clock); err != nil {
+			return err
+		}
 		if time.Until(refreshAt) < walPollInterval/2 { // round to the nearest poll
 			if err := m.refreshCapturedTables(ctx, conn); err != nil {
 				return err

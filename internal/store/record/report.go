@@ -173,6 +173,8 @@ type Answer struct {
 	// Unpublished is the age of the oldest change that Kafka does not have yet; -1 while the
 	// pipeline is not streaming.
 	Unpublished time.Duration `json:"unpublished"`
+	// ClockOffset is how far the database's clock is ahead of the leader's.
+	ClockOffset time.Duration `json:"clock_offset,omitempty"`
 	// TouchBackfills are the IDs of the running touch backfills, which republish rows after a
 	// change in another table, such as all products of a renamed brand.
 	TouchBackfills []uint64 `json:"lookups,omitempty"`

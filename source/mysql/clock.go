@@ -1,0 +1,41 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/go-mysql-org/go-mysql/client"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// observeClock compares the server's clock with the local clock.
+func observeClock(ctx context.Context, conn *client.Conn, clock *source.Clock) error {
+	const operation = "reading the server's clock"
+	asked := time.Now()
+	// UNIX_TIMESTAMP(NOW(6)) would be wrong in the hour that repeats when daylight saving time ends.
+	rows, err := queryStrings(ctx, conn, operation, "SELECT @@timestamp")
+	if err != nil {
+		return err
+	}
+	seconds, err := strconv.ParseFloat(rows[0][0], 64)
+	if err != nil {
+		return fmt.Errorf("%s: %w", operation, err)
+	}
+	clock.Observe(asked, time.UnixMicro(int64(seconds*1e6)), time.Now())
+	return nil
+}
+
+// ClockOffset implements source.ClockReporter.
+func (s *stream) ClockOffset() time.Duration { return s.monitor.clock.Offset() }
+
+func (c *checker) checkClock(ctx context.Context) {
+	var clock source.Clock
+	if err := observeClock(ctx, c.conn, &clock); err != nil {
+		c.reportFailure("M28", err)
+		return
+	}
+	c.CheckClock("M28", c.server.displayName(), clock.Offset())
+}
