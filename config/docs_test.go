@@ -14,20 +14,17 @@ import (
 
 var yamlBlock = regexp.MustCompile("(?s)```yaml\n(.*?)```")
 
-// The example in the manual must be accepted as it is, and also with its second database instead of
-// the first.
-func TestParse_AcceptsExamplesInDocs(t *testing.T) {
+// exampleFiles returns the config files of the manual, the examples and the deployments. The
+// manual's full example also appears with its second database instead of the first.
+func exampleFiles(t *testing.T) map[string]string {
+	t.Helper()
 	pages, err := filepath.Glob("../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	files := map[string]string{}
 	for _, page := range append(pages, "../README.md") {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, block := range yamlBlock.FindAllStringSubmatch(string(text), -1) {
+		for i, block := range yamlBlock.FindAllStringSubmatch(readText(t, page), -1) {
 			file := block[1]
 			if !strings.Contains(file, "pipelines:") {
 				continue // an example for another program
@@ -46,7 +43,29 @@ func TestParse_AcceptsExamplesInDocs(t *testing.T) {
 	if len(files) < 4 {
 		t.Errorf("got %d files, want those of README.md, configuration.md (two) and mysql.md", len(files))
 	}
-	for name, file := range files {
+	examples, _ := filepath.Glob("../examples/*/kafkasync*.yaml")
+	for _, path := range append(examples, "../deploy/compose/kafkasync.yaml") {
+		files[path] = readText(t, path)
+	}
+	manifest := readText(t, "../deploy/kubernetes/kafkasync.yaml")
+	files["the ConfigMap"] = regexp.MustCompile(`(?s)kafkasync.yaml: \|\n(.*?)\n---`).FindStringSubmatch(manifest)[1]
+	return files
+}
+
+func readText(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func TestParse_AcceptsExamplesInDocs(t *testing.T) {
+	for name, file := range exampleFiles(t) {
+		if strings.HasPrefix(name, "../examples/") { // their own tests run them, with their variables
+			continue
+		}
 		if cfg, err := config.Parse(name, []byte(file), exampleVariable); err != nil {
 			t.Error(err)
 		} else if cfg.StoresProblem != nil {
