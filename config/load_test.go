@@ -496,7 +496,7 @@ func TestLoadPart_IgnoresUnsetEnvVarsInUnusedKeys(t *testing.T) {
 	}
 }
 
-// The release of 2026-11-30 has accepted these files, so an upgrade must not keep a node from
+// Release v0.1.0 has accepted these files, so an upgrade must not keep a node from
 // starting.
 func TestParse_AcceptsFilesOfFirstRelease(t *testing.T) {
 	compacted := strings.Replace(minimal, `["127.0.0.1:9092"]`, `["127.0.0.1:9092"], topics: {config: {cleanup.policy: compact}}`, 1)

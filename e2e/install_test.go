@@ -94,6 +94,8 @@ func TestDebianPackage_InstallsAndRunsInEmptyRoot(t *testing.T) {
 	devtest.InstallComponents(t, devstack.ComponentSystemd)
 	built, arch := binary(t, plain), output(t, nil, "go", "env", "GOARCH")
 	packed := output(t, nil, "deploy/package/pack.sh", built, arch, t.TempDir(), "deb")
+	// dpkg fails unless the package is an upgrade of the last one that had a date as its version.
+	output(t, nil, "dpkg", "--compare-versions", output(t, nil, "dpkg-deb", "-f", packed, "Version"), "gt", "2026.12.29")
 	root := newEmptyRoot(t)
 	if said := root.dpkg(t, "daemon-reload", "-i", packed); !strings.Contains(said, "kafkasync init -c /etc/kafkasync/kafkasync.yaml") {
 		t.Errorf("installing the package: got %q, want the next command", said)
@@ -121,6 +123,7 @@ func TestDebianPackage_InstallsAndRunsInEmptyRoot(t *testing.T) {
 	if page := output(t, nil, "zcat", root.file("usr/share/man/man1/kafkasync-run.1.gz")); !strings.Contains(page, "kafkasync run") {
 		t.Errorf("got the manual page %q, want that of run", page)
 	}
+	output(t, nil, "cmp", "config/kafkasync.schema.json", root.file("usr/share/kafkasync/kafkasync.schema.json"))
 	example := root.read(t, "usr/share/doc/kafkasync/examples/kafkasync.yaml")
 	if _, err := config.Parse("example", []byte(example), func(string) (string, bool) { return "secret", true }); err != nil {
 		t.Error(err)

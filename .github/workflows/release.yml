@@ -1,9 +1,9 @@
-# A tag that is a date, such as 2026-11-30, publishes a release: the packages with their checksums, and the image.
+# A tag that is a version, such as v0.7.0, publishes a release: the packages with their checksums, and the image.
 name: release
 
 on:
   push:
-    tags: ["20[0-9][0-9]-[0-9][0-9]-[0-9][0-9]"]
+    tags: ["v[0-9]+.[0-9]+.[0-9]+"]
 
 permissions:
   contents: read

@@ -200,9 +200,8 @@ func addVersionFlag(root *cobra.Command) {
 	root.Flags().BoolP("version", "v", false, "print the version")
 }
 
-// release is the release name, set by the linker: -ldflags "-X main.release=2026-11-30". It is
-// needed because Go derives the module version from a Git tag only if the tag is a semantic
-// version.
+// release is the version, set by the linker: -ldflags "-X main.release=v0.7.0". The image is built
+// without the Git tag from which Go would derive it.
 var release string //nolint:gochecknoglobals // the linker can set nothing else
 
 func readBuildInfo() buildInfo {

@@ -2,6 +2,8 @@
 name: kafkasync
 arch: ${ARCH}
 version: ${VERSION}
+# Early packages have a date as their version, such as 2026.12.29, which would otherwise count as newer.
+epoch: 1
 section: net
 priority: optional
 maintainer: The kafkasync authors

@@ -16,11 +16,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 PREFIX=$work/usr
 VERSION=$("$texts" --version | sed -n 's/^kafkasync *//p')
-case $VERSION in
-v*) ;;
-????-??-??) VERSION=${VERSION//-/.} ;; # a release; in a package, a hyphen would begin the name of a pre-release
-*) VERSION=v0.0.0-$VERSION ;;          # built without git
-esac
+[[ $VERSION == v* ]] || VERSION=v0.0.0-$VERSION # built without git
 # The timestamp of all files, for reproducible packages.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || date +%s)
 export ARCH PREFIX VERSION SOURCE_DATE_EPOCH
@@ -45,6 +41,7 @@ install -D -m 0755 "$program" "$PREFIX/bin/kafkasync"
 put lib/systemd/system/kafkasync.service <deploy/systemd/kafkasync.service
 put lib/systemd/system/kafkasync-stores.service <deploy/systemd/kafkasync-stores.service
 put share/kafkasync/environment <deploy/package/environment
+put share/kafkasync/kafkasync.schema.json <config/kafkasync.schema.json
 "$texts" completion bash | put share/bash-completion/completions/kafkasync
 "$texts" completion zsh | put share/zsh/site-functions/_kafkasync
 "$texts" completion fish | put share/fish/vendor_completions.d/kafkasync.fish
