@@ -21,7 +21,7 @@ func (w *worker) serveDeferredRows(ctx context.Context, tracked func() *trackedG
 		changed, sets, served := w.deferred.changed.Next(), w.deferred.oldestFirst(), false
 		for i := 0; i < len(sets) && !served; i++ {
 			var err error
-			if served, err = w.serveSet(ctx, sets[i], i == 0, tracked()); err != nil {
+			if served, err = w.serveSet(ctx, sets[i], tracked()); err != nil {
 				return err
 			}
 		}
@@ -47,14 +47,25 @@ func (d *deferredRows) oldestFirst() []*deferredSet {
 	return slices.SortedFunc(maps.Values(d.sets), func(a, b *deferredSet) int { return a.rows[0].deferred.Compare(b.rows[0].deferred) })
 }
 
+const tooManyRows = " has more changed rows than can be deferred"
+
+func (d *deferredRows) isEvicted(s *deferredSet) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return s.evicted
+}
+
 // serveSet looks up the oldest rows of a set, and reports whether it was their turn.
-func (w *worker) serveSet(ctx context.Context, s *deferredSet, oldest bool, tracked *trackedGenerations) (bool, error) {
+func (w *worker) serveSet(ctx context.Context, s *deferredSet, tracked *trackedGenerations) (bool, error) {
 	e := tracked.byLookup[s.id]
 	if e == nil {
 		return true, w.abandonSet(ctx, s, tracked, "the query that finds the documents of deferred rows of "+s.id.Table+" has changed")
 	}
+	if w.deferred.isEvicted(s) {
+		return true, w.abandonSet(ctx, s, tracked, s.id.Table+tooManyRows)
+	}
 	load := w.records.StoreLoad(&e.gen.Generation)
-	l, released := w.deferred.nextLookup(s, oldest, e, load)
+	l, released := w.deferred.nextLookup(s, e, load)
 	if l == nil {
 		return false, nil
 	}
@@ -68,20 +79,19 @@ func (w *worker) serveSet(ctx context.Context, s *deferredSet, oldest bool, trac
 	default:
 		return true, w.abandonSet(ctx, s, tracked, w.suspend(e))
 	}
-	var pause time.Duration
 	if e.lookup.Scans {
-		pause = scanDelayFactor * l.took
+		s.scans.Charge(l.took)
 	}
 	if !released { // a test suite's waits must not use up the budget of the next hours
 		w.deferred.charge(l, load)
 	}
 	s.batch = max(1, min(maxRows, 8*s.batch, len(l.rows)*documentsPerTurn/max(1, l.found)))
-	w.deferred.finish(s, len(l.rows), pause)
+	w.deferred.finish(s, len(l.rows))
 	return true, nil
 }
 
 // nextLookup takes the oldest rows of a set, or returns nil if they must wait.
-func (d *deferredRows) nextLookup(s *deferredSet, oldest bool, e *tableDependency, load StoreLoad) (_ *lookup, released bool) {
+func (d *deferredRows) nextLookup(s *deferredSet, e *tableDependency, load StoreLoad) (_ *lookup, released bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n, now := 0, time.Now()
@@ -91,37 +101,32 @@ func (d *deferredRows) nextLookup(s *deferredSet, oldest bool, e *tableDependenc
 	// Only a backlog that includes the previous repeat counts. Otherwise a store that always lags a
 	// little would never get these rows.
 	lags := load.Backlog > 0 && load.Backlog <= d.lastSeq[s.id.Group]
-	if oldest {
-		if d.blocked = ""; lags && !load.Paused {
-			d.blocked = s.id.Group
-		}
-	}
 	switch released = n > 0; {
-	case load.Paused, load.Throttled, now.Before(s.readyAt):
+	case load.Paused, load.Throttled, now.Before(s.readyAt), s.scans.Pause(0) > 0:
 		return nil, false
 	case released:
-	case lags, now.Before(d.paidAt), !oldest && now.Before(d.reservedUntil):
+	case lags, d.isOverdrawn(e, repeatBurst):
 		return nil, false
 	case e.lookup.Scans: // one row costs as much as many
 		n = maxRows
 	default:
 		n = s.batch
 	}
-	l := &lookup{edge: e, deadline: now.Add(maxWait), publishAll: true}
-	l.rows, l.changed = s.take(n)
-	return l, released
+	// With the time of the change, the messages and their delay copies would look like a backlog.
+	return &lookup{edge: e, rows: s.take(n), changed: now, deadline: now.Add(maxWait), publishAll: true}, released
 }
 
 // abandonSet replaces a set's rows with a reconciliation, unless their generation is gone.
 func (w *worker) abandonSet(ctx context.Context, s *deferredSet, tracked *trackedGenerations, why string) error {
 	w.deferred.mu.Lock()
-	rows, _ := s.take(len(s.rows))
+	rows := s.take(len(s.rows))
+	s.evicted = false
 	w.deferred.mu.Unlock()
 	if gen := tracked.byGroup[s.id.Group]; gen != nil {
 		if err := w.records.RequestReconciliation(ctx, &gen.Generation, why, source.Commit{}); err != nil {
 			return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
 		}
 	}
-	w.deferred.finish(s, len(rows), 0)
+	w.deferred.finish(s, len(rows))
 	return nil
 }

@@ -23,7 +23,7 @@ func (r *trackerFixture) rename(id int, then time.Duration) {
 // deferRow overdraws the budget for over three minutes, and defers category 1.
 func (r *trackerFixture) deferRow() {
 	r.t.Helper()
-	r.load.DocumentCost = 11 * time.Second
+	r.load.DocumentCost = 5500 * time.Millisecond
 	r.start()
 	for range 3 {
 		r.rename(1, time.Second)
@@ -42,7 +42,7 @@ func TestRepeats_CostTheSameAtAnyRate(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTrackerFixture(t)
 				r.addGenerations(tt.stores - 1)
-				r.load.DocumentCost = cost
+				r.load.DocumentCost = cost / 2 // the delay message loads the document again
 				r.start()
 				for n := range int(lasts / tt.every) {
 					r.rename(n%rows, tt.every)
@@ -51,8 +51,8 @@ func TestRepeats_CostTheSameAtAnyRate(t *testing.T) {
 					}
 				}
 				r.with(func() {
-					// 5% of two minutes, a second of burst, and the last lookup.
-					if spent := time.Duration(len(r.sent)-rows*tt.stores) * cost; spent < 6*time.Second || spent > 7*time.Second+rows*cost || len(r.passes) > 0 {
+					// 5% of two minutes, a second of burst, and each store's last lookup.
+					if spent := time.Duration(len(r.sent)-rows*tt.stores) * cost; spent < 6*time.Second || spent > 7*time.Second+time.Duration(tt.stores)*rows*cost || len(r.passes) > 0 {
 						t.Errorf("got repeats for %s and the passes %q, want about 7s and none", spent, r.passes)
 					}
 				})
@@ -78,7 +78,7 @@ func TestRepeats_OfExpensiveStoreDoNotStarveSlowStore(t *testing.T) {
 				}
 				r.loadOf = func(group string) (load dependency.StoreLoad) {
 					if group != "a" {
-						load.DocumentCost = 2 * time.Second / rows
+						load.DocumentCost = time.Second / rows
 					} else if time.Since(r.lastSent[group]) < tt.lags {
 						load.Backlog = 1
 					}
@@ -213,6 +213,82 @@ func TestDeferredRows_OverflowRequestsPass(t *testing.T) {
 		if r.stop(); !strings.Contains(fmt.Sprint(r.passes), "than can be deferred") || !r.JobsDoneUpTo(r.LastQueuedJobID()) {
 			t.Errorf("got the passes %q, want one for the overflow, and a free checkpoint", r.passes)
 		}
+	})
+}
+
+func TestDeferredRows_OfPausedStoreMakeRoomForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.addGenerations(1)
+		r.loadOf = func(group string) dependency.StoreLoad {
+			return dependency.StoreLoad{Paused: group == "t1", Backlog: 1}
+		}
+		r.start()
+		for id := range 260 { // leaves no room for another row
+			r.change(tableOf(categories), kafkasync.Created, "", fmt.Sprintf("%01000d 0 0 0", id), "x")
+		}
+		r.pass(5 * time.Second)
+		r.with(func() { r.sent = nil })
+		r.change(tableOf(categories), kafkasync.Deleted, fmt.Sprintf("%01000d 0 0 0", 1), "", "y")
+		r.pass(5 * time.Second)
+		paused, _ := r.Deferred("t1")
+		if r.stop(); len(r.sent) != 1 || len(r.passes) != 1 || paused[categories].Rows > 1 {
+			t.Errorf("got %d messages, the passes %q and %+v, want the repeat's message, and a pass instead of the paused rows", len(r.sent), r.passes, paused)
+		}
+	})
+}
+
+func TestDeferredRow_OfPausedStoreAwaitsVisibility(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.load.Paused, r.visible = true, time.Now().Add(20*time.Second)
+		r.start()
+		r.rename(1, 5*time.Second)
+		r.with(func() { r.load.Paused = false })
+		r.pass(10 * time.Second)
+		r.has("messages before the commit is visible", &r.sent)
+		r.pass(10 * time.Second)
+		r.has("messages", &r.sent, "101 for a")
+	})
+}
+
+func TestRepeats_DoNotWaitForDebtOfAnotherStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.addGenerations(1)
+		r.loadOf = func(group string) dependency.StoreLoad {
+			return dependency.StoreLoad{DocumentCost: map[string]time.Duration{"t1": time.Minute}[group]}
+		}
+		r.start()
+		for range 3 {
+			r.rename(1, time.Second)
+		}
+		r.with(func() { r.sent = nil })
+		r.rename(1, time.Millisecond)
+		r.has("messages", &r.sent, "101 for a")
+	})
+}
+
+func TestRepeats_IncludeSkippedRowsAfterVacuum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, table := newTrackerFixture(t), withDefaultIdentity(categories)
+		r.load.DocumentCost = time.Minute
+		r.start()
+		update := func(id, name int) {
+			r.change(table, kafkasync.Updated, "", fmt.Sprint(id, " 0 ", name, " 0"), fmt.Sprint(time.Now()))
+			r.pass(time.Second)
+		}
+		for n := range 300 {
+			update(n%3, 0)
+		}
+		r.with(func() { r.sent = nil })
+		table = withDefaultIdentity(categories)
+		for id := range 3 {
+			update(id, 0)
+		}
+		r.has("messages within the budget", &r.sent, "100 for a")
+		update(2, 1)
+		r.has("messages after an edit", &r.sent, "100 for a", "102 for a")
 	})
 }
 

@@ -10,7 +10,9 @@
 //	queue.go     holds the pending lookups and reconciliation requests
 //	worker.go    runs the queued jobs
 //	sender.go    publishes the results of several lookups together
-//	deferred.go  merges the lookups of rows that keep changing, within a budget
+//	repeat.go    recognizes the rows that keep changing
+//	budget.go    decides when their lookups must wait
+//	deferred.go  holds and merges those lookups
 //	tables.go    reports whether a table's changes map to documents, for check and status
 //
 // Each message is addressed to a single generation, and never causes further lookups, so

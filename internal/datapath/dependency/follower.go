@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -75,6 +76,7 @@ type tableDependency struct {
 	gen    *trackedGeneration
 	id     lookupID
 	usage  *usage
+	scans  *pace.Account // paces a lookup that scans a table
 	// lookupJobs holds the first change of each row, and repeatJobs the further ones.
 	lookupJobs, repeatJobs jobGroup
 
@@ -89,6 +91,12 @@ func (e *tableDependency) joinColumns() []string {
 		return nil
 	}
 	return e.lookup.Inputs
+}
+
+func (e *tableDependency) readJoinColumns(c *source.Change, remembered []source.Value) {
+	for i, column := range e.layout.joinColumns {
+		e.now[i], e.old[i] = e.layout.newAndOldValue(c, remembered, column)
+	}
 }
 
 // tableDependenciesOf returns the dependencies of a generation on the tables that its SQL query
@@ -146,7 +154,7 @@ func (t *Tracker) buildTrackedGenerations(ctx context.Context, generations []Gen
 		root := made.table(f.Table)
 		root.rootOf = append(root.rootOf, t.usageOf(f.Store, f.Table))
 		for _, e := range edges {
-			e.gen, e.usage = f, t.usageOf(f.Store, e.table)
+			e.gen, e.usage, e.scans = f, t.usageOf(f.Store, e.table), pace.NewAccount(scanShare)
 			e.lookupJobs, e.repeatJobs = jobGroup{gen: f, edge: e}, jobGroup{gen: f, edge: e, repeats: true}
 			if e.lookup != nil && f.workerBuilder != nil {
 				e.id = newLookupID(e)
@@ -267,6 +275,9 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 			e.column, changed = e.layout.watchedColumnChanged(c, remembered)
 		}
 		switch {
+		case !changed && remembered != nil && e.lookup != nil && !e.lookup.Direct:
+			e.readJoinColumns(c, remembered)
+			t.queue.addSkippedRow(e, e.now)
 		case !changed:
 		case c.Op == kafkasync.Truncated:
 			t.queue.addReconciliation(e.gen, commitOf(c), e.table, "was truncated")
@@ -285,9 +296,7 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 // old and new values. It appends messages for those documents, or queues a lookup or a
 // reconciliation.
 func (t *Tracker) updateDocumentsForRow(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change, remembered []source.Value) []kafkasync.Message {
-	for i, column := range e.layout.joinColumns {
-		e.now[i], e.old[i] = e.layout.newAndOldValue(c, remembered, column)
-	}
+	e.readJoinColumns(c, remembered)
 	if c.Op != kafkasync.Deleted {
 		dst = t.appendOrQueueAffectedDocuments(dst, buf, e, c, e.now)
 	}
@@ -303,7 +312,7 @@ func (t *Tracker) appendOrQueueAffectedDocuments(dst []kafkasync.Message, buf *r
 		t.queue.addReconciliation(e.gen, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
 			"affected documents")
 	case !e.lookup.Direct:
-		t.queue.addChangedRow(e, commitOf(c), inputs)
+		t.queue.addChangedRow(e, commitOf(c), inputs, c.Op == kafkasync.Updated && e.column == "")
 	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Null }):
 		// A NULL refers to no document, because keys are never NULL.
 	default:

@@ -2,7 +2,6 @@ package dependency
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"slices"
 	"sync"
@@ -25,8 +24,6 @@ const (
 	// queued or running, and thus how long it holds back the checkpoint. After maxWait, a
 	// reconciliation of the whole generation replaces the lookup.
 	maxWait = time.Minute
-	// A change is a repeat if its row has changed within the last one to two repeatWindows.
-	repeatWindow = time.Minute
 	// A lookup is small if it has at most smallRows changed rows, and finds at most smallResult
 	// documents.
 	smallRows, smallResult = 100, 500
@@ -106,8 +103,9 @@ func (q *queue) reset() {
 }
 
 // addChangedRow queues a changed row, so that the worker queries the documents that the row
-// affects. inputs holds the row's values for the query's parameters.
-func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs []source.Value) {
+// affects. inputs holds the row's values for the query's parameters. uncertain means that an
+// update may have changed only columns that the store does not read.
+func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs []source.Value, uncertain bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l := &e.lookupJobs
@@ -127,7 +125,7 @@ func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs [
 	}
 	l.commitRows++
 	q.packed = encodeRow(q.packed[:0], inputs)
-	if q.isRepeat(l) {
+	if q.isRepeat(l, uncertain) {
 		l = &e.repeatJobs
 	}
 	if l.open == nil || len(l.open.rows) >= maxRows || len(l.open.commits) >= maxCommits {
@@ -143,28 +141,6 @@ func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs [
 		size += len(q.packed) + rowOverhead
 	}
 	j.bytes, q.bytes = j.bytes+size, q.bytes+size
-}
-
-// isRepeat reports whether another transaction has changed the row in q.packed lately, and records
-// this change. l holds the first changes. Only the first maxRows rows of a transaction count, so
-// that two bulk changes in a row do not overflow the deferred rows.
-func (q *queue) isRepeat(l *jobGroup) bool {
-	if l.commitRows > maxRows {
-		return false
-	}
-	if l.open != nil {
-		if _, waiting := l.open.rows[string(q.packed)]; waiting && len(l.open.commits) < maxCommits {
-			return false
-		}
-	}
-	for range min(2, time.Since(q.rotated)/repeatWindow) {
-		q.seen.rotate()
-		q.rotated = time.Now()
-	}
-	key := binary.BigEndian.AppendUint64(q.packed, l.edge.id.Hash)
-	first, seen := q.seen.get(key)
-	q.seen.put(key, cmp.Or(first, l.commits), 0)
-	return seen && first != l.commits
 }
 
 // addReconciliation queues a request to compare a whole generation with its query and fix the

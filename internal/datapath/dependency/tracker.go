@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -93,7 +94,7 @@ const (
 
 // New returns a tracker; it starts nothing.
 func New(cfg Config) *Tracker {
-	return &Tracker{cfg: cfg, queue: newQueue(), deferred: &deferredRows{share: cfg.RepeatShare}}
+	return &Tracker{cfg: cfg, queue: newQueue(), deferred: &deferredRows{budget: pace.NewBudget(cfg.RepeatShare)}}
 }
 
 // SelectTablesToCapture implements pipeline.Dependents. Before the pipeline starts, it tells the

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"sync/atomic"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 )
 
 // Usage is the work that the changes of one table have caused for a store, since this node started.
@@ -15,10 +17,12 @@ type Usage struct {
 type usage struct {
 	updates    atomic.Uint64
 	lookupTime atomic.Int64
+	// Each table of each store has its own debt, so that a large repeat holds up no other.
+	repeats *pace.Account
 }
 
 func (t *Tracker) usageOf(store, table string) *usage {
-	u, _ := t.usage.LoadOrStore([2]string{store, table}, &usage{})
+	u, _ := t.usage.LoadOrStore([2]string{store, table}, &usage{repeats: t.deferred.budget.NewAccount()})
 	return u.(*usage)
 }
 

@@ -25,10 +25,6 @@ const (
 	// suspendFor is how long a query for affected documents stays disabled after it was rejected by
 	// the server or timed out. Meanwhile changes cause a reconciliation of the whole generation.
 	suspendFor = time.Minute
-	// If a lookup query scans a whole table, its next run is delayed by scanDelayFactor times the
-	// duration of the scan. Such a lookup thus uses a connection only 5% of the time, as a
-	// reconciliation does.
-	scanDelayFactor = 19
 	// workers is one for small jobs and one for bulk jobs: see queue.takeReadyJob.
 	workers = 2
 )
@@ -115,10 +111,7 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case errors.Is(err, errDeferred):
-		w.queue.update(func() { j.state, e.repeatJobs.collectUntil = handedOver, time.Now().Add(saveInterval/2) })
-		if !w.deferred.add(j) {
-			return w.replaceJobsWithReconciliation(ctx, j, e.table+" has more changed rows than can be deferred")
-		}
+		return w.deferJob(ctx, j)
 	case errors.Is(err, errBulkRuns):
 		w.queue.update(func() { j.state = queued })
 	case w.isTransient(ctx, e, err):
@@ -127,6 +120,22 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 		return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(j), w.suspend(e))
 	}
 	return nil
+}
+
+// deferJob moves a job's rows to the deferred rows.
+func (w *worker) deferJob(ctx context.Context, j *job) error {
+	e := j.group.edge
+	w.queue.update(func() { j.state, e.repeatJobs.collectUntil = handedOver, time.Now().Add(saveInterval/2) })
+	added, retry := w.deferred.add(j)
+	if added {
+		return nil
+	}
+	w.queue.postponeJobGroup(j.group, requestInterval)
+	if retry {
+		w.queue.update(func() { j.state = queued })
+		return nil
+	}
+	return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(j), e.table+tooManyRows)
 }
 
 // isTransient logs the error of a lookup, and reports whether a retry may succeed.
@@ -150,17 +159,17 @@ var errDeferred = errors.New("the lookup must be deferred")
 // runJob runs a job's lookup, or returns errDeferred. It leaves a small result in w.messages.
 func (w *worker) runJob(ctx context.Context, j *job) error {
 	e := j.group.edge
-	load := w.records.StoreLoad(&e.gen.Generation)
-	if load.Paused {
-		return errDeferred
-	}
 	// Wait also if the rows are then deferred, so that their commits need not be saved.
 	limited, cancel := context.WithDeadline(ctx, j.deadline())
 	defer cancel()
 	if err := w.finder.AwaitVisible(limited, j.commits); err != nil {
 		return fmt.Errorf("waiting for committed transactions to become visible: %w", err)
 	}
-	if j.group.repeats && w.deferred.mustDefer(load) {
+	load := w.records.StoreLoad(&e.gen.Generation)
+	if load.Paused { // collect the next changes, so that few visibility checks remain
+		w.queue.update(func() { j.group.collectUntil = time.Now().Add(saveInterval) })
+	}
+	if load.Paused || j.group.repeats && w.deferred.mustDefer(e, load) {
 		return errDeferred
 	}
 	l := &lookup{edge: e, rows: slices.Sorted(maps.Keys(j.rows)), changed: j.commits[0].At, deadline: j.deadline(), publishAll: j.publishAlone}
@@ -175,8 +184,9 @@ func (w *worker) runJob(ctx context.Context, j *job) error {
 		w.deferred.charge(l, load)
 	}
 	if err == nil && e.lookup.Scans {
-		w.queue.postponeJobGroup(&e.lookupJobs, scanDelayFactor*l.took)
-		w.queue.postponeJobGroup(&e.repeatJobs, scanDelayFactor*l.took)
+		e.scans.ChargeSince(time.Now().Add(-l.took), l.took)
+		w.queue.postponeJobGroup(&e.lookupJobs, e.scans.Pause(0))
+		w.queue.postponeJobGroup(&e.repeatJobs, e.scans.Pause(0))
 	}
 	return err
 }
@@ -185,13 +195,14 @@ func (w *worker) runJob(ctx context.Context, j *job) error {
 type lookup struct {
 	edge       *tableDependency
 	rows       []string  // encoded by encodeRow
-	changed    time.Time // of the oldest row
+	changed    time.Time // for the messages
 	deadline   time.Time
 	publishAll bool         // otherwise a small result is left in worker.messages
 	onLarge    func() error // called before a large result is published; may be nil
 
 	took    time.Duration // in the database
 	found   int
+	delayed int   // the found documents that a delay message loads again
 	lastSeq int64 // of the published messages
 }
 
@@ -207,7 +218,8 @@ func (w *worker) runLookupQuery(ctx context.Context, l *lookup) error {
 	// publish to Kafka would make the whole pipeline restart.
 	limited, cancel := context.WithDeadline(ctx, l.deadline)
 	defer cancel()
-	e, began := l.edge, time.Now()
+	limited, elapsed := source.WithStopwatch(limited)
+	e := l.edge
 	err := w.finder.Find(limited, e.gen.Table, e.lookup, rows, func(keys [][]source.Value) error {
 		defer func(since time.Time) { l.took -= time.Since(since) }(time.Now())
 		if l.found += len(keys); l.found > smallResult && l.onLarge != nil {
@@ -218,7 +230,7 @@ func (w *worker) runLookupQuery(ctx context.Context, l *lookup) error {
 		e.usage.updates.Add(uint64(len(keys)))
 		return w.publishKeys(ctx, l, keys)
 	})
-	l.took += time.Since(began)
+	l.took += elapsed()
 	e.usage.lookupTime.Add(int64(l.took))
 	return err
 }
@@ -227,6 +239,9 @@ func (w *worker) publishKeys(ctx context.Context, l *lookup, keys [][]source.Val
 	for part := range slices.Chunk(keys, maxSend) {
 		if err := w.appendMessages(l, part); err != nil {
 			return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
+		}
+		if w.messages[0].Delay > 0 {
+			l.delayed += len(part)
 		}
 		if l.found <= smallResult && !l.publishAll {
 			continue

@@ -28,6 +28,14 @@ func NewBudget(share float64) *Budget {
 	return &Budget{share: share, debts: map[*Account]time.Duration{}}
 }
 
+// Debtors returns the number of accounts that have a debt.
+func (b *Budget) Debtors() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.settle(time.Now())
+	return len(b.debts)
+}
+
 // Account is one user of a Budget. It is safe for concurrent use, and needs no closing.
 type Account struct{ budget *Budget }
 

@@ -1,0 +1,47 @@
+package dependency
+
+import (
+	"cmp"
+	"time"
+)
+
+const (
+	// repeatBurst is the debt, in database time, that all busy tables together may have. Repeats
+	// are looked up at once up to half of it, and deferred rows up to all, so that those go first.
+	repeatBurst = time.Second
+	// defaultDocumentCost applies until a store has measured its StoreLoad.DocumentCost.
+	defaultDocumentCost = 20 * time.Microsecond
+	// maxChargedLookup caps the time that one lookup is charged. A longer one has probably waited
+	// for a lock, which must not defer rows for many times as long.
+	maxChargedLookup = time.Second
+	// scanShare is the share of a connection for a lookup that scans a whole table. It equals that
+	// of a reconciliation.
+	scanShare = 0.05
+)
+
+// isOverdrawn reports whether the repeats of a store's table have used up their part of burst.
+func (d *deferredRows) isOverdrawn(e *tableDependency, burst time.Duration) bool {
+	return e.usage.repeats.Pause(burst/time.Duration(max(1, d.budget.Debtors()))) > 0
+}
+
+// mustDefer reports whether a repeat has to wait.
+func (d *deferredRows) mustDefer(e *tableDependency, load StoreLoad) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	// New repeats must not take every turn of a slow store from the deferred rows.
+	queued := d.sets[e.id] != nil && !load.Throttled
+	return d.enabled.Load() && (queued || load.Backlog > 0 || d.isOverdrawn(e, repeatBurst/2))
+}
+
+// charge takes from the budget the time of a repeat's lookup, and of loading its documents.
+func (d *deferredRows) charge(l *lookup, load StoreLoad) {
+	if !d.enabled.Load() {
+		return
+	}
+	loads := time.Duration(l.found+l.delayed) * cmp.Or(load.DocumentCost, defaultDocumentCost)
+	l.edge.usage.repeats.Charge(min(l.took, maxChargedLookup) + loads)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	group := l.edge.id.Group
+	d.lastSeq[group] = max(d.lastSeq[group], l.lastSeq)
+}
