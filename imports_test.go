@@ -211,7 +211,7 @@ func mayImport() map[string][]string {
 		"internal/kafka/embedded":          {".", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
 		"internal/control/setup":           {".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web"},
-		"internal/dev/devstack":            {pgx, gomysql, kafka, embedded},
+		"internal/dev/devstack":            {"internal/lib/wait", pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka},
 		"internal/dev/devstack/devaws":     {pgx, embedded},
 		"internal/dev/devstack/devfake":    {embedded},
