@@ -23,6 +23,10 @@ type Batch struct {
 	Pos     Position
 	Behind  int64 // bytes of WAL or binlog known to follow this batch; 0 when caught up
 
+	// Busy, if not nil, is closed once the caller of Stream.Next can use the batch. Until then, the
+	// stream keeps adding to a batch that is not full. Reset leaves Busy unchanged.
+	Busy <-chan struct{}
+
 	values []Value
 	bytes  []byte
 	size   int
@@ -38,6 +42,9 @@ func (b *Batch) Reset() {
 
 // Size returns the approximate size of the batch's changes in bytes.
 func (b *Batch) Size() int { return b.size }
+
+// IsFull reports whether the batch has reached one of its limits.
+func (b *Batch) IsFull() bool { return len(b.Changes) >= MaxBatchChanges || b.size >= MaxBatchBytes }
 
 // AllocRow returns n zero values, which are valid until Reset.
 func (b *Batch) AllocRow(n int) []Value {
@@ -77,27 +84,49 @@ const (
 	lingerDuration    = 5 * time.Millisecond
 )
 
-// BatchLinger decides how long a lagging stream waits for more changes before it returns a batch.
-// Small batches slow down catching up, because each costs a Kafka request per partition. A stream
-// without lag does not wait. Use a new zero value for each batch.
-type BatchLinger struct{ until time.Time }
+// BatchLinger decides when a stream returns a batch. Each batch costs a round trip to Kafka, and
+// over TLS one read may hold only one row. So a batch stays open while the caller is busy, and for
+// a moment if more changes are known to follow. Use a new zero value for each batch.
+type BatchLinger struct {
+	// InTx is set by the stream while the rest of a committed transaction is on its way.
+	InTx bool
+
+	until time.Time
+	busy  <-chan struct{}
+}
 
 // IsBatchReady reports whether the batch can be returned now.
 func (g *BatchLinger) IsBatchReady(b *Batch, now time.Time) bool {
-	switch {
-	case len(b.Changes) == 0:
-		return b.Pos != ""
-	case b.Behind < lingerMinLagBytes || len(b.Changes) >= lingerMaxChanges || b.Size() >= MaxBatchBytes:
-		return true
-	case !g.IsWaiting():
-		g.until = now.Add(lingerDuration)
+	if len(b.Changes) == 0 && b.Pos == "" { // also after a rollback has emptied the batch
+		g.until, g.busy = time.Time{}, nil
 		return false
 	}
-	return !now.Before(g.until)
+	if !g.IsWaiting() {
+		g.until, g.busy = now.Add(lingerDuration), b.Busy
+	}
+	select {
+	case <-g.busy:
+		g.busy = nil
+	default:
+	}
+	if b.IsFull() || g.busy != nil {
+		return b.IsFull()
+	}
+	more := g.InTx || b.Behind >= lingerMinLagBytes
+	return !more || len(b.Changes) == 0 || len(b.Changes) >= lingerMaxChanges || !now.Before(g.until)
 }
 
-// IsWaiting reports whether the batch contains changes and waits for more.
+// IsWaiting reports whether the batch has changes or a position, and waits for more. The stream
+// must return such a batch before it reports an error.
 func (g *BatchLinger) IsWaiting() bool { return !g.until.IsZero() }
 
-// Deadline returns when the stream stops waiting for more changes, or zero if it is not waiting.
-func (g *BatchLinger) Deadline() time.Time { return g.until }
+// Busy returns the batch's Busy channel while the batch waits for the caller, and otherwise nil.
+func (g *BatchLinger) Busy() <-chan struct{} { return g.busy }
+
+// Deadline returns when the stream stops waiting for more changes, or zero if no time limits that.
+func (g *BatchLinger) Deadline() time.Time {
+	if g.busy != nil {
+		return time.Time{}
+	}
+	return g.until
+}

@@ -5,9 +5,11 @@ import (
 	"time"
 )
 
-func TestBatchLinger_WaitsForMoreChangesOnlyWhenLagging(t *testing.T) {
+func TestBatchLinger_WaitsForMoreChangesOnlyWhenLaggingOrBusy(t *testing.T) {
 	now := time.Date(2026, 11, 21, 0, 0, 0, 0, time.UTC)
 	some, many := make([]Change, 3), make([]Change, lingerMaxChanges)
+	busy, idle := make(chan struct{}), make(chan struct{})
+	close(idle)
 	for _, c := range []struct {
 		name  string
 		batch Batch
@@ -21,6 +23,10 @@ func TestBatchLinger_WaitsForMoreChangesOnlyWhenLagging(t *testing.T) {
 		{"the same a little later", Batch{Changes: some, Behind: lingerMinLagBytes}, lingerDuration - 1, false},
 		{"the same, late enough", Batch{Changes: some, Behind: lingerMinLagBytes}, lingerDuration, true},
 		{"many", Batch{Changes: many, Behind: lingerMinLagBytes}, 0, true},
+		{"many, for a busy caller", Batch{Changes: many, Busy: busy}, time.Hour, false},
+		{"a position, for a busy caller", Batch{Pos: "7:1:0/1", Busy: busy}, time.Hour, false},
+		{"full, for a busy caller", Batch{Changes: make([]Change, MaxBatchChanges), Busy: busy}, 0, true},
+		{"a change, for an idle caller", Batch{Changes: some, Busy: idle}, 0, true},
 	} {
 		var g BatchLinger
 		got := g.IsBatchReady(&c.batch, now)

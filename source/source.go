@@ -150,7 +150,7 @@ type Repairable interface {
 // called concurrently with Next.
 type Stream interface {
 	// Next resets b and fills it with the changes that have arrived, up to the stream's
-	// limit. It blocks only while there are none. b belongs to the caller.
+	// limit. It blocks only while there are none, or for b.Busy. b belongs to the caller.
 	Next(ctx context.Context, b *Batch) error
 	// Confirm lets the server discard its WAL or binlog before p. It may return before the server
 	// has been told.

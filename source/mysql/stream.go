@@ -24,6 +24,8 @@ type stream struct {
 	cancel   context.CancelFunc
 	waiting  *events.Event // the event that did not fit into the last batch, or nil
 	closing  sync.Once
+	// pendingErr is an error that followed the changes of the last batch. Next returns it.
+	pendingErr error
 }
 
 // newStream returns a stream that starts at the given position. waitsForReplica is true if the
@@ -72,10 +74,19 @@ func (s *stream) knownLagBytes() int64 {
 
 func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 	b.Reset()
+	if s.pendingErr != nil {
+		return s.pendingErr
+	}
 	var g source.BatchLinger
 	for {
+		changes, pos := len(b.Changes), b.Pos
 		if err := s.addQueuedEventsToBatch(ctx, b); err != nil {
-			return s.source.withPipelineName(s.classifyDumpEnd(err))
+			if err = s.source.withPipelineName(s.classifyDumpEnd(err)); !g.IsWaiting() {
+				return err
+			}
+			// A rollback may have removed changes.
+			b.Changes, b.Pos, s.pendingErr = b.Changes[:min(changes, len(b.Changes))], pos, err
+			return nil
 		}
 		b.Behind = s.knownLagBytes()
 		if g.IsBatchReady(b, time.Now()) {
@@ -85,7 +96,7 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 		if until.IsZero() {
 			until = s.decoder.coverage.flushDeadline()
 		}
-		if err := s.awaitInput(ctx, until); err != nil {
+		if err := s.awaitInput(ctx, g.Busy(), until); err != nil {
 			if g.IsWaiting() {
 				return nil // return the batch: its changes would not be read again
 			}
@@ -95,7 +106,7 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 }
 
 // awaitInput blocks until there is more to process, or until the deadline if it is not zero.
-func (s *stream) awaitInput(ctx context.Context, until time.Time) error {
+func (s *stream) awaitInput(ctx context.Context, busy <-chan struct{}, until time.Time) error {
 	var late <-chan time.Time
 	if !until.IsZero() {
 		timer := time.NewTimer(time.Until(until))
@@ -106,6 +117,7 @@ func (s *stream) awaitInput(ctx context.Context, until time.Time) error {
 	case <-s.dump.queue.Filled:
 	case <-s.semiSync.released:
 	case <-s.monitor.listed:
+	case <-busy:
 	case <-late:
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -197,7 +209,7 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 // ended is the cause.
 func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err error) {
 	began := time.Now()
-	for len(b.Changes) < source.MaxBatchChanges && b.Size() < source.MaxBatchBytes {
+	for !b.IsFull() {
 		e := s.waiting
 		if e == nil {
 			next, ok, ended := s.dump.queue.Pop()

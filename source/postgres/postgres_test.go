@@ -115,7 +115,21 @@ func TestSource_Conformance(t *testing.T) {
 // runConformance runs the suite of sourcetest on a server, with parameters for each connection.
 func runConformance(t *testing.T, server *devstack.Postgres, parameters string) {
 	t.Helper()
-	sourcetest.Run(t, sourcetest.Harness{
+	sourcetest.Run(t, conformanceHarness(server, parameters))
+}
+
+func TestStream_FillsBatchOverTLS(t *testing.T) {
+	devtest.Postgres(t) // installs it
+	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: devtest.DefaultPostgresVersion(), TLS: []string{"localhost"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = server.Close() })
+	sourcetest.RunBusyCaller(t, conformanceHarness(server, "?sslmode=require"))
+}
+
+func conformanceHarness(server *devstack.Postgres, parameters string) sourcetest.Harness {
+	return sourcetest.Harness{
 		New: func(t *testing.T) sourcetest.Database {
 			return connectTo(t, devtest.DatabaseOnPostgres(t, server)+parameters, sourcetest.CreateTableStatements()...)
 		},
@@ -123,5 +137,5 @@ func runConformance(t *testing.T, server *devstack.Postgres, parameters string) 
 		MaxChanges: source.MaxBatchChanges,
 		Prepares:   true,
 		IdleWithin: 30 * time.Second,
-	})
+	}
 }

@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -146,7 +145,13 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	case <-s.ended:
 		return s.terminationError()
 	}
-	err := <-done // the run goroutine writes to b until it replies
+	var err error
+	select { // the run goroutine writes to b until it replies
+	case err = <-done:
+	case <-b.Busy:
+		s.interruptRead()
+		err = <-done
+	}
 	if errors.Is(err, errStopped) {
 		return context.Cause(ctx)
 	}
@@ -166,8 +171,7 @@ func (s *stream) interruptRead() {
 	_ = s.conn.Conn().SetReadDeadline(time.Unix(1, 0))
 }
 
-// fillBatch reads until the batch has changes or a new position. If the stream is behind, it
-// lingers briefly to collect more.
+// fillBatch reads until the batch is ready: see source.BatchLinger.
 func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 	if s.pendingErr != nil {
 		return s.pendingErr
@@ -180,6 +184,7 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 		if err := s.decodeReceivedMessages(ctx, r.batch); err != nil {
 			return err
 		}
+		g.InTx = s.decoder.Open && !s.decoder.InStream()
 		if s.pendingErr != nil || g.IsBatchReady(r.batch, time.Now()) {
 			return nil
 		}
@@ -187,8 +192,11 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 		if until.IsZero() && s.decoder.End > s.at.lsn {
 			until = s.skipped.lost.nextGapSaveTime()
 		}
-		err := s.receiveIntoBuffer(ctx, r.stop, until)
-		if errors.Is(err, errStopped) && g.IsWaiting() {
+		err := s.receiveIntoBuffer(ctx, r.stop, g.Busy(), until)
+		if err != nil && g.IsWaiting() {
+			if !errors.Is(err, errStopped) {
+				s.pendingErr = err
+			}
 			return nil // return the partial batch, because the server will not resend its changes
 		}
 		if err != nil {
@@ -207,7 +215,7 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 // One request is not enough. The server may have read it without flushing the reply, and would then
 // see no more feedback and time us out. The second request stays unread in the socket, and shows
 // the server that we are alive.
-func (s *stream) receiveIntoBuffer(ctx context.Context, stop <-chan struct{}, until time.Time) error {
+func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct{}, until time.Time) error {
 	if s.reported != s.confirmedLSN() || s.unanswered < 2 && time.Since(s.reportedAt) >= s.feedbackEvery {
 		if err := s.sendFeedback(); err != nil {
 			return err
@@ -224,9 +232,11 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop <-chan struct{}, un
 		return fmt.Errorf("reading the WAL: %w", err)
 	}
 	// interruptRead works by expiring the read deadline, and SetReadDeadline above may have
-	// overwritten that deadline. So check for each reason to interrupt: a stop, a cancellation or a
-	// new confirmed position. An interruptRead after this point does end the read.
+	// overwritten that deadline. So check for each reason to interrupt: a stop, a cancellation, an
+	// idle caller or a new confirmed position. An interruptRead after this point does end the read.
 	select {
+	case <-busy:
+		return nil
 	case <-stop:
 		return errStopped
 	case <-ctx.Done():
@@ -270,109 +280,6 @@ func (s *stream) timeSinceLastMessage() time.Duration {
 		return 0
 	}
 	return time.Since(s.opened) - time.Duration(received)
-}
-
-// decodeReceivedMessages decodes the messages that have already arrived, until the batch is full.
-func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) error {
-	var failed error
-	for failed == nil && len(b.Changes) < source.MaxBatchChanges && b.Size() < source.MaxBatchBytes {
-		whole := len(b.Changes)
-		if s.decoder.IsDecodingBufferedTx() {
-			failed = s.decoder.DecodeNextBufferedMessage(ctx, b)
-		} else {
-			kind, body, ok, err := s.wire.nextMessage()
-			if err != nil {
-				return err
-			}
-			if !ok {
-				break
-			}
-			failed = s.handleMessage(ctx, b, kind, body)
-		}
-		if failed != nil {
-			b.Changes = b.Changes[:whole]
-		}
-	}
-	if due := s.skipped.lost.nextGapSaveTime(); s.decoder.End > s.at.lsn && (failed != nil || !time.Now().Before(due)) {
-		s.at.lsn = s.decoder.End
-		if err := s.skipped.recordGapsForSkippedRows(ctx, s.at.position()); err != nil {
-			return err
-		}
-		s.reached.Store(uint64(s.at.lsn))
-		b.Pos = s.at.position()
-	}
-	s.updateUnreadBytes()
-	b.Behind = s.unreadBytes()
-	if b.Pos != "" {
-		s.pendingErr, failed = failed, nil
-	}
-	return failed
-}
-
-// handleMessage handles one protocol message of the server.
-func (s *stream) handleMessage(ctx context.Context, b *source.Batch, kind byte, body []byte) error {
-	switch kind {
-	case 'd':
-		return s.handleCopyData(ctx, b, body)
-	case 'E':
-		err := parseErrorResponse(body)
-		if s.decoder.Binary && hasSQLState(err, "42883") {
-			// A column, wanted or not, has no binary output function; aclitem[] is an example.
-			s.source.textOnly.Store(true)
-			return &kafkasync.Fault{What: "the server cannot send a column in binary form, so kafkasync switches to the pgoutput text format", Err: err}
-		}
-		return s.retryWithoutStreaming(s.explainIfServerCannotSendTx(err))
-	case 'c', 'C': // CopyDone; CommandComplete alone if the server is shutting down
-		return &kafkasync.Fault{What: "the server has ended the replication stream"}
-	case 'N':
-		return s.retryWithoutStreaming(checkNoticeForSkippedChanges(body))
-	case 'S': // ParameterStatus
-		return nil
-	}
-	return fmt.Errorf("reading the WAL: unexpected message %q", kind)
-}
-
-func (s *stream) handleCopyData(ctx context.Context, b *source.Batch, body []byte) error {
-	var kind byte
-	if len(body) > 0 {
-		kind, body = body[0], body[1:]
-	}
-	switch kind {
-	case 'w': // XLogData: start, end, clock, then a message of the plugin
-		const header = 24
-		if len(body) < header {
-			return errors.New("reading the WAL: an XLogData message is truncated")
-		}
-		// The LSN is 0 for a Relation message.
-		if lsn := pglogrepl.LSN(binary.BigEndian.Uint64(body)); lsn != 0 {
-			s.changeLSN = lsn
-		}
-		return s.decoder.Decode(ctx, b, body[header:])
-	case 'k':
-		return s.handleKeepalive(body)
-	default:
-		return fmt.Errorf("reading the WAL: unknown replication message type %q", kind)
-	}
-}
-
-// handleKeepalive handles a keepalive message, which holds the LSN up to which the server has
-// decoded, its clock, and whether it wants a reply.
-//
-// The LSN becomes the position to resume from, unless the decoder is in the middle of a
-// transaction's rows. Resuming there would skip the remaining rows. The pause between two chunks of
-// an uncommitted transaction is safe, because the server would resend that whole transaction.
-func (s *stream) handleKeepalive(body []byte) error {
-	if len(body) < 17 {
-		return errors.New("reading the WAL: a keepalive message is truncated")
-	}
-	end, reply := pglogrepl.LSN(binary.BigEndian.Uint64(body)), body[16] == 1
-	if !s.decoder.Open && end > s.decoder.End {
-		s.decoder.End = end
-	}
-	if reply {
-		return s.sendFeedback()
-	}
-	return nil
 }
 
 // Close stops the stream's goroutine and ends replication. The server's reply shows that the server

@@ -24,17 +24,19 @@ func (s *memoryStream) Next(ctx context.Context, b *source.Batch) error {
 	if err := s.m.hook(BeforeNext); err != nil {
 		return err
 	}
-	for {
+	for busy := b.Busy; ; {
 		moved, err := s.fillBatch(b)
 		if err != nil {
 			return err
 		}
-		if len(b.Changes) > 0 || b.Pos != "" {
+		if len(b.Changes) >= s.m.limit || (len(b.Changes) > 0 || b.Pos != "") && busy == nil {
 			return s.m.hook(AfterNext)
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
+		case <-busy:
+			busy = nil
 		case <-moved:
 		}
 	}
@@ -60,6 +62,7 @@ func (s *memoryStream) fillBatch(b *source.Batch) (<-chan struct{}, error) {
 		s.done, s.row = s.done+1, 0
 		b.Pos = formatMemoryPosition(s.done)
 	}
+	b.Behind = 0
 	for _, t := range s.m.log[s.done:] {
 		b.Behind += int64(len(t.rows))
 	}

@@ -55,6 +55,7 @@ func Run(t *testing.T, h Harness) {
 		{"TruncateArrives", testTruncateIsDelivered},
 		{"AddedColumnArrives", testOldChangeKeepsOldSchema},
 		{"LargeTransactionComesInBoundedBatches", testLargeTransaction},
+		{"BatchGrowsWhileCallerIsBusy", RunBusyCaller},
 		{"BatchIsResetAndReusable", testNextClearsReusedBatch},
 		{"ReopeningReplaysExactlyWhatFollowed", testReopenAtEveryPosition},
 		{"UnconfirmedIsSentAgain", testResendsUnconfirmedChanges},

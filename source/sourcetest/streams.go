@@ -85,3 +85,32 @@ func testStreamCanBeClosedTwice(t *testing.T, h Harness) {
 		t.Fatalf("Next of a closed stream: got the error %v, want one at once", err)
 	}
 }
+
+// RunBusyCaller is the part of Run that checks source.Batch.Busy. Run it over TLS too, where a read
+// returns only one record.
+func RunBusyCaller(t *testing.T, h Harness) {
+	w := newFixture(t, h)
+	f := w.openStream(t, w.startPosition)
+	busy := make(chan struct{})
+	f.batch.Busy = busy
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	returned := make(chan error, 1)
+	next := func() { returned <- f.stream.Next(ctx, &f.batch) }
+
+	go next()
+	w.commitTransactions(t, Tx{{Kind: Insert, Row: ItemRow(-1, "small")}}, Tx{{Kind: BulkInsert, Row: ItemRow(0, "large"), Count: h.MaxChanges}})
+	if err := <-returned; err != nil || ctx.Err() != nil || len(f.batch.Changes) != h.MaxChanges {
+		t.Fatalf("got %d changes and the errors %v and %v, want a full batch of %d", len(f.batch.Changes), err, ctx.Err(), h.MaxChanges)
+	}
+
+	go next()
+	w.commitTransactions(t, Tx{{Kind: Insert, Row: ItemRow(-2, "small")}})
+	if len(returned) > 0 {
+		t.Fatal("Next has returned a partial batch to a busy caller")
+	}
+	close(busy)
+	if err := <-returned; err != nil || ctx.Err() != nil || len(f.batch.Changes) == 0 {
+		t.Fatalf("got %d changes and the errors %v and %v, want the changes that were held", len(f.batch.Changes), err, ctx.Err())
+	}
+}

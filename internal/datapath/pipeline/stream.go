@@ -38,7 +38,7 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	}
 
 	// A run has only these two batches, so the reader is at most one batch ahead of the publisher.
-	free, full := make(chan *source.Batch, 2), make(chan *source.Batch, 2)
+	free, full := make(chan *source.Batch, 2), make(chan readBatch, 2)
 	free <- &source.Batch{}
 	free <- &source.Batch{}
 
@@ -111,6 +111,12 @@ func (p *ackedPosition) newest() source.Position {
 	return p.pos
 }
 
+// readBatch is a batch on its way from the reader to the publisher.
+type readBatch struct {
+	batch     *source.Batch
+	published chan struct{} // the publisher closes it, which ends the next batch
+}
+
 // reader fills batches from the stream. Only the reader's goroutine calls Next, and that goroutine
 // exits before the stream is closed.
 type reader struct {
@@ -124,8 +130,9 @@ type reader struct {
 
 // run sends filled batches to the channel `full`, in commit order, until ctx is canceled or the
 // stream fails.
-func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<- *source.Batch) error {
+func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<- readBatch) error {
 	defer close(full)
+	var published chan struct{}
 	for {
 		var b *source.Batch
 		select {
@@ -133,6 +140,7 @@ func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<-
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
+		b.Busy = published
 		if err := r.stream.Next(ctx, b); err != nil { // the error already names the operation
 			if kafkasync.ClassOf(err) == kafkasync.Stop {
 				r.stopped = err
@@ -141,7 +149,8 @@ func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<-
 			return err
 		}
 		r.status.recordReadBatch(b)
-		full <- b // never blocks: the channel has room for all batches
+		published = make(chan struct{})
+		full <- readBatch{b, published} // never blocks: the channel has room for all batches
 	}
 }
 
@@ -167,12 +176,13 @@ type publisher struct {
 // reader through `emptied`. It returns when `filled` is closed, ctx is canceled, or an error
 // occurs. After ctx is canceled no new batch starts, but the batch in flight may continue until
 // inFlightCtx is canceled.
-func (p *publisher) publishBatches(ctx, inFlightCtx context.Context, filled <-chan *source.Batch, emptied chan<- *source.Batch) error {
+func (p *publisher) publishBatches(ctx, inFlightCtx context.Context, filled <-chan readBatch, emptied chan<- *source.Batch) error {
 	for b := range filled {
-		if err := p.publish(ctx, inFlightCtx, b); err != nil {
+		if err := p.publish(ctx, inFlightCtx, b.batch); err != nil {
 			return err
 		}
-		emptied <- b // never blocks: the channel has room for all batches
+		close(b.published)
+		emptied <- b.batch // never blocks: the channel has room for all batches
 	}
 	return nil
 }
