@@ -12,9 +12,10 @@ import (
 
 // RedisConfig holds the settings of a Redis.
 type RedisConfig struct {
-	TLS     bool     // accept only TLS, with a certificate for 127.0.0.1
-	Cluster bool     // run as the only node of a Redis Cluster, with no slots assigned
-	Options []string // arguments of redis-server, such as "--requirepass", "secret"
+	TLS      bool     // accept only TLS, with a certificate for 127.0.0.1
+	Cluster  bool     // run as the only node of a Redis Cluster, with no slots assigned
+	Sentinel bool     // run as a Sentinel that monitors nothing
+	Options  []string // arguments of redis-server, such as "--requirepass", "secret"
 }
 
 // Redis is a Redis server. It writes its data to its directory only on SAVE.
@@ -69,6 +70,13 @@ func (r *Redis) Start(ctx context.Context) error {
 	line := append([]string{"redis-server", "--bind", "127.0.0.1", "--dir", r.dir, "--save", ""}, listen...)
 	if r.cfg.Cluster {
 		line = append(line, "--cluster-enabled", "yes", "--cluster-port", strconv.Itoa(r.bus))
+	}
+	if r.cfg.Sentinel { // needs a config file to keep its state in
+		file := filepath.Join(r.dir, "sentinel.conf")
+		if err := os.WriteFile(file, nil, 0o600); err != nil {
+			return err
+		}
+		line = append([]string{line[0], file, "--sentinel"}, line[1:]...)
 	}
 	proc, err := r.startProcess(command{line: append(line, r.cfg.Options...)})
 	if err != nil {

@@ -126,31 +126,11 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 	if err := checkIDNotReserved(doc.ID); err != nil {
 		return err
 	}
-	info, err := t.client.InfoMap(ctx).Result()
-	if err != nil {
-		return t.wrapWithRemedy("reading the settings of", err)
-	}
-	if info["Cluster"]["cluster_enabled"] == "1" {
-		return t.clusterModeError(nil)
-	}
-	if memory := info["Memory"]; policyEvictsKeysWithoutTTL(memory["maxmemory_policy"]) && memory["maxmemory"] != "0" {
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("Redis at %s evicts keys when it is full: its maxmemory-policy is %s", t.client.Options().Addr, memory["maxmemory_policy"]),
-			Risk:  "evicted documents would be missing until their rows change",
-			Fix: "run CONFIG SET maxmemory-policy noeviction, and add that setting to the Redis config file; " +
-				"or use a Redis server that does not evict keys",
-		}
+	if _, err := t.checkSettings(ctx); err != nil {
+		return err
 	}
 	keys := []string{t.prefix + metadataKeyPrefix + "try", t.metadataHashKey(), t.versionsKey()}
 	return t.wrapWithRemedy("testing write access to", t.client.Eval(ctx, testWriteScript, keys).Err())
-}
-
-// policyEvictsKeysWithoutTTL reports whether a maxmemory-policy evicts keys without a TTL. It lists
-// the safe policies, because other servers have their own names for eviction: "eviction" in
-// Dragonfly, "optimistic-volatile" in Upstash. Some servers report no policy.
-func policyEvictsKeysWithoutTTL(policy string) bool {
-	return policy != "" && policy != "noeviction" && !strings.HasPrefix(policy, "volatile-")
 }
 
 func checkIDNotReserved(id string) error {
@@ -188,6 +168,8 @@ func (t *target) wrapWithRemedy(doing string, err error) error {
 		fault.Fix = "raise maxmemory, or free memory in Redis"
 	case contains("READONLY"):
 		fault.Fix = "set the store's url to the address of the primary"
+	case contains("unknown command"): // a Sentinel has no commands for data, and no SELECT
+		fault.Fix = "if this is a Sentinel, " + fixSentinel
 	case contains("CROSSSLOT", "MOVED ", "CLUSTERDOWN", "not allowed in cluster mode"):
 		return t.clusterModeError(err)
 	default:

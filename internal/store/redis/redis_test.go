@@ -210,6 +210,41 @@ func TestPreflightCheck_ReportsUnusableServer(t *testing.T) {
 	}
 }
 
+func TestDataLossCheck_NoticesEviction(t *testing.T) {
+	target, _, client := newFilledTarget(t)
+	ctx := t.Context()
+	const fix, next = "run CONFIG SET maxmemory-policy noeviction", generation + "0"
+	set := func(limit, policy string) {
+		must(t, client.Do(ctx, "CONFIG", "SET", "maxmemory-policy", policy, "maxmemory", limit).Err())
+	}
+	set("1gb", "allkeys-lru")
+	requireFix(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0), fix)
+
+	// Evict a chosen key, because the loss of the store's metadata would be noticed anyway.
+	must(t, client.Do(ctx, "SET", "other", "x", "EX", 600).Err())
+	set("1", "volatile-lru")
+	set("1gb", "volatile-lru")
+	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0))
+	set("1gb", "allkeys-lru")
+	if err := target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0); !errors.Is(err, store.ErrDataLost) {
+		t.Errorf("got %v, want ErrDataLost", err)
+	}
+	requireFix(t, target.Marker.Create(ctx, next, store.Owner{}), fix)
+	must(t, write(t, target, doc("1", 2)))
+
+	set("1gb", "noeviction")
+	must(t, target.Marker.Create(ctx, next, store.Owner{}))
+	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, next, 0, 0))
+}
+
+func TestTryWrite_RejectsSentinel(t *testing.T) {
+	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Sentinel: true})
+	for database, fix := range map[string]string{"/0": "set the store's url to an address that always leads to the primary", "/3": "if this is a Sentinel"} {
+		target := open(t, redis.Config{URL: "redis://" + server.Addr() + database, Prefix: "p:"})
+		requireFix(t, target.Writer.TryWrite(t.Context(), store.Document{}), fix)
+	}
+}
+
 func TestTryWrite_RejectsRedisCluster(t *testing.T) {
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Cluster: true})
 	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})

@@ -189,6 +189,9 @@ func (t *target) dataLostError() error {
 // Create implements store.DataLossDetector. It starts a new generation (initial load or reindex).
 // The existing documents stay, but writes for the previous generation are rejected from now on.
 func (t *target) Create(ctx context.Context, generation string, owner store.Owner) error {
+	if _, err := t.checkSettings(ctx); err != nil {
+		return err
+	}
 	_, err := t.runScript(ctx, "starting a reindex in", createScript, generation, nil, FormatOwnerField(generation, owner))
 	return err
 }
@@ -198,10 +201,13 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 // and the error is store.ErrDataLost. Otherwise the counter is raised to next.
 func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	found, err := t.runScript(ctx, "checking for lost writes in", lossCounterScript, generation, nil, least, next)
-	if err == nil && found == 0 {
+	switch {
+	case err != nil:
+		return err
+	case found == 0:
 		return t.dataLostError()
 	}
-	return err
+	return t.checkEviction(ctx)
 }
 
 // Write implements store.Writer.

@@ -32,6 +32,12 @@ func (s *Server) CheckUsable(ctx context.Context) error {
 	return s.target.TryWrite(ctx, store.Document{})
 }
 
+// CheckSettings is CheckUsable without the test write.
+func (s *Server) CheckSettings(ctx context.Context) error {
+	_, err := s.target.checkSettings(ctx)
+	return err
+}
+
 // WrapWithRemedy wraps a client error with a suggested remedy for the operator. doing is the
 // operation, and precedes "Redis at HOST" in the message. WrapWithRemedy returns nil for nil.
 func (s *Server) WrapWithRemedy(doing string, err error) error {

@@ -122,8 +122,10 @@ func (s *streams) Create(ctx context.Context, generation string, owner store.Own
 // CheckAndRaiseDataLossCounter implements store.DataLossDetector. It returns store.ErrDataLost if
 // Redis has lost data: see lossCounterScript.
 func (s *streams) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
-	_, err := s.runScript(ctx, "checking for lost writes in", lossCounterScript, generation, least, next)
-	return err
+	if _, err := s.runScript(ctx, "checking for lost writes in", lossCounterScript, generation, least, next); err != nil {
+		return err
+	}
+	return s.server.CheckSettings(ctx)
 }
 
 // Write implements store.Writer for a store.Queue. It appends all entries or none.
