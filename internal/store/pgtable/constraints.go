@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -50,10 +51,29 @@ func (t *target) findConflictingConstraints(ctx context.Context, conn *session, 
 		}
 		return nil
 	})
-	if wrongKey {
+	if err == nil && wrongKey {
+		err = checkPartitionKeys(ctx, conn, oid, key)
 		p.add("the primary key must be ("+queryKey+"), and not deferrable"+note, "%s ADD PRIMARY KEY (%s)", alter, queryKey)
 	}
 	return err
+}
+
+// foreignPartitionKeySQL finds a level of partitioning that uses an expression, or a column
+// outside $2.
+const foreignPartitionKeySQL = `SELECT coalesce(min(format('%s is partitioned by %s', relid, pg_get_partkeydef(relid))), '')
+	FROM pg_partition_tree($1::oid) JOIN pg_partitioned_table ON partrelid = relid
+	WHERE NOT partattrs::int2[] <@ ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = relid AND attname = ANY ($2::text[]))`
+
+// checkPartitionKeys returns an error if no ALTER TABLE can make key the table's primary key.
+func checkPartitionKeys(ctx context.Context, conn *session, oid uint32, key []string) error {
+	var what string
+	if err := conn.QueryRow(ctx, foreignPartitionKeySQL, oid, key).Scan(&what); err != nil || what == "" {
+		return err
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: what + ", so its primary key cannot be the query's key (" + strings.Join(key, ", ") + ")",
+		Fix: "use a table that is partitioned only by columns of that key, or not at all",
+	}
 }
 
 // hazardsSQL lists what does harm although the store's writes succeed, and the fixes.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -164,16 +165,22 @@ func (t *target) SetOwnerIfUnset(ctx context.Context, generation string, owner s
 // write by the store. It covers the written columns, the table's files (replaced by TRUNCATE or a
 // restore), and the server's start time. A new start time reveals a failover or point-in-time
 // recovery, which can lose writes too recent for CheckAndRaiseDataLossCounter to notice.
+//
+// A second hash, after a space, covers the columns' numbers, which reveal a replaced column.
 func (t *target) tableFingerprint(ctx context.Context, conn *session, l *columnLayout) (string, error) {
-	var files string
-	err := conn.QueryRow(ctx, `SELECT concat(pg_postmaster_start_time(), pg_relation_filenode($1::text), ' ', pg_relation_filenode($2::text),
-		ARRAY(SELECT pg_relation_filenode(relid) FROM pg_partition_tree($1::text) ORDER BY 1))`, t.table, t.versionsTable()).Scan(&files)
+	const numbersSQL = "ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = to_regclass($1::text) AND attname = ANY ($2::text[]) ORDER BY attname)::text"
+	var files, numbers string
+	err := conn.QueryRow(ctx, `SELECT concat(pg_postmaster_start_time(), pg_relation_filenode($1::text), ' ', pg_relation_filenode($3::text),
+		ARRAY(SELECT pg_relation_filenode(relid) FROM pg_partition_tree($1::text) ORDER BY 1)), `+numbersSQL,
+		t.table, l.generation.Columns, t.versionsTable()).Scan(&files, &numbers)
 	for _, field := range l.generation.chunkFields() {
 		if err == nil {
-			err = conn.QueryRow(ctx, "SELECT concat($1::text, ' ', pg_relation_filenode(to_regclass($2)))", files, t.chunkTable(field)).Scan(&files)
+			err = conn.QueryRow(ctx, "SELECT concat($3::text, ' ', pg_relation_filenode(to_regclass($1::text))), $4::text || "+numbersSQL,
+				t.chunkTable(field), []string{"chunk_index", "chunk_start", "chunk_text", "chunk_hash", field}, files, numbers).Scan(&files, &numbers)
 		}
 	}
-	return shortHash(files + joinFormatted(l.columns, func(_ int, c column) string { return quoteName(c.Name) + c.Type })), err
+	types := joinFormatted(l.columns, func(_ int, c column) string { return quoteName(c.Name) + c.Type })
+	return shortHash(files+types) + " " + shortHash(numbers), err
 }
 
 // Watch implements store.Watcher. It requests a full comparison of the table with the query if,
@@ -198,8 +205,10 @@ func (t *target) Watch(ctx context.Context, generation string, requestPass func(
 	if err != nil || identity == l.generation.Identity {
 		return t.wrapWithRemedy(doing, err)
 	}
-	if err := requestPass("the target table was truncated, altered or restored, or its server has restarted"); err != nil {
-		return err
+	if !strings.HasPrefix(identity, l.generation.Identity+" ") { // earlier releases stored one hash
+		if err := requestPass("the target table was truncated, altered or restored, or its server has restarted"); err != nil {
+			return err
+		}
 	}
 	return t.wrapWithRemedy(doing, t.exec(ctx, "UPDATE "+t.generationTableName()+" SET identity = $2 WHERE name = $1", generation, identity))
 }

@@ -147,6 +147,32 @@ func TestWrite_PicksUpColumnAddedToQuery(t *testing.T) {
 	p.requirePassRequested(true, "a new column")
 }
 
+func TestWatch_NoticesReplacedColumn(t *testing.T) {
+	p := newProducts(t, "CREATE TABLE products (note text, id int PRIMARY KEY, name text)", "integer")
+	p.exec("UPDATE " + route.BookkeepingTableNamePrefix("public", "products") + "_fill SET identity = split_part(identity, ' ', 1)")
+	p.requirePassRequested(false, "an upgrade")
+	p.exec("ALTER TABLE products DROP note, ADD note text")
+	p.requirePassRequested(false, "a change to the user's own column")
+	p.exec("ALTER TABLE products DROP name, ADD name text")
+	p.requirePassRequested(true, "a dropped and added column")
+	p.exec("ALTER TABLE products RENAME name TO old; ALTER TABLE products RENAME note TO name")
+	p.requirePassRequested(true, "a renamed column")
+}
+
+func TestTryWrite_NamesPartitionKeyOutsideQueryKey(t *testing.T) {
+	db := newDatabase(t)
+	target := open(t, pgtable.Config{URL: db.url, Table: "public.t", Columns: columns(1, "id", "integer", "day", "date")})
+	const create = "DROP TABLE IF EXISTS t; CREATE TABLE t (id int, day date) PARTITION BY "
+	for _, by := range []string{"RANGE (day)", "LIST ((id % 2))", "RANGE (id); CREATE TABLE rest PARTITION OF t DEFAULT PARTITION BY RANGE (day)"} {
+		db.exec(create + by)
+		if got := fmt.Sprint(target.Writer.TryWrite(t.Context(), store.Document{})); !strings.Contains(got, "is partitioned by") || strings.Contains(got, "ALTER") {
+			t.Errorf("%s: got %s, want the partition key, and no SQL", by, got)
+		}
+	}
+	db.exec(create + "RANGE (id)")
+	db.applyFix(target, "the primary key must be")
+}
+
 func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	p := newProducts(t, `CREATE TABLE products (id int PRIMARY KEY, name text) PARTITION BY HASH (id);
 		CREATE TABLE even PARTITION OF products FOR VALUES WITH (MODULUS 2, REMAINDER 0);
