@@ -214,7 +214,7 @@ func writeVerification(w io.Writer, s *api.Store, asJSON bool) (err error) {
 	switch text := "Store " + name + ": " + health.FormatVerificationResult(&v.Counts) + ".\n"; {
 	case asJSON:
 		err = writeJSON(w, v)
-	case v.Differences() > v.Repaired && !repairable:
+	case v.Unrepaired() > 0 && !repairable:
 		_, err = io.WriteString(w, text+"The store rejected these documents, so a repair cannot fix them. To see why: kafkasync store list\n")
 	case v.Differences() > 0 && !v.Repair:
 		_, err = io.WriteString(w, text+"To fix: kafkasync store verify "+name+" --repair\n")

@@ -44,6 +44,7 @@ type reconciliation struct {
 	guard       record.DeleteGuard // includes deletes that are not reported yet
 	targetCount int64              // documents in the target; recounted before each repair
 	drift       *record.Drift      // includes this pass's findings; nil if there are none
+	audit       audit
 
 	suspects map[string]comparison // the documents that seemed to differ
 	// blockedDeletes is the set of documents whose deletion the delete guard has blocked, so
@@ -154,6 +155,7 @@ func newReconciliation(gen *generation, passes *record.ReconciliationState, coun
 	p.pacer, p.guard.Peak = p.currentPacer, max(p.guard.Peak, count)
 	p.work.Store(int64(current.Work))
 	p.replica.mayWait = p.shouldWaitForReplica
+	p.audit = newAudit(gen.store.answer.Load().Record.Verification, current)
 	return p
 }
 
@@ -272,18 +274,28 @@ func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string
 		// verification handles them. The exception is a target with a Watcher, to which only this
 		// store is meant to write.
 		leave := one.changedByOtherProgram() && p.stored.IsRoutineDriftCheck() && p.generation.target.Watcher == nil
-		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.blockedDeletes[id] && !leave {
-			p.suspects[id] = one
+		if _, isRejected := listed[id]; one.want != one.got && !isRejected {
+			repairs := !p.blockedDeletes[id] && !leave
+			if p.audit.add(id, one, repairs); repairs {
+				p.suspects[id] = one
+			}
 		}
 	}
 	return nil
 }
 
 func (p *reconciliation) saveProgress(ctx context.Context, ended bool) error {
+	if err := p.audit.checkRepairs(ctx, &p.scan); err != nil {
+		return err
+	}
 	progress := p.progress
 	progress.Cursor, progress.Walked, progress.Work = p.cursor, p.tableScanned, time.Duration(p.work.Load())
 	event := &record.ReconciliationEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}
-	err := p.generation.store.commitEventViaLeader(ctx, record.Event{Generation: p.generation.name, Pass: event, Drift: p.drift})
+	e := record.Event{Generation: p.generation.name, Pass: event, Drift: p.drift}
+	if ended {
+		e.Supersedes = p.audit.verification
+	}
+	err := p.generation.store.commitEventViaLeader(ctx, e)
 	if err == nil {
 		p.savedAt = time.Now()
 	}

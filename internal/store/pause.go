@@ -43,7 +43,7 @@ func (s *Store) runChecksUntilPaused(ctx context.Context) {
 	counting := s.meter.charging(ctx, &s.meter.cost.Loads)
 	tasks.Go(func() { s.repeatTask(ctx, "test target", checkQueryInterval, s.probeTarget) })
 	tasks.Go(func() { s.repeatTask(ctx, "examine query", checkQueryInterval, s.checkQuery) })
-	tasks.Go(func() { s.repeatTask(ctx, "delete old fills", afterReport, s.removeReplacedGenerations) })
+	tasks.Go(func() { s.repeatTask(ctx, cleanupTask, afterReport, s.removeReplacedGenerations) })
 	tasks.Go(func() { s.repeatTask(counting, "count new query", afterReport, s.blockDestructiveQueryChange) })
 	_ = s.awaitAnswer(ctx, func(a *record.Answer) bool { return a.Record.IsPaused() }) // fails only when ctx ends
 }

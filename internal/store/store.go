@@ -166,14 +166,16 @@ func (s *Store) repeatTask(ctx context.Context, task string, every time.Duration
 			return
 		}
 		s.setLastError(task, err)
-		if failing && err == nil {
+		if failing && err == nil && task != cleanupTask {
 			s.cfg.Logger.InfoContext(ctx, "the store is no longer waiting: the task that was failing has succeeded", "task", task)
 		}
 		if failing = err != nil; !failing {
 			attempts = wait.Attempts{}
 		} else {
 			var changed bool
-			if pause, changed = attempts.RecordFailure(err, began); changed {
+			if pause, changed = attempts.RecordFailure(err, began); changed && task == cleanupTask {
+				s.cfg.Logger.WarnContext(ctx, "the store cannot clean up after its reindex yet", "err", err)
+			} else if changed {
 				s.cfg.Logger.WarnContext(ctx, "the store is waiting", "err", err)
 			}
 		}
@@ -267,8 +269,12 @@ func (s *Store) populateStatusReport(r *record.Report) {
 		r.Warnings = append(r.Warnings, s.cfg.Warnings()...)
 	}
 	for _, task := range slices.Sorted(maps.Keys(s.lastErrors)) {
-		if task != "report" { // if this report arrives, that error is obsolete
-			lastError = cmp.Or(lastError, s.lastErrors[task])
+		switch err := s.lastErrors[task]; task {
+		case "report": // if this report arrives, that error is obsolete
+		case cleanupTask:
+			r.Warnings = append(r.Warnings, cleanupWarning(err))
+		default:
+			lastError = cmp.Or(lastError, err)
 		}
 	}
 	if lastError != nil {
@@ -357,31 +363,4 @@ func (s *Store) probeTarget(ctx context.Context) error {
 	defer s.mu.Unlock()
 	s.targetOK = err == nil
 	return err
-}
-
-// removeReplacedGenerations deletes the old generations after a reindex, and removes their names
-// from the Raft state.
-func (s *Store) removeReplacedGenerations(ctx context.Context) error {
-	answer := s.answer.Load()
-	// Do nothing while an in-place reindex is planned but has not started. The data in the target
-	// is still tagged with the old generation's name, so that name must stay in the Raft state. If
-	// the target records no owner, only that name proves that the data belongs to this store (see
-	// generationsOfOtherStores).
-	if next := answer.Record.Next; !answer.InCharge || next != nil && next.Definition.InPlace && next.Stage == record.Planned {
-		return nil
-	}
-	for _, name := range answer.Record.Retired {
-		if s.hasRunningTasks(name) { // its consumer's final commit would recreate the deleted group
-			continue
-		}
-		if s.cfg.Target.Switch != nil {
-			if err := s.removeOwnGeneration(ctx, answer, name); err != nil {
-				return fmt.Errorf("deleting an old index of the store (fill %s): %w", name, err)
-			}
-		}
-		if err := s.commitEventViaLeader(ctx, record.Event{Generation: name, Removed: true}); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -37,8 +37,9 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 		}
 	}
 	if len(names) == 0 {
-		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s does not publish a table "+
-			"that matches %s", m.Name, cmd.Table), "", cluster.UnknownTableAdvice(cmd.Table, view.Covered))
+		what := fmt.Sprintf("pipeline %s does not publish a table that matches %s", m.Name, cmd.Table)
+		fault := cluster.UncapturedTableFault(what, cmd.Table, view.Covered, m.Source.CaptureProblems())
+		return api.Result{}, api.Refuse(api.NotFound, fault.What, "", fault.Fix)
 	}
 	if cmd.Rate < 0 {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("invalid rate of %d rows per second", cmd.Rate), "", "give a number above 0, or omit the rate to use the pipeline's backfill_rate")

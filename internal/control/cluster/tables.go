@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -69,13 +71,21 @@ func TableNames(covered []source.Coverage) []string {
 	return names
 }
 
-// UnknownTableAdvice returns the suggested fix for a table that a pipeline does not publish.
-func UnknownTableAdvice(table string, covered []source.Coverage) string {
-	names := TableNames(covered)
-	if len(names) == 0 {
-		return "wait until the pipeline has started: 'kafkasync status' shows its tables"
+// UncapturedTableFault adds the cause and the fix to what, which says that a pipeline does not
+// publish a table. It suspects the table's name only if the source's problems do not mention it.
+func UncapturedTableFault(what, table string, covered []source.Coverage, problems map[string]error) *kafkasync.Fault {
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: what}
+	switch names := TableNames(covered); {
+	case problems[table] != nil:
+		doing, cause := kafkasync.FaultOf(problems[table])
+		fault.What += ": " + doing + cause.Summary()
+		fault.Fix = cmp.Or(cause.Fix, "wait until the table is captured")
+	case len(names) == 0:
+		fault.Fix = "wait until the pipeline has started: 'kafkasync status' shows its tables"
+	default:
+		fault.Fix = typo.DidYouMean(table, names, "the pipeline's tables are "+FormatTableNames(names))
 	}
-	return typo.DidYouMean(table, names, "the pipeline's tables are "+FormatTableNames(names))
+	return fault
 }
 
 // FormatTableNames joins table names for use in a sentence. It names the first maxListedTables and

@@ -1,6 +1,12 @@
 package cluster
 
-import "testing"
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/source"
+)
 
 func TestTables_StringAbbreviatesLongList(t *testing.T) {
 	for want, c := range map[string]Tables{
@@ -11,6 +17,17 @@ func TestTables_StringAbbreviatesLongList(t *testing.T) {
 	} {
 		if got := c.String(); got != want {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestUncapturedTableFault_SuspectsTypoOnlyWithoutKnownCause(t *testing.T) {
+	covered := []source.Coverage{{Table: "public.products"}}
+	problems := map[string]error{"public.products2": errors.New("a transaction is open")}
+	for table, known := range map[string]bool{"public.products2": true, "public.products3": false} {
+		got := UncapturedTableFault("not published", table, covered, problems)
+		if strings.Contains(got.What, "a transaction is open") != known || strings.Contains(got.Fix, "did you mean") == known {
+			t.Errorf("%s: got %v, want a cause instead of another name: %t", table, got, known)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -34,7 +35,8 @@ type simDatabase struct {
 	*sourcetest.Memory
 	unused
 
-	tables *sourcetest.Memory // for backfills; it also has the changes that are not logged
+	tables      *sourcetest.Memory // for backfills; it also has the changes that are not logged
+	clockOffset atomic.Int64       // a time.Duration
 
 	mu      sync.Mutex
 	items   map[int64]string
@@ -88,8 +90,13 @@ type watchedStream struct {
 	caughtUp time.Time
 }
 
+func (w *watchedStream) ClockOffset() time.Duration { return time.Duration(w.db.clockOffset.Load()) }
+
 func (w *watchedStream) Next(ctx context.Context, b *source.Batch) error {
 	err := w.Stream.Next(ctx, b)
+	for i := range b.Changes {
+		b.Changes[i].Committed = b.Changes[i].Committed.Add(w.ClockOffset())
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.read = cmp.Or(b.Pos, w.read)

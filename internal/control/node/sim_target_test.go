@@ -31,6 +31,8 @@ type simTarget struct {
 	kind    targetKind
 	down    atomic.Bool
 	latency time.Duration // of a write
+	// snapshotting is set while no index can be deleted.
+	snapshotting atomic.Bool
 	// refreshLatency is a time.Duration.
 	refreshLatency atomic.Int64
 
@@ -240,6 +242,9 @@ func (c *targetClient) MakeLive(_ context.Context, generation string, _ bool) er
 func (*targetClient) Watch(context.Context, string, string) error { return nil }
 
 func (c *targetClient) Remove(_ context.Context, generation string) error {
+	if c.snapshotting.Load() {
+		return errors.New("the index is being snapshotted")
+	}
 	return c.request(func() error {
 		delete(c.indexes, generation)
 		delete(c.marks, generation)

@@ -95,12 +95,9 @@ func (m *StoreMetrics) Describe(ch chan<- *prometheus.Desc) {
 // Collect sends the current value of every metric.
 func (m *StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 	for _, s := range m.stores() {
-		refused, differences := len(s.Refused), int64(0)
+		refused, differences := len(s.Refused), s.Verification.Unrepaired()
 		if s.MoreRefused {
 			refused = record.MaxListedRejections + 1
-		}
-		if v := s.Verification; v != nil {
-			differences = v.Differences() - v.Repaired
 		}
 		drift, passes := cmp.Or(s.Drift, &api.Drift{}), cmp.Or(s.Reconciliation, &api.Reconciliation{AgeSeconds: -1})
 		sendMetric(ch, m.drift, prometheus.CounterValue, float64(drift.Documents), s.Name)

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
@@ -84,10 +83,8 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 	m, table := d.pipeline, gen.Definition.Table
 	view := m.Backfills.View()
 	if !slices.Contains(cluster.TableNames(view.Covered), table) {
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("pipeline %s does not publish %s", m.Name, table),
-			Fix: cluster.UnknownTableAdvice(table, view.Covered),
-		}
+		what := fmt.Sprintf("pipeline %s does not publish %s", m.Name, table)
+		return cluster.UncapturedTableFault(what, table, view.Covered, m.Source.CaptureProblems())
 	}
 	select {
 	case d.starting <- struct{}{}:

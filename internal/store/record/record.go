@@ -340,12 +340,7 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 			r.Verification = &Verification{ID: v.ID}
 		}
 	}
-	if v := r.Verification; v != nil && e.Verified != nil && e.Verified.ID == v.ID && v.IsRunning() {
-		v.Counts, v.Ended = e.Verified.Counts, now
-		if v.Repair && !v.Automatic {
-			gen.Passes.resetDeleteGuard(now)
-		}
-	}
+	r.updateVerification(gen, e, now)
 }
 
 func (gen *Generation) updateRejectedDocuments(e *Event, now time.Time) {

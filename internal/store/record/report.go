@@ -128,7 +128,8 @@ type Event struct {
 	Accepted    []string    `json:"accepted,omitempty"`     // previously rejected IDs
 	Retried     bool        `json:"retried,omitempty"`      // all rejected documents were retried
 
-	Verified *Verification `json:"verified,omitempty"`
+	Verified   *Verification `json:"verified,omitempty"`
+	Supersedes int           `json:"supersedes,omitempty"` // an ID: see Verification.Superseded
 
 	Fields []string `json:"fields,omitempty"` // see Generation.Fields
 	// TakeOver is set if the old query has started to fail during a reindex, as after a column was

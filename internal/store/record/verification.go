@@ -9,6 +9,8 @@ type Verification struct {
 	Repair    bool      `json:"repair"`    // differences are repaired
 	Began     time.Time `json:"began"`
 	Ended     time.Time `json:"ended,omitzero"`
+	// Superseded is set once a later pass has left no differences, apart from rejected documents.
+	Superseded bool `json:"superseded,omitempty"`
 	Counts
 }
 
@@ -25,6 +27,14 @@ type Counts struct {
 // Differences returns the number of missing, different and extra documents.
 func (c *Counts) Differences() int64 { return c.Missing + c.Different + c.Extra }
 
+// Unrepaired returns how many of the differences may still exist. v may be nil.
+func (v *Verification) Unrepaired() int64 {
+	if v == nil || v.Superseded {
+		return 0
+	}
+	return v.Differences() - v.Repaired
+}
+
 // IsRunning reports whether a verification is in progress.
 func (v *Verification) IsRunning() bool { return v != nil && !v.Began.IsZero() && v.Ended.IsZero() }
 
@@ -36,6 +46,18 @@ func (r *Record) StartVerification(repair bool, now time.Time) *Verification {
 	}
 	r.Verification = next
 	return next
+}
+
+func (r *Record) updateVerification(gen *Generation, e *Event, now time.Time) {
+	switch v := r.Verification; {
+	case v.IsRunning() && e.Verified != nil && e.Verified.ID == v.ID:
+		v.Counts, v.Ended = e.Verified.Counts, now
+		if v.Repair && !v.Automatic {
+			gen.Passes.resetDeleteGuard(now)
+		}
+	case v.Unrepaired() > 0 && e.Supersedes == v.ID:
+		v.Superseded = true
+	}
 }
 
 // verifyInterval is the time between two automatic verifications.

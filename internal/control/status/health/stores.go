@@ -42,6 +42,9 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 		if !HasUnrepairedDocuments(s) { // unrepaired documents are listed among the problems instead
 			a.Text += ": " + FormatVerificationResult(&v.Counts)
 		}
+		if v.Superseded {
+			a.Text += "; a later pass has left nothing to repair"
+		}
 		all = append(all, a)
 	}
 	if e := s.Embeddings; e != nil {
@@ -133,10 +136,10 @@ func verificationProblem(s *api.Store) Problem {
 // Documents that the target rejected do not count, because a repair would not fix them.
 func HasUnrepairedDocuments(s *api.Store) bool {
 	v := s.Verification
-	if v == nil || v.Differences() <= v.Repaired {
+	if v.Unrepaired() <= 0 {
 		return false
 	}
-	return v.Differences()-v.Repaired > int64(len(s.Refused)) || slices.ContainsFunc(v.Examples, func(id string) bool {
+	return v.Unrepaired() > int64(len(s.Refused)) || slices.ContainsFunc(v.Examples, func(id string) bool {
 		return !slices.ContainsFunc(s.Refused, func(r record.Rejection) bool { return r.ID == id })
 	})
 }

@@ -1,0 +1,32 @@
+package store
+
+import (
+	"testing"
+	"time"
+)
+
+func TestPass_SupersedesVerificationOnlyIfNoDifferenceRemains(t *testing.T) {
+	for name, c := range map[string]struct {
+		doc  Document
+		want int64
+	}{
+		"a stale document":           {Document{ID: key(0), Version: 2, Body: body("stale")}, 0},
+		"an extra document":          {Document{ID: "extra", Version: 2, Body: body("stale")}, 0},
+		"another program's edit":     {Document{ID: key(0), Version: 3, Body: []byte(foreignBody)}, 1},
+		"another program's document": {Document{ID: "extra", Version: 3, Body: []byte(foreignBody)}, 1},
+		"a repair without effect":    {Document{ID: key(0), Version: 1 << 50, Body: body("stale")}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
+				r.docs[c.doc.ID] = c.doc
+				v := r.record.StartVerification(false, time.Now())
+				if err := r.run(t.Context(), r.verifyTask.verifyTargetAgainstQuery); err != nil || v.Unrepaired() != 1 {
+					t.Fatalf("got %+v and %v, want one difference", v, err)
+				}
+				if r.awaitNextPass(); v.Unrepaired() != c.want {
+					t.Errorf("got %d unrepaired documents, want %d", v.Unrepaired(), c.want)
+				}
+			})
+		})
+	}
+}
