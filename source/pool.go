@@ -17,3 +17,11 @@ type Pool interface {
 
 // ErrReplicaBehind means that a read replica follows the primary, but has not caught up in time.
 var ErrReplicaBehind = errors.New("the replica is too far behind the primary")
+
+// ReplicaBehindError is ErrReplicaBehind with the position that the replica has reached.
+type ReplicaBehindError struct{ At Position }
+
+func (ReplicaBehindError) Error() string { return ErrReplicaBehind.Error() }
+
+// Unwrap returns ErrReplicaBehind.
+func (ReplicaBehindError) Unwrap() error { return ErrReplicaBehind }

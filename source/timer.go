@@ -12,15 +12,18 @@ type (
 )
 
 // WithTimer returns a context under which a Loader calls spent after each use of a connection. The
-// duration excludes the wait for a free connection.
+// duration excludes the wait for a free connection, and the network round trips.
 func WithTimer(ctx context.Context, spent func(time.Duration)) context.Context {
 	return context.WithValue(ctx, timerKey{}, spent)
 }
 
-// RecordTime passes the time since began to the function of WithTimer, if ctx has one.
-func RecordTime(ctx context.Context, began time.Time) {
+// RecordTime reports a use of a connection to the innermost timer and stopwatch of ctx.
+func RecordTime(ctx context.Context, work, network time.Duration) {
 	if spent, ok := ctx.Value(timerKey{}).(func(time.Duration)); ok {
-		spent(time.Since(began))
+		spent(work)
+	}
+	if total, ok := ctx.Value(networkKey{}).(*atomic.Int64); ok {
+		total.Add(int64(network))
 	}
 }
 
@@ -30,12 +33,5 @@ func WithStopwatch(ctx context.Context) (_ context.Context, elapsed func() time.
 	began, network := time.Now(), new(atomic.Int64)
 	return context.WithValue(ctx, networkKey{}, network), func() time.Duration {
 		return max(0, time.Since(began)-time.Duration(network.Load()))
-	}
-}
-
-// RecordNetworkTime subtracts d from the innermost stopwatch of ctx, if it has one.
-func RecordNetworkTime(ctx context.Context, d time.Duration) {
-	if network, ok := ctx.Value(networkKey{}).(*atomic.Int64); ok {
-		network.Add(int64(d))
 	}
 }

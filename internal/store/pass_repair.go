@@ -46,7 +46,9 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 		return err
 	}
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), maxKeys) {
-		if err := p.runRecheckQuery(ctx, func() (int, error) { return len(ids), p.repair(ctx, newDocumentsWithVersion(ids, version)) }); err != nil {
+		if err := p.runRecheckQuery(ctx, func(ctx context.Context) (int, error) {
+			return len(ids), p.repair(ctx, newDocumentsWithVersion(ids, version))
+		}); err != nil {
 			return err
 		}
 		for _, id := range ids {

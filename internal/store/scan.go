@@ -29,7 +29,7 @@ type scan struct {
 }
 
 // runThrottledQuery runs a database query, throttled to the scan's rate.
-func (s *scan) runThrottledQuery(ctx context.Context, step func() (rows int, err error)) error {
+func (s *scan) runThrottledQuery(ctx context.Context, step scanQuery) error {
 	if err := s.generation.store.awaitThrottle(ctx); err != nil {
 		return err
 	}
@@ -41,11 +41,11 @@ func (s *scan) runThrottledQuery(ctx context.Context, step func() (rows int, err
 // runRecheckQuery runs a query that reloads a few mismatched documents. It is throttled like the
 // rest of the scan, except in a background reconciliation, whose pauses would leave the documents
 // stale for minutes. There the query runs at once, and lengthens the next pause instead.
-func (s *scan) runRecheckQuery(ctx context.Context, query func() (rows int, err error)) error {
+func (s *scan) runRecheckQuery(ctx context.Context, query scanQuery) error {
 	if !s.pacer().background {
 		return s.runThrottledQuery(ctx, query)
 	}
-	took, err := s.pacer().runWithoutPause(query)
+	took, err := s.pacer().runWithoutPause(ctx, query)
 	s.work.Add(int64(took))
 	return err
 }
@@ -162,7 +162,7 @@ func (s *scan) loadPages(ctx context.Context, cursor string, pages chan<- tableP
 }
 
 func (s *scan) loadPage(ctx context.Context, cursor string) (page tablePage) {
-	page.err = s.queryPreferringReplica(ctx, func(from *loader) (int, error) { return page.load(ctx, from, cursor) })
+	page.err = s.queryPreferringReplica(ctx, func(ctx context.Context, from *loader) (int, error) { return page.load(ctx, from, cursor) })
 	return page
 }
 
@@ -223,7 +223,7 @@ func (s *scan) findOrphanedDocuments(ctx context.Context, each func(map[string]c
 			return nil
 		}
 		var pairs map[string]comparison
-		err := s.queryPreferringReplica(ctx, func(from *loader) (_ int, err error) {
+		err := s.queryPreferringReplica(ctx, func(ctx context.Context, from *loader) (_ int, err error) {
 			pairs, err = from.loadExpectedHashes(ctx, ids)
 			return len(ids), err
 		})
@@ -287,7 +287,7 @@ func (s *scan) recheckMismatches(ctx context.Context, suspects map[string]compar
 func (s *scan) compareAgain(ctx context.Context, suspects map[string]comparison) (map[string]comparison, error) {
 	now := make(map[string]comparison, len(suspects))
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(suspects)), maxKeys) {
-		err := s.runRecheckQuery(ctx, func() (int, error) {
+		err := s.runRecheckQuery(ctx, func(ctx context.Context) (int, error) {
 			pairs, err := s.generation.compareQueryWithTarget(ctx, ids)
 			maps.Copy(now, pairs)
 			return len(ids), err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // Budgets throttle the reconciliation passes of all stores that read from one pipeline's database.
@@ -95,20 +96,23 @@ func (p *pacer) awaitTurn(ctx context.Context) error {
 	}
 }
 
+type scanQuery func(context.Context) (rows int, err error)
+
 // runPaced waits until the throttle allows a query, runs the query, and returns its duration.
-func (p *pacer) runPaced(ctx context.Context, step func() (rows int, err error)) (time.Duration, error) {
+func (p *pacer) runPaced(ctx context.Context, step scanQuery) (time.Duration, error) {
 	if err := p.awaitTurn(ctx); err != nil {
 		return 0, err
 	}
-	return p.runWithoutPause(step)
+	return p.runWithoutPause(ctx, step)
 }
 
 // runWithoutPause runs a query without pausing first, and returns its duration. The query still
 // counts against the throttle, so it lengthens the scan's next pause.
-func (p *pacer) runWithoutPause(step func() (rows int, err error)) (time.Duration, error) {
+func (p *pacer) runWithoutPause(ctx context.Context, step scanQuery) (time.Duration, error) {
 	began := time.Now()
-	rows, err := step()
-	took := min(time.Since(began), maxCountedQueryTime)
+	ctx, elapsed := source.WithStopwatch(ctx)
+	rows, err := step(ctx)
+	took := min(elapsed(), maxCountedQueryTime)
 	if err != nil {
 		took = min(took, maxCountedFailureTime)
 	}

@@ -21,7 +21,7 @@ func keepBusy(t *testing.T, b *pace.Budget, total time.Duration, steps ...time.D
 		scans.Go(func() {
 			for p := (&pacer{account: b.NewAccount()}); ctx.Err() == nil; {
 				// Fails only at the end.
-				took, _ := p.runPaced(ctx, func() (int, error) { wait.For(ctx, step); return 0, nil })
+				took, _ := p.runPaced(ctx, func(context.Context) (int, error) { wait.For(ctx, step); return 0, nil })
 				work[i] += took
 			}
 		})
@@ -56,7 +56,10 @@ func TestPacer_UnlimitedBudgetNeverPausesScan(t *testing.T) {
 func TestPacer_DoesNotCountOutageAsScanTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newScanPacer(0.01)
-		_, err := p.runPaced(t.Context(), func() (int, error) { wait.For(t.Context(), time.Hour); return 0, context.DeadlineExceeded })
+		_, err := p.runPaced(t.Context(), func(context.Context) (int, error) {
+			wait.For(t.Context(), time.Hour)
+			return 0, context.DeadlineExceeded
+		})
 		if got := p.account.Pause(0); err == nil || got > 2*time.Minute {
 			t.Errorf("got %v and a pause of %s after a request that hung, want at most two minutes", err, got)
 		}
@@ -67,7 +70,7 @@ func TestPacer_UrgentScanStartsAtFullSpeedThenSlowsToHalf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, began := NewBudgets(0).waits, time.Now()
 		for n := 1; n <= 600; n++ {
-			if _, err := p.runPaced(t.Context(), func() (int, error) { wait.For(t.Context(), time.Second); return 0, nil }); err != nil {
+			if _, err := p.runPaced(t.Context(), func(context.Context) (int, error) { wait.For(t.Context(), time.Second); return 0, nil }); err != nil {
 				t.Fatal(err)
 			}
 			if n == 5 && time.Since(began) != 5*time.Second {

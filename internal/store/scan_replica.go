@@ -67,7 +67,7 @@ func (gen *generation) recordReplicaFailure(ctx context.Context, err error) {
 // queryPreferringReplica runs a throttled query on the read replica if possible, and otherwise on
 // the primary. The callback step runs the query. It must use the loader that it is passed,
 // which reads from the chosen server. step may be called several times, and must not write.
-func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *loader) (rows int, err error)) error {
+func (s *scan) queryPreferringReplica(ctx context.Context, step func(ctx context.Context, from *loader) (rows int, err error)) error {
 	r := &s.replica
 	for replicated, ok := s.generation.loader.documents.(source.Replicated); ok && r.mayWait != nil; {
 		waits := r.mayWait() && !s.generation.replicaFailure.Load().isLasting()
@@ -76,7 +76,7 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *loade
 		}
 		err := s.awaitReplicaCatchUp(ctx, replicated, waits)
 		if err == nil {
-			err = s.runThrottledQuery(ctx, func() (int, error) { return step(r.reader) })
+			err = s.runThrottledQuery(ctx, func(ctx context.Context) (int, error) { return step(ctx, r.reader) })
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -88,7 +88,7 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *loade
 		case errors.As(err, new(*source.QueryError)) && s.generation.replicaFailure.Load() == nil:
 			// Blame the replica only if the query works on the primary. Otherwise a background scan
 			// would wait forever for a replica that is healthy.
-			if err := s.runThrottledQuery(ctx, func() (int, error) { return step(s.generation.loader) }); err != nil {
+			if err := s.runThrottledQuery(ctx, func(ctx context.Context) (int, error) { return step(ctx, s.generation.loader) }); err != nil {
 				return err
 			}
 		}
@@ -98,7 +98,7 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *loade
 			return context.Cause(ctx)
 		}
 	}
-	return s.runThrottledQuery(ctx, func() (int, error) { return step(s.generation.loader) })
+	return s.runThrottledQuery(ctx, func(ctx context.Context) (int, error) { return step(ctx, s.generation.loader) })
 }
 
 // awaitReplicaCatchUp reads the primary's current log position, and waits until the replica has
@@ -164,7 +164,7 @@ func (p *reconciliation) recountDocumentsOnPrimary(ctx context.Context) error {
 	}
 	for page, first := (tablePage{}), true; first || page.next != ""; first = false {
 		cursor := page.next
-		if err := p.runThrottledQuery(ctx, func() (int, error) { return page.load(ctx, p.generation.loader, cursor) }); err != nil {
+		if err := p.runThrottledQuery(ctx, func(ctx context.Context) (int, error) { return page.load(ctx, p.generation.loader, cursor) }); err != nil {
 			return err
 		}
 		for _, one := range page.comparisons {

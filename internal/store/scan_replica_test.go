@@ -152,7 +152,7 @@ func TestReplica_NoWarningIfQueryAlsoFailsOnPrimary(t *testing.T) {
 			s := scan{generation: r.generation, pacer: func() *pacer { return pace }, replica: replicaScan{mayWait: func() bool { return true }}}
 			var invalid error = &source.QueryError{Err: errors.New("no such column")}
 			primaryQueries := 0
-			err := s.queryPreferringReplica(ctx, func(from *loader) (int, error) {
+			err := s.queryPreferringReplica(ctx, func(ctx context.Context, from *loader) (int, error) {
 				if from == r.generation.loader {
 					if primaryQueries++; worksOnPrimary {
 						return 1, nil

@@ -6,17 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 const (
 	// maxKeys is the maximum number of keys per statement.
 	maxKeys = 1000
-	// statementLifetime is how long a prepared statement is reused. Preparing it again picks up
+	// statementLifetime is how long a prepared statement is reused. Renewing it picks up
 	// changes to the table's key, and replaces the plan: a plan that was made for an empty table
 	// scans all rows.
 	statementLifetime = 10 * time.Second
@@ -42,7 +42,13 @@ type Statement interface {
 	// returns a RowError if a single row may have caused the failure and the connection is still
 	// usable.
 	Run(ctx context.Context, keys []Key, found func(n int, fields []source.Field)) error
+	// Renew replaces the plan, with far fewer round trips than Conn.Prepare. It returns ErrOutdated
+	// if the table's key or the query's columns may have changed.
+	Renew(ctx context.Context) error
 }
+
+// ErrOutdated means that a statement must be prepared again.
+var ErrOutdated = errors.New("the schema has changed")
 
 // MainTableFilter restricts a query's result to the keys that exist in its main table,
 // source.Query.Table. A UNION, for example, can return other keys. Such keys must not become
@@ -91,8 +97,8 @@ type documents[C Conn] struct {
 	*Loader[C]
 
 	query    source.Query
-	maxBatch atomic.Int64 // keys per statement; less than maxKeys after a timeout
-	cost     costSamples
+	maxBatch *pace.Size // keys per statement; less than maxKeys after a timeout
+	cost     *costSamples
 	// checkCaughtUp fails unless a connection's read replica has caught up with the primary. It is
 	// nil on the primary.
 	checkCaughtUp func(context.Context, C) error
@@ -100,8 +106,7 @@ type documents[C Conn] struct {
 
 // NewDocumentReader implements source.Loader. It does not connect.
 func (l *Loader[C]) NewDocumentReader(q source.Query) source.Documents {
-	d := &documents[C]{Loader: l, query: q}
-	d.maxBatch.Store(maxKeys)
+	d := &documents[C]{Loader: l, query: q, maxBatch: pace.NewSize(maxKeys), cost: &costSamples{}}
 	if l.replica != nil {
 		return replicated[C]{d}
 	}
@@ -186,10 +191,9 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	}
 	l := &load[C]{documents: d, codec: spelling, keys: keys, each: each}
 	for from := 0; from < len(keys) && err == nil; {
-		maxBatch, began := d.maxBatch.Load(), time.Now()
-		to := min(from+int(maxBatch), len(keys))
-		if err = l.loadKeysOrBisect(ctx, from, to); err == nil && to-from == int(maxBatch) && time.Since(began) < Timeout/4 {
-			d.maxBatch.CompareAndSwap(maxBatch, min(2*maxBatch, maxKeys))
+		to, began := min(from+d.maxBatch.Get(), len(keys)), time.Now()
+		if err = l.loadKeysOrBisect(ctx, from, to); err == nil && time.Since(began) < Timeout/4 {
+			d.maxBatch.Grow(to - from)
 		}
 		from = to
 	}
@@ -201,10 +205,10 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 func (l *load[C]) loadKeysOrBisect(ctx context.Context, start, end int) error {
 	var failed *RowError
 	err := l.withPrioritizedConn(ctx, end-start, func(ctx context.Context, k *pooledConn[C]) error {
-		began := time.Now()
+		elapsed := k.startStopwatch()
 		err := l.runStatement(ctx, k, start, end)
-		if err == nil {
-			l.cost.add(end-start, time.Since(began))
+		if work, _ := elapsed(); err == nil {
+			l.cost.add(end-start, work)
 		}
 		if !errors.As(err, &failed) {
 			return err
@@ -224,7 +228,7 @@ func (l *load[C]) loadKeysOrBisect(ctx context.Context, start, end int) error {
 		return nil
 	case half > 0:
 		if failed.Slow {
-			l.maxBatch.Store(int64(half))
+			l.maxBatch.Shrink(end - start)
 		}
 		if err := l.loadKeysOrBisect(ctx, start, start+half); err != nil {
 			return err
@@ -309,10 +313,17 @@ func (l *load[C]) emitDocument(i int, fields []source.Field, refused error) {
 }
 
 func (k *pooledConn[C]) cachedStatement(ctx context.Context, q source.Query) (Statement, error) {
-	if known, ok := k.statements[q]; ok && time.Since(known.preparedAt) < statementLifetime {
+	known, ok := k.statements[q]
+	if ok && time.Since(known.preparedAt) < statementLifetime {
 		return known.Statement, nil
 	}
-	statement, err := k.conn.Prepare(ctx, q)
+	statement, err := known.Statement, ErrOutdated
+	if delete(k.statements, q); ok {
+		err = statement.Renew(ctx)
+	}
+	if errors.Is(err, ErrOutdated) {
+		statement, err = k.conn.Prepare(ctx, q)
+	}
 	if err == nil {
 		k.statements[q] = prepared{statement, time.Now()}
 	}

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync/source"
@@ -79,6 +80,7 @@ type pooledConn[C Conn] struct {
 	checked    source.Position // the last checkpoint for which IsPrimaryFor returned true
 	statements map[source.Query]prepared
 	values     source.Batch // buffer for the keys that are requested or read
+	network    atomic.Int64 // the time of its round trips: see Metered
 }
 
 // New returns a loader without connecting. checkpoint returns the pipeline's committed position.
@@ -153,7 +155,8 @@ func (l *Loader[C]) withPooledConn(ctx context.Context, do func(context.Context,
 	}
 	k = &pooledConn[C]{checked: checkpoint, statements: map[source.Query]prepared{}}
 	err = runWithResponseTimeout(ctx, func(ctx context.Context) (err error) {
-		k.conn, err = l.db.Connect(ctx, checkpoint)
+		k.conn, err = l.db.Connect(context.WithValue(ctx, networkTimeKey{}, &k.network), checkpoint)
+		source.RecordTime(ctx, 0, time.Duration(k.network.Load()))
 		return err
 	})
 	if err == nil {
@@ -179,13 +182,13 @@ func (l *Loader[C]) takeIdleConn() (k *pooledConn[C], err error) {
 // after an error. It skips the call if k leads to the wrong server, because the checkpoint shows
 // that the pipeline has switched servers, as after a failover.
 func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint source.Position, do func(context.Context, *pooledConn[C]) error) error {
-	defer source.RecordTime(ctx, time.Now())
 	kept := false
 	defer func() { // also runs on a panic, which the store recovers from
 		if !kept {
 			k.close()
 		}
 	}()
+	elapsed := k.startStopwatch()
 	err := runWithResponseTimeout(ctx, func(ctx context.Context) error {
 		if checkpoint != k.checked {
 			if belongs, err := k.conn.IsPrimaryFor(ctx, checkpoint); err != nil || !belongs {
@@ -195,6 +198,8 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 		}
 		return do(ctx, k)
 	})
+	work, network := elapsed()
+	source.RecordTime(ctx, work, network)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if kept = err == nil && !l.closed; kept {

@@ -28,6 +28,7 @@ type fakeDatabase struct {
 
 func (s *fakeDatabase) IsPrimaryFor(context.Context, source.Position) (bool, error) { return true, nil }
 func (s *fakeDatabase) Prepare(context.Context, source.Query) (Statement, error)    { return s, nil }
+func (s *fakeDatabase) Renew(context.Context) error                                 { return nil }
 func (s *fakeDatabase) KeyKinds() []source.Kind                                     { return []source.Kind{source.Int} }
 func (s *fakeDatabase) MainTableFilter() MainTableFilter                            { return MainTableFilter{} }
 func (s *fakeDatabase) Close() error                                                { s.open.Add(-1); return nil }
@@ -99,7 +100,7 @@ func TestLoad_ShrinksBatchesAfterTimeout(t *testing.T) {
 			t.Errorf("got %d documents, %v and %d timeouts, want 5000 after those of 1000, 500 and 500 keys", found, err, timeouts)
 		}
 		each = time.Microsecond
-		if _, _, err := count(t.Context(), d, 5000); err != nil || d.(*documents[*fakeDatabase]).maxBatch.Load() != maxKeys {
+		if _, _, err := count(t.Context(), d, 5000); err != nil || d.(*documents[*fakeDatabase]).maxBatch.Get() != maxKeys {
 			t.Errorf("got %v, or still fewer keys at once", err)
 		}
 	})

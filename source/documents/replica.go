@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -50,11 +51,12 @@ func newReplicaLoader[C Conn](db Database[C]) *Loader[C] {
 // labelAsReplicaError rewrites an error to say that it is about the read replica. Connection errors
 // name `url`, the config key of the primary, so that key is replaced with `read_url`.
 func (r *Replica[C]) labelAsReplicaError(err error) error {
+	var behind source.ReplicaBehindError
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, errBehind):
-		return &kafkasync.Fault{What: "read_url", Err: errBehind, Fix: "check that replication is running, and reduce its lag"}
+	case errors.As(err, &behind):
+		return &kafkasync.Fault{What: "read_url", Err: behind, Fix: "check that replication is running, and reduce its lag"}
 	case errors.Is(err, errDiverged):
 		return &kafkasync.Fault{What: "read_url", Err: errDiverged, Fix: r.DivergedFix}
 	}
@@ -93,9 +95,7 @@ func (d replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duratio
 		})
 		switch {
 		case err == nil:
-			onReplica := &documents[C]{Loader: d.replica, query: d.query, checkCaughtUp: admit}
-			onReplica.maxBatch.Store(maxKeys)
-			return onReplica, nil
+			return &documents[C]{Loader: d.replica, query: d.query, maxBatch: pace.NewSize(maxKeys), cost: d.cost, checkCaughtUp: admit}, nil
 		case refusal != nil && limited.Err() != nil:
 			return nil, d.replica.db.Explain(refusal)
 		case !isReplicaBehindOrDiverged(err):
@@ -133,7 +133,7 @@ func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primary
 			case contained && reached:
 				return nil
 			case contained:
-				return errBehind
+				return source.ReplicaBehindError{At: at}
 			case last:
 				return errDiverged
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/peer"
 )
 
@@ -175,7 +176,7 @@ func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap
 			return nil, errors.Join(err, c.Close())
 		}
 		stop = context.AfterFunc(ctx, func() { _ = c.Close() })
-		return wrap(c)
+		return wrap(documents.Metered(ctx, c))
 	}
 	conn, err := client.ConnectWithDialer(ctx, "tcp", host, s.address.user, password, "", dial, func(c *client.Conn) error {
 		c.SetTLSConfig(secure)

@@ -30,6 +30,10 @@ type documentStatement struct {
 	keyIndexes []int         // indexes of the key columns in columns
 	fields     []source.Field
 	scope      documents.MainTableFilter
+
+	// What the statement was built from: see Renew.
+	tableVersion string
+	bare         []mysql.Field // unlike columns, these name their tables
 }
 
 // Prepare implements documents.Conn.
@@ -38,6 +42,10 @@ func (c *documentConn) Prepare(ctx context.Context, q source.Query) (documents.S
 }
 
 func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*documentStatement, error) {
+	version, err := c.tableVersion(ctx, q.Table) // first, so that Renew notices DDL that runs meanwhile
+	if err != nil {
+		return nil, err
+	}
 	facts, err := c.loadTableFacts(ctx, q.Table)
 	if err != nil {
 		return nil, err
@@ -46,7 +54,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	for i, column := range facts.columns {
 		names[i] = column.name
 	}
-	s := &documentStatement{c: c, spec: q, schema: facts.schema}
+	s := &documentStatement{c: c, spec: q, schema: facts.schema, tableVersion: version}
 	primary, _ := facts.keyColumns()
 	if s.key, err = c.source.selector.WantedColumns(q.Table, names, primary); err != nil {
 		return nil, invalidTableRuleFault(q.Table, err)
@@ -81,6 +89,7 @@ func (s *documentStatement) resolveResultColumns(ctx context.Context, table stri
 	} else if err != nil {
 		return err
 	}
+	s.bare = alone
 	if s.keyIndexes, err = documents.KeyColumnIndexes(s.spec, fieldNames(alone), s.key); err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/peer"
 )
 
@@ -36,7 +37,7 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if err := peer.SetTCPUserTimeout(conn); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	return conn, nil
+	return documents.Metered(ctx, conn), nil
 }
 
 // connect opens an ordinary connection. The caller ends it with closeConn.

@@ -37,6 +37,10 @@ type documentStatement struct {
 	decoders  []pgoutput.ValueDecoder // for the key columns and the document fields
 	fields    []source.Field
 	columns   []source.ResultColumn
+
+	// What the statement was built from: see Renew.
+	tableVersion string
+	shape        []pgconn.FieldDescription
 }
 
 // shapeSuffix ends the name of a second prepared statement, which detects changes to the query's
@@ -53,11 +57,13 @@ func (c *documentConn) Prepare(ctx context.Context, q source.Query) (documents.S
 }
 
 func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*documentStatement, error) {
+	// Read first, so that Renew notices DDL that runs meanwhile.
+	version := readTableVersion(c.conn.PgConn().ExecParams(ctx, tableVersionSQL, tableVersionArgs(q.Table), nil, nil, nil))
 	t, err := findTable(ctx, c.conn, q.Table, "correct the store's table name, or create the table")
 	if err != nil {
 		return nil, err
 	}
-	s := &documentStatement{c: c, spec: q, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(fmt.Append(nil, q.Table, "\x00", q.SQL, q.Exact)))}
+	s := &documentStatement{c: c, spec: q, tableVersion: version, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(fmt.Append(nil, q.Table, "\x00", q.SQL, q.Exact)))}
 	if s.key, err = c.source.selector.WantedColumns(q.Table, attributeNames(t.Columns), t.primaryKey()); err != nil {
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
@@ -101,11 +107,11 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 			return err
 		}
 	}
-	shape, err := conn.Prepare(ctx, s.name+shapeSuffix, "SELECT * FROM ("+s.query+") q LIMIT 0", nil)
+	shape, err := conn.Prepare(ctx, s.name+shapeSuffix, s.shapeSQL(), nil)
 	if err != nil {
 		return err
 	}
-	if len(shape.ParamOIDs) > 0 {
+	if s.shape = shape.Fields; len(shape.ParamOIDs) > 0 {
 		return documents.InvalidQueryFault(s.spec, -1, errors.New("the query has a parameter such as $1, which is not allowed. Remove the id filter, "+
 			"because kafkasync adds its own. To filter a subquery, write id IN (42 /*ids*/); kafkasync replaces 42 with the ids that it loads"))
 	}

@@ -1,7 +1,6 @@
 package database
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// replicaGrace is how long a replica that is down, promoted or unrelated throttles. Waiting longer
-// helps no replica to catch up, and would suspend reindexes and passes for good.
+// replicaGrace is how long a replica that is down, stopped, promoted or unrelated throttles. Waiting
+// longer helps no replica to catch up, and would suspend reindexes and passes for good.
 const replicaGrace = 5 * time.Minute
 
 // ThrottleCheck returns why bulk work must wait now, or "". It may take as long as the allowed lag.
@@ -42,18 +41,23 @@ func ThrottleChecks(t config.Throttle, loader source.Loader) (checks []ThrottleC
 }
 
 func replicaLagCheck(replica source.Replicated, limit time.Duration) ThrottleCheck {
-	var failingSince time.Time
+	var stuckSince time.Time
+	var stuckAt source.Position
 	return func(ctx context.Context) string {
 		_, err := replica.ReaderOnReplica(ctx, limit)
-		since := cmp.Or(failingSince, time.Now())
-		switch failingSince = (time.Time{}); {
-		case err == nil, errors.Is(err, errors.ErrUnsupported):
+		if err == nil || errors.Is(err, errors.ErrUnsupported) {
+			stuckSince = time.Time{}
 			return ""
-		case errors.Is(err, source.ErrReplicaBehind):
-			return fmt.Sprintf("the read replica lags by more than %s", limit)
 		}
-		if failingSince = since; time.Since(since) >= replicaGrace {
+		behind, lags := errors.AsType[source.ReplicaBehindError](err)
+		if stuckSince.IsZero() || lags && behind.At != stuckAt {
+			stuckSince, stuckAt = time.Now(), behind.At
+		}
+		switch {
+		case time.Since(stuckSince) >= replicaGrace:
 			return ""
+		case lags:
+			return fmt.Sprintf("the read replica lags by more than %s", limit)
 		}
 		return "the read replica's lag is unknown: " + summaryOf(err)
 	}

@@ -11,15 +11,21 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+var errReplaying = errors.New("behind, but replaying")
+
 type failingReplica struct{ err error }
 
 func (r failingReplica) ReaderOnReplica(context.Context, time.Duration) (source.Documents, error) {
+	if errors.Is(r.err, errReplaying) {
+		return nil, source.ReplicaBehindError{At: source.Position(time.Now().String())}
+	}
 	return nil, r.err
 }
 
 func TestThrottle_OnlyLagHoldsIndefinitely(t *testing.T) {
 	for err, want := range map[error][2]bool{
-		nil: {}, errors.ErrUnsupported: {}, source.ErrReplicaBehind: {true, true}, errors.New("promoted"): {true, false},
+		nil: {}, errors.ErrUnsupported: {}, errReplaying: {true, true},
+		source.ReplicaBehindError{At: "stopped"}: {true, false}, errors.New("promoted"): {true, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			check := replicaLagCheck(failingReplica{err}, time.Second)

@@ -1,0 +1,24 @@
+package documents_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/source/documents"
+)
+
+func TestLoad_PreparesAgainOnlyAfterSchemaChange(t *testing.T) {
+	onAll(t, func(t *testing.T, db database) {
+		db.run(t, "CREATE TABLE t (id int PRIMARY KEY, a int NOT NULL, b json)", "INSERT INTO t VALUES (1, 2, '[]')")
+		const want = `{"id":1,"a":2,"b":[]}`
+		d := db.documents(t, "t", "")
+		expire := d.(interface{ ExpireStatements() []documents.Statement }).ExpireStatements
+		wantDocuments(t, d, "1", want)
+		before := expire()
+		if wantDocuments(t, d, "1", want); len(before) != 1 || !slices.Equal(expire(), before) {
+			t.Error("got a new statement, want the renewed one")
+		}
+		db.run(t, "ALTER TABLE t DROP "+db.either("CONSTRAINT t_pkey", "PRIMARY KEY")+", ADD PRIMARY KEY (a)")
+		wantDocuments(t, d, "2", want, "1", "none")
+	})
+}
