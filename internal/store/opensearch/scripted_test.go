@@ -143,6 +143,18 @@ func TestTryWrite_FailsForOpenSearchServerlessBeforeSendingAnyRequest(t *testing
 	}
 }
 
+func TestWrite_BlamesVectorsForOversizedDocument(t *testing.T) {
+	doc := store.Document{ID: "1", Body: []byte("{}"), Vectors: []store.Vector{{Field: "v", Values: []byte("[" + strings.Repeat("0.5,", 1000) + "1]")}}}
+	size := 0
+	rejected, err := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
+		size = len(request) - strings.Index(request, "{")
+		return http.StatusRequestEntityTooLarge, ""
+	}).Write(t.Context(), "1", []store.Document{doc})
+	if err != nil || !errorMatches(rejected["1"], fmt.Sprint(size, " bytes")) || !errorMatches(rejected["1"], "chunk.max") {
+		t.Errorf("got %v and %v, want a rejection that names %d bytes and chunk.max", err, rejected, size)
+	}
+}
+
 func TestCreate_SuggestsFixForPermissionAndDataStreamErrors(t *testing.T) {
 	for fix, c := range map[string]struct {
 		status int

@@ -24,7 +24,10 @@ func (e Engine) isBefore(major, minor int) bool {
 func (x *Index) DetectEngine(ctx context.Context, assumed Engine) Engine {
 	var root struct {
 		Tagline string
-		Version struct{ Number string }
+		Version struct {
+			Number string
+			Lucene string `json:"lucene_version"`
+		}
 	}
 	if x.client.send(ctx, http.MethodGet, "/", nil, &root) != nil {
 		return assumed
@@ -33,7 +36,23 @@ func (x *Index) DetectEngine(ctx context.Context, assumed Engine) Engine {
 	if _, err := fmt.Sscanf(root.Version.Number, "%d.%d", &e.Major, &e.Minor); err != nil {
 		return assumed
 	}
+	if !e.Elasticsearch && root.Version.Number == "7.10.2" { // compatibility mode hides the version
+		return openSearchWithLucene(root.Version.Lucene)
+	}
 	return e
+}
+
+// openSearchWithLucene infers a version of OpenSearch, only as precisely as mappings need it.
+func openSearchWithLucene(version string) Engine {
+	var lucene Engine
+	_, _ = fmt.Sscanf(version, "%d.%d", &lucene.Major, &lucene.Minor) // unknown counts as the newest
+	switch {
+	case lucene.isBefore(9, 3):
+		return Engine{Major: 1}
+	case lucene.isBefore(9, 9):
+		return Engine{Major: 2, Minor: 2}
+	}
+	return Engine{Major: 2, Minor: 12}
 }
 
 // VectorField is a field for vector search.

@@ -124,6 +124,11 @@ func TestDetectEngine_ReadsProductAndVersion(t *testing.T) {
 		`{"version": {"number": "7.17.9"}, "tagline": "You Know, for Search"}`:   {Elasticsearch: true, Major: 7, Minor: 17},
 		`{"version": {"number": "2.11.1"}, "tagline": "The OpenSearch Project"}`: {Major: 2, Minor: 11},
 		`{}`: assumed,
+
+		`{"version": {"number": "7.10.2", "lucene_version": "8.7.0"}, "tagline": "You Know, for Search"}`:    {Elasticsearch: true, Major: 7, Minor: 10},
+		`{"version": {"number": "7.10.2", "lucene_version": "8.10.1"}, "tagline": "The OpenSearch Project"}`: {Major: 1},
+		`{"version": {"number": "7.10.2", "lucene_version": "9.7.0"}, "tagline": "The OpenSearch Project"}`:  {Major: 2, Minor: 2},
+		`{"version": {"number": "7.10.2", "lucene_version": "9.10.0"}, "tagline": "The OpenSearch Project"}`: {Major: 2, Minor: 12},
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprint(w, answer) }))
 		if got := newIndex(t, opensearch.Config{URL: server.URL, Index: "i"}, "").DetectEngine(t.Context(), assumed); got != want {

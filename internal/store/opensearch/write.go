@@ -58,13 +58,21 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []store.D
 		return err
 	}
 	if len(docs) == 1 {
-		rejections[docs[0].ID] = fmt.Errorf("the document has %d bytes, which is too large for the search engine", len(docs[0].Body))
+		rejections[docs[0].ID] = tooLargeError(&docs[0], len(body))
 		return nil
 	}
 	if err := x.writeBulk(ctx, generation, docs[:len(docs)/2], rejections); err != nil {
 		return err
 	}
 	return x.writeBulk(ctx, generation, docs[len(docs)/2:], rejections)
+}
+
+func tooLargeError(doc *store.Document, requestBytes int) error {
+	advice := ""
+	if len(doc.Vectors) > 0 && requestBytes > 2*len(doc.Body) {
+		advice = "; most of it is vectors, so lower chunk.max or dimensions"
+	}
+	return fmt.Errorf("the document needs a request of %d bytes, which is too large for the search engine%s", requestBytes, advice)
 }
 
 // modelError means that a remote machine learning model has rejected a document. OpenSearch returns
