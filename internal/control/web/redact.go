@@ -11,9 +11,11 @@ import (
 // hiddenReason replaces the reason for a rejection, which often quotes a field's value.
 const hiddenReason = "the reason needs a token, because it can quote row data; 'kafkasync store list' shows it"
 
-// quotedResponse matches the body that an error quotes from an HTTP target or an embedding provider,
-// either of which may echo a document. Store processes send their errors as text.
-var quotedResponse = regexp.MustCompile(`(?s)((?:responds with|status) \d{3}[^:]*|unexpected body): .*`)
+// quotedResponse matches the response that an error quotes from an HTTP target, an embedding
+// provider, a search engine's bulk item or a throttle query, any of which may echo row data. Store
+// processes send their errors as text.
+var quotedResponse = regexp.MustCompile(`(?s)((?:responds with|status) \d{3}[^:]*|unexpected body|` +
+	`cannot write the document ".*?" to [^:]*|the throttle query fails): .*`)
 
 // hasReadAccess reports whether a request carries http.read_token or http.token.
 func (h *handlers) hasReadAccess(r *http.Request) bool {
@@ -29,17 +31,29 @@ func (h *handlers) statusFor(r *http.Request) api.Status {
 	if h.hasReadAccess(r) {
 		return status
 	}
-	status.Stores = slices.Clone(status.Stores)
+	status.Pipelines, status.Stores = slices.Clone(status.Pipelines), slices.Clone(status.Stores)
+	for i := range status.Pipelines {
+		status.Pipelines[i].Throttle = redactThrottle(status.Pipelines[i].Throttle)
+	}
 	for i := range status.Stores {
 		s := &status.Stores[i]
 		if fault := s.AsFault(); quotedResponse.MatchString(fault.What) {
 			fault.What = quotedResponse.ReplaceAllString(fault.What, "$1")
 			s.LastError = api.LastErrorOf(&fault)
 		}
-		s.Refused = slices.Clone(s.Refused)
+		s.Throttle, s.Refused = redactThrottle(s.Throttle), slices.Clone(s.Refused)
 		for j := range s.Refused {
 			s.Refused[j].Why = hiddenReason
 		}
 	}
 	return status
+}
+
+func redactThrottle(t *api.Throttle) *api.Throttle {
+	if t == nil {
+		return nil
+	}
+	redacted := *t
+	redacted.Why = quotedResponse.ReplaceAllString(t.Why, "$1")
+	return &redacted
 }

@@ -14,7 +14,10 @@ import (
 func TestRejectionReasons_NeedToken(t *testing.T) {
 	stores := exampleStores()
 	stores[1].LastError = lastError("the receiver responds with 500 Internal Server Error: 12.50 is out of range", "")
-	url := start(t, web.Config{Token: "s3cret"}, &reporter{status: api.Status{Stores: stores}}, prometheus.NewRegistry())
+	stores[0].LastError = lastError(`the search engine cannot write the document "a: b" to p-1: 500 12.50 is out of range`, "")
+	stores[0].Throttle = &api.Throttle{Why: "the throttle query fails: 12.50 is out of range"}
+	status := api.Status{Stores: stores, Pipelines: []api.Pipeline{{Name: "shop", Throttle: stores[0].Throttle}}}
+	url := start(t, web.Config{Token: "s3cret"}, &reporter{status: status}, prometheus.NewRegistry())
 	for _, path := range []string{"/", "/store?name=search", "/api/status", "/api/stores"} {
 		for authorization, want := range map[string]bool{"": false, "Bearer wrong": false, "Bearer s3cret": true, password("s3cret"): true} {
 			got := ask(t, http.MethodGet, url+path, authorization)
