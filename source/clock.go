@@ -12,6 +12,20 @@ type ClockReporter interface {
 	ClockOffset() time.Duration
 }
 
+// SetClockOffset makes Change.LocalTime and the times of alterations follow the local clock. Call
+// it at most once after each Stream.Next.
+func (b *Batch) SetClockOffset(offset time.Duration) {
+	if offset == 0 {
+		return
+	}
+	for i := range b.Changes {
+		b.Changes[i].ClockOffset = offset
+	}
+	for i := range b.Altered {
+		b.Altered[i].Commit.At = b.Altered[i].Commit.At.Add(-offset)
+	}
+}
+
 // clockPrecision keeps the offset of synchronized clocks at exactly zero.
 const clockPrecision = 100 * time.Millisecond
 

@@ -80,9 +80,14 @@ type Change struct {
 	// Table.Columns. New is nil for Deleted. Old is nil if the WAL or binlog lacks the old row, as
 	// for an update that does not change the replica identity. Both are nil for Truncated.
 	New, Old  []Value
-	Committed time.Time
-	Place     string // the transaction's position; the message header "pos"
+	Committed time.Time // by the server's clock; the message header "ts"
+	Place     string    // the transaction's position; the message header "pos"
+	// ClockOffset is how far the server's clock is ahead: see Batch.SetClockOffset.
+	ClockOffset time.Duration
 }
+
+// LocalTime returns the commit time by the local clock.
+func (c *Change) LocalTime() time.Time { return c.Committed.Add(-c.ClockOffset) }
 
 // Alteration is DDL on a table that may change query results without producing row events. Only the
 // binlog has DDL; for Postgres, see Trace.Identity.

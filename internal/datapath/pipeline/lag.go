@@ -63,7 +63,7 @@ func (l *lagTracker) recordReadBatch(b *source.Batch) {
 	l.oldestFromPreviousRun = time.Time{}
 	entry := unpublishedBatch{size: int64(b.Size())}
 	if len(b.Changes) > 0 {
-		entry.oldest = b.Changes[0].Committed
+		entry.oldest = b.Changes[0].LocalTime()
 	}
 	l.pending = append(l.pending, entry)
 	l.behind = b.Behind
@@ -120,7 +120,7 @@ func (l *lagTracker) lagSeconds(now time.Time) float64 {
 			since = first
 		}
 	}
-	// The database's clock may be ahead of ours.
+	// The offset of the database's clock is only an estimate.
 	return max(0, now.Sub(since).Seconds())
 }
 

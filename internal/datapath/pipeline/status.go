@@ -98,7 +98,8 @@ type Status struct {
 	publish   histogram.Histogram
 	age       histogram.Histogram // from commit to publish
 	lag       lagTracker
-	open      Transaction // the last transaction published; zero once its end was read
+	clock     source.ClockReporter // the latest stream, even if closed; may be nil
+	open      Transaction          // the last transaction published; zero once its end was read
 }
 
 // NewStatus returns the status of a pipeline that has not run yet.
@@ -233,6 +234,19 @@ func (s *Status) setStream(stream source.Stream, now time.Time) {
 	defer s.mu.Unlock()
 	watched, _ := stream.(source.LagReporter)
 	s.lag.setStream(watched, now)
+	if clock, ok := stream.(source.ClockReporter); ok {
+		s.clock = clock
+	}
+}
+
+// ClockOffset returns how far the database's clock was ahead of this node's when last measured.
+func (s *Status) ClockOffset() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.clock == nil {
+		return 0
+	}
+	return s.clock.ClockOffset()
 }
 
 func (s *Status) recordCheckpoint(p source.Position) {
@@ -263,7 +277,7 @@ func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message,
 	for rest := b.Changes; len(rest) > 0; {
 		first, n := &rest[0], leadingRunLength(rest, sameTableOpAndCommit)
 		s.changes[TableOp{first.Table.Name, first.Op}] += uint64(n)
-		s.age.Observe(max(0, now.Sub(first.Committed).Seconds()), uint64(n))
+		s.age.Observe(max(0, now.Sub(first.LocalTime()).Seconds()), uint64(n))
 		rest = rest[n:]
 	}
 	for rest := msgs; len(rest) > 0; {

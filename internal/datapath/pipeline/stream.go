@@ -148,6 +148,7 @@ func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<-
 			}
 			return err
 		}
+		b.SetClockOffset(r.status.ClockOffset())
 		r.status.recordReadBatch(b)
 		published = make(chan struct{})
 		full <- readBatch{b, published} // never blocks: the channel has room for all batches

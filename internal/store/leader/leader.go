@@ -308,6 +308,7 @@ func chooseProcessInCharge(live []record.Report, known *record.Record) string {
 // reserveSeq is set, it also reserves a message sequence number, from which the store process
 // derives a document version.
 func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer, reserveSeq bool) {
+	answer.ClockOffset = m.Status.ClockOffset()
 	if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Streaming && now.LagSeconds >= 0 {
 		answer.Unpublished = time.Duration(now.LagSeconds*float64(time.Second)) + m.Dependencies.OldestQueuedChangeAge()
 	}

@@ -78,6 +78,7 @@ type Key struct {
 	Type     Type
 	Required bool
 	Fix      string // advice if the key is missing, or a List is malformed
+	ListFix  string // advice if a Text is given as a list; optional
 	Max      int    // of a Number; 0: no limit
 	// Check validates a Text value. It returns a description of the problem and a suggested remedy,
 	// or two empty strings if the value is valid. path is the key's path in the config file, and
