@@ -25,6 +25,7 @@ type Store struct {
 	Table    string // the root table: one document per row
 	Query    string // "": the row itself
 	QueryAt  Place  // where the query starts in the config file
+	Document string // the JSON column that is the whole document; "": each column is a field
 	Target   targets.Config
 	Embed    []embedding.Config
 	// PassShare limits reconciliation (comparing all documents with the query) to this fraction of
@@ -106,7 +107,7 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 	names := map[string]bool{}
 	var destinations []string // by index in c.Stores
 	for _, entry := range entries {
-		s := r.readMapping(entry, append([]string{"name", "pipeline", "table", "query", "embed", "reconcile_share"}, targets.Names()...)...)
+		s := r.readMapping(entry, append([]string{"name", "pipeline", "table", "query", "document", "embed", "reconcile_share"}, targets.Names()...)...)
 		var one Store
 		s.requireKey("name", "name the store, such as name: search")
 		if t, ok := s.readString("name"); ok {
@@ -133,6 +134,7 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 		}
 		one.PassShare = s.readShare("reconcile_share")
 		r.readStoreTarget(s, &one, c.Embedded)
+		r.readDocumentColumn(s, &one)
 		r.readEmbeddingConfigs(s, &one)
 		destinations = append(destinations, one.Target.Destination())
 		if at := slices.Index(destinations, destinations[len(c.Stores)]); at < len(c.Stores) && destinations[at] != "" {
@@ -141,6 +143,14 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 		}
 		c.Stores = append(c.Stores, one)
 	}
+}
+
+func (r *reader) readDocumentColumn(s *yamlMapping, one *Store) {
+	t, ok := s.readString("document")
+	if kind, _ := targets.Find(one.Target.Kind); ok && (kind.Exact || kind.IDsOnly) {
+		r.reportProblem(t.at, fmt.Sprintf("%s cannot set document, because a %s target holds no JSON documents", s.path, kind.Name), "remove document")
+	}
+	one.Document = t.value
 }
 
 func (o *yamlMapping) readShare(key string) float64 {

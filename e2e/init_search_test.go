@@ -33,7 +33,7 @@ func TestInitAndCheck_WriteIndexMappingAndWarnThatQueryDependsOnTimeZone(t *test
 	}
 	if problems := strings.TrimSpace(strings.Join([]string{
 		contains("what init says", said, "search_logs.json: the index mapping"),
-		contains("the config file", read("kafkasync.yaml"), "index: search_logs\n      settings: "),
+		contains("the config file", read("kafkasync.yaml"), "index: search_logs\n      settings: ", "separator: _"),
 		contains("the settings file", read("search_logs.json"), `"cost": {"type": "double"}`, `"day": {"type": "date"}`),
 		contains("what check says", s.mustRun(t, "check"), "accepts the sample document 1", "the query depends on TimeZone", `changes the field "day"`),
 	}, "\n")); problems != "" {

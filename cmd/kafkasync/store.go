@@ -48,7 +48,8 @@ all rows are resent to the store.`)),
 			`Lifts the hold that 'kafkasync status' shows for a store, once. A store waits for this
 command before it deletes more than half of its documents, switches to a new index with
 less than half as many documents, or replaces an index, an alias or a Redis prefix
-that belongs to another program or another kafkasync installation.`)),
+that belongs to another program or another kafkasync installation. The command also takes
+back an alias that another program has moved, without a reindex.`)),
 		destructive(subcommand("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
 }
 

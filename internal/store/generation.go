@@ -42,6 +42,8 @@ type generation struct {
 	backfilled     atomic.Int64                   // see record.Progress.Backfilled
 	mapping        atomic.Pointer[mappingCheck]   // the latest result; nil before the first
 	replicaFailure atomic.Pointer[replicaFailure] // nil while the read replica works
+
+	aliasConflict atomic.Pointer[record.AliasConflict] // see checkAlias
 }
 
 func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *generation {
@@ -141,7 +143,7 @@ func (gen *generation) progress() (record.Progress, error) {
 	if estimator, ok := gen.loader.documents.(source.CostEstimator); ok {
 		p.DocumentCost = estimator.DocumentCost()
 	}
-	p.Backfilled = gen.backfilled.Load()
+	p.Backfilled, p.Alias = gen.backfilled.Load(), gen.aliasConflict.Load()
 	c := gen.handler.consumer.Load()
 	if c == nil {
 		return p, nil

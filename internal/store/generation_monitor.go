@@ -112,19 +112,6 @@ func (m *monitor) reconcileAfterExternalChange(ctx context.Context, answer *reco
 	})
 }
 
-// checkAlias detects that applications no longer see the live generation, such as after
-// its alias was deleted or moved.
-func (m *monitor) checkAlias(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if m.gen.target.Switch == nil || !answer.InCharge || known != answer.Record.Served {
-		return nil
-	}
-	next := ""
-	if answer.Record.Next != nil {
-		next = answer.Record.Next.Name
-	}
-	return m.gen.target.Switch.Watch(ctx, m.gen.name, next)
-}
-
 // mappingCheck holds the warnings about an index's field types. It is kept per generation, so the
 // warnings disappear once a reindex replaces the generation.
 type mappingCheck struct {

@@ -37,6 +37,9 @@ type loader struct {
 
 func newLoader(s *Store, known *record.Generation) *loader {
 	d := known.Definition
+	if d.Hash == s.cfg.Definition.Hash { // a leader of an earlier release drops the field
+		d.Document = s.cfg.Definition.Document
+	}
 	l := &loader{store: s, name: known.Name, def: d, documents: s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query})}
 	l.docsPerLoad.Store(maxKeys)
 	return l
@@ -150,6 +153,9 @@ func (l *loader) loadDocumentBodies(ctx context.Context, docs []Document) (rejec
 	keys := idsOf(docs)
 	var scratch []byte
 	err = l.documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
+		if why == nil {
+			fields, why = route.DocumentFields(fields, l.def.Document)
+		}
 		if why == nil {
 			scratch, why = route.AppendDocument(scratch[:0], fields, l.store.cfg.Encoding, l.def.Booleans)
 		}

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -135,6 +136,9 @@ func (f *filler) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Ans
 		return err
 	}
 	if err := f.gen.target.Switch.MakeLive(ctx, f.gen.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
+		if conflict, ok := errors.AsType[AliasConflictError](err); ok {
+			return record.NeedsApprovalError{Fault: conflict.Fault}
+		}
 		return err
 	}
 	f.removeEphemeralGenerations(ctx, foreign)

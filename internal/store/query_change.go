@@ -28,7 +28,7 @@ func (s *Store) findGenerationToBeOverwritten(known *record.Record) *record.Gene
 	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.isEphemeral() {
 		return nil
 	}
-	if d := &newest.Definition; d.Place != own.Place || d.Query == own.Query && d.Table == own.Table {
+	if d := &newest.Definition; d.Place != own.Place || d.Query == own.Query && d.Table == own.Table && d.Document == own.Document {
 		return nil
 	}
 	return newest

@@ -248,7 +248,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	for _, name := range slices.Sorted(maps.Keys(s.generations)) {
 		progress, err := s.generations[name].progress()
 		r.Generations[name] = progress
-		r.Warnings = slices.Concat(r.Warnings, s.generations[name].replicaWarnings(), s.generations[name].vectors.costWarnings())
+		r.Warnings = slices.Concat(r.Warnings, s.generations[name].aliasWarnings(), s.generations[name].replicaWarnings(), s.generations[name].vectors.costWarnings())
 		if check := s.generations[name].mapping.Load(); check != nil {
 			r.Warnings = append(r.Warnings, check.warnings...)
 		}

@@ -183,8 +183,8 @@ type Switcher interface {
 	// replaces another program's index or alias only if adopt is set.
 	MakeLive(ctx context.Context, generation string, adopt bool) error
 	// Watch checks that the alias still points to the named generation. It restores a deleted
-	// alias, and returns an error if the alias points elsewhere. next names the generation that is
-	// being built to replace this one, or is "".
+	// alias, and returns an AliasConflictError if the alias points elsewhere. next names the
+	// generation that is being built to replace this one, or is "".
 	Watch(ctx context.Context, generation, next string) error
 	// Remove deletes the named generation with its documents.
 	Remove(ctx context.Context, generation string) error

@@ -126,10 +126,31 @@ func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 		var f kafkasync.Finding
 		f, trial = checkSampleDocumentsAreStable(ctx, one)
 		if found = append(found, f); f.Severity != kafkasync.SeverityError {
-			found = slices.Concat(found, checkSessionSettings(ctx, one), checkIndexMapping(ctx, one), checkValuesAreSearchable(ctx, one))
+			found = slices.Concat(found, checkSessionSettings(ctx, one), checkIndexMapping(ctx, one), checkValuesAreSearchable(ctx, one), checkUnusedColumns(ctx, one))
 		}
 	}
 	return found, trial
+}
+
+// checkUnusedColumns warns of selected columns that the setting `document` leaves out.
+func checkUnusedColumns(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+	if one.Document == "" || one.Query == "" {
+		return nil
+	}
+	columns, _ := one.Columns(ctx) // ValidateQuery reports the error
+	var unused []string
+	for _, c := range columns {
+		if !c.Key && c.Name != one.Document {
+			unused = append(unused, c.Name)
+		}
+	}
+	if len(unused) == 0 {
+		return nil
+	}
+	return []kafkasync.Finding{{
+		ID: "S02", Severity: kafkasync.SeverityWarning, What: "the documents lack these columns of the query: " + joinFirstFewNames(unused),
+		Why: "the column " + one.Document + " is the whole document", Fix: "remove the columns from the query, or merge them into the JSON object",
+	}}
 }
 
 // diagnoseDeniedQuery analyzes a query that the database user is not yet allowed to run,
@@ -227,6 +248,9 @@ func checkSampleDocumentsAreStable(ctx context.Context, one *worker.Store) (kafk
 func loadSampleDocuments(ctx context.Context, one *worker.Store, keys []string) ([][]byte, error) {
 	bodies, refused := make([][]byte, len(keys)), make([]error, len(keys))
 	err := one.Documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
+		if why == nil {
+			fields, why = route.DocumentFields(fields, one.Document)
+		}
 		if refused[i] = why; why == nil {
 			bodies[i], refused[i] = route.AppendDocument(nil, fields, one.Encoding, one.Definition.Booleans)
 		}

@@ -2,7 +2,9 @@ package route
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"unicode/utf8"
@@ -30,6 +32,32 @@ func AppendDocument(dst []byte, fields []source.Field, enc Encoding, booleans []
 		}
 	}
 	return append(out, '}'), nil
+}
+
+// DocumentFields returns the members of the JSON object in the named column of a row, sorted by
+// name; or the row itself if column is "". The column may be text, as JSON is in MariaDB.
+func DocumentFields(row []source.Field, column string) ([]source.Field, error) {
+	if column == "" {
+		return row, nil
+	}
+	at := slices.IndexFunc(row, func(f source.Field) bool { return f.Name == column })
+	if at < 0 {
+		return nil, fmt.Errorf("the query returns no column %s", column)
+	}
+	var members map[string]json.RawMessage
+	switch value := &row[at].Value; {
+	case value.Kind == source.Null:
+		return nil, fmt.Errorf("column %[1]s is NULL; if such rows have no document, add WHERE %[1]s IS NOT NULL to the query", column)
+	case !utf8.Valid(value.Bytes):
+		return nil, fmt.Errorf("column %s contains %s", column, notUTF8)
+	case json.Unmarshal(value.Bytes, &members) != nil || members == nil:
+		return nil, fmt.Errorf("column %s is not a JSON object", column)
+	}
+	fields := make([]source.Field, 0, len(members))
+	for _, name := range slices.Sorted(maps.Keys(members)) {
+		fields = append(fields, source.Field{Name: name, Value: source.Value{Kind: source.Text, Bytes: members[name]}, As: source.JSON})
+	}
+	return fields, nil
 }
 
 func appendDocumentField(dst []byte, f *source.Field, enc Encoding) (out []byte, problem string) {

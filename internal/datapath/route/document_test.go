@@ -1,6 +1,9 @@
 package route_test
 
 import (
+	"encoding/json"
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
@@ -64,4 +67,44 @@ func TestParseKey_InvertsAppendKey(t *testing.T) {
 			t.Errorf("got %s, want %s", again, key)
 		}
 	}
+}
+
+func wholeDocument(value source.Value) ([]byte, error) {
+	fields, err := route.DocumentFields([]source.Field{{Name: "id"}, {Name: "doc", Value: value}}, "doc")
+	if err != nil {
+		return nil, err
+	}
+	return route.AppendDocument(nil, fields, route.Encoding{}, []string{"on"})
+}
+
+func TestDocumentFields_AcceptsOnlyObjects(t *testing.T) {
+	const noObject = "column doc is not a JSON object"
+	for _, c := range [][2]string{
+		{" { }\n", "{}"},
+		{"{\"on\": 1, \"a\\n\": [1.50,\n9007199254740993], \"b\": null}", `{"a\n":[1.50, 9007199254740993],"b":null,"on":true}`},
+		{"{\"a\": \"\xff\"}", "UTF-8"},
+		{"null", noObject},
+		{"[{}]", noObject},
+		{`"{}"`, noObject},
+		{"{}{}", noObject},
+		{"", noObject},
+	} {
+		got, err := wholeDocument(source.Value{Kind: source.Text, Bytes: []byte(c[0])})
+		if string(got) != c[1] && !strings.Contains(fmt.Sprint(err), c[1]) {
+			t.Errorf("%q: got %s and %v, want %s", c[0], got, err, c[1])
+		}
+	}
+	if _, err := wholeDocument(source.Value{Kind: source.Null}); !strings.Contains(fmt.Sprint(err), "WHERE doc IS NOT NULL") {
+		t.Errorf("got %v for NULL, want the advice to filter", err)
+	}
+}
+
+func FuzzDocumentFields(f *testing.F) {
+	f.Add([]byte("{\"on\": 0,\r\n\"\\ud800\": {\n}}"))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		got, err := wholeDocument(source.Value{Kind: source.Text, Bytes: text})
+		if err == nil && (!json.Valid(got) || strings.ContainsAny(string(got), "\r\n")) {
+			t.Errorf("got %q, want one line of JSON", got)
+		}
+	})
 }

@@ -153,6 +153,8 @@ func (o *storeCommand) approveBlockedAction(ctx context.Context) (api.Result, er
 		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.ApproveHeldDeletes(time.Now().UTC().Truncate(time.Millisecond)) })
 	case served != nil && served.Resending && (gen == served || held && !served.Adopt && served.Stage == record.Backfilling):
 		gen = served
+	case aliasConflict(&o.known, o.live) != nil:
+		return o.approveAliasMove(ctx, aliasConflict(&o.known, o.live))
 	case gen == served || gen.Definition.InPlace && !held:
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is not waiting for a confirmation", "",
 			"'kafkasync store list' shows the state of the store")

@@ -31,11 +31,11 @@ func (w *catchUpWaiter) awaitGenerationLoaded(ctx context.Context) error {
 		_, live := w.storeStateAndLiveReports(w.name, nil)
 		ready := w.records.Ready() == nil
 		if !ready || !isGenerationFullyLoaded(known.Served) || known.Next != nil || len(live) == 0 || w.isConfigReloadPending(&live[0]) ||
-			storeDefinitionsDiffer(live) || live[0].Definition.Hash != known.Served.Definition.Hash {
+			storeDefinitionsDiffer(live) || live[0].Definition.Hash != known.Served.Definition.Hash || known.Served.AdoptAlias != "" {
 			return false, nil
 		}
 		w.served = new(*known.Served)
-		return true, nil
+		return true, w.failIfDisplaced(known, live)
 	})
 }
 

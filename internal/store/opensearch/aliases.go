@@ -50,6 +50,9 @@ func newAddAliasAction(index, alias string, definition map[string]any) aliasActi
 }
 
 func newRemoveAliasAction(index, alias string) aliasAction {
+	if index == alias { // an index and an alias cannot share a name
+		return aliasAction{"remove_index": {"index": index}}
+	}
 	return aliasAction{"remove": {"index": index, "alias": alias}}
 }
 
@@ -107,6 +110,7 @@ func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 // MakeLive implements store.Switcher. It points the store's alias at the new index. The other
 // aliases of the previous index move in the same atomic request. MakeLive refuses to replace an
 // index that is newer, or that kafkasync did not create, unless the adopt argument is true.
+// Even then it takes no alias from a third index: that consent may be about a trial's document count.
 func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) error {
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()
@@ -125,11 +129,14 @@ func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) err
 			continue
 		}
 		if !adopt {
-			if err := x.checkAliasMoveAllowed(previous, own.name); err != nil {
+			if err := x.checkAliasMoveAllowed(previous, generation); err != nil {
 				return err
 			}
 		}
 		actions = append(actions, x.planAliasRemoval(previous, wanted)...)
+	}
+	if _, err := x.withholdAliases(ctx, wanted, served); err != nil { // Watch reports them
+		return err
 	}
 	if err := x.Refresh(ctx, generation); err != nil {
 		return err
@@ -139,14 +146,14 @@ func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) err
 
 // checkAliasMoveAllowed returns an error if moving the alias away from an index needs an operator's
 // consent.
-func (x *Index) checkAliasMoveAllowed(previous *indexInfo, own string) error {
+func (x *Index) checkAliasMoveAllowed(previous *indexInfo, generation string) error {
 	const complete = "the new index is complete, but "
 	var what, effect string
 	switch {
-	case previous.isCreatedByKafkasync() && previous.name < own:
+	case previous.isCreatedByKafkasync() && previous.name[max(0, len(previous.name)-len(generation)):] < generation:
 		return nil
 	case previous.isCreatedByKafkasync(): // this process was frozen, or a node's clock was wrong
-		what = fmt.Sprintf("the alias already points to the index %s, which is newer than %s", previous.name, own)
+		what = fmt.Sprintf("the alias already points to the index %s, which is newer than %s", previous.name, x.indexName(generation))
 	case previous.name == x.alias:
 		what, effect = fmt.Sprintf(complete+"the name %s is taken by an index that kafkasync did not create", previous.name),
 			" (this deletes the existing index)"
@@ -154,11 +161,11 @@ func (x *Index) checkAliasMoveAllowed(previous *indexInfo, own string) error {
 		what = fmt.Sprintf(complete+"the alias %s points to %s, which kafkasync did not create", x.alias, previous.name)
 		effect = " (the existing index is kept)"
 	}
-	return &kafkasync.Fault{
+	return store.AliasConflictError{Fault: &kafkasync.Fault{
 		Class: kafkasync.Wait, What: what,
 		Fix: "to switch to the new index: kafkasync store adopt " + x.store + effect + "; or change the store's index setting " +
 			"in the config file",
-	}
+	}}
 }
 
 // planAliasRemoval returns the actions that remove the previous index's aliases, and copies the
@@ -176,8 +183,8 @@ func (x *Index) planAliasRemoval(previous *indexInfo, newAliases aliases) (actio
 			newAliases[name] = previous.Aliases[name]
 		}
 	}
-	if previous.name == x.alias { // an index and an alias cannot share a name
-		return []aliasAction{{"remove_index": {"index": previous.name}}}
+	if previous.name == x.alias {
+		return []aliasAction{newRemoveAliasAction(previous.name, x.alias)}
 	}
 	return actions
 }
@@ -208,6 +215,7 @@ func (x *Index) Watch(ctx context.Context, generation, next string) error {
 		return err
 	}
 	var own *indexInfo
+	var held []heldAlias
 	for _, index := range served {
 		switch index.name {
 		case x.indexName(generation):
@@ -215,7 +223,7 @@ func (x *Index) Watch(ctx context.Context, generation, next string) error {
 		case x.indexName(next): // MakeLive has run, but the Raft state does not show it yet
 			return nil
 		default:
-			return x.aliasMovedError(index.name, x.indexName(generation))
+			held = append(held, heldAlias{x.alias, index.name})
 		}
 	}
 	if own == nil {
@@ -223,25 +231,17 @@ func (x *Index) Watch(ctx context.Context, generation, next string) error {
 			return err
 		}
 	}
-	if err := x.updateAliases(ctx, x.actionsToAddAliases(own, own.plannedAliases().Aliases)); err != nil {
+	if len(held) > 0 {
+		return x.displacedError(generation, held)
+	}
+	wanted := own.plannedAliases().Aliases
+	if held, err = x.withholdAliases(ctx, wanted, []*indexInfo{own}); err != nil {
+		return err
+	}
+	if err := x.updateAliases(ctx, x.actionsToAddAliases(own, wanted)); err != nil {
 		return fmt.Errorf("restoring the aliases of %s: %w", own.name, err)
 	}
-	return nil
-}
-
-func (x *Index) aliasMovedError(other, own string) error {
-	request := fmt.Sprintf("DELETE /%s/_alias/%s", other, x.alias)
-	what := fmt.Sprintf("the alias %s points to the index %s, but the store writes to the index %s", x.alias, other, own)
-	if other == x.alias {
-		request = "DELETE /" + other
-		what = fmt.Sprintf("an index named %s has replaced the store's alias; deleting that index also deletes its documents", other)
-	}
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: what,
-		Risk: "searches return documents that are stale, or do not belong to the store",
-		Fix: "send " + request + " to the search engine (kafkasync then restores the alias); " +
-			"or change the store's index setting in the config file",
-	}
+	return x.withheldError(own, held)
 }
 
 // Remove implements store.Switcher. It refuses to delete the live index.

@@ -1,11 +1,13 @@
 package opensearch_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 )
 
 // requireAliases checks the aliases of a generation's index, without the store's name and without
@@ -66,9 +68,11 @@ func TestAliasCheck_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
 	e.rawRequest(t, "PUT", "ALIAS_old", `{"aliases": {"ALIAS": {}}}`)
 	requireContains(t, e.Watch(t.Context(), "1", ""), "points to the index "+e.alias+"_old")
 	e.rawRequest(t, "DELETE", "ALIAS-1/_alias/ALIAS", "")
-	e.applyFix(t, e.Watch(t.Context(), "1", ""))
-	e.rawRequest(t, "PUT", "ALIAS/_doc/1", "{}") // an application writes while the alias is missing
-	e.applyFix(t, e.Watch(t.Context(), "1", ""))
+	e.resolveConflict(t, "1", true, "which is kept")
+	e.requireHits(t, "1")
+	e.rawRequest(t, "DELETE", "ALIAS-1/_alias/ALIAS", "")
+	e.rawRequest(t, "PUT", "ALIAS/_doc/theirs", "{}") // an application writes while the alias is missing
+	e.resolveConflict(t, "1", true, "deletes the index")
 	must(t, e.Watch(t.Context(), "1", ""))
 	e.requireHits(t, "1")
 
@@ -76,4 +80,78 @@ func TestAliasCheck_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
 	must(t, e.MakeLive(t.Context(), "2", false))
 	must(t, e.Watch(t.Context(), "1", "2"))
 	e.requireAliases(t, "1")
+}
+
+// resolveConflict does what 'store adopt' does for a live generation.
+func (e indexFixture) resolveConflict(t *testing.T, generation string, displaced bool, effect string) {
+	t.Helper()
+	err := e.Watch(t.Context(), generation, "")
+	requireContains(t, err, "kafkasync store adopt search", effect)
+	conflict, ok := errors.AsType[store.AliasConflictError](err)
+	if !ok || conflict.Displaced != displaced {
+		t.Fatalf("got %#v, want a conflict with Displaced = %t", err, displaced)
+	}
+	must(t, conflict.Resolve(t.Context()))
+	must(t, e.Watch(t.Context(), generation, ""))
+}
+
+// trial returns another store on the same server.
+func (e indexFixture) trial(t *testing.T, settings string) indexFixture {
+	t.Helper()
+	cfg := opensearch.Config{URL: e.url, Index: e.alias + "_trial"}
+	return indexFixture{newIndex(t, cfg, strings.ReplaceAll(settings, "ALIAS", e.alias)), e.url, cfg.Index}
+}
+
+func TestTrial_TakesLiveAliasOnlyWithConsent(t *testing.T) {
+	const theirs = "20260101-000000"
+	for _, holder := range []string{"an alias", "an index", "another store"} {
+		t.Run(holder, func(t *testing.T) {
+			live, effect := open(t, ""), "which is kept"
+			switch holder {
+			case "an alias":
+				live.rawRequest(t, "PUT", "ALIAS_old", `{"aliases": {"ALIAS": {}}}`)
+			case "an index":
+				effect = "deletes the index"
+			default:
+				live.createGeneration(t, theirs)
+				must(t, live.MakeLive(t.Context(), theirs, false))
+			}
+			live.rawRequest(t, "PUT", "ALIAS/_doc/"+theirs+"?refresh=true", "{}")
+			e := live.trial(t, `{"aliases": {"ALIAS": {}, "ALIAS_trial_free": {}}}`)
+			for _, generation := range []string{"1", "2"} {
+				e.createGeneration(t, generation)
+				must(t, e.MakeLive(t.Context(), generation, generation == "2")) // as for a smaller index
+				requireContains(t, e.Watch(t.Context(), generation, ""), "during a trial")
+				e.requireAliases(t, generation, "ALIAS", "ALIAS_free")
+				live.requireHits(t, theirs)
+			}
+			e.resolveConflict(t, "2", false, effect)
+			live.requireHits(t, "2")
+			e.createGeneration(t, "3")
+			must(t, e.MakeLive(t.Context(), "3", false))
+			live.requireHits(t, "3")
+		})
+	}
+}
+
+func TestAliases_TwoStoresShareOneWithoutConsent(t *testing.T) {
+	const generation, settings = "20260101-000000", `{"aliases": {"ALIAS_all": {}}}`
+	e := open(t, "")
+	for _, one := range []indexFixture{e.withTypedColumns(t, strings.ReplaceAll(settings, "ALIAS", e.alias)), e.trial(t, settings)} {
+		one.createGeneration(t, generation)
+		must(t, one.MakeLive(t.Context(), generation, false))
+	}
+	e.requireCount(t, "ALIAS_all", `{"match_all": {}}`, 2)
+}
+
+func TestSeparator_NamesIndexAndCanBeChanged(t *testing.T) {
+	e := open(t, "")
+	for _, c := range []struct{ separator, suffix string }{{"", "-1"}, {"_", "_2"}, {"-", "-3"}} {
+		e.Index = newIndex(t, opensearch.Config{URL: e.url, Index: e.alias, Separator: c.separator}, "")
+		e.createGeneration(t, c.suffix[1:])
+		must(t, e.MakeLive(t.Context(), c.suffix[1:], false))
+		if got := strings.TrimSpace(e.rawRequest(t, "GET", "_cat/aliases/ALIAS?h=index", "")); got != e.alias+c.suffix {
+			t.Errorf("got the index %q, want the suffix %s", got, c.suffix)
+		}
+	}
 }

@@ -33,6 +33,7 @@ type Config struct {
 	APIKey   string `json:"-"` // Elasticsearch's encoded API key; replaces Username
 	CA       string // file with additional trusted CA certificates; optional
 
+	Separator string // between the alias and the time in the name of an index; default: "-"
 	AWSRegion string // if set, requests are signed with AWS IAM credentials
 
 	Vectors []string // the fields under embed

@@ -129,7 +129,7 @@ var indexBlock = regexp.MustCompile(`^index \[(.+?)\] blocked by: \[FORBIDDEN/(5
 // suggestFix returns what an operator can do about an error of a request or of a bulk item; "" if
 // that is not known.
 func (c *client) suggestFix(f *engineError) string {
-	index, block := cmp.Or(f.cause.Index, c.cfg.Index+"-*"), indexBlock.FindStringSubmatch(f.cause.Reason)
+	index, block := cmp.Or(f.cause.Index, c.cfg.indexPrefix()+"*"), indexBlock.FindStringSubmatch(f.cause.Reason)
 	switch blocked := f.cause.Type == clusterBlock; {
 	case f.cause.Type == indexClosed, blocked && strings.Contains(f.cause.Reason, "index closed"):
 		return "the index is closed; open it: POST /" + index + "/_open"
@@ -146,8 +146,8 @@ func (c *client) suggestFix(f *engineError) string {
 	case f.status == http.StatusUnauthorized:
 		return "correct the store's credentials (username and password, or api_key) in the config file"
 	case f.status == http.StatusForbidden:
-		return fmt.Sprintf("grant the user all privileges on the indexes %[1]s and %[1]s-* and on their aliases; on OpenSearch, "+
-			"also grant the cluster permissions cluster_composite_ops and indices:data/read/scroll/clear", c.cfg.Index)
+		return fmt.Sprintf("grant the user all privileges on the indexes %s and %s* and on their aliases; on OpenSearch, "+
+			"also grant the cluster permissions cluster_composite_ops and indices:data/read/scroll/clear", c.cfg.Index, c.cfg.indexPrefix())
 	case f.status == http.StatusTooManyRequests:
 		return "wait: the engine is overloaded, so the store sends smaller and fewer requests; if the overload persists, add capacity"
 	case f.status == http.StatusServiceUnavailable:

@@ -80,9 +80,12 @@ func fieldsWithDecimals(documents [][]byte, columns []source.ResultColumn) map[s
 	for _, body := range documents {
 		document, _ := decodeObject(body) // nil where the query returns none
 		for _, c := range columns {
-			if c.Type == source.TypeUnknown {
-				collectNumberSamples(all, c.Name, document[c.Name])
+			if c.Type != source.TypeUnknown {
+				delete(document, c.Name)
 			}
+		}
+		for name, value := range document {
+			collectNumberSamples(all, name, value)
 		}
 	}
 	fields := map[string]numberSamples{}

@@ -1,6 +1,7 @@
 package opensearch
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -51,7 +52,9 @@ func (x *Index) Target() store.Target {
 
 // indexName returns the name of the index that one initial load or reindex builds, such as
 // products-20261121-103000.
-func (x *Index) indexName(generation string) string { return x.alias + "-" + generation }
+func (x *Index) indexName(generation string) string { return x.client.cfg.indexPrefix() + generation }
+
+func (c *Config) indexPrefix() string { return c.Index + cmp.Or(c.Separator, "-") }
 
 const writeSuffix = "-write"
 

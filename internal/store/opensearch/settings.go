@@ -98,7 +98,7 @@ func (x *Index) buildCreateIndexBody() map[string]any {
 	}
 	dropGeneratedSettings(ensureChildObject(body, "settings"), "")
 	maps.DeleteFunc(ensureChildObject(body, "aliases"), func(name string, _ any) bool {
-		return strings.HasPrefix(name, x.alias+"-") && strings.HasSuffix(name, writeSuffix)
+		return strings.HasPrefix(name, x.indexName("")) && strings.HasSuffix(name, writeSuffix)
 	})
 	mappings := ensureChildObject(body, "mappings")
 	if templates, ok := mappings["dynamic_templates"].([]any); ok {

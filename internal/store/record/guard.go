@@ -23,6 +23,15 @@ type NeedsApprovalError struct{ *kafkasync.Fault }
 // Unwrap returns the Fault.
 func (h NeedsApprovalError) Unwrap() error { return h.Fault }
 
+// AliasConflict says that another index holds an alias that the live generation should have.
+type AliasConflict struct {
+	Fault kafkasync.Fault `json:"fault"`
+	// Effect says what 'store adopt' would do, and to which indexes: "takes the alias ...".
+	Effect string `json:"effect"`
+	// Displaced is set for the store's own alias, and not for a further one from its settings.
+	Displaced bool `json:"displaced,omitempty"`
+}
+
 // NewDeleteGuardError returns the error for a mass delete that awaits an operator's approval.
 // cause begins the message, such as "the query returns only 3 documents".
 func NewDeleteGuardError(store, cause string) NeedsApprovalError {

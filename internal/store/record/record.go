@@ -54,6 +54,8 @@ type Definition struct {
 	Table    string `json:"table"`
 	Topic    string `json:"topic"`
 	Query    string `json:"query,omitempty"`
+	// Document names the column whose JSON object is the whole document; "": each column is a field.
+	Document string `json:"document,omitempty"`
 	// Booleans names the document fields that must be written as true or false.
 	Booleans []string `json:"booleans,omitempty"`
 	// Place names the target, without its address and credentials. It holds the kind of target and,
@@ -97,6 +99,8 @@ type Generation struct {
 	// with 'store adopt'. The generation may then go live even if it has far fewer documents than
 	// applications see now.
 	Adopt bool `json:"adopt,omitempty"`
+	// AdoptAlias is the AliasConflict.Effect that an operator has approved, until it is applied.
+	AdoptAlias string `json:"adopt_alias,omitempty"`
 	// Resending is set while the live generation recovers from a restart of the embedded Kafka
 	// broker, which loses all messages and consumer offsets. Recovery ends when the leader has
 	// reset the offsets and, if all rows must be resent, the generation has them and its stale
@@ -323,6 +327,9 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	}
 	if e.Regular != nil {
 		gen.Passes.Regular = *e.Regular
+	}
+	if e.AliasAdopted == gen.AdoptAlias {
+		gen.AdoptAlias = ""
 	}
 	if e.Pass != nil {
 		gen.Passes.Apply(e.Pass, now)

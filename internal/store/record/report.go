@@ -107,6 +107,8 @@ type Progress struct {
 	// The leader paces the lookups of rows that keep changing by these: see dependency.StoreLoad.
 	Unfinished   int64         `json:"unfinished,omitempty"` // seq of the oldest unfinished message
 	DocumentCost time.Duration `json:"document_cost,omitempty"`
+
+	Alias *AliasConflict `json:"alias,omitempty"`
 }
 
 // Event is something that happened to one of a store's generations. A store process reports it, and
@@ -130,6 +132,8 @@ type Event struct {
 
 	Verified   *Verification `json:"verified,omitempty"`
 	Supersedes int           `json:"supersedes,omitempty"` // an ID: see Verification.Superseded
+
+	AliasAdopted string `json:"alias_adopted,omitempty"` // clears this Generation.AdoptAlias
 
 	Fields []string `json:"fields,omitempty"` // see Generation.Fields
 	// TakeOver is set if the old query has started to fail during a reindex, as after a column was

@@ -40,6 +40,7 @@ func searchEngineTargetKind(name string) Kind {
 		Keys: []Key{
 			urlConfigKey("https://search:9200", "http://", "https://"),
 			{Name: "index", Required: true, Fix: "name the index that your application searches, such as index: products", Check: checkIndexName},
+			{Name: "separator", Check: checkSeparator},
 			{Name: "settings", Type: File},
 			{Name: "username", Type: Secret},
 			{Name: "password", Type: Secret},
@@ -49,7 +50,8 @@ func searchEngineTargetKind(name string) Kind {
 		},
 		Namespace: []string{"index"},
 		Template: `index: {{yaml (or .Index .Name)}}
-{{if .Settings}}settings: {{yaml .Settings}}{{else}}# settings: {{.Name}}.json{{end}}   # mappings and analyzers; a change starts a reindex`,
+{{if .Settings}}settings: {{yaml .Settings}}{{else}}# settings: {{.Name}}.json{{end}}   # mappings and analyzers; a change starts a reindex
+separator: _   # the indexes are named ALIAS_TIME, as search libraries expect`,
 		Settings: func(ctx context.Context, target store.Target, columns []source.ResultColumn, vectors []Vector) (string, error) {
 			return initialIndexSettings(ctx, target, opensearch.Engine{Elasticsearch: name == "elasticsearch"}, columns, vectors)
 		},
@@ -59,14 +61,18 @@ func searchEngineTargetKind(name string) Kind {
 			index, err := opensearch.New(opensearch.Config{
 				URL: c.TextSetting("url"), Index: c.TextSetting("index"), Settings: c.TextSetting("settings"), Columns: c.Columns,
 				Username: c.TextSetting("username"), Password: c.TextSetting("password"), APIKey: c.TextSetting("api_key"), CA: c.TextSetting("ca"),
-				AWSRegion: c.TextSetting("aws_iam_region"), Vectors: c.Vectors,
+				AWSRegion: c.TextSetting("aws_iam_region"), Vectors: c.Vectors, Separator: c.TextSetting("separator"),
 			}, storeName)
 			if err != nil {
 				return Opened{}, err
 			}
 			// Place is the same for Elasticsearch and OpenSearch, so a move from one to the other
 			// does not change the hash of the store's definition, which would force a reindex.
-			return Opened{Target: index.Target(), Place: "index " + c.TextSetting("index"), Settings: index.Settings(), Booleans: index.BooleanFields()}, nil
+			place := "index " + c.TextSetting("index")
+			if c.TextSetting("separator") == "_" { // a process finds only the indexes of its own form
+				place += " (" + c.TextSetting("index") + "_*)"
+			}
+			return Opened{Target: index.Target(), Place: place, Settings: index.Settings(), Booleans: index.BooleanFields()}, nil
 		},
 	}
 }
@@ -92,6 +98,13 @@ func checkIndexName(_, name, quoted string) (what, fix string) {
 	}
 	return "the search engine does not allow the index name " + quoted,
 		`use a lower case name that does not begin with -, _, + or a dot, and contains no spaces and none of the characters \/*?"<>|,#:`
+}
+
+func checkSeparator(path, separator, quoted string) (what, fix string) {
+	if separator == "_" || separator == "-" {
+		return "", ""
+	}
+	return path + " cannot be " + quoted, `write "_" or "-"`
 }
 
 func checkAWSRegion(path, name, quoted string) (what, fix string) {

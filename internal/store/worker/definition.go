@@ -20,7 +20,7 @@ import (
 // openTargetAndBuildDefinition opens the target, and builds the store's definition. The address and
 // the credentials are not part of the definition, because they change no document.
 func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) {
-	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query)}
+	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query), Document: o.Document}
 	if d.Topic, err = topicOf(o.Router, o.Table); err != nil {
 		return err
 	}
@@ -33,6 +33,9 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 	}
 	target := o.Store.Target
 	target.Columns, target.Keys = o.Columns, o.Router
+	if o.Document != "" { // the columns say nothing about the fields
+		target.Columns = nil
+	}
 	for _, e := range o.Embed {
 		target.Vectors, d.Embeds = append(target.Vectors, e.To), append(d.Embeds, e.ReplicatedSettings())
 		if e.Chunk.Size > 0 {
@@ -56,6 +59,9 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 			hash = sha256.Sum256(fmt.Appendf(hash[:], "%d %d %q", c.Size, c.Max, c.Prefix))
 		}
 	}
+	if d.Document != "" {
+		hash = sha256.Sum256(fmt.Appendf(hash[:], "document %q", d.Document))
+	}
 	d.Hash = hex.EncodeToString(hash[:8])
 	o.Definition = d
 	if len(o.Embed) > 0 {
@@ -64,10 +70,10 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 	return err
 }
 
-// CheckEmbeddingColumns returns an error if the query's columns do not fit the store's `embed`
-// setting.
-func (o *Store) CheckEmbeddingColumns(ctx context.Context) error {
-	if len(o.Embed) == 0 {
+// checkColumns returns an error if the query's columns do not fit the settings `document` and
+// `embed`.
+func (o *Store) checkColumns(ctx context.Context) error {
+	if len(o.Embed) == 0 && o.Document == "" {
 		return nil
 	}
 	columns, err := o.Columns(ctx)
@@ -77,6 +83,14 @@ func (o *Store) CheckEmbeddingColumns(ctx context.Context) error {
 	var names []string
 	for _, c := range columns {
 		names = append(names, c.Name)
+	}
+	if slices.Contains(names, o.Document) { // embed reads the object's fields, which vary by row
+		return nil
+	} else if o.Document != "" {
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait, What: fmt.Sprintf("document names the column %q, which the query does not return", o.Document),
+			Fix: "set document to one of the query's columns: " + strings.Join(names, ", "),
+		}
 	}
 	for _, e := range o.Embed {
 		switch {

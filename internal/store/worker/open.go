@@ -158,12 +158,12 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	}), nil
 }
 
-// ValidateQuery returns an error if the database rejects the query, or if the store's settings for
-// vector embeddings do not fit the query's columns.
+// ValidateQuery returns an error if the database rejects the query, or if the store's settings do
+// not fit the query's columns.
 func (o *Store) ValidateQuery(ctx context.Context) error {
 	err := o.Documents.Load(ctx, nil, nil)
 	if err == nil {
-		return o.CheckEmbeddingColumns(ctx)
+		return o.checkColumns(ctx)
 	}
 	if kafkasync.ClassOf(err) == kafkasync.Retry {
 		return err

@@ -1,0 +1,51 @@
+package store
+
+import (
+	"context"
+	"testing"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// contestedAlias is a Switcher whose alias the index named holder has, if any.
+type contestedAlias struct {
+	Switcher
+
+	holder    string
+	displaced bool
+}
+
+func (a *contestedAlias) Watch(context.Context, string, string) error {
+	if a.holder == "" {
+		return nil
+	}
+	return AliasConflictError{
+		Fault: &kafkasync.Fault{What: "held"}, Effect: a.holder, Displaced: a.displaced,
+		Resolve: func(context.Context) error { a.holder = ""; return nil },
+	}
+}
+
+func TestCheckAlias_ConsentCoversOneMoveFromOneIndex(t *testing.T) {
+	for _, displaced := range []bool{false, true} {
+		e, alias := newFakeSearchEngine(t, 0), &contestedAlias{displaced: displaced}
+		e.generation.target.Switch = alias
+		for i, c := range []struct{ consent, holder, want string }{
+			{"", "a", "a"},
+			{"a", "b", "b"}, // another index has taken the alias since
+			{"b", "b", ""},
+			{"", "b", "b"}, // a rollback
+		} {
+			e.record.Served.AdoptAlias, alias.holder = c.consent, c.holder
+			err := e.run(t.Context(), (&monitor{gen: e.generation}).checkAlias)
+			if left := e.record.Served.AdoptAlias; alias.holder != c.want || left != "" {
+				t.Errorf("step %d: got the holder %q and the consent %q, want %q and none", i, alias.holder, left, c.want)
+			}
+			var r record.Report
+			e.generation.store.populateStatusReport(&r)
+			if held := c.want != ""; (err != nil) != (held && displaced) || (len(r.Warnings) > 0) != (held && !displaced) {
+				t.Errorf("step %d, displaced %t: got the error %v and the warnings %v", i, displaced, err, r.Warnings)
+			}
+		}
+	}
+}

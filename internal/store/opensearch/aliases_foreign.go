@@ -1,0 +1,94 @@
+package opensearch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// Settings that were saved from an application's index list the application's alias. If the store's
+// index joined that alias, searches would return each document twice, and writes would fail.
+
+// heldAlias is a name that the store's index should have, but another index has.
+type heldAlias struct{ name, index string }
+
+// withholdAliases removes from wanted the aliases that a foreign index holds, and returns them. It
+// leaves the aliases that one of the served indexes has: someone has already chosen to share those.
+func (x *Index) withholdAliases(ctx context.Context, wanted aliases, served []*indexInfo) (held []heldAlias, err error) {
+	names := slices.Sorted(maps.Keys(wanted))
+	for _, name := range names {
+		if name == x.alias || slices.ContainsFunc(served, func(i *indexInfo) bool { return i.Aliases[name] != nil }) {
+			continue
+		}
+		holders, err := x.describeIndexes(ctx, name)
+		if err != nil && !errors.Is(err, store.ErrDataLost) {
+			return nil, fmt.Errorf("looking up the alias %s: %w", name, err)
+		}
+		for _, holder := range holders {
+			// Stores may share an alias, unless the settings are a copy of the other store's.
+			other := holder.storeAlias()
+			if !holder.isCreatedByKafkasync() || other != x.alias && slices.Contains(names, other) {
+				held = append(held, heldAlias{name, holder.name})
+				delete(wanted, name)
+			}
+		}
+	}
+	return held, nil
+}
+
+// storeAlias returns the index setting of the store that has created the index.
+func (i *indexInfo) storeAlias() string {
+	return i.name[:max(0, len(i.name)-len("-20261121-103000"))]
+}
+
+// aliasConflict describes held names, and what 'store adopt' would do about them.
+func (x *Index) aliasConflict(own string, held []heldAlias) store.AliasConflictError {
+	var facts, effects []string
+	for _, h := range held {
+		fact := fmt.Sprintf("the alias %s points to the index %s", h.name, h.index)
+		effect := fmt.Sprintf("takes the alias %s from the index %s, which is kept", h.name, h.index)
+		if h.name == h.index {
+			fact, effect = h.name+" is an index instead of an alias", "deletes the index "+h.name+", and makes the name an alias"
+		}
+		facts, effects = append(facts, fact), append(effects, effect)
+	}
+	effect := strings.Join(effects, "; ")
+	return store.AliasConflictError{Effect: effect, Fault: &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  strings.Join(facts, ", and ") + ", but the store writes to the index " + own,
+		Risk:  "searches of " + held[0].name + " do not return the store's documents",
+		Fix:   "to switch these searches to the store: kafkasync store adopt " + x.store + " (this " + effect + ")",
+	}}
+}
+
+// displacedError reports that other indexes hold the store's own alias.
+func (x *Index) displacedError(generation string, held []heldAlias) error {
+	conflict := x.aliasConflict(x.indexName(generation), held)
+	conflict.Fix += "; or change the store's index setting in the config file"
+	conflict.Displaced = true
+	conflict.Resolve = func(ctx context.Context) error { return x.MakeLive(ctx, generation, true) }
+	return conflict
+}
+
+// withheldError reports the result of withholdAliases; nil if no alias is held.
+func (x *Index) withheldError(own *indexInfo, held []heldAlias) error {
+	if len(held) == 0 {
+		return nil
+	}
+	conflict := x.aliasConflict(own.name, held)
+	conflict.Fix = "during a trial, do nothing, or remove the alias from the settings file\nonly " + conflict.Fix
+	conflict.Resolve = func(ctx context.Context) error {
+		actions := x.actionsToAddAliases(own, own.plannedAliases().Aliases)
+		for _, h := range held {
+			actions = append(actions, newRemoveAliasAction(h.index, h.name))
+		}
+		return x.updateAliases(ctx, actions)
+	}
+	return conflict
+}
