@@ -77,6 +77,8 @@ type Dependency struct {
 	// for each analyzable occurrence of the table in the query. An occurrence whose rows are
 	// themselves the documents needs none, as with "FROM orders" for documents of orders.
 	Lookups []Lookup `json:"lookups,omitempty"`
+	// Filters must all be passed by a row that affects a document other than its own.
+	Filters []Filter `json:"filters,omitempty"`
 	// Untraced is "" if the queries in Lookups find every document that a change to this table
 	// affects. Otherwise it holds the reason why they may miss some.
 	Untraced string `json:"untraced,omitempty"`
@@ -143,10 +145,11 @@ type AdviceKind string
 
 // The kinds of advice.
 const (
-	AdviceIndex    AdviceKind = "index"    // a load or a lookup scans a large table
-	AdviceIdentity AdviceKind = "identity" // the WAL or binlog lacks old values
-	AdviceIDs      AdviceKind = "ids"      // /*ids*/ changes the result of the query
-	AdviceRows     AdviceKind = "rows"     // the query returns rows that the root table lacks
+	AdviceIndex     AdviceKind = "index"     // a load or a lookup scans a large table
+	AdviceCondition AdviceKind = "condition" // no index can serve a join as it is written
+	AdviceIdentity  AdviceKind = "identity"  // the WAL or binlog lacks old values
+	AdviceIDs       AdviceKind = "ids"       // /*ids*/ changes the result of the query
+	AdviceRows      AdviceKind = "rows"      // the query returns rows that the root table lacks
 )
 
 // Advice suggests how to make a store faster, or how to correct its query.

@@ -112,11 +112,16 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]
 		alias, aliasErr := result.GetStringByName(i, "table")
 		access, accessErr := result.GetStringByName(i, "type")
 		rows, rowsErr := result.GetStringByName(i, "rows")
-		if err := errors.Join(aliasErr, accessErr, rowsErr); err != nil {
+		ref, refErr := result.GetStringByName(i, "ref")
+		if err := errors.Join(aliasErr, accessErr, rowsErr, refErr); err != nil {
 			return nil, fmt.Errorf("%s: reading a plan: %w", tracing, err)
 		}
-		if plan[i].Alias = strings.Clone(alias); access == "ALL" || access == "index" || access == "range" {
-			plan[i].Scanned, _ = strconv.ParseInt(rows, 10, 64) // NULL where no table is read
+		n, _ := strconv.ParseInt(rows, 10, 64) // NULL where no table is read
+		switch plan[i].Alias = strings.Clone(alias); {
+		case access == "ALL" || access == "index" || access == "range":
+			plan[i].Scanned = n
+		case strings.ReplaceAll(ref, "const,", "") == "const":
+			plan[i].Matched = n
 		}
 	}
 	return plan, nil

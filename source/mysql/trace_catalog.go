@@ -171,7 +171,7 @@ func describeColumnForTracing(dataType, columnType, charset, collation string, l
 			c.Type = "longtext"
 		}
 		c.Type += " CHARACTER SET " + charset + " COLLATE " + collation
-		c.Family, c.Textual = "text "+collation, true
+		c.Family, c.Textual, c.Charset, c.Collation = "text "+collation, true, charset, collation
 		c.Exact = !c.Enum && (strings.HasSuffix(collation, "_0900_bin") || strings.HasSuffix(collation, "_nopad_bin"))
 		if c.Enum {
 			c.Family += " " + columnType

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -118,8 +119,10 @@ type planStep struct {
 	Schema    string
 	Relation  string `json:"Relation Name"`
 	Alias     string
-	Index     string `json:"Index Name"`
-	IndexCond string `json:"Index Cond"`
+	Index     string  `json:"Index Name"`
+	IndexCond string  `json:"Index Cond"`
+	Recheck   string  `json:"Recheck Cond"`
+	Rows      float64 `json:"Plan Rows"`
 	Filter    string
 	Plans     []*planStep
 
@@ -205,9 +208,38 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) (al
 		}
 		if scan := [3]string{step.Schema, step.Relation, access.Alias}; !counted[scan] && !step.limited && step.isFullScan(step.Alias, r.Leading) {
 			all[at].Scanned, counted[scan] = all[at].Scanned+r.Rows, true
+		} else if !counted[scan] && !step.limited {
+			matched, err := c.estimateConstantSearch(ctx, step)
+			if err != nil {
+				return nil, err
+			}
+			all[at].Matched = max(all[at].Matched, matched)
 		}
 	}
 	return all, nil
+}
+
+// estimateConstantSearch returns how many rows a plan node reads if it searches an index only for
+// constants, and otherwise 0. The node's own estimate leaves out the rows that its filter removes.
+func (c *traceCatalog) estimateConstantSearch(ctx context.Context, s *planStep) (int64, error) {
+	var varies func(t sqltree.Token) bool
+	varies = func(t sqltree.Token) bool {
+		return len(t.Path) > 1 && t.Path[0] != s.Alias || strings.HasPrefix(t.Text, "$") || t.Is("initplan", "subplan") || slices.ContainsFunc(t.Inner, varies)
+	}
+	condition := cmp.Or(s.IndexCond, s.Recheck)
+	tokens, err := sqltree.Lex(condition, sqltree.Syntax{})
+	if constant := err == nil && len(tokens) > 0 && !slices.ContainsFunc(tokens, varies); !constant {
+		return 0, nil
+	}
+	var plans []struct{ Plan planStep }
+	from := pgx.Identifier{s.Schema, s.Relation}.Sanitize() + " " + pgx.Identifier{s.Alias}.Sanitize()
+	switch err := c.conn.QueryRow(ctx, "EXPLAIN (FORMAT JSON) SELECT FROM "+from+" WHERE "+condition, pgx.QueryExecModeExec).Scan(&plans); {
+	case errors.Is(classifyLookupError(err), source.ErrLookupFailed): // the role may read the table only through a view
+		return int64(s.Rows), nil
+	case err != nil:
+		return 0, err
+	}
+	return int64(plans[0].Plan.Rows), nil
 }
 
 // NewAffectedDocumentFinder implements source.Tracer. The Finder looks up the documents that a

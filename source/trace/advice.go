@@ -10,6 +10,9 @@ import (
 // largeTable is the row count above which a full table scan deserves an index.
 const largeTable = 1000
 
+// costlyScan is the row count above which a lookup's scan is throttled even if it has its indexes.
+const costlyScan = 10_000
+
 func appendAdviceUnlessDuplicate(d *source.Dependency, advice source.Advice) {
 	if !slices.ContainsFunc(d.Advice, func(known source.Advice) bool { return known == advice || known.Fix != "" && known.Fix == advice.Fix }) {
 		d.Advice = append(d.Advice, advice)
@@ -18,10 +21,21 @@ func appendAdviceUnlessDuplicate(d *source.Dependency, advice source.Advice) {
 
 // adviseIndexesForDocumentQuery recommends the indexes that let the document query read the table
 // of a FROM item without a full scan.
-func (a *analysis) adviseIndexesForDocumentQuery(d *source.Dependency, it *fromItem) {
-	fixes, _ := a.missingIndexes(it, it.guards, expr.asColumnRef, isJoinedToDocumentKey)
+func (a *analysis) adviseIndexesForDocumentQuery(d *source.Dependency, it *fromItem, step Access) {
+	fixes, indexed := a.missingIndexes(it, it.guards, expr.asColumnRef, isJoinedToDocumentKey)
+	if advice, ok := a.conversionAdvice(it, it.guards, expr.asColumnRef, isJoinedToDocumentKey); ok {
+		appendAdviceUnlessDuplicate(d, advice)
+		return
+	}
+	what := "to load a document, the query scans all of " + d.Table
+	if step.Matched > step.Scanned {
+		what = "to load a document, the query scans a large part of " + d.Table
+		if it.linked && !indexed && len(fixes) == 0 {
+			fixes = []string{""}
+		}
+	}
 	for _, fix := range fixes {
-		appendAdviceUnlessDuplicate(d, source.Advice{Kind: source.AdviceIndex, What: "to load a document, the query scans all of " + d.Table, Fix: fix, SQL: fix})
+		appendAdviceUnlessDuplicate(d, source.Advice{Kind: source.AdviceIndex, What: what, Fix: fix, SQL: fix})
 	}
 }
 
@@ -29,7 +43,9 @@ func (a *analysis) adviseIndexesForDocumentQuery(d *source.Dependency, it *fromI
 // documents) scans a large table. The missing index may belong to a different table than the
 // scanned one, because the server may choose the opposite join order.
 func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []Access) {
-	plan = slices.DeleteFunc(slices.Clone(plan), func(step Access) bool { return step.Scanned <= largeTable })
+	plan = slices.DeleteFunc(slices.Clone(plan), func(step Access) bool { return step.rowsRead() <= largeTable })
+	// Only MySQL explains the plan that will run. Postgres plans anew for the number of changed rows.
+	l.Scans = a.MySQL && slices.ContainsFunc(plan, func(step Access) bool { return step.rowsRead() > costlyScan })
 	scans := func(it *fromItem) bool {
 		return slices.ContainsFunc(plan, func(step Access) bool {
 			return step.Alias == itemAlias(it) || step.Alias == itemAlias(a.key) && it.relation.Name == a.key.relation.Name
@@ -41,7 +57,13 @@ func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []A
 				continue
 			}
 			nearer := func(other *fromItem) bool { return slices.Contains(p.items[:at], other) }
-			fixes, indexed := a.missingIndexes(it, slices.Concat(p.where, it.on), p.resolveColumn, nearer)
+			conditions := slices.Concat(p.where, it.on)
+			fixes, indexed := a.missingIndexes(it, conditions, p.resolveColumn, nearer)
+			if advice, ok := a.conversionAdvice(it, conditions, p.resolveColumn, nearer); ok && !indexed {
+				l.Scans = true
+				appendAdviceUnlessDuplicate(d, advice)
+				continue
+			}
 			if fix := a.ginIndexSQL(it, p); !indexed && len(fixes) == 0 && (fix != "" || scans(it)) {
 				fixes = []string{fix}
 			}
@@ -90,7 +112,7 @@ func (a *analysis) missingIndexes(it *fromItem, conditions []expr, resolve func(
 // for which isEarlier returns true.
 func equalityColumns(it *fromItem, conditions []expr, resolve func(expr) (columnRef, bool), isEarlier func(*fromItem) bool) (constantColumns, joinColumns []string) {
 	for _, term := range conditions {
-		term.forEachSideOfEquality(func(side, other expr) {
+		term.withoutCollate().forEachSideOfEquality(func(side, other expr) {
 			r, _ := resolve(side)
 			if r.item != it || other.referencesItem(it) {
 				return
@@ -99,7 +121,7 @@ func equalityColumns(it *fromItem, conditions []expr, resolve func(expr) (column
 			case slices.Contains(constantColumns, name) || slices.Contains(joinColumns, name):
 			case len(other.columnRefs()) == 0:
 				constantColumns = append(constantColumns, name)
-			case other.referencesAny(isEarlier):
+			case other.referencesAny(isEarlier) && !r.columnInfo().isConvertedFor(other.columnInfo()):
 				joinColumns = append(joinColumns, name)
 			}
 		})

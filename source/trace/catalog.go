@@ -82,6 +82,8 @@ type Column struct {
 	// Family is the same for columns that compare values in the same way. For text it includes the
 	// collation.
 	Family string
+	// Charset and Collation are set for text on MySQL.
+	Charset, Collation string
 	// Textual is true if the column may compare as a string, so that the result can depend on a
 	// collation or on the other operand. It is false if the column always compares as a number, a
 	// time or a UUID.
@@ -130,4 +132,9 @@ type Function struct {
 type Access struct {
 	Table, Alias string
 	Scanned      int64 // the estimated row count of a full table scan
+	// Matched is the estimated row count of an index search for constants. In a join, that costs as
+	// much as a scan of these rows.
+	Matched int64
 }
+
+func (a Access) rowsRead() int64 { return max(a.Scanned, a.Matched) }

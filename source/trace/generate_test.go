@@ -55,7 +55,7 @@ func (g *generator) link(own string, others []string, depth int) string {
 }
 
 func (g *generator) filter(aliases ...string) string {
-	return g.column(aliases...) + g.pick(" > 2", " < 5", " IS NULL", " IS NOT NULL", " <> 3")
+	return g.column(aliases...) + g.pick(" IN (1, 3, 4, 5)", " < 5", " IS NULL", " IS NOT NULL", " <> 3")
 }
 
 // condition returns a further term for items that are joined already.

@@ -129,10 +129,23 @@ func (c change) affects(reads source.Reads) bool {
 	})
 }
 
+// isFilteredOut reports whether a pipeline skips a change, because both of its rows fail a filter.
+func (w *testSchema) isFilteredOut(trace *source.Trace, c change) bool {
+	fails := func(r *row) bool {
+		return r == nil || slices.ContainsFunc(w.dependency(trace, c.table).Filters, func(f source.Filter) bool {
+			return f.Rejects(w.inputs(r, []string{f.Column})[0])
+		})
+	}
+	return fails(c.old) && fails(c.new)
+}
+
 // needsPass reports whether the lookups of a trace do not cover some changes.
 func (w *testSchema) needsPass(trace *source.Trace, changes []change) bool {
 	return slices.ContainsFunc(changes, func(c change) bool {
 		d := w.dependency(trace, c.table)
+		if w.isFilteredOut(trace, c) {
+			return false
+		}
 		return d.Untraced != "" && c.affects(d.Reads) ||
 			c.old != nil && slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool { return l.LacksOld && c.affects(l.Reads) })
 	})
@@ -150,6 +163,7 @@ func (w *testSchema) affected(t *testing.T, trace *source.Trace, changes []chang
 				}
 			}
 		}
+		own = slices.DeleteFunc(own, func(c change) bool { return w.isFilteredOut(trace, c) })
 		for _, l := range w.dependency(trace, table).Lookups {
 			if w.kind == pg && table == "k" && !l.LacksOld && !slices.Equal(l.Inputs, []string{"id"}) {
 				t.Fatalf("the lookup needs the old values of %v, which the log lacks: %s", l.Inputs, l.SQL)

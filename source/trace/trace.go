@@ -87,6 +87,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 		}
 		t.Warnings = append(a.warnOfUnsafeIDsFilters(), a.warnOfKeysNotInMainTable(in.Key)...)
 		a.recordColumnsNamedInQuery()
+		a.recordFilters()
 	}
 	a.recordFullScansFromExplain(in.Plan)
 	t.Children = a.addLookupsForInheritingTables(in.Key)
@@ -255,8 +256,8 @@ func (a *analysis) recordFullScansFromExplain(plan []Access) {
 		d := a.tables[step.Table]
 		d.Scanned = max(d.Scanned, step.Scanned)
 		for _, it := range scanned {
-			if step.Scanned > largeTable && it.relation.Name == d.Table {
-				a.adviseIndexesForDocumentQuery(d, it)
+			if step.rowsRead() > largeTable && it.relation.Name == d.Table {
+				a.adviseIndexesForDocumentQuery(d, it, step)
 			}
 		}
 	}

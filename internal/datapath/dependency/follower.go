@@ -70,13 +70,14 @@ type trackedGeneration struct {
 // tableDependency says how a change to one table is mapped to the affected documents of one
 // generation.
 type tableDependency struct {
-	table  string
-	reads  source.Reads
-	lookup *source.Lookup // nil: a change requests a reconciliation of the whole generation
-	gen    *trackedGeneration
-	id     lookupID
-	usage  *usage
-	scans  *pace.Account // paces a lookup that scans a table
+	table   string
+	reads   source.Reads
+	filters []source.Filter
+	lookup  *source.Lookup // nil: a change requests a reconciliation of the whole generation
+	gen     *trackedGeneration
+	id      lookupID
+	usage   *usage
+	scans   *pace.Account // paces a lookup that scans a table
 	// lookupJobs holds the first change of each row, and repeatJobs the further ones.
 	lookupJobs, repeatJobs jobGroup
 
@@ -116,7 +117,7 @@ func tableDependenciesOf(rules *route.Router, gen *Generation) (all []*tableDepe
 			continue
 		}
 		if d.Untraced != "" {
-			all = append(all, &tableDependency{table: d.Table, reads: d.WatchedColumns(d.Reads)})
+			all = append(all, &tableDependency{table: d.Table, filters: d.Filters, reads: d.WatchedColumns(d.Reads)})
 		}
 		for j := range d.Lookups {
 			switch l := &d.Lookups[j]; {
@@ -125,9 +126,9 @@ func tableDependenciesOf(rules *route.Router, gen *Generation) (all []*tableDepe
 				// the whole generation instead of republishing the affected rows. A republished row
 				// could arrive after the tombstone for its deletion, and so reappear in a compacted
 				// topic.
-				all = append(all, &tableDependency{table: d.Table, reads: d.WatchedColumns(l.Reads)})
+				all = append(all, &tableDependency{table: d.Table, filters: d.Filters, reads: d.WatchedColumns(l.Reads)})
 			case !rules.TouchRuleCoversJoin(d.Table, gen.Table, gen.Trace.Key, l):
-				all = append(all, &tableDependency{table: d.Table, reads: d.WatchedColumns(l.Reads), lookup: l})
+				all = append(all, &tableDependency{table: d.Table, filters: d.Filters, reads: d.WatchedColumns(l.Reads), lookup: l})
 			}
 		}
 	}
@@ -269,6 +270,9 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 	for _, e := range table.edges {
 		if e.layout.table != c.Table {
 			e.layout = newColumnLayout(c.Table, e)
+		}
+		if e.isFilteredOut(c, remembered) {
+			continue
 		}
 		changed := true
 		if e.column = ""; c.Op == kafkasync.Updated {

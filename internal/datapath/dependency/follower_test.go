@@ -74,3 +74,40 @@ func TestTracker_RepublishesDocumentOnlyIfQueryMentionsUpdatedColumn(t *testing.
 		})
 	}
 }
+
+func TestTracker_SkipsRowThatFailsFilterBeforeAndAfter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		for i := range r.generations[0].Trace.Tables {
+			r.generations[0].Trace.Tables[i].Filters = []source.Filter{{Column: "name", Values: []string{"5"}}}
+		}
+		r.start()
+		for _, c := range []struct {
+			op       kafkasync.Op
+			old, now string
+			want     int
+		}{
+			{kafkasync.Created, "", "1 7 4 0", 0},
+			{kafkasync.Created, "", "1 7 5 0", 1},
+			{kafkasync.Created, "", "1 7 ? 0", 1},
+			{kafkasync.Updated, "1 7 4 0", "1 8 ~ 0", 0},
+			{kafkasync.Updated, "1 7 4 0", "1 7 5 0", 1},
+			{kafkasync.Updated, "1 7 5 0", "1 7 4 0", 1},
+			{kafkasync.Updated, "1 7 - 0", "1 7 4 0", 1},
+			{kafkasync.Deleted, "1 7 4 0", "", 0},
+			{kafkasync.Deleted, "1 7 5 0", "", 1},
+		} {
+			if got := r.change(tableOf(variants), c.op, c.old, c.now, c.old+" to "+c.now); len(got) != c.want {
+				t.Errorf("%q to %q: got the messages %q, want %d", c.old, c.now, got, c.want)
+			}
+		}
+		if got := r.change(tableOf(variants, "name"), kafkasync.Updated, "", "1 7 4 0", "x"); len(got) != 1 {
+			t.Errorf("got the messages %q without the old value, want one", got)
+		}
+		r.change(tableOf(settings), kafkasync.Created, "", "1 7 4 0", "x")
+		r.pass(0)
+		r.change(tableOf(settings), kafkasync.Truncated, "", "", "y")
+		r.pass(0)
+		r.has("passes", &r.passes, settings+" was truncated @y")
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -13,6 +14,7 @@ import (
 type columnLayout struct {
 	table              *source.Table
 	reads, joinColumns []int
+	filters            []int
 	oldUnknown         []bool // by column of the table
 	lossy              bool   // the decoded value of a join column may be wrong
 }
@@ -28,6 +30,9 @@ func newColumnLayout(table *source.Table, e *tableDependency) columnLayout {
 	}
 	l.joinColumns = l.reads[len(reads):]
 	l.lossy = slices.ContainsFunc(e.joinColumns(), func(name string) bool { return slices.Contains(table.Lossy, name) })
+	for _, f := range e.filters {
+		l.filters = append(l.filters, slices.Index(table.Columns, f.Column))
+	}
 	for _, name := range table.Columns {
 		l.oldUnknown = append(l.oldUnknown, slices.Contains(table.OldUnknown, name))
 	}
@@ -71,6 +76,20 @@ func (l *columnLayout) watchedColumnChanged(c *source.Change, remembered []sourc
 		}
 	}
 	return "", changed || c.Concealed
+}
+
+// isFilteredOut reports whether a row certainly fails one of the query's constant conditions, both
+// before and after a change.
+func (e *tableDependency) isFilteredOut(c *source.Change, remembered []source.Value) bool {
+	if c.Op == kafkasync.Truncated || c.Concealed {
+		return false
+	}
+	oldFails, newFails := c.Op == kafkasync.Created, c.Op == kafkasync.Deleted
+	for i, column := range e.layout.filters {
+		now, old := e.layout.newAndOldValue(c, remembered, column)
+		oldFails, newFails = oldFails || e.filters[i].Rejects(old), newFails || e.filters[i].Rejects(now)
+	}
+	return oldFails && newFails
 }
 
 func isKnown(v source.Value) bool {

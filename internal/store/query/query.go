@@ -41,17 +41,19 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 					"reconciliation", "remove "+columns+" from the rule's ignore list")
 		}
 		if d := &trace.Tables[i]; d.Scanned > largeTable {
+			index := firstFix(d, source.AdviceIndex)
 			add("S09", kafkasync.SeverityError, fmt.Sprintf("the query scans all rows (about %d) of %s to load one document",
 				d.Scanned, d.Table),
-				"the store is blocked until this is fixed, because every change would repeat that scan", cmp.Or(suggestedCreateIndexSQL(d), adviceToAvoidTableScan(q, d, len(trace.Key))), suggestedCreateIndexSQL(d))
+				"the store is blocked until this is fixed, because every change would repeat that scan",
+				cmp.Or(index, firstFix(d, source.AdviceCondition), adviceToAvoidTableScan(q, d, len(trace.Key))), index)
 		}
 		for _, a := range t.Advice {
 			if a.Kind == source.AdviceIdentity {
 				add("S07", warning, a.What, "each change triggers a reconciliation pass, which reads every document and is slower than looking "+
 					"up the affected documents", a.Fix, a.SQL)
 			} else {
-				add("S08", warning, a.What, fmt.Sprintf("without the database index, the queries that find the affected documents are "+
-					"throttled; if loading one document scans more than %d rows, the store stops updating", largeTable), a.Fix, a.SQL)
+				add("S08", warning, a.What, fmt.Sprintf("without a usable index, loads are slow, or the queries that find the affected documents are "+
+					"throttled; if loading one document scans a whole table of more than %d rows, the store stops updating", largeTable), a.Fix, a.SQL)
 			}
 		}
 	}
@@ -81,15 +83,14 @@ const MisplacedPlaceholderID = "S11"
 // store's main source table, as a UNION or FULL JOIN can. Such rows get no document.
 const RowsOutsideTableID = "S17"
 
-// suggestedCreateIndexSQL returns the first CREATE INDEX statement that is advised for a table, or
-// "".
-func suggestedCreateIndexSQL(d *source.Dependency) (index string) {
+// firstFix returns the first fix of a kind that is advised for a table, or "".
+func firstFix(d *source.Dependency, kind source.AdviceKind) (fix string) {
 	for _, a := range d.Advice {
-		if a.Kind == source.AdviceIndex {
-			index = cmp.Or(index, a.Fix)
+		if a.Kind == kind {
+			fix = cmp.Or(fix, a.Fix)
 		}
 	}
-	return index
+	return fix
 }
 
 // adviceToAvoidTableScan returns advice on how to rewrite the query so that loading one document
