@@ -59,6 +59,7 @@ type Broker struct {
 	lock    *os.File
 	cluster *kfake.Cluster
 	client  *kgo.Client
+	batches *batchCount
 	failed  chan struct{} // closed after failure is set
 	failure atomic.Pointer[error]
 }
@@ -69,7 +70,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &Broker{ID: rand.Text(), cfg: cfg, failed: make(chan struct{})}
+	b := &Broker{ID: rand.Text(), cfg: cfg, batches: newBatchCount(), failed: make(chan struct{})}
 	if b.lock, err = lockDir(ctx, dir); err != nil {
 		return nil, err
 	}
@@ -96,12 +97,12 @@ func (b *Broker) start(ctx context.Context, dir string) error {
 		return err
 	}
 	b.cluster, err = kfake.NewCluster(
-		kfake.NumBrokers(1), kfake.ClusterID(b.ID), kfake.DataDir(filepath.Join(run, "log")), kfake.TLS(mutual),
+		kfake.NumBrokers(1), kfake.ClusterID(b.ID), kfake.DataDir(filepath.Join(run, "log")),
 		kfake.BrokerConfigs(map[string]string{"log.segment.bytes": strconv.Itoa(segmentBytes)}),
 		kfake.WithLogger(logger{b}),
 		kfake.ListenFn(func(network, address string) (net.Listener, error) {
 			l, err := new(net.ListenConfig).Listen(ctx, network, address)
-			return listener{l, b}, err
+			return listener{tls.NewListener(l, mutual), b}, err
 		}),
 	)
 	if err != nil {
@@ -251,8 +252,11 @@ type listener struct {
 
 func (l listener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	if err != nil && !errors.Is(err, net.ErrClosed) {
+	if err == nil {
+		return &pacedConn{Conn: conn, batches: l.broker.batches}, nil
+	}
+	if !errors.Is(err, net.ErrClosed) {
 		l.broker.fail(err)
 	}
-	return conn, err
+	return nil, err
 }

@@ -83,6 +83,25 @@ func (r *retention) computeDeletionCutoffs(now time.Time, ends offsets, committe
 	return expired
 }
 
+// readByAll returns the offsets below which every group of a topic has read its messages. It spares
+// the last sixth of a period, which a group without offsets may be about to read.
+func (r *retention) readByAll(now time.Time) offsets {
+	readers := map[string][]offsets{} // by topic
+	for _, g := range r.groups {
+		for p := range g.offsets {
+			readers[p.topic] = append(readers[p.topic], g.offsets)
+		}
+	}
+	read := offsets{}
+	for p, offset := range r.endOffsetsAt(now.Add(-r.period / 6)) {
+		for _, committed := range readers[p.topic] {
+			offset = min(offset, committed[p])
+			read[p] = offset
+		}
+	}
+	return read
+}
+
 // endOffsetsAt returns the end offsets of the last sample at or before a time.
 func (r *retention) endOffsetsAt(t time.Time) (ends offsets) {
 	for _, s := range r.ends {
@@ -105,8 +124,9 @@ func (b *Broker) deleteExpired(ctx context.Context, r *retention, now time.Time)
 	if err != nil {
 		return fmt.Errorf("listing groups: %w", err)
 	}
-	starts, ends := offsets{}, offsets{}
+	starts, ends, names := offsets{}, offsets{}, map[[16]byte]string{}
 	for _, t := range topics.Topics {
+		names[t.TopicID] = *t.Topic
 		for _, info := range b.cluster.PartitionInfos(*t.Topic) {
 			p := partition{*t.Topic, info.Partition}
 			starts[p], ends[p] = info.LogStartOffset, info.HighWatermark
@@ -116,11 +136,16 @@ func (b *Broker) deleteExpired(ctx context.Context, r *retention, now time.Time)
 	for _, g := range groups.Groups {
 		committed[g.Group] = b.committedOffsets(g.Group)
 	}
-	for p, offset := range r.computeDeletionCutoffs(now, ends, committed) {
-		if offset > starts[p] {
-			err = errors.Join(err, b.cluster.DeleteRecords(p.topic, p.index, offset))
+	expired, read := r.computeDeletionCutoffs(now, ends, committed), offsets{}
+	if b.batches.isHigh() {
+		read = r.readByAll(now)
+	}
+	for p, start := range starts {
+		if starts[p] = max(start, expired[p], read[p]); starts[p] > start {
+			err = errors.Join(err, b.cluster.DeleteRecords(p.topic, p.index, starts[p]))
 		}
 	}
+	b.batches.update(names, starts, ends)
 	for name, g := range r.groups {
 		for p, offset := range g.offsets {
 			if g.at.Before(now) && offset < ends[p] {

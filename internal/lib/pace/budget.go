@@ -36,11 +36,24 @@ func (b *Budget) Debtors() int {
 	return len(b.debts)
 }
 
-// Account is one user of a Budget. It is safe for concurrent use, and needs no closing.
-type Account struct{ budget *Budget }
+// Account is one user of a Budget. It is safe for concurrent use, and needs no closing. The zero
+// Account has all of the time to itself, which suits a rate.
+type Account struct {
+	once   sync.Once
+	shared *Budget
+}
+
+func (a *Account) budget() *Budget {
+	a.once.Do(func() {
+		if a.shared == nil {
+			a.shared = NewBudget(1)
+		}
+	})
+	return a.shared
+}
 
 // NewAccount returns an account without debt.
-func (b *Budget) NewAccount() *Account { return &Account{b} }
+func (b *Budget) NewAccount() *Account { return &Account{shared: b} }
 
 // NewAccount returns an account that has a budget to itself.
 func NewAccount(share float64) *Account { return NewBudget(share).NewAccount() }
@@ -54,14 +67,14 @@ func AtRate(n int, rate float64) time.Duration {
 }
 
 // Share returns the share of the account's budget.
-func (a *Account) Share() float64 { return a.budget.share }
+func (a *Account) Share() float64 { return a.budget().share }
 
 // Charge adds cost to the debt. A negative cost corrects an estimate.
 func (a *Account) Charge(cost time.Duration) { a.ChargeSince(time.Now(), cost) }
 
 // ChargeSince is Charge for work that began earlier: its duration counts as part of its pause.
 func (a *Account) ChargeSince(began time.Time, cost time.Duration) {
-	b := a.budget
+	b := a.budget()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.settle(began)
@@ -73,7 +86,7 @@ func (a *Account) ChargeSince(began time.Time, cost time.Duration) {
 // Pause returns the time until the debt has fallen to burst. Later charges to other accounts can
 // prolong it.
 func (a *Account) Pause(burst time.Duration) time.Duration {
-	b := a.budget
+	b := a.budget()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.settle(time.Now())
