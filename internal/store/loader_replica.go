@@ -5,12 +5,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // minReplicaDocs is the size from which a batch is loaded from the replica. A smaller batch is
 // likely an edit, and costs the primary little more than checking the replica's position would.
-const minReplicaDocs = 101
+const minReplicaDocs = pace.Small + 1
 
 // loaderFor returns the loader for a batch of n documents whose commits are visible.
 //

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -34,6 +35,7 @@ type schedule struct {
 	backoffs         map[string]backoff
 	lastFullBackfill map[string]Backfill // by table, the last full backfill; see canRepairGaps
 	next             time.Time           // earliest time for any page; see throttleNextPage
+	rate             pace.Account        // enforces Config.Rate
 	lastPoll         time.Time
 }
 
@@ -45,7 +47,7 @@ type activeBackfill struct {
 	firstSeen            time.Time     // when the backfill was first loaded from Raft
 	lastServed           time.Time     // end of its last turn
 	notBefore            time.Time     // no turn before this time
-	next                 time.Time     // no page before this time; see throttleNextPage
+	rate                 pace.Account  // enforces Backfill.Rate
 	limit                int           // size of the next page, adapted to the database's speed
 	rowsThatFit          int           // rows that fit into a page, judging by the last one; 0: unknown
 	overhead             time.Duration // overhead of a page, whatever its size; see adaptPageSize

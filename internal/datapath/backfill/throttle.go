@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -104,25 +105,22 @@ func (b *activeBackfill) adaptPageSize(page *source.Progress, usedIndex bool) {
 //     rows after a recent change, which must not be delayed for long.
 func (s *schedule) throttleNextPage(b *activeBackfill, page *source.Progress) {
 	now := time.Now()
-	s.next, b.next = nextPageTimeAtRate(s.next, now, page.Read, s.Rate), nextPageTimeAtRate(b.next, now, page.Read, b.Rate)
+	s.rate.Charge(pace.AtRate(page.Read, float64(s.Rate)))
+	b.rate.Charge(pace.AtRate(page.Read, float64(b.Rate)))
 	delete(s.backoffs, b.Table)
 	if busy := page.Took - maxRoundTrip; busy > 0 {
 		s.next, s.backoffs[b.Table] = laterTime(s.next, now.Add(min(busy, turnTime))), backoff{until: now.Add(busy)}
 	}
 }
 
-// nextPageTimeAtRate returns the earliest time to read the next page, at a limit of rate rows per
-// second. previous is the result of the previous call, and rows is the size of the page just read.
-func nextPageTimeAtRate(previous, now time.Time, rows, rate int) time.Time {
-	if rate == 0 {
-		return previous
-	}
-	return laterTime(previous, now.Add(-time.Second/pagesPerSecond)).Add(time.Duration(rows) * time.Second / time.Duration(rate))
-}
-
 // nextPageAllowedAt returns when the next page of a backfill may be read.
 func (s *schedule) nextPageAllowedAt(b *activeBackfill) time.Time {
-	return laterTime(laterTime(s.next, b.next), s.backoffs[b.Table].until)
+	const burst = time.Second / pagesPerSecond
+	at := laterTime(s.next, s.backoffs[b.Table].until)
+	if pause := max(s.rate.Pause(burst), b.rate.Pause(burst)); pause > 0 {
+		return laterTime(at, time.Now().Add(pause))
+	}
+	return at
 }
 
 // waitWhileStreamLags waits while streamed changes lag by more than maxStreamLag, but for at most

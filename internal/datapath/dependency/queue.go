@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -26,7 +27,7 @@ const (
 	maxWait = time.Minute
 	// A lookup is small if it has at most smallRows changed rows, and finds at most smallResult
 	// documents.
-	smallRows, smallResult = 100, 500
+	smallRows, smallResult = pace.Small, 500
 )
 
 // jobGroup is the state shared by the queued jobs that do the same work for the same generation.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -34,7 +35,7 @@ type rateLimiter struct {
 	cfg Config
 
 	mu          sync.Mutex
-	paidUntil   time.Time // when the rate limit has caught up with the tokens used
+	tokens      pace.Account
 	unreported  int64     // tokens that record.Embedding.Spent does not include yet
 	pausedUntil time.Time // no request starts earlier
 	backoff     time.Duration
@@ -61,12 +62,14 @@ func (l *rateLimiter) tokenLimitPerRequest(leader store.Leader) int64 {
 // awaitRateLimit waits until the rate limit allows a request, and counts its tokens as used. It
 // returns false if the provider is unavailable, or if the wait would pass the deadline.
 func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader store.Leader, tokens int64, isSmallWrite bool, deadline time.Time) bool {
+	var burst time.Duration
+	if isSmallWrite {
+		burst = smallWriteHeadStart
+	}
 	for {
 		l.mu.Lock()
-		now, turn := time.Now(), l.paidUntil
-		if isSmallWrite {
-			turn = turn.Add(-smallWriteHeadStart)
-		}
+		now := time.Now()
+		turn := now.Add(l.tokens.Pause(burst))
 		if turn.Before(l.pausedUntil) {
 			turn = l.pausedUntil
 		}
@@ -92,12 +95,7 @@ func (l *rateLimiter) adjustTokenUsage(leader store.Leader, tokens int64) {
 
 func (l *rateLimiter) adjustTokenUsageLocked(leader store.Leader, tokens int64) {
 	l.unreported += tokens
-	if rate := l.tokenRateForThisProcess(leader); rate > 0 {
-		if now := time.Now(); l.paidUntil.Before(now) {
-			l.paidUntil = now
-		}
-		l.paidUntil = l.paidUntil.Add(time.Duration(float64(tokens) / rate * float64(time.Minute)))
-	}
+	l.tokens.Charge(pace.AtRate(int(tokens), l.tokenRateForThisProcess(leader)/time.Minute.Seconds()))
 }
 
 // reportSpentTokens stores the spent tokens in Raft, so that the daily limit covers all processes
