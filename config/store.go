@@ -277,6 +277,11 @@ func (r *reader) readStoreTargetSetting(o *yamlMapping, key targets.Key, into *t
 		}
 		into.Set(key.Name, strconv.Itoa(n))
 	case targets.Text, targets.Secret, targets.File:
+		f, _ := o.get(key.Name)
+		if _, isList := f.node.(*ast.SequenceNode); isList && key.ListFix != "" {
+			r.reportProblem(f.key, f.path+" must be a single value, but is a list", key.ListFix)
+			return
+		}
 		t, ok := o.readString(key.Name)
 		if !ok {
 			return

@@ -1,6 +1,7 @@
 package config_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -105,6 +106,27 @@ func TestParse_TablesAreOptionalIfStoreIsConfigured(t *testing.T) {
 		cfg, err := config.Parse("kafkasync.yaml", []byte(text), func(string) (string, bool) { return "", false })
 		if (err == nil) != legal || legal && len(cfg.Stores) != 1 {
 			t.Errorf("got %v, want legal: %t, for %s", err, legal, text)
+		}
+	}
+}
+
+func TestParse_RefusesSeveralTargetAddresses(t *testing.T) {
+	for target, want := range map[string]string{
+		`opensearch: {index: p, url: ["http://a:9200", "http://b:9200"]}`: "load balancer",
+		`opensearch: {index: p, url: "http://a:9200,http://b:9200"}`:      "load balancer",
+		`opensearch: {index: p, url: "http://u:secret@a/; https://b/"}`:   "load balancer",
+		`elasticsearch: {index: p, url: "http://u:secret@a:9200,b:9200"}`: "load balancer",
+		`redis: {prefix: p, url: "redis://a:26379,b:26379/0"}`:            "Sentinel",
+		`opensearch: {index: p, url: "http://u:with,comma@a:9200"}`:       "<nil>",
+		`http: {url: "http://a/x,y?copy=http://b,http://c"}`:              "<nil>",
+		`postgres: {table: a.t, url: "postgres://a,b/shop"}`:              "<nil>",
+	} {
+		cfg, err := config.Parse("f.yaml", []byte(oneTable+"  - {name: s, table: public.products, "+target+"}"), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(cfg.StoresProblem); !strings.Contains(got, want) || strings.Contains(got, "secret") {
+			t.Errorf("%s: got %s, want %s, and no password", target, got, want)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package targets
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
@@ -22,15 +23,27 @@ func All() []Kind {
 	return []Kind{searchEngineTargetKind("opensearch"), searchEngineTargetKind("elasticsearch"), postgresTargetKind(), redisTargetKind(), redstreamTargetKind(), httpTargetKind()}
 }
 
+// severalAddresses matches a list of URLs, or a URL with a list of hosts.
+var severalAddresses = regexp.MustCompile(`^\w+://([^/?#]*/?[,;\s]+\w+://|[^/?#]*,[^/?#@]*([/?#]|$))`)
+
+// What to use instead of several URLs.
+const (
+	oneHTTPAddress  = "give one URL: that of a load balancer, or of a DNS name that resolves to all servers"
+	oneRedisAddress = "give one URL that always leads to the primary; kafkasync supports neither Sentinel nor Redis Cluster"
+)
+
 // urlConfigKey describes the required config key "url", whose value must begin with one of
-// the two schemes.
-func urlConfigKey(example, plainScheme, tlsScheme string) Key {
+// the two schemes. listFix is "" if the URL may have several hosts.
+func urlConfigKey(example, plainScheme, tlsScheme, listFix string) Key {
 	fix := "set the target's address, such as url: " + example
-	return Key{Name: "url", Required: true, Fix: fix, Check: func(path, value, _ string) (string, string) {
-		if strings.HasPrefix(value, plainScheme) || strings.HasPrefix(value, tlsScheme) {
-			return "", ""
+	return Key{Name: "url", Required: true, Fix: fix, ListFix: listFix, Check: func(path, value, _ string) (string, string) {
+		switch {
+		case !strings.HasPrefix(value, plainScheme) && !strings.HasPrefix(value, tlsScheme):
+			return fmt.Sprintf("%s must begin with %s or %s", path, plainScheme, tlsScheme), fix
+		case listFix != "" && severalAddresses.MatchString(value):
+			return path + " has several addresses", listFix
 		}
-		return fmt.Sprintf("%s must begin with %s or %s", path, plainScheme, tlsScheme), fix
+		return "", ""
 	}}
 }
 
@@ -38,7 +51,7 @@ func searchEngineTargetKind(name string) Kind {
 	return Kind{
 		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true, Chunks: true,
 		Keys: []Key{
-			urlConfigKey("https://search:9200", "http://", "https://"),
+			urlConfigKey("https://search:9200", "http://", "https://", oneHTTPAddress),
 			{Name: "index", Required: true, Fix: "name the index that your application searches, such as index: products", Check: checkIndexName},
 			{Name: "separator", Check: checkSeparator},
 			{Name: "settings", Type: File},
@@ -121,7 +134,7 @@ func postgresTargetKind() Kind {
 	return Kind{
 		Name: "postgres", Purpose: "a table in a Postgres database",
 		Keys: []Key{
-			urlConfigKey("postgres://writer@db/shop", "postgres://", "postgresql://"),
+			urlConfigKey("postgres://writer@db/shop", "postgres://", "postgresql://", ""),
 			{Name: "table", Required: true, Fix: tableFix, Check: checkTableName},
 			{Name: "password", Type: Secret},
 			{Name: "aws_iam_region", Check: checkAWSRegion},
@@ -158,7 +171,7 @@ func redisTargetKind() Kind {
 	return Kind{
 		Name: "redis", Purpose: "a cache", LocalURL: "redis://127.0.0.1:6379", Vectors: true,
 		Keys: []Key{
-			urlConfigKey("redis://cache:6379", "redis://", "rediss://"),
+			urlConfigKey("redis://cache:6379", "redis://", "rediss://", oneRedisAddress),
 			{Name: "prefix", Required: true, Fix: `set the prefix of the Redis keys, such as prefix: "products:"`},
 			{Name: "password", Type: Secret},
 			{Name: "ca", Type: File},
@@ -177,7 +190,7 @@ func redstreamTargetKind() Kind {
 	return Kind{
 		Name: "redstream", Purpose: "the consumers of the Ruby gem redstream", LocalURL: "redis://127.0.0.1:6379",
 		Keys: []Key{
-			urlConfigKey("redis://127.0.0.1:6379", "redis://", "rediss://"),
+			urlConfigKey("redis://127.0.0.1:6379", "redis://", "rediss://", oneRedisAddress),
 			{Name: "stream", Required: true, Fix: "set the stream_name that the Redstream consumers use, such as stream: products"},
 			{
 				Name: "consumers", Type: List, Required: true,
@@ -211,7 +224,7 @@ func httpTargetKind() Kind {
 	return Kind{
 		Name:        "http",
 		Purpose:     "an HTTP endpoint of your application",
-		Keys:        []Key{urlConfigKey("https://shop/documents", "http://", "https://"), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
+		Keys:        []Key{urlConfigKey("https://shop/documents", "http://", "https://", oneHTTPAddress), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
 		Destination: "at your receiver",
 		Open: func(c Config, storeName string) (Opened, error) {
 			target, err := webhook.New(webhook.Config{URL: c.TextSetting("url"), Token: c.TextSetting("token"), CA: c.TextSetting("ca")}, storeName)
