@@ -71,18 +71,19 @@ func (r *Redis) Start(ctx context.Context) error {
 	if r.cfg.Cluster {
 		line = append(line, "--cluster-enabled", "yes", "--cluster-port", strconv.Itoa(r.bus))
 	}
+	ready := "Ready to accept connections"
 	if r.cfg.Sentinel { // needs a config file to keep its state in
 		file := filepath.Join(r.dir, "sentinel.conf")
 		if err := os.WriteFile(file, nil, 0o600); err != nil {
 			return err
 		}
-		line = append([]string{line[0], file, "--sentinel"}, line[1:]...)
+		line, ready = append([]string{line[0], file, "--sentinel"}, line[1:]...), "Sentinel ID is"
 	}
 	proc, err := r.startProcess(command{line: append(line, r.cfg.Options...)})
 	if err != nil {
 		return err
 	}
-	return proc.awaitReady(ctx, func(context.Context) bool { return strings.Contains(r.Log(), "Ready to accept connections") })
+	return proc.awaitReady(ctx, func(context.Context) bool { return strings.Contains(r.Log(), ready) })
 }
 
 // Addr returns the server's address, 127.0.0.1:port; it stays the same after a restart.
