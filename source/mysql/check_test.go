@@ -646,6 +646,10 @@ func TestCheck_ReportsClockSkew(t *testing.T) {
 			p.do(t, "SET GLOBAL init_connect = 'SET timestamp = UNIX_TIMESTAMP() "+wrong+"'")
 			p.wantProblem(t, warns, "M28", "differ by 1m")
 		}
+		reader := p.cfg
+		reader.ServerID++
+		clock := newDatabase(t, server).follow(t, open(t, reader, p.rules)).stream.(source.ClockReporter)
+		eventually(t, func() bool { return clock.ClockOffset() < -99*time.Second && clock.ClockOffset() > -time.Hour })
 		p.do(t, "SET GLOBAL init_connect = ''")
 		p.wantNoProblem(t)
 	})

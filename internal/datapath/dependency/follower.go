@@ -329,5 +329,5 @@ func (t *Tracker) appendOrQueueAffectedDocuments(dst []kafkasync.Message, buf *r
 }
 
 func commitOf(c *source.Change) source.Commit {
-	return source.Commit{Pos: c.Place, Xid: c.Xid, At: c.Committed}
+	return source.Commit{Pos: c.Place, Xid: c.Xid, At: c.LocalTime()}
 }
