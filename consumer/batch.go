@@ -13,6 +13,7 @@ import (
 // yet.
 type batch struct {
 	pending          []kafkasync.Message // deduplicated by row, in order
+	mergedFrom       map[int64]int64     // by offset, the oldest offset that a message has replaced
 	undecodable      []undecodable
 	failuresByOffset map[int64]messageFailure // per-message errors that the handler returned
 	next             int64                    // offset after the last record and any transaction markers that follow it
@@ -52,13 +53,21 @@ func (b *batch) add(d *decoder, r *group.Record) {
 // firstUnfinishedOffset returns the offset before which all messages are done.
 func (b *batch) firstUnfinishedOffset() int64 {
 	done := b.next
-	if len(b.pending) > 0 {
-		done = b.pending[0].Offset
+	for i := range b.pending {
+		done = min(done, b.oldestOffset(&b.pending[i]))
 	}
 	if len(b.undecodable) > 0 {
 		done = min(done, b.undecodable[0].message.Offset)
 	}
 	return done
+}
+
+// oldestOffset returns the lowest offset that is not done until m is.
+func (b *batch) oldestOffset(m *kafkasync.Message) int64 {
+	if from, merged := b.mergedFrom[m.Offset]; merged {
+		return from
+	}
+	return m.Offset
 }
 
 // Version returns the version number to save with the row that m is about, so that an old write
@@ -80,12 +89,15 @@ func Version(m *kafkasync.Message) int64 {
 // the kept message takes the larger Sweep of the two.
 //
 // Tombstones and truncates are always kept, and messages on different sides of a truncate are never
-// merged. The result reuses the backing array of messages.
-func deduplicateByRow(rows *group.MessageIndexByRow, messages []kafkasync.Message) []kafkasync.Message {
+// merged.
+func (b *batch) deduplicateByRow(rows *group.MessageIndexByRow) {
 	rows.Reset()
-	folded := false
+	messages, lastPos := b.pending, ""
 	for i := range messages {
 		newer := &messages[i]
+		if newer.Pos != "" && newer.Delayed == 0 {
+			lastPos = newer.Pos
+		}
 		if newer.Op == kafkasync.Truncated {
 			rows.IgnoreEarlierMessages()
 			continue
@@ -100,14 +112,23 @@ func deduplicateByRow(rows *group.MessageIndexByRow, messages []kafkasync.Messag
 			older, newer = newer, older
 		} else {
 			rows.SetNewestIndex(i)
+			// A touch or backfill message has no commit, but the handler must still wait for the
+			// change that it replaces. AwaitReplica needs the batch's positions to ascend.
+			if newer.Pos == "" && older.Pos != "" && newer.Delayed == 0 && older.Delayed == 0 {
+				newer.Pos, newer.Xid = lastPos, older.Xid
+			}
 		}
 		newer.Sweep = max(newer.Sweep, older.Sweep)
-		older.Topic, folded = "", true // marks it for removal below
+		older.Topic = "" // marks it for removal below
+		if b.mergedFrom == nil {
+			b.mergedFrom = map[int64]int64{}
+		}
+		b.mergedFrom[newer.Offset] = min(b.oldestOffset(newer), b.oldestOffset(older))
+		delete(b.mergedFrom, older.Offset)
 	}
-	if !folded {
-		return messages
+	if b.mergedFrom != nil {
+		b.pending = slices.DeleteFunc(messages, func(m kafkasync.Message) bool { return m.Topic == "" })
 	}
-	return slices.DeleteFunc(messages, func(m kafkasync.Message) bool { return m.Topic == "" })
 }
 
 // decoder turns a partition's records into messages that do not alias the records' memory.

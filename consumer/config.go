@@ -78,7 +78,8 @@ type Config struct {
 
 	Logger *slog.Logger // default slog.Default(); slog.New(slog.DiscardHandler) logs nothing
 
-	pool *group.Pool // nil if the consumer has its own admin clients
+	pool     *group.Pool // nil if the consumer has its own admin clients
+	delivery group.Delivery
 }
 
 // WithPool returns a copy of c whose consumer shares the Kafka admin clients in pool instead of

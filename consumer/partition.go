@@ -68,15 +68,39 @@ type partition struct {
 func (p *partition) nextBatch() *batch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.reader == nil || p.readErr != nil {
+	if !p.isReadableLocked() {
 		return nil
-	}
-	select {
-	case <-p.stop:
-		return nil
-	default:
 	}
 	b := batch{pending: p.buffer[:0]}
+	end := p.readLocked(&b)
+	if b.next == 0 {
+		// If the read reached the end of the partition, all messages up to there are done, because
+		// the caller finishes each batch before taking the next.
+		p.markDone(end)
+		if p.buffer != nil { // an idle partition must not keep the memory of its largest batch
+			p.buffer, p.rows = nil, group.NewMessageIndexByRow()
+		}
+		return nil
+	}
+	b.next, p.buffer = max(b.next, end), b.pending
+	if !p.skipDeduplication {
+		b.deduplicateByRow(&p.rows)
+	}
+	return &b
+}
+
+func (p *partition) isReadableLocked() bool {
+	select {
+	case <-p.stop:
+		return false
+	default:
+		return p.reader != nil && p.readErr == nil
+	}
+}
+
+// readLocked adds fetched records to b. It returns the partition's end offset if it has read that
+// far, and otherwise -1.
+func (p *partition) readLocked(b *batch) int64 {
 	records, ok := p.buffers.Get().(*rdkafka.Records)
 	if !ok {
 		records = &rdkafka.Records{}
@@ -98,26 +122,13 @@ func (p *partition) nextBatch() *batch {
 	default:
 		p.readErr = fmt.Errorf("fetching records: %w", err)
 	}
-	if b.next == 0 {
-		// If the read reached the end of the partition, all messages up to there are done, because
-		// the caller finishes each batch before taking the next.
-		if reached {
-			p.done.Store(max(p.done.Load(), end))
-		}
-		if p.buffer != nil { // an idle partition must not keep the memory of its largest batch
-			p.buffer, p.rows = nil, group.NewMessageIndexByRow()
-		}
-		return nil
+	if !reached {
+		return -1
 	}
-	if reached {
-		b.next = max(b.next, end)
-	}
-	p.buffer = b.pending
-	if !p.skipDeduplication {
-		b.pending = deduplicateByRow(&p.rows, b.pending)
-	}
-	return &b
+	return end
 }
+
+func (p *partition) markDone(offset int64) { p.done.Store(max(p.done.Load(), offset)) }
 
 // takeFetchError returns and clears the latest fetch error. librdkafka retries by itself.
 func (p *partition) takeFetchError() error {
@@ -196,6 +207,7 @@ func (p *partition) lastReadPosition() lastRead {
 // worker passes batches to the handler. The goroutines of all partitions share one worker.
 type worker struct {
 	cfg              *Config
+	client           group.Client
 	handler          Handler
 	status           *status
 	exits            chan<- *partition
@@ -226,8 +238,13 @@ func (w *worker) notifyExit(p *partition) {
 
 // retryUntilDone retries a batch until it is done. It returns false if the worker must stop first.
 func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) bool {
+	ctx, release := w.withCursor(ctx, p, b)
+	defer release()
 	for n := 1; ; n++ {
 		err := w.attemptBatch(ctx, p, b)
+		if errors.Is(err, group.ErrStopped) {
+			return false
+		}
 		if errors.Is(err, errOffsetMoved) {
 			p.stopReading(err) // startWorkers restarts it
 			return false
@@ -235,7 +252,7 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 		if err != nil && w.deadLetterSender != nil {
 			err = w.sendDeadLetters(ctx, b, err)
 		}
-		p.done.Store(b.firstUnfinishedOffset())
+		p.markDone(b.firstUnfinishedOffset())
 		if err == nil {
 			w.status.clearFailure(p)
 			return true
@@ -249,7 +266,7 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 			level = slog.LevelWarn
 		}
 		w.cfg.Logger.Log(ctx, level, "handling messages failed", "consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number,
-			"offset", b.firstUnfinishedOffset(), "attempt", n, "again_in", wait.String(), "err", err)
+			"offset", p.done.Load(), "attempt", n, "again_in", wait.String(), "err", err)
 		select {
 		case <-p.stop:
 			return false
@@ -292,6 +309,9 @@ func (w *worker) callHandler(ctx context.Context, p *partition, messages []kafka
 		offset = messages[0].Offset
 	}
 	warning := time.AfterFunc(stuckAfter, func() {
+		if since := p.handlerStartedAt.Load(); since == nil || time.Since(*since) < stuckAfter {
+			return // see backlog.MarkDone
+		}
 		w.cfg.Logger.WarnContext(ctx, "a long-running handler call is blocking its partition: set timeouts on the handler's network requests",
 			"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number, "offset", offset, "after", stuckAfter.String())
 	})

@@ -1,0 +1,57 @@
+package group
+
+import (
+	"context"
+	"errors"
+
+	"github.com/kafkasync/kafkasync"
+)
+
+// Cursor lets a handler extend its batch with the partition's next messages. When the handler
+// returns nil, all messages that it has read count as handled. After an error, the handler gets the
+// same Cursor and only the original batch, so it must keep what it has read in State.
+type Cursor struct {
+	Backlog
+
+	Stop  <-chan struct{}        // closed when the handler should return ErrStopped
+	State interface{ Release() } // the handler's; released after the batch's last attempt
+}
+
+// Backlog is the rest of a partition. Only the handler's goroutine may use it.
+type Backlog interface {
+	// Lag returns the number of unread records as of the last fetch; 0 if reading has stopped.
+	Lag() int64
+	// Next returns messages that are already fetched, if any. They are valid until the next call.
+	Next() []kafkasync.Message
+	// MarkDone declares the messages before offset handled.
+	MarkDone(offset int64)
+}
+
+// ErrStopped means that a handler has left the rest of its batch to the partition's next owner.
+var ErrStopped = errors.New("the consumer is stopping")
+
+type cursorKey struct{}
+
+// WithCursor returns the context for the handler calls of one batch.
+func WithCursor(ctx context.Context, c *Cursor) context.Context {
+	return context.WithValue(ctx, cursorKey{}, c)
+}
+
+// CursorOf returns the cursor of a handler call, or else a cursor without a backlog.
+func CursorOf(ctx context.Context) *Cursor {
+	if c, ok := ctx.Value(cursorKey{}).(*Cursor); ok {
+		return c
+	}
+	return &Cursor{Backlog: noBacklog{}}
+}
+
+type noBacklog struct{}
+
+func (noBacklog) Lag() int64                { return 0 }
+func (noBacklog) Next() []kafkasync.Message { return nil }
+func (noBacklog) MarkDone(int64)            {}
+
+// Delivery selects what a consumer's handler gets.
+type Delivery struct {
+	Cursors bool // batches come with a Cursor, and are not deduplicated
+}
