@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -87,25 +86,6 @@ func (m *meter) bottleneck() (worst record.Bottleneck) {
 		}
 	}
 	return worst
-}
-
-// handleMetered is Handle, and charges the batch to what most of its messages are.
-func (h *handler) handleMetered(ctx context.Context, batch []kafkasync.Message) error {
-	m, backfilled := &h.gen.store.meter, 0
-	for i := range batch {
-		if batch[i].Op == kafkasync.Refreshed {
-			backfilled++
-		}
-	}
-	field := &m.cost.Changes
-	if 2*backfilled > len(batch) {
-		field = &m.cost.Loads
-	}
-	err := h.Handle(m.charging(ctx, field), batch)
-	if err == nil {
-		h.gen.backfilled.Add(int64(backfilled))
-	}
-	return err
 }
 
 // charged returns a step whose database time is added to a field of m.cost.

@@ -126,7 +126,7 @@ func (gen *generation) explainQuery(ctx context.Context, id string) (record.Expl
 	if gen.def.Queue {
 		return found, errors.New("the store forwards row ids, so it has no documents")
 	}
-	rejected, _, err := gen.loader.loadDocumentBodies(ctx, docs)
+	rejected, _, err := gen.loader.loadDocumentBodies(ctx, docs, maxBytes)
 	switch {
 	case err != nil:
 		return found, fmt.Errorf("running the store's query: %w", err)

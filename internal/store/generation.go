@@ -29,11 +29,12 @@ type generation struct {
 	target Target
 	cancel context.CancelFunc
 
-	loader  *loader
-	reader  *targetReader
-	handler *handler
-	vectors *vectorizer
-	limiter *writeLimiter
+	loader   *loader
+	reader   *targetReader
+	handler  *handler
+	vectors  *vectorizer
+	limiter  *writeLimiter
+	failures failures
 
 	// Tasks keep their own state. These are their results, for the status report.
 	documentCount  atomic.Int64                   // documents in the target; -1 if unknown

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -31,7 +32,7 @@ func (h *handler) consume(ctx context.Context, _ *record.Answer, known *record.G
 			return err
 		}
 	}
-	cfg := h.group
+	cfg := h.group.WithDelivery(group.Delivery{Cursors: h.gen.target.Queue == nil})
 	cfg.OnGap = func(ctx context.Context, gap consumer.Gap) error {
 		if gap.From == gap.To { // Kafka lost the messages; the pipeline resends all rows
 			return nil
@@ -54,7 +55,7 @@ func (h *handler) consume(ctx context.Context, _ *record.Answer, known *record.G
 		defer stop()
 		h.gen.store.awaitConsumerModeChange(consuming, standalone)
 	}()
-	if err := c.Run(consuming, consumer.HandlerFunc(h.handleMetered)); consuming.Err() == nil {
+	if err := c.Run(consuming, h); consuming.Err() == nil {
 		return err
 	}
 	return nil

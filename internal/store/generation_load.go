@@ -15,6 +15,7 @@ const retryInterval = 10 * time.Minute
 
 // filler is the task that takes a generation through the stages of its fill.
 type filler struct {
+	retriedAt     time.Time // see retryFailingDocuments
 	gen           *generation
 	ownerConflict error // what blocks createIfTargetIsOurs
 }
@@ -173,7 +174,7 @@ func (f *filler) checkSwitchIsSafe(ctx context.Context, next, former *record.Gen
 // retryRejectedDocuments reloads and rewrites the rejected documents every retryInterval.
 func (f *filler) retryRejectedDocuments(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if len(known.Refused) == 0 || answer.Now.Sub(known.Retried) < retryInterval {
-		return nil
+		return f.retryFailingDocuments(ctx, known)
 	}
 	var ids []string
 	for _, r := range known.Refused {

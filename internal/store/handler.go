@@ -3,14 +3,18 @@ package store
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -26,94 +30,62 @@ type handler struct {
 	// copy of the message, and only the first copy has many documents to delete.
 	truncating sync.Mutex
 	smallTxns  smallTxnQueues
+	combiner   combiner
 	recent     recentDocuments
-	repeats    atomic.Pointer[pace.Account] // holds the debt of collectRepeats
-}
-
-// unfinished is a message that is being handled. A delay message counts from when it was due.
-type unfinished struct {
-	since time.Time
-	seq   int64
+	repeats    atomic.Pointer[pace.Account] // see repeatAccount
 }
 
 // Handle implements consumer.Handler. The row's current state, not the message's operation, decides
 // whether a document is written or deleted.
 func (h *handler) Handle(ctx context.Context, batch []kafkasync.Message) error {
-	partition := batch[0].Partition
-	h.inFlight.Store(partition, unfinished{batch[0].Committed.Add(batch[0].Delayed), batch[0].Seq + batch[0].Delayed.Microseconds()})
-	if err := h.applyBatch(ctx, batch); err != nil {
+	apply, m := h.applyBatch, &h.gen.store.meter
+	if h.gen.target.Queue != nil {
+		apply = h.forwardMessagesToQueueTarget
+	}
+	cost := &m.cost.Changes
+	if isBackfill(batch) {
+		cost = &m.cost.Loads
+	}
+	if err := apply(m.charging(ctx, cost), batch); err != nil {
 		return cmp.Or(h.gen.reindexOnDataLoss(ctx, err), err) // the batch is retried either way
 	}
-	h.inFlight.Delete(partition)
+	h.inFlight.Delete(batch[0].Partition)
 	return nil
 }
 
-// batchWork is the work that a batch of messages requires.
-type batchWork struct {
-	docs            []Document      // deduplicated, and not loaded yet
-	commits         []source.Commit // the transactions that must be visible before loading
-	truncate        int64           // the version of the last truncate; 0 if there is none
-	sweep           int64           // the highest sweep (Message.Sweep); 0 if none
-	reconcileReason string          // why a reconciliation is needed; "" if none is
-}
-
-func (h *handler) planWritesForMessages(batch []kafkasync.Message) batchWork {
-	w, at := batchWork{docs: make([]Document, 0, len(batch))}, make(map[string]int, len(batch))
+func countBackfilled(batch []kafkasync.Message) (n int) {
 	for i := range batch {
-		m := &batch[i]
-		// Several tables may share the topic.
-		if m.Table != h.gen.def.Table || m.Pipeline != h.gen.def.Pipeline {
-			continue
+		if batch[i].Op == kafkasync.Refreshed {
+			n++
 		}
-		version := consumer.Version(m)
-		if m.Op == kafkasync.Truncated {
-			if w.truncate = max(w.truncate, version); h.gen.cachedRaftState().QueryReadsChildTables() {
-				w.reconcileReason = m.Table + " was truncated, and its inheriting tables may still have rows"
-			}
-			continue
-		}
-		// A backfill's last message requests a sweep of the documents that were not resent.
-		// Reconcile instead if that sweep would delete too much: a backfill for all consumers does
-		// not resend the rows of child tables (INHERITS), and a write-only target sweeps without
-		// checking the database.
-		if m.Sweep > 0 && m.For == "" && h.gen.target.Reader == nil && h.gen.cachedRaftState().QueryReadsChildTables() {
-			w.reconcileReason = m.Table + " was backfilled without its inheriting tables"
-		} else {
-			w.sweep = max(w.sweep, m.Sweep)
-		}
-		commit := source.Commit{Pos: m.Pos, Xid: m.Xid, At: m.Committed}
-		if m.Pos != "" && (len(w.commits) == 0 || w.commits[len(w.commits)-1] != commit) {
-			w.commits = append(w.commits, commit)
-		}
-		// A batch can have several messages for one row, because the consumer merges them only if
-		// their payloads are equal. Load the row once, with the highest version.
-		if n, known := at[string(m.Key)]; known {
-			w.docs[n].Version = max(w.docs[n].Version, version)
-			continue
-		}
-		id := string(m.Key)
-		at[id], w.docs = len(w.docs), append(w.docs, Document{ID: id, Version: version})
 	}
-	return w
+	return n
 }
 
+func isBackfill(batch []kafkasync.Message) bool { return 2*countBackfilled(batch) > len(batch) }
+
+// applyBatch applies a batch and the messages that it merges into the batch. A retry continues
+// where the last attempt has failed.
 func (h *handler) applyBatch(ctx context.Context, batch []kafkasync.Message) error {
-	if h.gen.target.Queue != nil {
-		return h.forwardMessagesToQueueTarget(ctx, batch)
+	cursor := group.CursorOf(ctx)
+	w, retry := cursor.State.(*work)
+	if !retry {
+		w = &work{gen: h.gen, cursor: cursor, partition: batch[0].Partition, offset: batch[0].Offset}
+		cursor.State = w
+		w.add(batch)
+		h.inFlight.Store(w.partition, h.gen.store.newUnfinished(&batch[0]))
 	}
-	w := h.planWritesForMessages(batch)
-	// A transaction can reach Kafka before queries see it, so wait until the batch's transactions
-	// are visible.
-	//
-	// Also wait for the transaction that has triggered the reconciliation of a write-only target.
-	// Such a reconciliation is a backfill, and its messages do not name that transaction.
-	if pass := h.gen.cachedRaftState().Passes.Current; pass != nil && h.gen.target.Reader == nil {
-		w.commits = append(w.commits, pass.CommitsToAwait()...)
-	}
-	if err := h.gen.loader.awaitVisible(ctx, w.commits); err != nil {
+	w.retry, w.began = retry, time.Now()
+	if err := h.gen.limiter.longPauseError(); err != nil {
 		return err
 	}
-	if err := h.loadAndWriteBatch(ctx, batch, w.docs); err != nil {
+	if err := h.collectRepeats(ctx, w, batch); err != nil {
+		return err
+	}
+	if err := h.mergeBacklog(ctx, w, batch); err != nil {
+		return err
+	}
+	if err := h.writePending(ctx, w); err != nil {
 		return err
 	}
 	if w.truncate > 0 { // the documents of later messages have higher versions, and survive
@@ -130,42 +102,123 @@ func (h *handler) applyBatch(ctx context.Context, batch []kafkasync.Message) err
 	return nil
 }
 
-// loadAndWriteBatch loads docs, the documents that the batch's messages refer to, and writes them
-// to the target.
-//
-// A large batch spends most of its time waiting for the writer semaphore. During that wait, newer
-// small transactions may be written ahead of the batch. Once the batch holds the semaphore, they
-// may still write documents that are not in the batch.
-func (h *handler) loadAndWriteBatch(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
-	if len(docs) == 0 {
+// mergeBacklog adds the partition's backlog to w, so that all changes of a document cost one write.
+// A retry also adds the newer messages, which then do not wait for a failing document.
+func (h *handler) mergeBacklog(ctx context.Context, w *work, last []kafkasync.Message) error {
+	lag := w.cursor.Lag()
+	if w.lag = lag + int64(len(last)); lag == 0 || lag <= maxSmall && !w.retry {
 		return nil
 	}
-	charge := h.collectRepeats(ctx, batch, docs)
-	var express chan struct{}
-	// A reindex or other partitions' backlog can occupy all writer slots, so a small batch may also
-	// use the slot reserved for small transactions.
-	if len(docs) <= smallTxnMessages && h.gen.isReadByApplications() {
-		express = h.gen.store.smallTxnWriter
+	defer h.startOvertaking(ctx, w, nil)()
+	if w.reserved == 0 {
+		w.reserved = h.gen.store.cfg.Memory.ids.take()
 	}
-	stop := h.startPrioritizingSmallTxns(ctx, batch, nil)
-	release, err := acquireEitherSemaphore(ctx, h.gen.store.writers, express)
+	for fetched := time.Now(); lag > 0 && w.size < w.reserved && time.Since(w.began) < maxMergeTime; lag = min(lag, w.cursor.Lag()) {
+		if isBackfill(last) && len(w.docs) >= maxKeys/2 { // a backfill repeats no document
+			break
+		}
+		if len(w.commits) >= maxKeys {
+			if err := h.gen.loader.awaitVisible(ctx, w.commits); err != nil {
+				return err
+			}
+			w.commits = nil
+		}
+		if last = w.cursor.Next(); len(last) > 0 {
+			w.add(last)
+			lag, fetched = lag-int64(len(last)), time.Now()
+		} else if time.Since(fetched) > maxEditWait || !wait.For(ctx, fetchPollInterval) {
+			break
+		}
+	}
+	return nil
+}
+
+// writePending writes all documents of w: first those that have not failed, oldest first.
+func (h *handler) writePending(ctx context.Context, w *work) error {
+	if len(w.docs) > 0 && len(w.docs) <= maxSmall && !w.retry {
+		if err := h.writeSmall(ctx, w, w.docs); !errors.Is(err, errWriteAlone) {
+			return err
+		}
+	}
+	if err := h.gen.loader.awaitVisible(ctx, w.commitsToAwait()); err != nil {
+		return err
+	}
+	for len(w.byID) > 0 {
+		if err := h.writeAlone(ctx, w, w.nextDocs()); err != nil {
+			return err
+		}
+		if len(w.byID) > 0 && w.isStopping() {
+			return group.ErrStopped
+		}
+	}
+	return nil
+}
+
+// writeSmall writes a few documents of w together with those of other partitions.
+func (h *handler) writeSmall(ctx context.Context, w *work, docs []*pendingDoc) error {
+	if slices.ContainsFunc(docs, func(d *pendingDoc) bool { return h.gen.failures.has(d.id) }) {
+		return errWriteAlone
+	}
+	defer h.startOvertaking(ctx, w, docs)()
+	err := h.writeCombined(ctx, ctx, h.gen.store.writers, func() ([]*pendingDoc, []source.Commit) { return docs, w.commitsToAwait() })
+	if err == nil {
+		w.commits = nil
+		w.finish(docs, nil)
+	} else if _, ok := errors.AsType[unwrittenError](err); ok {
+		w.finish(nil, docs)
+	}
+	return err
+}
+
+// writeAlone loads and writes documents of w whose commits are visible.
+//
+// While they wait for a writer slot, any newer small transaction may overtake them. Afterwards,
+// only the changes of other documents may.
+func (h *handler) writeAlone(ctx context.Context, w *work, docs []*pendingDoc) error {
+	stop := h.startOvertaking(ctx, w, nil)
+	release, err := acquireEitherSemaphore(ctx, h.gen.store.writers, nil)
 	if stop(); err != nil {
 		return err
 	}
-	defer h.startPrioritizingSmallTxns(ctx, batch, docs)()
+	defer h.startOvertaking(ctx, w, docs)()
 	defer release()
 	from := h.gen.loaderFor(ctx, len(docs))
 	defer h.gen.loader.learnFrom(from)
-	began := time.Now()
-	return from.loadHoldingSemaphore(ctx, docs, func(loaded []Document, rejected map[string]error) error {
-		charge(time.Since(began))
-		defer func() { began = time.Now() }()
-		return h.gen.writeLoadedDocuments(ctx, loaded, rejected)
-	})
+	done, err := h.loadAndWrite(ctx, from, docs)
+	unwritten, _ := errors.AsType[unwrittenError](err)
+	w.finish(docs[:done], docs[done:done+unwritten.suspects])
+	return err
 }
 
-// acquireEitherSemaphore takes a token from whichever semaphore has one first. others may be nil.
+// loadAndWrite returns how many of the first documents are done. The caller holds a writer slot.
+func (h *handler) loadAndWrite(ctx context.Context, from *loader, pending []*pendingDoc) (done int, _ error) {
+	docs := make([]Document, len(pending))
+	for i, d := range pending {
+		docs[i] = Document{ID: d.id, Version: d.version}
+	}
+	ctx, elapsed := source.WithStopwatch(ctx)
+	var began time.Duration
+	err := from.loadHoldingSemaphore(ctx, docs, func(loaded []Document, rejected map[string]error) error {
+		h.chargeRepeats(pending[done:done+len(loaded)], elapsed()-began)
+		err := h.gen.writeLoadedDocuments(ctx, loaded, rejected)
+		if began = elapsed(); err == nil {
+			done += len(loaded)
+		} else if unwritten, ok := errors.AsType[unwrittenError](err); ok {
+			done += unwritten.done
+		}
+		return err
+	})
+	return done, err
+}
+
+// acquireEitherSemaphore takes a token from whichever semaphore has one first, and from tokens
+// if both have one. Either may be nil.
 func acquireEitherSemaphore(ctx context.Context, tokens, others chan struct{}) (release func(), err error) {
+	select {
+	case tokens <- struct{}{}:
+		return func() { <-tokens }, nil
+	default:
+	}
 	select {
 	case others <- struct{}{}:
 		return func() { <-others }, nil

@@ -2,79 +2,103 @@ package store
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-const (
-	// A document is repeated if it was loaded within the last one to two repeatWindows.
-	repeatWindow = 2 * maxRepeatPause
-	// maxRepeatPause is how long the changes of a repeated document may collect.
-	maxRepeatPause = 2 * time.Second
-	// repeatBurst is the database time that repeated documents may take before the first pause.
-	repeatBurst = 250 * time.Millisecond
-	// maxRecentDocuments bounds each half of recentDocuments.
-	maxRecentDocuments = 1000
-)
-
-// SetRepeatShare sets the fraction of time that the stores of a pipeline may spend on loading the
-// same documents again and again. It must be called before the stores run.
-func (b *Budgets) SetRepeatShare(share float64) { b.repeats = pace.NewBudget(share) }
-
-// recentDocuments holds the IDs of the documents that small batches have loaded lately.
+// recentDocuments counts the changes of documents within the last one to two repeatWindows.
 type recentDocuments struct {
 	mu           sync.Mutex
-	newer, older map[string]bool
+	newer, older map[uint64]int // by the hash of the ID
 	rotated      time.Time
 }
 
-// add adds docs, and reports whether all of them were loaded lately.
-func (r *recentDocuments) add(docs []Document) (repeated bool) {
+// add counts a change, and returns the number of earlier ones.
+func (r *recentDocuments) add(id string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if age := time.Since(r.rotated); age >= repeatWindow || len(r.newer) >= maxRecentDocuments {
-		if r.newer, r.older, r.rotated = map[string]bool{}, r.newer, time.Now(); age >= 2*repeatWindow {
+		if r.newer, r.older, r.rotated = map[uint64]int{}, r.newer, time.Now(); age >= 2*repeatWindow {
 			r.older = nil
 		}
 	}
-	repeated = true
-	for i := range docs {
-		id := docs[i].ID
-		repeated, r.newer[id] = repeated && (r.newer[id] || r.older[id]), true
-	}
-	return repeated
+	hash := xxhash.Sum64String(id)
+	r.newer[hash]++
+	return r.newer[hash] + r.older[hash] - 1
 }
 
-// collectRepeats pauses before a batch that only repeats recent documents, if such batches have
-// used up their budget. The documents' further changes collect meanwhile, and then cost one load.
-// Other documents overtake the pause. The caller calls charge with the time of the batch's load.
-func (h *handler) collectRepeats(ctx context.Context, batch []kafkasync.Message, docs []Document) (charge func(time.Duration)) {
-	budgets := h.gen.store.cfg.Budgets
-	if budgets == nil || budgets.repeats == nil || len(docs) > smallTxnMessages || !h.recent.add(docs) {
-		return func(time.Duration) {}
+// repeatAccount returns the generation's part of repeat_share; nil if repeats are not limited.
+func (h *handler) repeatAccount() *pace.Account {
+	if b := h.gen.store.cfg.Budgets; h.repeats.Load() == nil && b != nil && b.repeats != nil {
+		h.repeats.CompareAndSwap(nil, b.repeats.NewAccount())
 	}
-	h.repeats.CompareAndSwap(nil, budgets.repeats.NewAccount())
-	account := h.repeats.Load()
-	pause := account.Pause(repeatBurst)
-	// With a backlog, the changes have collected already, and a pause would add to the lag.
-	if pause > 0 && !isOverdue(batch) {
-		stop := h.startOvertaking(ctx, batch, docs, true)
-		wait.For(ctx, min(pause, maxRepeatPause))
-		stop()
+	return h.repeats.Load()
+}
+
+// markRepeats marks the documents that have only delay messages, or that change for at least the
+// third time lately. added are the documents that were new to w when it got the messages.
+func (h *handler) markRepeats(w *work, added []*pendingDoc, messages []kafkasync.Message) {
+	for _, d := range added {
+		d.repeat = true
 	}
-	return func(took time.Duration) {
-		if pause < maxRepeatPause { // more debt would only outlast the changes that caused it
-			account.Charge(min(took, repeatBurst))
+	counted := map[*pendingDoc]bool{}
+	for i := range messages {
+		if d := w.byID[string(messages[i].Key)]; d != nil && messages[i].Delayed == 0 && !counted[d] {
+			d.repeat, counted[d] = h.recent.add(d.id) >= 2 && d.repeat, true
 		}
 	}
 }
 
-// isOverdue reports whether a batch has waited for longer than one pause explains.
-func isOverdue(batch []kafkasync.Message) bool {
-	last := &batch[len(batch)-1]
-	return time.Since(last.Committed.Add(last.Delayed)) > maxRepeatPause
+// collectRepeats holds back the repeats of a small batch while their budget is used up. It keeps
+// reading: further repeats join them in one load, and other documents are written at once.
+func (h *handler) collectRepeats(ctx context.Context, w *work, batch []kafkasync.Message) error {
+	account := h.repeatAccount()
+	if account == nil || w.retry || len(w.docs) > maxSmall {
+		return nil
+	}
+	h.markRepeats(w, w.docs, batch)
+	until := time.Now().Add(min(account.Pause(repeatBurst), maxRepeatPause))
+	// With a backlog, the changes have collected already, and a pause would add to the lag.
+	for time.Now().Before(until) && len(w.docs) < maxKeys && !isBacklog(w.cursor.Lag()) && !w.endsWithDeletes() && !w.isStopping() {
+		edits := slices.DeleteFunc(slices.Clone(w.docs), func(d *pendingDoc) bool { return d.repeat })
+		if len(edits) == len(w.docs) || len(edits) > maxSmall {
+			break
+		}
+		if len(edits) == 0 {
+			if !wait.For(ctx, fetchPollInterval) {
+				return context.Cause(ctx)
+			}
+		} else if err := h.writeSmall(ctx, w, edits); errors.Is(err, errWriteAlone) {
+			break
+		} else if err != nil {
+			return err
+		}
+		known, messages := len(w.docs), w.cursor.Next()
+		w.add(messages)
+		h.markRepeats(w, w.docs[known:], messages)
+		w.began = time.Now()
+	}
+	return nil
+}
+
+// chargeRepeats charges the repeats among docs with their part of a load's time.
+func (h *handler) chargeRepeats(docs []*pendingDoc, took time.Duration) {
+	var cost time.Duration
+	for _, d := range docs {
+		if d.repeat {
+			cost += took / time.Duration(len(docs))
+		}
+	}
+	// More debt would only outlast the changes that caused it.
+	if account := h.repeatAccount(); cost > 0 && account.Pause(repeatBurst) < maxRepeatPause {
+		account.Charge(min(cost, repeatBurst))
+	}
 }

@@ -5,24 +5,30 @@ import (
 	"time"
 )
 
-func TestRepeatedDocument_IsLoadedWithinBudget(t *testing.T) {
-	withPassFixture(t, 2, func(t *testing.T, r *passFixture) {
-		r.nextReport()
-		r.generation.store.cfg.Budgets.SetRepeatShare(0.05)
-		r.loading = 50 * time.Millisecond
-		time.AfterFunc(30*time.Second, func() {
-			r.generation.handler.smallTxns.add(new(singleRowMessage(1, 1<<20)))
+func TestRepeats_AreLoadedWithinBudgetAndDelayNoEdit(t *testing.T) {
+	for name, delayed := range map[string]bool{"a hot row": false, "delay messages": true} {
+		t.Run(name, func(t *testing.T) {
+			withConsumer(t, 3001, func(r *consumerFixture) {
+				r.generation.store.cfg.Budgets = NewBudgets(Limits{RepeatShare: 0.05})
+				statements := 0
+				r.loading, r.afterLoad = 50*time.Millisecond, func() { statements++ }
+				for i := range 3000 {
+					if delayed {
+						r.kafka.Publish(asDelayMessage(r.change(i, "old")))
+					} else {
+						r.update(0, 1, "hot")
+					}
+					r.kafka.Pass(10 * time.Millisecond) // publishing takes as long
+				}
+				r.update(3000, 3001, "edit")
+				if r.kafka.Pass(3 * r.loading); r.countDifferences() > 0 {
+					t.Error("an edit waits for the pause")
+				}
+				if r.kafka.Pass(time.Minute); statements < 55 || statements > 75 {
+					t.Errorf("got %d statements in a minute, want those of 5%% of the time and the burst", statements)
+				}
+				r.wantCurrent()
+			})
 		})
-		for began, offset := time.Now(), int64(0); time.Since(began) < time.Minute; offset++ {
-			m := singleRowMessage(0, offset)
-			m.Committed = time.Now()
-			r.handle(m)
-		}
-		if r.loads < 60 || r.loads > 70 {
-			t.Errorf("got %d loads in a minute, want those of 5%% of the time and the burst", r.loads)
-		}
-		if r.docs[key(1)].Version == 2 {
-			t.Error("another document has not overtaken the pauses")
-		}
-	})
+	}
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"maps"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
@@ -52,10 +53,16 @@ func (h *handler) awaitConsumerGroupCaughtUp(ctx context.Context) error {
 }
 
 // tailTopic passes the newest messages of a topic to the callback, without joining the consumer
-// group. It starts maxQueuedSmallTxnMessages messages before the end of each partition. The reason
+// group. It starts maxCombined messages before the end of each partition. The reason
 // is that tailing begins only after the store has noticed its lag, and a small transaction that
 // deserves priority may already be in the topic by then.
 func (s *Store) tailTopic(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
-	options := tail.Options{Brokers: s.cfg.Brokers, Properties: s.cfg.Kafka, Token: s.cfg.Token, Topic: topic, Rewind: maxQueuedSmallTxnMessages}
+	// By default, librdkafka would prefetch 100,000 messages for each lagging store.
+	properties := map[string]string{
+		"queued.min.messages": "2000", "queued.max.messages.kbytes": "1024", "fetch.message.max.bytes": "65536", "fetch.queue.backoff.ms": "5",
+		"fetch.wait.max.ms": "100",
+	}
+	maps.Copy(properties, s.cfg.Kafka)
+	options := tail.Options{Brokers: s.cfg.Brokers, Properties: properties, Token: s.cfg.Token, Topic: topic, Rewind: maxCombined}
 	return s.cfg.Client.Tail(ctx, options, each)
 }

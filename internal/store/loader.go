@@ -13,16 +13,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-const (
-	// maxKeys and maxBytes bound the documents that are loaded and written at once. A single
-	// document may exceed maxBytes.
-	maxKeys  = 1000
-	maxBytes = 4 << 20
-	// maxLoadToWriteDelay is the longest allowed time between loading and writing a document. A
-	// target keeps the version of a deleted document only for a while, so a process that was frozen
-	// for longer could resurrect the document.
-	maxLoadToWriteDelay = time.Minute
-)
+// maxLoadToWriteDelay is the longest allowed time between loading and writing a document. A target
+// keeps the version of a deleted document only for a while, so a process that was frozen for longer
+// could resurrect the document.
+const maxLoadToWriteDelay = time.Minute
 
 // loader loads the documents of one generation from one database server.
 type loader struct {
@@ -31,8 +25,9 @@ type loader struct {
 	def       record.Definition
 	documents source.Documents
 
-	docsPerLoad  atomic.Int64 // estimate of how many fit into maxBytes
-	loadDuration atomic.Int64 // see record.Generation.LoadWork
+	docsPerLoad  atomic.Int64  // estimate of how many fit into maxBytes
+	docBytes     *atomic.Int64 // the average size in the last load
+	loadDuration atomic.Int64  // see record.Generation.LoadWork
 }
 
 func newLoader(s *Store, known *record.Generation) *loader {
@@ -40,14 +35,14 @@ func newLoader(s *Store, known *record.Generation) *loader {
 	if d.Hash == s.cfg.Definition.Hash { // a leader of an earlier release drops the field
 		d.Document = s.cfg.Definition.Document
 	}
-	l := &loader{store: s, name: known.Name, def: d, documents: s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query})}
+	l := &loader{store: s, name: known.Name, def: d, docBytes: new(atomic.Int64), documents: s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query})}
 	l.docsPerLoad.Store(maxKeys)
 	return l
 }
 
 // from returns a loader of the same documents from another server.
 func (l *loader) from(documents source.Documents) *loader {
-	other := &loader{store: l.store, name: l.name, def: l.def, documents: documents}
+	other := &loader{store: l.store, name: l.name, def: l.def, docBytes: l.docBytes, documents: documents}
 	other.docsPerLoad.Store(l.docsPerLoad.Load())
 	return other
 }
@@ -75,36 +70,49 @@ func (l *loader) loadHoldingSemaphore(ctx context.Context, docs []Document, use 
 	}
 	listed := rejectionReasons(l.store.cachedRaftState(l.name))
 	for maxDocs := l.docsPerLoad.Load(); len(docs) > 0; {
-		part, began := nextChunkToLoad(docs, int(maxDocs), listed), time.Now()
-		rejected, size, err := l.loadDocumentBodies(ctx, part)
-		// Use the wall clock: the monotonic clock stops while the machine is suspended.
-		age := time.Now().Round(0).Sub(began)
-		l.loadDuration.Add(int64(min(age, maxCountedQueryTime)))
-		switch {
-		case errors.Is(err, errBatchTooLarge), err == nil && age > maxLoadToWriteDelay && len(part) > 1:
-			// The chunk was too large for memory, or took so long to load that its documents may be
-			// stale. Retry with half as many documents.
-			maxDocs = int64(len(part) / 2)
-			l.docsPerLoad.Store(maxDocs)
-			continue
-		case err != nil:
-			return err
-		case age > maxLoadToWriteDelay:
-			return fmt.Errorf("a document was read from the database %s ago and may be stale, so it will be reloaded before it is written",
-				age.Round(time.Second))
-		case len(part) == int(maxDocs) && size < maxBytes/4:
-			maxDocs = min(maxKeys, 2*maxDocs)
-			l.docsPerLoad.Store(maxDocs)
-		}
-		err = use(part, rejected)
-		if reload, ok := errors.AsType[reloadError](err); ok {
-			part = part[:reload.done]
-		} else if err != nil {
+		done, err := l.loadPart(ctx, nextChunkToLoad(docs, int(maxDocs), listed), &maxDocs, use)
+		if err != nil {
 			return err
 		}
-		docs = docs[len(part):]
+		docs = docs[done:]
 	}
 	return nil
+}
+
+// loadPart loads and uses the first documents of part, as many as the process has memory for. It
+// returns how many are done, and adapts maxDocs.
+func (l *loader) loadPart(ctx context.Context, part []Document, maxDocs *int64, use func([]Document, map[string]error) error) (done int, _ error) {
+	memory := &l.store.cfg.Memory.documents
+	limit, began := memory.take(), time.Now()
+	part = part[:min(len(part), max(1, limit*3/4/max(1, int(l.docBytes.Load()))))]
+	rejected, size, err := l.loadDocumentBodies(ctx, part, limit)
+	memory.release(limit - size)
+	defer memory.release(size)
+	l.docBytes.Store(int64(size / len(part)))
+	// Use the wall clock: the monotonic clock stops while the machine is suspended.
+	age := time.Now().Round(0).Sub(began)
+	l.loadDuration.Add(int64(min(age, maxCountedQueryTime)))
+	switch {
+	case errors.Is(err, errBatchTooLarge), err == nil && age > maxLoadToWriteDelay && len(part) > 1:
+		// The part was too large for memory, or took so long to load that its documents may be
+		// stale. Retry with half as many documents.
+		*maxDocs = int64(len(part) / 2)
+		l.docsPerLoad.Store(*maxDocs)
+		return 0, nil
+	case err != nil:
+		return 0, err
+	case age > maxLoadToWriteDelay:
+		return 0, fmt.Errorf("a document was read from the database %s ago and may be stale, so it will be reloaded before it is written",
+			age.Round(time.Second))
+	case len(part) == int(*maxDocs) && size < limit/4:
+		*maxDocs = min(maxKeys, 2**maxDocs)
+		l.docsPerLoad.Store(*maxDocs)
+	}
+	err = use(part, rejected)
+	if unwritten, ok := errors.AsType[unwrittenError](err); ok && errors.Is(err, errSlowTarget) {
+		return unwritten.done, nil
+	}
+	return len(part), err
 }
 
 // nextChunkToLoad returns a copy of the documents to load with the next SQL statement. A previously
@@ -135,7 +143,7 @@ func rejectionReasons(known *record.Generation) map[string]string {
 var errBatchTooLarge = errors.New("the batch of documents is too large to load in one query")
 
 // loadDocumentBodies sets the bodies of docs, and returns their size.
-func (l *loader) loadDocumentBodies(ctx context.Context, docs []Document) (rejected map[string]error, size int, err error) {
+func (l *loader) loadDocumentBodies(ctx context.Context, docs []Document, limit int) (rejected map[string]error, size int, err error) {
 	rejected = map[string]error{}
 	// Recover from a panic. It would crash this process, and then every process that receives the
 	// same messages. Return errBatchTooLarge instead, so that the caller retries with half of the
@@ -163,7 +171,7 @@ func (l *loader) loadDocumentBodies(ctx context.Context, docs []Document) (rejec
 			rejected[keys[i]] = why
 			return nil //nolint:nilerr // a rejected document does not block the others
 		}
-		if size += len(scratch); size > maxBytes && len(docs) > 1 {
+		if size += len(scratch); size > limit && len(docs) > 1 {
 			return errBatchTooLarge
 		}
 		docs[i].Body = slices.Clone(scratch)

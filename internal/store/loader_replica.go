@@ -5,13 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/source"
 )
-
-// minReplicaDocs is the size from which a batch is loaded from the replica. A smaller batch is
-// likely an edit, and costs the primary little more than checking the replica's position would.
-const minReplicaDocs = pace.Small + 1
 
 // loaderFor returns the loader for a batch of n documents whose commits are visible.
 //
@@ -19,7 +14,8 @@ const minReplicaDocs = pace.Small + 1
 // as new as a load from the primary would have been, so the batch's versions stay valid.
 func (gen *generation) loaderFor(ctx context.Context, n int) *loader {
 	replicated, ok := gen.loader.documents.(source.Replicated)
-	if !ok || !gen.store.cfg.ReplicaLoads || n < minReplicaDocs {
+	// A small batch costs the primary little more than checking the replica's position would.
+	if !ok || !gen.store.cfg.ReplicaLoads || n <= maxSmall {
 		return gen.loader
 	}
 	// Edits wait behind the batch, so do not wait for a replica that has just failed.

@@ -2,29 +2,14 @@ package store
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-)
-
-const (
-	// backlogBatchSize is the batch size from which a partition counts as having a backlog. The
-	// consumer delivers such large batches only when it lags.
-	backlogBatchSize = 500
-	// While a partition has a backlog, new small transactions are written first, so that a user's
-	// edit does not wait behind a bulk update. A small transaction has at most smallTxnMessages
-	// messages in a partition. Each partition queues at most maxQueuedSmallTxnMessages such messages.
-	smallTxnMessages, maxQueuedSmallTxnMessages = 100, 300
-	// tailDuration is how long the store keeps tailing the topic for small transactions after the
-	// consumer was last seen to lag, that is, after the last large batch.
-	tailDuration = 10 * time.Second
-	// smallTxnVisibleTimeout is how long a prioritized change waits for its transaction to become
-	// visible to queries in the source database. After that, the change loses its priority, and the
-	// consumer group applies it in offset order.
-	smallTxnVisibleTimeout = time.Second
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // tailSmallTxnsWhileLagging reads the newest messages while the consumer lags, so that small
@@ -65,76 +50,71 @@ func (gen *generation) isReadByApplications() bool {
 	return gen.def.InPlace || served != nil && served.Name == gen.name
 }
 
-// startPrioritizingSmallTxns lets new small transactions overtake a large batch. If the batch's
-// size shows that the consumer lags, the partition's newest small transactions are applied,
-// except to the documents in beingWritten. stop ends that, and waits for the last write.
+// startOvertaking applies the partition's newest small transactions ahead of w, except to the
+// documents in beingWritten. It begins at once behind a backlog, and otherwise when w turns out to
+// be slow. stop ends that, and waits for the last write.
 //
 // Only the partition's message handler may call this function, and it must call stop before it
 // moves on, so that a document never has two writers. Otherwise such a write could load a row,
 // stall while the handler applies a truncate, and then write the deleted row back.
-func (h *handler) startPrioritizingSmallTxns(ctx context.Context, batch []kafkasync.Message, beingWritten []Document) (stop func()) {
-	// Shortly after a large batch, a medium-sized batch also counts as lag. It may be the end of a
-	// bulk change, and must compete with other partitions' large batches for the writer semaphore.
-	behind := isBacklog(batch) || len(batch) > smallTxnMessages && h.smallTxns.hasLaggedRecently()
-	if !behind || !h.gen.isReadByApplications() {
+func (h *handler) startOvertaking(ctx context.Context, w *work, beingWritten []*pendingDoc) (stop func()) {
+	if !h.gen.isReadByApplications() {
 		return func() {}
 	}
-	return h.startOvertaking(ctx, batch, beingWritten, isBacklog(batch))
-}
-
-// startOvertaking is startPrioritizingSmallTxns for any batch. lags keeps the topic's end tailed.
-func (h *handler) startOvertaking(ctx context.Context, batch []kafkasync.Message, beingWritten []Document, lags bool) (stop func()) {
-	partition := batch[0].Partition
-	arrived := h.smallTxns.open(partition, batch[0].Offset, beingWritten)
-	var writer sync.WaitGroup
-	// Canceling this context ends the goroutine's wait for the semaphore or for new messages. It
-	// does not interrupt a write, which uses the parent context.
+	lagsAt := w.began.Add(maxEditWait)
+	if isBacklog(w.lag) {
+		lagsAt = w.began
+	}
+	delay := time.Until(lagsAt)
+	// The end of a bulk change competes with other partitions' backlogs for the writer slots.
+	if w.lag > maxSmall && h.smallTxns.hasLaggedRecently() {
+		delay = 0
+	}
+	// Canceling this context ends the waits, but not a write, which uses the parent context.
 	running, cancel := context.WithCancel(ctx)
-	writer.Go(func() {
-		for running.Err() == nil {
-			if lags && h.smallTxns.markLagging() {
-				h.gen.store.wakeTasks.Broadcast() // starts tailSmallTxnsWhileLagging
-			}
-			release, err := acquireEitherSemaphore(running, h.gen.store.smallTxnWriter, nil)
-			if err != nil {
-				return
-			}
-			if err := h.writeSmallTxnsAheadOfBacklog(ctx, partition); err != nil {
-				h.gen.store.cfg.Logger.DebugContext(ctx, "small transactions could not be applied ahead of the backlog; "+
-					"they are applied in order instead", "err", err)
-			}
-			release()
-			select {
-			case <-arrived:
-			case <-running.Done():
-			}
-		}
+	beingWritten, ended := slices.Clone(beingWritten), make(chan struct{})
+	timer := time.AfterFunc(delay, func() {
+		defer close(ended)
+		h.overtake(ctx, running, w, beingWritten, lagsAt)
 	})
 	return func() {
-		cancel()
-		h.smallTxns.close(ctx, partition)
-		writer.Wait()
+		if cancel(); !timer.Stop() {
+			<-ended
+		}
 	}
 }
 
-func isBacklog(batch []kafkasync.Message) bool { return len(batch) >= backlogBatchSize }
+func isBacklog(messages int64) bool { return messages >= minBacklog }
 
-// writeSmallTxnsAheadOfBacklog loads and writes the documents of small transactions from the end of
-// the topic, before the lagging consumer reaches their messages. The caller holds the store's
-// smallTxnWriter.
-func (h *handler) writeSmallTxnsAheadOfBacklog(ctx context.Context, partition int32) error {
-	ctx, abort := context.WithCancel(ctx)
-	defer abort()
-	write := &smallTxnWrite{abort: abort, done: make(chan struct{})}
-	defer close(write.done)
-	w := h.planWritesForMessages(h.smallTxns.take(partition, write))
-	if len(w.docs) == 0 {
-		return nil
+// overtake writes queued small transactions until running ends. From lagsAt on, it keeps the end of
+// the topic tailed.
+func (h *handler) overtake(ctx, running context.Context, w *work, beingWritten []*pendingDoc, lagsAt time.Time) {
+	busy := make(map[string]bool, len(beingWritten))
+	for _, d := range beingWritten {
+		busy[d.id] = true
 	}
-	visible, cancel := context.WithTimeout(ctx, smallTxnVisibleTimeout)
-	defer cancel()
-	if err := h.gen.loader.documents.AwaitVisible(visible, w.commits); err != nil {
-		return err
+	ready := func(m *kafkasync.Message) bool {
+		return m.Offset >= w.offset && !busy[string(m.Key)] && !h.gen.failures.has(string(m.Key))
 	}
-	return h.gen.writeHoldingSemaphore(ctx, w.docs)
+	take := func() ([]*pendingDoc, []source.Commit) {
+		edits := work{gen: h.gen}
+		edits.add(h.smallTxns.take(w.partition, ready))
+		return edits.docs, edits.commits
+	}
+	for running.Err() == nil {
+		if !time.Now().Before(lagsAt) && h.smallTxns.markLagging() {
+			h.gen.store.wakeTasks.Broadcast() // starts tailSmallTxnsWhileLagging
+		}
+		if found, arrived := h.smallTxns.has(w.partition, ready); !found {
+			select {
+			case <-arrived:
+			case <-time.After(maxEditWait):
+			case <-running.Done():
+			}
+		} else if err := h.writeCombined(ctx, running, nil, take); err != nil && running.Err() == nil {
+			h.gen.store.cfg.Logger.DebugContext(ctx, "small transactions could not be applied ahead of the backlog; "+
+				"they are applied in order instead", "err", err)
+			wait.For(running, maxEditWait)
+		}
+	}
 }

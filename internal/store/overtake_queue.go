@@ -1,7 +1,6 @@
 package store
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"time"
@@ -14,7 +13,8 @@ import (
 // group still handles every message in offset order.
 type smallTxnQueues struct {
 	mu       sync.Mutex
-	behindAt time.Time // when a partition last had a large batch
+	behindAt time.Time // when a partition last lagged
+	recent   recentDocuments
 	queues   map[int32]*smallTxnQueue
 }
 
@@ -23,24 +23,13 @@ type smallTxnQueue struct {
 	arrived chan struct{} // signaled when a message is queued
 
 	// The fields below are guarded by smallTxnQueues.mu.
-	waiting []kafkasync.Message
+	edits   []kafkasync.Message
+	repeats []kafkasync.Message // of documents that have changed lately; they never displace edits
 
 	// These describe the newest transaction in the partition.
 	pos       string // its WAL or binlog position; "" if its messages carry none
 	committed time.Time
 	seen      int // how many of its messages were read
-
-	// Messages are taken only between smallTxnQueues.open and close.
-	isOpen       bool
-	minOffset    int64
-	beingWritten []Document
-	write        *smallTxnWrite // the last one that has taken messages; may be nil
-}
-
-// smallTxnWrite is one write of queued messages.
-type smallTxnWrite struct {
-	abort func()
-	done  chan struct{}
 }
 
 // queueFor returns the queue of a partition. The caller holds e.mu.
@@ -62,77 +51,54 @@ func (e *smallTxnQueues) add(m *kafkasync.Message) {
 	if !inNewestTxn(*m) {
 		l.pos, l.committed, l.seen = m.Pos, m.Committed, 0
 	}
-	if l.seen++; l.seen == smallTxnMessages+1 { // it is not small after all
-		l.waiting = slices.DeleteFunc(l.waiting, inNewestTxn)
+	if l.seen++; l.seen == maxSmall+1 { // it is not small after all
+		l.edits, l.repeats = slices.DeleteFunc(l.edits, inNewestTxn), slices.DeleteFunc(l.repeats, inNewestTxn)
 	}
-	if l.seen > smallTxnMessages {
+	if l.seen > maxSmall {
 		return
 	}
-	edit := *m
+	edit, queue := *m, &l.edits
 	edit.Value, edit.Sweep = nil, 0 // a sweep must not be applied out of order
-	l.waiting = append(l.waiting[max(0, len(l.waiting)+1-maxQueuedSmallTxnMessages):], edit)
+	if e.recent.add(string(m.Key)) > 0 {
+		queue = &l.repeats
+	}
+	*queue = append((*queue)[max(0, len(*queue)+1-maxCombined):], edit)
 	select {
 	case l.arrived <- struct{}{}:
 	default:
 	}
 }
 
-// open lets a partition's messages from minOffset on be taken, except those for the documents in
-// beingWritten. The returned channel is signaled when another message is queued.
-func (e *smallTxnQueues) open(partition int32, minOffset int64, beingWritten []Document) (arrived <-chan struct{}) {
+// has reports whether take would return a message. arrived is signaled when another is queued.
+func (e *smallTxnQueues) has(partition int32, ready func(*kafkasync.Message) bool) (found bool, arrived <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l := e.queueFor(partition)
-	l.isOpen, l.minOffset, l.beingWritten = true, minOffset, beingWritten
-	return l.arrived
-}
-
-// close undoes open, and waits until the taken messages are written. If ctx ends, as when the
-// partition is revoked, it aborts that write.
-func (e *smallTxnQueues) close(ctx context.Context, partition int32) {
-	e.mu.Lock()
-	l := e.queueFor(partition)
-	write := l.write
-	l.isOpen, l.beingWritten, l.write = false, nil, nil
-	e.mu.Unlock()
-	if write != nil {
-		defer context.AfterFunc(ctx, write.abort)()
-		<-write.done
+	for _, queue := range [][]kafkasync.Message{l.edits, l.repeats} {
+		for i := range queue {
+			found = found || ready(&queue[i])
+		}
 	}
+	return found, l.arrived
 }
 
-// take removes and returns the messages for one write: those of a partition, and those of other
-// partitions that fit. A renamed seller has a few documents in each partition, and an overloaded
-// target takes as long for each small request as for one that has them all.
-//
-// The previous write must have ended.
-func (e *smallTxnQueues) take(partition int32, write *smallTxnWrite) []kafkasync.Message {
+// take removes and returns the newest ready messages of a partition, for one write. It takes few
+// repeats, because the next edit waits for that write.
+func (e *smallTxnQueues) take(partition int32, ready func(*kafkasync.Message) bool) (taken []kafkasync.Message) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	taken := e.queueFor(partition).appendTaken(nil, write)
-	for _, l := range e.queues {
-		if len(taken)+len(l.waiting) <= maxQueuedSmallTxnMessages {
-			taken = l.appendTaken(taken, write)
+	takeFrom := func(queue []kafkasync.Message, limit int) []kafkasync.Message {
+		for i := len(queue) - 1; i >= 0 && len(taken) < limit; i-- {
+			if ready(&queue[i]) {
+				taken = append(taken, queue[i])
+				queue = slices.Delete(queue, i, i+1)
+			}
 		}
+		return queue
 	}
-	return taken
-}
-
-func (l *smallTxnQueue) appendTaken(taken []kafkasync.Message, write *smallTxnWrite) []kafkasync.Message {
-	if !l.isOpen {
-		return taken
-	}
-	all := l.waiting
-	l.waiting = nil
-	for i := range all {
-		switch m := &all[i]; {
-		case m.Offset < l.minOffset:
-		case slices.ContainsFunc(l.beingWritten, func(d Document) bool { return d.ID == string(m.Key) }):
-			l.waiting = append(l.waiting, *m)
-		default:
-			taken, l.write = append(taken, *m), write
-		}
-	}
+	l := e.queueFor(partition)
+	l.edits = takeFrom(l.edits, maxSmall)
+	l.repeats = takeFrom(l.repeats, maxSmall/10)
 	return taken
 }
 

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing.T) {
@@ -39,7 +41,7 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 			return m
 		}
 		var backlog []kafkasync.Message
-		for i := range backlogBatchSize {
+		for i := range minBacklog {
 			backlog = append(backlog, at(i, 'u', "bulk"))
 		}
 		var tasks sync.WaitGroup
@@ -49,7 +51,7 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 
 		foreign := at(903, 'u', "d")
 		foreign.For = "another group"
-		for i := backlogBatchSize; i < 900; i++ {
+		for i := minBacklog; i < 900; i++ {
 			topicEnd <- at(i, 'u', "bulk")
 		}
 		for _, m := range []kafkasync.Message{at(900, 't', "a"), at(901, 'r', "b"), asDelayMessage(at(902, 'u', "c")), foreign, at(904, 'u', "edit")} {
@@ -62,7 +64,7 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 		}
 		<-s.writers
 		wait.For(t.Context(), tailDuration+2*time.Second)
-		if tasks.Wait(); reading || r.writes != 1+backlogBatchSize {
+		if tasks.Wait(); reading || r.writes != 1+minBacklog {
 			t.Errorf("got %d writes, want the backlog written, and the reader ended", r.writes)
 		}
 	})
@@ -90,9 +92,9 @@ func TestConsumerLag_SmallTransactionOvertakesWaitingBatch(t *testing.T) {
 		batch []kafkasync.Message
 		edit  kafkasync.Message
 	}{
-		"the batch has the same document": {bulkMessages(backlogBatchSize), singleRowMessage(7, 5000)},
-		"the edit is part of the batch":   {append(bulkMessages(backlogBatchSize), singleRowMessage(900, backlogBatchSize)), singleRowMessage(900, backlogBatchSize)},
-		"the batch is the backlog's last": {bulkMessages(smallTxnMessages + 1), singleRowMessage(900, 5000)},
+		"the batch has the same document": {bulkMessages(minBacklog), singleRowMessage(7, 5000)},
+		"the edit is part of the batch":   {append(bulkMessages(minBacklog), singleRowMessage(900, minBacklog)), singleRowMessage(900, minBacklog)},
+		"the batch is the backlog's last": {bulkMessages(maxSmall + 1), singleRowMessage(900, 5000)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
@@ -132,7 +134,7 @@ func TestPriorityQueue_NeverLoadsOneRowConcurrently(t *testing.T) {
 				r.loading, r.afterLoad = 10*time.Second, func() { loaded = append(loaded, time.Now()) }
 				time.AfterFunc(time.Second, func() { <-writers })
 				time.AfterFunc(editAfter, func() { r.generation.handler.smallTxns.add(new(singleRowMessage(7, 5000))) })
-				r.handle(bulkMessages(backlogBatchSize)...)
+				r.handle(bulkMessages(minBacklog)...)
 				r.handle(singleRowMessage(7, 5000))
 				for i := range len(loaded) - 1 {
 					if apart := loaded[i+1].Sub(loaded[i]); apart < r.loading {
@@ -148,41 +150,62 @@ func TestPriorityQueue_DefersChangeWhileItsDocumentIsBeingWritten(t *testing.T) 
 	var e smallTxnQueues
 	e.add(&kafkasync.Message{Offset: 10, Key: []byte("busy")})
 	e.add(&kafkasync.Message{Offset: 11, Key: []byte("other")})
-	e.open(0, 5, []Document{{ID: "busy"}})
-	first := e.take(0, nil)
-	e.open(0, 9, nil)
-	second := e.take(0, nil)
+	first := e.take(0, func(m *kafkasync.Message) bool { return string(m.Key) != "busy" })
+	second := e.take(0, anyMessage)
 	if len(first) != 1 || string(first[0].Key) != "other" || len(second) != 1 || string(second[0].Key) != "busy" {
 		t.Errorf("got %+v and then %+v, want the other document first, and the busy one with the next batch", first, second)
 	}
 }
 
-func TestPriorityQueue_WritesOpenPartitionsTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var e smallTxnQueues
-		for partition := range int32(3) {
-			e.add(&kafkasync.Message{Partition: partition})
+func anyMessage(*kafkasync.Message) bool { return true }
+
+func TestSmallBatches_ShareOneLoad(t *testing.T) {
+	withPassFixture(t, 12, func(t *testing.T, r *passFixture) {
+		r.nextReport()
+		r.setRows(0, 12, "new")
+		r.loading = 20 * time.Millisecond
+		var partitions sync.WaitGroup
+		began := time.Now()
+		for i := range 12 {
+			m := singleRowMessage(i, int64(i))
+			m.Partition = int32(i)
+			partitions.Go(func() { r.handle(m) })
 		}
-		e.open(0, 0, nil)
-		e.open(1, 0, nil)
-		aborted, closed := make(chan struct{}), make(chan struct{})
-		write := &smallTxnWrite{abort: func() { close(aborted) }, done: make(chan struct{})}
-		if got := e.take(0, write); len(got) != 2 || got[1].Partition != 1 {
-			t.Errorf("got %+v, want the messages of the partitions 0 and 1", got)
+		if partitions.Wait(); time.Since(began) > 2*r.loading || r.countDifferences() > 0 || len(r.awaited) != 12 {
+			t.Errorf("got %d stale documents and %d commits after %s, want all done after two loads", r.countDifferences(), len(r.awaited), time.Since(began))
 		}
-		handling, revoke := context.WithCancel(t.Context())
-		go func() { e.close(handling, 1); close(closed) }()
-		revoke()
-		<-aborted
-		synctest.Wait()
-		select {
-		case <-closed:
-			t.Error("got a closed partition, want it to wait for the write of its message")
-		default:
-		}
-		close(write.done)
-		<-closed
 	})
+}
+
+func TestCombinedWrite_EndsWhenAnyPartitionIsRevoked(t *testing.T) {
+	for revoked := range 2 {
+		withPassFixture(t, 2, func(t *testing.T, r *passFixture) {
+			r.nextReport()
+			r.loading = time.Second
+			r.generation.store.smallTxnWriter <- struct{}{}
+			var partitions sync.WaitGroup
+			for i := range 2 {
+				ctx, revoke := context.WithCancel(t.Context())
+				if i == revoked {
+					time.AfterFunc(r.loading/2, revoke)
+				}
+				partitions.Go(func() {
+					defer revoke()
+					err := r.generation.handler.writeCombined(ctx, ctx, nil, func() ([]*pendingDoc, []source.Commit) {
+						return []*pendingDoc{{id: key(i), version: 20}}, nil
+					})
+					if !errors.Is(err, errWriteAlone) {
+						t.Errorf("got %v, want the write given up", err)
+					}
+				})
+				synctest.Wait()
+			}
+			<-r.generation.store.smallTxnWriter
+			if partitions.Wait(); r.writes > 0 {
+				t.Errorf("got %d writes after the revocation", r.writes)
+			}
+		})
+	}
 }
 
 func TestWriteBatch_SmallBatchBypassesBusyWriters(t *testing.T) {
@@ -198,13 +221,16 @@ func TestWriteBatch_SmallBatchBypassesBusyWriters(t *testing.T) {
 	})
 }
 
-func TestPriorityQueue_HoldsLimitedNumberOfChanges(t *testing.T) {
+func TestPriorityQueue_HotRowsDoNotDisplaceEdit(t *testing.T) {
 	var e smallTxnQueues
-	for i := range 10 * maxQueuedSmallTxnMessages {
-		e.add(&kafkasync.Message{Offset: int64(i), Committed: time.Unix(int64(i), 0)})
+	e.add(new(singleRowMessage(7, 0)))
+	for i := range 10 * maxCombined {
+		e.add(new(singleRowMessage(i%3, int64(1+i))))
 	}
-	e.open(0, 0, nil)
-	if got := e.take(0, nil); len(got) != maxQueuedSmallTxnMessages || got[maxQueuedSmallTxnMessages-1].Offset != 10*maxQueuedSmallTxnMessages-1 {
-		t.Errorf("got %d edits, want the newest %d", len(got), maxQueuedSmallTxnMessages)
+	if queued := len(e.queues[0].repeats); queued != maxCombined {
+		t.Errorf("got %d queued repeats, want %d", queued, maxCombined)
+	}
+	if got := e.take(0, anyMessage); len(got) != 10 || string(got[3].Key) != key(7) {
+		t.Errorf("got %+v, want the first changes and a few repeats", got)
 	}
 }

@@ -137,15 +137,6 @@ func (r *reconciler) startOrResumeReconciliation(ctx context.Context, passes *re
 	return nil
 }
 
-// SetRepairRowsPerSecond limits how fast the stores of a pipeline, taken together, compare their
-// documents with the database after an unclean restart. 0 means no limit. It must be called before
-// the stores run.
-func (b *Budgets) SetRepairRowsPerSecond(rows int) {
-	if rows > 0 {
-		b.repairs = newRowRateLimiter(rows)
-	}
-}
-
 func newReconciliation(gen *generation, passes *record.ReconciliationState, count int64) *reconciliation {
 	current, now := passes.Current, time.Now()
 	p := &reconciliation{

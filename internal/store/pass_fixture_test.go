@@ -66,7 +66,7 @@ func body(row string) []byte { return fmt.Appendf(nil, `{"id":"x","name":%q}`, r
 func (r *passFixture) restart() {
 	s := New(Config{
 		Definition: r.record.Served.Definition, Documents: func(source.Query) source.Documents { return r },
-		Target: Target{Writer: r, Reader: r}, Report: r.report, Budgets: NewBudgets(r.backgroundShare),
+		Target: Target{Writer: r, Reader: r}, Report: r.report, Budgets: NewBudgets(Limits{BackgroundShare: r.backgroundShare}),
 		CatchUp: func(context.Context) error { return r.catchUp() }, Logger: slog.New(slog.DiscardHandler),
 	})
 	s.queryErr, s.cfg.Client.Barrier = nil, func(context.Context, consumer.Config) error { r.barrier(); return nil }

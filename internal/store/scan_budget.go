@@ -2,35 +2,12 @@ package store
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
-
-// Budgets throttle the reconciliation passes of all stores that read from one pipeline's database.
-type Budgets struct {
-	background *pace.Budget // nil if background passes are off
-	waits      *pacer       // for the passes that 'store wait' needs
-	repairs    *pacer       // nil if their rate is not limited
-	repeats    *pace.Budget // see SetRepeatShare; may be nil
-
-	mu        sync.Mutex
-	nextStart time.Time // of a background pass
-}
-
-// NewBudgets returns the limits on reconciliation that all stores of a pipeline share.
-// backgroundShare is the fraction of time that routine background reconciliation may spend working,
-// such as 0.01 for 1%. 0 disables background reconciliation.
-func NewBudgets(backgroundShare float64) *Budgets {
-	b := &Budgets{waits: newScanPacer(waitShare)}
-	if b.waits.burst = waitBurst; backgroundShare > 0 {
-		b.background = pace.NewBudget(backgroundShare)
-	}
-	return b
-}
 
 const (
 	// While a 'store wait' command waits for a reconciliation, the reconciliation runs at full

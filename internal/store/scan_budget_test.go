@@ -68,7 +68,7 @@ func TestPacer_DoesNotCountOutageAsScanTime(t *testing.T) {
 
 func TestPacer_UrgentScanStartsAtFullSpeedThenSlowsToHalf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, began := NewBudgets(0).waits, time.Now()
+		p, began := NewBudgets(Limits{}).waits, time.Now()
 		for n := 1; n <= 600; n++ {
 			if _, err := p.runPaced(t.Context(), func(context.Context) (int, error) { wait.For(t.Context(), time.Second); return 0, nil }); err != nil {
 				t.Fatal(err)

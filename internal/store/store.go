@@ -41,6 +41,7 @@ type Config struct {
 	// comparing the target with the query (reconciliation). 0 means record.DefaultReconcileShare.
 	PassShare    float64
 	Budgets      *Budgets // shared by the stores of a pipeline
+	Memory       *Memory  // shared by the stores of a process; may be nil
 	Connections  int      // the pipeline's store_connections; 0: the default
 	ReplicaLoads bool     // large batches are loaded from the read replica
 	// CheckQuery returns the problems of the store's query. As long as any of them is an error, the
@@ -101,9 +102,6 @@ type Store struct {
 }
 
 const (
-	// maxWriters is how many batches a store loads and writes concurrently. Together with maxBytes,
-	// it bounds the memory for documents.
-	maxWriters = 4
 	// reportTimeout is how long the leader may take to respond to a status report.
 	reportTimeout = 15 * time.Second
 	// afterReport is a special interval for repeatTask. The task runs not on a timer, but after
@@ -117,6 +115,7 @@ const (
 
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
+	cfg.Memory = cmp.Or(cfg.Memory, &Memory{})
 	s := &Store{cfg: cfg, writers: make(chan struct{}, max(maxWriters, cfg.Connections)), generations: map[string]*generation{}, lastErrors: map[string]error{}, queryErr: errNotAnalyzed}
 	s.pacer = newScanPacer(cmp.Or(cfg.PassShare, record.DefaultReconcileShare))
 	if cfg.Budgets != nil && cfg.Budgets.background != nil {
@@ -352,7 +351,7 @@ func (s *Store) consumerConfig(gen *record.Generation) consumer.Config {
 	return consumer.Config{
 		Brokers: s.cfg.Brokers, Kafka: properties, Token: s.cfg.Token,
 		Topics: []string{gen.Definition.Topic}, Name: record.ConsumerGroupName(s.cfg.Cluster, s.cfg.Name, gen.Name),
-		Memory: 16 << 20, RetryMax: 5 * time.Second, Drain: 5 * time.Second, SkipForeign: true, Logger: s.cfg.Logger,
+		Memory: consumerMemory(len(s.cfg.Siblings)), RetryMax: 5 * time.Second, Drain: 5 * time.Second, SkipForeign: true, Logger: s.cfg.Logger,
 	}
 }
 

@@ -31,14 +31,6 @@ func (gen *generation) write(ctx context.Context, docs []Document) error {
 	})
 }
 
-// writeHoldingSemaphore is like write, for a caller that already holds a slot of the writer
-// semaphore.
-func (gen *generation) writeHoldingSemaphore(ctx context.Context, docs []Document) error {
-	return gen.loader.loadHoldingSemaphore(ctx, docs, func(loaded []Document, rejected map[string]error) error {
-		return gen.writeLoadedDocuments(ctx, loaded, rejected)
-	})
-}
-
 // writeLoadedDocuments writes the documents that loaded successfully, and adds those that the
 // target rejects to rejected.
 func (gen *generation) writeLoadedDocuments(ctx context.Context, loaded []Document, rejected map[string]error) error {
@@ -52,29 +44,50 @@ func (gen *generation) writeLoadedDocuments(ctx context.Context, loaded []Docume
 	if err != nil {
 		return err
 	}
+	indexOf := func(d Document) int { return slices.Index(idsOf(loaded), d.ID) }
 	for began := time.Now().Round(0); len(toWrite) > 0; { // the wall clock, as in the loader
-		n, rejectedByTarget, err := gen.limiter.writeNext(ctx, toWrite, gen.writeToTarget)
+		n, err := 0, errSlowTarget
+		if time.Since(began) <= maxLoadToWriteDelay/2 {
+			n, err = gen.writeRequest(ctx, toWrite, rejected)
+		}
 		if err != nil {
-			return err
+			unwritten := unwrittenError{error: err, done: indexOf(toWrite[0])}
+			if n > 0 && mayBeCausedByDocument(ctx, err) {
+				unwritten.suspects = indexOf(toWrite[n-1]) + 1 - unwritten.done
+			}
+			return cmp.Or(gen.reportRejections(ctx, loaded[:unwritten.done], rejected), error(unwritten))
 		}
-		maps.Copy(rejected, rejectedByTarget)
-		gen.store.written.Add(uint64(n - len(rejectedByTarget)))
-		if toWrite = toWrite[n:]; len(toWrite) > 0 && time.Since(began) > maxLoadToWriteDelay/2 {
-			done := slices.Index(idsOf(loaded), toWrite[0].ID)
-			return cmp.Or(gen.reportRejections(ctx, loaded[:done], rejected), error(reloadError{done}))
-		}
+		toWrite = toWrite[n:]
 	}
 	return gen.reportRejections(ctx, loaded, rejected)
 }
 
-// reloadError means that writing the first documents took so long that the others may be stale. The
-// loader then loads those again.
-type reloadError struct{ done int }
+// writeRequest writes the first n documents, and adds those that the target rejects to rejected.
+func (gen *generation) writeRequest(ctx context.Context, docs []Document, rejected map[string]error) (n int, _ error) {
+	n, rejectedByTarget, err := gen.limiter.writeNext(ctx, docs, gen.writeToTarget)
+	if n == 1 && mayBeCausedByDocument(ctx, err) {
+		return n, gen.blame(docs[0].ID, err, rejected)
+	}
+	if err == nil {
+		gen.failures.recordSuccess(docs[:n], rejectedByTarget)
+		maps.Copy(rejected, rejectedByTarget)
+		gen.store.written.Add(uint64(n - len(rejectedByTarget)))
+	}
+	return n, err
+}
 
+// unwrittenError says how far a failed write of loaded documents has come.
+type unwrittenError struct {
+	error
+
+	done     int // so many of the first documents are written or rejected
+	suspects int // so many of the next may have caused the error
+}
+
+func (e unwrittenError) Unwrap() error { return e.error }
+
+// errSlowTarget means that writing the first documents took so long that the others may be stale.
 var errSlowTarget = errors.New("the target is slow, so the remaining documents are loaded again")
-
-func (reloadError) Error() string { return errSlowTarget.Error() }
-func (reloadError) Unwrap() error { return errSlowTarget }
 
 // reportRejections tells the leader which documents are newly rejected, and which are no longer
 // rejected.

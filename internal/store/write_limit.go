@@ -1,93 +1,142 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net/http"
+	"strconv"
 	"sync"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-const (
-	// slowRequest is the duration of a write request from which the next ones get no larger.
-	slowRequest = 7 * time.Second
-	// serialFor is how long after a failure a target gets one request at a time.
-	serialFor = 10 * time.Second
-)
+// overloadError means that the target asks for fewer or smaller requests.
+type overloadError struct {
+	error
 
-// writeLimiter adapts a store's write requests to what the target can take. Targets report overload
-// in many ways, such as 429, 503, a timeout or a reset connection, so every failure halves the
-// requests. After a mere outage, ten successful requests restore the full size.
+	pause time.Duration
+}
+
+func (e overloadError) Unwrap() error { return e.error }
+
+func isOverload(err error) bool { return errors.As(err, new(overloadError)) }
+
+// WithHTTPStatus returns err, the error for a response. If the status is 429 or 503, the result
+// makes the store pause its writes. header may be nil.
+func WithHTTPStatus(err error, status int, header http.Header) error {
+	if err == nil || status != http.StatusTooManyRequests && status != http.StatusServiceUnavailable {
+		return err
+	}
+	return overloadError{err, max(RetryAfter(header, maxOverloadPause), minOverloadPause)}
+}
+
+// RetryAfter returns the delay that a response asks for, up to limit.
+func RetryAfter(header http.Header, limit time.Duration) time.Duration {
+	value := header.Get("Retry-After")
+	if at, err := http.ParseTime(value); err == nil {
+		return min(time.Until(at), limit)
+	}
+	if seconds, err := strconv.ParseFloat(value, 64); err == nil && seconds > 0 {
+		return time.Duration(min(seconds, limit.Seconds()) * float64(time.Second))
+	}
+	return 0
+}
+
+// writeLimiter adapts a store's write requests to what the target can take. Smaller requests make a
+// limit on their rate worse, so a failure halves the size only if the size may be its cause.
 type writeLimiter struct {
 	turn chan struct{} // held during a request to an overloaded target
+	size *pace.Size
 
-	mu       sync.Mutex
-	size     int // documents per request
-	failedAt time.Time
-	// size doubles after patience requests of that size have succeeded. patience grows whenever the
-	// doubled size fails, so that a target with a fixed limit is seldom tried beyond it.
-	successes, patience int
-	probing             bool // size has doubled, and no request of that size has ended yet
+	mu         sync.Mutex
+	overload   error     // the cause of a pause that no request has followed yet
+	resumeAt   time.Time // the end of the last pause
+	accepted   int       // the size of the largest request that has succeeded lately
+	acceptedAt time.Time
 }
 
 func newWriteLimiter() *writeLimiter {
-	return &writeLimiter{turn: make(chan struct{}, 1), size: maxKeys, patience: 1}
+	return &writeLimiter{turn: make(chan struct{}, 1), size: pace.NewSize(maxKeys)}
 }
 
 type writeFunc func(context.Context, []Document) (rejected map[string]error, err error)
 
-// writeNext sends one request, with the first n documents. It does not retry: the caller loads the
-// documents again, because they may be stale by then.
+// writeNext sends the first n documents in one request. It retries only once, after a short pause
+// for an overload. Otherwise the caller loads the documents again, because they may be stale.
 func (l *writeLimiter) writeNext(ctx context.Context, docs []Document, send writeFunc) (n int, rejected map[string]error, err error) {
-	size, serial := l.limits()
-	if serial {
-		queued, cancel := context.WithTimeoutCause(ctx, maxLoadToWriteDelay/2, errTargetBusy)
-		defer cancel()
-		release, err := acquireEitherSemaphore(queued, l.turn, nil)
-		if err != nil {
-			return 0, nil, err
+	queued, cancel := context.WithTimeoutCause(ctx, maxLoadToWriteDelay/2, errTargetBusy)
+	defer cancel()
+	if resumeAt, _ := l.pause(); time.Since(resumeAt) >= overloadWindow {
+		if n, rejected, err = l.send(ctx, docs, send); !isOverload(err) {
+			return n, rejected, err
 		}
-		defer release()
-		size, _ = l.limits()
 	}
-	n, began := min(len(docs), size), time.Now()
-	switch rejected, err = send(ctx, docs[:n]); {
+	release, busy := acquireEitherSemaphore(queued, l.turn, nil)
+	if busy != nil {
+		return 0, nil, cmp.Or(err, busy)
+	}
+	defer release()
+	for {
+		resumeAt, overload := l.pause()
+		if time.Until(resumeAt) > overloadWindow || !wait.For(queued, time.Until(resumeAt)) || queued.Err() != nil {
+			return 0, nil, cmp.Or(overload, context.Cause(queued), errTargetBusy)
+		}
+		if n, rejected, err = l.send(ctx, docs, send); !isOverload(err) {
+			return n, rejected, err
+		}
+		if overload != nil { // alone and after a pause, the request has exceeded no rate
+			l.shrink(n)
+			return n, nil, err
+		}
+	}
+}
+
+var errTargetBusy = errors.New("the target is overloaded, so it gets one request at a time, and has not finished the earlier requests")
+
+// send sends one request, and learns from its result.
+func (l *writeLimiter) send(ctx context.Context, docs []Document, send writeFunc) (n int, rejected map[string]error, err error) {
+	n, began := min(len(docs), l.size.Get()), time.Now()
+	rejected, err = send(ctx, docs[:n])
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !began.Before(l.resumeAt) {
+		l.overload = nil
+	}
+	if began.Sub(l.acceptedAt) > overloadWindow {
+		l.accepted = 0
+	}
+	switch overload, overloaded := errors.AsType[overloadError](err); {
+	case overloaded:
+		l.overload, l.resumeAt = err, time.Now().Add(max(overload.pause, time.Until(l.resumeAt)))
 	case err == nil && time.Since(began) < slowRequest:
-		l.grow(n)
-	case err != nil && ctx.Err() == nil && !errors.Is(err, ErrDataLost):
+		if l.size.Grow(n); n >= l.accepted {
+			l.accepted, l.acceptedAt = n, time.Now()
+		}
+	case n > l.accepted && mayBeCausedByDocument(ctx, err):
 		l.shrink(n)
 	}
 	return n, rejected, err
 }
 
-var errTargetBusy = errors.New("the target gets one request at a time after a failure, and has not finished the earlier requests")
-
-func (l *writeLimiter) limits() (size int, serial bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.size, time.Since(l.failedAt) < serialFor
-}
-
-// shrink records the failure of a request with n documents.
 func (l *writeLimiter) shrink(n int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.probing && n > l.size/2 {
-		l.patience = min(4*l.patience, maxKeys)
+	if n > 1 {
+		l.size.Shrink(n)
 	}
-	l.size, l.failedAt, l.successes, l.probing = max(1, min(l.size, n/2)), time.Now(), 0, false
 }
 
-// grow records the success of a request with n documents.
-func (l *writeLimiter) grow(n int) {
+func (l *writeLimiter) pause() (resumeAt time.Time, overload error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n < l.size {
-		return
+	return l.resumeAt, l.overload
+}
+
+// longPauseError returns the cause of a pause that writeNext would not wait for, or nil.
+func (l *writeLimiter) longPauseError() error {
+	if resumeAt, overload := l.pause(); time.Until(resumeAt) > overloadWindow {
+		return overload
 	}
-	if l.probing {
-		l.patience, l.probing = max(1, l.patience/2), false
-	}
-	if l.successes++; l.successes >= l.patience && l.size < maxKeys {
-		l.size, l.successes, l.probing = min(2*l.size, maxKeys), 0, true
-	}
+	return nil
 }

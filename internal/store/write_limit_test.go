@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"errors"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -33,7 +34,7 @@ func TestWriteLimiter_AdaptsToOverloadedTarget(t *testing.T) {
 				l, send := newWriteLimiter(), func(ctx context.Context, docs []Document) (map[string]error, error) {
 					defer running.Add(-1)
 					if int(running.Add(1)) > limit.requests || len(docs) > limit.docs {
-						return nil, errors.New("429")
+						return nil, WithHTTPStatus(errors.New("429"), http.StatusTooManyRequests, nil)
 					}
 					wait.For(ctx, time.Millisecond)
 					return map[string]error{}, nil
@@ -70,7 +71,7 @@ func TestWriteLimiter_RecoversAfterOutage(t *testing.T) {
 	}
 	requests, down = 0, nil
 	err := writeAll(t, l, 2*maxKeys, send)
-	if size, _ := l.limits(); err != nil || size != maxKeys || requests > 11 {
+	if size := l.size.Get(); err != nil || size != maxKeys || requests > 11 {
 		t.Errorf("got %v and the size %d after %d requests, want the full size after ten", err, size, requests)
 	}
 }

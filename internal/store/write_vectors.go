@@ -205,10 +205,14 @@ func (v *vectorizer) isEmbeddingAPIAvailable() bool {
 // embedPendingDocuments rewrites the documents whose embeddings are not computed yet. They are
 // marked as pending in the target itself, so the backlog has no size limit and survives any crash.
 func (v *vectorizer) embedPendingDocuments(ctx context.Context, _ *record.Answer, known *record.Generation) error {
+	// Reserving a version waits for the store's backlog, so a version serves while it is of use.
+	var version int64
 	for known.Stage == record.Sent && v.pendingVectors.Load() > 0 && v.isEmbeddingAPIAvailable() && v.gen.store.answer.Load().InCharge {
-		version, err := v.gen.reserveDocumentVersion(ctx)
-		if err != nil {
-			return err
+		if version == 0 {
+			var err error
+			if version, err = v.gen.reserveDocumentVersion(ctx); err != nil {
+				return err
+			}
 		}
 		ids, err := v.listDocsAwaitingEmbedding(ctx, maxKeys)
 		if err != nil {
@@ -224,6 +228,10 @@ func (v *vectorizer) embedPendingDocuments(ctx context.Context, _ *record.Answer
 		}
 		if err := v.recountDocsAwaitingEmbedding(ctx); err != nil {
 			return err
+		}
+		// The target ignores the write of a document that has changed since the reservation.
+		if 10*(before-v.pendingVectors.Load()) <= 9*int64(len(ids)) {
+			version = 0
 		}
 		if v.pendingVectors.Load() >= before && !wait.For(ctx, checkInterval) {
 			return context.Cause(ctx)

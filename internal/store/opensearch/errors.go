@@ -119,7 +119,7 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 	case fault.Fix == "":
 		return fmt.Errorf("%s: %w", doing, f)
 	}
-	return fault
+	return store.WithHTTPStatus(fault, f.status, response.Header)
 }
 
 // indexBlock matches the reason of an error caused by an index.blocks setting, and captures the

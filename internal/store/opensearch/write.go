@@ -163,7 +163,7 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 			case rejected:
 				rejections[item.ID] = errors.New(item.Error.text())
 			case failed == nil:
-				failed = x.itemError(generation, &item)
+				failed = store.WithHTTPStatus(x.itemError(generation, &item), item.Status, nil)
 			}
 		}
 	}

@@ -115,9 +115,8 @@ func (o *Store) close() {
 func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalSystems, log *slog.Logger) (*Store, error) {
 	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == entry.Pipeline })]
 	if o.sources[p.Name] == nil {
-		s := &Source{pipeline: p, Encoding: p.Encoding, budgets: store.NewBudgets(p.BackgroundShare)}
-		s.budgets.SetRepairRowsPerSecond(p.Backfill.Rate)
-		s.budgets.SetRepeatShare(p.RepeatShare)
+		limits := store.Limits{BackgroundShare: p.BackgroundShare, RepeatShare: p.RepeatShare, RepairRate: p.Backfill.Rate}
+		s := &Source{pipeline: p, Encoding: p.Encoding, budgets: store.NewBudgets(limits)}
 		s.checkpoint.Store(new(source.Position))
 		var err error
 		if s.Router, err = route.NewWithCatchAllRule(cfg.Name, p.Name, p.Rules, p.Encoding); err != nil {

@@ -26,6 +26,7 @@ type storeRunner struct {
 	set     *Set // holds only the shared connections
 	poller  *leaderPoller
 	running map[string]*runningStore
+	memory  store.Memory
 }
 
 // runningStore is a store that the runner has started. If the store could not be set up, only a
@@ -115,7 +116,7 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 	// Copy the client: it remembers which node answered, so goroutines must not share one.
 	cfg, node, waiter := &r.cfg, *r.node, *r.node
 	return store.Config{
-		Cluster: cfg.Name, Name: one.Name, Process: r.name, Definition: one.Definition, Siblings: siblings,
+		Cluster: cfg.Name, Name: one.Name, Process: r.name, Definition: one.Definition, Siblings: siblings, Memory: &r.memory,
 		Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: r.Parts.Kafka,
 		Documents: one.documentLoaderFor, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: r.log.With("store", one.Name),
 		Trace: one.Loader.AnalyzeDependencies, Columns: one.Loader.ResultColumns, PassShare: one.PassShare, Budgets: one.budgets,

@@ -26,6 +26,7 @@ type Queue interface {
 // forwardMessagesToQueueTarget appends the table's messages to a target that is a message queue,
 // such as a Redis stream, without loading their rows.
 func (h *handler) forwardMessagesToQueueTarget(ctx context.Context, batch []kafkasync.Message) error {
+	h.inFlight.Store(batch[0].Partition, h.gen.store.newUnfinished(&batch[0]))
 	docs, truncate := make([]Document, 0, len(batch)), int64(0)
 	for i := range batch {
 		switch m := &batch[i]; {
@@ -53,6 +54,7 @@ func (h *handler) forwardMessagesToQueueTarget(ctx context.Context, batch []kafk
 		h.gen.store.written.Add(uint64(n))
 		docs = docs[n:]
 	}
+	h.gen.backfilled.Add(int64(countBackfilled(batch)))
 	return nil
 }
 
