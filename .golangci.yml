@@ -110,6 +110,7 @@ linters:
             - github.com/kafkasync/kafkasync/internal/lib/gtid # MySQL positions, shared with consumer
             - github.com/kafkasync/kafkasync/internal/lib/human
             - github.com/kafkasync/kafkasync/internal/lib/pace
+            - github.com/kafkasync/kafkasync/internal/lib/redial
             - github.com/kafkasync/kafkasync/internal/lib/renewed
             - github.com/kafkasync/kafkasync/internal/lib/slicesx
             - github.com/kafkasync/kafkasync/internal/lib/typo

@@ -42,6 +42,9 @@ func mayImport() map[string][]string {
 		// Cancelable sleeps, and backoff for retries.
 		"internal/lib/wait": {"."},
 
+		// Keeps connections on the server that their address leads to.
+		"internal/lib/redial": {".", "internal/lib/wait"},
+
 		// AWS IAM authentication. No other package imports the SDK.
 		"internal/lib/awsiam": {".", "github.com/aws/aws-sdk-go-v2"},
 
@@ -65,7 +68,7 @@ func mayImport() map[string][]string {
 		"source/findings": {".", "source/faults", "internal/lib/human", "internal/lib/typo"},
 
 		// Shared by the sources: loading the documents of stores.
-		"source/documents": {".", "internal/lib/pace", "source", "internal/lib/wait"},
+		"source/documents": {".", "internal/lib/redial", "internal/lib/pace", "source", "internal/lib/wait"},
 
 		// Traces a changed row to the documents that it affects, and the SQL parser for that.
 		"source/sqltree": nil,
@@ -94,11 +97,11 @@ func mayImport() map[string][]string {
 		// The admin API: its JSON, the verdict on a status, the server and the client.
 		"internal/control/api":           {".", "source", "internal/store/record", "internal/lib/histogram", "internal/lib/human"},
 		"internal/control/status/health": {".", "internal/control/api", "internal/store/record", "internal/lib/human"},
-		"internal/control/api/client":    {".", "config", "internal/control/api", "internal/lib/wait"},
+		"internal/control/api/client":    {".", "internal/lib/redial", "config", "internal/control/api", "internal/lib/wait"},
 		"internal/control/web":           {".", "internal/control/api", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
 
 		// Schema-encoded values, and the schema registry client.
-		"internal/datapath/schema": {".", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
+		"internal/datapath/schema": {".", "internal/lib/redial", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
 
 		// The client for librdkafka.
 		"internal/kafka/rdkafka": {".", kafka},
@@ -137,8 +140,8 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one external system each. They never import each other.
-		"source/postgres": {".", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
-		"source/mysql":    {".", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/lib/gtid", "internal/lib/renewed", gomysql},
+		"source/postgres": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
+		"source/mysql":    {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/lib/gtid", "internal/lib/renewed", gomysql},
 		"sink/kafka":      {".", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
 		"raftstate":       {".", "source", "raftstate/state", "raftstate/internal/codec", "internal/lib/glob", "internal/lib/wait", raft, "go.etcd.io/bbolt"},
 
@@ -152,15 +155,15 @@ func mayImport() map[string][]string {
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route"},
-		"internal/store":            {".", "internal/lib/pace", "internal/lib/human", "source", "internal/kafka/group", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
-		"internal/store/embedding":  {".", "internal/lib/pace", "internal/lib/chunk", "internal/lib/slicesx", "internal/lib/human", "internal/lib/wait", "internal/store", "internal/store/record"},
-		"internal/store/opensearch": {".", "internal/lib/awsiam", "source", "internal/store"},
+		"internal/store":            {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/human", "source", "internal/kafka/group", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
+		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/chunk", "internal/lib/slicesx", "internal/lib/human", "internal/lib/wait", "internal/store", "internal/store/record"},
+		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store"},
 
 		// The other targets of a store, and the test suite that all must pass.
-		"internal/store/redis":     {".", "internal/store", "github.com/redis/go-redis/v9"},
+		"internal/store/redis":     {".", "internal/lib/redial", "internal/store", "github.com/redis/go-redis/v9"},
 		"internal/store/redstream": {".", "internal/store", "internal/store/redis", "github.com/redis/go-redis/v9"},
-		"internal/store/webhook":   {".", "internal/store"},
-		"internal/store/pgtable":   {".", "internal/lib/slicesx", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store", "internal/store/record", "github.com/cespare/xxhash/v2", pgx},
+		"internal/store/webhook":   {".", "internal/lib/redial", "internal/store"},
+		"internal/store/pgtable":   {".", "internal/lib/redial", "internal/lib/slicesx", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store", "internal/store/record", "github.com/cespare/xxhash/v2", pgx},
 		"internal/store/storetest": {"internal/store"},
 
 		// Copies the tables of the sources' type tests into Postgres targets.
@@ -197,12 +200,12 @@ func mayImport() map[string][]string {
 		// The control plane of a node.
 		"internal/control/cluster":             {".", "source", "raftstate", "internal/control/api", "internal/lib/human", "internal/lib/typo"},
 		"internal/datapath/backfill/raftstore": {".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster"},
-		"internal/control/supervisor":          {".", "internal/lib/slicesx", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
+		"internal/control/supervisor":          {".", "internal/lib/redial", "internal/lib/slicesx", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
 		"internal/control/delays":              {".", "delayer", "raftstate", "internal/control/api", "internal/lib/wait"},
 		"internal/control/database":            {".", "internal/lib/slicesx", "config", "source", "source/mysql", "source/postgres", "internal/datapath/backfill", "internal/datapath/route", "internal/datapath/schema"},
 		"internal/control/status":              {".", "source", "sink/kafka", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
 		"internal/control/admin":               {".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "internal/control/database", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
-		"internal/store/leader":                {".", "config", "consumer", "source", "sink/kafka", "internal/kafka/group", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
+		"internal/store/leader":                {".", "internal/lib/redial", "config", "consumer", "source", "sink/kafka", "internal/kafka/group", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
 		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml"},

@@ -144,7 +144,7 @@ func (p Publisher) fetchStatus(ctx context.Context, node string) (s nodeStatus, 
 	}
 	client := p.Client
 	if client == nil {
-		client = http.DefaultClient
+		client, req.Close = http.DefaultClient, true // a kept connection would not follow a moved address
 	}
 	resp, err := client.Do(req)
 	if err != nil {

@@ -1,8 +1,11 @@
 package documents
 
-// ExpireStatements ends the lifetime of the cached statements, and returns them.
+import "context"
+
+// ExpireStatements ends the lifetime of the last used connection's statements, and returns them.
 func (l *Loader[C]) ExpireStatements() (all []Statement) {
-	for _, k := range l.idle {
+	if k, epoch := l.idle.Take(context.Background()); k != nil {
+		defer l.idle.Put(k, epoch)
 		for q, p := range k.statements {
 			k.statements[q], all = prepared{Statement: p.Statement}, append(all, p.Statement)
 		}

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -25,6 +26,9 @@ const (
 	Timeout = 5 * time.Second
 	// responseTimeout limits each use of a connection, in case the server stops responding.
 	responseTimeout = 3 * Timeout
+	// primaryMaxAge is how long a connection to the primary is reused. It can be long, because the
+	// pipeline follows a moved address, and the connections follow its checkpoint.
+	primaryMaxAge = 10 * time.Minute
 	// maxConns is the default number of connections that a Loader opens. One of them never runs a
 	// bulk statement, such as those of a reindex or a bulk change.
 	maxConns = 3
@@ -67,9 +71,9 @@ type Loader[C Conn] struct {
 	slots      chan struct{} // semaphore for the connections in use
 	bulkSlots  chan struct{} // semaphore for large statements that use or await a connection
 	replica    *Loader[C]    // nil without a read replica
+	idle       redial.Idle[*pooledConn[C]]
 
 	mu         sync.Mutex
-	idle       []*pooledConn[C]
 	closed     bool
 	lostBefore time.Time // see AwaitVisible
 }
@@ -77,6 +81,7 @@ type Loader[C Conn] struct {
 // pooledConn is a connection with its cached state.
 type pooledConn[C Conn] struct {
 	conn       C
+	epoch      uint64          // see redial.Epoch
 	checked    source.Position // the last checkpoint for which IsPrimaryFor returned true
 	statements map[source.Query]prepared
 	values     source.Batch // buffer for the keys that are requested or read
@@ -86,8 +91,10 @@ type pooledConn[C Conn] struct {
 // New returns a loader without connecting. checkpoint returns the pipeline's committed position.
 func New[C Conn](db Database[C], checkpoint func() source.Position) *Loader[C] {
 	l := &Loader[C]{db: db, checkpoint: checkpoint, slots: make(chan struct{}, maxConns), bulkSlots: make(chan struct{}, maxConns-1)}
+	l.idle.MaxAge = primaryMaxAge
 	if db.Replica != nil {
 		l.replica = newReplicaLoader(db)
+		l.replica.idle.MaxAge = redial.MaxAge
 	}
 	return l
 }
@@ -98,15 +105,18 @@ func (l *Loader[C]) Close(ctx context.Context) {
 		l.replica.Close(ctx)
 	}
 	l.mu.Lock()
-	idle := l.idle
-	l.idle, l.closed = nil, true
+	l.closed = true
 	l.mu.Unlock()
-	for _, k := range idle {
-		k.close()
-	}
+	l.idle.Clear()
 }
 
-func (k *pooledConn[C]) close() { _ = k.conn.Close() } // a read-only connection has nothing to lose
+func (l *Loader[C]) isClosed() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.closed
+}
+
+func (k *pooledConn[C]) Close() error { return k.conn.Close() }
 
 // WithConn calls the function with a connection. If the function fails on a reused connection,
 // WithConn retries once on a new connection.
@@ -140,9 +150,9 @@ func (l *Loader[C]) withPooledConn(ctx context.Context, do func(context.Context,
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	k, err := l.takeIdleConn()
-	if err != nil {
-		return err
+	k, epoch := l.idle.Take(ctx)
+	if k == nil && l.isClosed() {
+		return errClosed
 	}
 	checkpoint := l.checkpoint()
 	if k != nil {
@@ -153,8 +163,8 @@ func (l *Loader[C]) withPooledConn(ctx context.Context, do func(context.Context,
 			return l.db.Explain(err)
 		}
 	}
-	k = &pooledConn[C]{checked: checkpoint, statements: map[source.Query]prepared{}}
-	err = runWithResponseTimeout(ctx, func(ctx context.Context) (err error) {
+	k = &pooledConn[C]{epoch: epoch, checked: checkpoint, statements: map[source.Query]prepared{}}
+	err := runWithResponseTimeout(ctx, func(ctx context.Context) (err error) {
 		k.conn, err = l.db.Connect(context.WithValue(ctx, networkTimeKey{}, &k.network), checkpoint)
 		source.RecordTime(ctx, 0, time.Duration(k.network.Load()))
 		return err
@@ -165,19 +175,6 @@ func (l *Loader[C]) withPooledConn(ctx context.Context, do func(context.Context,
 	return l.db.Explain(err)
 }
 
-// takeIdleConn returns the most recently used idle connection, or nil if none is idle.
-func (l *Loader[C]) takeIdleConn() (k *pooledConn[C], err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.closed {
-		return nil, errClosed
-	}
-	if n := len(l.idle); n > 0 {
-		k, l.idle = l.idle[n-1], l.idle[:n-1]
-	}
-	return k, nil
-}
-
 // runOnConn calls the function with the connection k. It then returns k to the pool, or closes k
 // after an error. It skips the call if k leads to the wrong server, because the checkpoint shows
 // that the pipeline has switched servers, as after a failover.
@@ -185,7 +182,7 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 	kept := false
 	defer func() { // also runs on a panic, which the store recovers from
 		if !kept {
-			k.close()
+			_ = k.Close() // a read-only connection has nothing to lose
 		}
 	}()
 	elapsed := k.startStopwatch()
@@ -200,10 +197,10 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 	})
 	work, network := elapsed()
 	source.RecordTime(ctx, work, network)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if kept = err == nil && !l.closed; kept {
-		l.idle = append(l.idle, k)
+	if kept = err == nil; kept {
+		l.idle.Put(k, k.epoch)
+	} else if errors.Is(err, errNoResponse) {
+		l.idle.End(k.epoch)
 	}
 	return err
 }

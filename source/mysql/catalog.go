@@ -15,12 +15,6 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// binlogServer opens connections to the server whose binlog a stream reads, and to no other server.
-type binlogServer struct {
-	source *Source
-	server server
-}
-
 // catalogClient queries the catalog of the server that a stream reads. All queries for one binlog
 // event share a connection, which is then closed. A long-lived connection would miss a later GRANT,
 // because a connection keeps the global privileges that its user had when it was opened.
@@ -45,21 +39,6 @@ func (q *catalogClient) close() {
 		q.current.close()
 		q.current = nil
 	}
-}
-
-// connect opens a session. It fails if the address now points to a different server.
-func (l binlogServer) connect(ctx context.Context) (*session, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	c, err := l.source.connectTo(ctx, l.server.host)
-	if err != nil {
-		return nil, err
-	}
-	if c.server.identity != l.server.identity {
-		c.close()
-		return nil, fmt.Errorf("the address %s now points to a different server", l.server.host)
-	}
-	return c, nil
 }
 
 // describe returns the columns and the primary key of a table, or nil if the table does not exist.

@@ -84,9 +84,11 @@ func (o *skippedTables) deleteIf(gone func(table string) bool) {
 // published. It includes tables that are no longer captured.
 func (s *Source) CaptureProblems() map[string]error {
 	why := map[string]error{}
-	if unlogged := s.unloggedErr.Load(); unlogged != nil && *unlogged != nil {
-		for _, table := range s.Tables() {
-			why[table] = *unlogged
+	for _, problem := range []*error{s.addressErr.Load(), s.unloggedErr.Load()} {
+		if problem != nil && *problem != nil {
+			for _, table := range s.Tables() {
+				why[table] = *problem
+			}
 		}
 	}
 	s.skipped.mu.Lock()

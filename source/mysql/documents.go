@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -29,6 +30,10 @@ func (s *Source) newLoader(checkpoint func() source.Position) *documents.Loader[
 // connectForDocuments connects to the first server of the URL that accepts writes and has all
 // transactions of the checkpoint.
 func (s *Source) connectForDocuments(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
+	return redial.Find(func() (*documentConn, error) { return s.tryHostsForDocuments(ctx, checkpoint) })
+}
+
+func (s *Source) tryHostsForDocuments(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
 	var best error
 	for _, host := range s.address.hosts {
 		session, err := s.tryHost(ctx, host)
@@ -55,9 +60,13 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 		return err
 	}
 	if !belongs {
-		return faults.NewRetryableFault(fmt.Sprintf("the server at %s lacks transactions that were published, "+
+		err = faults.NewRetryableFault(fmt.Sprintf("the server at %s lacks transactions that were published, "+
 			"so it is not the server whose binlog is being read", c.session.server.host),
 			fmt.Sprintf("if a failover is in progress, wait for it to finish; otherwise add the primary to source.%s.url", c.source.cfg.Flavour))
+		if len(c.source.address.hosts) == 1 { // the host may alternate between servers
+			return redial.OtherServer(err)
+		}
+		return err
 	}
 	own := fmt.Sprintf("max_execution_time = %d", documents.Timeout.Milliseconds())
 	if c.source.mariaDB() {

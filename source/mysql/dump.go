@@ -18,6 +18,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 )
@@ -69,8 +70,9 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from server, at posit
 		return err
 	}
 	if is.identity != from.identity {
-		return &kafkasync.Fault{What: fmt.Sprintf("two consecutive connections to %s reached different servers", from.host)}
+		return redial.OtherServer(&kafkasync.Fault{What: fmt.Sprintf("two consecutive connections to %s reached different servers", from.host)})
 	}
+	d.binlogConn.thread = is.thread
 	const operation = "preparing to read the binlog"
 	for _, setting := range s.binlogDumpSessionSettings(at) {
 		if _, err := execSQL(ctx, d.conn, operation, "SET "+setting); err != nil {
@@ -233,7 +235,7 @@ const (
 	// could still count as recent when the binlog read times out.
 	responseTimeout = silenceTimeout - heartbeatInterval - 2*time.Second
 	// deadTimeout is how long the binlog connection may stay silent before the read fails, even if
-	// the server still answers polls on the second connection.
+	// the server seems to be busy.
 	deadTimeout = 5 * time.Minute
 )
 
@@ -244,6 +246,8 @@ type binlogConn struct {
 	timeout      atomic.Int64 // read timeout
 	lastResponse atomic.Int64 // the server's last response to the monitor, in Unix nanoseconds
 	silent       atomic.Int64 // duration of the read that timed out; 0 if none did
+	overdue      atomic.Bool  // the current read has timed out at least once
+	thread       string       // the connection's ID on the server
 
 	mu     sync.Mutex
 	conn   net.Conn
@@ -283,8 +287,17 @@ func (l *binlogConn) timeoutFault() error {
 	}
 }
 
-// recordServerResponse is called when the server responds to the monitor.
-func (l *binlogConn) recordServerResponse() { l.lastResponse.Store(time.Now().UnixNano()) }
+// recordServerResponse is called when the server has responded to the monitor's session. The
+// response excuses a long silence only if the dump thread is busy.
+func (l *binlogConn) recordServerResponse(ctx context.Context, c *session) error {
+	if l.overdue.Load() {
+		if busy, err := c.isDumpBusy(ctx, l.thread); err != nil || !busy {
+			return err
+		}
+	}
+	l.lastResponse.Store(time.Now().UnixNano())
+	return nil
+}
 
 func (l *binlogConn) respondedRecently() bool {
 	return time.Since(time.Unix(0, l.lastResponse.Load())) < responseTimeout
@@ -297,7 +310,8 @@ type deadlineConn struct {
 }
 
 func (c *deadlineConn) Read(p []byte) (int, error) {
-	for began := time.Now(); ; {
+	defer c.binlogConn.overdue.Store(false)
+	for began := time.Now(); ; c.binlogConn.overdue.Store(true) {
 		if err := c.SetReadDeadline(time.Now().Add(time.Duration(c.binlogConn.timeout.Load()))); err != nil {
 			return 0, err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
@@ -155,12 +156,12 @@ func lostTransactionsFault(missing error) *kafkasync.Fault {
 
 // serverMismatchFault returns the fault for a server whose binlog is not a continuation of the one
 // that was read.
-func serverMismatchFault(host, why string) *kafkasync.Fault {
-	return &kafkasync.Fault{
+func serverMismatchFault(host, why string) error {
+	return redial.OtherServer(&kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s is not the server whose binlog the pipeline was reading: %s", host, why),
 		Risk: "changes may be missed, because the last checkpoint is not a position in this server's binlog",
 		Fix:  "correct the source URL; or, if this server replaces the previous one, run " + fixNewSlot,
-	}
+	})
 }
 
 // classifyConnectError returns the error for a failed connection attempt, as a Fault if the cause

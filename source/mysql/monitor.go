@@ -33,7 +33,7 @@ type monitor struct {
 	server     binlogServer
 	log        *slog.Logger
 	semiSync   *semiSync
-	onResponse func() // called when the server responds
+	onResponse func(context.Context, *session) error // called when the server responds
 	endStream  func(error)
 	done       chan struct{}
 	clock      source.Clock
@@ -65,7 +65,7 @@ type binlogFile struct {
 	size uint64
 }
 
-func newMonitor(server binlogServer, log *slog.Logger, semiSync *semiSync, onAnswer func(), endStream func(error)) *monitor {
+func newMonitor(server binlogServer, log *slog.Logger, semiSync *semiSync, onAnswer func(context.Context, *session) error, endStream func(error)) *monitor {
 	return &monitor{server: server, log: log, semiSync: semiSync, onResponse: onAnswer, endStream: endStream, done: make(chan struct{}), listed: make(chan struct{}, 1)}
 }
 
@@ -136,9 +136,10 @@ func (m *monitor) lastCaughtUp() time.Time {
 // run watches the server until ctx ends.
 func (m *monitor) run(ctx context.Context) {
 	defer close(m.done)
-	var lists sync.WaitGroup
-	lists.Go(func() { m.watchTables(ctx) })
-	defer lists.Wait()
+	var watchers sync.WaitGroup
+	watchers.Go(func() { m.watchTables(ctx) })
+	watchers.Go(func() { m.server.watchAddress(ctx, m.endStream) })
+	defer watchers.Wait()
 	lastWarning := ""
 	for ctx.Err() == nil {
 		err := m.pollUntilError(ctx)
@@ -201,7 +202,9 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 	}
 	// Tell the binlog connection now that the server is alive, so that its read does not time out.
 	// The queries below can block while the server is logging a large transaction.
-	m.onResponse()
+	if err := m.onResponse(ctx, c); err != nil {
+		return err
+	}
 	if err := observeClock(ctx, c.conn, &m.clock); err != nil {
 		return err
 	}

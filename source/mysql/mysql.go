@@ -63,6 +63,7 @@ type Source struct {
 	catchUp        catchUpTimer
 	skipped        skippedTables
 	unloggedErr    atomic.Pointer[error] // why all tables are missing changes, or nil
+	addressErr     atomic.Pointer[error] // see redial.Watch
 	warned         warningLimiter        // rate-limits the warnings about gaps
 	originalNames  map[string]string     // original names of renamed tables, by current name
 	lostAt         source.Position       // the last position for which recordGapsIfBinlogLost recorded a gap

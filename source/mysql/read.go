@@ -11,6 +11,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -97,9 +98,15 @@ func (r *reader) disconnect() {
 // Next implements source.Reader.
 func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	var progress source.Progress
-	err := r.withReadPlan(ctx, page.Table, b, func(p *readPlan) (err error) {
-		progress, err = r.readPage(ctx, p, page, b)
-		return err
+	if err := r.connect(ctx); err != nil {
+		b.Reset()
+		return progress, r.source.withPipelineName(err)
+	}
+	err := redial.WhileBusy(ctx, binlogServer{r.source, r.session.server}.isRunningQuery, func(ctx context.Context) error {
+		return r.withReadPlan(ctx, page.Table, b, func(p *readPlan) (err error) {
+			progress, err = r.readPage(ctx, p, page, b)
+			return err
+		})
 	})
 	if err != nil {
 		return source.Progress{}, err

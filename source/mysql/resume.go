@@ -90,7 +90,7 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 		foreign = foreign && !history.HasServerAndDomain(id)
 		missing += replicated.TransactionsBehind(id) // local writes do not count as catching up
 	}
-	fault := lostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
+	var fault error = lostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
 	case from.readFromServer == c.server.uuid && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
 		return &binlogLostError{source.WrapInLostError(fault), true} // domains deleted, or binlog reset

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -22,6 +23,14 @@ func (s *Source) connectForResume(ctx context.Context, at position) (*session, e
 		return nil, err
 	}
 	err = s.verifyResume(ctx, c, at)
+	// A single host may alternate between the old primary and the new one.
+	for n := 1; n < redial.Attempts && len(s.address.hosts) == 1 && (err != nil || c.server.readOnly); n++ {
+		c.close()
+		if c, err = s.connect(ctx); err != nil {
+			return nil, err
+		}
+		err = s.verifyResume(ctx, c, at)
+	}
 	if err == nil {
 		return c, nil
 	}
@@ -109,6 +118,9 @@ type behindError struct {
 
 func (e *behindError) Unwrap() error { return e.error }
 
+// Is lets a stopped pipeline resume once its address leads to a server that has the transactions.
+func (*behindError) Is(target error) bool { return target == redial.ErrOtherServer }
+
 // catchUpTimer distinguishes a server that is still applying transactions from one that has lost
 // them. After a failover under load, the new primary may accept writes before it has applied its
 // relay log. A replica may lag, too.
@@ -169,7 +181,8 @@ func (s *Source) skipLostTransactions(ctx context.Context, err error, at positio
 	if connectErr != nil {
 		return nil, at, connectErr
 	}
-	if s.requireSharedHistory(ctx, c, memory.PositionMinutesAgo(), memory) != nil {
+	// A read-only server is no successor, but a stalled replica or the primary before a switchover.
+	if c.server.readOnly || s.requireSharedHistory(ctx, c, memory.PositionMinutesAgo(), memory) != nil {
 		c.close()
 		return nil, at, err
 	}

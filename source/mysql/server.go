@@ -23,6 +23,7 @@ type server struct {
 	tlsConfig      *tls.Config // nil without TLS
 	identity       string      // unique among servers
 	uuid           gtid.UUID   // derived from identity on MariaDB, which has no server UUID
+	thread         string      // the ID of the connection that has identified the server
 	version        string
 	user           string // the current user, quoted for SQL: 'cdc'@'%'
 	readOnly       bool
@@ -42,12 +43,14 @@ func (s *Source) identifyServer(ctx context.Context, conn *client.Conn, host str
 		who, gtidMode = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, @@datadir)", "'ON'"
 	}
 	rows, err := queryStrings(ctx, conn, "identifying the server",
-		"SELECT "+who+", @@global.read_only, "+gtidMode+", @@global.lower_case_table_names, @@global.log_bin, CURRENT_USER()")
+		"SELECT "+who+", @@global.read_only, "+gtidMode+", @@global.lower_case_table_names, @@global.log_bin, CURRENT_USER(), "+
+			"CONNECTION_ID(), CONCAT_WS(':', @@hostname, @@port)")
 	if err != nil {
 		return server{}, err
 	}
 	row := rows[0]
 	found.identity, found.readOnly, found.gtid, found.lowerCaseNames, found.user = row[0], isReadOnly(row[1]), row[2] == "ON", row[3] != "0", quoteUser(row[5])
+	found.thread = row[6]
 	if row[4] != "1" && !s.isReadReplica {
 		return server{}, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s writes no binary log", host),
@@ -62,6 +65,7 @@ func (s *Source) identifyServer(ctx context.Context, conn *client.Conn, host str
 	if found.uuid, err = gtid.ParseUUID(found.identity); err != nil {
 		return server{}, fmt.Errorf("identifying the server: server_uuid: %w", err)
 	}
+	found.identity += "/" + row[7] // a copy of the disk has the same server_uuid
 	return found, nil
 }
 

@@ -48,7 +48,7 @@ func connect(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 	guarded.ValidateConnect = checkProxyFirst(conn.ValidateConnect, func(ctx context.Context, c *pgconn.PgConn) error {
 		return requireDedicatedBackend(ctx, c, conn)
 	})
-	c, err := login(ctx, guarded)
+	c, err := findServer(conn, func() (*pgx.Conn, error) { return login(ctx, guarded) })
 	if err != nil {
 		return nil, err
 	}
@@ -162,11 +162,14 @@ func closeConn(ctx context.Context, c interface{ Close(context.Context) error })
 // requirePrimaryIfMultiHost makes a URL with several servers connect to the primary, unless the
 // URL sets target_session_attrs. The publication and the heartbeat cannot be written on a standby.
 func requirePrimaryIfMultiHost(conn *pgx.ConnConfig) {
-	for _, f := range conn.Fallbacks { // with sslmode=prefer, a fallback may be the same server
-		if conn.ValidateConnect == nil && (f.Host != conn.Host || f.Port != conn.Port) {
-			conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
-		}
+	if conn.ValidateConnect == nil && isMultiHost(conn) {
+		conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
 	}
+}
+
+func isMultiHost(conn *pgx.ConnConfig) bool {
+	// With sslmode=prefer, a fallback may be the same server.
+	return slices.ContainsFunc(conn.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.Host != conn.Host || f.Port != conn.Port })
 }
 
 // splitTimeoutAmongHosts divides limit among the servers in the URL, so that a server that drops
@@ -305,35 +308,3 @@ func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
 // LogValue returns the same text as String, so that logs do not reveal secrets.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
-
-// errOtherServer is returned when a connection that is pinned to one server (see pinToServer)
-// reaches a different one.
-var errOtherServer = errors.New("the connection reached a server other than the one whose WAL is being read")
-
-// pinToServer returns settings that connect only to the given server, the one that the stream
-// reads. If several servers of the URL accept writes, one of them is an old primary that has come
-// back; its tables and slots are out of date.
-func pinToServer(conn *pgx.ConnConfig, server walPosition) *pgx.ConnConfig {
-	same := conn.Copy()
-	validate := same.ValidateConnect
-	same.ValidateConnect = func(ctx context.Context, c *pgconn.PgConn) error {
-		if validate != nil {
-			if err := validate(ctx, c); err != nil {
-				return err
-			}
-		}
-		row, err := queryRow(ctx, c, identitySQL, 2)
-		if err != nil {
-			return fmt.Errorf("identifying the server: %w", err)
-		}
-		if row[0] != server.system || row[1] != fmt.Sprint(server.timeline) {
-			return errOtherServer
-		}
-		return nil
-	}
-	return same
-}
-
-// identitySQL reads the system identifier and the timeline of a primary.
-const identitySQL = `SELECT (SELECT system_identifier::text FROM pg_control_system()),
-	('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int`

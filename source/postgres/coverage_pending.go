@@ -372,10 +372,16 @@ func (n *loggedProblems) forgetResolved(problems map[string]error) {
 // CaptureProblems returns the configured tables whose changes are not all captured, each with the
 // reason. The result is as of the last catalog poll, and is empty if there are no problems.
 func (s *Source) CaptureProblems() map[string]error {
-	if why := s.captureProblems.Load(); why != nil {
-		return maps.Clone(*why)
+	why := map[string]error{}
+	if problem := s.addressProblem.Load(); problem != nil && *problem != nil {
+		for _, table := range s.Tables() {
+			why[table] = *problem
+		}
 	}
-	return nil
+	if tables := s.captureProblems.Load(); tables != nil {
+		maps.Copy(why, *tables)
+	}
+	return why
 }
 
 // saveCaptureProblems saves the reasons why tables were not captured at the last catalog poll.

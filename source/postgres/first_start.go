@@ -331,8 +331,12 @@ func (s *Source) saveTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn,
 
 // connectReplication opens a replication connection. All of its bytes are read through w.
 func (s *Source) connectReplication(ctx context.Context, w *messageReader, application string) (*pgconn.PgConn, error) {
+	return openReplication(ctx, s.replicationConfig(w, application))
+}
+
+func openReplication(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, error) {
 	const doing = "connecting for replication"
-	conn, err := connectWalsender(ctx, s.replicationConfig(w, application), doing)
+	conn, err := connectWalsender(ctx, cfg, doing)
 	if err != nil {
 		return nil, err
 	}

@@ -176,8 +176,8 @@ func TestStream_DisconnectsFromSilentServerUnlessWalsenderIsBusy(t *testing.T) {
 			// Expect two keepalive requests and the new position.
 			t.Errorf("the silent server was sent %d bytes, want %d: it does not read them", got, want)
 		}
-		if took := time.Since(began); asked != 3 || took < 3*silenceTimeout || took > 4*silenceTimeout || !strings.Contains(fmt.Sprint(err), "is not decoding") {
-			t.Errorf("got %v after %s and %d questions, want the end after the third one", err, took, asked)
+		if took := time.Since(began); asked != 4 || took < 4*silenceTimeout || took > time.Minute || !strings.Contains(fmt.Sprint(err), "is not decoding") {
+			t.Errorf("got %v after %s and %d questions, want the end after the second that finds the walsender idle", err, took, asked)
 		}
 	})
 }

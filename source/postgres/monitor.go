@@ -230,7 +230,6 @@ func (w *watchdog) waitUntilStopped() { <-w.done }
 
 // run watches the server until ctx ends.
 func (w *watchdog) run(ctx context.Context) {
-	defer close(w.done)
 	for wait.For(ctx, wait.ClockAlignedPause(watchdogEvery)) {
 		if w.silence() < probeAfter {
 			continue
@@ -283,7 +282,12 @@ func ping(ctx context.Context, to *pgx.ConnConfig) error {
 // WAL or for us. This tells two causes of a silent stream apart. A walsender that is decoding a
 // huge transaction is busy. A walsender whose connection is broken has exited, or is waiting for
 // us.
-func isWalsenderDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (busy bool, err error) {
+func isWalsenderDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (bool, error) {
+	return isBackendBusy(ctx, to, pid, "coalesce(wait_event_type, '') NOT IN ('Activity', 'Client')")
+}
+
+// isBackendBusy reports whether a backend's row in pg_stat_activity meets the condition.
+func isBackendBusy(ctx context.Context, to *pgx.ConnConfig, pid uint32, condition string) (busy bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn, err := connect(ctx, to)
@@ -291,8 +295,8 @@ func isWalsenderDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (b
 		return false, err
 	}
 	defer closeConn(ctx, conn)
-	err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1::bigint AND coalesce(wait_event_type, '') NOT IN ('Activity', 'Client'))", pid).Scan(&busy)
-	return busy, classifyError(err, "checking whether the server is decoding its WAL")
+	err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1::bigint AND "+condition+")", pid).Scan(&busy)
+	return busy, classifyError(err, "checking whether the server is busy")
 }
 
 // CheckReachable returns nil if the server accepts a new connection and answers before ctx is done.

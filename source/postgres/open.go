@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
@@ -40,12 +42,17 @@ func parseCheckpoint(from source.Position) (walPosition, error) {
 	return at, nil
 }
 
-func (s *Source) open(ctx context.Context, at walPosition, memory source.PipelineState) (*stream, error) {
-	conn, err := s.connectPrimary(ctx)
+func (s *Source) open(ctx context.Context, at walPosition, memory source.PipelineState) (_ *stream, err error) {
+	conn, id, err := s.connectForResume(ctx, at)
 	if err != nil {
 		return nil, err
 	}
 	defer closeConn(ctx, conn)
+	defer func() {
+		if err != nil && !id.mayContinue(at) {
+			err = redial.OtherServer(err) // the pipeline resumes if the address moves back
+		}
+	}()
 	slot, err := s.findUsableSlot(ctx, conn, at, storedSlotName(memory))
 	if err != nil {
 		return nil, err
@@ -54,7 +61,7 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Pipelin
 		return nil, err
 	}
 	w := new(messageReader)
-	replication, err := s.connectReplication(ctx, w, applicationName(s.application, memory.ClusterID(), memory.LeaseEpoch()))
+	replication, err := s.connectReplicationTo(ctx, id, w, applicationName(s.application, memory.ClusterID(), memory.LeaseEpoch()))
 	if err != nil {
 		return nil, err
 	}
@@ -65,8 +72,16 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Pipelin
 	}
 	st.wire = w
 	memory.SetSourceSpecificState(source.Position(s.cfg.Slot))
-	s.startGoroutines(ctx, st)
+	s.streamServer.Store(&id)
+	s.startGoroutines(ctx, st, id)
 	return st, nil
+}
+
+// connectReplicationTo opens a replication connection to the server whose slot was examined.
+func (s *Source) connectReplicationTo(ctx context.Context, id identity, w *messageReader, application string) (*pgconn.PgConn, error) {
+	cfg := s.replicationConfig(w, application)
+	cfg.ValidateConnect = thenRequireServer(cfg.ValidateConnect, id.is)
+	return findServer(s.conn, func() (*pgconn.PgConn, error) { return openReplication(ctx, cfg) })
 }
 
 // startReplication determines the start position, brings the publication up to date, and starts
@@ -107,7 +122,6 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err != nil {
 		return nil, classifyError(err, fmt.Sprintf("reading slot %s", s.cfg.Slot))
 	}
-	s.streamStart.Store(&start)
 	st := s.newStream(replication, ct, start)
 	st.monitor.walEnd.Store(uint64(server.lsn)) // or a batch before the first poll would reset the lag
 	st.decoder.Binary, st.decoder.TextOnly, st.decoder.Unstreamed, st.feedbackEvery = binary, &s.textOnly, &s.streamingOffUntil, interval
@@ -174,7 +188,7 @@ func (s *Source) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPositi
 
 // startGoroutines starts the stream's goroutine, the monitor and the watchdog. They outlive ctx and
 // run until Close.
-func (s *Source) startGoroutines(ctx context.Context, st *stream) {
+func (s *Source) startGoroutines(ctx context.Context, st *stream, server identity) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	st.cancel = cancel
 	st.monitor.abort = func(err error) {
@@ -186,5 +200,11 @@ func (s *Source) startGoroutines(ctx context.Context, st *stream) {
 	st.monitor.tracker.confirmedLSN = st.confirmedLSN
 	go st.monitor.pollServerUntilCanceled(ctx, reached)
 	st.watchdog.abort = st.monitor.abort
-	go st.watchdog.run(ctx)
+	go func() {
+		defer close(st.watchdog.done)
+		var address sync.WaitGroup
+		address.Go(func() { s.watchAddress(ctx, server, st.monitor.abort) })
+		st.watchdog.run(ctx)
+		address.Wait()
+	}()
 }

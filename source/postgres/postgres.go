@@ -96,7 +96,8 @@ type Source struct {
 	skipUndecodableRows bool                         // see Options
 	textOnly            atomic.Bool                  // see plugin.go
 	streamingOffUntil   atomic.Uint64                // see plugin.go
-	streamStart         atomic.Pointer[walPosition]  // where the last stream began; nil: none was opened
+	streamServer        atomic.Pointer[identity]     // of the last stream; nil: none was opened
+	addressProblem      atomic.Pointer[error]        // see redial.Watch
 	rewrites            atomic.Pointer[rewriteState] // relfilenodes that the last stream saw
 	// slotExistedAtLastDrop is whether the slot existed at the last attempt to drop it.
 	slotExistedAtLastDrop atomic.Bool

@@ -321,10 +321,7 @@ func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint s
 	if err != nil {
 		return err
 	}
-	why := maps.Clone(s.CaptureProblems())
-	if why == nil {
-		why = map[string]error{}
-	}
+	why := s.CaptureProblems()
 	// Do not check whether two tables map to the same topic: that is known only while streaming.
 	_, uncoverable := s.filterPublishableTables(inv.publication, found)
 	maps.Copy(why, uncoverable)

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
@@ -32,16 +33,17 @@ const (
 
 // pageReader reads tables in key order. It implements source.Reader.
 type pageReader struct {
-	source *Source
-	conn   *pgx.Conn
-	plan   *pagePlan // for the table that was read last
+	source   *Source
+	conn     *pgx.Conn
+	settings *pgx.ConnConfig // of conn
+	plan     *pagePlan       // for the table that was read last
 }
 
 // Read implements source.Readable.
 func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 	settings := s.conn.Copy()
-	if at := s.streamStart.Load(); at != nil {
-		settings = pinToServer(s.conn, *at)
+	if id := s.streamServer.Load(); id != nil {
+		settings = pin(s.conn, id.is)
 	}
 	// Fail rather than omit rows that row-level security hides.
 	settings.RuntimeParams["row_security"] = "off"
@@ -63,7 +65,7 @@ func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 		closeConn(ctx, conn)
 		return nil, classifyError(err, "adding the schemas of extensions to search_path")
 	}
-	return &pageReader{source: s, conn: conn}, nil
+	return &pageReader{source: s, settings: settings, conn: conn}, nil
 }
 
 // Close ends the connection.
@@ -88,7 +90,17 @@ func (p *pageReader) AwaitOpenTransactions(ctx context.Context) error {
 }
 
 // Next implements source.Reader.
-func (p *pageReader) Next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
+func (p *pageReader) Next(ctx context.Context, page source.Page, b *source.Batch) (progress source.Progress, err error) {
+	pid := backendPID(p.conn.PgConn())
+	busy := func(ctx context.Context) (bool, error) { return isBackendBusy(ctx, p.settings, pid, "state <> 'idle'") }
+	err = redial.WhileBusy(ctx, busy, func(ctx context.Context) (err error) {
+		progress, err = p.readPageOrReplan(ctx, page, b)
+		return err
+	})
+	return progress, err
+}
+
+func (p *pageReader) readPageOrReplan(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	plan := p.plan
 	progress, err := p.readPage(ctx, page, b)
 	var refused *pgconn.PgError

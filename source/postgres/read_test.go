@@ -444,7 +444,7 @@ func TestReader_ReportsPageTimeout(t *testing.T) {
 func TestReader_UsesSameServerAsStream(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`)
 	s := r.source(t, columnsOf{"public.items": {"id"}})
-	s.streamStart.Store(&walPosition{system: "1", timeline: 1})
+	s.streamServer.Store(&identity{walPosition: walPosition{system: "1", timeline: 1}})
 	if _, err := s.Read(t.Context()); !errors.Is(err, errOtherServer) {
 		t.Errorf("got %v, want %v", err, errOtherServer)
 	}

@@ -182,13 +182,12 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 		return false, nil, err
 	}
 	defer closeConn(ctx, conn)
-	var system string
-	var timeline int32
-	if err := conn.QueryRow(ctx, identitySQL).Scan(&system, &timeline); err != nil {
-		return false, nil, classifyError(err, "identifying the server")
+	server, err := identify(ctx, conn.PgConn())
+	if err != nil {
+		return false, nil, err
 	}
 	slot, err := findSlot(ctx, conn, defaultSlotName(pipeline))
-	if err != nil || slot == nil || system != was.system || slot.Plugin != "pgoutput" {
+	if err != nil || slot == nil || server.system != was.system || slot.Plugin != "pgoutput" {
 		return false, nil, err
 	}
 	other := &Source{
@@ -271,12 +270,11 @@ func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position) error {
 	if err != nil || slot == nil {
 		return s.withPipelineName(err)
 	}
-	var system string
-	var timeline int32
-	if err := conn.QueryRow(ctx, identitySQL).Scan(&system, &timeline); err != nil {
-		return classifyError(err, "identifying the server")
+	server, err := identify(ctx, conn.PgConn())
+	if err != nil {
+		return err
 	}
-	if was, err := parsePosition(at); err != nil || was.system != system {
+	if was, err := parsePosition(at); err != nil || was.system != server.system {
 		return s.foreignSlotFault(slot)
 	}
 	return nil

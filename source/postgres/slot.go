@@ -184,12 +184,11 @@ func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPos
 	if at.timeline == 0 {
 		return fault
 	}
-	var system string
-	var timeline int32
-	err := conn.QueryRow(ctx, identitySQL).Scan(&system, &timeline)
+	server, err := identify(ctx, conn.PgConn())
 	if err != nil {
-		return classifyError(err, "reading the server's system identifier and timeline")
+		return err
 	}
+	system, timeline := server.system, server.timeline
 	if system != at.system {
 		return systemIDMismatchFault(system, nil, at)
 	}

@@ -187,7 +187,7 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ t
 	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout+queryTimeout)
 	defer cancel()
-	conn, err := s.connectPrimary(ctx)
+	conn, id, err := s.connectForResume(ctx, at)
 	if err != nil {
 		return source.RetainedLog{}, err
 	}
@@ -195,6 +195,9 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ t
 	slot, err := s.findUsableSlot(ctx, conn, at, "")
 	if err != nil {
 		return source.RetainedLog{}, s.withPipelineName(err)
+	}
+	if !id.mayContinue(at) {
+		return source.RetainedLog{}, errOtherServer
 	}
 	keep, err := maxSlotWALKeepSize(ctx, conn)
 	if err != nil {

@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
@@ -25,7 +24,7 @@ const (
 	// connection, whether its walsender is still decoding. A live server answers a keepalive
 	// request at once unless it is decoding a huge transaction. The watchdog detects a dead server
 	// sooner, but cannot detect that only this connection is dead.
-	silenceTimeout = 5 * time.Minute
+	silenceTimeout = 12 * time.Second
 )
 
 // stream reads the WAL from one replication connection. Only the goroutine in stream.run uses the
@@ -65,9 +64,9 @@ type stream struct {
 	reported    pglogrepl.LSN
 	reportedAt  time.Time
 	receivedAt  time.Time
-	unanswered  int // keepalive requests sent since the server's last message
-	// busyAt is when isDecoding last found the walsender busy, or failed to find out.
-	busyAt time.Time
+	unanswered  int       // keepalive requests sent since the server's last message
+	askedAt     time.Time // when isDecoding last returned
+	idleAt      time.Time // when it last found the walsender idle
 	// pendingErr is an error that followed complete transactions in the same batch; the next call
 	// to Next returns it. If the batch were dropped instead, an error that recurs in every run
 	// would keep those transactions from ever reaching Kafka.
@@ -253,15 +252,8 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 		s.resetServerSilenceTimer()
 	case !errors.Is(err, os.ErrDeadlineExceeded):
 		return classifyError(err, "reading the WAL")
-	case min(time.Since(s.receivedAt), time.Since(s.busyAt)) > silenceTimeout:
-		busy, err := s.isDecoding(ctx)
-		if err != nil { // the server may be decoding, but have no free connection for the check
-			s.source.log.WarnContext(ctx, "the server has sent nothing for a long time, and the query that checks whether it is "+
-				"still decoding WAL failed", "err", err)
-		} else if !busy {
-			return &kafkasync.Fault{What: fmt.Sprintf("the server has sent nothing for %v, and is not decoding its WAL", silenceTimeout)}
-		}
-		s.busyAt = time.Now()
+	case min(time.Since(s.receivedAt), time.Since(s.askedAt)) > silenceTimeout:
+		return s.requireDecoding(ctx)
 	}
 	return nil
 }

@@ -216,6 +216,22 @@ func (s *stream) sendFeedback() error {
 	return nil
 }
 
+// requireDecoding fails the second time during one silence that it finds the walsender idle. The
+// first time, the walsender may have just finished a huge transaction, with its rows on their way.
+func (s *stream) requireDecoding(ctx context.Context) error {
+	busy, err := s.isDecoding(ctx)
+	switch s.askedAt = time.Now(); {
+	case err != nil: // the server may be decoding, but have no free connection for the check
+		s.source.log.WarnContext(ctx, "the server is silent, and the query that checks whether it is still decoding WAL failed", "err", err)
+	case busy:
+	case s.idleAt.After(s.receivedAt):
+		return fmt.Errorf("the server has sent nothing for %v, and is not decoding its WAL", time.Since(s.receivedAt).Round(time.Second))
+	default:
+		s.idleAt = s.askedAt
+	}
+	return nil
+}
+
 func (s *stream) send(message []byte) error {
 	conn := s.conn.Conn()
 	if err := conn.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {

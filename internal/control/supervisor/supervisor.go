@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -122,7 +123,10 @@ func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) 
 		if kafkasync.ClassOf(err) != kafkasync.Stop || ctx.Err() != nil {
 			return err
 		}
-		err = withResumeHint(s.name, err)
+		otherServer := errors.Is(err, redial.ErrOtherServer)
+		if err = withResumeHint(s.name, err); otherServer {
+			err = redial.OtherServer(err)
+		}
 		s.logRunError(ctx, err)
 		s.status.SetState(pipeline.Stopped, err)
 		return s.holdLeaseWhileStopped(ctx, l, err)
@@ -158,7 +162,7 @@ func (s *Supervisor) holdLeaseWhileStopped(ctx context.Context, l pipeline.Lease
 	intact, shown := false, stopErr.Error() // intact: a check has found the WAL or binlog
 	return guard.pollRetainedWAL(ctx, l, time.Now(), func(_ source.RetainedLog, err error) error {
 		switch {
-		case err == nil && s.recovery.hasFailed():
+		case err == nil && (s.recovery.hasFailed() || errors.Is(stopErr, redial.ErrOtherServer)):
 			return errLossResolved
 		case err == nil:
 			intact, err = true, stopErr

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 )
 
 // Config holds the settings of the config file's `registry` section.
@@ -49,7 +50,8 @@ func newClient(cfg Config) (*client, error) {
 	if cfg.URL == "" {
 		return nil, errors.New("setting up the schema registry: registry.url is not set")
 	}
-	options := []sr.ClientOpt{sr.URLs(cfg.URL), sr.UserAgent("kafkasync"), sr.HTTPClient(&http.Client{Timeout: requestTimeout})}
+	options := []sr.ClientOpt{sr.URLs(cfg.URL), sr.UserAgent("kafkasync")}
+	transport := http.DefaultTransport.(*http.Transport).Clone()
 	switch {
 	case cfg.Token != "":
 		options = append(options, sr.BearerToken(cfg.Token))
@@ -64,8 +66,9 @@ func newClient(cfg Config) (*client, error) {
 				Class: kafkasync.Wait, What: "no certificate can be read from " + cfg.CA, Err: err, Fix: "set registry.ca to a file with certificates in PEM format",
 			}
 		}
-		options = append(options, sr.DialTLSConfig(&tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}))
+		transport.TLSClientConfig = &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}
 	}
+	options = append(options, sr.HTTPClient(&http.Client{Transport: redial.NewTransport(transport), Timeout: requestTimeout}))
 	api, err := sr.NewClient(options...)
 	if err != nil {
 		return nil, fmt.Errorf("setting up the schema registry: %w", err)

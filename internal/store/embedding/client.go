@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
@@ -57,10 +58,10 @@ func newClient(cfg Config) (*client, error) {
 	}
 	base.Path = strings.TrimSuffix(strings.TrimRight(base.Path, "/"), "/embeddings") + "/embeddings"
 	return &client{cfg: cfg, endpoint: base, http: &http.Client{
-		Transport: &http.Transport{
-			Proxy: http.ProxyFromEnvironment, TLSClientConfig: trusted, IdleConnTimeout: time.Minute,
+		Transport: redial.NewTransport(&http.Transport{
+			Proxy: http.ProxyFromEnvironment, TLSClientConfig: trusted,
 			MaxIdleConnsPerHost: cmp.Or(cfg.Concurrency, DefaultConcurrency) + 1,
-		},
+		}),
 		// A redirect would send the texts to a server that the config file does not name.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}, nil

@@ -12,6 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -142,7 +144,11 @@ func (w *catchUpWaiter) awaitCheckpointAtLogEnd(ctx context.Context, m *supervis
 		}
 		checkpoint := cluster.PipelineState(w.records, m.Name).Position
 		if passed == nil {
-			if passed, err = marker.NewCaughtUpCheck(ctx, checkpoint); err != nil {
+			switch passed, err = marker.NewCaughtUpCheck(ctx, checkpoint); {
+			case errors.Is(err, redial.ErrOtherServer): // the pipeline is about to follow the address, or to stop
+				wait.For(ctx, time.Second)
+				return false, nil
+			case err != nil:
 				return false, fmt.Errorf("querying the current WAL or binlog position: %w", err)
 			}
 		}

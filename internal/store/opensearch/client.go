@@ -19,6 +19,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -65,14 +66,14 @@ func newClient(cfg Config) (*client, error) {
 		return nil, err
 	}
 	transport := &http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSClientConfig: trusted, MaxIdleConnsPerHost: 8, IdleConnTimeout: time.Minute,
+		Proxy: http.ProxyFromEnvironment, TLSClientConfig: trusted, MaxIdleConnsPerHost: 8,
 		DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext, TLSHandshakeTimeout: connectTimeout,
 		DisableCompression: true, // responses are small; save the engine's CPU
 	}
 	// After a 301 or 302, net/http repeats a PUT as a GET, whose response would look like a deleted
 	// index.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	c := &client{cfg: cfg, http: &http.Client{Transport: transport, CheckRedirect: noRedirect}}
+	c := &client{cfg: cfg, http: &http.Client{Transport: redial.NewTransport(transport), CheckRedirect: noRedirect}}
 	if cfg.AWSRegion != "" {
 		if cfg.Username != "" || cfg.APIKey != "" || strings.Contains(cfg.URL, "@") {
 			return nil, &kafkasync.Fault{

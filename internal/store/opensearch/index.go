@@ -29,6 +29,7 @@ type Index struct {
 	docValues atomic.Pointer[docValuesSupport] // cached for the index that was read last
 	anyShard  atomic.Bool                      // the engine rejects preference=_primary
 	metaMu    sync.Mutex                       // serializes _meta updates, which replace all keys
+	uuids     sync.Map                         // of the indexes, by generation, as first seen
 	aliasMu   sync.Mutex                       // serializes alias updates
 }
 
@@ -163,6 +164,11 @@ type indexInfo struct {
 		Templates  []map[string]any           `json:"dynamic_templates"`
 		Properties map[string]fieldInfo       `json:"properties"`
 	} `json:"mappings"`
+	Settings struct {
+		Index struct {
+			UUID string `json:"uuid"`
+		} `json:"index"`
+	} `json:"settings"`
 }
 
 type fieldInfo struct {
@@ -223,6 +229,11 @@ func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation str
 	}
 	var ours meta
 	if json.Unmarshal(index.Mappings.Meta["kafkasync"], &ours) != nil || ours.Mark < least {
+		return store.ErrDataLost
+	}
+	// A copy on another cluster can have the latest counter, and still lack the writes that went to
+	// the old cluster after the address had moved.
+	if first, _ := x.uuids.LoadOrStore(generation, index.Settings.Index.UUID); first != index.Settings.Index.UUID {
 		return store.ErrDataLost
 	}
 	if ours.Mark >= next {

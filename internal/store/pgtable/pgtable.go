@@ -13,6 +13,7 @@
 package pgtable
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
@@ -65,7 +67,7 @@ type target struct {
 	cfg       Config
 	connector *postgres.Connector
 	slots     chan struct{} // semaphore for the connections in use
-	idle      chan *session // a connection is opened only if none is idle
+	idle      redial.Idle[*session]
 
 	schema, name string // of the table, without quotes
 	table        string // with quotes
@@ -85,7 +87,7 @@ type target struct {
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the
 // connections.
 func New(cfg Config, storeName string) (store.Target, error) {
-	t := &target{cfg: cfg, slots: make(chan struct{}, connections), idle: make(chan *session, connections)}
+	t := &target{cfg: cfg, slots: make(chan struct{}, connections)}
 	var ok bool
 	if t.schema, t.name, ok = source.ParseName(cfg.Table); !ok {
 		return store.Target{}, errors.New("the table of the postgres target is invalid: expected SCHEMA.TABLE")
@@ -114,20 +116,9 @@ func New(cfg Config, storeName string) (store.Target, error) {
 }
 
 // Close closes the idle connections.
-func (t *target) Close() (err error) {
-	for conn := t.takeIdleConn(); conn != nil; conn = t.takeIdleConn() {
-		err = errors.Join(err, conn.Close())
-	}
-	return err
-}
-
-func (t *target) takeIdleConn() *session {
-	select {
-	case conn := <-t.idle:
-		return conn
-	default:
-		return nil
-	}
+func (t *target) Close() error {
+	t.idle.Clear()
+	return nil
 }
 
 func (t *target) generationTableName() string { return t.prefix + "_fill" }
@@ -145,10 +136,13 @@ func (t *target) withConnTimeout(ctx context.Context, limit time.Duration, do fu
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	conn := t.takeIdleConn()
+	conn, epoch := t.idle.Take(ctx)
 	defer func() {
 		if conn != nil && !conn.IsClosed() {
-			t.idle <- conn
+			t.idle.Put(conn, epoch)
+		}
+		if sqlState(err) == readOnly { // a switchover has begun
+			t.idle.End(epoch)
 		}
 		<-t.slots
 	}()
@@ -159,11 +153,28 @@ func (t *target) withConnTimeout(ctx context.Context, limit time.Duration, do fu
 			return err
 		}
 	}
-	if conn, err = t.connector.Open(ctx); err != nil {
+	if conn, err = redial.Find(func() (*session, error) { return t.openWritable(ctx) }); err != nil {
 		return err
 	}
 	return do(ctx, conn)
 }
+
+// openWritable opens a session, unless the server is read-only. A standby or a former primary lacks
+// the latest writes, which would look like data loss and cause a reindex.
+func (t *target) openWritable(ctx context.Context) (*session, error) {
+	conn, err := t.connector.Open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var off bool
+	if err = conn.QueryRow(ctx, "SELECT current_setting('transaction_read_only') = 'off'").Scan(&off); err == nil && off {
+		return conn, nil
+	}
+	_ = conn.Close() // nothing was written
+	return nil, cmp.Or(err, redial.OtherServer(&kafkasync.Fault{Class: kafkasync.Wait, What: "the server is read-only", Fix: fixReadOnly}))
+}
+
+const fixReadOnly = "set the store's postgres.url to the address of the primary"
 
 // sqlState returns the SQLSTATE of a statement's error, or "" for any other error.
 func sqlState(err error) string {
@@ -193,7 +204,7 @@ func (t *target) wrapWithRemedy(doing string, err error) error {
 	case missingPrivilege:
 		fault.Fix = "run 'kafkasync check', which prints the missing grants; row security must also allow all rows for the store's role"
 	case readOnly:
-		fault.Fix = "set the store's postgres.url to the address of the primary"
+		fault.Fix = fixReadOnly
 	case lockNotAvailable:
 		fault.Fix = "end the transaction that locks the table or its rows; the store retries by itself"
 	default:

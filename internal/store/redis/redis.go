@@ -77,7 +77,7 @@ func New(cfg Config) (store.Target, error) {
 		return store.Target{}, err
 	}
 	disableLogging()
-	t := &target{client: goredis.NewClient(options), prefix: cfg.Prefix}
+	t := &target{client: newClient(options), prefix: cfg.Prefix}
 	return store.Target{Writer: t, Marker: t, Owners: ownerRegistry{t, t.metadataHashKey()}, Reader: t}, nil
 }
 

@@ -17,6 +17,7 @@ import (
 	"unicode"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
@@ -68,7 +69,7 @@ func New(cfg Config, name string) (store.Target, error) {
 	}
 	// A redirect would turn the POST into a GET, whose response would look like a success.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	client := &http.Client{Transport: transport, Timeout: timeout, CheckRedirect: noRedirect}
+	client := &http.Client{Transport: redial.NewTransport(transport), Timeout: timeout, CheckRedirect: noRedirect}
 	return store.Target{Writer: &receiver{cfg, name, u.Host, client, make(chan struct{}, connections)}}, nil
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 )
 
 const (
@@ -62,7 +63,7 @@ func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 		}
 		transport.DialTLSContext = t.tlsDialer(dialer)
 	}
-	c.HTTP = &http.Client{Transport: transport, Timeout: timeout, CheckRedirect: func(*http.Request, []*http.Request) error {
+	c.HTTP = &http.Client{Transport: redial.NewTransport(transport), Timeout: timeout, CheckRedirect: func(*http.Request, []*http.Request) error {
 		return http.ErrUseLastResponse // nodes do not redirect, and any other server must not get the token
 	}}
 	return c, nil

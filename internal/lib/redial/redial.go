@@ -1,0 +1,56 @@
+// Package redial keeps connections on the server that their address leads to now. A connection in
+// steady use never resolves its name again, so after a switchover it would stay on the old server.
+//
+// A pool replaces all its connections together (Epoch). A replication stream is too costly to
+// replace, so new connections check its address instead (Watch).
+package redial
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+)
+
+// MaxAge is how long a pooled connection is reused.
+const MaxAge = 30 * time.Second
+
+// Epoch decides when a pool replaces its connections: a connection is reused only within the epoch
+// in which it was opened. If each connection expired by itself, a pool would write to both servers
+// after a switchover, and could miss that the new one lacks writes. The zero value is ready to use.
+type Epoch struct {
+	MaxAge time.Duration // overrides the constant
+
+	mu     sync.Mutex
+	number uint64
+	began  time.Time // zero if the epoch has ended
+}
+
+// Current returns the number of the epoch, which is never 0. It begins a new epoch after MaxAge,
+// after End, or if ctx asks for one: see Fresh.
+func (e *Epoch) Current(ctx context.Context) uint64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	since, _ := ctx.Value(freshKey{}).(time.Time)
+	if now := time.Now(); now.Sub(e.began) >= cmp.Or(e.MaxAge, MaxAge) || e.began.Before(since) {
+		e.number, e.began = e.number+1, now
+	}
+	return e.number
+}
+
+// End ends an epoch in which a connection has broken or timed out. Its other connections are
+// probably dead too, and each would cost another timeout.
+func (e *Epoch) End(number uint64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if number == e.number {
+		e.began = time.Time{}
+	}
+}
+
+type freshKey struct{}
+
+// Fresh returns a context under which pools use no connection that was opened before this call.
+func Fresh(ctx context.Context) context.Context {
+	return context.WithValue(ctx, freshKey{}, time.Now())
+}

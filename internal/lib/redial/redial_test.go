@@ -1,0 +1,109 @@
+package redial
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+type fakeConn struct{ closed bool }
+
+func (c *fakeConn) Close() error { c.closed = true; return nil }
+
+func TestIdle_ReplacesAllConnectionsTogether(t *testing.T) {
+	for _, cause := range []string{"nothing", "age", "a timeout", "Fresh", "Clear"} {
+		synctest.Test(t, func(t *testing.T) {
+			var pool Idle[*fakeConn]
+			idle, inUse, ctx := &fakeConn{}, &fakeConn{}, t.Context()
+			_, epoch := pool.Take(ctx)
+			wait.For(ctx, MaxAge-time.Second)
+			pool.Put(idle, epoch)
+			switch cause {
+			case "age":
+				wait.For(ctx, time.Second)
+			case "a timeout":
+				pool.End(epoch)
+			case "Fresh":
+				ctx = Fresh(ctx)
+			case "Clear":
+				pool.Clear()
+			}
+			got, next := pool.Take(ctx)
+			pool.Put(inUse, epoch)
+			want := cause != "nothing"
+			if (got == nil) != want || idle.closed != want || inUse.closed != want {
+				t.Errorf("after %s: got %v, and closed %v and %v, want replaced = %t", cause, got, idle, inUse, want)
+			}
+			if pool.End(epoch); want && pool.Current(ctx) != next {
+				t.Errorf("after %s: got another epoch, want the new connections kept", cause)
+			}
+		})
+	}
+}
+
+func TestWatch_EndsStreamOnlyIfAddressHasMoved(t *testing.T) {
+	// One letter for each connection, repeated: s is the stream's server and o another, in upper
+	// case if it is a primary. - is a failed connection.
+	for name, test := range map[string]struct {
+		servers, warning string
+		moved            time.Duration
+	}{
+		"no change":                         {servers: "S"},
+		"a switchover":                      {servers: "O", moved: 15 * time.Second},
+		"a move to a replica":               {servers: "o", moved: 45 * time.Second},
+		"alternating with the new primary":  {servers: "sO", moved: 15 * time.Second},
+		"alternating with the old primary":  {servers: "oS"},
+		"alternating between replicas":      {servers: "oos"},
+		"the old primary for half a minute": {servers: strings.Repeat("o", 2*Attempts) + "S"},
+		"two primaries":                     {servers: "OSS", warning: "alternates"},
+		"some connections fail":             {servers: "--S"},
+		"all connections fail":              {servers: "-", warning: "wrong password"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			n, began, warning := -1, time.Now(), error(nil)
+			err := Watch(ctx, func(context.Context) (Server, error) {
+				n++
+				c := test.servers[n%len(test.servers)]
+				if c == '-' {
+					return Server{}, errors.New("wrong password")
+				}
+				return Server{Same: c == 's' || c == 'S', Primary: c == 'S' || c == 'O'}, nil
+			}, func(why error) {
+				if why != nil {
+					warning = why
+				}
+			})
+			if moved := errors.Is(err, ErrMoved); moved != (test.moved > 0) || moved && time.Since(began) != test.moved {
+				t.Errorf("%s: got %v after %s, want a move after %s (0: none)", name, err, time.Since(began), test.moved)
+			}
+			if (warning == nil) != (test.warning == "") || !strings.Contains(fmt.Sprint(warning), test.warning) {
+				t.Errorf("%s: got the warning %v, want %q", name, warning, test.warning)
+			}
+		})
+	}
+}
+
+func TestWhileBusy_CancelsOnlyIfServerIsIdle(t *testing.T) {
+	for answers, want := range map[string]time.Duration{"i": 40 * time.Second, "b": time.Hour, "ib": time.Hour, "-": time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			n, began := -1, time.Now()
+			err := WhileBusy(t.Context(), func(context.Context) (bool, error) {
+				if n++; answers == "-" {
+					return false, errors.New("too many connections")
+				}
+				return answers[n%len(answers)] == 'b', nil
+			}, func(ctx context.Context) error { wait.For(ctx, time.Hour); return ctx.Err() })
+			if time.Since(began) != want || errors.Is(err, errSilent) != (want < time.Hour) {
+				t.Errorf("answers %s: got %v after %s, want the end after %s", answers, err, time.Since(began), want)
+			}
+		})
+	}
+}

@@ -1,0 +1,75 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
+)
+
+// binlogServer opens connections to the server whose binlog a stream reads, and to no other server.
+type binlogServer struct {
+	source *Source
+	server server
+}
+
+// connect opens a session. It fails if the address now points to a different server.
+func (l binlogServer) connect(ctx context.Context) (*session, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	return redial.Find(func() (*session, error) {
+		c, err := l.source.connectTo(ctx, l.server.host)
+		if err == nil && c.server.identity != l.server.identity {
+			c.close()
+			return nil, redial.OtherServer(fmt.Errorf("the address %s now points to a different server", l.server.host))
+		}
+		return c, err
+	})
+}
+
+// watchAddress ends a stream once its host leads to another server. A switch to another host of the
+// URL is left to checkServerRole.
+func (l binlogServer) watchAddress(ctx context.Context, endStream func(error)) {
+	probe := func(ctx context.Context) (redial.Server, error) {
+		c, err := l.source.connectTo(ctx, l.server.host)
+		if err != nil {
+			return redial.Server{}, err
+		}
+		defer c.close()
+		return redial.Server{Same: c.server.identity == l.server.identity, Primary: !c.server.readOnly}, nil
+	}
+	if err := redial.Watch(ctx, probe, func(why error) { l.source.addressErr.Store(&why) }); err != nil {
+		endStream(err)
+	}
+}
+
+// isRunningQuery reports whether the connection that has identified l.server is running a query.
+func (l binlogServer) isRunningQuery(ctx context.Context) (bool, error) {
+	c, err := l.connect(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer c.close()
+	command, _, err := c.threadState(ctx, l.server.thread)
+	return command != "" && command != "Sleep", err
+}
+
+// isDumpBusy reports whether a dump thread is reading the binlog. If its connection is dead, the
+// thread has ended, or waits for more transactions or for the network.
+func (c *session) isDumpBusy(ctx context.Context, thread string) (bool, error) {
+	command, state, err := c.threadState(ctx, thread)
+	waits := strings.Contains(state, "has sent all binlog") || state == "Sending to client" || state == "Writing to net"
+	return command != "" && !waits, err
+}
+
+// threadState returns what another connection of the same user is doing; "" if it has ended.
+func (c *session) threadState(ctx context.Context, thread string) (command, state string, err error) {
+	const id, commandColumn, stateColumn = 0, 4, 6
+	rows, err := c.queryStrings(ctx, "checking whether the server is busy", "SHOW PROCESSLIST")
+	if i := slices.IndexFunc(rows, func(row []string) bool { return len(row) > stateColumn && row[id] == thread }); i >= 0 {
+		return rows[i][commandColumn], rows[i][stateColumn], nil
+	}
+	return "", "", err
+}

@@ -1,0 +1,149 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// identity tells apart the servers that one URL can lead to.
+type identity struct {
+	walPosition // the end of the WAL; a standby has only the system identifier
+
+	started  string // differs even for a copy of the disk, which stays on the same timeline
+	writable bool
+}
+
+const identitySQL = `SELECT (SELECT system_identifier::text FROM pg_control_system()),
+	CASE WHEN pg_is_in_recovery() THEN '' ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int || ':' || pg_current_wal_lsn() END,
+	extract(epoch FROM pg_postmaster_start_time()), current_setting('transaction_read_only')`
+
+func identify(ctx context.Context, conn *pgconn.PgConn) (identity, error) {
+	row, err := queryRow(ctx, conn, identitySQL, 4)
+	if err != nil {
+		return identity{}, classifyError(err, "identifying the server")
+	}
+	id := identity{walPosition{system: row[0]}, row[2], row[3] == "off"}
+	if row[1] != "" {
+		id.walPosition, err = parsePosition(source.Position(row[0] + ":" + row[1]))
+	}
+	return id, err
+}
+
+// is reports whether both are the same running server.
+func (id identity) is(other identity) bool {
+	return id.system == other.system && id.timeline == other.timeline && id.started == other.started
+}
+
+// mayContinue reports whether the server is on the timeline of at, or on a later one.
+func (id identity) mayContinue(at walPosition) bool {
+	return id.system == at.system && id.timeline >= at.timeline
+}
+
+// isPrimary reports whether the server accepts writes, and is no former primary from before at.
+func (id identity) isPrimary(at walPosition) bool {
+	return id.writable && (id.system != at.system || id.timeline >= at.timeline)
+}
+
+// errOtherServer is returned when a connection that is pinned to one server reaches another.
+var errOtherServer = redial.OtherServer(errors.New("the connection reached a server other than the one whose WAL is being read"))
+
+// pinToServer returns settings that connect only to a primary that has written the given position.
+// Another server is a former primary or a copy, whose tables and slots are out of date.
+func pinToServer(conn *pgx.ConnConfig, at walPosition) *pgx.ConnConfig {
+	return pin(conn, func(id identity) bool { return id.includes(at) })
+}
+
+// pin returns settings that connect only to a wanted server.
+func pin(conn *pgx.ConnConfig, wanted func(identity) bool) *pgx.ConnConfig {
+	pinned := conn.Copy()
+	pinned.ValidateConnect = thenRequireServer(conn.ValidateConnect, wanted)
+	return pinned
+}
+
+// thenRequireServer extends validate, which may be nil, to reject unwanted servers.
+func thenRequireServer(validate pgconn.ValidateConnectFunc, wanted func(identity) bool) pgconn.ValidateConnectFunc {
+	return func(ctx context.Context, conn *pgconn.PgConn) error {
+		if validate != nil {
+			if err := validate(ctx, conn); err != nil {
+				return err
+			}
+		}
+		id, err := identify(ctx, conn)
+		if err == nil && !wanted(id) {
+			return errOtherServer
+		}
+		return err
+	}
+}
+
+// findServer repeats open while the URL's only host leads to an unwanted server, because the host
+// may alternate between servers.
+func findServer[C any](conn *pgx.ConnConfig, open func() (C, error)) (C, error) {
+	if isMultiHost(conn) { // pgx has tried them all
+		return open()
+	}
+	return redial.Find(func() (C, error) {
+		c, err := open()
+		return c, markIfNotPrimary(err)
+	})
+}
+
+func markIfNotPrimary(err error) error {
+	if errors.Is(err, pgconn.ErrReadOnlyConnection) || errors.Is(err, pgconn.ErrStandbyConnection) {
+		return redial.OtherServer(err)
+	}
+	return err
+}
+
+// connectForResume connects to the best of the URL's servers for resuming at a checkpoint. The
+// caller checks whether that server is good enough.
+func (s *Source) connectForResume(ctx context.Context, at walPosition) (conn *pgx.Conn, id identity, err error) {
+	// Among several hosts, applications write to the first writable one. If that is a former primary,
+	// an operator must hear of it.
+	conn, err = connect(ctx, pin(s.conn, func(id identity) bool { return id.isPrimary(at) || id.writable && isMultiHost(s.conn) }))
+	if errors.Is(err, errOtherServer) {
+		conn, err = s.connectPrimary(ctx)
+	}
+	if err != nil {
+		return nil, id, err
+	}
+	if id, err = identify(ctx, conn.PgConn()); err != nil {
+		closeConn(ctx, conn)
+		return nil, id, err
+	}
+	return conn, id, nil
+}
+
+// watchAddress ends a stream once the URL no longer leads to its server.
+func (s *Source) watchAddress(ctx context.Context, own identity, abort func(error)) {
+	probe := func(ctx context.Context) (redial.Server, error) { return s.probeAddress(ctx, own) }
+	if err := redial.Watch(ctx, probe, func(why error) { s.addressProblem.Store(&why) }); err != nil {
+		abort(err)
+	}
+}
+
+// probeAddress reports where the URL leads now. Among several hosts, it prefers a primary, and then
+// the stream's own server.
+func (s *Source) probeAddress(ctx context.Context, own identity) (best redial.Server, err error) {
+	reached := false
+	conn, err := login(ctx, pin(s.conn, func(id identity) bool {
+		server := redial.Server{Same: id.is(own), Primary: id.isPrimary(own.walPosition)}
+		if reached = true; server.Primary || server.Same && !best.Primary {
+			best = server
+		}
+		return server.Same && server.Primary
+	}))
+	if err == nil {
+		closeConn(ctx, conn)
+	}
+	if reached {
+		return best, nil
+	}
+	return best, markIfNotPrimary(err)
+}
