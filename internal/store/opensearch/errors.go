@@ -1,6 +1,7 @@
 package opensearch
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -22,6 +23,10 @@ const (
 	indexClosed   = "index_closed_exception"
 	clusterBlock  = "cluster_block_exception"
 )
+
+// throttledReason is the plain text with which Amazon OpenSearch Service sheds load, also with
+// status 403.
+const throttledReason = "Request throttled"
 
 var errTimeout = fmt.Errorf("timeout after %s", requestTimeout)
 
@@ -55,6 +60,10 @@ type engineError struct {
 
 func (f *engineError) Error() string {
 	return fmt.Sprintf("%d %s", f.status, cmp.Or(f.cause.text(), http.StatusText(f.status)))
+}
+
+func (f *engineError) isOverload() bool {
+	return f.status == http.StatusTooManyRequests || f.cause.Reason == throttledReason
 }
 
 // hasErrorType reports whether the engine has rejected a request with this type of error.
@@ -103,6 +112,9 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 		// request, including its session token.
 		parsed.Error.Reason, _, _ = strings.Cut(parsed.Message, "\n")
 	}
+	if parsed.Error.Type == "" && bytes.Contains(body, []byte(throttledReason)) {
+		parsed.Error.Reason = throttledReason
+	}
 	f := &engineError{response.StatusCode, parsed.Error}
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: f, Fix: c.suggestFix(f)}
 	switch {
@@ -116,6 +128,8 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 			// Show only the scheme and the host, because the URL's path or query may hold a token.
 			fault.Fix += fmt.Sprintf("; this redirect leads to %s://%s", to.Scheme, to.Host)
 		}
+	case f.isOverload():
+		return store.WithHTTPStatus(fault, http.StatusTooManyRequests, response.Header)
 	case fault.Fix == "":
 		return fmt.Errorf("%s: %w", doing, f)
 	}
@@ -141,6 +155,8 @@ func (c *client) suggestFix(f *engineError) string {
 		return fmt.Sprintf(`remove the block from the index: PUT /%s/_settings {"index.blocks.%s": null}`, block[1], setting)
 	case blocked:
 		return "the search engine has a cluster-wide block: see GET /_cluster/health, and cluster.blocks in GET /_cluster/settings"
+	case f.isOverload():
+		return "wait: the engine is overloaded, so the store sends smaller and fewer requests; if the overload persists, add capacity"
 	case c.iam != nil && f.cause.Type == "" && (f.status == http.StatusUnauthorized || f.status == http.StatusForbidden):
 		return "allow es:ESHttp* for the IAM role in the domain's access policy, and check aws_iam_region and the clock of this machine"
 	case f.status == http.StatusUnauthorized:
@@ -148,8 +164,6 @@ func (c *client) suggestFix(f *engineError) string {
 	case f.status == http.StatusForbidden:
 		return fmt.Sprintf("grant the user all privileges on the indexes %s and %s* and on their aliases; on OpenSearch, "+
 			"also grant the cluster permissions cluster_composite_ops and indices:data/read/scroll/clear", c.cfg.Index, c.cfg.indexPrefix())
-	case f.status == http.StatusTooManyRequests:
-		return "wait: the engine is overloaded, so the store sends smaller and fewer requests; if the overload persists, add capacity"
 	case f.status == http.StatusServiceUnavailable:
 		return "wait if a node of the search engine is restarting; otherwise see GET /_cluster/allocation/explain"
 	case f.status == http.StatusGatewayTimeout:

@@ -143,6 +143,15 @@ func TestTryWrite_FailsForOpenSearchServerlessBeforeSendingAnyRequest(t *testing
 	}
 }
 
+func TestWrite_TakesThrottledRequestForOverload(t *testing.T) {
+	_, err := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) {
+		return http.StatusForbidden, "403 Request throttled due to too many requests"
+	}).Write(t.Context(), "1", []store.Document{{ID: "1"}})
+	if !errorMatches(err, "403 Request throttled") || !errorMatches(err, "overloaded") {
+		t.Errorf("got %v, want an overload", err)
+	}
+}
+
 func TestWrite_BlamesVectorsForOversizedDocument(t *testing.T) {
 	doc := store.Document{ID: "1", Body: []byte("{}"), Vectors: []store.Vector{{Field: "v", Values: []byte("[" + strings.Repeat("0.5,", 1000) + "1]")}}}
 	size := 0
