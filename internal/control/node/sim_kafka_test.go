@@ -34,7 +34,8 @@ type simKafka struct {
 	sinktest.Memory
 
 	topics      *grouptest.Kafka
-	unreachable atomic.Bool // for the probe before a recovery
+	unreachable atomic.Bool  // for the probe before a recovery
+	latency     atomic.Int64 // of a publish; a time.Duration
 
 	mu     sync.Mutex
 	copied int             // records
@@ -69,6 +70,9 @@ type simSink struct {
 }
 
 func (s simSink) Publish(ctx context.Context, messages []kafkasync.Message) error {
+	if latency := time.Duration(s.kafka.latency.Load()); latency > 0 && !wait.For(ctx, latency) {
+		return context.Cause(ctx)
+	}
 	err, k := s.MemorySink.Publish(ctx, messages), s.kafka
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -21,3 +21,26 @@ func TestStoreStatus_UndeletableOldIndexIsOnlyWarning(t *testing.T) {
 		})
 	})
 }
+
+func TestStatus_LagIgnoresDatabaseClock(t *testing.T) {
+	for _, offset := range []time.Duration{-90 * time.Second, 90 * time.Second} {
+		simulateStore(t, storeSetup{latency: 12 * time.Second}, func(s *simStoreCluster) {
+			s.db.clockOffset.Store(int64(offset))
+			sleep(time.Minute)
+			s.kafka.latency.Store(int64(6 * time.Second))
+			stamped := time.Now().Add(offset)
+			s.insert(1)
+			sleep(4 * time.Second)
+			if got := s.status().Pipelines[0].LagSeconds; got < 2 || got > 5 {
+				s.t.Errorf("offset %s: got a pipeline lag of %v s, want about 4", offset, got)
+			}
+			sleep(10 * time.Second)
+			if got := s.status().Stores[0].BehindSeconds; got < 11 || got > 15 {
+				s.t.Errorf("offset %s: got a store lag of %v s, want about 14", offset, got)
+			}
+			if all := s.kafka.Records(); all[len(all)-1].Committed.Sub(stamped).Abs() > time.Second {
+				s.t.Errorf("got the ts %s, want the database's time %s", all[len(all)-1].Committed, stamped)
+			}
+		})
+	}
+}
