@@ -28,7 +28,7 @@ type busyOptions struct {
 }
 
 func (o *busyOptions) addFlags(flags *flag.FlagSet) {
-	flags.StringVar(&o.cases, "busy", busyCaseNames, "the `cases` of the part "+partBusy+"; "+busySoak+" runs them together, and fails unless lag and resources level off")
+	flags.StringVar(&o.cases, "busy", busyCaseNames, "the `cases` of the part "+partBusy+"; "+busySoak+" runs the first seven together, and fails unless lag and resources level off")
 	flags.DurationVar(&o.lasts, "busy-for", 2*time.Minute, "how `long` each case runs; 0: leave this part out")
 	flags.Float64Var(&o.factor, "busy-factor", 1, "multiply the application's rate by this `number`")
 	flags.IntVar(&o.stores, "busy-stores", 1, "the `number` of stores with the same query")
@@ -59,7 +59,7 @@ A store of %d products beside a busy application, for %s each.
 // compareBusyCases runs each case once, and returns the report.
 func (b *bench) compareBusyCases(ctx context.Context, engine *devstack.OpenSearch) (string, error) {
 	o, runs := &b.o.busy, 0
-	var report strings.Builder
+	var report, singles strings.Builder
 	fmt.Fprintf(&report, busyHeader, b.o.products, o.lasts)
 	for name := range strings.SplitSeq(o.cases, ",") {
 		for _, side := range [][2]string{{b.binary, ""}, {o.before, ", before"}} {
@@ -69,19 +69,25 @@ func (b *bench) compareBusyCases(ctx context.Context, engine *devstack.OpenSearc
 			runs++
 			s := &shop{index: index{engine.URL(), fmt.Sprintf("busy%03d", runs)}, server: b.db.(*postgres).server, products: b.o.products}
 			r := &busyRun{shop: s, busyCase: busyCases(s.products)[name], bench: b, soak: name == busySoak}
-			err := r.withNode(ctx, side[0], func() error {
+			measure := func() error {
+				if r.single != nil {
+					result, err := r.single(r, ctx)
+					b.progressf("%s%s: %s", name, side[1], result)
+					fmt.Fprintf(&singles, "\n- `%s`%s: %s\n", name, side[1], result)
+					return err
+				}
 				figures, err := r.run(ctx)
 				line := fmt.Sprintf("| `%s`%s | %s", name, side[1], figures)
 				b.progressf("%s", line)
 				report.WriteString(line + "\n")
 				return err
-			})
-			if err != nil {
+			}
+			if err := r.withNetwork(ctx, func() error { return r.withNode(ctx, side[0], measure) }); err != nil {
 				return "", fmt.Errorf("the case %s%s of the part %s: %w", name, side[1], partBusy, err)
 			}
 		}
 	}
-	return report.String(), nil
+	return report.String() + singles.String(), nil
 }
 
 // busyRun is one run of a case.
@@ -94,6 +100,9 @@ type busyRun struct {
 	// replica is set if bulk loads read it.
 	replica *devstack.Postgres
 	node    *indexer
+
+	receiver receiver
+	proxies  []string // pairs of a server's address and its proxy's
 }
 
 const busyConfig = `
@@ -110,7 +119,7 @@ stores:
 // first store is called search, and its index or table has the shop's name.
 func (r *busyRun) prepare(ctx context.Context, file, address string) (stores []string, err error) {
 	o, url, brokers := &r.bench.o.busy, r.server.URL(r.name), "embedded"
-	if o.kafka {
+	if o.kafka || r.kafka {
 		brokers = fmt.Sprintf("{brokers: [%q]}", r.bench.kafka.Brokers())
 	}
 	rest := "}}"
@@ -122,8 +131,10 @@ func (r *busyRun) prepare(ctx context.Context, file, address string) (stores []s
 	sql.WriteString(fmt.Sprintf(busyTables, r.products, busySellers(r.products)) + r.setup)
 	for i := range o.stores * len(r.tables) {
 		table, suffix := r.tables[i%len(r.tables)], strings.TrimSuffix(fmt.Sprint("_", i), "_0")
-		query, target := busyQueries()[table], fmt.Sprintf("opensearch: {url: %q, index: %s}", r.engineURL, r.name+suffix)
-		if o.table {
+		query, target := cmp.Or(r.query, busyQueries()[table]), fmt.Sprintf("opensearch: {url: %q, index: %s}", r.engineURL, r.name+suffix)
+		if r.receiver.url != "" {
+			target = fmt.Sprintf("http: {url: '%s/%d', token: %s}", r.receiver.url, i, token)
+		} else if o.table {
 			target = fmt.Sprintf("postgres: {url: %q, table: search.%s}", url, r.name+suffix)
 			fmt.Fprintf(&sql, "CREATE TABLE search.%[1]s AS %[2]s WITH NO DATA; ALTER TABLE search.%[1]s ADD PRIMARY KEY (id);", r.name+suffix, query)
 		}
@@ -134,7 +145,8 @@ func (r *busyRun) prepare(ctx context.Context, file, address string) (stores []s
 		stores = append(stores, "slow")
 		fmt.Fprintf(&config, "  - {name: slow, table: public.reports, query: 'SELECT id, slowly(id) AS n FROM reports', postgres: {url: %q, table: search.reports}}\n", url)
 	}
-	return stores, cmp.Or(os.WriteFile(file, []byte(config.String()), 0o600), r.exec(ctx, sql.String()), r.exec(ctx, "VACUUM ANALYZE"), r.bench.awaitIdle(ctx))
+	text := strings.NewReplacer(r.proxies...).Replace(config.String())
+	return stores, cmp.Or(os.WriteFile(file, []byte(text), 0o600), r.exec(ctx, sql.String()), r.exec(ctx, "VACUUM ANALYZE"), r.bench.awaitIdle(ctx))
 }
 
 // withNode creates the database, starts a node, and calls do once the stores are loaded.

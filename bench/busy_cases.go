@@ -1,9 +1,13 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
+	"time"
 )
 
 // busyTables replaces the shop's tables. %[1]d is the number of products, and %[2]d that of sellers.
@@ -36,7 +40,12 @@ const bankTables = `
 const (
 	fullIdentity  = "ALTER TABLE sellers REPLICA IDENTITY FULL; ALTER TABLE variants REPLICA IDENTITY FULL;"
 	heavyProducts = "INSERT INTO variants (product_id, sku) SELECT 10 * (n % 5 + 1), 'SKU-' || n FROM generate_series(1, 25000) n;"
-	sellSQL       = "UPDATE sellers SET sales = extract(epoch FROM now()) * 1000 WHERE id = %d"
+	notesTable    = "CREATE TABLE notes (id int PRIMARY KEY, name text, size int DEFAULT 1); INSERT INTO notes SELECT generate_series(1, %d);"
+	touchColumns  = `ALTER TABLE variants ADD stock int DEFAULT 0; ALTER TABLE products ADD updated_at timestamptz; ALTER TABLE sellers ADD about text;
+		UPDATE sellers SET about = (SELECT string_agg(md5(n::text), '') FROM generate_series(1, 300) n);`
+	touchSQL = `UPDATE variants SET stock = stock + 1 WHERE product_id = %[1]d; UPDATE products SET updated_at = now() WHERE id = %[1]d;
+		UPDATE sellers SET last_seen_at = now() WHERE id = (SELECT seller_id FROM products WHERE id = %[1]d)`
+	sellSQL = "UPDATE sellers SET sales = extract(epoch FROM now()) * 1000 WHERE id = %d"
 )
 
 // busyQueries returns the query of each table that a store may index.
@@ -44,6 +53,7 @@ func busyQueries() map[string]string {
 	return map[string]string{
 		"products": "SELECT p.id, p.name, p.price, s.name AS seller, s.sales, (SELECT jsonb_agg(v.sku ORDER BY v.id) FROM variants v WHERE v.product_id = p.id) AS skus " +
 			"FROM products p JOIN sellers s ON s.id = p.seller_id",
+		"notes":    "SELECT id, name, repeat(md5(id::text), size) AS body FROM notes",
 		"accounts": "SELECT a.id, a.name, a.balance, b.name AS branch FROM accounts a JOIN branches b ON b.id = a.branch_id",
 	}
 }
@@ -53,8 +63,13 @@ type busyCase struct {
 	setup     string
 	tables    []string // each gets a store; the first is measured
 	writers   []busyWriter
-	seller    int  // whose documents show the staleness; 0 for none
-	neighbour bool // a store with a slow query is reindexed again and again
+	seller    int    // whose documents show the staleness; 0 for none
+	neighbour bool   // a store with a slow query is reindexed again and again
+	query     string // replaces that of busyQueries
+	far       bool   // the database and OpenSearch are storeRoundTrip away from kafkasync
+	kafka     bool   // as with -busy-kafka
+	// single replaces the application and the usual figures with one measurement.
+	single func(*busyRun, context.Context) (string, error)
 }
 
 // busyWriter runs a transaction rate times a second.
@@ -64,8 +79,9 @@ type busyWriter struct {
 }
 
 const (
-	busyCaseNames = "spread,unread,counter,medium,heavy,pgbench,neighbour"
-	// busySoak names the case that runs all others together.
+	busyCaseNames  = "spread,unread,counter,medium,heavy,pgbench,neighbour,touch,spread-far,medium-far,quiet-far,backlog,backlog-wide,hot,twelve"
+	storeRoundTrip = 20 * time.Millisecond
+	// busySoak names the case that runs the first seven together.
 	busySoak = "all"
 )
 
@@ -99,9 +115,24 @@ func busyCases(products int) map[string]busyCase {
 		// The heavy documents change without growing, or nothing could level off.
 		writers: write(200, "UPDATE variants SET sku = left(md5(sku), 8) WHERE id = %d", func() int { return 2*products + 1 + rand.IntN(25000) }),
 	}
-	for name := range strings.SplitSeq(strings.Replace(busyCaseNames, "heavy,", "", 1), ",") {
+	for name := range strings.SplitSeq("spread,unread,counter,medium,pgbench", ",") {
 		all.writers = append(all.writers, cases[name].writers...)
 	}
-	cases[busySoak] = all
+	mediumFar := cases["medium"]
+	mediumFar.far = true
+	maps.Copy(cases, map[string]busyCase{
+		busySoak: all,
+		"touch": {
+			tables: shop, setup: touchColumns, writers: write(50, touchSQL, product),
+			query: strings.Replace(busyQueries()["products"], "s.sales,", "p.updated_at, s.about IS NULL AS plain,", 1),
+		},
+		"spread-far":   {tables: shop, far: true, kafka: true, writers: []busyWriter{{500, cases["spread"].writers[0].sql}}},
+		"medium-far":   mediumFar,
+		"quiet-far":    {tables: shop, far: true, single: (*busyRun).measureQuietEdit},
+		"backlog":      {tables: shop, single: measureBacklog(max(5, products/40))},
+		"backlog-wide": {tables: shop, single: measureBacklog(products / 4)},
+		"hot":          {tables: []string{"notes"}, setup: fmt.Sprintf(notesTable, 1001), single: (*busyRun).measureEditBehindHotRows},
+		"twelve":       {tables: slices.Repeat([]string{"notes"}, 12), kafka: true, setup: fmt.Sprintf(notesTable, products/10), single: (*busyRun).measureMemory},
+	})
 	return cases
 }

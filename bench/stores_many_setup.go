@@ -218,6 +218,7 @@ type resourceUsage struct {
 	cpu     time.Duration
 	threads int
 	peak    int64 // bytes
+	child   int   // the PID of the store process
 }
 
 func readResourceUsage(node int) (u resourceUsage, err error) {
@@ -233,7 +234,7 @@ func readResourceUsage(node int) (u resourceUsage, err error) {
 			children, _ := os.ReadFile(filepath.Join(thread, "children")) // the thread may have exited
 			for child := range strings.FieldsSeq(string(children)) {
 				if pid, err := strconv.Atoi(child); err == nil {
-					pids = append(pids, pid)
+					pids, u.child = append(pids, pid), pid
 				}
 			}
 		}
