@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
@@ -38,7 +39,7 @@ type generation struct {
 
 	// Tasks keep their own state. These are their results, for the status report.
 	documentCount  atomic.Int64                   // documents in the target; -1 if unknown
-	nextCount      atomic.Pointer[time.Time]      // see checkForDataLoss
+	counts         *pace.Account                  // see checkForDataLoss
 	checked        atomic.Int64                   // documents checked by the running verification
 	backfilled     atomic.Int64                   // see record.Progress.Backfilled
 	mapping        atomic.Pointer[mappingCheck]   // the latest result; nil before the first
@@ -48,7 +49,7 @@ type generation struct {
 }
 
 func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *generation {
-	gen := &generation{store: s, name: known.Name, def: known.Definition, target: s.cfg.Target, cancel: end, limiter: newWriteLimiter()}
+	gen := &generation{counts: pace.NewAccount(countShare), store: s, name: known.Name, def: known.Definition, target: s.cfg.Target, cancel: end, limiter: newWriteLimiter()}
 	gen.loader, gen.reader = newLoader(s, known), &targetReader{gen.target.Reader, gen.name}
 	gen.handler, gen.vectors = &handler{gen: gen, group: s.consumerConfig(known)}, &vectorizer{gen: gen}
 	gen.documentCount.Store(-1)

@@ -22,9 +22,8 @@ const (
 	// target and in Raft (see Marker). A restore from a backup sets the target's counter back, and
 	// so is detected, unless the backup was taken after the last increment.
 	lossCounterInterval = time.Minute
-	// countIntervalFactor limits how often the rows of a SQL target table are counted. The interval
-	// between two counts is at least this many times the duration of the earlier count.
-	countIntervalFactor = 50
+	// countShare is the share of the time in which the rows of a SQL target table may be counted.
+	countShare = 0.02
 )
 
 // monitor is the task that notices what others do to the target.
@@ -87,13 +86,13 @@ func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answ
 	// Count less often if the target is a SQL table (only those have a Watcher). Counting its rows
 	// takes a full scan, which must not keep the target's database busy.
 	began := time.Now()
-	if next := gen.nextCount.Load(); gen.target.Watcher != nil && next != nil && began.Before(*next) {
+	if gen.target.Watcher != nil && gen.counts.Pause(0) > 0 {
 		return nil
 	}
 	n, err := gen.target.Reader.Count(ctx, gen.name)
 	if err == nil || errors.Is(err, ErrDataLost) {
 		gen.documentCount.Store(n)
-		gen.nextCount.Store(new(began.Add(countIntervalFactor * time.Since(began))))
+		gen.counts.ChargeSince(began, time.Since(began))
 	}
 	return err
 }
