@@ -14,6 +14,8 @@ const (
 	maxKeys, maxBytes = 1000, 4 << 20
 	// maxWriters is how many such writes a store runs at once, besides one small write.
 	maxWriters = 4
+	// Writers is the number of connections to a target with which an edit waits for no bulk write.
+	Writers = maxWriters + 1
 	// A transaction or batch is small, and likely a user's edit, if it has at most maxSmall
 	// documents in a partition. It is combined with others, overtakes, and uses the primary.
 	maxSmall = pace.Small

@@ -179,7 +179,7 @@ func (c *client) post(ctx context.Context, texts []string) ([]byte, error) {
 		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("reading the response: %w", err))
 	}
 	if response.StatusCode != http.StatusOK {
-		return nil, &statusError{response.StatusCode, c.errorMessage(response.StatusCode, body), retryAfter(response.Header)}
+		return nil, &statusError{response.StatusCode, c.errorMessage(response.StatusCode, body), store.RetryAfter(response.Header, maxRetryAfter)}
 	}
 	return body, nil
 }
@@ -200,17 +200,6 @@ func (c *client) errorMessage(status int, body []byte) string {
 		}
 	}
 	return fmt.Sprintf("%q", truncateUTF8(strings.TrimSpace(message), maxMessageBytes))
-}
-
-func retryAfter(header http.Header) time.Duration {
-	value := header.Get("Retry-After")
-	if at, err := http.ParseTime(value); err == nil {
-		return min(time.Until(at), maxRetryAfter)
-	}
-	if seconds, err := strconv.ParseFloat(value, 64); err == nil && seconds > 0 {
-		return time.Duration(min(seconds, maxRetryAfter.Seconds()) * float64(time.Second))
-	}
-	return 0
 }
 
 // explainRequestError adds the provider's address and a fix to the error of a request.

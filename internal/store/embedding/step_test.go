@@ -141,7 +141,7 @@ func TestWrite_HonorsRetryAfter(t *testing.T) {
 		for value, want := range map[string]time.Duration{
 			"1.5": 1500 * time.Millisecond, "1e99": time.Hour, "NaN": 0, "": 0, time.Now().Add(time.Minute).UTC().Format(http.TimeFormat): time.Minute,
 		} {
-			if got := retryAfter(http.Header{"Retry-After": {value}}); got != want {
+			if got := store.RetryAfter(http.Header{"Retry-After": {value}}, maxRetryAfter); got != want {
 				t.Errorf("%q: got %s, want %s", value, got, want)
 			}
 		}

@@ -49,7 +49,7 @@ const (
 	metadataKeyPrefix = "kafkasync:"
 	// connections is the pool size per store and process. Redis runs one script at a time, so more
 	// would not be faster.
-	connections = 4
+	connections = store.Writers
 	// timeout bounds sending a command, and waiting for its reply.
 	timeout = 10 * time.Second
 )

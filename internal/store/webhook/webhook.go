@@ -31,7 +31,7 @@ type Config struct {
 const (
 	// connections is how many requests a process sends concurrently. It is low because each request
 	// occupies a thread of the receiving web application, which may have only a few.
-	connections = 4
+	connections = store.Writers
 	// timeout limits the duration of a request, including reading the response. Waiting for a free
 	// connection slot does not count.
 	timeout = 30 * time.Second
@@ -117,7 +117,7 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 		return nil, fmt.Errorf("%s: %w", doing, err)
 	}
 	if response.StatusCode/100 != 2 {
-		return nil, fmt.Errorf("%s: %w", doing, statusError(response.StatusCode, responseBody))
+		return nil, fmt.Errorf("%s: %w", doing, store.WithHTTPStatus(statusError(response.StatusCode, responseBody), response.StatusCode, response.Header))
 	}
 	var parsed struct {
 		Refused rejections `json:"refused"`
