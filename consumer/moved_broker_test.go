@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
 // movingListener accepts connections at a fixed bootstrap address, and at an advertised address
@@ -93,7 +94,8 @@ func TestRun_FollowsOnlyBrokerToNewAddress(t *testing.T) {
 	s.connect(t)
 	s.publish(t, 0, 1, 1)
 	eventually(t, "a commit at the new address", func() bool { return s.committed(t, 1)[0] == 2 })
-	if strings.Contains(c.log.String(), "has lost its broker connections") {
-		t.Error("got a new client after three failed polls, want one after the first")
+	// LostBrokerDetector would also replace the client, but only after three failed polls.
+	if log := c.log.String(); !strings.Contains(log, group.ErrCoordinatorMoved.Error()) {
+		t.Errorf("got the log %q, want a new client because of %q", log, group.ErrCoordinatorMoved)
 	}
 }

@@ -231,18 +231,26 @@ func TestRegistry_RefusesSchemaChangeIfMessagesHaveNoSchemaID(t *testing.T) {
 	has(t, g.roundTrip(r, bare(number, words), one, two), "\x02\x02\x02\x06two")
 }
 
-func TestRegistry_RegistersSchemasOfSeveralTablesAtOnce(t *testing.T) {
+// The change stream and a backfill can meet a table's new schema at the same time.
+func TestRegistry_ConcurrentEncodersRegisterSchemaOnce(t *testing.T) {
 	g := newRegistryProxy(t)
-	var tables sync.WaitGroup
-	for range 12 {
+	requestsOf := func(callers int) int64 {
 		r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
-		tables.Go(func() {
-			if _, err := r.Encoder(t.Context(), p); err != nil {
-				t.Error(err)
-			}
-		})
+		var running sync.WaitGroup
+		for range callers {
+			running.Go(func() {
+				if _, err := r.Encoder(t.Context(), p); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		running.Wait()
+		has(t, g.roundTrip(r, p, one), `{"a":1}`)
+		return g.requests.Swap(0)
 	}
-	tables.Wait()
+	if got, want := requestsOf(12), requestsOf(1); got != want {
+		t.Errorf("got %d requests for 12 encoders, want %d as for one", got, want)
+	}
 }
 
 func TestRegistry_OutageBlocksOnlyNewSchemas(t *testing.T) {

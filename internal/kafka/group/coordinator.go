@@ -14,8 +14,11 @@ import (
 // reconnectTimeout is how long a client gets to reach a coordinator that is known to be up.
 const reconnectTimeout = 5 * time.Second
 
-// CheckCoordinator returns an error if a new client reaches the group's coordinator, and this
-// member's client then does not. topic is any of the member's topics.
+// ErrCoordinatorMoved tells a member to rejoin its group with a new client.
+var ErrCoordinatorMoved = errors.New("this consumer's Kafka client cannot reach the group coordinator, which may have a new address")
+
+// CheckCoordinator returns ErrCoordinatorMoved if a new client reaches the group's coordinator, and
+// this member's client then does not. topic is any of the member's topics.
 //
 // librdkafka 2.15 copies the coordinator's address only when the coordinator's broker ID changes
 // (rd_kafka_cgrp_coord_update). If a broker moves and keeps its ID, fetches follow the broker, but
@@ -25,7 +28,7 @@ func (k *Kafka) CheckCoordinator(ctx context.Context, topic string) error {
 	if described, err := k.describeWithNewClient(ctx); err == nil && !described.Rebalancing {
 		_, err := k.Committed(ctx, []rdkafka.Position{{Topic: topic}}, reconnectTimeout)
 		if rdkafka.IsUnreachable(err) || rdkafka.IsCode(err, ck.ErrTimedOutQueue, ck.ErrWaitCoord) {
-			return errors.New("this consumer's Kafka client cannot reach the group coordinator, which may have a new address")
+			return ErrCoordinatorMoved
 		}
 	}
 	return nil
