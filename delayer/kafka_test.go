@@ -23,6 +23,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
 func TestMain(m *testing.M) {
@@ -125,7 +126,7 @@ func (s *kafkaFixture) locate(t testing.TB) kafkasync.Pair {
 	t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	pair, err := s.sink.PrepareDelayedTopic(t.Context(), s.topic, s.delay)
+	pair, err := sinktest.PrepareDelayedTopic(t.Context(), s.sink, s.topic, s.delay)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,6 @@ package sink
 
 import (
 	"context"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
 )
@@ -24,17 +23,11 @@ type Sink interface {
 	// if the config allows it, and waits while Kafka is unreachable. Publish does the same for
 	// topics that were not prepared.
 	EnsureTopicsExist(ctx context.Context, topics []string) error
-	// PrepareDelayedTopic ensures that the topic exists, as Publish does, and returns the
-	// topic's name and current end offsets together with the delay. Messages published
-	// afterwards get offsets at or above those end offsets. PrepareDelayedTopic waits while
-	// Kafka is unreachable, and must not run concurrently with Publish. After an error the Sink is
-	// unusable.
-	PrepareDelayedTopic(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error)
-	// Partition returns the partition that Publish will choose for a message, or -1 if that is not
-	// known yet. A caller can use it to publish to only a few partitions at a time. Publishing to
-	// all partitions at once would delay the messages of other Sinks. Partition must not run
-	// concurrently with Publish.
-	Partition(m *kafkasync.Message) int32
+	// PrepareDelayedTopics ensures that the pairs' topics exist, as Publish does, and sets each
+	// pair's ID and current end offsets. Messages published afterwards get offsets at or above
+	// those. PrepareDelayedTopics waits while Kafka is unreachable, and must not run concurrently
+	// with Publish. After an error the Sink is unusable.
+	PrepareDelayedTopics(ctx context.Context, pairs []kafkasync.Pair) error
 	// SetKnownEndOffsets supplies the end offsets that earlier Sinks have seen. Publish then fails
 	// if Kafka gives a record a lower offset than an earlier record. Call SetKnownEndOffsets after
 	// EnsureTopicsExist and before the first message. It ignores topics that the Sink has not

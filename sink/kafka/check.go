@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +14,6 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
@@ -39,7 +39,7 @@ type Topic struct {
 // Check examines Kafka and the topics without changing them. Its findings are K01
 // (reachable), K02 (topics exist, or can be created, and written to), K03
 // (replicas), K04 (compaction), K05 (retention), K06 (timestamp type), K07
-// (partitions), K08 (record size) and K09 (other writers).
+// (partitions), K08 (record size), K09 (other writers) and K10 (wide batches).
 func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding {
 	s, err := Open(ctx, cfg, Options{})
 	if err != nil {
@@ -47,10 +47,8 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 	}
 	brokers, findings := s.checkBrokersRespond(ctx)
 	if brokers > 0 {
-		for _, t := range topics {
-			findings = append(findings, s.checkTopic(ctx, t, brokers)...)
-		}
-		findings = append(findings, s.checkTotalPartitions(ctx, topics, brokers)...)
+		findings = append(findings, s.checkWideBatches(ctx)...)
+		findings = append(findings, s.checkTopics(ctx, topics, brokers)...)
 		findings = append(findings, CheckForOtherPipelinesOnTopics(ctx, cfg, topics)...)
 	}
 	if err := s.Close(); err != nil {
@@ -60,7 +58,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 }
 
 // checkBrokersRespond returns the number of brokers if all of them respond. If any does not, it
-// returns 0, so that the caller skips the topic checks, which would time out one by one.
+// returns 0, so that the caller skips the topic checks, which would time out.
 func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Finding) {
 	reach := checkTimeout
 	if allBrokersRefuseConnections(ctx, s.cfg.Brokers) {
@@ -101,16 +99,57 @@ func allBrokersRefuseConnections(ctx context.Context, brokers []string) bool {
 	return all
 }
 
-func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync.Finding {
+// checkWideBatches warns if franz-go cannot be used.
+func (s *Sink) checkWideBatches(ctx context.Context) []kafkasync.Finding {
+	err := s.wide.unsupported
+	if err == nil {
+		s.connectWide(ctx)
+		_, err = s.wide.connector.await(ctx)
+	}
+	if err == nil {
+		return nil
+	}
+	return []kafkasync.Finding{{
+		ID: "K10", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("%s: %v", whatFallback, err),
+		Why: "with many busy tables, messages can take seconds instead of milliseconds; none are lost",
+		Fix: "under kafka.config, use unencrypted PEM files and PLAIN, SCRAM, OIDC or IAM, and remove the properties that only librdkafka supports; " +
+			"the brokers' certificates need subject alternative names",
+	}}
+}
+
+// checkTopics needs three requests for all topics.
+func (s *Sink) checkTopics(ctx context.Context, topics []Topic, brokers int) (findings []kafkasync.Finding) {
+	if len(topics) == 0 {
+		return nil
+	}
+	bounded, cancel := context.WithTimeout(ctx, 3*checkTimeout)
+	defer cancel()
+	described := s.describeTopics(bounded, topicNames(topics))
+	var existing, missing []string
+	for i, d := range described {
+		if d.err == nil {
+			existing = append(existing, topics[i].Name)
+		} else if isUnknownTopic(d.err) && s.cfg.Topics.Create {
+			missing = append(missing, topics[i].Name)
+		}
+	}
+	settings, refused := s.fetchTopicSettings(bounded, existing), s.tryCreate(bounded, missing, nil, true)
+	for i, t := range topics {
+		switch err := cmp.Or(refused[t.Name], described[i].err); {
+		case isUnknownTopic(err):
+			findings = append(findings, s.checkMissingTopic(t, err)...)
+		case err != nil:
+			findings = append(findings, kafkasync.FindingOf("K02", s.explainTopicError(t.Name, err)))
+		default:
+			findings = append(findings, s.checkTopic(ctx, t, described[i].TopicDescription, settings[t.Name], brokers)...)
+		}
+	}
+	return append(findings, s.checkTotalPartitions(len(missing), brokers)...)
+}
+
+func (s *Sink) checkTopic(ctx context.Context, t Topic, described ck.TopicDescription, fetched topicSettings, brokers int) []kafkasync.Finding {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	described, err := s.describeTopic(ctx, t.Name)
-	switch {
-	case isUnknownTopic(err):
-		return s.checkMissingTopic(ctx, t, err)
-	case err != nil:
-		return []kafkasync.Finding{kafkasync.FindingOf("K02", s.explainTopicError(t.Name, err))}
-	}
 	if what, why := findMissingACL(described.AuthorizedOperations, t); what != "" {
 		return []kafkasync.Finding{{
 			ID: "K02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("Kafka does not allow kafkasync to %s the topic %s", what, t.Name),
@@ -121,7 +160,7 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 		ID: "K02", Severity: kafkasync.SeverityOK,
 		What: fmt.Sprintf("the topic %s exists with %s", t.Name, human.PluralizeWithoutCommas(len(described.Partitions), "partition")),
 	}}
-	settings, err := s.fetchTopicSettings(ctx, t.Name)
+	settings, err := fetched.values, fetched.err
 	if err != nil {
 		return append(findings, kafkasync.Finding{
 			ID: "K03", Severity: kafkasync.SeverityWarning,
@@ -156,12 +195,9 @@ func findMissingACL(allowed []ck.ACLOperation, t Topic) (what, why string) {
 	return "", ""
 }
 
-func (s *Sink) checkMissingTopic(ctx context.Context, t Topic, missing error) []kafkasync.Finding {
+func (s *Sink) checkMissingTopic(t Topic, missing error) []kafkasync.Finding {
 	if !s.cfg.Topics.Create {
 		return []kafkasync.Finding{kafkasync.FindingOf("K02", s.missingTopicFault(t.Name, missing))}
-	}
-	if err := s.tryCreate(ctx, s.topicSpec(t.Name, nil), true); err != nil {
-		return []kafkasync.Finding{kafkasync.FindingOf("K02", s.explainTopicError(t.Name, err))}
 	}
 	findings := []kafkasync.Finding{{
 		ID: "K02", Severity: kafkasync.SeverityOK,
@@ -190,10 +226,8 @@ const maxReplicas = 1000
 
 // checkTotalPartitions adds up the partitions of the topics that will be created. Hosted Kafka
 // services limit the total, which a dry run per topic does not reveal.
-func (s *Sink) checkTotalPartitions(ctx context.Context, topics []Topic, brokers int) []kafkasync.Finding {
-	there, err := (&rdkafka.Offsets{Admin: s.admin}).ListPartitions(ctx, topicNames(topics))
-	missing := len(topics) - len(slices.CompactFunc(there, func(a, b rdkafka.PartitionOffsets) bool { return a.Topic == b.Topic }))
-	if err != nil || missing < 2 || !s.cfg.Topics.Create { // checkTopic has reported the error
+func (s *Sink) checkTotalPartitions(missing, brokers int) []kafkasync.Finding {
+	if missing < 2 {
 		return nil
 	}
 	partitions, replicas := missing*s.cfg.partitions(), s.cfg.replicationFactor()
@@ -219,20 +253,28 @@ func topicNames(topics []Topic) []string {
 	return slicesx.Map(topics, func(t Topic) string { return t.Name })
 }
 
-// fetchTopicSettings returns a topic's effective settings, including the brokers' defaults.
-func (s *Sink) fetchTopicSettings(ctx context.Context, name string) (map[string]string, error) {
-	results, err := s.admin.DescribeConfigs(ctx, []ck.ConfigResource{{Type: ck.ResourceTopic, Name: name}}, adminTimeoutOption(ctx))
-	if err != nil {
-		return nil, err
+// topicSettings holds a topic's effective settings, including the brokers' defaults.
+type topicSettings struct {
+	values map[string]string
+	err    error
+}
+
+func (s *Sink) fetchTopicSettings(ctx context.Context, names []string) map[string]topicSettings {
+	if len(names) == 0 {
+		return nil
 	}
-	settings := make(map[string]string)
+	resources := slicesx.Map(names, func(name string) ck.ConfigResource { return ck.ConfigResource{Type: ck.ResourceTopic, Name: name} })
+	results, err := s.admin.DescribeConfigs(ctx, resources, adminTimeoutOption(ctx))
+	found := map[string]topicSettings{}
+	for _, name := range names {
+		found[name] = topicSettings{err: err}
+	}
 	for _, r := range results {
-		if r.Error.Code() != ck.ErrNoError {
-			return nil, r.Error
-		}
+		values := map[string]string{}
 		for key, entry := range r.Config {
-			settings[key] = entry.Value
+			values[key] = entry.Value
 		}
+		found[r.Name] = topicSettings{values, nilIfNoError(r.Error)}
 	}
-	return settings, nil
+	return found
 }

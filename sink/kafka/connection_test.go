@@ -89,7 +89,7 @@ func TestMetadata_BacksOffDuringOutageAndRecovers(t *testing.T) {
 	broker := gates[0]
 	notified, done := make(chan error, 100), make(chan error, 1)
 	s := open(t, cfg, kafka.Options{Notify: func(err error) { notified <- err }})
-	if _, err := s.PrepareDelayedTopic(t.Context(), "products", time.Minute); err != nil {
+	if _, err := sinktest.PrepareDelayedTopic(t.Context(), s, "products", time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	for len(notified) > 0 { // on a busy machine that took a second, which was told
@@ -97,7 +97,7 @@ func TestMetadata_BacksOffDuringOutageAndRecovers(t *testing.T) {
 	}
 	broker.close()
 	go func() {
-		_, err := s.PrepareDelayedTopic(t.Context(), "orders", time.Minute)
+		_, err := sinktest.PrepareDelayedTopic(t.Context(), s, "orders", time.Minute)
 		done <- err
 	}()
 	if reason := next(t, notified, "a word about the outage"); kafkasync.ClassOf(reason) != kafkasync.Wait {

@@ -12,6 +12,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // maxDelayerOutage is how long the delayer (which resends messages after a delay) may be down
@@ -66,11 +67,11 @@ func settingsToOmitByAttempt() [][]string {
 	}
 }
 
-// createMissingTopic creates the topic, tolerating a concurrent creation by another node. If the
-// brokers reject the topic's settings, it retries with fewer of kafkasync's defaults. Settings that
+// createMissingTopics creates the topics, tolerating a concurrent creation by another node. If the
+// brokers reject a topic's settings, it retries with fewer of kafkasync's defaults. Settings that
 // the user has configured are sent in every attempt.
-func (s *Sink) createMissingTopic(ctx context.Context, name string) error {
-	var refused error
+func (s *Sink) createMissingTopics(ctx context.Context, topics []string) error {
+	refused := map[string]error{}
 	for _, names := range settingsToOmitByAttempt() {
 		given, left := s.cfg.defaultTopicSettings(), make(map[string]string)
 		for _, setting := range names {
@@ -82,18 +83,24 @@ func (s *Sink) createMissingTopic(ctx context.Context, name string) error {
 		if len(left) < len(names) {
 			continue // some names are not defaults here, so this repeats an earlier attempt
 		}
-		err := s.tryCreate(ctx, s.topicSpec(name, given), false)
-		if rdkafka.IsCode(err, ck.ErrInvalidConfig, ck.ErrPolicyViolation) {
-			refused = err
-			continue
+		failed := s.tryCreate(ctx, topics, given, false)
+		var again []string
+		for _, name := range topics {
+			switch err := failed[name]; {
+			case rdkafka.IsCode(err, ck.ErrInvalidConfig, ck.ErrPolicyViolation):
+				again, refused[name] = append(again, name), err
+			case err != nil:
+				return s.explainUnlessTransient(name, err)
+			case len(left) > 0:
+				s.log.Warn("topic created without some of kafkasync's default topic settings, because the brokers rejected those settings",
+					"topic", name, "left_out", strings.Join(formatSettings(left), " "), "error", refused[name])
+			}
 		}
-		if err == nil && len(left) > 0 {
-			s.log.Warn("topic created without some of kafkasync's default topic settings, because the brokers rejected those settings",
-				"topic", name, "left_out", strings.Join(formatSettings(left), " "), "error", refused)
+		if topics = again; len(topics) == 0 {
+			return nil
 		}
-		return err
 	}
-	return refused
+	return s.explainTopicError(topics[0], refused[topics[0]])
 }
 
 // topicSpec returns the request for a new topic, with the given defaults and the settings from
@@ -107,17 +114,26 @@ func (s *Sink) topicSpec(name string, given map[string]string) ck.TopicSpecifica
 	}
 }
 
-func (s *Sink) tryCreate(ctx context.Context, spec ck.TopicSpecification, dryRun bool) error {
-	results, err := s.admin.CreateTopics(ctx, []ck.TopicSpecification{spec}, ck.SetAdminValidateOnly(dryRun), adminTimeoutOption(ctx))
-	if err != nil {
-		return err
-	}
-	for _, r := range results {
-		if code := r.Error.Code(); code != ck.ErrNoError && code != ck.ErrTopicAlreadyExists {
-			return r.Error
+// The limits of one request. Kafka's controller refuses a request that makes more than
+// 10,000 metadata records: one for each topic, setting and partition.
+const maxCreatedTopics, maxCreatedPartitions = 100, 5000
+
+// tryCreate creates topics with the given defaults, and returns the error of each one that fails.
+func (s *Sink) tryCreate(ctx context.Context, names []string, given map[string]string, dryRun bool) map[string]error {
+	failed := map[string]error{}
+	for some := range slices.Chunk(names, min(max(1, maxCreatedPartitions/s.cfg.partitions()), maxCreatedTopics)) {
+		specs := slicesx.Map(some, func(name string) ck.TopicSpecification { return s.topicSpec(name, given) })
+		results, err := s.admin.CreateTopics(ctx, specs, ck.SetAdminValidateOnly(dryRun), adminTimeoutOption(ctx))
+		for _, name := range some {
+			failed[name] = err
+		}
+		for _, r := range results {
+			if r.Error.Code() != ck.ErrTopicAlreadyExists {
+				failed[r.Topic] = nilIfNoError(r.Error)
+			}
 		}
 	}
-	return nil
+	return failed
 }
 
 // formatCreateTopicCommand returns the command with which an operator can create the topic as

@@ -3,12 +3,14 @@ package kafka
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink"
 )
 
@@ -63,49 +65,44 @@ func (s *Sink) FetchTopics(ctx context.Context, names []string) ([]sink.Topic, e
 	return topics, nil
 }
 
-// PrepareDelayedTopic implements sink.Sink.
-func (s *Sink) PrepareDelayedTopic(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
+// PrepareDelayedTopics implements sink.Sink.
+func (s *Sink) PrepareDelayedTopics(ctx context.Context, pairs []kafkasync.Pair) error {
 	if s.broken != nil {
-		return kafkasync.Pair{}, fmt.Errorf("fetching the end offsets of topic %s after the Kafka producer has failed: %w", topic, s.broken)
+		return fmt.Errorf("fetching the end offsets of topics after the Kafka producer has failed: %w", s.broken)
 	}
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
-	_, err := s.topicHandle(ctx, topic)
-	pair := kafkasync.Pair{Topic: topic, Delay: delay}
+	names := slicesx.Map(pairs, func(p kafkasync.Pair) string { return p.Topic })
+	slices.Sort(names)
+	names = slices.Compact(names)
+	err := s.openTopics(ctx, names)
 	if err == nil {
-		pair.ID, pair.Ends, err = s.fetchEndOffsets(ctx, topic)
+		err = s.fetchEndOffsets(ctx, names, pairs)
 	}
-	if err != nil {
-		err = s.explainKafkaError(err, nil)
-		s.broken = err
-		return kafkasync.Pair{}, err
-	}
-	return pair, nil
+	s.broken = s.explainKafkaError(err, nil)
+	return s.broken
 }
 
-// fetchEndOffsets returns the topic's ID and the end offset of each partition. The offset is 0 for
-// a partition without a leader.
-func (s *Sink) fetchEndOffsets(ctx context.Context, name string) (id string, ends []int64, err error) {
+// fetchEndOffsets sets the topic ID and the end offsets of each pair. The offset is 0 for a
+// partition without a leader.
+func (s *Sink) fetchEndOffsets(ctx context.Context, names []string, pairs []kafkasync.Pair) error {
 	started := time.Now()
-	err = s.retry(ctx, func(ctx context.Context) error {
-		found, err := s.FetchTopics(ctx, []string{name})
+	return s.retry(ctx, func(ctx context.Context) error {
+		found, err := s.FetchTopics(ctx, names)
 		if err != nil {
-			return err
+			return s.explainUnlessTransient(names[0], err)
 		}
-		if len(found) == 0 {
-			unknown := ck.NewError(ck.ErrUnknownTopicOrPart, "", false)
-			if time.Since(started) < propagationTime {
-				return transientError{unknown} // a new topic takes time to reach every broker
+		for i := range pairs {
+			p := &pairs[i]
+			at := slices.IndexFunc(found, func(t sink.Topic) bool { return t.Name == p.Topic })
+			if at < 0 {
+				unknown := ck.NewError(ck.ErrUnknownTopicOrPart, "", false)
+				if time.Since(started) < propagationTime {
+					return transientError{unknown} // a new topic takes time to reach every broker
+				}
+				return s.topicDeletedFault(p.Topic, unknown)
 			}
-			return unknown
+			p.ID, p.Ends = found[at].ID, slicesx.Map(found[at].Ends, func(end int64) int64 { return max(0, end) })
 		}
-		id, ends = found[0].ID, found[0].Ends
 		return nil
 	})
-	if err != nil {
-		return "", nil, s.explainTopicError(name, err)
-	}
-	for p := range ends {
-		ends[p] = max(0, ends[p])
-	}
-	return id, ends, nil
 }

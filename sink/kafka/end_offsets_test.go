@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
 func TestPrepareDelayedTopic_MissingTopicIsRetryableIfCreationIsOff(t *testing.T) {
@@ -22,12 +23,12 @@ func TestPrepareDelayedTopic_MissingTopicIsRetryableIfCreationIsOff(t *testing.T
 	cfg := settings(t)
 	cfg.Topics.Create = false
 	s := open(t, cfg, kafka.Options{})
-	_, err := s.PrepareDelayedTopic(t.Context(), topic, time.Minute)
+	_, err := sinktest.PrepareDelayedTopic(t.Context(), s, topic, time.Minute)
 	var fault *kafkasync.Fault
 	if !errors.As(err, &fault) || fault.Class != kafkasync.Wait || !strings.Contains(fault.Fix, "--create --topic "+topic) {
 		t.Errorf("got %v, want a fault of class wait with the command that creates it", err)
 	}
-	if _, err := s.PrepareDelayedTopic(t.Context(), topic, time.Minute); err == nil || !strings.Contains(err.Error(), "after the Kafka producer has failed") {
+	if _, err := sinktest.PrepareDelayedTopic(t.Context(), s, topic, time.Minute); err == nil || !strings.Contains(err.Error(), "after the Kafka producer has failed") {
 		t.Errorf("after the error: got %v, want that the sink is of no further use", err)
 	}
 	if exists(t, admin(t), topic) {
@@ -41,7 +42,7 @@ func TestPrepareDelayedTopic_BlocksAndReportsKafkaOutageToCallback(t *testing.T)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() {
-		_, err := s.PrepareDelayedTopic(ctx, "products", time.Minute)
+		_, err := sinktest.PrepareDelayedTopic(ctx, s, "products", time.Minute)
 		done <- err
 	}()
 	if reason := next(t, notified, "a word about the silence"); kafkasync.ClassOf(reason) != kafkasync.Wait {
@@ -79,7 +80,7 @@ func TestFetchEndOffsets_UsesOneRequestAndRetriesAfterLeaderChange(t *testing.T)
 	})
 	s := open(t, cfg, kafka.Options{})
 	began := time.Now()
-	pair, err := s.PrepareDelayedTopic(t.Context(), "products", time.Minute)
+	pair, err := sinktest.PrepareDelayedTopic(t.Context(), s, "products", time.Minute)
 	if err != nil || len(pair.Ends) != 3 {
 		t.Errorf("got %+v and %v, want the ends of 3 partitions", pair, err)
 	}
@@ -91,7 +92,7 @@ func TestFetchEndOffsets_UsesOneRequestAndRetriesAfterLeaderChange(t *testing.T)
 
 func TestPrepareDelayedTopic_ReturnsNoTopicIDForOldBrokers(t *testing.T) {
 	_, cfg := fake(t, kfake.SeedTopics(2, "products"), kfake.MaxVersions(kversion.V2_7_0()))
-	pair, err := open(t, cfg, kafka.Options{}).PrepareDelayedTopic(t.Context(), "products", time.Minute)
+	pair, err := sinktest.PrepareDelayedTopic(t.Context(), open(t, cfg, kafka.Options{}), "products", time.Minute)
 	if err != nil || pair.ID != "" || len(pair.Ends) != 2 {
 		t.Errorf("got %+v and %v, want no id and the ends of 2 partitions", pair, err)
 	}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"log/slog"
 	"testing"
+	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
@@ -61,3 +62,6 @@ func Forbidden(allowed []ck.ACLOperation, t Topic) (what, why string) {
 
 // Alike exports alike.
 func Alike(m, before *kafkasync.Message) bool { return sameHeadersExceptSeq(m, before) }
+
+// ExpireClockSample makes the next wide batch sample the brokers' clock.
+func (s *Sink) ExpireClockSample() { s.wide.sampled = time.Time{} }

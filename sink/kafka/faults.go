@@ -17,7 +17,12 @@ import (
 // explainKafkaError turns a librdkafka error into a Fault for the operator.
 func (s *Sink) explainKafkaError(err error, msgs []kafkasync.Message) error {
 	if refused, ok := errors.AsType[*deliveryError](err); ok {
-		return s.deliveryFault(refused, msgs)
+		explained := s.deliveryFault(refused, msgs)
+		if refused.wide {
+			return s.wideDeliveryFault(refused, explained)
+		}
+		s.health.resetBackoff()
+		return explained
 	}
 	if e, ok := errors.AsType[ck.Error](err); ok && e.IsFatal() {
 		return s.fatalProducerFault(err)
@@ -206,6 +211,9 @@ func (s *Sink) explainTopicError(name string, err error) error {
 // noResponseFault explains why Kafka has not responded for the given time.
 func (s *Sink) noResponseFault(silent time.Duration) error {
 	err := s.window.getLastError()
+	if s.health.isThrottled() { // a long pause also makes requests time out
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: whatQuota, Fix: fixQuota, Err: err}
+	}
 	client := rdkafka.ClientSettings{Brokers: s.cfg.Brokers, Properties: s.cfg.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
 	if fault := client.ExplainConnectionError(err); fault != nil {
 		return fault

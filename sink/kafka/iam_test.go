@@ -38,7 +38,7 @@ func TestIAM_SinkKeepsPublishingAfterCredentialsRotate(t *testing.T) {
 		if err := s.Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.PrepareDelayedTopic(t.Context(), "products", time.Second); err != nil {
+		if _, err := sinktest.PrepareDelayedTopic(t.Context(), s, "products", time.Second); err != nil {
 			t.Fatal(err)
 		}
 	}

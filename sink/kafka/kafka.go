@@ -10,8 +10,8 @@
 // A Sink has two goroutines. The caller's goroutine, inside Publish, owns the Sink and hands
 // records to librdkafka, several hundred per call. The watcher goroutine runs from Open to Close,
 // and polls librdkafka for batches of delivery reports, errors and log lines. The two share only an
-// inFlightWindow, which counts the unacknowledged bytes. Each additional producer (see
-// parallel_producers.go) has a watcher too.
+// inFlightWindow, which counts the unacknowledged bytes. A batch for many partitions takes another
+// path: see wide.go.
 package kafka
 
 import (
@@ -25,6 +25,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/sink/kafka/wide"
 )
 
 // DefaultInFlight is the default of Options.InFlight, in bytes.
@@ -44,11 +45,13 @@ type Options struct {
 	// Appended, if set, receives the newest broker timestamp (LogAppendTime) of each batch of
 	// acknowledged records. It is called from the goroutines that poll delivery reports, and must
 	// not block. A record that was resent after a lost response keeps the time of its first
-	// arrival, so a timestamp may be old.
+	// arrival, so a timestamp may be old. Wide batches are sampled every clockSampleEvery.
 	Appended func(at time.Time)
 	// InFlight limits the unacknowledged bytes, including librdkafka's overhead. 0 means
 	// DefaultInFlight.
 	InFlight int64
+	// Health must be the same for a Sink and the Sinks that replace it. nil means a new one.
+	Health *Health
 }
 
 // Sink publishes to Kafka. It is not safe for concurrent use.
@@ -56,22 +59,22 @@ type Sink struct {
 	cfg              Config
 	log              *slog.Logger
 	notify           func(error)
-	appended         func(time.Time)
+	appended         func(time.Time) // may be nil
+	health           *Health
 	maxInFlightBytes int64
 
-	producer       *rdkafka.Producer
-	admin          *rdkafka.Admin          // a separate client that describes and creates topics
-	files          rdkafka.CredentialFiles // certificate files as of the clients' creation
-	window         *inFlightWindow
-	watcherDone    chan struct{}           // closed when the watcher has ended
-	extraProducers chan *parallelProducers // holds the additional producers, except while they connect
-	broken         error                   // the first failure; nothing is published after it
+	producer    *rdkafka.Producer
+	admin       *rdkafka.Admin          // a separate client that describes and creates topics
+	files       rdkafka.CredentialFiles // certificate files as of the clients' creation
+	window      *inFlightWindow
+	watcherDone chan struct{} // closed when the watcher has ended
+	broken      error         // the first failure; nothing is published after it
 
 	topicsMu sync.Mutex                // held to modify topics, and by other goroutines to read it
 	topics   map[string]*rdkafka.Topic // known to exist
-	last     *rdkafka.Topic            // the previous message's topic; saves map accesses
 	stall    stall
 	batch    batch
+	wide     wideState
 }
 
 // Open starts a producer without waiting for Kafka. If librdkafka rejects the settings, Open
@@ -88,8 +91,8 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	if opts.Notify == nil {
 		opts.Notify = func(error) {}
 	}
-	if opts.Appended == nil {
-		opts.Appended = func(time.Time) {}
+	if opts.Health == nil {
+		opts.Health = &Health{}
 	}
 	opts.InFlight = cmp.Or(opts.InFlight, DefaultInFlight)
 	files := rdkafka.HashCredentialFiles(cfg.Properties)
@@ -106,12 +109,12 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	s := &Sink{
 		cfg: cfg, log: opts.Logger, notify: opts.Notify, appended: opts.Appended, maxInFlightBytes: opts.InFlight,
 		producer: producer, admin: admin, files: files, window: newInFlightWindow(), watcherDone: make(chan struct{}),
-		topics: make(map[string]*rdkafka.Topic), extraProducers: make(chan *parallelProducers, 1),
+		topics: make(map[string]*rdkafka.Topic), health: opts.Health, wide: wideState{topics: map[string]*wideTopic{}, refreshed: time.Now()},
 	}
-	s.extraProducers <- &parallelProducers{topics: map[string]extraProducerTopic{}}
+	s.wide.cfg, s.wide.unsupported = wide.Translate(cfg.Brokers, cfg.Properties, cfg.Token)
 	go func() {
 		defer close(s.watcherDone)
-		pollProducerEvents(producer, s.window, s.log, opts.Appended)
+		s.pollProducerEvents()
 	}()
 	return s, nil
 }
@@ -128,10 +131,8 @@ func (s *Sink) Close() error {
 	s.window.closed.Store(true)
 	s.producer.Interrupt() // ends the watcher's Poll, so that it sees closed
 	<-s.watcherDone
-	var closing sync.WaitGroup
-	closing.Go(s.producer.Close)
-	rdkafka.CloseWithTimeout(func() { (<-s.extraProducers).close() })
-	closing.Wait()
+	s.wide.close() // first, because it uses the topic handles
+	s.producer.Close()
 	return nil
 }
 

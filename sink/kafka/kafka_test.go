@@ -333,6 +333,7 @@ func TestOpen_RejectsUnknownProperty(t *testing.T) {
 func TestPublish_LosesNoRecordIfPartitionLeaderRejectsFirstBatch(t *testing.T) {
 	topics := []string{"warm", "t1", "t2", "t3", "t4"}
 	cluster, cfg := fake(t, kfake.SeedTopics(4, topics...), kfake.MaxVersions(kversion.V4_0_0()))
+	cfg.Properties = librdkafkaOnly()
 	s := open(t, cfg, kafka.Options{})
 	// Once there is a connection, the first request leaves at once, with a record or two.
 	if err := s.Publish(t.Context(), sinktest.Messages(topics[0], 1, 100)); err != nil {
@@ -349,7 +350,7 @@ func TestPublish_LosesNoRecordIfPartitionLeaderRejectsFirstBatch(t *testing.T) {
 			case <-time.After(20 * time.Millisecond):
 			case <-t.Context().Done():
 			}
-			return notLeader(req), nil, true
+			return refuse(req, kerr.NotLeaderForPartition.Code), nil, true
 		}
 		return nil, nil, false
 	})
@@ -371,15 +372,4 @@ func TestPublish_LosesNoRecordIfPartitionLeaderRejectsFirstBatch(t *testing.T) {
 	if len(refused) != 4*(len(topics)-1) {
 		t.Errorf("got the first request of %d partitions refused, want all %d", len(refused), 4*(len(topics)-1))
 	}
-}
-
-// notLeader answers a request for one partition.
-func notLeader(req *kmsg.ProduceRequest) *kmsg.ProduceResponse {
-	partition := kmsg.NewProduceResponseTopicPartition()
-	partition.Partition, partition.ErrorCode = req.Topics[0].Partitions[0].Partition, kerr.NotLeaderForPartition.Code
-	topic := kmsg.NewProduceResponseTopic()
-	topic.Topic, topic.Partitions = req.Topics[0].Topic, []kmsg.ProduceResponseTopicPartition{partition}
-	resp := req.ResponseKind().(*kmsg.ProduceResponse)
-	resp.Topics = []kmsg.ProduceResponseTopic{topic}
-	return resp
 }

@@ -30,7 +30,7 @@ func TestPublish_LeaderlessPartitionBlocksOnlyItsRecords(t *testing.T) {
 		t.Fatalf("publishing to the partition with a leader: %v", err)
 	}
 	// A pipeline asks for the ends before it publishes the first message with a delay.
-	pair, err := s.PrepareDelayedTopic(ctx, "products", time.Minute)
+	pair, err := sinktest.PrepareDelayedTopic(ctx, s, "products", time.Minute)
 	if err != nil || !slices.Equal(pair.Ends, []int64{1, 0}) {
 		t.Fatalf("locating: got %+v and %v, want the end 1, and 0 for the partition without a leader", pair, err)
 	}

@@ -5,18 +5,19 @@ import (
 	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
-
-	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // pollProducerEvents polls librdkafka for delivery reports, errors and log lines, until the Sink
-// sets w.closed.
-func pollProducerEvents(p *rdkafka.Producer, w *inFlightWindow, log *slog.Logger, appended func(time.Time)) {
-	forwarder := logForwarder{log: log}
+// is closed.
+func (s *Sink) pollProducerEvents() {
+	w, forwarder := s.window, logForwarder{log: s.log}
 	for !w.closed.Load() {
-		report := p.Poll()
-		if !report.Appended.IsZero() {
-			appended(report.Appended) // before the window wakes Publish, which may then return
+		report := s.producer.Poll()
+		if report.Throttled > 0 {
+			s.health.throttle(report.Throttled)
+		}
+		if !report.Appended.IsZero() && s.appended != nil {
+			s.appended(report.Appended) // before the window wakes Publish, which may then return
 		}
 		// One report can hold both a failure and acknowledgements, as when an acknowledged offset
 		// reveals a truncated log. Store the failure first. Otherwise Publish could wake up, find
@@ -54,6 +55,7 @@ func recordProducerError(w *inFlightWindow, err ck.Error) {
 type deliveryError struct {
 	topic string
 	err   error
+	wide  bool // franz-go has sent the record
 }
 
 func (e *deliveryError) Error() string { return "publishing to " + e.topic + ": " + e.err.Error() }

@@ -33,44 +33,39 @@ func (s *Sink) Publish(ctx context.Context, msgs []kafkasync.Message) error {
 	if err := s.publish(ctx, msgs); err != nil {
 		err = s.explainKafkaError(err, msgs)
 		s.broken = err
+		s.wide.close() // or franz-go would keep retrying
 		return err
 	}
 	return nil
 }
 
-// Partition implements sink.Sink.
-func (s *Sink) Partition(m *kafkasync.Message) int32 {
-	topic := s.topics[m.Topic]
-	if topic == nil || m.Key == nil {
-		return -1
-	}
-	return topic.PartitionForKey(m.Key)
-}
-
 func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
-	s.batch.reset() // a failed call may have left records in it
-	s.openExistingTopics(ctx, s.unopenedTopics(msgs))
-	partitions := s.splitBatchForParallelSend(msgs)
-	if l := s.parallelProducersIfConnected(partitions); l != nil {
-		return s.publishInParallel(ctx, l, partitions)
+	if err := s.openTopics(ctx, s.unopenedTopics(msgs)); err != nil {
+		return err
 	}
-	s.batch.producer = s.producer
+	producer := s.wideProducerFor(ctx, msgs)
+	s.stall.since = time.Now()
+	if producer != nil {
+		return s.publishWide(ctx, producer, msgs)
+	}
 	for i := range msgs {
-		m := &msgs[i]
-		topic, err := s.topicHandle(ctx, m.Topic)
-		if err != nil {
-			return err
-		}
-		if m.Op == kafkasync.Truncated {
-			err = s.sendToAllPartitions(ctx, topic, m)
-		} else {
-			err = s.enqueueRecord(ctx, topic, rdkafka.PartitionByKey, m)
-		}
-		if err != nil {
+		if err := s.enqueueMessage(ctx, s.topics[msgs[i].Topic], &msgs[i]); err != nil {
 			return err
 		}
 	}
+	return s.flush(ctx)
+}
+
+func (s *Sink) enqueueMessage(ctx context.Context, topic *rdkafka.Topic, m *kafkasync.Message) error {
+	if m.Op == kafkasync.Truncated {
+		return s.sendToAllPartitions(ctx, topic, m)
+	}
+	return s.enqueueRecord(ctx, topic, rdkafka.PartitionByKey, m)
+}
+
+// flush hands the batch to librdkafka, and waits for all its acknowledgements.
+func (s *Sink) flush(ctx context.Context) error {
 	if err := s.produceBatch(ctx); err != nil {
 		return err
 	}
@@ -133,7 +128,7 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		// Count the bytes as in flight before Produce, because the goroutine that polls delivery
 		// reports may subtract them before Produce returns.
 		s.window.held.Add(b.memoryBytes)
-		n, err := b.producer.Produce(&b.records, taken)
+		n, err := s.producer.Produce(&b.records, taken)
 		taken += n
 		b.memoryBytes = b.records.MemoryBytesFrom(taken)
 		held := s.window.held.Add(-b.memoryBytes)
@@ -142,7 +137,7 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		}
 		if errors.Is(err, rdkafka.ErrFirstRecordPending) {
 			if held == 0 { // no acknowledgement is pending that the record could wait for
-				b.producer.UnblockAllPartitions()
+				s.producer.UnblockAllPartitions()
 			}
 			if err := s.waitForInFlightBytesToDrop(ctx, max(0, held-1)); err != nil {
 				return err
@@ -183,9 +178,8 @@ func (s *Sink) waitForInFlightBytesToDrop(ctx context.Context, maxBytes int64) e
 		if ctx.Err() != nil {
 			return fmt.Errorf("waiting for Kafka's acknowledgements: %w", context.Cause(ctx))
 		}
-		// Flush returns true at once if the main producer has nothing in flight. Bytes may still be
-		// outstanding, because the polling goroutine has not subtracted them yet, or because one of
-		// the parallel producers is waiting for Kafka. So wait for a signal rather than spin.
+		// Flush returns true at once if librdkafka has nothing in flight. The polling goroutine may
+		// not have subtracted the bytes yet, so wait for its signal rather than spin.
 		if s.producer.Flush(flushTimeout) {
 			select {
 			case <-w.wake:

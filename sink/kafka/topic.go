@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -35,76 +37,48 @@ func (s *Sink) EnsureTopicsExist(ctx context.Context, topics []string) error {
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
 	err := s.retry(ctx, func(ctx context.Context) error { return s.awaitBroker(ctx, metadataTimeout) })
 	if err == nil {
-		s.openExistingTopics(ctx, topics)
+		err = s.openTopics(ctx, topics)
 	}
-	for _, name := range topics {
-		if err != nil {
-			break
-		}
-		_, err = s.topicHandle(ctx, name)
-	}
-	if err != nil {
-		s.broken = err
-	}
+	s.broken = err
 	return err
 }
 
-// topicHandle returns librdkafka's handle for a topic. On first use it ensures that the topic
-// exists.
-func (s *Sink) topicHandle(ctx context.Context, name string) (*rdkafka.Topic, error) {
-	if s.last != nil && s.last.Name() == name {
-		return s.last, nil
-	}
-	known, ok := s.topics[name]
-	if !ok {
-		var err error
-		if known, err = s.ensureTopic(ctx, name); err != nil {
-			return nil, err
-		}
-		s.addTopic(known)
-	}
-	s.last = known
-	return known, nil
-}
-
-func (s *Sink) addTopic(topic *rdkafka.Topic) {
-	s.topicsMu.Lock()
-	defer s.topicsMu.Unlock()
-	s.topics[topic.Name()] = topic
-}
-
-// openExistingTopics creates the handles of many topics with only two requests, whereas topicHandle
-// needs two per topic. It skips a topic after any error: topicHandle then retries, creates the
-// topic, or reports the error.
-func (s *Sink) openExistingTopics(ctx context.Context, names []string) {
+// openTopics returns once the topics exist and librdkafka knows their partitions. From then on,
+// librdkafka assigns a record's partition immediately, in the produce call. Records that are
+// partitioned by key thus stay in order with records that name their partition.
+func (s *Sink) openTopics(ctx context.Context, names []string) error {
 	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return s.topics[name] != nil })
-	if len(names) < 2 {
-		return
+	if len(names) == 0 {
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, initialAdminTimeout)
-	defer cancel()
-	described, err := s.admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames(names), adminTimeoutOption(ctx))
-	if err != nil {
-		return
+	slices.Sort(names)
+	names = slices.Compact(names)
+	if err := s.ensureTopics(ctx, names); err != nil {
+		return err
 	}
-	var existing []*rdkafka.Topic
-	for _, d := range described.TopicDescriptions {
-		if d.Error.Code() != ck.ErrNoError {
-			continue
-		}
-		if topic, err := s.producer.Topic(d.Name); err == nil {
-			existing = append(existing, topic)
+	// Create the handles only now, or librdkafka would request metadata for a missing topic.
+	handles := make([]*rdkafka.Topic, len(names))
+	for i, name := range names {
+		var err error
+		if handles[i], err = s.producer.Topic(name); err != nil {
+			return s.explainTopicError(name, err)
 		}
 	}
-	if len(existing) == 0 {
-		return
-	}
-	counts, _ := s.producer.FetchPartitionCounts(metadataTimeout)
-	for _, topic := range existing {
-		if counts[topic.Name()] > 0 {
-			s.addTopic(topic)
+	for i, topic := range handles {
+		if topic.Partitions() == 0 && i+1 < len(handles) {
+			_ = s.producer.FetchPartitionCounts(metadataTimeout) // awaitPartitionCount reports errors
 		}
+		if topic.Partitions() == 0 {
+			if _, err := s.awaitPartitionCount(ctx, topic); err != nil {
+				return err
+			}
+		}
+		s.topicsMu.Lock()
+		s.topics[topic.Name()] = topic
+		s.topicsMu.Unlock()
 	}
+	s.connectWide(ctx)
+	return nil
 }
 
 // unopenedTopics returns the distinct topics of msgs for which the sink has no handle yet.
@@ -118,47 +92,64 @@ func (s *Sink) unopenedTopics(msgs []kafkasync.Message) (names []string) {
 	return names
 }
 
-// ensureTopic returns once the topic exists and librdkafka knows its partitions. From then on,
-// librdkafka assigns a record's partition immediately, in the produce call. Records that are
-// partitioned by key thus stay in order with records that name their partition.
-func (s *Sink) ensureTopic(ctx context.Context, name string) (*rdkafka.Topic, error) {
+// ensureTopics creates the topics that are missing, if the config file allows that.
+func (s *Sink) ensureTopics(ctx context.Context, names []string) error {
+	var missing []string
 	err := s.retry(ctx, func(ctx context.Context) error {
-		_, err := s.describeTopic(ctx, name)
-		return err
-	})
-	if isUnknownTopic(err) {
-		if !s.cfg.Topics.Create {
-			return nil, s.missingTopicFault(name, err)
+		missing = missing[:0]
+		for i, d := range s.describeTopics(ctx, names) {
+			switch {
+			case isUnknownTopic(d.err) && s.cfg.Topics.Create:
+				missing = append(missing, names[i])
+			case isUnknownTopic(d.err):
+				return s.missingTopicFault(names[i], d.err)
+			case d.err != nil:
+				return s.explainUnlessTransient(names[i], d.err)
+			}
 		}
-		err = s.retry(ctx, func(ctx context.Context) error { return s.createMissingTopic(ctx, name) })
+		return nil
+	})
+	if err != nil || len(missing) == 0 {
+		return err
 	}
-	if err != nil {
-		return nil, s.explainTopicError(name, err)
-	}
-	// Create the handle only now, or librdkafka would request metadata for a missing topic.
-	topic, err := s.producer.Topic(name)
-	if err != nil {
-		return nil, s.explainTopicError(name, err)
-	}
-	_, err = s.awaitPartitionCount(ctx, topic)
-	return topic, err
+	return s.retry(ctx, func(ctx context.Context) error { return s.createMissingTopics(ctx, missing) })
 }
 
-// describeTopic describes the topic without triggering automatic topic creation.
-func (s *Sink) describeTopic(ctx context.Context, name string) (ck.TopicDescription, error) {
-	result, err := s.admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames([]string{name}),
+func (s *Sink) explainUnlessTransient(name string, err error) error {
+	if isTransient(err) {
+		return err
+	}
+	return s.explainTopicError(name, err)
+}
+
+// description is a topic's description, or the reason why there is none.
+type description struct {
+	ck.TopicDescription
+
+	err error
+}
+
+// describeTopics describes each topic, in one request and without automatic topic creation.
+func (s *Sink) describeTopics(ctx context.Context, names []string) []description {
+	result, err := s.admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames(names),
 		ck.SetAdminOptionIncludeAuthorizedOperations(true), adminTimeoutOption(ctx))
-	if err != nil {
-		return ck.TopicDescription{}, err
+	found := map[string]description{}
+	for _, d := range result.TopicDescriptions {
+		found[d.Name] = description{d, nilIfNoError(d.Error)}
 	}
-	if len(result.TopicDescriptions) != 1 {
-		return ck.TopicDescription{}, fmt.Errorf("describing topic %s: Kafka returned %d descriptions instead of one", name, len(result.TopicDescriptions))
+	return slicesx.Map(names, func(name string) description {
+		if d, ok := found[name]; ok {
+			return d
+		}
+		return description{err: cmp.Or(err, fmt.Errorf("describing topic %s: Kafka's response omits it", name))}
+	})
+}
+
+func nilIfNoError(err ck.Error) error {
+	if err.Code() == ck.ErrNoError {
+		return nil
 	}
-	topic := result.TopicDescriptions[0]
-	if topic.Error.Code() != ck.ErrNoError {
-		return topic, topic.Error
-	}
-	return topic, nil
+	return err
 }
 
 // adminTimeoutOption returns the option that applies ctx's deadline to a librdkafka request.

@@ -2,8 +2,10 @@ package kafka_test
 
 import (
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -48,11 +50,37 @@ func TestSink_OpensManyTopicsWithFewMetadataRequests(t *testing.T) {
 					t.Errorf("got %d messages in %s, want 1", topic.Ends[0], topic.Name)
 				}
 			}
-			for i := range messages {
-				if got := s.Partition(&messages[i]); got != 0 {
-					t.Errorf("got partition %d for %s, want 0", got, messages[i].Topic)
-				}
-			}
 		})
+	}
+}
+
+func TestSink_CreatesAndChecksManyTopicsWithFewRequests(t *testing.T) {
+	cluster, cfg := fake(t)
+	var requests atomic.Int32
+	for _, key := range []kmsg.Key{kmsg.Metadata, kmsg.CreateTopics, kmsg.DescribeConfigs, kmsg.ListOffsets} {
+		cluster.ControlKey(key.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+			requests.Add(1)
+			return nil, nil, false
+		})
+	}
+	var topics []kafka.Topic
+	var pairs []kafkasync.Pair
+	for i := range 300 {
+		topics = append(topics, kafka.Topic{Name: fmt.Sprint("tenant", i), Delay: time.Minute})
+		pairs = append(pairs, kafkasync.Pair{Topic: topics[i].Name, Delay: time.Minute})
+	}
+	check := func(want string) {
+		t.Helper()
+		if got := strings.Count(fmt.Sprintf("%+v", kafka.Check(t.Context(), cfg, topics)), want); got != len(topics) {
+			t.Errorf("got %d findings with %q, want %d", got, want, len(topics))
+		}
+	}
+	check("does not exist yet")
+	if err := open(t, cfg, kafka.Options{}).PrepareDelayedTopics(t.Context(), pairs); err != nil || pairs[299].ID == "" {
+		t.Fatalf("got %+v and %v, want a topic ID", pairs[299], err)
+	}
+	check("exists with 1 partition")
+	if got := requests.Load(); got > 100 {
+		t.Errorf("got %d requests for 300 topics, want at most 100", got)
 	}
 }

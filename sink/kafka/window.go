@@ -17,7 +17,7 @@ const recordOverhead = 1100
 // polls delivery reports subtracts.
 type inFlightWindow struct {
 	held  atomic.Int64 // bytes in flight
-	acked atomic.Int64 // records acknowledged so far
+	acked atomic.Int64 // grows with each acknowledgement
 	// wake is signaled after each change, and has capacity 1. To miss no change, receive from wake
 	// first, and then read the other fields.
 	wake chan struct{}
@@ -84,7 +84,6 @@ const (
 
 // batch holds the records of the next call to librdkafka.
 type batch struct {
-	producer    *rdkafka.Producer // the owner of the records' topic handles
 	records     rdkafka.Batch
 	messages    []*kafkasync.Message // the message of each record
 	memoryBytes int64                // memory bytes of the records not yet handed to librdkafka

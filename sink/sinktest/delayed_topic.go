@@ -1,6 +1,7 @@
 package sinktest
 
 import (
+	"context"
 	"reflect"
 	"testing"
 	"time"
@@ -29,7 +30,7 @@ func testReportsEndOffsets(t *testing.T, h Harness) {
 			t.Errorf("got seq %d at %d on partition %d that ended at %d, want it on the other side", r.Seq, r.Offset, r.Partition, end)
 		}
 	}
-	if _, err := s.PrepareDelayedTopic(t.Context(), topic, delay); err == nil {
+	if _, err := PrepareDelayedTopic(t.Context(), s, topic, delay); err == nil {
 		t.Error("locating after Close: got nil, want an error")
 	}
 }
@@ -51,9 +52,16 @@ func testRecreatedTopicHasNewID(t *testing.T, h Harness) {
 
 func mustPrepareDelayedTopic(t *testing.T, s sink.Sink, topic string, delay time.Duration) kafkasync.Pair {
 	t.Helper()
-	pair, err := s.PrepareDelayedTopic(t.Context(), topic, delay)
+	pair, err := PrepareDelayedTopic(t.Context(), s, topic, delay)
 	if err != nil {
 		t.Fatalf("locating topic %s: %v", topic, err)
 	}
 	return pair
+}
+
+// PrepareDelayedTopic calls PrepareDelayedTopics for one topic.
+func PrepareDelayedTopic(ctx context.Context, s sink.Sink, topic string, delay time.Duration) (kafkasync.Pair, error) {
+	pairs := []kafkasync.Pair{{Topic: topic, Delay: delay}}
+	err := s.PrepareDelayedTopics(ctx, pairs)
+	return pairs[0], err
 }

@@ -7,7 +7,6 @@ import (
 	"hash/fnv"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/sink"
@@ -179,16 +178,15 @@ func (s *MemorySink) Publish(ctx context.Context, msgs []kafkasync.Message) erro
 	return err
 }
 
-// Partition always returns -1, for unknown.
-func (s *MemorySink) Partition(*kafkasync.Message) int32 { return -1 }
-
-// PrepareDelayedTopic returns the topic's ID and current end offsets. It never waits.
-func (s *MemorySink) PrepareDelayedTopic(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
+// PrepareDelayedTopics sets the topics' IDs and current end offsets. It never waits.
+func (s *MemorySink) PrepareDelayedTopics(ctx context.Context, pairs []kafkasync.Pair) error {
 	if err := s.checkUsable(ctx); err != nil {
-		return kafkasync.Pair{}, err
+		return err
 	}
-	id, ends := s.store.topicIDAndEndOffsets(topic)
-	return kafkasync.Pair{Topic: topic, Delay: delay, ID: id, Ends: ends}, nil
+	for i := range pairs {
+		pairs[i].ID, pairs[i].Ends = s.store.topicIDAndEndOffsets(pairs[i].Topic)
+	}
+	return nil
 }
 
 func (s *MemorySink) checkUsable(ctx context.Context) error {

@@ -87,6 +87,8 @@ type Pipeline struct {
 	// RefusedSchemas lists the tables that are still encoded with an old schema because the
 	// registry rejects the new one; absent if there are none.
 	RefusedSchemas []kafkasync.Fault `json:"refused_schemas,omitempty"`
+	// SlowedBy describes what slows down publishing, such as a Kafka quota; absent if nothing does.
+	SlowedBy []string `json:"slowed_by,omitempty"`
 	// MessagesPerSecond is the rate over the last 30 seconds; null if unknown.
 	MessagesPerSecond *float64 `json:"messages_per_second"`
 	// CatchUpSeconds estimates the time until lag_bytes reaches 0, from the last 30 seconds; null

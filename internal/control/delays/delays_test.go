@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
 const unnamedFor = time.Minute
@@ -130,7 +131,7 @@ func newRunnerFixture(t *testing.T) *runnerFixture {
 // pair creates a topic and returns its pair with the delay.
 func (w *runnerFixture) pair(topic string, delay time.Duration) kafkasync.Pair {
 	w.t.Helper()
-	pair, err := w.out.PrepareDelayedTopic(w.t.Context(), topic, delay)
+	pair, err := sinktest.PrepareDelayedTopic(w.t.Context(), w.out, topic, delay)
 	if err != nil {
 		w.t.Fatal(err)
 	}

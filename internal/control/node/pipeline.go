@@ -48,6 +48,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		return supervisor.Pipeline{}, err
 	}
 	var pipe *pipeline.Pipeline
+	producers := kafka.Options{Logger: log, Appended: n.clock.ObserveBrokerTime, Health: &kafka.Health{}}
 	writers := &sharedTopicCheck{cfg: n.cfg, check: n.deps.CheckWriters, log: log}
 	outlet := &atomic.Pointer[pipeline.BackfillPublisher]{}
 	tracker := n.newDependencyTracker(p, router, source, log)
@@ -64,10 +65,8 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 			writers.warnOnceIfTopicsShared(ctx, router, source.Tables())
 			return topicNamesOf(router, source.Tables())
 		},
-		Carried: func(tables []string) map[string][]string { return tablesByTopic(router, tables) },
-		OpenSink: func(ctx context.Context) (sink.Sink, error) {
-			return n.deps.OpenSink(ctx, kafka.Options{Logger: log, Appended: n.clock.ObserveBrokerTime}, pipe.Status())
-		},
+		Carried:          func(tables []string) map[string][]string { return tablesByTopic(router, tables) },
+		OpenSink:         func(ctx context.Context) (sink.Sink, error) { return n.deps.OpenSink(ctx, producers, pipe.Status()) },
 		CheckTopicsEvery: n.deps.Timing.CheckTopicsEvery,
 	})
 	if err != nil {
@@ -85,7 +84,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		supervised.Recovery = &supervisor.Recovery{After: n.deps.Timing.RecoverAfter, ReachKafka: n.deps.ReachKafka}
 	}
 	return supervisor.Pipeline{
-		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(n.cfg, p), Backfills: stored, Outlet: outlet,
+		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(n.cfg, p), Backfills: stored, Outlet: outlet, SlowedBy: producers.Health.Notes,
 		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: n.newTableMatcher(p.Name, router), RefusedSchemas: formats.rejectedSchemas,
 		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.SaveQueuedReconciliationsNow(); pipe.RequestCheckpoint() },
 	}, nil

@@ -153,6 +153,9 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 		if refused := r.Pipelines[i].RefusedSchemas; refused != nil {
 			shown.RefusedSchemas = refused()
 		}
+		if slowed := r.Pipelines[i].SlowedBy; slowed != nil {
+			shown.SlowedBy = slowed()
+		}
 		shown.MessagesPerSecond, shown.CatchUpSeconds = r.history.rateAndTimeLeft(s.Name)
 		status.Pipelines = append(status.Pipelines, shown)
 	}

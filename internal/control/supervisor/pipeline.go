@@ -44,6 +44,8 @@ type Pipeline struct {
 	// RefusedSchemas returns the schema changes that the schema registry has rejected. It is nil
 	// for a pipeline without schemas.
 	RefusedSchemas func() []kafkasync.Fault
+	// SlowedBy describes what slows down publishing to Kafka. It may be nil.
+	SlowedBy func() []string
 }
 
 // Pipelines are all pipelines of this node's config file.

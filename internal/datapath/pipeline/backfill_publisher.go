@@ -20,9 +20,9 @@ import (
 var ErrReadAgain = errors.New("the backfill must reread some rows, because they may have been deleted since they were read")
 
 const (
-	// A page of backfilled rows is published in up to maxParts parts. The page is not split if it
-	// has fewer than minSplitSize messages and no streamed changes wait to be published.
-	maxParts, minSplitSize = 16, 250
+	// partSize is how many rows of a page are published together. The whole page in one burst would
+	// hold up the streamed changes, and slow down the concurrent read of the next page.
+	partSize = 2048
 	// While streamed changes wait to be published, the backfill pauses after each part of a page
 	// for pauseFactor times as long as the part took to publish.
 	pauseFactor = 2
@@ -45,9 +45,8 @@ type BackfillPublisher struct {
 	topicIDs        map[string]string // see newDelayedTopicRegistry
 	fail            func(error)       // ends the run
 
-	sink          sink.Sink                     // opened for the first page
-	delayedTopics *delayedTopicRegistry         // uses sink
-	parts         [maxParts][]kafkasync.Message // reused
+	sink          sink.Sink             // opened for the first page
+	delayedTopics *delayedTopicRegistry // uses sink
 }
 
 func (p *Pipeline) newBackfillPublisher(lease Lease, stream *publisher, topicIDs map[string]string, fail func(error)) *BackfillPublisher {
@@ -96,21 +95,13 @@ func (o *BackfillPublisher) ReserveAfterChanges(ctx context.Context) (int64, err
 // An error also makes Pipeline.Run return, with three exceptions: ErrReadAgain, a failure to open
 // the sink, and an error of class Stop, which means that Kafka rejected a row for its size or
 // content.
-//
-// A large page is sent in parts of a few partitions each, because each partition costs Kafka one
-// request. A burst of requests for a whole page would hold up the streamed changes. The burst would
-// also slow down the concurrent read of the next page, so the backfill would choose smaller pages.
-// On a busy machine, sending a page in parts takes no longer than sending it at once.
 func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Message, minDuration time.Duration) error {
-	if minDuration == 0 && len(messages) < minSplitSize && o.ReplicationLag() == 0 {
-		return o.publishSkippingDeletedRows(ctx, messages)
-	}
 	began := time.Now()
-	parts := o.splitByPartition(messages)
+	parts := slices.Collect(slices.Chunk(messages, partSize))
 	for i, part := range parts {
 		partBegan := time.Now()
 		if partBegan.Sub(began) > minDuration+maxTotalPause {
-			return o.publishSkippingDeletedRows(ctx, slices.Concat(parts[i:]...))
+			return o.publishSkippingDeletedRows(ctx, messages[i*partSize:])
 		}
 		if err := o.publishSkippingDeletedRows(ctx, part); err != nil {
 			return err
@@ -125,22 +116,6 @@ func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Me
 		}
 	}
 	return nil
-}
-
-// splitByPartition splits the messages into at most maxParts groups. All messages for one Kafka
-// partition end up in the same group, in their original order.
-func (o *BackfillPublisher) splitByPartition(messages []kafkasync.Message) [][]kafkasync.Message {
-	if o.sink == nil { // the sink is opened only when the first page is published
-		return [][]kafkasync.Message{messages}
-	}
-	for i := range o.parts {
-		o.parts[i] = o.parts[i][:0]
-	}
-	for i := range messages {
-		p := int(o.sink.Partition(&messages[i])+1) % maxParts
-		o.parts[p] = append(o.parts[p], messages[i])
-	}
-	return slices.DeleteFunc(slices.Clone(o.parts[:]), func(part []kafkasync.Message) bool { return len(part) == 0 })
 }
 
 func (o *BackfillPublisher) publishSkippingDeletedRows(ctx context.Context, messages []kafkasync.Message) error {

@@ -21,11 +21,6 @@ import (
 // except for the change to slowRow.
 const pageTime, slowRow = time.Second, 99
 
-// keyLengthSink is a sink that has a partition for each length of a key.
-type keyLengthSink struct{ sinkFunc }
-
-func (keyLengthSink) Partition(m *kafkasync.Message) int32 { return int32(len(m.Key)) }
-
 // withOutlet runs do while a pipeline streams. It returns the published messages in the order in
 // which they became durable.
 func withOutlet(t *testing.T, do func(db *sourcetest.Memory, out *pipeline.BackfillPublisher)) (published []kafkasync.Message) {
@@ -47,7 +42,7 @@ func withOutlet(t *testing.T, do func(db *sourcetest.Memory, out *pipeline.Backf
 		published = append(published, msgs...)
 		return nil
 	})
-	withOutletOn(t, func() sink.Sink { return keyLengthSink{publish} }, do)
+	withOutletOn(t, func() sink.Sink { return sinkFunc(publish) }, do)
 	return published
 }
 
@@ -133,43 +128,41 @@ func TestBackfillPublisher_DoesNotBlockChangeStream(t *testing.T) {
 	})
 }
 
-func TestBackfillPublisher_PausesBetweenKafkaPartitionsIfLiveChangesAreWaiting(t *testing.T) {
-	page := []string{"a", "bb", "c", "dd"}
+func TestBackfillPublisher_PausesBetweenPartsIfLiveChangesAreWaiting(t *testing.T) {
 	for name, tt := range map[string]struct {
-		page, want []string
+		rows       int
 		waits      bool // a change waits for Kafka
 		over, took time.Duration
 	}{
-		"at once":        {page: page, want: page, took: pageTime},
-		"over some time": {page: page, want: []string{"a", "c", "bb", "dd"}, over: 10 * pageTime, took: 10 * pageTime},
+		"at once":        {rows: 2000, took: pageTime},
+		"in parts":       {rows: 4000, took: 2 * pageTime},
+		"over some time": {rows: 4000, over: 10 * pageTime, took: 10 * pageTime},
 		// It rests for a second at most.
-		"rests while a change waits": {page: page, want: []string{"a", "c", "bb", "dd"}, waits: true, took: (1 + 1 + 1) * pageTime},
-		"the rest at once if Kafka is slow": {
-			page: []string{"ffffff", "a", "bb", "ccc", "dddd", "eeeee"}, want: []string{"a", "bb", "ccc", "dddd", "eeeee", "ffffff"}, waits: true, took: 4 * pageTime,
-		},
+		"rests while a change waits":        {rows: 4000, waits: true, took: (1 + 1 + 1) * pageTime},
+		"the rest at once if Kafka is slow": {rows: 12000, waits: true, took: 4 * pageTime},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
+				var page []string
+				for i := range tt.rows {
+					page = append(page, "row "+strconv.Itoa(i))
+				}
 				published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 					db.Commit(insert(1)) // from then on it is known whether changes wait
 					sleep(time.Millisecond)
-					// Opens the sink, which then knows the partitions.
-					if err := out.Publish(t.Context(), rowsOf(1, "0"), 0); err != nil {
-						t.Error(err)
-					}
 					if tt.waits {
 						db.Commit(insert(slowRow))
 						sleep(time.Millisecond)
 					}
 					began := time.Now()
-					if err := out.Publish(t.Context(), rowsOf(2, tt.page...), tt.over); err != nil {
+					if err := out.Publish(t.Context(), rowsOf(2, page...), tt.over); err != nil {
 						t.Error(err)
 					}
 					if took := time.Since(began); took != tt.took {
 						t.Errorf("got it done in %s, want %s", took, tt.took)
 					}
 				})
-				if got, want := keysOf(published), append([]string{"1", "0"}, tt.want...); !slices.Equal(got, want) {
+				if got, want := keysOf(published), append([]string{"1"}, page...); !slices.Equal(got, want) {
 					t.Errorf("got %q, want %q", got, want)
 				}
 			})

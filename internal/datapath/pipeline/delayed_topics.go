@@ -1,8 +1,10 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -25,9 +27,7 @@ type DelayedTopicStore interface {
 type delayedTopicRegistry struct {
 	sink      sink.Sink
 	raftStore DelayedTopicStore
-
-	last   topicDelay // consecutive messages usually share a topic
-	stored map[topicDelay]bool
+	stored    map[topicDelay]bool
 }
 
 type topicDelay struct {
@@ -49,27 +49,35 @@ func newDelayedTopicRegistry(out sink.Sink, raftStore DelayedTopicStore, topicID
 // saveNewTopicsInRaft records in Raft the topic and delay of each message. It skips
 // messages without a delay, and combinations that it has recorded before.
 func (p *delayedTopicRegistry) saveNewTopicsInRaft(ctx context.Context, msgs []kafkasync.Message) error {
+	var pairs []kafkasync.Pair
+	var last topicDelay // consecutive messages usually share a topic
 	for i := range msgs {
-		m := &msgs[i]
-		if m.Delay == 0 || m.Delay == p.last.delay && m.Topic == p.last.topic {
-			continue
+		one := topicDelay{msgs[i].Topic, msgs[i].Delay}
+		if one.delay > 0 && one != last && !p.stored[one] {
+			pairs, p.stored[one] = append(pairs, kafkasync.Pair{Topic: one.topic, Delay: one.delay}), true
 		}
-		one := topicDelay{m.Topic, m.Delay}
-		if !p.stored[one] {
-			if err := p.registerTopic(ctx, one); err != nil {
-				return fmt.Errorf("registering topic %s for delay messages (delay: %s): %w", one.topic, one.delay, err)
-			}
-			p.stored[one] = true
-		}
-		p.last = one
+		last = one
+	}
+	if len(pairs) == 0 {
+		return nil
+	}
+	if err := p.register(ctx, pairs); err != nil {
+		clear(p.stored) // registering a topic again is harmless
+		return fmt.Errorf("registering topics for delay messages: %w", err)
 	}
 	return nil
 }
 
-func (p *delayedTopicRegistry) registerTopic(ctx context.Context, one topicDelay) error {
-	pair, err := p.sink.PrepareDelayedTopic(ctx, one.topic, one.delay)
-	if err != nil {
+func (p *delayedTopicRegistry) register(ctx context.Context, pairs []kafkasync.Pair) error {
+	if err := p.sink.PrepareDelayedTopics(ctx, pairs); err != nil {
 		return err
 	}
-	return p.raftStore.RegisterDelayedTopic(ctx, pair)
+	// Raft replicates concurrent commands in one round trip.
+	errs := make([]error, len(pairs))
+	var all sync.WaitGroup
+	for i, pair := range pairs {
+		all.Go(func() { errs[i] = p.raftStore.RegisterDelayedTopic(ctx, pair) })
+	}
+	all.Wait()
+	return cmp.Or(errs...)
 }

@@ -218,15 +218,12 @@ type sinkFunc func(context.Context, []kafkasync.Message) error
 
 func (f sinkFunc) Publish(ctx context.Context, msgs []kafkasync.Message) error { return f(ctx, msgs) }
 func (f sinkFunc) EnsureTopicsExist(context.Context, []string) error           { return nil }
-func (f sinkFunc) Partition(*kafkasync.Message) int32                          { return -1 }
 func (f sinkFunc) SetKnownEndOffsets([]sink.Topic)                             {}
 func (f sinkFunc) AckedEndOffsets() []sink.Topic                               { return nil }
 func (f sinkFunc) FetchTopics(context.Context, []string) ([]sink.Topic, error) { return nil, nil }
 func (f sinkFunc) Close() error                                                { return nil }
 
-func (f sinkFunc) PrepareDelayedTopic(_ context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
-	return kafkasync.Pair{Topic: topic, Delay: delay}, nil
-}
+func (f sinkFunc) PrepareDelayedTopics(context.Context, []kafkasync.Pair) error { return nil }
 
 func (f sinkFunc) open(context.Context) (sink.Sink, error) { return f, nil }
 

@@ -103,12 +103,24 @@ static void count_reports(ks_headers *headers, rd_kafka_event_t *event, ks_repor
     report->appended = at;
 }
 
+// The report of this thread's ks_poll. librdkafka has no event for throttling, but calls back from within the poll.
+static _Thread_local ks_report *polling;
+
+static void throttled(rd_kafka_t *rk, const char *broker, int32_t id, int ms, void *opaque) {
+  if (polling && ms > polling->throttled)
+    polling->throttled = ms;
+}
+
+void ks_report_throttling(rd_kafka_conf_t *conf) { rd_kafka_conf_set_throttle_cb(conf, throttled); }
+
 void ks_poll(rd_kafka_queue_t *queue, ks_headers *headers, ks_report *report) {
   int timeout_ms = -1;
   memset(report, 0, sizeof *report);
   // At most 16 events: under load there may always be another one, and the caller would wait too long.
   for (int i = 0; i < 16; i++) {
+    polling = report;
     rd_kafka_event_t *event = rd_kafka_queue_poll(queue, timeout_ms);
+    polling = NULL;
     if (!event)
       return;
     if (rd_kafka_event_type(event) != RD_KAFKA_EVENT_DR) {
@@ -132,7 +144,7 @@ ks_partitions ks_ask(rd_kafka_t *rk, ks_topic *topic, int timeout_ms) {
     found.err = t->err;
     found.count = t->partition_cnt;
     if (!t->err)
-      topic->count = t->partition_cnt;
+      ks_set_count(topic, t->partition_cnt);
   }
   rd_kafka_metadata_destroy(metadata);
   return found;

@@ -36,10 +36,14 @@ ks_produced ks_produce(ks_target to, const ks_record *records, int count, const 
 typedef struct {
   int64_t records, bytes;      // the number of acknowledged records, and the sum of their costs
   int64_t appended;            // their newest LogAppendTime, in ms; 0: none has one
+  int throttled;               // the longest pause that a broker has imposed for a quota, in ms
   rd_kafka_resp_err_t refused; // the error of the first record that was not delivered, or OFFSET_OUT_OF_RANGE for one with a lower offset than an earlier one; 0: none
   char topic[256];             // the topic of that record
   rd_kafka_event_t *event;     // an event other than delivery reports, or NULL; the caller destroys it
 } ks_report;
+
+// ks_report_throttling makes ks_poll set throttled.
+void ks_report_throttling(rd_kafka_conf_t *conf);
 
 // ks_poll waits for events without a limit, or until rd_kafka_queue_yield is called,
 // and takes several at once if there are more.

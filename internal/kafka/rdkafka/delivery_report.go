@@ -12,6 +12,8 @@ type Report struct {
 	// Appended is the newest LogAppendTime of the acknowledged records, or zero if none has one. A
 	// batch that was resent after a lost response keeps the time of its first arrival.
 	Appended time.Time
+	// Throttled is the longest pause that a broker has imposed because of a quota.
+	Throttled time.Duration
 	// Refused is the error of the first record that failed, if any, and Topic is that record's
 	// topic. ErrOffsetOutOfRange is a special case: Kafka accepted the record, but at a lower
 	// offset than an earlier record. That shows that the partition's log was truncated.
@@ -25,7 +27,7 @@ type Report struct {
 func (p *Producer) Poll() Report {
 	var c C.ks_report
 	C.ks_poll(p.queue, p.headers, &c)
-	r := Report{Records: int64(c.records), Bytes: int64(c.bytes)}
+	r := Report{Records: int64(c.records), Bytes: int64(c.bytes), Throttled: time.Duration(c.throttled) * time.Millisecond}
 	if c.appended != 0 {
 		r.Appended = time.UnixMilli(int64(c.appended))
 	}

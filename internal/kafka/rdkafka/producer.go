@@ -123,13 +123,16 @@ func (t *Topic) AckedEndOffsets() (ends []int64) {
 	}
 }
 
-// MergeEndOffset updates t's end offset of a partition from another producer's handle of the same
-// topic. It takes the other producer's acknowledged end offset if that is higher. If the other
-// producer has seen the log truncated, it copies that fact (see AckedEndOffsets). MergeEndOffset
-// must not run concurrently with Produce.
-func (t *Topic) MergeEndOffset(from *Topic, partition int32) {
-	C.ks_merge_end(t.handle, from.handle, C.int32_t(partition))
+// AdvanceEndOffset records the offset of a record that another producer has written; -1 means
+// unknown. It returns ErrOffsetOutOfRange if the log was truncated (see AckedEndOffsets). It may
+// run concurrently with all methods but Close.
+func (t *Topic) AdvanceEndOffset(partition int32, offset int64) error {
+	return errorFromCode(C.ks_advance(t.handle, C.int32_t(partition), C.int64_t(offset)))
 }
+
+// Partitions returns the partition count that PartitionForKey uses, or 0 if it is not known yet. It
+// must not run concurrently with Produce.
+func (t *Topic) Partitions() int { return int(t.handle.count) }
 
 // Name is the topic's name.
 func (t *Topic) Name() string { return t.name }
@@ -141,12 +144,12 @@ func (p *Producer) FetchPartitionCount(t *Topic, limit time.Duration) (int32, er
 	return int32(found.count), errorFromCode(found.err)
 }
 
-// FetchPartitionCounts is FetchPartitionCount for all of the producer's topics, in one request. The
-// result lacks the topics for which the broker reports an error.
-func (p *Producer) FetchPartitionCounts(limit time.Duration) (map[string]int32, error) {
+// FetchPartitionCounts updates the partition counts of all the producer's topics, in one request.
+// It skips the topics for which the broker reports an error.
+func (p *Producer) FetchPartitionCounts(limit time.Duration) error {
 	var metadata *C.struct_rd_kafka_metadata
 	if err := errorFromCode(C.rd_kafka_metadata(p.handle, 0, nil, &metadata, C.int(limit.Milliseconds()))); err != nil {
-		return nil, err
+		return err
 	}
 	defer C.rd_kafka_metadata_destroy(metadata)
 	counts := map[string]int32{}
@@ -157,8 +160,8 @@ func (p *Producer) FetchPartitionCounts(limit time.Duration) (map[string]int32, 
 	}
 	for _, t := range p.topics {
 		if count, ok := counts[t.name]; ok {
-			t.handle.count = C.int32_t(count)
+			C.ks_set_count(t.handle, C.int32_t(count))
 		}
 	}
-	return counts, nil
+	return nil
 }

@@ -15,7 +15,7 @@
 package rdkafka
 
 // #include <stdlib.h>
-// #include "librdkafka.h"
+// #include "bulk.h"
 import "C"
 
 import (
@@ -99,6 +99,9 @@ func newClientHandle(kind C.rd_kafka_type_t, properties map[string]string, event
 		return nil, err
 	}
 	C.rd_kafka_conf_set_events(conf, events|C.RD_KAFKA_EVENT_ERROR|C.RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH)
+	if kind == C.RD_KAFKA_PRODUCER {
+		C.ks_report_throttling(conf)
+	}
 
 	text := (*C.char)(C.malloc(errorTextSize))
 	defer C.free(unsafe.Pointer(text))

@@ -21,8 +21,8 @@ import (
 type TokenFunc = func(context.Context) (token string, expires time.Time, err error)
 
 const (
-	// tokenTimeout bounds one call of a TokenFunc.
-	tokenTimeout = 30 * time.Second
+	// TokenTimeout bounds one call of a TokenFunc.
+	TokenTimeout = 30 * time.Second
 	// The pause between two calls of a TokenFunc is at least minTokenPause. After failures the
 	// pause doubles up to maxTokenRetry.
 	minTokenPause = 250 * time.Millisecond
@@ -96,7 +96,7 @@ func (r *tokenRenewer) run(ctx context.Context) {
 }
 
 func (r *tokenRenewer) renew(ctx context.Context) (time.Time, error) {
-	limited, cancel := context.WithTimeout(ctx, tokenTimeout)
+	limited, cancel := context.WithTimeout(ctx, TokenTimeout)
 	defer cancel()
 	value, expires, err := r.token(limited)
 	r.mu.Lock()
@@ -115,9 +115,16 @@ func (r *tokenRenewer) renew(ctx context.Context) (time.Time, error) {
 	return expires, err
 }
 
+const tokenFailureText = "Failed to acquire SASL OAUTHBEARER token"
+
+// TokenFailure returns the error that librdkafka reports when a TokenFunc has failed.
+func TokenFailure(cause error) error {
+	return ck.NewError(ck.ErrAuthentication, tokenFailureText+": "+cause.Error(), false)
+}
+
 // isTokenFailure reports whether err is the event that follows SetOAuthBearerTokenFailure.
 func isTokenFailure(err error) bool {
-	return IsCode(err, ck.ErrAuthentication) && strings.Contains(err.Error(), "Failed to acquire SASL OAUTHBEARER token")
+	return IsCode(err, ck.ErrAuthentication) && strings.Contains(err.Error(), tokenFailureText)
 }
 
 // UseTokens makes the client authenticate with the tokens that the given function returns, unless

@@ -40,6 +40,12 @@ void ks_topic_destroy(ks_topic *t) {
   free(t);
 }
 
+void ks_set_count(ks_topic *t, int32_t count) {
+  pthread_mutex_lock(&t->lock);
+  t->count = count;
+  pthread_mutex_unlock(&t->lock);
+}
+
 int64_t ks_now(void) {
   struct timespec now;
   clock_gettime(CLOCK_MONOTONIC, &now);
@@ -80,6 +86,16 @@ void ks_sent(ks_partition_state *s, int64_t now) {
     s->alone = 1;
 }
 
+// advance checks acknowledged offsets against the partition's end, and moves it. The caller holds the lock.
+static int advance(ks_partition_state *s, int64_t first, int64_t last) {
+  int grown = s->end >= 0 && (first < 0 || first >= s->end) && (last < 0 || last >= s->end);
+  if (!grown && s->end >= 0)
+    s->end = ~s->end;
+  else if (grown && last >= 0)
+    s->end = last + 1;
+  return grown;
+}
+
 int ks_acked(ks_topic *t, int32_t partition, int64_t first, int64_t last) {
   int grown = 1;
   pthread_mutex_lock(&t->lock);
@@ -87,14 +103,20 @@ int ks_acked(ks_topic *t, int32_t partition, int64_t first, int64_t last) {
     ks_partition_state *s = &t->states[partition];
     s->acked = ks_now();
     s->alone = 0;
-    grown = s->end >= 0 && (first < 0 || first >= s->end) && (last < 0 || last >= s->end);
-    if (!grown && s->end >= 0)
-      s->end = ~s->end;
-    else if (grown && last >= 0)
-      s->end = last + 1;
+    grown = advance(s, first, last);
   }
   pthread_mutex_unlock(&t->lock);
   return grown;
+}
+
+rd_kafka_resp_err_t ks_advance(ks_topic *t, int32_t partition, int64_t offset) {
+  rd_kafka_resp_err_t err = RD_KAFKA_RESP_ERR__CRIT_SYS_RESOURCE;
+  pthread_mutex_lock(&t->lock);
+  ks_partition_state *s = ks_state(t, partition);
+  if (s)
+    err = advance(s, offset, offset) ? 0 : RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE;
+  pthread_mutex_unlock(&t->lock);
+  return err;
 }
 
 int64_t ks_end(ks_topic *t, int32_t partition) {
@@ -111,17 +133,6 @@ int ks_recall(ks_topic *t, int32_t partition, int64_t end) {
     s->end = end;
   pthread_mutex_unlock(&t->lock);
   return s != NULL;
-}
-
-void ks_merge_end(ks_topic *t, ks_topic *from, int32_t partition) {
-  int64_t end = ks_end(from, partition);
-  if (end == INT64_MIN)
-    return;
-  pthread_mutex_lock(&t->lock);
-  ks_partition_state *s = ks_state(t, partition);
-  if (s && s->end >= 0 && (end < 0 || end > s->end))
-    s->end = end;
-  pthread_mutex_unlock(&t->lock);
 }
 
 void ks_drained(ks_topic *t) {

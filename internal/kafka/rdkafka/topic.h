@@ -25,7 +25,7 @@ typedef struct {
 
 typedef struct {
   rd_kafka_topic_t *handle;
-  int32_t count; // how many partitions librdkafka knew when last asked; only for the producing thread
+  int32_t count; // how many partitions librdkafka knew when last asked; only the producing thread writes it, under the lock
   uint32_t turn; // counts the records without a key, which take turns among the partitions; only for the producing thread
   pthread_mutex_t lock; // guards the fields below
   int32_t known;        // the length of states
@@ -35,6 +35,9 @@ typedef struct {
 // ks_topic_new returns NULL if name cannot be a topic's name. It must be called only once for each name.
 ks_topic *ks_topic_new(rd_kafka_t *rk, const char *name);
 void ks_topic_destroy(ks_topic *t);
+
+// ks_set_count sets count. It takes the lock.
+void ks_set_count(ks_topic *t, int32_t count);
 
 // ks_now returns a monotonic time in milliseconds, which is never 0.
 int64_t ks_now(void);
@@ -58,8 +61,8 @@ int ks_acked(ks_topic *t, int32_t partition, int64_t first, int64_t last);
 int64_t ks_end(ks_topic *t, int32_t partition);
 int ks_recall(ks_topic *t, int32_t partition, int64_t end);
 
-// ks_merge_end implements Topic.MergeEnd.
-void ks_merge_end(ks_topic *t, ks_topic *from, int32_t partition);
+// ks_advance is ks_acked for a record of another producer. It leaves the first-record rule armed, because the broker may not know this producer.
+rd_kafka_resp_err_t ks_advance(ks_topic *t, int32_t partition, int64_t offset);
 
 // ks_drained notes that no record is in flight, so that none has to wait any more.
 void ks_drained(ks_topic *t);

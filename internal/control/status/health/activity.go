@@ -43,6 +43,9 @@ func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all [
 			all = append(all, ProgressLine{Text: fmt.Sprintf("is catching up: %s of WAL or binlog left", human.Size(p.LagBytes)), Share: -1, Left: left})
 		}
 	}
+	for _, why := range p.SlowedBy {
+		all = append(all, ProgressLine{Text: "publishes slowly, because " + why, Share: -1})
+	}
 	if p.Throttle != nil {
 		all = append(all, ProgressLine{Text: "is throttling its backfills, because " + p.Throttle.Why, Share: -1})
 	}

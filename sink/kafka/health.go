@@ -1,0 +1,103 @@
+package kafka
+
+import (
+	"fmt"
+	"sync"
+	"time"
+)
+
+const (
+	// After franz-go has failed, librdkafka sends everything for minFallback. The time quadruples
+	// with each failure that follows within maxFallback of the end of the last fallback.
+	minFallback, maxFallback = 15 * time.Second, 16 * time.Minute
+	// quotaShownFor is how long a quota is reported after the last throttling has ended.
+	quotaShownFor = 30 * time.Second
+)
+
+const (
+	whatFallback = "Kafka gets one request per partition instead of per broker"
+	whatQuota    = "Kafka throttles kafkasync, which has exceeded a quota"
+	fixQuota     = "raise the quota (producer_byte_rate or request_percentage) of kafkasync's user or client ID, " +
+		"set compression.type under kafka.config, or lower the pipeline's backfill_rate"
+)
+
+// Health remembers what slows down the Sinks of a pipeline or delayer. It outlives them, because a
+// failure that only franz-go has would otherwise end one Sink after the other. The zero value is
+// ready to use, and safe for concurrent use.
+type Health struct {
+	mu             sync.Mutex
+	cause          error // why librdkafka has sent the last wide batch; nil if it has not
+	failure        error // franz-go's last failure
+	fallback       time.Duration
+	fallbackUntil  time.Time
+	throttledUntil time.Time
+}
+
+// Notes describes each current cause of slow publishing.
+func (h *Health) Notes() (notes []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if time.Now().Before(h.fallbackUntil) {
+		notes = append(notes, fmt.Sprintf("%s for another %s: %v", whatFallback, time.Until(h.fallbackUntil).Round(time.Second), h.failure))
+	} else if h.cause != nil {
+		notes = append(notes, fmt.Sprintf("%s: %v", whatFallback, h.cause))
+	}
+	if time.Since(h.throttledUntil) < quotaShownFor {
+		notes = append(notes, whatQuota+": "+fixQuota)
+	}
+	return notes
+}
+
+// setCause records why franz-go cannot be opened, or nil if it is open. It reports whether a
+// fallback has just begun.
+func (h *Health) setCause(cause error) (began bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	began, h.cause = h.cause == nil && cause != nil, cause
+	return began
+}
+
+// fallBack selects librdkafka after a failure of franz-go, and returns for how long.
+func (h *Health) fallBack(failure error) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	since := time.Since(h.fallbackUntil)
+	if since < 0 { // another Sink has had the same failure
+		return -since
+	}
+	if since > maxFallback {
+		h.fallback = 0
+	}
+	h.fallback = min(max(minFallback, 4*h.fallback), maxFallback)
+	h.failure, h.fallbackUntil = failure, time.Now().Add(h.fallback)
+	return h.fallback
+}
+
+// resetBackoff records that librdkafka has failed too, so that franz-go was not the cause.
+func (h *Health) resetBackoff() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.fallback = 0
+}
+
+func (h *Health) isFallingBack() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return time.Now().Before(h.fallbackUntil)
+}
+
+// throttle records that a broker will not respond for the given time.
+func (h *Health) throttle(pause time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if until := time.Now().Add(pause); until.After(h.throttledUntil) {
+		h.throttledUntil = until
+	}
+}
+
+// isThrottled reports whether a quota explains why a broker is silent.
+func (h *Health) isThrottled() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return time.Since(h.throttledUntil) < stallAfter
+}
