@@ -190,7 +190,7 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 		name, args string
 		want       []string
 	}{
-		{"postgres", "-rest 0 -products 0 -rows 3000 -txs 500 -rounds 1 -rate 200 -latency 2s", []string{
+		{"postgres", "-rest 0 -cluster-for 0 -products 0 -rows 3000 -txs 500 -rounds 1 -rate 200 -latency 2s", []string{
 			"| one UPDATE of 3000 rows | " + recvlogical + " |", "| one UPDATE of 3000 rows | " + ours + " |",
 			"| 500 transactions of one row | " + recvlogical + " |", "| 500 transactions of one row | " + ours + " |",
 			"| " + bareProducer + " |", "400 messages a round",
@@ -203,6 +203,7 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 			"| | kafkasync | edits | `kafka: embedded` | `delay: 10s` | two joins | `_bulk` alone | the database alone | PGSync 7.3 |",
 			"| " + categoryTime + " | ",
 		}},
+		{"cluster", "-rest 0 -only cluster -cluster one,statement -cluster-for 1s -statement 3000 -sasl-ssl -rounds 1", []string{"| `one` | 1 | 500 | ", " rows/s | "}},
 		{"table", "-rest 0 -only table -products 200 -rounds 1", []string{"| " + refreshRatio + " | ", "| " + loadRatio + " | "}},
 		{"many", "-rest 0 -only many,restarts -many 3x20 -restarts 3x20 -brokers embedded -rounds 1", []string{
 			"| | 3 stores of 20 rows, embedded |", "| " + manySharedEdit + " | ", "| SIGKILL" + restartWrites + " | ",

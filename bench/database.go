@@ -69,7 +69,7 @@ type logPosition uint64
 // databaseKind says how to install and start a database system.
 type databaseKind struct {
 	component devstack.Component
-	start     func(ctx context.Context) (database, error)
+	start     func(ctx context.Context, tls bool) (database, error)
 }
 
 func databaseKinds() map[string]databaseKind {
@@ -78,6 +78,15 @@ func databaseKinds() map[string]databaseKind {
 		"mysql":    {devstack.ComponentMySQL, startMySQL},
 		"mariadb":  {devstack.ComponentMariaDB, startMariaDB},
 	}
+}
+
+// certifiedHosts returns the names in a server's certificate, or nil for a server without TLS. Every
+// client in the benchmark uses TLS if the server offers it.
+func certifiedHosts(tls bool) []string {
+	if tls {
+		return []string{"127.0.0.1"}
+	}
+	return nil
 }
 
 const sources = "postgres, mysql or mariadb"

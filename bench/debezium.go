@@ -22,7 +22,7 @@ const peerDebezium = "debezium"
 const debeziumWarmUp = 200_000
 
 const debeziumWorker = `
-bootstrap.servers=%s
+%s
 listeners=http://%s
 offset.storage.file.filename=%s
 key.converter=org.apache.kafka.connect.json.JsonConverter
@@ -95,10 +95,14 @@ func (b *bench) startDebezium(ctx context.Context, heap string, tuned bool) (*pu
 	}
 	table := b.db.labelsAndSampleHeaders().table
 	p := &publisherRun{pipeline: peerDebezium, topic: "debezium." + table}
-	if err := b.createTopic(ctx, p.topic); err != nil {
+	if err := createTopic(ctx, b.admin, p.topic); err != nil {
 		return nil, err
 	}
-	cmd, err := b.debeziumCommand(ctx, heap, table, tuned)
+	connector := fmt.Sprintf(debeziumConnector, table) + b.db.debeziumConfig()
+	if tuned {
+		connector += fmt.Sprintf(debeziumTuned, table)
+	}
+	cmd, err := b.debeziumCommand(ctx, heap, "bootstrap.servers="+b.kafka.Brokers(), connector)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +119,7 @@ func (b *bench) startDebezium(ctx context.Context, heap string, tuned bool) (*pu
 }
 
 // debeziumCommand writes the config files of a new Debezium instance, and returns its command.
-func (b *bench) debeziumCommand(ctx context.Context, heap, table string, tuned bool) (*exec.Cmd, error) {
+func (b *bench) debeziumCommand(ctx context.Context, heap, kafka, connector string) (*exec.Cmd, error) {
 	dir, err := os.MkdirTemp(b.dir, "debezium-")
 	if err != nil {
 		return nil, fmt.Errorf("creating a folder for Debezium: %w", err)
@@ -124,12 +128,8 @@ func (b *bench) debeziumCommand(ctx context.Context, heap, table string, tuned b
 	if err != nil {
 		return nil, err
 	}
-	connector := fmt.Sprintf(debeziumConnector, table) + b.db.debeziumConfig()
-	if tuned {
-		connector += fmt.Sprintf(debeziumTuned, table)
-	}
 	for name, text := range map[string]string{
-		"worker.properties":    fmt.Sprintf(debeziumWorker, b.kafka.Brokers(), address, filepath.Join(dir, "offsets")),
+		"worker.properties":    fmt.Sprintf(debeziumWorker, kafka, address, filepath.Join(dir, "offsets")),
 		"connector.properties": connector,
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -152,14 +152,14 @@ func (b *bench) warmDebezium(ctx context.Context, p *publisherRun) error {
 	if _, err := b.awaitReplicationConn(ctx, p.pipeline, p.checkAlive); err != nil {
 		return err
 	}
-	before, err := b.countTopicRecords(ctx, p.topic)
+	before, err := countTopicRecords(ctx, b.admin, p.topic)
 	if err != nil {
 		return err
 	}
 	last := before
 	// Poll until a change has arrived in Kafka, and no more have followed for a second.
 	err = pollEvery(ctx, time.Second, func() (bool, error) {
-		now, err := b.countTopicRecords(ctx, p.topic)
+		now, err := countTopicRecords(ctx, b.admin, p.topic)
 		if err == nil && now == before {
 			err = b.db.commitDummyUpdate(ctx)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -19,12 +20,12 @@ const (
 
 // createTopic creates a topic with kafkasync's defaults unless it exists, and returns once all
 // partitions have a leader.
-func (b *bench) createTopic(ctx context.Context, topic string) error {
+func createTopic(ctx context.Context, admin *kgo.Client, topic string) error {
 	wanted := kmsg.NewCreateTopicsRequestTopic()
-	wanted.Topic, wanted.NumPartitions, wanted.ReplicationFactor = topic, partitions, 1
+	wanted.Topic, wanted.NumPartitions, wanted.ReplicationFactor = topic, partitions, -1
 	request := kmsg.NewPtrCreateTopicsRequest()
 	request.Topics = append(request.Topics, wanted)
-	resp, err := request.RequestWith(ctx, b.admin)
+	resp, err := request.RequestWith(ctx, admin)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 	}
@@ -35,7 +36,7 @@ func (b *bench) createTopic(ctx context.Context, topic string) error {
 	defer cancel()
 	var last error
 	err = pollEvery(ctx, 50*time.Millisecond, func() (bool, error) {
-		_, last = b.countTopicRecords(ctx, topic) // fails while a partition has no leader
+		_, last = countTopicRecords(ctx, admin, topic) // fails while a partition has no leader
 		return last == nil, nil
 	})
 	if err != nil {
@@ -46,7 +47,7 @@ func (b *bench) createTopic(ctx context.Context, topic string) error {
 
 // countTopicRecords returns how many records a topic has. It avoids librdkafka: once asked about
 // partitions that had no leader yet, librdkafka still reported them as leaderless a minute later.
-func (b *bench) countTopicRecords(ctx context.Context, topic string) (sum int64, err error) {
+func countTopicRecords(ctx context.Context, admin *kgo.Client, topic string) (sum int64, err error) {
 	asked := kmsg.NewListOffsetsRequestTopic()
 	asked.Topic = topic
 	for p := range int32(partitions) {
@@ -56,7 +57,7 @@ func (b *bench) countTopicRecords(ctx context.Context, topic string) (sum int64,
 	}
 	request := kmsg.NewPtrListOffsetsRequest()
 	request.Topics = append(request.Topics, asked)
-	resp, err := request.RequestWith(ctx, b.admin)
+	resp, err := request.RequestWith(ctx, admin)
 	if err != nil {
 		return 0, fmt.Errorf("asking Kafka for the ends of topic %s: %w", topic, err)
 	}

@@ -82,7 +82,7 @@ func (b *bench) measureLatency(
 	if err != nil {
 		return l, err
 	}
-	took, err := b.updateRowsAtFixedRate(ctx, t, updateSQL)
+	took, err := writeAtFixedRate(ctx, b.db, b.o.rate, t, updateSQL)
 	if err != nil {
 		return l, err
 	}
@@ -105,7 +105,7 @@ func (b *bench) measureTouchLatency(ctx context.Context, table string) (l latenc
 	if err := b.db.exec(ctx, "CREATE TABLE "+table+" (id BIGINT PRIMARY KEY, product_id BIGINT NOT NULL)"); err != nil {
 		return l, fmt.Errorf("creating a table: %w", err)
 	}
-	if err := b.createTopic(ctx, table); err != nil {
+	if err := createTopic(ctx, b.admin, table); err != nil {
 		return l, err
 	}
 	notes := strings.TrimSuffix(b.db.labelsAndSampleHeaders().table, "products") + table
@@ -196,9 +196,9 @@ func (b *bench) warmUpConnections(ctx context.Context, run process, warm <-chan 
 	})
 }
 
-// updateRowsAtFixedRate updates rows on a fixed schedule. A late write does not shift the rest of
+// writeAtFixedRate changes rows on a fixed schedule. A late write does not shift the rest of
 // the schedule. The result is the total duration.
-func (b *bench) updateRowsAtFixedRate(ctx context.Context, t *rowTimestamps, change func(id int64) string) (time.Duration, error) {
+func writeAtFixedRate(ctx context.Context, db database, rate int, t *rowTimestamps, change func(id int64) string) (time.Duration, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var conns []session
@@ -208,7 +208,7 @@ func (b *bench) updateRowsAtFixedRate(ctx context.Context, t *rowTimestamps, cha
 		}
 	}()
 	for range writers {
-		conn, err := b.db.connect(ctx)
+		conn, err := db.connect(ctx)
 		if err != nil {
 			return 0, fmt.Errorf("connecting a writer: %w", err)
 		}
@@ -220,7 +220,7 @@ func (b *bench) updateRowsAtFixedRate(ctx context.Context, t *rowTimestamps, cha
 	for _, conn := range conns {
 		all.Go(func() {
 			for id := next.Add(1); id < int64(len(t.committed)); id = next.Add(1) {
-				at := began.Add(time.Duration(id) * time.Second / time.Duration(b.o.rate))
+				at := began.Add(time.Duration(id) * time.Second / time.Duration(rate))
 				if err := execAtTime(ctx, conn, at, change(id)); err != nil {
 					cancel(err)
 					return

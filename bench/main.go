@@ -27,7 +27,7 @@ import (
 // options holds the command-line flags, which parseFlags documents.
 type options struct {
 	rows, txs, rounds, rate int
-	products                int
+	products, statementRows int
 	latency, rest           time.Duration
 	source                  string // a key of databaseKinds
 	only                    string // comma-separated benchmark names; "" for all
@@ -39,6 +39,8 @@ type options struct {
 	out, binary             string
 	command                 string // the command line, for the report
 	busy                    busyOptions
+	cluster                 clusterOptions
+	tls                     bool
 }
 
 func main() {
@@ -74,9 +76,12 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	flags.StringVar(&o.manySizes, "many", "40x2000,200x20", "the `sizes` of the part "+partMany+", as STORESxROWS with commas between")
 	flags.StringVar(&o.restartSizes, "restarts", "40x2000", "the `sizes` of the part "+partRestarts+", like -many")
 	flags.StringVar(&o.brokers, "brokers", "kafka,embedded", "the `brokers` of the parts "+partMany+" and "+partRestarts)
-	flags.StringVar(&o.peer, "peer", "", "measure another `program` too: "+peerDebezium+" in the parts commit and latency, "+peerPGSync+" in stores")
+	flags.StringVar(&o.peer, "peer", "", "measure another `program` too: "+peerDebezium+" in the parts commit, latency and cluster, "+peerPGSync+" in stores")
 	flags.StringVar(&o.out, "out", "bench/out/result.md", "write the result into this `file` as well; \"\": nowhere")
 	flags.StringVar(&o.binary, "binary", "", "measure this kafkasync `program` instead of one built now")
+	flags.IntVar(&o.statementRows, "statement", 500_000, "`rows` of the large statement in the part "+partCluster)
+	flags.BoolVar(&o.tls, "tls", false, "use TLS to the database in all parts, not only in "+partCluster)
+	o.cluster.addFlags(flags)
 	o.busy.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return o, err
@@ -88,11 +93,11 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 		}
 		o.command += " " + a
 	}
-	return o, errors.Join(o.validate(), o.checkManyStoresFlags(), o.busy.validate())
+	return o, errors.Join(o.validate(), o.checkManyStoresFlags(), o.busy.validate(), o.cluster.validate())
 }
 
 func (o options) validate() error {
-	if o.rows < 1 || o.rounds < 1 || o.rate < 1 || o.txs < 0 || o.latency < 0 || o.rest < 0 {
+	if o.rows < 1 || o.statementRows < 1 || o.rounds < 1 || o.rate < 1 || o.txs < 0 || o.latency < 0 || o.rest < 0 {
 		return errors.New("sizes must be positive")
 	}
 	if _, ok := databaseKinds()[o.source]; !ok {
@@ -109,8 +114,8 @@ func (o options) validate() error {
 		return fmt.Errorf("-only is %s: want the part %s alone", o.only, partEmbeddings)
 	case o.peer != "" && o.peer != peerDebezium && o.peer != peerPGSync:
 		return fmt.Errorf("-peer is %q: want %s or %s", o.peer, peerDebezium, peerPGSync)
-	case o.peer == peerDebezium && !o.shouldRunBenchmark(partCommit) && !o.shouldRunBenchmark(partLatency):
-		return fmt.Errorf("-peer is measured in the parts %s and %s: want one of them in -only", partCommit, partLatency)
+	case o.peer == peerDebezium && !o.shouldRunBenchmark(partCommit) && !o.shouldRunBenchmark(partLatency) && !o.shouldRunBenchmark(partCluster):
+		return fmt.Errorf("-peer is measured in the parts %s, %s and %s: want one of them in -only", partCommit, partLatency, partCluster)
 	case o.peer == peerPGSync && !o.shouldRunBenchmark(partStores):
 		return fmt.Errorf("-peer is measured in the part %s: want it in -only, on Postgres and with -products", partStores)
 	case o.only != "" && slices.ContainsFunc(strings.Split(o.only, ","), func(name string) bool { return !o.shouldRunBenchmark(name) }):

@@ -23,24 +23,24 @@ type mysql struct {
 	thread string // the start of a query for a thread's OS ID; callers append the condition
 }
 
-func startMySQL(ctx context.Context) (database, error) {
-	return openMySQL(ctx, devstack.StartMySQL, "innodb_redo_log_capacity", &mysql{
+func startMySQL(ctx context.Context, tls bool) (database, error) {
+	return openMySQL(ctx, tls, devstack.StartMySQL, "innodb_redo_log_capacity", &mysql{
 		labels: databaseLabels{server: "MySQL", pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"},
 		thread: "SELECT thread_os_id FROM performance_schema.threads WHERE processlist_",
 	})
 }
 
-func startMariaDB(ctx context.Context) (database, error) {
-	return openMySQL(ctx, devstack.StartMariaDB, "innodb_log_file_size", &mysql{
+func startMariaDB(ctx context.Context, tls bool) (database, error) {
+	return openMySQL(ctx, tls, devstack.StartMariaDB, "innodb_log_file_size", &mysql{
 		labels: databaseLabels{server: "MariaDB", pos: "0-1-100"},
 		thread: "SELECT tid FROM information_schema.processlist WHERE ",
 	})
 }
 
-func openMySQL(ctx context.Context, start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error), redoLogSizeSetting string, m *mysql) (database, error) {
+func openMySQL(ctx context.Context, tls bool, start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error), redoLogSizeSetting string, m *mysql) (database, error) {
 	// Size the buffer pool for the whole table, and the redo log for all changes of a benchmark
 	// round. Otherwise the server would still be flushing pages while its binlog is read.
-	server, err := start(ctx, devstack.MySQLConfig{Settings: map[string]string{"innodb_buffer_pool_size": "1G", redoLogSizeSetting: "2G"}})
+	server, err := start(ctx, devstack.MySQLConfig{Settings: map[string]string{"innodb_buffer_pool_size": "1G", redoLogSizeSetting: "2G"}, TLS: certifiedHosts(tls)})
 	if err != nil {
 		return nil, err
 	}
@@ -149,11 +149,13 @@ func (m *mysql) connect(ctx context.Context) (session, error) {
 // mysqlSession is a connection to MySQL or MariaDB.
 type mysqlSession struct{ conn *client.Conn }
 
-// exec runs a statement. If ctx ends meanwhile, it closes the connection.
+// exec runs statements. If ctx ends meanwhile, it closes the connection.
 func (s mysqlSession) exec(ctx context.Context, sql string) error {
 	// Closing the socket makes the running statement fail.
 	stop := context.AfterFunc(ctx, func() { _ = s.conn.Conn.Conn.Close() })
-	_, err := s.conn.Execute(sql)
+	var failed error
+	_, err := s.conn.ExecuteMultiple(sql, func(_ *protocol.Result, err error) { failed = errors.Join(failed, err) })
+	err = errors.Join(err, failed)
 	if !stop() {
 		return errors.Join(context.Cause(ctx), err)
 	}

@@ -36,7 +36,7 @@ func benchmarkNames() []string {
 	for _, p := range pipelineBenchmarks() {
 		names = append(names, p.name)
 	}
-	return append(names, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex)
+	return append(names, partCluster, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex)
 }
 
 // selectedBenchmarks returns the per-round benchmarks that the command-line flags do not exclude.
@@ -56,6 +56,9 @@ func (o options) isSelectedByFlag(name string) bool {
 
 // shouldRunBenchmark reports whether the named benchmark runs with these command-line flags.
 func (o options) shouldRunBenchmark(name string) bool {
+	if name == partCluster {
+		return o.isSelectedByFlag(name) && o.cluster.lasts > 0
+	}
 	if name == partBusy && o.busy.lasts == 0 {
 		return false
 	}
@@ -92,6 +95,13 @@ func (b *bench) measureAllAndReport(ctx context.Context) (string, error) {
 		if table, err = b.compareWithMaterializedView(ctx); err != nil {
 			return "", err
 		}
+	}
+	if b.o.shouldRunBenchmark(partCluster) {
+		cluster, err := b.measureCluster(ctx)
+		if err != nil {
+			return "", err
+		}
+		table = cluster + table
 	}
 	if !b.o.needsOpenSearch() {
 		return r.markdown() + table, nil

@@ -21,9 +21,9 @@ type postgres struct {
 	server *devstack.Postgres
 }
 
-func startPostgres(ctx context.Context) (database, error) {
+func startPostgres(ctx context.Context, tls bool) (database, error) {
 	server, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{
-		Settings: map[string]string{"autovacuum": "off", "checkpoint_timeout": "1h", "max_wal_size": "32GB"},
+		Settings: map[string]string{"autovacuum": "off", "checkpoint_timeout": "1h", "max_wal_size": "32GB"}, TLS: certifiedHosts(tls),
 	})
 	if err != nil {
 		return nil, err

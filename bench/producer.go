@@ -51,7 +51,7 @@ func (b *bench) warmKafka(ctx context.Context) error {
 
 // measurePlainCProducer times writing the bulk UPDATE's records to a new topic.
 func (b *bench) measurePlainCProducer(ctx context.Context, topic string) (s sample, err error) {
-	if err := b.createTopic(ctx, topic); err != nil {
+	if err := createTopic(ctx, b.admin, topic); err != nil {
 		return s, err
 	}
 	p, free, err := b.openProducer(topic)

@@ -78,7 +78,7 @@ func (b *bench) measureTimeToPublish(ctx context.Context, p *publisherRun, rows 
 		return s, err
 	}
 	defer func() { err = errors.Join(err, writer.close(ctx)) }()
-	start, err := b.countTopicRecords(ctx, p.topic)
+	start, err := countTopicRecords(ctx, b.admin, p.topic)
 	if err != nil {
 		return s, err
 	}
@@ -116,7 +116,7 @@ func (b *bench) awaitMessages(ctx context.Context, p *publisherRun, want int64) 
 	var got int64
 	last := time.Now()
 	return pollEvery(ctx, 10*time.Millisecond, func() (bool, error) {
-		now, err := b.countTopicRecords(ctx, p.topic)
+		now, err := countTopicRecords(ctx, b.admin, p.topic)
 		if now > got {
 			got, last = now, time.Now()
 		}

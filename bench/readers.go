@@ -153,7 +153,7 @@ func (b *bench) awaitReplicationConn(ctx context.Context, pipeline string, alive
 // until its checkpoint reaches the given log position. The checkpoint lags up to 200 ms behind
 // Kafka's acknowledgements.
 func (b *bench) measureKafkasyncCatchUp(ctx context.Context, w workload, end logPosition) (sample, error) {
-	before, err := b.countTopicRecords(ctx, topic)
+	before, err := countTopicRecords(ctx, b.admin, topic)
 	if err != nil {
 		return sample{}, err
 	}
@@ -165,7 +165,7 @@ func (b *bench) measureKafkasyncCatchUp(ctx context.Context, w workload, end log
 	if err := errors.Join(err, run.stop()); err != nil {
 		return s, fmt.Errorf("%w; its log ends with:\n%s", err, run.Tail(30))
 	}
-	after, err := b.countTopicRecords(ctx, topic)
+	after, err := countTopicRecords(ctx, b.admin, topic)
 	if err != nil {
 		return s, err
 	}

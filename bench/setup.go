@@ -68,7 +68,7 @@ func (b *bench) startServersAndBuild(ctx context.Context) (err error) {
 	if b.admin, err = kgo.NewClient(kgo.SeedBrokers(b.kafka.Brokers())); err != nil {
 		return fmt.Errorf("opening a client of Kafka: %w", err)
 	}
-	if err := b.createTopic(ctx, topic); err != nil {
+	if err := createTopic(ctx, b.admin, topic); err != nil {
 		return err
 	}
 	if err := b.startRegistry(ctx); err != nil {
@@ -77,7 +77,7 @@ func (b *bench) startServersAndBuild(ctx context.Context) (err error) {
 	if b.binary, err = b.buildKafkasync(ctx); err != nil {
 		return err
 	}
-	if b.db, err = kind.start(ctx); err != nil {
+	if b.db, err = kind.start(ctx, b.o.tls); err != nil {
 		return err
 	}
 	if len(b.o.selectedBenchmarks()) == 0 {

@@ -59,6 +59,17 @@ func StartKafka(ctx context.Context, cfg KafkaConfig) (*Kafka, error) {
 }
 
 func startKafka(ctx context.Context, libs string, cfg KafkaConfig) (*Kafka, error) {
+	k, err := newKafka(libs, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := k.configureAndStartOnFreePorts(ctx); err != nil {
+		return nil, errors.Join(err, k.Close())
+	}
+	return k, nil
+}
+
+func newKafka(libs string, cfg KafkaConfig) (*Kafka, error) {
 	if cfg.Heap == "" {
 		cfg.Heap = "512m"
 	}
@@ -69,24 +80,17 @@ func startKafka(ctx context.Context, libs string, cfg KafkaConfig) (*Kafka, erro
 	if err != nil {
 		return nil, err
 	}
-	k := &Kafka{serverInstance: inst, cfg: cfg, libs: libs}
-	if err := k.configureAndStartOnFreePorts(ctx); err != nil {
-		return nil, errors.Join(err, k.Close())
-	}
-	return k, nil
+	return &Kafka{serverInstance: inst, cfg: cfg, libs: libs}, nil
 }
 
 // configureAndStartOnFreePorts retries with other ports if another process takes one first.
 func (k *Kafka) configureAndStartOnFreePorts(ctx context.Context) error {
-	if err := os.WriteFile(k.filePath("log4j2.properties"), kafkaLogging, 0o644); err != nil {
-		return fmt.Errorf("configuring Kafka: %w", err)
-	}
 	return startWithFreePorts(ctx, 2+len(k.cfg.Fronts), func(ports []int) error {
 		k.port, k.controller, k.proxyTargetPorts = ports[0], ports[1], ports[2:]
 		if err := k.configure(); err != nil {
 			return err
 		}
-		if err := k.formatStorage(ctx); err != nil {
+		if err := k.formatStorage(ctx, randomKafkaUUID(), 1); err != nil {
 			return err
 		}
 		return k.Start(ctx)
@@ -94,6 +98,9 @@ func (k *Kafka) configureAndStartOnFreePorts(ctx context.Context) error {
 }
 
 func (k *Kafka) configure() error {
+	if err := os.WriteFile(k.filePath("log4j2.properties"), kafkaLogging, 0o644); err != nil {
+		return fmt.Errorf("configuring Kafka: %w", err)
+	}
 	settings := map[string]string{
 		"process.roles":                    "broker,controller",
 		"node.id":                          "1",
@@ -148,7 +155,7 @@ func (k *Kafka) addProxyListeners(settings map[string]string) {
 // formatStorage initializes an empty log directory. Kafka's storage tool takes seconds, and its
 // output differs between clusters only in the IDs. So if output from an earlier run is cached,
 // formatStorage copies that and writes new IDs. Otherwise it runs the tool.
-func (k *Kafka) formatStorage(ctx context.Context) error {
+func (k *Kafka) formatStorage(ctx context.Context, clusterID string, nodeID int) error {
 	properties := filepath.Join(k.filePath("data"), "meta.properties")
 	if exists(properties) {
 		return nil
@@ -157,10 +164,10 @@ func (k *Kafka) formatStorage(ctx context.Context) error {
 	if errors.Is(err, os.ErrNotExist) {
 		// Pass --cluster-id=ID as one argument: 1 in 64 IDs starts with "-" and would otherwise be
 		// parsed as an option.
-		line := k.javaCommand(append(quickStartJVMOptions(), "kafka.tools.StorageTool", "format", "--cluster-id="+randomKafkaUUID(), "-c", k.filePath("server.properties"))...)
+		line := k.javaCommand(append(quickStartJVMOptions(), "kafka.tools.StorageTool", "format", "--cluster-id="+clusterID, "-c", k.filePath("server.properties"))...)
 		err = runProgram(ctx, k.dir, line...)
 	} else if err == nil {
-		ids := "version=1\nnode.id=1\ncluster.id=" + randomKafkaUUID() + "\ndirectory.id=" + randomKafkaUUID() + "\n"
+		ids := fmt.Sprintf("version=1\nnode.id=%d\ncluster.id=%s\ndirectory.id=%s\n", nodeID, clusterID, randomKafkaUUID())
 		err = errors.Join(os.MkdirAll(k.filePath("data"), 0o755),
 			os.WriteFile(filepath.Join(k.filePath("data"), kafkaBootstrap), first, 0o644),
 			os.WriteFile(properties, []byte(ids), 0o644))

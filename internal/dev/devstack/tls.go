@@ -88,9 +88,10 @@ func readAuthority(certFile, keyFile string) (*authority, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the authority: %w", err)
 	}
-	key, err := x509.ParseECPrivateKey(keyDER)
-	if err != nil {
-		return nil, fmt.Errorf("reading the authority's key: %w", err)
+	parsed, err := x509.ParsePKCS8PrivateKey(keyDER)
+	key, ok := parsed.(*ecdsa.PrivateKey)
+	if !ok {
+		return nil, errors.Join(errors.New("reading the authority's key: want an ECDSA key"), err)
 	}
 	return &authority{cert, key}, nil
 }
@@ -147,11 +148,11 @@ func certificateTemplate(name string) *x509.Certificate {
 }
 
 func keyToPEM(key *ecdsa.PrivateKey) (string, error) {
-	der, err := x509.MarshalECPrivateKey(key)
+	der, err := x509.MarshalPKCS8PrivateKey(key) // Java reads no other format
 	if err != nil {
 		return "", fmt.Errorf("encoding a key: %w", err)
 	}
-	return string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der})), nil
+	return string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})), nil
 }
 
 // The names of the files in the data directory, as Postgres expects them.
