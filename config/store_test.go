@@ -24,6 +24,8 @@ func TestParse_StoreErrorsAreNotFatal(t *testing.T) {
 		"  - {name: s, table: products, opensearch: {url: http://s:9200, index: products}}":                            "such as public.products",
 		"  - {name: s, table: a.b, reconcile_share: 0.05, http: {url: http://s}}":                                      "from 0.1% to 100%",
 		"  - {name: s, table: a.b, reconcile_share: NaN%, http: {url: http://s}}":                                      "from 0.1% to 100%",
+		"  - {name: s, table: a.b, opensearch: {url: http://s, index: p, separator: x}}":                               `write "_" or "-"`,
+		"  - {name: s, table: a.b, document: d, postgres: {url: postgres://h/d, table: a.c}}":                          "holds no JSON documents",
 		"  - {name: s, table: public.products}":                                                                        "has no target",
 		"  - {name: s, table: public.products, pipeline: shpo, opensearch: {url: http://s:9200, index: p}}":            "there is no pipeline",
 		"  - {name: s, table: public.products, opensearch: {url: s:9200, index: p}}":                                   "must begin with http:// or https://",
