@@ -40,12 +40,13 @@ func (m *monitor) checkAlias(ctx context.Context, answer *record.Answer, known *
 	if found && next == "" && known.AdoptAlias == conflict.Effect {
 		found, err = false, conflict.Resolve(ctx)
 	}
-	if !found {
-		if m.gen.aliasConflict.Store(nil); err != nil {
-			return err
-		}
-	} else {
+	switch {
+	case found:
 		m.gen.aliasConflict.Store(&record.AliasConflict{Fault: *conflict.Fault, Effect: conflict.Effect, Displaced: conflict.Displaced})
+	case err != nil:
+		return err
+	default:
+		m.gen.aliasConflict.Store(nil)
 	}
 	if known.AdoptAlias != "" { // used or obsolete; a later rollback must not be undone
 		if err := m.gen.store.commitEventViaLeader(ctx, record.Event{Generation: m.gen.name, AliasAdopted: known.AdoptAlias}); err != nil {

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -56,6 +57,12 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 			}
 		}
 		found = append(append(found, checkTextToEmbedIsStable(e, keys, texts)...), estimateEmbeddingTokens(e, texts[0], cut, rows))
+		if one.Document != "" && cmp.Or(texts[0]...) == "" { // no column list reveals a typo
+			found = append(found, kafkasync.Finding{
+				ID: "S31", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("no sample document has text in the field %q", e.From),
+				Why: "such documents get no vector", Fix: "set from to a field of the object in the column " + one.Document,
+			})
+		}
 		found = append(found, checkVectorsAreReusable(ctx, one.Target, e, keys, loads[0], rows)...)
 	}
 	return found

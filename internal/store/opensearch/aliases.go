@@ -110,7 +110,7 @@ func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 // MakeLive implements store.Switcher. It points the store's alias at the new index. The other
 // aliases of the previous index move in the same atomic request. MakeLive refuses to replace an
 // index that is newer, or that kafkasync did not create, unless the adopt argument is true.
-// Even then it takes no alias from a third index: that consent may be about a trial's document count.
+// Even then it takes no alias from a third index: that consent may be about a trial's size.
 func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) error {
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()

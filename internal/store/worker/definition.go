@@ -86,7 +86,8 @@ func (o *Store) checkColumns(ctx context.Context) error {
 	}
 	if slices.Contains(names, o.Document) { // embed reads the object's fields, which vary by row
 		return nil
-	} else if o.Document != "" {
+	}
+	if o.Document != "" {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("document names the column %q, which the query does not return", o.Document),
 			Fix: "set document to one of the query's columns: " + strings.Join(names, ", "),
