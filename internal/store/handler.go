@@ -104,17 +104,21 @@ func (h *handler) applyBatch(ctx context.Context, batch []kafkasync.Message) err
 
 // mergeBacklog adds the partition's backlog to w, so that all changes of a document cost one write.
 // A retry also adds the newer messages, which then do not wait for a failing document.
-func (h *handler) mergeBacklog(ctx context.Context, w *work, last []kafkasync.Message) error {
+func (h *handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.Message) error {
 	lag := w.cursor.Lag()
-	if w.lag = lag + int64(len(last)); lag == 0 || lag <= maxSmall && !w.retry {
+	if w.lag = lag + int64(len(batch)); lag == 0 || lag <= maxSmall && !w.retry {
 		return nil
 	}
 	defer h.startOvertaking(ctx, w, nil)()
-	if w.reserved == 0 {
-		w.reserved = h.gen.store.cfg.Memory.ids.take()
-	}
-	for fetched := time.Now(); lag > 0 && w.size < w.reserved && time.Since(w.began) < maxMergeTime; lag = min(lag, w.cursor.Lag()) {
-		if isBackfill(last) && len(w.docs) >= maxKeys/2 { // a backfill repeats no document
+	memory := &h.gen.store.cfg.Memory.ids
+	memory.release(w.reserved)
+	limit, backfill := memory.take(), isBackfill(batch)
+	defer func() {
+		w.reserved = w.size
+		memory.release(limit - w.size)
+	}()
+	for fetched := time.Now(); lag > 0 && w.size < limit && time.Since(w.began) < maxMergeTime; lag = min(lag, w.cursor.Lag()) {
+		if backfill && len(w.docs) >= maxKeys/2 { // a backfill repeats no document
 			break
 		}
 		if len(w.commits) >= maxKeys {
@@ -123,10 +127,10 @@ func (h *handler) mergeBacklog(ctx context.Context, w *work, last []kafkasync.Me
 			}
 			w.commits = nil
 		}
-		if last = w.cursor.Next(); len(last) > 0 {
-			w.add(last)
-			lag, fetched = lag-int64(len(last)), time.Now()
-		} else if time.Since(fetched) > maxEditWait || !wait.For(ctx, fetchPollInterval) {
+		if more := w.cursor.Next(); len(more) > 0 {
+			w.add(more)
+			lag, fetched, backfill = lag-int64(len(more)), time.Now(), isBackfill(more)
+		} else if backfill || time.Since(fetched) > maxEditWait || !wait.For(ctx, fetchPollInterval) {
 			break
 		}
 	}
