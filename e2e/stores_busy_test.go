@@ -65,8 +65,10 @@ type busySite struct {
 	read func() map[int64]string
 }
 
-// busyQuery joins by a column that is not the key, and does not read the key.
-const busyQuery = "SELECT p.id, c.name AS text FROM products p LEFT JOIN categories c ON c.code = p.category"
+// busyQuery joins by a column that is not the key, and does not read the key. Its condition is
+// slow, so that deferred rows wait long for their turn.
+const busyQuery = "SELECT p.id, c.name AS text FROM products p LEFT JOIN categories c ON c.code = p.category" +
+	" WHERE CHAR_LENGTH(REVERSE(REPEAT(CONCAT(p.id), 4000))) > 0"
 
 func newBusySite(t *testing.T, db *sourceDB, partitions string) *busySite {
 	db.exec(`CREATE TABLE categories (pk BIGINT PRIMARY KEY, code INT, name TEXT, visits INT) ` + partitions + `; CREATE INDEX by_code ON categories (code);
@@ -122,8 +124,12 @@ func TestStore_KeepsDeferredRowAcrossRestart(t *testing.T) {
 			s.requireEqualAfterWait()
 			deferRows()
 			eventually(t, time.Minute, func() string { // the checkpoint passes the last change meanwhile
-				if d := s.categories().Deferred; d != nil && d.StaleSeconds < 6 {
-					return "the rows were deferred just now"
+				d := s.categories().Deferred
+				if d == nil { // they have had their turn
+					deferRows()
+				}
+				if d == nil || d.StaleSeconds < 6 {
+					return "no row has been deferred for six seconds"
 				}
 				return ""
 			})
