@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 const (
@@ -103,8 +104,13 @@ func allBrokersRefuseConnections(ctx context.Context, brokers []string) bool {
 func (s *Sink) checkWideBatches(ctx context.Context) []kafkasync.Finding {
 	err := s.wide.unsupported
 	if err == nil {
+		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+		defer cancel()
 		s.connectWide(ctx)
-		_, err = s.wide.connector.await(ctx)
+		err = wait.Until(ctx, func() (bool, error) {
+			producer, err := s.wide.connector.await(ctx)
+			return producer != nil, err
+		})
 	}
 	if err == nil {
 		return nil

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 )
@@ -26,8 +27,8 @@ const (
 // ready to use, and safe for concurrent use.
 type Health struct {
 	mu             sync.Mutex
-	cause          error // why librdkafka has sent the last wide batch; nil if it has not
-	failure        error // franz-go's last failure
+	causes         map[*Sink]error // why a Sink cannot open franz-go
+	failure        error           // franz-go's last failure
 	fallback       time.Duration
 	fallbackUntil  time.Time
 	throttledUntil time.Time
@@ -39,21 +40,30 @@ func (h *Health) Notes() (notes []string) {
 	defer h.mu.Unlock()
 	if time.Now().Before(h.fallbackUntil) {
 		notes = append(notes, fmt.Sprintf("%s for another %s: %v", whatFallback, time.Until(h.fallbackUntil).Round(time.Second), h.failure))
-	} else if h.cause != nil {
-		notes = append(notes, fmt.Sprintf("%s: %v", whatFallback, h.cause))
+	}
+	for _, cause := range h.causes {
+		notes = append(notes, fmt.Sprintf("%s: %v", whatFallback, cause))
 	}
 	if time.Since(h.throttledUntil) < quotaShownFor {
 		notes = append(notes, whatQuota+": "+fixQuota)
 	}
-	return notes
+	slices.Sort(notes)
+	return slices.Compact(notes)
 }
 
-// setCause records why franz-go cannot be opened, or nil if it is open. It reports whether a
+// setCause records why a Sink cannot open franz-go; nil clears that. It reports whether a
 // fallback has just begun.
-func (h *Health) setCause(cause error) (began bool) {
+func (h *Health) setCause(s *Sink, cause error) (began bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	began, h.cause = h.cause == nil && cause != nil, cause
+	if cause == nil {
+		delete(h.causes, s)
+		return false
+	}
+	if h.causes == nil {
+		h.causes = map[*Sink]error{}
+	}
+	began, h.causes[s] = h.causes[s] == nil, cause
 	return began
 }
 

@@ -131,6 +131,7 @@ func (s *Sink) Close() error {
 	s.window.closed.Store(true)
 	s.producer.Interrupt() // ends the watcher's Poll, so that it sees closed
 	<-s.watcherDone
+	s.health.setCause(s, nil)
 	s.wide.close() // first, because it uses the topic handles
 	s.producer.Close()
 	return nil

@@ -210,6 +210,9 @@ func (s *Sink) checkForStalledAcks(now time.Time) error {
 	if err := s.files.CheckUnchanged(why); err != nil {
 		return err
 	}
+	if s.health.isFallingBack() {
+		s.health.resetBackoff()
+	}
 	s.stall.notified = now
 	s.notify(why)
 	return nil

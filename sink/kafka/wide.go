@@ -94,7 +94,7 @@ func (s *Sink) wideProducerFor(ctx context.Context, msgs []kafkasync.Message) *w
 }
 
 func (s *Sink) reportFallback(cause error) {
-	if s.health.setCause(cause) {
+	if s.health.setCause(s, cause) {
 		s.log.Warn(whatFallback, "err", cause)
 	}
 }
@@ -241,8 +241,10 @@ func (s *Sink) probeStall(ctx context.Context, p *stallProbe) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
-	found, err := s.FetchTopics(ctx, slicesx.Map(s.wide.used, (*wideTopic).Name))
-	reached := err == nil && !slices.ContainsFunc(found, func(t sink.Topic) bool { return slices.Contains(t.Ends, -1) })
+	names := slicesx.Map(s.wide.used, (*wideTopic).Name)
+	found, err := s.FetchTopics(ctx, names)
+	reached := err == nil && !slices.ContainsFunc(found, func(t sink.Topic) bool { return slices.Contains(t.Ends, -1) }) &&
+		!slices.ContainsFunc(s.describeTopics(ctx, names), description.lacksReplicas)
 	if p.last = time.Now(); !reached {
 		p.reachedSince = time.Time{}
 		return nil
@@ -265,6 +267,12 @@ func (s *Sink) probeStall(ctx context.Context, p *stallProbe) error {
 		cause = fmt.Errorf("%w: %w", cause, last)
 	}
 	return s.fallBack(cause)
+}
+
+// lacksReplicas reports whether a partition has no majority of in-sync replicas, which is the usual
+// min.insync.replicas. Reading that setting would need another ACL.
+func (d description) lacksReplicas() bool {
+	return slices.ContainsFunc(d.Partitions, func(p ck.TopicPartitionInfo) bool { return 2*len(p.Isr) <= len(p.Replicas) })
 }
 
 // wideDeliveryFault returns the error for a record that franz-go has failed to deliver. explained

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/delayer"
@@ -25,18 +26,24 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 	}
 	maps.Copy(settings.Properties, n.cfg.Kafka.Properties)
 	log := n.log.With("delay", delay.String())
-	health := &kafka.Health{}
 	var made *delayer.Delayer
 	made, err := delayer.New(delayer.Config{
 		Name: n.cfg.Name, Delay: delay, Brokers: settings.Brokers, Properties: settings.Properties, Token: settings.Token,
 		Pairs: n.topicsWithDelay, Clock: n.clock, Logger: n.log,
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
 			return kafka.Open(ctx, settings, kafka.Options{
-				Logger: log, Notify: made.Status().SetStallError, Appended: n.clock.ObserveBrokerTime, InFlight: kafka.DefaultInFlight / 2, Health: health,
+				Logger: log, Notify: made.Status().SetStallError, Appended: n.clock.ObserveBrokerTime, InFlight: kafka.DefaultInFlight / 2, Health: &n.delayHealth,
 			})
 		},
 	})
 	return made, err
+}
+
+// slowedBy returns the causes of slow publishing, for a pipeline and for this node's delayers.
+func (n *Node) slowedBy(pipeline *kafka.Health) func() []string {
+	return func() []string {
+		return slices.Compact(slices.Sorted(slices.Values(append(pipeline.Notes(), n.delayHealth.Notes()...))))
+	}
 }
 
 const (

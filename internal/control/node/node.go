@@ -26,6 +26,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/leader"
 	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
 // Node is one kafkasync process of the cluster.
@@ -43,8 +44,9 @@ type Node struct {
 	delays    *delays.Runner
 	stores    *leader.Leader
 	// the brokers' clock, estimated from the acknowledgements to all sinks
-	clock      *delayer.Clock
-	delayRules []raftstate.DelayRule // the topics and delays that the configured rules use
+	clock       *delayer.Clock
+	delayHealth kafka.Health          // shared by the delayers
+	delayRules  []raftstate.DelayRule // the topics and delays that the configured rules use
 }
 
 // New checks the configuration and connects the parts of the node. It opens nothing.

@@ -65,7 +65,15 @@ type partition struct {
 	partitionID
 
 	records, bytes, acked int
+	ackedAt               time.Time // zero before the first flush, which franz-go guards itself
 	promise               func(*kgo.Record, error)
+}
+
+// mayBeForgotten reports whether the next record must be sent alone, because the producer's state
+// may have expired (by default after a day). franz-go can split a flush into two record batches, if
+// a goroutine of the previous flush runs late and finds only some of the records.
+func (p *partition) mayBeForgotten() bool {
+	return !p.ackedAt.IsZero() && time.Since(p.ackedAt) > time.Hour
 }
 
 type record struct {
@@ -115,7 +123,7 @@ func (p *Producer) Add(topic Topic, number int32, m *kafkasync.Message) bool {
 		p.headers = append(p.headers, kgo.RecordHeader(h))
 		size += headerOverhead + len(h.Key) + len(h.Value)
 	}
-	if to.records > 0 && (to.records >= p.cfg.maxRecords || to.bytes+size > p.cfg.maxBytes) {
+	if to.records == 1 && to.mayBeForgotten() || to.records > 0 && (to.records >= p.cfg.maxRecords || to.bytes+size > p.cfg.maxBytes) {
 		return false
 	}
 	to.records, to.bytes = to.records+1, to.bytes+size
@@ -176,7 +184,7 @@ func (p *Producer) finish(to *partition, offset int64, err error) {
 	case err != nil:
 		p.events.Refused(to.topic.Name(), convertError(err))
 	case to.acked == to.records:
-		to.records, to.bytes, to.acked = 0, 0, 0
+		to.records, to.bytes, to.acked, to.ackedAt = 0, 0, 0, time.Now()
 		p.events.Acked()
 	}
 }
