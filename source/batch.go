@@ -123,6 +123,14 @@ func (g *BatchLinger) IsWaiting() bool { return !g.until.IsZero() }
 // Busy returns the batch's Busy channel while the batch waits for the caller, and otherwise nil.
 func (g *BatchLinger) Busy() <-chan struct{} { return g.busy }
 
+// HeldBytes returns the size of a batch that waits for the caller, which counts as lag.
+func (g *BatchLinger) HeldBytes(b *Batch) int64 {
+	if g.busy == nil {
+		return 0
+	}
+	return int64(b.size)
+}
+
 // Deadline returns when the stream stops waiting for more changes, or zero if no time limits that.
 func (g *BatchLinger) Deadline() time.Time {
 	if g.busy != nil {

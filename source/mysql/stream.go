@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync/source"
@@ -24,6 +25,7 @@ type stream struct {
 	cancel   context.CancelFunc
 	waiting  *events.Event // the event that did not fit into the last batch, or nil
 	closing  sync.Once
+	held     atomic.Int64 // see source.BatchLinger.HeldBytes
 	// pendingErr is an error that followed the changes of the last batch. Next returns it.
 	pendingErr error
 }
@@ -77,6 +79,7 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 	if s.pendingErr != nil {
 		return s.pendingErr
 	}
+	defer s.held.Store(0)
 	var g source.BatchLinger
 	for {
 		changes, pos := len(b.Changes), b.Pos
@@ -92,6 +95,7 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 		if g.IsBatchReady(b, time.Now()) {
 			return nil
 		}
+		s.held.Store(g.HeldBytes(b))
 		until := g.Deadline()
 		if until.IsZero() {
 			until = s.decoder.coverage.flushDeadline()
@@ -258,7 +262,10 @@ func (s *stream) classifyDumpEnd(err error) error {
 // Behind implements source.LagReporter. It returns the lag in bytes of binlog, and when the stream
 // was last caught up.
 func (s *stream) Behind() (bytes int64, since time.Time) {
-	return s.monitor.lagBytes(), s.monitor.lastCaughtUp()
+	if bytes = s.monitor.lagBytes(); bytes >= 0 {
+		bytes += s.held.Load()
+	}
+	return bytes, s.monitor.lastCaughtUp()
 }
 
 // Confirm only validates the position, because binlog retention does not depend on readers.

@@ -50,6 +50,7 @@ type stream struct {
 	reached           atomic.Uint64 // at.lsn, for other goroutines
 	openTxEnd         atomic.Uint64 // commit LSN of the transaction that is being read; 0 if there is none
 	openTxUnreadBytes atomic.Uint64 // bytes of that transaction that are still unread
+	held              atomic.Int64  // see source.BatchLinger.HeldBytes
 	cancel            context.CancelCauseFunc
 	ended             chan struct{} // closed when the goroutine has ended; err is valid from then on
 	err               error
@@ -178,6 +179,7 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 	// The connection is not read between calls to Next, so that time does not count as silence.
 	s.resetServerSilenceTimer()
 	defer s.received.Store(-1)
+	defer s.held.Store(0)
 	var g source.BatchLinger
 	for {
 		if err := s.decodeReceivedMessages(ctx, r.batch); err != nil {
@@ -187,6 +189,7 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 		if s.pendingErr != nil || g.IsBatchReady(r.batch, time.Now()) {
 			return nil
 		}
+		s.held.Store(g.HeldBytes(r.batch))
 		until := g.Deadline()
 		if until.IsZero() && s.decoder.End > s.at.lsn {
 			until = s.skipped.lost.nextGapSaveTime()

@@ -296,7 +296,7 @@ func (s *stream) Behind() (bytes int64, since time.Time) {
 	if caughtUpAt == nil {
 		return -1, time.Time{}
 	}
-	return s.unreadBytes(), *caughtUpAt
+	return s.unreadBytes() + s.held.Load(), *caughtUpAt
 }
 
 // updateUnreadBytes records how much of the open transaction remains, for unreadBytes.
