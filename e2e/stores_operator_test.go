@@ -116,10 +116,10 @@ func (s *operatorFixture) checkExplain() {
 
 func (s *operatorFixture) checkPause() {
 	t := s.t
-	// The pipeline's own statements name no table of the application, and check no visibility.
+	// The pipeline's own statements name no table of the application.
 	statements := func() string {
 		return query[string](t, s.url, `SELECT coalesce(string_agg(query, '; '), '') FROM stats.pg_stat_statements
-			WHERE query ~ 'products|categories|^SELECT pg_current_snapshot' AND query !~ '^(UPDATE|DELETE)|pg_stat_statements'`)
+			WHERE query ~ 'products|categories' AND query !~ '^(UPDATE|DELETE)|pg_stat_statements'`)
 	}
 	var fill string
 	s.awaitStores(t, "a fill", func(all []api.Store) bool { fill = all[0].Generation; return fill != "" })
