@@ -51,6 +51,7 @@ func Translate(brokers []string, given map[string]string, token rdkafka.TokenFun
 		kgo.MaxBufferedRecords(math.MaxInt32), // the caller limits the bytes in flight
 		kgo.StopProducerOnDataLossDetected(),  // the default recovery reorders records
 		kgo.UnknownTopicRetries(-1),           // a new topic takes time to reach every broker
+		kgo.AlwaysRetryEOF(),                  // a load balancer accepts connections for a dead broker
 		kgo.MetadataMinAge(250 * time.Millisecond),
 		kgo.DisableClientMetrics(),
 		// Later produce requests name topics by ID, which librdkafka does not ask of a broker.
