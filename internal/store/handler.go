@@ -186,6 +186,9 @@ func (h *handler) writeAlone(ctx context.Context, w *work, docs []*pendingDoc) e
 	}
 	defer h.startOvertaking(ctx, w, docs)()
 	defer release()
+	if len(w.docs) == 0 {
+		ctx = withSuspects(ctx)
+	}
 	from := h.gen.loaderFor(ctx, len(docs))
 	defer h.gen.loader.learnFrom(from)
 	done, err := h.loadAndWrite(ctx, from, docs)

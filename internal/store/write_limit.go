@@ -76,7 +76,8 @@ func (l *writeLimiter) writeNext(ctx context.Context, docs []Document, send writ
 	}
 	release, busy := acquireEitherSemaphore(queued, l.turn, nil)
 	if busy != nil {
-		return 0, nil, cmp.Or(err, busy)
+		_, overload := l.pause()
+		return 0, nil, cmp.Or(overload, busy)
 	}
 	defer release()
 	for {
@@ -115,10 +116,18 @@ func (l *writeLimiter) send(ctx context.Context, docs []Document, send writeFunc
 		if l.size.Grow(n); n >= l.accepted {
 			l.accepted, l.acceptedAt = n, time.Now()
 		}
-	case n > l.accepted && mayBeCausedByDocument(ctx, err):
+	case n > l.accepted && ctx.Value(suspectsKey{}) == nil && mayBeCausedByDocument(ctx, err):
 		l.shrink(n)
 	}
 	return n, rejected, err
+}
+
+type suspectsKey struct{}
+
+// withSuspects marks the write of documents that have failed before. Another failure then leaves the
+// size alone, or the search for one bad document would shrink the requests of the whole store.
+func withSuspects(ctx context.Context) context.Context {
+	return context.WithValue(ctx, suspectsKey{}, true)
 }
 
 func (l *writeLimiter) shrink(n int) {
