@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -95,6 +96,15 @@ func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answ
 		gen.counts.ChargeSince(began, time.Since(began))
 	}
 	return err
+}
+
+// checkCurrentServer reconnects to the target, and checks it for data loss. The writes so far may
+// have gone to a server that applications no longer reach.
+func (gen *generation) checkCurrentServer(ctx context.Context, known *record.Generation) error {
+	if gen.target.Marker == nil || known.Outdated != "" {
+		return nil
+	}
+	return gen.target.Marker.CheckAndRaiseDataLossCounter(redial.Fresh(ctx), gen.name, known.Mark, known.Mark)
 }
 
 // reconcileAfterExternalChange requests a full comparison of the target with the query after a bulk

@@ -122,9 +122,16 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 			return err
 		}
 	}
+	var moved error
+	if awaited {
+		moved = a.gen.checkCurrentServer(ctx, known)
+	}
 	// Other tasks report an outage of the target, so only 'store wait' needs the error.
 	if err := a.recheckTarget(ctx, answer, known); err != nil && awaited {
 		return err
+	}
+	if moved != nil && s.currentFit().Mismatch == nil { // a mismatch explains the error
+		return moved
 	}
 	if awaited {
 		s.analyzed.Store(answer.Analyze)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -67,6 +68,9 @@ func (t *verifyTask) verifyTargetAgainstQuery(ctx context.Context, answer *recor
 		t.gen.checked.Store(0)
 	}
 	v := t.verifier
+	if !v.result.Automatic {
+		ctx = redial.Fresh(ctx) // compare the servers that applications reach now
+	}
 	switch err := v.run(ctx); {
 	case errors.Is(err, errScanSuperseded):
 		return nil

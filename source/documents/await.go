@@ -41,7 +41,7 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 	if ask == nil {
 		return nil
 	}
-	began := time.Now()
+	began, epoch := time.Now(), l.idle.Current(ctx)
 	for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
 		var answer Visibility
 		err := l.WithConn(ctx, func(ctx context.Context, c C) (err error) {
@@ -53,6 +53,9 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 		}
 		if !answer.Running && l.shouldGiveUpOnCommits(answer.Lacked, began) {
 			return nil
+		}
+		if !answer.Running && time.Since(began) > time.Second {
+			l.idle.End(epoch) // the address may lead to a disk clone, which no checkpoint reveals
 		}
 		if !wait.For(ctx, pause) {
 			return context.Cause(ctx)

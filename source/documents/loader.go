@@ -26,9 +26,6 @@ const (
 	Timeout = 5 * time.Second
 	// responseTimeout limits each use of a connection, in case the server stops responding.
 	responseTimeout = 3 * Timeout
-	// primaryMaxAge is how long a connection to the primary is reused. It can be long, because the
-	// pipeline follows a moved address, and the connections follow its checkpoint.
-	primaryMaxAge = 10 * time.Minute
 	// maxConns is the default number of connections that a Loader opens. One of them never runs a
 	// bulk statement, such as those of a reindex or a bulk change.
 	maxConns = 3
@@ -91,10 +88,11 @@ type pooledConn[C Conn] struct {
 // New returns a loader without connecting. checkpoint returns the pipeline's committed position.
 func New[C Conn](db Database[C], checkpoint func() source.Position) *Loader[C] {
 	l := &Loader[C]{db: db, checkpoint: checkpoint, slots: make(chan struct{}, maxConns), bulkSlots: make(chan struct{}, maxConns-1)}
-	l.idle.MaxAge = primaryMaxAge
+	// The pipeline follows a moved address, and connections to the primary follow its checkpoint.
+	l.idle.Ageless = true
 	if db.Replica != nil {
 		l.replica = newReplicaLoader(db)
-		l.replica.idle.MaxAge = redial.MaxAge
+		l.replica.idle.Ageless = false
 	}
 	return l
 }

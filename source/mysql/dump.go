@@ -44,6 +44,10 @@ type dump struct {
 // startDump requests the binlog from a position. After it has returned, canceling ctx does not end
 // the dump.
 func (s *Source) startDump(ctx context.Context, from server, at position) (*dump, error) {
+	return redial.Find(func() (*dump, error) { return s.tryDump(ctx, from, at) })
+}
+
+func (s *Source) tryDump(ctx context.Context, from server, at position) (*dump, error) {
 	d := &dump{binlogConn: new(binlogConn), queue: events.NewQueue(queueBytes), dir: s.tempDir, ended: make(chan struct{})}
 	d.binlogConn.timeout.Store(int64(connectTimeout))
 	stop := context.AfterFunc(ctx, d.binlogConn.close)

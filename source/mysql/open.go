@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
@@ -62,7 +61,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.PipelineSt
 	if err != nil {
 		return nil, err
 	}
-	d, err := redial.Find(func() (*dump, error) { return s.startDump(ctx, c.server, after) })
+	d, err := s.startDump(ctx, c.server, after)
 	if err != nil {
 		return nil, err
 	}

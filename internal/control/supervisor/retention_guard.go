@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -23,7 +24,8 @@ const guardInterval = time.Minute
 type retentionGuard struct {
 	source source.Server
 	log    *slog.Logger
-	fix    string // the CLI command to suggest in log messages
+	fix    string        // the CLI command to suggest in log messages
+	every  time.Duration // overrides guardInterval
 
 	bytes  int64             // retained bytes, as last logged
 	danger string            // as last logged
@@ -42,7 +44,7 @@ func (g *retentionGuard) pollRetainedWAL(ctx context.Context, lease pipeline.Lea
 	tables.Go(func() { keepUnpublishingKeylessTables(background, g.source, lease, g.log) })
 	defer tables.Wait()
 	defer stop()
-	tick := time.NewTicker(guardInterval)
+	tick := time.NewTicker(cmp.Or(g.every, guardInterval))
 	defer tick.Stop()
 	for {
 		kept, err := g.source.CheckLogRetained(ctx, lease.Position(), stoppedAt)

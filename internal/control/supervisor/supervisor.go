@@ -159,10 +159,14 @@ func withResumeHint(name string, err error) error {
 // briefly during a database switchover, until the new server has the slot.
 func (s *Supervisor) holdLeaseWhileStopped(ctx context.Context, l pipeline.Lease, stopErr error) error {
 	guard := retentionGuard{source: s.source, log: s.log.With("pipeline", s.name), fix: "kafkasync status"}
+	otherServer := errors.Is(stopErr, redial.ErrOtherServer)
+	if otherServer { // the pipeline resumes once the address leads to the right server again
+		guard.every = redial.MaxAge
+	}
 	intact, shown := false, stopErr.Error() // intact: a check has found the WAL or binlog
 	return guard.pollRetainedWAL(ctx, l, time.Now(), func(_ source.RetainedLog, err error) error {
 		switch {
-		case err == nil && (s.recovery.hasFailed() || errors.Is(stopErr, redial.ErrOtherServer)):
+		case err == nil && (s.recovery.hasFailed() || otherServer):
 			return errLossResolved
 		case err == nil:
 			intact, err = true, stopErr

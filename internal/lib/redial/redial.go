@@ -6,7 +6,6 @@
 package redial
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -19,7 +18,7 @@ const MaxAge = 30 * time.Second
 // in which it was opened. If each connection expired by itself, a pool would write to both servers
 // after a switchover, and could miss that the new one lacks writes. The zero value is ready to use.
 type Epoch struct {
-	MaxAge time.Duration // overrides the constant
+	Ageless bool // MaxAge does not apply, because the pool checks its server in another way
 
 	mu     sync.Mutex
 	number uint64
@@ -32,7 +31,7 @@ func (e *Epoch) Current(ctx context.Context) uint64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	since, _ := ctx.Value(freshKey{}).(time.Time)
-	if now := time.Now(); now.Sub(e.began) >= cmp.Or(e.MaxAge, MaxAge) || e.began.Before(since) {
+	if now := time.Now(); e.began.IsZero() || e.began.Before(since) || !e.Ageless && now.Sub(e.began) >= MaxAge {
 		e.number, e.began = e.number+1, now
 	}
 	return e.number
