@@ -175,7 +175,7 @@ func whyLiveGenerationIsStale(name string, known *record.Record) error {
 		return &kafkasync.Fault{
 			What: fmt.Sprintf("%s; this has happened before, so the next reindex is delayed until %s",
 				newest.Outdated, newest.EarliestReindexTime().Format("15:04:05 MST")),
-			Fix: "find out what deletes the documents, and check that all store processes use the same target address. To reindex now: " +
+			Fix: "find out what deletes the documents, and check that all store processes always reach the same server. To reindex now: " +
 				"kafkasync store rebuild " + name,
 		}
 	case served == nil || served == newest:
