@@ -36,3 +36,13 @@ func GivesUpAfter(r source.Reader) (time.Duration, error) {
 	err = raw.Control(func(fd uintptr) { ms, refused = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) })
 	return time.Duration(ms) * time.Millisecond, errors.Join(err, refused)
 }
+
+// IsDumpBusy asks over a reader's connection whether a stream's dump thread is busy.
+func IsDumpBusy(ctx context.Context, r source.Reader, s source.Stream) (bool, error) {
+	return r.(*reader).session.isDumpBusy(ctx, s.(*stream).dump.binlogConn.thread)
+}
+
+// QueryCheck returns the function that tells whether a reader's connection is running a query.
+func QueryCheck(r source.Reader) func(context.Context) (bool, error) {
+	return binlogServer{r.(*reader).source, r.(*reader).session.server}.isRunningQuery
+}

@@ -1,0 +1,27 @@
+package postgres
+
+import (
+	"errors"
+	"testing"
+)
+
+// A copy of the disk has the system identifier and the timeline of its original, and stale rows.
+func TestPin_RejectsDiskClone(t *testing.T) {
+	s := newDualFormatReader(t).source(t, allTablesSelector{})
+	conn, original, err := s.connectForResume(t.Context(), walPosition{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer closeConn(t.Context(), conn)
+	original.started, original.lsn = "1", original.lsn+1<<40 // the test server plays the clone
+	s.streamServer.Store(&original)
+	if _, err := s.Read(t.Context()); !errors.Is(err, errOtherServer) {
+		t.Errorf("a backfill: got %v, want %v", err, errOtherServer)
+	}
+	if _, err := s.connectForDocuments(t.Context(), original.position()); !errors.Is(err, errOtherServer) {
+		t.Errorf("a store: got %v, want %v", err, errOtherServer)
+	}
+	if server, err := s.probeAddress(t.Context(), original); err != nil || server.Same {
+		t.Errorf("a stream: got %+v and %v, want another server", server, err)
+	}
+}
