@@ -372,12 +372,7 @@ func (n *loggedProblems) forgetResolved(problems map[string]error) {
 // CaptureProblems returns the configured tables whose changes are not all captured, each with the
 // reason. The result is as of the last catalog poll, and is empty if there are no problems.
 func (s *Source) CaptureProblems() map[string]error {
-	why := map[string]error{}
-	if problem := s.addressProblem.Load(); problem != nil && *problem != nil {
-		for _, table := range s.Tables() {
-			why[table] = *problem
-		}
-	}
+	why := s.addressProblemByTable()
 	if tables := s.captureProblems.Load(); tables != nil {
 		maps.Copy(why, *tables)
 	}

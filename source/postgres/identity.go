@@ -147,3 +147,14 @@ func (s *Source) probeAddress(ctx context.Context, own identity) (best redial.Se
 	}
 	return best, markIfNotPrimary(err)
 }
+
+// addressProblemByTable returns the warning of watchAddress, if any, for each captured table.
+func (s *Source) addressProblemByTable() map[string]error {
+	why := map[string]error{}
+	if problem := s.addressProblem.Load(); problem != nil && *problem != nil {
+		for _, table := range s.Tables() {
+			why[table] = *problem
+		}
+	}
+	return why
+}
