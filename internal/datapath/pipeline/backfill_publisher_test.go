@@ -42,7 +42,7 @@ func withOutlet(t *testing.T, do func(db *sourcetest.Memory, out *pipeline.Backf
 		published = append(published, msgs...)
 		return nil
 	})
-	withOutletOn(t, func() sink.Sink { return sinkFunc(publish) }, do)
+	withOutletOn(t, func() sink.Sink { return publish }, do)
 	return published
 }
 
