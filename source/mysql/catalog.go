@@ -98,11 +98,19 @@ func (c *session) addHiddenColumns(ctx context.Context, schema, table string, in
 	return err
 }
 
+func columnsSQL(schema, table string) string {
+	return "SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, COALESCE(DATETIME_PRECISION, 0), GENERATION_EXPRESSION = 'ROW END' FROM information_schema.COLUMNS" +
+		catalogWhereClause(schema, table) + " ORDER BY ORDINAL_POSITION"
+}
+
+// describeSQL returns the statements that describe runs for a table with a primary key.
+func describeSQL(schema, table string) []string {
+	return []string{columnsSQL(schema, table), uniqueIndexesSQL(schema, table, "FALSE")}
+}
+
 func (c *session) describe(ctx context.Context, schema, table string) (*rows.TableInfo, error) {
-	where := catalogWhereClause(schema, table)
-	operation := fmt.Sprintf("querying the columns of %s.%s", schema, table)
-	columns, err := c.queryStrings(ctx, operation,
-		"SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, COALESCE(DATETIME_PRECISION, 0), GENERATION_EXPRESSION = 'ROW END' FROM information_schema.COLUMNS"+where+" ORDER BY ORDINAL_POSITION")
+	operation, sql := fmt.Sprintf("querying the columns of %s.%s", schema, table), describeSQL(schema, table)
+	columns, err := c.queryStrings(ctx, operation, sql[0])
 	if err != nil || len(columns) == 0 {
 		return nil, err
 	}
@@ -115,7 +123,7 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 		c.RowEnd = row[5] == "1"
 		info.Columns, facts.columns = append(info.Columns, c), append(facts.columns, columnFacts{name: c.Name, rowEnd: c.RowEnd})
 	}
-	if err := facts.loadUniqueIndexes(ctx, c, operation, "FALSE"); err != nil {
+	if err := facts.loadUniqueIndexes(ctx, c, operation, sql[1]); err != nil {
 		return nil, err
 	}
 	var key []string
@@ -183,11 +191,14 @@ func (l binlogServer) probeTablesForRows(ctx context.Context, tables []string, l
 	}
 	limited, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+	probe := func(schema, name string) []string {
+		return []string{fmt.Sprintf("SELECT 1 FROM %s.%s LIMIT %d", quoteName(schema), quoteName(name), limit)}
+	}
+	c.prefetch(limited, tables, probe)
 	for _, table := range tables {
-		schema, name := source.SplitName(table)
-		rows, err := c.queryStrings(limited, operation, fmt.Sprintf("SELECT 1 FROM %s.%s LIMIT %d", quoteName(schema), quoteName(name), limit))
+		rows, err := c.queryStrings(limited, operation, probe(source.SplitName(table))[0])
 		switch {
-		case limited.Err() != nil && ctx.Err() == nil:
+		case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
 			return nil
 		case err != nil && !errors.As(err, new(*mysql.MyError)):
 			return err
@@ -298,6 +309,12 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 		return nil, s.withPipelineName(err)
 	}
 	defer c.close()
+	typesSQL := func(schema, table string) string {
+		return "SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, COALESCE(COLLATION_NAME, '') FROM information_schema.COLUMNS" + catalogWhereClause(schema, table)
+	}
+	c.prefetch(ctx, names, func(schema, table string) []string {
+		return append(describeSQL(schema, table), typesSQL(schema, table))
+	})
 	described := map[string]source.Description{}
 	for _, name := range names {
 		schema, table := source.SplitName(name)
@@ -308,8 +325,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 		if info == nil {
 			continue
 		}
-		columns, err := c.queryStrings(ctx, "querying the column types of "+name,
-			"SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, COALESCE(COLLATION_NAME, '') FROM information_schema.COLUMNS"+catalogWhereClause(schema, table))
+		columns, err := c.queryStrings(ctx, "querying the column types of "+name, typesSQL(schema, table))
 		if err != nil {
 			return nil, s.withPipelineName(err)
 		}

@@ -41,16 +41,8 @@ func (f *tableFacts) keyColumns() (columns []string, substitute bool) {
 
 // loadUniqueIndexes reads a table's unique indexes into f.indexes. The primary key, or the unique
 // index that substitutes for it, comes first. f.columns must already be loaded.
-//
-// invisibleSQL is an SQL condition that matches the indexes that are invisible to the optimizer. A
-// primary key cannot be invisible, so callers that need only the primary key pass FALSE.
-func (f *tableFacts) loadUniqueIndexes(ctx context.Context, c *session, operation, invisibleSQL string) error {
-	where := catalogWhereClause(f.schema, f.name)
-	// MariaDB indexes a hash of values that are too long for a B-tree.
-	hashed := "INDEX_TYPE = 'HASH' AND 'MEMORY' <> (SELECT ENGINE FROM information_schema.TABLES" + where + ")"
-	rows, err := c.queryStrings(ctx, operation, "SELECT INDEX_NAME, COLUMN_NAME, COLLATION = 'D', SUB_PART IS NOT NULL OR NULLABLE = 'YES' OR "+hashed+" OR "+invisibleSQL+
-		", COLUMN_NAME IN (SELECT COLUMN_NAME FROM information_schema.COLUMNS"+where+" AND EXTRA LIKE '%VIRTUAL GENERATED%')"+
-		" FROM information_schema.STATISTICS"+where+" AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX")
+func (f *tableFacts) loadUniqueIndexes(ctx context.Context, c *session, operation, sql string) error {
+	rows, err := c.queryStrings(ctx, operation, sql)
 	if err != nil {
 		return err
 	}
@@ -111,4 +103,17 @@ func firstIndexInServerOrder(ctx context.Context, conn *client.Conn, table strin
 		}
 	}
 	return names[0], nil // the table was just dropped
+}
+
+// uniqueIndexesSQL returns the query for loadUniqueIndexes.
+//
+// invisibleSQL is an SQL condition that matches the indexes that are invisible to the optimizer. A
+// primary key cannot be invisible, so callers that need only the primary key pass FALSE.
+func uniqueIndexesSQL(schema, table, invisibleSQL string) string {
+	where := catalogWhereClause(schema, table)
+	// MariaDB indexes a hash of values that are too long for a B-tree.
+	hashed := "INDEX_TYPE = 'HASH' AND 'MEMORY' <> (SELECT ENGINE FROM information_schema.TABLES" + where + ")"
+	return "SELECT INDEX_NAME, COLUMN_NAME, COLLATION = 'D', SUB_PART IS NOT NULL OR NULLABLE = 'YES' OR " + hashed + " OR " + invisibleSQL +
+		", COLUMN_NAME IN (SELECT COLUMN_NAME FROM information_schema.COLUMNS" + where + " AND EXTRA LIKE '%VIRTUAL GENERATED%')" +
+		" FROM information_schema.STATISTICS" + where + " AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX"
 }

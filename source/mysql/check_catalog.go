@@ -144,9 +144,14 @@ var foreignKeyLine = regexp.MustCompile("(?m)^  CONSTRAINT `((?:[^`]|``)+)` FORE
 // readForeignKeys reads the foreign keys of the captured tables from SHOW CREATE TABLE:
 // information_schema shows them only to users with more privileges than SELECT.
 func (c *checker) readForeignKeys(ctx context.Context) error {
+	show := func(schema, table string) []string {
+		return []string{"SHOW CREATE TABLE " + quoteName(schema) + "." + quoteName(table)}
+	}
+	catalog := &session{conn: c.conn}
+	catalog.prefetch(ctx, fullNames(c.captured), show)
 	for i := range c.captured {
 		t := &c.captured[i]
-		rows, err := queryStrings(ctx, c.conn, "reading the foreign keys of "+t.fullName(), "SHOW CREATE TABLE "+t.quotedName())
+		rows, err := catalog.queryStrings(ctx, "reading the foreign keys of "+t.fullName(), show(t.schema, t.name)[0])
 		if t.columnGrantsOnly = isMissingPrivilege(err); t.columnGrantsOnly {
 			continue
 		}
@@ -158,6 +163,13 @@ func (c *checker) readForeignKeys(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+func fullNames(tables []checkedTable) (names []string) {
+	for i := range tables {
+		names = append(names, tables[i].fullName())
+	}
+	return names
 }
 
 // isBaseTable reports whether t is a base table, rather than a view or a sequence.

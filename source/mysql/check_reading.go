@@ -186,6 +186,7 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 	}
 	r := &reader{source: c.source, plans: map[string]*readPlan{}}
 	defer r.disconnect()
+	readable := r.findReadableTables(ctx, fullNames(filled[1:])) // the first one also tests PREPARE
 	for i := range filled {
 		t := &filled[i]
 		if _, err := c.sel.WantedColumns(t.fullName(), t.columnNames(), t.primary); err != nil || len(c.sel.Key(t.fullName(), t.primary)) == 0 {
@@ -197,7 +198,10 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 			c.reportFailure("M34", c.source.withPipelineName(err))
 			return
 		}
-		_, err := r.Next(ctx, source.Page{Table: t.fullName(), Limit: 0}, new(source.Batch))
+		var err error
+		if !readable[t.fullName()] {
+			_, err = r.Next(ctx, source.Page{Table: t.fullName(), Limit: 0}, new(source.Batch))
+		}
 		var fault *kafkasync.Fault
 		switch {
 		case err == nil:
@@ -213,6 +217,27 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 		}
 	}
 	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
+}
+
+// findReadableTables returns the tables whose first page the server accepts, in a few round trips
+// for all of them. It ignores errors, because Next explains those better.
+func (r *reader) findReadableTables(ctx context.Context, tables []string) map[string]bool {
+	if r.connect(ctx) != nil {
+		return nil
+	}
+	r.session.prefetch(ctx, tables, r.tableFactsSQL)
+	pages, readable := map[string][]string{}, map[string]bool{}
+	for _, table := range tables {
+		if p, err := r.cachedPlan(ctx, table); err == nil {
+			pages[table] = []string{p.pageSQL("SELECT "+strings.Join(p.selectList, ", "), 0, "")}
+		}
+	}
+	r.session.prefetch(ctx, tables, func(schema, table string) []string { return pages[source.FullName(schema, table)] })
+	for table, sql := range pages {
+		_, err := r.session.queryStrings(ctx, "reading "+table, sql[0])
+		readable[table] = err == nil
+	}
+	return readable
 }
 
 // checkTouchWhereClauses checks the WHERE conditions of the touch rules that

@@ -24,7 +24,8 @@ const connectTimeout = 10 * time.Second
 type session struct {
 	conn       *client.Conn
 	server     server
-	binlogFile uint64 // file number last seen by queryLastCommittedPosition; initially 0
+	binlogFile uint64                      // file number last seen by queryLastCommittedPosition; initially 0
+	prefetched map[string]prefetchedResult // by statement
 }
 
 func (c *session) close() { closeGracefully(c.conn) }
@@ -48,20 +49,19 @@ func execSQL(ctx context.Context, conn *client.Conn, operation, sql string) (*my
 	return result, classifyError(err, operation)
 }
 
-// queryStrings returns the rows of a query as text; NULL becomes "".
-func (c *session) queryStrings(ctx context.Context, operation, sql string) ([][]string, error) {
-	return queryStrings(ctx, c.conn, operation, sql)
-}
-
 func queryStrings(ctx context.Context, conn *client.Conn, operation, sql string) ([][]string, error) {
 	result, err := execSQL(ctx, conn, operation, sql)
 	if err != nil {
 		return nil, err
 	}
+	return resultStrings(result, operation)
+}
+
+func resultStrings(result *mysql.Result, operation string) (rows [][]string, err error) {
 	if result.Resultset == nil {
 		return nil, fmt.Errorf("%s: the server returned no result set", operation)
 	}
-	rows := make([][]string, result.RowNumber())
+	rows = make([][]string, result.RowNumber())
 	for i := range rows {
 		rows[i] = make([]string, result.ColumnNumber())
 		for j := range rows[i] {

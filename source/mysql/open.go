@@ -120,6 +120,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineSt
 		}
 	}
 	covered := initialCapturedTables(memory.CapturedTables(), tables)
+	c.prefetch(ctx, tables, describeSQL)
 	if err := s.skipUnpublishableTables(ctx, c, covered, at.encode()); err != nil {
 		return "", err
 	}

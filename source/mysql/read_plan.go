@@ -204,17 +204,31 @@ func (r *reader) loadTableFacts(ctx context.Context, table string) (*tableFacts,
 	return nil, r.invisibleTableFault(table)
 }
 
+// tableFactsSQL returns the queries for a table's size, columns and unique indexes.
+func (r *reader) tableFactsSQL(schema, table string) []string {
+	where := catalogWhereClause(schema, table)
+	ignored := "IS_VISIBLE = 'NO'"
+	if r.source.mariaDB() {
+		ignored = "IGNORED = 'YES'"
+	}
+	return []string{
+		"SELECT COALESCE(TABLE_ROWS, -1) FROM information_schema.TABLES" + where + " AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')",
+		"SELECT COLUMN_NAME, DATA_TYPE, CONCAT_WS(' ', COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME), GENERATION_EXPRESSION = 'ROW END'," +
+			" COALESCE(CHARACTER_OCTET_LENGTH, 0) FROM information_schema.COLUMNS" + where + " ORDER BY ORDINAL_POSITION",
+		uniqueIndexesSQL(schema, table, ignored),
+	}
+}
+
 func (r *reader) queryTableFacts(ctx context.Context, operation string, f *tableFacts) (found bool, err error) {
-	where := catalogWhereClause(f.schema, f.name)
-	rows, err := r.session.queryStrings(ctx, operation, "SELECT COALESCE(TABLE_ROWS, -1) FROM information_schema.TABLES"+where+" AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')")
+	sql := r.tableFactsSQL(f.schema, f.name)
+	rows, err := r.session.queryStrings(ctx, operation, sql[0])
 	if err != nil || len(rows) == 0 {
 		return false, err
 	}
 	if f.total, err = strconv.ParseInt(rows[0][0], 10, 64); err != nil {
 		return false, fmt.Errorf("%s: %w", operation, err)
 	}
-	rows, err = r.session.queryStrings(ctx, operation, "SELECT COLUMN_NAME, DATA_TYPE, CONCAT_WS(' ', COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME), GENERATION_EXPRESSION = 'ROW END',"+
-		" COALESCE(CHARACTER_OCTET_LENGTH, 0) FROM information_schema.COLUMNS"+where+" ORDER BY ORDINAL_POSITION")
+	rows, err = r.session.queryStrings(ctx, operation, sql[1])
 	if err != nil {
 		return false, err
 	}
@@ -228,11 +242,7 @@ func (r *reader) queryTableFacts(ctx context.Context, operation string, f *table
 		}
 		f.columns = append(f.columns, c)
 	}
-	ignored := "IS_VISIBLE = 'NO'"
-	if r.source.mariaDB() {
-		ignored = "IGNORED = 'YES'"
-	}
-	return len(f.columns) > 0, f.loadUniqueIndexes(ctx, r.session, operation, ignored)
+	return len(f.columns) > 0, f.loadUniqueIndexes(ctx, r.session, operation, sql[2])
 }
 
 // pageSQL returns the statement that reads up to limit rows in key order. after is the condition

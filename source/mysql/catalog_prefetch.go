@@ -1,0 +1,93 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// maxPrefetched is how many statements one request holds. They stay far below the smallest usual
+// max_allowed_packet.
+const maxPrefetched = 100
+
+// prefetchedResult is the outcome of a statement that has run before its caller asks for it.
+type prefetchedResult struct {
+	result *mysql.Result
+	err    error
+}
+
+// prefetch runs the statements of many tables in a few round trips. The next call of queryStrings
+// for each statement then gets its result. If the server or a proxy cannot do this, queryStrings
+// runs the statements as usual, and so also reports a broken connection.
+func (c *session) prefetch(ctx context.Context, tables []string, statements func(schema, table string) []string) {
+	if len(tables) < 3 { // switching the option on and off costs as much
+		return
+	}
+	var pending []string
+	for _, name := range tables {
+		pending = append(pending, statements(source.SplitName(name))...)
+	}
+	disconnect := func() { _ = c.conn.Conn.Conn.Close() }
+	defer context.AfterFunc(ctx, disconnect)()
+	if c.setOption(mysql.MYSQL_OPTION_MULTI_STATEMENTS_ON) != nil {
+		return
+	}
+	c.prefetched = map[string]prefetchedResult{}
+	// The option must not stay on, because the session may run a user's WHERE condition.
+	if c.runTogether(pending) != nil || c.setOption(mysql.MYSQL_OPTION_MULTI_STATEMENTS_OFF) != nil {
+		disconnect()
+	}
+}
+
+// runTogether returns only the errors of the connection. The server skips the statements that
+// follow a failed one, so the next request begins with those.
+func (c *session) runTogether(pending []string) (broken error) {
+	for len(pending) > 0 && broken == nil {
+		_, err := c.conn.ExecuteMultiple(strings.Join(pending[:min(len(pending), maxPrefetched)], ";"), func(result *mysql.Result, err error) {
+			refused, isServerError := errors.AsType[*mysql.MyError](err)
+			switch {
+			case err != nil && !isServerError:
+				broken = err
+			case len(pending) == 0 || isServerError && !isAboutTable(refused): // a proxy may ignore the option
+				pending = nil
+			default:
+				c.prefetched[pending[0]], pending = prefetchedResult{result, err}, pending[1:]
+			}
+		})
+		broken = errors.Join(broken, err)
+	}
+	return broken
+}
+
+func isAboutTable(err *mysql.MyError) bool {
+	return isMissingPrivilege(err) || err.Code == mysql.ER_NO_SUCH_TABLE || err.Code == mysql.ER_LOCK_WAIT_TIMEOUT
+}
+
+// setOption sends COM_SET_OPTION, which go-mysql's client lacks.
+func (c *session) setOption(option byte) error {
+	c.conn.ResetSequence()
+	if err := c.conn.WritePacket([]byte{0, 0, 0, 0, mysql.COM_SET_OPTION, option, 0}); err != nil {
+		return err
+	}
+	response, err := c.conn.ReadPacket()
+	if err == nil && (len(response) == 0 || response[0] == mysql.ERR_HEADER) {
+		return errors.New("the server refuses COM_SET_OPTION")
+	}
+	return err
+}
+
+func (c *session) queryStrings(ctx context.Context, operation, sql string) ([][]string, error) {
+	early, ok := c.prefetched[sql]
+	if !ok {
+		return queryStrings(ctx, c.conn, operation, sql)
+	}
+	delete(c.prefetched, sql)
+	if early.err != nil {
+		return nil, classifyError(early.err, operation)
+	}
+	return resultStrings(early.result, operation)
+}
