@@ -26,6 +26,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -64,6 +65,7 @@ type target struct {
 	prefix string
 
 	writeCounter writeCounter
+	evicted      atomic.Value // the last generation during which Redis has evicted keys
 }
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the

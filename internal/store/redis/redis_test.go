@@ -226,13 +226,14 @@ func TestDataLossCheck_NoticesEviction(t *testing.T) {
 	set("1gb", "volatile-lru")
 	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0))
 	set("1gb", "allkeys-lru")
-	if err := target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0); !errors.Is(err, store.ErrDataLost) {
-		t.Errorf("got %v, want ErrDataLost", err)
-	}
+	requireFix(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0), fix)
 	requireFix(t, target.Marker.Create(ctx, next, store.Owner{}), fix)
 	must(t, write(t, target, doc("1", 2)))
 
 	set("1gb", "noeviction")
+	if err := target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0); !errors.Is(err, store.ErrDataLost) {
+		t.Errorf("got %v, want ErrDataLost", err)
+	}
 	must(t, target.Marker.Create(ctx, next, store.Owner{}))
 	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, next, 0, 0))
 }

@@ -207,7 +207,7 @@ func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation st
 	case found == 0:
 		return t.dataLostError()
 	}
-	return t.checkEviction(ctx)
+	return t.checkEviction(ctx, generation)
 }
 
 // Write implements store.Writer.

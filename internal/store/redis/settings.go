@@ -35,11 +35,14 @@ func (t *target) checkSettings(ctx context.Context) (evicted bool, err error) {
 	return false, nil
 }
 
-// checkEviction is checkSettings for a running store. Evictions count as data loss. The resulting
-// reindex waits in Create until the policy is corrected.
-func (t *target) checkEviction(ctx context.Context) error {
+// checkEviction is checkSettings for a running store. Evictions count as data loss only once the
+// policy is corrected: the reindex would wait for that, and the remaining keys would go stale.
+func (t *target) checkEviction(ctx context.Context, generation string) error {
 	evicted, err := t.checkSettings(ctx)
 	if evicted {
+		t.evicted.Store(generation)
+	}
+	if err == nil && t.evicted.Load() == generation {
 		return t.dataLostError()
 	}
 	return err
