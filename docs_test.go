@@ -171,11 +171,15 @@ func TestDocs_ListEveryMetric(t *testing.T) {
 		return found
 	}
 	// Tests of package web compare these files with what a node exports.
-	for file, page := range map[string]string{"metrics.txt": "docs/operations/operations.md", "metrics_stores.txt": "docs/guides/stores.md"} {
-		want := names("internal/control/web/testdata/"+file, `(?m)^# TYPE (\w+)`)
-		if got := names(page, "(?m)^\\| `(kafkasync_\\w+)`"); !slices.Equal(got, want) {
-			t.Errorf("the table in %s has\n%q\nwant\n%q", page, got, want)
-		}
+	const web, typeLine = "internal/control/web/", `(?m)^# TYPE (\w+)`
+	want := slices.Concat(names(web+"testdata/metrics.txt", typeLine), names(web+"testdata/metrics_stores.txt", typeLine))
+	// The stores of those tests have no tables.
+	for _, name := range names(web+"stores.go", `byTable\("(\w+)"`) {
+		want = append(want, "kafkasync_store_"+name)
+	}
+	slices.Sort(want)
+	if got := names("docs/reference/metrics.md", "(?m)^\\| `(kafkasync_\\w+)`"); !slices.Equal(got, want) {
+		t.Errorf("the metrics page has\n%q\nwant\n%q", got, want)
 	}
 }
 
