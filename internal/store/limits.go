@@ -21,6 +21,8 @@ const (
 	maxSmall = pace.Small
 	// maxCombined bounds a write of several small batches, and a partition's queue of them.
 	maxCombined = 3 * maxSmall
+	// fewMessages is how many messages may overtake although they are probably no edits.
+	fewMessages = maxSmall / 10
 	// minBacklog is the number of waiting messages from which a partition has a backlog.
 	minBacklog = 500
 )
@@ -34,6 +36,8 @@ const (
 	maxMergeTime = 10 * time.Second
 	// fetchPollInterval is how often a handler that reads on checks for fetched messages.
 	fetchPollInterval = 5 * time.Millisecond
+	// txnGap is the silence after which a tailed transaction counts as complete.
+	txnGap = 50 * time.Millisecond
 	// tailDuration is how long after the last lag the topic is tailed for small transactions.
 	tailDuration = 10 * time.Second
 )

@@ -27,6 +27,7 @@ func (h *handler) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.Answe
 		}
 		cancel()
 	})
+	h.smallTxns.startTail()
 	err := h.gen.store.tailTopic(ctx, h.gen.def.Topic, func(m kafkasync.Message) error {
 		isChange := m.Op == kafkasync.Created || m.Op == kafkasync.Updated || m.Op == kafkasync.Deleted
 		if isChange && m.Delayed == 0 && m.Table == h.gen.def.Table && (m.For == "" || m.For == h.group.Name) {
@@ -108,7 +109,7 @@ func (h *handler) overtake(ctx, running context.Context, w *work, beingWritten [
 		if found, arrived := h.smallTxns.has(w.partition, ready); !found {
 			select {
 			case <-arrived:
-			case <-time.After(maxEditWait):
+			case <-time.After(txnGap):
 			case <-running.Done():
 			}
 		} else if err := h.writeCombined(ctx, running, nil, take); err != nil && running.Err() == nil {

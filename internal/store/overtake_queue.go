@@ -16,6 +16,7 @@ type smallTxnQueues struct {
 	behindAt time.Time // when a partition last lagged
 	recent   recentDocuments
 	queues   map[int32]*smallTxnQueue
+	tails    int // how often tailing has started
 }
 
 // smallTxnQueue holds one partition's messages that are to be applied ahead of its backlog.
@@ -29,7 +30,9 @@ type smallTxnQueue struct {
 	// These describe the newest transaction in the partition.
 	pos       string // its WAL or binlog position; "" if its messages carry none
 	committed time.Time
-	seen      int // how many of its messages were read
+	seen      int       // how many of its messages were read
+	seenAt    time.Time // when the last one was
+	tail      int       // smallTxnQueues.tails at that time
 }
 
 // queueFor returns the queue of a partition. The caller holds e.mu.
@@ -47,12 +50,15 @@ func (e *smallTxnQueues) add(m *kafkasync.Message) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l := e.queueFor(m.Partition)
-	inNewestTxn := func(m kafkasync.Message) bool { return m.Pos == l.pos && m.Committed.Equal(l.committed) }
-	if !inNewestTxn(*m) {
+	if !l.inNewestTxn(*m) {
 		l.pos, l.committed, l.seen = m.Pos, m.Committed, 0
 	}
-	if l.seen++; l.seen == maxSmall+1 { // it is not small after all
-		l.edits, l.repeats = slices.DeleteFunc(l.edits, inNewestTxn), slices.DeleteFunc(l.repeats, inNewestTxn)
+	// Tailing may start in the middle of a bulk change, whose rest would then look small.
+	if l.tail != e.tails && m.Offset > 0 {
+		l.seen = maxSmall - fewMessages
+	}
+	if l.seen, l.seenAt, l.tail = l.seen+1, time.Now(), e.tails; l.seen == maxSmall+1 { // it is not small after all
+		l.edits, l.repeats = slices.DeleteFunc(l.edits, l.inNewestTxn), slices.DeleteFunc(l.repeats, l.inNewestTxn)
 	}
 	if l.seen > maxSmall {
 		return
@@ -69,6 +75,21 @@ func (e *smallTxnQueues) add(m *kafkasync.Message) {
 	}
 }
 
+func (e *smallTxnQueues) startTail() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.tails++
+}
+
+func (l *smallTxnQueue) inNewestTxn(m kafkasync.Message) bool {
+	return m.Pos == l.pos && m.Committed.Equal(l.committed)
+}
+
+// isComplete returns false if m may belong to the start of a bulk change that is still arriving.
+func (l *smallTxnQueue) isComplete(m *kafkasync.Message) bool {
+	return l.seen <= fewMessages || !l.inNewestTxn(*m) || time.Since(l.seenAt) >= txnGap
+}
+
 // has reports whether take would return a message. arrived is signaled when another is queued.
 func (e *smallTxnQueues) has(partition int32, ready func(*kafkasync.Message) bool) (found bool, arrived <-chan struct{}) {
 	e.mu.Lock()
@@ -76,7 +97,7 @@ func (e *smallTxnQueues) has(partition int32, ready func(*kafkasync.Message) boo
 	l := e.queueFor(partition)
 	for _, queue := range [][]kafkasync.Message{l.edits, l.repeats} {
 		for i := range queue {
-			found = found || ready(&queue[i])
+			found = found || l.isComplete(&queue[i]) && ready(&queue[i])
 		}
 	}
 	return found, l.arrived
@@ -87,18 +108,18 @@ func (e *smallTxnQueues) has(partition int32, ready func(*kafkasync.Message) boo
 func (e *smallTxnQueues) take(partition int32, ready func(*kafkasync.Message) bool) (taken []kafkasync.Message) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	l := e.queueFor(partition)
 	takeFrom := func(queue []kafkasync.Message, limit int) []kafkasync.Message {
 		for i := len(queue) - 1; i >= 0 && len(taken) < limit; i-- {
-			if ready(&queue[i]) {
+			if l.isComplete(&queue[i]) && ready(&queue[i]) {
 				taken = append(taken, queue[i])
 				queue = slices.Delete(queue, i, i+1)
 			}
 		}
 		return queue
 	}
-	l := e.queueFor(partition)
 	l.edits = takeFrom(l.edits, maxSmall)
-	l.repeats = takeFrom(l.repeats, maxSmall/10)
+	l.repeats = takeFrom(l.repeats, fewMessages)
 	return taken
 }
 

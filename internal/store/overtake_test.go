@@ -234,3 +234,20 @@ func TestPriorityQueue_HotRowsDoNotDisplaceEdit(t *testing.T) {
 		t.Errorf("got %+v, want the first changes and a few repeats", got)
 	}
 }
+
+func TestPriorityQueue_TakesNoFragmentOfBulkChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var e smallTxnQueues
+		e.startTail()
+		for i := range 100 {
+			m := singleRowMessage(i, int64(1000+i))
+			m.Pos = fmt.Sprint(i / 50)
+			e.add(&m)
+		}
+		early := e.take(0, anyMessage)
+		wait.For(t.Context(), txnGap)
+		if got := e.take(0, anyMessage); len(early) > 0 || len(got) != 50 || got[0].Pos != "1" {
+			t.Errorf("got %d and then %d messages, want none, and then the second transaction", len(early), len(got))
+		}
+	})
+}
