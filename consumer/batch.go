@@ -92,12 +92,9 @@ func Version(m *kafkasync.Message) int64 {
 // merged.
 func (b *batch) deduplicateByRow(rows *group.MessageIndexByRow) {
 	rows.Reset()
-	messages, lastPos := b.pending, ""
+	messages := b.pending
 	for i := range messages {
 		newer := &messages[i]
-		if newer.Pos != "" && newer.Delayed == 0 {
-			lastPos = newer.Pos
-		}
 		if newer.Op == kafkasync.Truncated {
 			rows.IgnoreEarlierMessages()
 			continue
@@ -113,9 +110,9 @@ func (b *batch) deduplicateByRow(rows *group.MessageIndexByRow) {
 		} else {
 			rows.SetNewestIndex(i)
 			// A touch or backfill message has no commit, but the handler must still wait for the
-			// change that it replaces. AwaitReplica needs the batch's positions to ascend.
+			// change that it replaces.
 			if newer.Pos == "" && older.Pos != "" && newer.Delayed == 0 && older.Delayed == 0 {
-				newer.Pos, newer.Xid = lastPos, older.Xid
+				newer.Pos, newer.Xid = positionAfter(messages[:i], older.Pos), older.Xid
 			}
 		}
 		newer.Sweep = max(newer.Sweep, older.Sweep)

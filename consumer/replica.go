@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -129,6 +130,23 @@ func gtidSetReplicaMustReach(batch []kafkasync.Message) string {
 		return set.String() // much shorter in AwaitReplica's error
 	}
 	return all
+}
+
+// positionAfter returns the position with which a message that follows earlier makes AwaitReplica
+// wait for pos, without hiding a later position among them.
+func positionAfter(earlier []kafkasync.Message, pos string) string {
+	server, _, isMySQL := strings.Cut(pos, ":")
+	domain, _, hasDomain := strings.Cut(pos, "-")
+	for i := range slices.Backward(earlier) {
+		switch m := &earlier[i]; {
+		case m.Pos == "" || m.Delayed > 0:
+		case isMySQL && strings.HasPrefix(m.Pos, server+":"): // no GTID implies another of its server
+			return pos
+		case isMySQL, !hasDomain, strings.HasPrefix(m.Pos, domain+"-"):
+			return m.Pos
+		}
+	}
+	return pos
 }
 
 // The formats of the pos header for Postgres (an LSN) and MariaDB (a GTID).

@@ -38,3 +38,29 @@ func TestDeduplication_KeepsCommitToWaitFor(t *testing.T) {
 		t.Errorf("got %+v, want the touch with the edit's commit", got)
 	}
 }
+
+func TestDeduplication_KeepsPositionThatNoLaterOneImplies(t *testing.T) {
+	const a, b = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "4e11fa47-71ca-11e1-9e33-c80aa9429562"
+	for name, c := range map[string]struct{ edit, other, want string }{
+		"Postgres":             {"0/10", "0/20", "0/20"},
+		"MySQL":                {a + ":1", a + ":2", a + ":1"},
+		"MySQL failover":       {a + ":1", b + ":1", b + ":1"},
+		"MariaDB":              {"0-1-1", "0-1-2", "0-1-2"},
+		"MariaDB, two domains": {"0-1-1", "1-1-2", "0-1-1"},
+	} {
+		var got []kafkasync.Message
+		h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
+			got = batch
+			return nil
+		})
+		Run(t, consumer.Config{Topics: []string{"products"}}, h, func(k *Kafka) {
+			edits, touch := changes(2), changes(1)[0]
+			edits[0].Pos, edits[1].Pos = c.edit, c.other
+			k.Publish(edits[0], edits[1], touch)
+			k.Pass(time.Second)
+		})
+		if len(got) != 2 || got[1].Pos != c.want {
+			t.Errorf("%s: got %+v, want the touch at %s", name, got, c.want)
+		}
+	}
+}
