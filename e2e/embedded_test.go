@@ -236,17 +236,12 @@ func TestEmbeddedBroker_StoresCatchUpAfterMessagesExpire(t *testing.T) {
 	w := newEmbeddedFixture(t, alwaysHurried)
 	w.load()
 	index := w.indexName()
-	// A consumer that cannot write still fetches ahead. The updates of one row fill that buffer, so
-	// that the delete stays in the broker.
-	w.withhold(`DO $$ BEGIN
-		SET synchronous_commit = off;
-		FOR n IN 1..25000 LOOP
-			UPDATE products SET name = n WHERE id = 1000;
-			IF n % 200 = 0 THEN COMMIT; END IF; -- Postgres prunes old row versions only after a commit
-		END LOOP;
-		UPDATE products SET name = 'last' WHERE id >= 2900; -- only the first messages of a transaction overtake a backlog
-		DELETE FROM products WHERE id BETWEEN 1000 AND 1099;
-	END $$`)
+	// A store whose writes fail keeps merging new messages in memory, so none would expire unread.
+	stores := []string{"search", "app"}
+	for _, name := range stores {
+		w.site.mustRun(t, "store", "pause", name)
+	}
+	w.withhold("UPDATE products SET name = 'last' WHERE id >= 2900; DELETE FROM products WHERE id BETWEEN 1000 AND 1099")
 	eventually(t, 5*time.Minute, func() string {
 		segments, err := filepath.Glob(filepath.Join(w.site.dir, "data", "kafka.embedded", "run", "log", "*", "*", "*.dat"))
 		if err != nil || len(segments) > 0 {
@@ -256,6 +251,9 @@ func TestEmbeddedBroker_StoresCatchUpAfterMessagesExpire(t *testing.T) {
 	})
 
 	w.refusing.Store(0)
+	for _, name := range stores {
+		w.site.mustRun(t, "store", "resume", name)
+	}
 	w.change(100)
 	w.awaitEqual("an outage longer than the retention")
 	devtest.Until(t, 3*time.Minute, "a new index", func() bool { return w.indexName() != index })
