@@ -22,7 +22,7 @@ var ErrReadAgain = errors.New("the backfill must reread some rows, because they 
 const (
 	// partSize is how many rows of a page are published together. The whole page in one burst would
 	// hold up the streamed changes, and slow down the concurrent read of the next page.
-	partSize = 2048
+	partSize = 1024
 	// While streamed changes wait to be published, the backfill pauses after each part of a page
 	// for pauseFactor times as long as the part took to publish.
 	pauseFactor = 2
@@ -108,7 +108,7 @@ func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Me
 		}
 		took, passed := time.Since(partBegan), time.Since(began)
 		pause := minDuration*time.Duration(i+1)/time.Duration(len(parts)) - passed
-		if i+1 < len(parts) && o.ReplicationLag() > 0 {
+		if o.ReplicationLag() > 0 {
 			pause = max(pause, min(pauseFactor*took, minDuration+maxTotalPause-passed))
 		}
 		if !wait.For(ctx, pause) {

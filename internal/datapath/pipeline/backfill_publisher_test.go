@@ -134,12 +134,13 @@ func TestBackfillPublisher_PausesBetweenPartsIfLiveChangesAreWaiting(t *testing.
 		waits      bool // a change waits for Kafka
 		over, took time.Duration
 	}{
-		"at once":        {rows: 2000, took: pageTime},
-		"in parts":       {rows: 4000, took: 2 * pageTime},
-		"over some time": {rows: 4000, over: 10 * pageTime, took: 10 * pageTime},
+		"at once":        {rows: 1000, took: pageTime},
+		"in parts":       {rows: 2000, took: 2 * pageTime},
+		"over some time": {rows: 2000, over: 10 * pageTime, took: 10 * pageTime},
 		// It rests for a second at most.
-		"rests while a change waits":        {rows: 4000, waits: true, took: (1 + 1 + 1) * pageTime},
-		"the rest at once if Kafka is slow": {rows: 12000, waits: true, took: 4 * pageTime},
+		"rests while a change waits":        {rows: 2000, waits: true, took: (1 + 1 + 1) * pageTime},
+		"rests after a single part":         {rows: 1000, waits: true, took: (1 + 1) * pageTime},
+		"the rest at once if Kafka is slow": {rows: 6000, waits: true, took: 4 * pageTime},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
