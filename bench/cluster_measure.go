@@ -60,8 +60,13 @@ func (r *clusterRig) measure(ctx context.Context, run *publisherRun, c clusterCa
 	}
 	a := &clusterArrivals{base: r.lastID, seen: make([]int64, txs*width), appended: make([]int64, txs*width)}
 	r.lastID += len(a.seen)
-	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(r.kafka.Brokers(), ",")...), kgo.ConsumeTopics(r.topics[:c.tables]...),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(time.Now().UnixMilli())), kgo.FetchMaxWait(500*time.Millisecond))
+	from := map[string]map[int32]kgo.Offset{}
+	for _, topic := range r.topics[:c.tables] {
+		if from[topic], err = endOffsets(ctx, r.admin, topic); err != nil {
+			return result, err
+		}
+	}
+	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(r.kafka.Brokers(), ",")...), kgo.ConsumePartitions(from), kgo.FetchMaxWait(500*time.Millisecond))
 	if err != nil {
 		return result, fmt.Errorf("opening a consumer: %w", err)
 	}

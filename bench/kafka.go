@@ -45,9 +45,18 @@ func createTopic(ctx context.Context, admin *kgo.Client, topic string) error {
 	return nil
 }
 
-// countTopicRecords returns how many records a topic has. It avoids librdkafka: once asked about
-// partitions that had no leader yet, librdkafka still reported them as leaderless a minute later.
+// countTopicRecords returns how many records a topic has.
 func countTopicRecords(ctx context.Context, admin *kgo.Client, topic string) (sum int64, err error) {
+	ends, err := endOffsets(ctx, admin, topic)
+	for _, end := range ends {
+		sum += end.EpochOffset().Offset
+	}
+	return sum, err
+}
+
+// endOffsets returns the end of each partition. It avoids librdkafka: once asked about
+// partitions that had no leader yet, librdkafka still reported them as leaderless a minute later.
+func endOffsets(ctx context.Context, admin *kgo.Client, topic string) (map[int32]kgo.Offset, error) {
 	asked := kmsg.NewListOffsetsRequestTopic()
 	asked.Topic = topic
 	for p := range int32(partitions) {
@@ -59,13 +68,14 @@ func countTopicRecords(ctx context.Context, admin *kgo.Client, topic string) (su
 	request.Topics = append(request.Topics, asked)
 	resp, err := request.RequestWith(ctx, admin)
 	if err != nil {
-		return 0, fmt.Errorf("asking Kafka for the ends of topic %s: %w", topic, err)
+		return nil, fmt.Errorf("asking Kafka for the ends of topic %s: %w", topic, err)
 	}
+	ends := map[int32]kgo.Offset{}
 	for _, p := range resp.Topics[0].Partitions {
 		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-			return 0, fmt.Errorf("asking Kafka for the end of partition %d of topic %s: %w", p.Partition, topic, err)
+			return nil, fmt.Errorf("asking Kafka for the end of partition %d of topic %s: %w", p.Partition, topic, err)
 		}
-		sum += p.Offset
+		ends[p.Partition] = kgo.NewOffset().At(p.Offset)
 	}
-	return sum, nil
+	return ends, nil
 }
