@@ -6,8 +6,9 @@
 // the loss. The metadata keys are:
 //
 //	PREFIXkafkasync:fill        hash: the name and owner of the latest initial load or reindex,
-//	                            two counters that reveal lost data (mark and writes), and the
-//	                            lowest version that may still be written (floor)
+//	                            two counters that reveal lost data (mark and writes), the
+//	                            lowest version that may still be written (floor), and the
+//	                            server's count of evicted keys (evictions)
 //	PREFIXkafkasync:versions    sorted set: each document's ID, with its version as the score
 //	PREFIXkafkasync:deleted:ID  the version of a document that was deleted within the last hour
 //	PREFIXkafkasync:pending     set: the IDs of the documents that still need an embedding
@@ -26,7 +27,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -65,7 +65,6 @@ type target struct {
 	prefix string
 
 	writeCounter writeCounter
-	evicted      atomic.Value // the last generation during which Redis has evicted keys
 }
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the

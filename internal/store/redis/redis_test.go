@@ -231,11 +231,20 @@ func TestDataLossCheck_NoticesEviction(t *testing.T) {
 	must(t, write(t, target, doc("1", 2)))
 
 	set("1gb", "noeviction")
+	target = open(t, redis.Config{URL: "redis://" + client.Options().Addr, Prefix: "p:"}) // a restart
 	if err := target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0); !errors.Is(err, store.ErrDataLost) {
 		t.Errorf("got %v, want ErrDataLost", err)
 	}
 	must(t, target.Marker.Create(ctx, next, store.Owner{}))
 	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, next, 0, 0))
+
+	// The policy changes, and changes back, while the store is stopped.
+	must(t, client.Do(ctx, "SET", "other", "x", "EX", 600).Err())
+	set("1", "volatile-lru")
+	set("1gb", "noeviction")
+	if err := target.Marker.CheckAndRaiseDataLossCounter(ctx, next, 0, 0); !errors.Is(err, store.ErrDataLost) {
+		t.Errorf("got %v after evictions between two checks, want ErrDataLost", err)
+	}
 }
 
 func TestTryWrite_RejectsSentinel(t *testing.T) {

@@ -12,40 +12,64 @@ import (
 const fixSentinel = "set the store's url to an address that always leads to the primary, such as a DNS name or a proxy; " +
 	"kafkasync does not query Sentinel"
 
-// checkSettings returns an error if the server cannot keep documents. evicted is set if it may have
-// dropped some already.
-func (t *target) checkSettings(ctx context.Context) (evicted bool, err error) {
+// evictions is what INFO says about evicted keys.
+type evictions struct {
+	count  string // since the server's start
+	policy string
+	unsafe bool // documents can be evicted now
+}
+
+// checkSettings returns an error if the server cannot keep documents.
+func (t *target) checkSettings(ctx context.Context) (evictions, error) {
 	info, err := t.client.InfoMap(ctx).Result()
-	switch address, memory := t.client.Options().Addr, info["Memory"]; {
+	e := evictions{count: info["Stats"]["evicted_keys"], policy: info["Memory"]["maxmemory_policy"]}
+	e.unsafe = policyEvictsKeysWithoutTTL(e.policy) && info["Memory"]["maxmemory"] != "0"
+	switch address := t.client.Options().Addr; {
 	case err != nil:
-		return false, t.wrapWithRemedy("reading the settings of", err)
+		return e, t.wrapWithRemedy("reading the settings of", err)
 	case cmp.Or(info["Server"]["redis_mode"], info["Server"]["server_mode"]) == "sentinel": // Redis, Valkey
-		return false, &kafkasync.Fault{Class: kafkasync.Wait, What: "Redis at " + address + " is a Sentinel, which stores no data", Fix: fixSentinel}
+		return e, &kafkasync.Fault{Class: kafkasync.Wait, What: "Redis at " + address + " is a Sentinel, which stores no data", Fix: fixSentinel}
 	case info["Cluster"]["cluster_enabled"] == "1":
-		return false, t.clusterModeError(nil)
-	case policyEvictsKeysWithoutTTL(memory["maxmemory_policy"]) && memory["maxmemory"] != "0":
-		return info["Stats"]["evicted_keys"] != "0", &kafkasync.Fault{
+		return e, t.clusterModeError(nil)
+	case e.unsafe:
+		return e, &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("Redis at %s evicts keys when it is full: its maxmemory-policy is %s", address, memory["maxmemory_policy"]),
+			What:  fmt.Sprintf("Redis at %s evicts keys when it is full: its maxmemory-policy is %s", address, e.policy),
 			Risk:  "evicted documents are missing until the policy is corrected",
 			Fix: "run CONFIG SET maxmemory-policy noeviction, and add that setting to the Redis config file; " +
 				"or use a Redis server that does not evict keys",
 		}
 	}
-	return false, nil
+	return e, nil
 }
+
+// evictionScript returns 1 if Redis may have evicted documents of the generation. It keeps
+// "GENERATION COUNT" or "GENERATION lost" in the field evictions, to outlast a restart of kafkasync.
+// A full Redis may refuse that write. ARGV[2] to ARGV[4] are the fields of the type evictions.
+//
+// If the count has changed under a policy that evicts nothing, the policy was different in between.
+const evictionScript = generationPrelude + `
+local stored, count = redis.call('HGET', KEYS[1], 'evictions') or '', ARGV[2]
+local name, before = string.match(stored, '^(.*) (.*)$')
+if name ~= fill then before = count end
+local changed = count ~= before and ARGV[3] ~= '' and not string.find(ARGV[3], '^volatile')
+local lost = before == 'lost' or count ~= '0' and (changed or ARGV[4] == '1')
+local state = fill .. ' ' .. (lost and 'lost' or count)
+if state ~= stored then redis.pcall('HSET', KEYS[1], 'evictions', state) end
+return lost and 1 or 0`
 
 // checkEviction is checkSettings for a running store. Evictions count as data loss only once the
 // policy is corrected: the reindex would wait for that, and the remaining keys would go stale.
 func (t *target) checkEviction(ctx context.Context, generation string) error {
-	evicted, err := t.checkSettings(ctx)
-	if evicted {
-		t.evicted.Store(generation)
+	e, unusable := t.checkSettings(ctx)
+	if unusable != nil && !e.unsafe {
+		return unusable
 	}
-	if err == nil && t.evicted.Load() == generation {
-		return t.dataLostError()
+	lost, err := t.runScript(ctx, "checking for evicted keys in", evictionScript, generation, nil, e.count, e.policy, e.unsafe)
+	if lost == 1 {
+		err = t.dataLostError()
 	}
-	return err
+	return cmp.Or(unusable, err)
 }
 
 // policyEvictsKeysWithoutTTL reports whether a maxmemory-policy evicts keys without a TTL. It lists
