@@ -3,7 +3,6 @@ package store
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -36,6 +35,8 @@ type generation struct {
 	vectors  *vectorizer
 	limiter  *writeLimiter
 	failures failures
+
+	requesting wait.Mutex // see requestReindex
 
 	// Tasks keep their own state. These are their results, for the status report.
 	documentCount  atomic.Int64                   // documents in the target; -1 if unknown
@@ -80,7 +81,7 @@ func (gen *generation) backgroundTasks() []task {
 		{"load", afterReport, false, []step{fill.createPlannedGeneration, m.charged(&cost.Changes, fill.retryRejectedDocuments), m.charged(&cost.Loads, fill.sweepStaleDocsAndGoLive)}},
 		{"consume", afterReport, true, []step{gen.handler.consume}},
 		{"read ahead", afterReport, true, []step{gen.handler.tailSmallTxnsWhileLagging}},
-		{"monitor", checkInterval, true, []step{watch.delayChecksWhileIdle, gen.checkForDataLoss, watch.reconcileAfterExternalChange, watch.claimIfUnowned, watch.checkAlias, watch.checkMappingFitsQuery}},
+		{"monitor", checkInterval, true, []step{watch.delayChecksWhileIdle, gen.checkForDataLoss, gen.surveyWhileLost, watch.reconcileAfterExternalChange, watch.claimIfUnowned, watch.checkAlias, watch.checkMappingFitsQuery}},
 		{"analyze", afterReport, false, []step{analyze.refreshDependencies, analyze.replaceBrokenQuery}},
 		{"reconcile", afterReport, false, []step{m.charged(&cost.Passes, reconcile.reconcileTargetWithQuery)}},
 		{"verify", afterReport, false, []step{m.charged(&cost.Passes, verify.verifyTargetAgainstQuery)}},
@@ -118,24 +119,6 @@ func (gen *generation) cachedRaftState() *record.Generation {
 
 func (s *Store) cachedRaftState(generation string) *record.Generation {
 	return cmp.Or(s.answer.Load().Record.Generation(generation), &record.Generation{})
-}
-
-// reindexOnDataLoss requests a reindex if err says that the target has lost data (ErrDataLost). Any
-// other error is returned unchanged.
-func (gen *generation) reindexOnDataLoss(ctx context.Context, err error) error {
-	if !errors.Is(err, ErrDataLost) {
-		return err
-	}
-	return gen.requestReindex(ctx, ErrDataLost.Error())
-}
-
-// requestReindex asks the leader to replace this generation with a new one.
-func (gen *generation) requestReindex(ctx context.Context, why string) error {
-	if known := gen.cachedRaftState(); known.Name == "" || known.Outdated != "" {
-		return nil
-	}
-	gen.store.cfg.Logger.WarnContext(ctx, "reindexing the store", "fill", gen.name, "why", why)
-	return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Outdated: why})
 }
 
 // progress returns the lag and the document counts of this generation for the status report, and

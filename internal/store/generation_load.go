@@ -137,6 +137,13 @@ func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 		if waiting, err := f.gen.vectors.hasDocsAwaitingEmbedding(ctx); err != nil || waiting && !next.Adopt {
 			return err
 		}
+	}
+	if next.Why != "" {
+		if err := f.gen.requireOnAllServers(ctx, next); err != nil {
+			return err
+		}
+	}
+	if f.gen.target.Switch != nil {
 		if err := f.moveAliasIfTargetIsOurs(ctx, answer); err != nil {
 			return err
 		}

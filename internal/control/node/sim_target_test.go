@@ -35,6 +35,7 @@ type simTarget struct {
 	snapshotting atomic.Bool
 	// refreshLatency is a time.Duration.
 	refreshLatency atomic.Int64
+	beforeCheck    atomic.Pointer[func()] // runs before each check for data loss
 
 	mu      sync.Mutex
 	indexes map[string]*simIndex // by generation; the other kinds of target have only the key ""
@@ -191,6 +192,9 @@ func (c *targetClient) Create(_ context.Context, generation string, _ store.Owne
 }
 
 func (c *targetClient) CheckAndRaiseDataLossCounter(_ context.Context, generation string, least, next int64) error {
+	if before := c.beforeCheck.Load(); before != nil {
+		(*before)()
+	}
 	return c.request(func() error {
 		if mark, exists := c.marks[generation]; !exists || mark < least {
 			return store.ErrDataLost

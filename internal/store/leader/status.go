@@ -171,6 +171,13 @@ func (s *Leader) withAdviceForConfigFile(fault kafkasync.Fault) error {
 func whyLiveGenerationIsStale(name string, known *record.Record) error {
 	newest, served := known.NewestGeneration(), known.Served
 	switch {
+	case newest != nil && newest.HasLostData() && !newest.Alternated.IsZero():
+		return &kafkasync.Fault{
+			What: "the target's address alternates between servers that accept writes, and some lack the store's documents",
+			Risk: "applications get stale or missing documents",
+			Fix: fmt.Sprintf("use an address that leads to one server; the store reindexes once the address has not moved for %s. "+
+				"To reindex now: kafkasync store rebuild %s", newest.EarliestReindexTime().Sub(newest.Alternated), name),
+		}
 	case newest != nil && newest.HasLostData():
 		return &kafkasync.Fault{
 			What: fmt.Sprintf("%s; this has happened before, so the next reindex is delayed until %s",

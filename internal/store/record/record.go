@@ -119,6 +119,10 @@ type Generation struct {
 	// hour of the start of an initial load or reindex. The higher the count, the longer the next
 	// reindex is delayed.
 	Losses int `json:"losses,omitempty"`
+	// Presence is where the generation was last found after a loss, and Alternated is when that
+	// last showed that the target's address alternates between servers.
+	Presence   Presence  `json:"presence,omitempty"`
+	Alternated time.Time `json:"alternated,omitzero"`
 
 	// Mark is the data loss counter (see store.DataLossDetector) that the target last confirmed,
 	// and Marked is the time of that confirmation. A target with a lower counter has lost writes.
@@ -173,16 +177,6 @@ func (gen *Generation) HasLostData() bool {
 func (gen *Generation) LoadStartTime() time.Time {
 	at, _ := time.Parse(nameLayout, gen.Name) // StartReindexIfNeeded generated the name
 	return at
-}
-
-// EarliestReindexTime returns the earliest time at which this generation may be rebuilt after it
-// has lost data. The delay doubles with each consecutive loss. Otherwise a target that keeps losing
-// its documents, such as a cache that the application flushes, would cause constant backfills.
-func (gen *Generation) EarliestReindexTime() time.Time {
-	if gen.Losses == 0 {
-		return time.Time{}
-	}
-	return gen.LoadStartTime().Add(15 * time.Second << min(gen.Losses-1, 7)) // up to half an hour
 }
 
 // Rejection describes a rejected document: one that cannot be built from its row, or that the
@@ -254,7 +248,7 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 			next.Why, next.Adopt = ReasonManualRebuild, d.InPlace
 		case newest.HasLostData() && !now.Before(newest.EarliestReindexTime()):
 			next.Why = newest.Outdated
-			if now.Sub(newest.LoadStartTime()) < time.Hour {
+			if now.Sub(newest.steadySince()) < time.Hour {
 				next.Losses = newest.Losses + 1
 			}
 		default:
@@ -310,6 +304,7 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 		gen.Stage, gen.Marked = Created, now
 	}
 	gen.Outdated = cmp.Or(gen.Outdated, e.Outdated)
+	gen.recordPresence(e.Presence, now)
 	if e.Mark > gen.Mark {
 		gen.Mark, gen.Marked = e.Mark, now
 	}

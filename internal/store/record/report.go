@@ -121,6 +121,8 @@ type Event struct {
 	Removed  bool   `json:"removed,omitempty"`  // the generation was deleted from the target
 	Outdated string `json:"outdated,omitempty"` // why the generation must be replaced
 
+	Presence Presence `json:"presence,omitempty"` // see Generation.Presence
+
 	Mark  int64 `json:"mark,omitempty"`  // the target's data loss counter
 	Sweep int64 `json:"sweep,omitempty"` // sequence number of a sweep that was read
 	Swept int64 `json:"swept,omitempty"` // sequence number of a completed sweep

@@ -1,0 +1,82 @@
+package node_test
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+// simAddress is a target's address with two writable servers behind it.
+type simAddress struct {
+	reached, other *simTarget
+	moves          atomic.Int64
+}
+
+// move exchanges the servers' contents, so that all connections reach the other server.
+func (a *simAddress) move() {
+	t, o := a.reached, a.other
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.indexes, t.marks, t.served, o.indexes, o.marks, o.served = o.indexes, o.marks, o.served, t.indexes, t.marks, t.served
+	a.moves.Add(1)
+}
+
+// staysWaiting changes rows, and requires that status names the address, and that no reindex runs.
+func (s *simStoreCluster) staysWaiting(d time.Duration, generation string) {
+	s.t.Helper()
+	for began := time.Now(); time.Since(began) < d; sleep(10 * time.Second) {
+		s.insert(1)
+		if s.waitsWith(0, "alternates between servers"); s.servedGeneration() != generation {
+			s.t.Fatalf("got the fill %s, want no reindex after %s", s.servedGeneration(), generation)
+		}
+	}
+}
+
+func TestStore_ReindexesOnceAfterRoundRobinEnds(t *testing.T) {
+	for last := range int64(2) {
+		t.Run(fmt.Sprint("on server ", last), func(t *testing.T) {
+			simulateEach(t, []targetKind{index, cache}, func(s *simStoreCluster) {
+				a, first := &simAddress{reached: s.target, other: newSimTarget(s.target.kind)}, s.servedGeneration()
+				s.target.beforeCheck.Store(new(a.move))
+				s.waitsWith(15*time.Second, "alternates between servers")
+				s.change(6)
+				s.staysWaiting(2*time.Minute, first)
+				s.killProcess()
+				s.crashLeader()
+				s.startProcess(allItems)
+				s.waitsWith(30*time.Second, "alternates between servers")
+				s.staysWaiting(2*time.Minute, first)
+
+				s.target.beforeCheck.Store(nil)
+				if sleep(time.Second); a.moves.Load()%2 != last {
+					a.move()
+				}
+				s.follows(2*time.Minute, allItems)
+			})
+		})
+	}
+}
+
+// Each of the first moves looks like a switchover, or like its rollback.
+func TestStore_StopsReindexingIfAddressKeepsMoving(t *testing.T) {
+	simulateEach(t, []targetKind{index, cache}, func(s *simStoreCluster) {
+		const stay = 90 * time.Second
+		a := &simAddress{reached: s.target, other: newSimTarget(s.target.kind)}
+		for n := range int64(10) {
+			a.move()
+			s.change(6 + n)
+			if sleep(stay); n < 2 || s.status().Stores[0].State == api.StoreFollowing {
+				s.follows(0, allItems)
+			}
+		}
+		last := s.servedGeneration()
+		for range 8 {
+			a.move()
+			s.staysWaiting(stay, last)
+		}
+		s.follows(5*time.Minute, allItems)
+	})
+}

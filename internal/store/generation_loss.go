@@ -1,0 +1,78 @@
+package store
+
+import (
+	"context"
+	"errors"
+
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// reindexOnDataLoss requests a reindex if err says that the target has lost data (ErrDataLost). Any
+// other error is returned unchanged.
+func (gen *generation) reindexOnDataLoss(ctx context.Context, err error) error {
+	if !errors.Is(err, ErrDataLost) {
+		return err
+	}
+	return gen.requestReindex(ctx, ErrDataLost.Error())
+}
+
+// requestReindex asks the leader to replace this generation with a new one.
+func (gen *generation) requestReindex(ctx context.Context, why string) error {
+	gen.requesting.Lock() // all writers notice a loss together, and one survey is enough
+	defer gen.requesting.Unlock()
+	known, event := gen.cachedRaftState(), record.Event{Generation: gen.name, Outdated: why}
+	if known.Name == "" || known.Outdated != "" {
+		return nil
+	}
+	if why == ErrDataLost.Error() {
+		event.Presence, _ = gen.survey(ctx, known) // the loss must be recorded anyway
+	}
+	if event.Presence == record.OnSome {
+		gen.store.cfg.Logger.WarnContext(ctx, "the target's address alternates between servers", "fill", gen.name)
+	} else {
+		gen.store.cfg.Logger.WarnContext(ctx, "reindexing the store", "fill", gen.name, "why", why)
+	}
+	return gen.store.commitEventViaLeader(ctx, event)
+}
+
+// survey checks for data loss over several new connections, which may reach different servers.
+func (gen *generation) survey(ctx context.Context, known *record.Generation) (seen record.Presence, err error) {
+	for n := 0; n < redial.Attempts && gen.target.Marker != nil; n++ {
+		found := record.OnAll
+		err := gen.target.Marker.CheckAndRaiseDataLossCounter(redial.Fresh(ctx), gen.name, known.Mark, known.Mark)
+		if errors.Is(err, ErrDataLost) {
+			found = record.OnNone
+		} else if err != nil {
+			return seen, err
+		}
+		if seen != "" && seen != found {
+			return record.OnSome, nil
+		}
+		seen = found
+	}
+	return seen, nil
+}
+
+// surveyWhileLost tells the leader if a lost generation comes and goes while its reindex is
+// delayed: see record.Generation.EarliestReindexTime.
+func (gen *generation) surveyWhileLost(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if known != answer.Record.NewestGeneration() || known.Outdated != ErrDataLost.Error() {
+		return nil
+	}
+	seen, err := gen.survey(ctx, known)
+	if err != nil || seen == known.Presence && seen != record.OnSome {
+		return err
+	}
+	return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Presence: seen})
+}
+
+// requireOnAllServers returns ErrDataLost if a reindex has reached only some of the servers behind
+// the target's address. The store would otherwise look healthy until its next reconnect.
+func (gen *generation) requireOnAllServers(ctx context.Context, known *record.Generation) error {
+	seen, err := gen.survey(ctx, known)
+	if seen == record.OnSome || seen == record.OnNone {
+		return ErrDataLost
+	}
+	return err
+}
