@@ -50,7 +50,7 @@ type generation struct {
 }
 
 func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *generation {
-	gen := &generation{counts: pace.NewAccount(countShare), store: s, name: known.Name, def: known.Definition, target: s.cfg.Target, cancel: end, limiter: newWriteLimiter()}
+	gen := &generation{counts: pace.NewAccount(pace.ScanShare), store: s, name: known.Name, def: known.Definition, target: s.cfg.Target, cancel: end, limiter: newWriteLimiter()}
 	gen.loader, gen.reader = newLoader(s, known), &targetReader{gen.target.Reader, gen.name}
 	gen.handler, gen.vectors = &handler{gen: gen, group: s.consumerConfig(known)}, &vectorizer{gen: gen}
 	gen.documentCount.Store(-1)

@@ -23,8 +23,6 @@ const (
 	// target and in Raft (see Marker). A restore from a backup sets the target's counter back, and
 	// so is detected, unless the backup was taken after the last increment.
 	lossCounterInterval = time.Minute
-	// countShare is the share of the time in which the rows of a SQL target table may be counted.
-	countShare = 0.02
 )
 
 // monitor is the task that notices what others do to the target.

@@ -91,7 +91,7 @@ func NewBudgets(l Limits) *Budgets {
 		b.repeats = pace.NewBudget(l.RepeatShare)
 	}
 	if l.RepairRate > 0 {
-		b.repairs = newRowRateLimiter(l.RepairRate)
+		b.repairs = &pacer{account: pace.NewAccount(1), rate: l.RepairRate}
 	}
 	return b
 }

@@ -130,7 +130,7 @@ func (r *reconciler) startOrResumeReconciliation(ctx context.Context, passes *re
 		r.reconciliation = newReconciliation(r.gen, passes, count)
 	}
 	r.reconciliation.recordTimeSpentOnTarget(time.Now().Add(-counting))
-	if err := r.reconciliation.runUntilDoneOrAborted(ctx); err != nil {
+	if err := r.gen.store.runScan(ctx, r.reconciliation.compareAndRepairAllDocuments, r.reconciliation.isAbortedOrReassigned); err != nil {
 		return err
 	}
 	r.reconciliation = nil
@@ -170,16 +170,15 @@ func (p *reconciliation) isAbortedOrReassigned() bool {
 	return !p.generation.store.answer.Load().InCharge || current == nil || current.ID != p.stored.ID || !current.Began.Equal(p.stored.Began)
 }
 
-// runUntilDoneOrAborted runs the reconciliation, and returns errScanSuperseded as soon as the
-// leader aborts it or assigns it to another process. That also interrupts a throttling pause, which
-// can last minutes.
-func (p *reconciliation) runUntilDoneOrAborted(ctx context.Context) error {
+// runScan runs a pass or verification, and returns errScanSuperseded as soon as it is superseded.
+// That also interrupts a throttling pause, which can last minutes.
+func (s *Store) runScan(ctx context.Context, run func(context.Context) error, superseded func() bool) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	running, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watcher.Go(func() {
-		for next := p.generation.store.wakeTasks.Next(); !p.isAbortedOrReassigned(); next = p.generation.store.wakeTasks.Next() {
+		for next := s.wakeTasks.Next(); !superseded(); next = s.wakeTasks.Next() {
 			select {
 			case <-next:
 			case <-running.Done():
@@ -188,7 +187,7 @@ func (p *reconciliation) runUntilDoneOrAborted(ctx context.Context) error {
 		}
 		cancel(errScanSuperseded)
 	})
-	err := p.compareAndRepairAllDocuments(running)
+	err := run(running)
 	if err != nil && errors.Is(context.Cause(running), errScanSuperseded) {
 		return errScanSuperseded
 	}

@@ -113,7 +113,7 @@ func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.G
 // countDocuments counts the documents that d's query returns. It reads page by page, and stops
 // early once it has counted at least max(stopAt, 1) documents.
 func (s *Store) countDocuments(ctx context.Context, d record.Definition, stopAt int64) (n int64, err error) {
-	pace := newRowRateLimiter(requestedRate)
+	pace := newScanPacer(1)
 	counter := scan{generation: newGeneration(s, &record.Generation{Definition: d}, nil), pacer: func() *pacer { return pace }}
 	for cursor := ""; ; {
 		page := counter.loadPage(ctx, cursor)

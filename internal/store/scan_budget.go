@@ -42,7 +42,7 @@ func (b *Budgets) staggerScanStart(ctx context.Context) bool {
 // pacer throttles a table scan by pausing between its queries.
 type pacer struct {
 	account *pace.Account
-	rate    int           // rows per second; 0: unlimited
+	rate    int           // if set, rows per second are limited instead of time
 	burst   time.Duration // the debt up to which steps run without a pause
 	// background is set for routine background reconciliation. Its requests to the target also
 	// count against the time budget; other scans count only their database queries.
@@ -55,13 +55,8 @@ func newScanPacer(timeFraction float64) *pacer {
 	return &pacer{account: pace.NewAccount(timeFraction)}
 }
 
-// newRowRateLimiter returns a pacer that limits only the rows per second.
-func newRowRateLimiter(rows int) *pacer { return &pacer{account: pace.NewAccount(1), rate: rows} }
-
 // isAtFullSpeed reports whether the scan's queries follow each other without a noticeable pause.
-func (p *pacer) isAtFullSpeed() bool {
-	return p.burst >= waitBurst || p.account.Share() == 1 && (p.rate == 0 || p.rate >= requestedRate)
-}
+func (p *pacer) isAtFullSpeed() bool { return p.rate == 0 && p.account.Share() >= waitShare }
 
 // awaitTurn sleeps until the throttle allows the scan's next query, for at most maxPause.
 func (p *pacer) awaitTurn(ctx context.Context) error {

@@ -148,7 +148,7 @@ func TestReplica_NoWarningIfQueryAlsoFailsOnPrimary(t *testing.T) {
 		withReplica(t, 10, func(t *testing.T, r *replicaFixture) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			pace := newRowRateLimiter(requestedRate)
+			pace := newScanPacer(1)
 			s := scan{generation: r.generation, pacer: func() *pacer { return pace }, replica: replicaScan{mayWait: func() bool { return true }}}
 			var invalid error = &source.QueryError{Err: errors.New("no such column")}
 			primaryQueries := 0

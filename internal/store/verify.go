@@ -8,14 +8,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
 const (
-	// The rate limits of a requested and of an automatic verification, in rows per second.
-	requestedRate, automaticRate = 100_000, 1000
 	// maxSuspects is how many documents that seem to differ are collected before they are
 	// rechecked.
 	maxSuspects = 10_000
@@ -59,11 +58,11 @@ func (t *verifyTask) verifyTargetAgainstQuery(ctx context.Context, answer *recor
 	// completely.
 	if wanted := answer.Record.Verification; t.verifier == nil || t.verifier.result.ID != wanted.ID {
 		t.verifier = &verifier{generation: t.gen, result: *wanted, suspects: map[string]comparison{}, orphans: map[string]bool{}}
-		pace := newRowRateLimiter(requestedRate)
+		p := newScanPacer(1)
 		if wanted.Automatic {
-			pace.rate = automaticRate
+			p = newScanPacer(pace.ScanShare)
 		}
-		t.verifier.scan.generation, t.verifier.scan.pacer = t.gen, func() *pacer { return pace }
+		t.verifier.scan.generation, t.verifier.scan.pacer = t.gen, func() *pacer { return p }
 		t.verifier.scan.replica.mayWait = t.verifier.shouldWaitForReplica
 		t.gen.checked.Store(0)
 	}
@@ -71,7 +70,7 @@ func (t *verifyTask) verifyTargetAgainstQuery(ctx context.Context, answer *recor
 	if !v.result.Automatic {
 		ctx = redial.Fresh(ctx) // compare the servers that applications reach now
 	}
-	switch err := v.run(ctx); {
+	switch err := v.store.runScan(ctx, v.run, v.isAbortedOrReassigned); {
 	case errors.Is(err, errScanSuperseded):
 		return nil
 	case err != nil:

@@ -44,3 +44,36 @@ func TestWeeklyVerification_DeletesOrphanedDocuments(t *testing.T) {
 		})
 	}
 }
+
+func TestVerification_IsThrottledOnlyIfAutomatic(t *testing.T) {
+	withPassFixture(t, 3*maxKeys, func(t *testing.T, r *passFixture) {
+		r.loading = time.Second
+		took := func() time.Duration { return r.record.Verification.Ended.Sub(r.record.Verification.Began) }
+		if r.verifyWeekly(); took() != 41*time.Second {
+			t.Errorf("got %s for three weekly pages of 1s, want one page every 20s", took())
+		}
+		if r.verify(false); took() != 3*time.Second {
+			t.Errorf("got %s for three requested pages of 1s, want no pause", took())
+		}
+	})
+}
+
+func TestWeeklyVerification_YieldsToRequestedOneDuringPause(t *testing.T) {
+	withPassFixture(t, 3*maxKeys, func(t *testing.T, r *passFixture) {
+		r.loading = time.Second
+		r.record.StartVerification(true, time.Now()).Automatic = true
+		began, ended := time.Now(), make(chan error)
+		go func() { ended <- r.run(t.Context(), r.verifyTask.verifyTargetAgainstQuery) }()
+		wait.For(t.Context(), 5*time.Second)
+		r.mu.Lock()
+		r.record.StartVerification(false, time.Now())
+		r.mu.Unlock()
+		if _, err := r.generation.store.sendStatusToLeader(t.Context(), record.Report{}); err != nil {
+			t.Error(err)
+		}
+		r.generation.store.wakeTasks.Broadcast() // as Run does after each report
+		if err := <-ended; err != nil || time.Since(began) != 5*time.Second {
+			t.Errorf("got %v after %s, want the end at the request, after 5s", err, time.Since(began))
+		}
+	})
+}

@@ -11,12 +11,9 @@ const (
 	repeatBurst = time.Second
 	// defaultDocumentCost applies until a store has measured its StoreLoad.DocumentCost.
 	defaultDocumentCost = 20 * time.Microsecond
-	// maxChargedLookup caps the time that one lookup is charged. A longer one has probably waited
-	// for a lock, which must not defer rows for many times as long.
+	// maxChargedLookup caps the time that an indexed lookup is charged. A longer one has probably
+	// waited for a lock, which must not defer rows for many times as long.
 	maxChargedLookup = time.Second
-	// scanShare is the share of a connection for a lookup that scans a whole table. It equals that
-	// of a reconciliation.
-	scanShare = 0.05
 )
 
 // isOverdrawn reports whether the repeats of a store's table have used up their part of burst.
@@ -39,7 +36,11 @@ func (d *deferredRows) charge(l *lookup, load StoreLoad) {
 		return
 	}
 	loads := time.Duration(l.found+l.delayed) * cmp.Or(load.DocumentCost, defaultDocumentCost)
-	l.edge.usage.repeats.Charge(min(l.took, maxChargedLookup) + loads)
+	took := l.took
+	if !l.edge.lookup.Scans {
+		took = min(took, maxChargedLookup)
+	}
+	l.edge.usage.repeats.Charge(took + loads)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	group := l.edge.id.Group

@@ -68,8 +68,7 @@ type deferredSet struct {
 	column   string
 	batch    int // rows for the next lookup
 	readyAt  time.Time
-	scans    *pace.Account // not that of the first changes, which could starve these rows
-	released time.Time     // rows that were deferred until then wait for nothing
+	released time.Time // rows that were deferred until then wait for nothing
 }
 
 type deferredRow struct {
@@ -109,7 +108,7 @@ func (d *deferredRows) evictLargest(growing lookupID, bytes int) lookupID {
 func (d *deferredRows) addRow(id lookupID, values, column string, changed time.Time) bool {
 	s := d.sets[id]
 	if s == nil {
-		s = &deferredSet{id: id, waiting: map[string]*deferredRow{}, batch: 1, scans: pace.NewAccount(scanShare)}
+		s = &deferredSet{id: id, waiting: map[string]*deferredRow{}, batch: 1}
 	}
 	s.column = cmp.Or(column, s.column)
 	if row := s.waiting[values]; row != nil {

@@ -79,9 +79,6 @@ func (w *worker) serveSet(ctx context.Context, s *deferredSet, tracked *trackedG
 	default:
 		return true, w.abandonSet(ctx, s, tracked, w.suspend(e))
 	}
-	if e.lookup.Scans {
-		s.scans.Charge(l.took)
-	}
 	if !released { // a test suite's waits must not use up the budget of the next hours
 		w.deferred.charge(l, load)
 	}
@@ -102,7 +99,7 @@ func (d *deferredRows) nextLookup(s *deferredSet, e *tableDependency, load Store
 	// little would never get these rows.
 	lags := load.Backlog > 0 && load.Backlog <= d.lastSeq[s.id.Group]
 	switch released = n > 0; {
-	case load.Paused, load.Throttled, now.Before(s.readyAt), s.scans.Pause(0) > 0:
+	case load.Paused, load.Throttled, now.Before(s.readyAt):
 		return nil, false
 	case released:
 	case lags, d.isOverdrawn(e, repeatBurst):

@@ -311,3 +311,19 @@ func TestQueue_EditOvertakesLargeLookups(t *testing.T) {
 		}
 	})
 }
+
+func TestRepeats_OfScanningLookupStayWithinBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.generations[0].Trace.Tables[0].Lookups[0].Scans, r.takes = true, 2*time.Second
+		r.start()
+		for range 1200 {
+			r.rename(1, time.Second)
+		}
+		r.with(func() {
+			if n := len(r.batches); n < 25 || n > 33 || len(r.passes) > 0 {
+				t.Errorf("got %d scans of 2s in 20 minutes and the passes %q, want about 30 and none", n, r.passes)
+			}
+		})
+	})
+}

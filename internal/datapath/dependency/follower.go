@@ -155,7 +155,7 @@ func (t *Tracker) buildTrackedGenerations(ctx context.Context, generations []Gen
 		root := made.table(f.Table)
 		root.rootOf = append(root.rootOf, t.usageOf(f.Store, f.Table))
 		for _, e := range edges {
-			e.gen, e.usage, e.scans = f, t.usageOf(f.Store, e.table), pace.NewAccount(scanShare)
+			e.gen, e.usage, e.scans = f, t.usageOf(f.Store, e.table), pace.NewAccount(pace.ScanShare)
 			e.lookupJobs, e.repeatJobs = jobGroup{gen: f, edge: e}, jobGroup{gen: f, edge: e, repeats: true}
 			if e.lookup != nil && f.workerBuilder != nil {
 				e.id = newLookupID(e)

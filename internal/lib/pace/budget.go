@@ -10,6 +10,10 @@ import (
 	"time"
 )
 
+// ScanShare is the share of each scan of a whole table that nobody has asked for, and that no config
+// key governs.
+const ScanShare = 0.05
+
 // Budget limits work to a share of the elapsed time. With a share of 0.1, a query of 1 s may start
 // every 10 s. For a rate, use a share of 1 and charge AtRate.
 //
