@@ -20,7 +20,7 @@ const (
 	// documents in a partition. It is combined with others, overtakes, and uses the primary.
 	maxSmall = pace.Small
 	// maxCombined bounds a write of several small batches, and a partition's queue of them.
-	maxCombined = 3 * maxSmall
+	maxCombined = pace.Combined
 	// fewMessages is how many messages may overtake although they are probably no edits.
 	fewMessages = maxSmall / 10
 	// minBacklog is the number of waiting messages from which a partition has a backlog.

@@ -4,12 +4,13 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 )
 
 const (
-	// A statement is small if it has at most maxSmallKeys keys, and is expected to take at most
-	// maxSmallTime.
-	maxSmallKeys, maxSmallTime = 300, 100 * time.Millisecond
+	// maxReservedTime is how long a statement may be expected to occupy the reserved connection.
+	maxReservedTime = 100 * time.Millisecond
 	// minSampleKeys is the number of keys from which a statement's time is mostly that of its rows.
 	minSampleKeys = 100
 )
@@ -45,5 +46,5 @@ func (d *documents[C]) DocumentCost() time.Duration {
 }
 
 func (d *documents[C]) isBulk(keys int) bool {
-	return keys > maxSmallKeys || keys > 1 && time.Duration(keys)*d.DocumentCost() > maxSmallTime
+	return keys > pace.Combined || keys > 1 && time.Duration(keys)*d.DocumentCost() > maxReservedTime
 }

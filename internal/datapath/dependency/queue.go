@@ -25,9 +25,6 @@ const (
 	// queued or running, and thus how long it holds back the checkpoint. After maxWait, a
 	// reconciliation of the whole generation replaces the lookup.
 	maxWait = time.Minute
-	// A lookup is small if it has at most smallRows changed rows, and finds at most smallResult
-	// documents.
-	smallRows, smallResult = pace.Small, 500
 )
 
 // jobGroup is the state shared by the queued jobs that do the same work for the same generation.
@@ -65,7 +62,7 @@ type job struct {
 
 	// queue.mu guards these fields.
 	state        jobState
-	large        bool // the lookup has found more than smallResult documents
+	large        bool // the lookup has found more than pace.Combined documents
 	publishAlone bool // the sender has failed, so the job is rerun and published on its own
 }
 
@@ -77,7 +74,7 @@ const (
 	handedOver // the sender publishes its messages, or its rows are deferred and not saved yet
 )
 
-func (j *job) isBulk() bool { return j.large || len(j.rows) > smallRows }
+func (j *job) isBulk() bool { return j.large || len(j.rows) > pace.Small }
 
 func (j *job) deadline() time.Time { return j.created.Add(maxWait) }
 
@@ -119,7 +116,7 @@ func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs [
 		return
 	}
 	if l.commit != commit {
-		if l.commitRows > smallRows { // an edit must not join the job of a bulk change
+		if l.commitRows > pace.Small { // an edit must not join the job of a bulk change
 			l.open, e.repeatJobs.open = nil, nil
 		}
 		l.commit, l.commitRows, l.commits = commit, 0, l.commits+1

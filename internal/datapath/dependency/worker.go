@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -222,7 +223,7 @@ func (w *worker) runLookupQuery(ctx context.Context, l *lookup) error {
 	e := l.edge
 	err := w.finder.Find(limited, e.gen.Table, e.lookup, rows, func(keys [][]source.Value) error {
 		defer func(since time.Time) { l.took -= time.Since(since) }(time.Now())
-		if l.found += len(keys); l.found > smallResult && l.onLarge != nil {
+		if l.found += len(keys); l.found > pace.Combined && l.onLarge != nil {
 			if err := l.onLarge(); err != nil {
 				return err
 			}
@@ -243,7 +244,7 @@ func (w *worker) publishKeys(ctx context.Context, l *lookup, keys [][]source.Val
 		if w.messages[0].Delay > 0 {
 			l.delayed += len(part)
 		}
-		if l.found <= smallResult && !l.publishAll {
+		if l.found <= pace.Combined && !l.publishAll {
 			continue
 		}
 		if err := w.sender.send(ctx, w.messages); err != nil {

@@ -67,7 +67,7 @@ func (p *part) embedAndWriteToTarget(ctx context.Context, c writeContext, loaded
 		return err
 	}
 	p.embedder.counts.reused.Add(uint64(len(p.wanted) - len(p.missing)))
-	c.isSmallWrite = c.isSmallWrite && len(p.missing) <= maxSmallWrite*len(p.embeds)
+	c.isSmallWrite = c.isSmallWrite && len(p.missing) <= maxReservedTexts*len(p.embeds)
 	maySpend := len(p.missing) > 0 && p.passesTrial(ctx, c)
 	for i := range p.embeds {
 		p.embedField(ctx, c, i, maySpend)

@@ -56,7 +56,7 @@ func (p *plan) forEachPart(ctx context.Context, docs []store.Document, do func(*
 		for i, e := range p.embeds {
 			dimensions := assumedDimensions
 			if provider := p.embedder.providerForField(e); provider != nil {
-				dimensions, batch = cmp.Or(int(provider.dimensions.Load()), dimensions), max(batch, int(provider.maxBatchSize()))
+				dimensions, batch = cmp.Or(int(provider.dimensions.Load()), dimensions), max(batch, provider.maxBatchSize())
 			}
 			size, n = size+max(len(texts[i]), stored[doc.ID]/len(p.embeds), 1)*dimensions*bytesPerValue, max(n, len(texts[i]))
 		}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
@@ -34,7 +35,7 @@ type provider struct {
 	// small writes.
 	slots, smallWriteSlot chan struct{}
 	// batchSize is halved after a failure, because a slow server may need smaller requests.
-	batchSize  atomic.Int64
+	batchSize  *pace.Size
 	dimensions atomic.Int64 // 0 until they are known
 	firstProbe atomic.Pointer[[]byte]
 	lastProbe  atomic.Pointer[[]float32]
@@ -49,7 +50,7 @@ func newProvider(cfg Config, counts *counts) (*provider, error) {
 		client: c, limits: rateLimiter{cfg: cfg}, model: cfg.ReplicatedSettings().Model, counts: counts,
 		slots: make(chan struct{}, cmp.Or(cfg.Concurrency, DefaultConcurrency)), smallWriteSlot: make(chan struct{}, 1),
 	}
-	p.batchSize.Store(p.maxBatchSize())
+	p.batchSize = pace.NewSize(p.maxBatchSize())
 	p.dimensions.Store(int64(cfg.Dimensions))
 	return p, nil
 }
@@ -57,8 +58,8 @@ func newProvider(cfg Config, counts *counts) (*provider, error) {
 // maxBatchSize returns how many document texts fit into one request. That is one less than the
 // configured batch size, because every request also has a fixed text (Probe) that identifies the
 // model.
-func (p *provider) maxBatchSize() int64 {
-	return int64(max(cmp.Or(p.client.cfg.BatchSize, DefaultBatchSize)-1, 1))
+func (p *provider) maxBatchSize() int {
+	return max(cmp.Or(p.client.cfg.BatchSize, DefaultBatchSize)-1, 1)
 }
 
 // writeContext holds the state that is common to all requests of one EmbedAndWrite call.
@@ -75,7 +76,7 @@ func (p *provider) embed(ctx context.Context, c writeContext, texts []*text) {
 		n, tokens := 1, EstimateTokens(texts[0].content)
 		learned := p.size.current()
 		limit := min(p.limits.tokenLimitPerRequest(c.leader), learned.tokens)
-		for ; n < min(len(texts), int(min(p.batchSize.Load(), learned.texts))); n++ {
+		for ; n < min(len(texts), p.batchSize.Get(), int(learned.texts)); n++ {
 			if tokens += EstimateTokens(texts[n].content); tokens > limit {
 				break
 			}
@@ -94,9 +95,7 @@ func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text
 		if err == nil {
 			p.limits.resetBackoff()
 			p.size.recordAccepted(sizeOf(texts))
-			if size := p.batchSize.Load(); len(texts) == int(size) {
-				p.batchSize.CompareAndSwap(size, min(size+size/8+1, p.maxBatchSize()))
-			}
+			p.batchSize.Grow(len(texts))
 			return
 		}
 		outage := err
@@ -110,7 +109,7 @@ func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text
 		case outage != nil:
 			p.recordOutage(outage)
 			if status == 0 {
-				p.batchSize.Store(min(p.batchSize.Load(), int64(len(texts)+1)/2))
+				p.batchSize.Shrink(len(texts))
 			}
 		case len(texts) > 1:
 			p.embed(ctx, c, texts[:len(texts)/2])

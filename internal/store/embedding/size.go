@@ -41,7 +41,7 @@ func (l *sizeLimit) current() requestSize {
 	if time.Since(l.learned) > limitAge {
 		l.accepted, l.limit, l.learned = requestSize{}, requestSize{}, time.Now()
 	}
-	return requestSize{cmp.Or(l.limit.texts, math.MaxInt64), cmp.Or(l.limit.tokens, math.MaxInt64)}
+	return requestSize{cmp.Or(l.limit.texts, math.MaxInt), cmp.Or(l.limit.tokens, math.MaxInt64)}
 }
 
 func (l *sizeLimit) recordAccepted(size requestSize) {

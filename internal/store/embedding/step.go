@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -23,9 +24,8 @@ const (
 	// maxLoadToWriteDelay is the longest allowed time between loading a document and writing it. A
 	// later write could resurrect a deleted document. Package store has the same limit.
 	maxLoadToWriteDelay = time.Minute
-	// A write of at most maxSmallWrite documents and new chunks is probably a user's edit, so it
-	// gets its embeddings ahead of bulk writes.
-	maxSmallWrite = 10
+	// maxReservedTexts bounds a request in the slot for edits, which must soon be free again.
+	maxReservedTexts = 10
 	// maxPartBytes bounds the size of the vectors in one part of a write.
 	maxPartBytes = 2 << 20
 	// assumedDimensions is the vector length used to size parts until the provider has answered.
@@ -42,9 +42,8 @@ type Embedder struct {
 	counts    counts
 	trials    trials
 	// partSlots is a semaphore with one slot for each maxPartBytes in progress, which bounds the
-	// memory for vectors. smallWriteSlot is one more slot, reserved for writes of only a few
-	// documents.
-	partSlots, smallWriteSlot chan struct{}
+	// memory for vectors.
+	partSlots chan struct{}
 	// gathering is held while a part takes several slots. Two such parts would block each other.
 	gathering   wait.Mutex
 	maintaining atomic.Bool
@@ -59,7 +58,7 @@ func New(target store.Target, configs []Config) (*Embedder, error) {
 	if !ok {
 		return nil, errors.New("the target cannot store vectors and read them back")
 	}
-	s := &Embedder{writer: target.Writer, reader: reader, smallWriteSlot: make(chan struct{}, 1)}
+	s := &Embedder{writer: target.Writer, reader: reader}
 	concurrency := 0
 	for _, cfg := range configs {
 		p, err := newProvider(cfg, &s.counts)
@@ -115,15 +114,19 @@ func (s *Embedder) Counts() record.EmbedCounts {
 // in progress still complete, because the provider has already billed their texts.
 func (s *Embedder) EmbedAndWrite(ctx context.Context, leader store.Leader, generation string, embeds []record.Embed, docs []store.Document) (map[string]error, error) {
 	began := time.Now()
-	c := writeContext{leader: leader, isSmallWrite: len(docs) <= maxSmallWrite, deadline: began.Add(requestWindow)}
+	c := writeContext{leader: leader, isSmallWrite: len(docs) <= pace.Small, deadline: began.Add(requestWindow)}
 	var (
 		running  sync.WaitGroup
 		mu       sync.Mutex
 		firstErr atomic.Pointer[error]
 	)
-	refused := map[string]error{}
+	refused, total := map[string]error{}, 0
 	err := s.newPlan(&leader.CachedState().Record, generation, embeds).forEachPart(ctx, docs, func(p *part) error {
-		release, ok := s.reserveMemory(ctx, p.size, c.isSmallWrite)
+		// An edit does not wait for memory. The store runs only a few writes at once.
+		release, ok := func() {}, true
+		if total += p.size; !c.isSmallWrite || total > maxPartBytes {
+			release, ok = s.reserveMemory(ctx, p.size)
+		}
 		if !ok {
 			return context.Cause(ctx)
 		}
@@ -151,9 +154,9 @@ func (s *Embedder) EmbedAndWrite(ctx context.Context, leader store.Leader, gener
 
 // reserveMemory takes the slots for size bytes of vectors, or all slots if they are too few. ok is
 // false if ctx ends first.
-func (s *Embedder) reserveMemory(ctx context.Context, size int, isSmallWrite bool) (release func(), ok bool) {
+func (s *Embedder) reserveMemory(ctx context.Context, size int) (release func(), ok bool) {
 	if size <= maxPartBytes {
-		return acquireSlot(ctx, s.partSlots, s.smallWriteSlot, isSmallWrite)
+		return acquireSlot(ctx, s.partSlots, nil, false)
 	}
 	s.gathering.Lock()
 	defer s.gathering.Unlock()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -239,7 +240,7 @@ func TestWrite_FailsIfDocumentsWereLoadedTooLongAgo(t *testing.T) {
 	withFixture(t, Config{Concurrency: 1}, func(t *testing.T, f *fixture) {
 		f.step.partSlots <- struct{}{}
 		time.AfterFunc(2*maxLoadToWriteDelay, func() { <-f.step.partSlots })
-		if _, err := f.step.EmbedAndWrite(t.Context(), f, "", f.record.Next.Definition.Embeds, documents(20, "cup", 1)); err == nil || len(f.generations) > 0 {
+		if _, err := f.step.EmbedAndWrite(t.Context(), f, "", f.record.Next.Definition.Embeds, documents(pace.Small+1, "cup", 1)); err == nil || len(f.generations) > 0 {
 			t.Errorf("got %v and %d fills, want an error and no write", err, len(f.generations))
 		}
 	})
@@ -278,4 +279,23 @@ func TestHashOfModelAndText_IsStableAcrossReleases(t *testing.T) {
 	if got := hashOfModelAndText(Config{Model: "text-embedding-3-small"}.ReplicatedSettings(), Probe); got != "79277a9870c7e5b0222016f76f18a16c3fc2310a" {
 		t.Errorf("got %s", got)
 	}
+}
+
+func TestWrite_SmallWriteWithFewNewTextsOvertakes(t *testing.T) {
+	withFixture(t, Config{Concurrency: 1}, func(t *testing.T, f *fixture) {
+		docs := documents(300, "cup", 1)
+		f.write(docs...)
+		f.latency = func(texts int) time.Duration { return time.Duration(min(texts-2, 1)) * time.Second }
+		var bulk sync.WaitGroup
+		for part := range slices.Chunk(documents(300, "mug", 1)[100:], 50) { // the end of a backfill
+			bulk.Go(func() { f.write(part...) })
+		}
+		wait.For(t.Context(), time.Millisecond)
+		began, edits := time.Now(), append(docs[:99:99], document(99, "an edit", 1))
+		if f.write(edits...); time.Since(began) > 0 {
+			t.Errorf("got the edits after %s, want no wait", time.Since(began))
+		}
+		bulk.Wait()
+		f.wantCurrentVectors(edits...)
+	})
 }
