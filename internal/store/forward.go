@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -23,8 +24,13 @@ type Queue interface {
 	Trim(ctx context.Context, generation string) ([]kafkasync.Fault, error)
 }
 
+// forwarded counts the entries that the attempts at a batch have appended.
+type forwarded int
+
+func (forwarded) Release() {}
+
 // forwardMessagesToQueueTarget appends the table's messages to a target that is a message queue,
-// such as a Redis stream, without loading their rows.
+// such as a Redis stream, without loading their rows. A retry continues at the failed request.
 func (h *handler) forwardMessagesToQueueTarget(ctx context.Context, batch []kafkasync.Message) error {
 	h.inFlight.Store(batch[0].Partition, h.gen.store.newUnfinished(&batch[0]))
 	docs, truncate := make([]Document, 0, len(batch)), int64(0)
@@ -38,21 +44,21 @@ func (h *handler) forwardMessagesToQueueTarget(ctx context.Context, batch []kafk
 			docs = append(docs, Document{ID: string(m.Key), Version: consumer.Version(m), Body: m.Value})
 		}
 	}
-	// Send a truncate to the queue first, and append the batch's other messages afterwards. Any
-	// error makes the consumer retry the whole batch. In the opposite order, each failure of the
-	// truncate would add another copy of those messages to the queue.
-	if truncate > 0 {
+	cursor := group.CursorOf(ctx)
+	done, _ := cursor.State.(forwarded)
+	if truncate > 0 && done == 0 {
 		if err := h.gen.target.Writer.DeleteBelowVersion(ctx, h.gen.name, truncate); err != nil {
 			return err
 		}
 	}
-	for len(docs) > 0 {
-		n, _, err := h.gen.limiter.writeNext(ctx, docs, h.gen.writeToTarget)
+	for int(done) < len(docs) {
+		n, _, err := h.gen.limiter.writeNext(ctx, docs[done:], h.gen.writeToTarget)
 		if err != nil {
 			return err
 		}
 		h.gen.store.written.Add(uint64(n))
-		docs = docs[n:]
+		done += forwarded(n)
+		cursor.State = done
 	}
 	h.gen.backfilled.Add(int64(countBackfilled(batch)))
 	return nil

@@ -2,12 +2,14 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
 // recordingQueue is a Queue that records its calls.
@@ -15,10 +17,14 @@ type recordingQueue struct {
 	Writer
 	Queue
 
-	got []string
+	got       []string
+	maxLength int // 0: unlimited
 }
 
 func (q *recordingQueue) Write(_ context.Context, _ string, docs []Document) (map[string]error, error) {
+	if q.maxLength > 0 && len(q.got)+len(docs) > q.maxLength {
+		return nil, errors.New("the stream is full")
+	}
 	for _, d := range docs {
 		q.got = append(q.got, d.ID+"="+string(d.Body))
 	}
@@ -47,5 +53,23 @@ func TestHandleMessages_ForwardsToQueueTargetWithoutQueryingDatabase(t *testing.
 	}
 	if got := s.record.Next.Sweep; got != 0 {
 		t.Errorf("got the sweep %d, want none: it would pass for a truncate", got)
+	}
+}
+
+func TestHandleMessages_RetryAppendsNoQueueEntryTwice(t *testing.T) {
+	s, q := newWriteFixture(nil), &recordingQueue{maxLength: maxKeys}
+	s.generation.target = Target{Writer: q, Queue: q}
+	batch, want := make([]kafkasync.Message, maxKeys+10), make([]string, maxKeys+10)
+	for i := range batch {
+		batch[i], want[i] = message(key(i), kafkasync.Updated, 5), key(i)+"={}"
+		batch[i].Value = []byte("{}")
+	}
+	ctx := group.WithCursor(t.Context(), &group.Cursor{})
+	if err := s.generation.handler.Handle(ctx, batch); err == nil {
+		t.Fatal("got no error from a full stream")
+	}
+	q.maxLength = 0
+	if err := s.generation.handler.Handle(ctx, batch); err != nil || !slices.Equal(q.got, want) {
+		t.Errorf("got %v and %d entries, want each of %d once, in order", err, len(q.got), len(want))
 	}
 }

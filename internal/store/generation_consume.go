@@ -32,7 +32,7 @@ func (h *handler) consume(ctx context.Context, _ *record.Answer, known *record.G
 			return err
 		}
 	}
-	cfg := h.group.WithDelivery(group.Delivery{Cursors: h.gen.target.Queue == nil})
+	cfg := h.group.WithDelivery(group.Delivery{Cursors: true, Deduplicate: h.gen.target.Queue != nil})
 	cfg.OnGap = func(ctx context.Context, gap consumer.Gap) error {
 		if gap.From == gap.To { // Kafka lost the messages; the pipeline resends all rows
 			return nil

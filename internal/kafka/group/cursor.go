@@ -53,5 +53,6 @@ func (noBacklog) MarkDone(int64)            {}
 
 // Delivery selects what a consumer's handler gets.
 type Delivery struct {
-	Cursors bool // batches come with a Cursor, and are not deduplicated
+	Cursors     bool // batches come with a Cursor
+	Deduplicate bool // such batches are deduplicated, as those without a Cursor always are
 }
