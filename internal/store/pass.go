@@ -129,7 +129,7 @@ func (r *reconciler) startOrResumeReconciliation(ctx context.Context, passes *re
 		}
 		r.reconciliation = newReconciliation(r.gen, passes, count)
 	}
-	r.reconciliation.recordTimeSpentOnTarget(time.Now().Add(-counting))
+	r.reconciliation.recordTimeSpentOnTarget(time.Now().Add(-counting), 0)
 	if err := r.gen.store.runScan(ctx, r.reconciliation.compareAndRepairAllDocuments, r.reconciliation.isAbortedOrReassigned); err != nil {
 		return err
 	}

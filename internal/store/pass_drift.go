@@ -102,7 +102,7 @@ func (p *reconciliation) readDocuments(ctx context.Context, ids []string, each f
 	if !ok {
 		return nil
 	}
-	defer p.recordTimeSpentOnTarget(time.Now())
+	defer p.recordTimeSpentOnTarget(time.Now(), 0)
 	for some := range slices.Chunk(ids, getBatchSize) {
 		docs, err := getter.Get(ctx, p.generation.name, some)
 		if err != nil {

@@ -215,3 +215,33 @@ func TestBackgroundReconcile_RetryClearsErrorOfEarlierAttempt(t *testing.T) {
 		r.awaitNextPass()
 	})
 }
+
+// distantReader is a target whose reads take a round trip for 250 hashes, and some work for each.
+type distantReader struct {
+	Reader
+
+	roundTrip time.Duration
+}
+
+func (d distantReader) DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
+	wait.For(ctx, time.Duration((len(ids)+249)/250)*d.roundTrip+time.Duration(len(ids))*500*time.Microsecond)
+	return d.Reader.DocumentHashes(ctx, generation, ids)
+}
+
+func (d distantReader) List(ctx context.Context, generation string, below int64, after string) ([]string, string, error) {
+	wait.For(ctx, d.roundTrip)
+	return d.Reader.List(ctx, generation, below, after)
+}
+
+func TestBackgroundReconcile_PaysForTargetsWorkButNotItsDistance(t *testing.T) {
+	for _, roundTrip := range []time.Duration{0, 200 * time.Millisecond} {
+		withBackgroundPasses(t, 5*maxKeys, func(t *testing.T, r *passFixture) {
+			r.generation.reader.Reader, r.generation.target.ReadBatchSize = distantReader{r, roundTrip}, 250
+			began := r.awaitNextPass().Began
+			paid := time.Since(began) + r.generation.store.backgroundPacer.account.Pause(0)
+			if paid < 245*time.Second || paid > 255*time.Second {
+				t.Errorf("%s away: got 2.5s of work paid after %s, want 250s", roundTrip, paid)
+			}
+		})
+	}
+}

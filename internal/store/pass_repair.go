@@ -62,7 +62,7 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 // number of deletes. An old count would include documents deleted since, as by a truncate, and
 // could trip the limit needlessly.
 func (p *reconciliation) recountDocumentsInTarget(ctx context.Context) error {
-	defer p.recordTimeSpentOnTarget(time.Now())
+	defer p.recordTimeSpentOnTarget(time.Now(), 0)
 	if err := p.generation.reader.makeWritesSearchable(ctx); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math"
@@ -51,13 +52,28 @@ func (s *scan) runRecheckQuery(ctx context.Context, query scanQuery) error {
 }
 
 // recordTimeSpentOnTarget counts the time since began, which was spent waiting for the target, as
-// the scan's work time.
-func (s *scan) recordTimeSpentOnTarget(began time.Time) {
+// the scan's work time. hashes is the number of documents whose hashes it has read.
+func (s *scan) recordTimeSpentOnTarget(began time.Time, hashes int) {
 	m := &s.generation.store.meter
 	m.add(&m.cost.Target, time.Since(began))
-	took := min(time.Since(began), maxCountedFailureTime)
-	if s.work.Add(int64(took)); s.pacer().background {
-		s.pacer().account.Charge(took)
+	s.work.Add(int64(min(time.Since(began), maxCountedFailureTime)))
+	if p := s.pacer(); p.background {
+		trips := 1 + max(0, hashes-1)/cmp.Or(s.generation.target.ReadBatchSize, math.MaxInt)
+		work := time.Since(began) - time.Duration(int64(trips)*p.roundTrip.Load())
+		p.account.Charge(min(max(0, work), maxCountedFailureTime))
+	}
+}
+
+// measureRoundTrip times the read of one document of a page, which is next to no work for the
+// target. The fastest read so far counts as the network's part of every request.
+func (p *pacer) measureRoundTrip(ctx context.Context, r *targetReader, page map[string]comparison) {
+	for id := range page {
+		began := time.Now()
+		if _, err := r.DocumentHashes(ctx, r.name, []string{id}); err == nil { // the scan reports errors
+			took := int64(time.Since(began))
+			p.roundTrip.Store(min(took, cmp.Or(p.roundTrip.Load(), took)))
+		}
+		return
 	}
 }
 
@@ -92,6 +108,9 @@ type tablePage struct {
 // the target does not leave the database connection idle.
 const pagesAhead = 32
 
+// roundTripSamples is how often a pass measures the target's distance. One sample may have stalled.
+const roundTripSamples = 3
+
 // scanTable passes the comparisons for each page of the table to the callback. It prefetches pages
 // while it reads the current page's hashes from the target.
 func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) error) error {
@@ -100,7 +119,7 @@ func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) e
 	}
 	began := time.Now()
 	err := s.generation.reader.makeWritesSearchable(ctx) // Reader.DocumentHashes may see only refreshed writes
-	if s.recordTimeSpentOnTarget(began); err != nil {
+	if s.recordTimeSpentOnTarget(began, 0); err != nil {
 		return err
 	}
 	var helpers sync.WaitGroup
@@ -118,7 +137,7 @@ func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) e
 		// checksums later.
 		helpers.Go(func() { s.targetSums, _ = s.computeTargetIDChecksums(ctx) })
 	}
-	for !s.tableScanned {
+	for n := 0; !s.tableScanned; n++ {
 		var page tablePage
 		select {
 		case page = <-pages:
@@ -128,9 +147,12 @@ func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) e
 		if page.err != nil {
 			return page.err
 		}
+		if p := s.pacer(); p.background && n < roundTripSamples {
+			p.measureRoundTrip(ctx, s.generation.reader, page.comparisons)
+		}
 		began := time.Now()
 		err := s.generation.reader.readTargetHashes(ctx, page.comparisons)
-		if s.recordTimeSpentOnTarget(began); err != nil {
+		if s.recordTimeSpentOnTarget(began, len(page.comparisons)); err != nil {
 			return err
 		}
 		if err := each(page.comparisons); err != nil {
@@ -179,7 +201,7 @@ func (page *tablePage) load(ctx context.Context, from *loader, cursor string) (r
 func (s *scan) listTargetIDs(ctx context.Context, each func(ids []string) error) error {
 	began := time.Now()
 	return s.generation.reader.listIDsBelowVersion(ctx, math.MaxInt64, func(ids []string) error {
-		s.recordTimeSpentOnTarget(began)
+		s.recordTimeSpentOnTarget(began, 0)
 		err := each(ids)
 		if err == nil && s.pacer().background {
 			err = s.pacer().awaitTurn(ctx)
@@ -232,7 +254,7 @@ func (s *scan) findOrphanedDocuments(ctx context.Context, each func(map[string]c
 		}
 		began := time.Now()
 		stored, err := s.generation.reader.readDocumentStates(ctx, ids)
-		if s.recordTimeSpentOnTarget(began); err != nil {
+		if s.recordTimeSpentOnTarget(began, len(ids)); err != nil {
 			return err
 		}
 		for id, got := range stored {

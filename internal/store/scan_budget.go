@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
@@ -47,6 +48,7 @@ type pacer struct {
 	// background is set for routine background reconciliation. Its requests to the target also
 	// count against the time budget; other scans count only their database queries.
 	background bool
+	roundTrip  atomic.Int64 // to the target; see measureRoundTrip
 }
 
 // newScanPacer returns a throttle that lets one scan spend the given fraction of the time in

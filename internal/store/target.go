@@ -27,6 +27,8 @@ type Target struct {
 	Owners OwnerRegistry
 	// Reader is nil if documents cannot be read back. The store then cannot be verified.
 	Reader Reader
+	// ReadBatchSize is the number of hashes that Reader gets in one round trip; 0 for all.
+	ReadBatchSize int
 	// Switch selects the generation that applications see. It is nil if the target has nothing like
 	// an index alias. A reindex then overwrites the documents in place.
 	Switch Switcher

@@ -79,7 +79,7 @@ func New(cfg Config) (store.Target, error) {
 	}
 	disableLogging()
 	t := &target{client: newClient(options), prefix: cfg.Prefix}
-	return store.Target{Writer: t, Marker: t, Owners: ownerRegistry{t, t.metadataHashKey()}, Reader: t}, nil
+	return store.Target{Writer: t, Marker: t, Owners: ownerRegistry{t, t.metadataHashKey()}, Reader: t, ReadBatchSize: readBatchSize}, nil
 }
 
 func clientOptions(cfg Config) (*goredis.Options, error) {
