@@ -14,6 +14,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"strings"
 	"time"
 
@@ -46,8 +47,8 @@ type Config struct {
 
 const (
 	// requestTimeout bounds a request. An overloaded engine may take a long time for a bulk
-	// request.
-	requestTimeout = time.Minute
+	// request, but a silent connection must be replaced within a minute.
+	requestTimeout = 55 * time.Second
 	// connectTimeout is shorter than requestTimeout, so that an unreachable engine is not mistaken
 	// for a slow one.
 	connectTimeout = 15 * time.Second
@@ -89,7 +90,7 @@ func newClient(cfg Config) (*client, error) {
 // send sends a request, and decodes the response into result unless result is nil. body is nil,
 // JSON as bytes, or a value to encode. The error for a missing index is store.ErrDataLost.
 func (c *client) send(ctx context.Context, method, path string, body, result any) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errTimeout)
+	ctx, cancel := withRequestTimeout(ctx)
 	defer cancel()
 	request, err := c.newRequest(ctx, method, path, body)
 	if err != nil {
@@ -117,6 +118,17 @@ func (c *client) send(ctx context.Context, method, path string, body, result any
 		}
 	}
 	return nil
+}
+
+// withRequestTimeout counts requestTimeout from the previous response on the request's connection,
+// which may have been silent ever since. HTTP/1.1 has no ping to tell that from a slow engine. A
+// busy engine's connections are hardly idle, and the retry after a timeout gets a new one.
+func withRequestTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	deadline := time.Now().Add(requestTimeout)
+	timer := time.AfterFunc(requestTimeout, func() { cancel(errTimeout) })
+	trace := &httptrace.ClientTrace{GotConn: func(conn httptrace.GotConnInfo) { timer.Reset(time.Until(deadline) - conn.IdleTime) }}
+	return httptrace.WithClientTrace(ctx, trace), func() { timer.Stop(); cancel(nil) }
 }
 
 func (c *client) newRequest(ctx context.Context, method, path string, body any) (*http.Request, error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
@@ -199,14 +200,32 @@ func (t *target) documentIDOfKey(l *columnLayout, key []string) (_ string, err e
 
 // Count implements store.Reader.
 func (t *target) Count(ctx context.Context, _ string) (n int64, err error) {
+	count := "SELECT count(*) FROM " + t.table
+	busy := func(ctx context.Context) (bool, error) { return t.isRunning(ctx, count) }
 	err = t.withConnTimeout(ctx, countTimeout, func(ctx context.Context, conn *session) error {
 		var b pgx.Batch
 		b.Queue("SELECT set_config('statement_timeout', $1, true)", fmt.Sprint(countTimeout.Milliseconds()))
-		b.Queue("SELECT count(*) FROM " + t.table).QueryRow(func(row pgx.Row) error { return row.Scan(&n) })
-		return conn.ExecBatch(ctx, &b)
+		b.Queue(count).QueryRow(func(row pgx.Row) error { return row.Scan(&n) })
+		return redial.WhileBusy(ctx, busy, func(ctx context.Context) error { return conn.ExecBatch(ctx, &b) })
 	})
 	if sqlState(err) == undefinedTable {
 		err = t.schemaMismatchError(ctx, "the table does not exist")
 	}
 	return n, t.wrapWithRemedy("counting the rows of", err)
+}
+
+// isRunning asks over a new connection whether the server may be running a statement. It goes by
+// the text, because behind a pooler a session has no backend of its own.
+func (t *target) isRunning(ctx context.Context, statement string) (running bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	conn, err := t.openWritable(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = conn.Close() }() // nothing was written
+	err = conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_stat_activity
+		WHERE state = 'active' AND query = $1 OR pid = pg_backend_pid() AND state IS DISTINCT FROM 'active')`, // activity is hidden
+		statement).Scan(&running)
+	return running, err
 }
