@@ -57,10 +57,10 @@ func (l binlogServer) isRunningQuery(ctx context.Context) (bool, error) {
 }
 
 // isDumpBusy reports whether a dump thread is reading the binlog. If its connection is dead, the
-// thread has ended, or waits for more transactions or for the network.
+// thread has ended, or waits for the request, for more transactions or for the network.
 func (c *session) isDumpBusy(ctx context.Context, thread string) (bool, error) {
 	command, state, err := c.threadState(ctx, thread)
-	waits := strings.Contains(state, "has sent all binlog") || state == "Sending to client" || state == "Writing to net"
+	waits := command == "Sleep" || strings.Contains(state, "has sent all binlog") || state == "Sending to client" || state == "Writing to net"
 	return command != "" && !waits, err
 }
 

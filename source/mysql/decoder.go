@@ -287,7 +287,7 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 		if seen++; seen <= dec.rowsAlreadyBatched {
 			return nil
 		}
-		if len(b.Changes) >= source.MaxBatchChanges || b.Size() >= source.MaxBatchBytes {
+		if b.IsFull() {
 			callbackErr = errBatchFull
 			return callbackErr
 		}

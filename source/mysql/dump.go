@@ -59,7 +59,9 @@ func (s *Source) tryDump(ctx context.Context, from server, at position) (*dump, 
 		d.binlogConn.close()
 		return nil, s.classifyBinlogDumpError(d, from, err)
 	}
-	go d.receiveEvents()
+	seeking, endSeek := context.WithCancel(context.WithoutCancel(ctx))
+	go d.watchSeek(seeking, binlogServer{s, from})
+	go d.receiveEvents(sync.OnceFunc(endSeek))
 	return d, nil
 }
 
@@ -165,11 +167,32 @@ func buildBinlogDumpCommand(serverID uint32, at position) ([]byte, error) {
 	return append(le.AppendUint32(append(b, 0, 0), serverID), file...), nil
 }
 
+// watchSeek closes the connection if it is silent although the server is not seeking. ctx ends with
+// the seek.
+func (d *dump) watchSeek(ctx context.Context, server binlogServer) {
+	busy := func(ctx context.Context) (bool, error) {
+		c, err := server.connect(ctx)
+		if err != nil {
+			return false, err
+		}
+		defer c.close()
+		return c.isDumpBusy(ctx, d.binlogConn.thread)
+	}
+	began := time.Now()
+	_ = redial.WhileBusy(ctx, busy, func(ctx context.Context) error { <-ctx.Done(); return nil })
+	if ctx.Err() == nil {
+		d.binlogConn.silent.Store(int64(time.Since(began)))
+		d.binlogConn.close()
+	}
+}
+
 // receiveEvents reads the connection until it ends.
-func (d *dump) receiveEvents() {
+func (d *dump) receiveEvents(endSeek func()) {
 	defer close(d.ended)
+	defer endSeek()
 	d.queue.ReceiveBinlogEvents(d.conn, d.dir, func(kind replication.EventType) {
 		if !isDumpPreambleEvent(kind) {
+			endSeek()
 			d.binlogConn.timeout.Store(int64(silenceTimeout))
 		}
 	})
@@ -228,7 +251,7 @@ const (
 	// silenceTimeout is the read timeout while streaming. An idle server sends heartbeats.
 	silenceTimeout = 15 * time.Second
 	// seekTimeout is the read timeout while the server seeks to the start position, which may be
-	// deep in a large file. The server sends no heartbeats meanwhile.
+	// deep in a large file. The server sends no heartbeats meanwhile; see watchSeek.
 	seekTimeout = 2 * time.Minute
 	// responseTimeout distinguishes a busy server from an unreachable one. While a server reads a
 	// large compressed transaction from disk, it sends no heartbeats, but still answers the

@@ -28,39 +28,46 @@ func (r *reader) AwaitOpenTransactions(ctx context.Context) error {
 
 func (r *reader) awaitPendingCommits(ctx context.Context) error {
 	c := r.session
-	var settled func() (bool, error)
+	// The wait has no timeout, so each query needs one in case the connection is silent.
+	const timeout = 3 * queryTimeout
+	first, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var settled func(context.Context) (bool, error)
 	switch {
 	case r.source.mariaDB():
-		file, at, err := c.binlogEnd(ctx, true)
+		file, at, err := c.binlogEnd(first, true)
 		if err != nil {
 			return err
 		}
 		last := &transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: at}
-		settled = func() (bool, error) {
+		settled = func(ctx context.Context) (bool, error) {
 			done, err := c.queryLastCommittedPosition(ctx, true)
 			return done.includes(last), err
 		}
 	case c.server.gtid:
-		before, err := c.queryCommittingGTIDs(ctx)
+		before, err := c.queryCommittingGTIDs(first)
 		if err != nil {
 			return err
 		}
-		settled = func() (bool, error) {
+		settled = func(ctx context.Context) (bool, error) {
 			now, err := c.queryCommittingGTIDs(ctx)
 			return !slices.ContainsFunc(before, func(id string) bool { return slices.Contains(now, id) }), err
 		}
 	default:
-		before, err := c.querySemiSyncCounters(ctx)
+		before, err := c.querySemiSyncCounters(first)
 		if err != nil {
 			return err
 		}
-		settled = func() (bool, error) {
+		settled = func(ctx context.Context) (bool, error) {
 			now, err := c.querySemiSyncCounters(ctx)
 			return now.allFinishedSince(before), err
 		}
 	}
 	for {
-		if done, err := settled(); done || err != nil {
+		poll, cancel := context.WithTimeout(ctx, timeout)
+		done, err := settled(poll)
+		cancel()
+		if done || err != nil {
 			return err
 		}
 		if !wait.For(ctx, commitPollInterval) {

@@ -237,6 +237,27 @@ func TestStream_DoesNotTimeOutWhileServerAnswersQueries(t *testing.T) {
 	})
 }
 
+// The monitor's connection works, which must not count as a sign that the server is seeking.
+func TestStream_EndsIfConnectionIsSilentBeforeFirstEvent(t *testing.T) {
+	tier.Set(t, tier.Outage)
+	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
+		proxy, cfg := newProxy(t, server.Addr()), db.config()
+		proxy.dropDumpRequest.Store(true)
+		cfg.URL = "mysql://root@" + proxy.addr() + "/?tls=disabled"
+		p := db.follow(t, open(t, cfg, db.selector(columns{"t": nil})))
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second) // less than a seek may take
+		defer cancel()
+		var err error
+		for err == nil {
+			err = p.stream.Next(ctx, new(source.Batch))
+		}
+		if !strings.Contains(err.Error(), "has sent nothing") {
+			t.Errorf("got the error %v, want that the connection is silent", err)
+		}
+	})
+}
+
 // A query may take minutes, so it has no timeout of its own.
 func TestConnect_SetsTCPUserTimeout(t *testing.T) {
 	db := newDatabase(t, devtest.MariaDB(t))
@@ -371,6 +392,8 @@ type proxy struct {
 	slow  atomic.Int32
 	since chan struct{} // closed when the slow connection falls silent
 	until chan struct{}
+
+	dropDumpRequest atomic.Bool
 }
 
 // newProxy starts a proxy whose connections lead to each of the servers in turn.
@@ -421,6 +444,10 @@ func (w *proxy) pass(number int, from, to net.Conn) {
 		if err != nil {
 			_ = to.Close()
 			return
+		}
+		const dump, dumpGTID = 0x12, 0x1e // commands, which follow the sequence number 0
+		if w.dropDumpRequest.Load() && number == 0 && n > 4 && buf[3] == 0 && (buf[4] == dump || buf[4] == dumpGTID) {
+			continue
 		}
 		select {
 		case <-w.dead:

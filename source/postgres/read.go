@@ -79,12 +79,17 @@ func (p *pageReader) Close() error {
 // something has a lower ID.
 func (p *pageReader) AwaitOpenTransactions(ctx context.Context) error {
 	const step, maxPause = 10 * time.Millisecond, time.Second
-	oldest, own, err := queryOldestAndNewXID(ctx, p.conn)
+	// The wait has no timeout, so each query needs one in case the connection is silent.
+	first, cancel := context.WithTimeout(ctx, catalogPollTimeout)
+	defer cancel()
+	oldest, own, err := queryOldestAndNewXID(first, p.conn)
 	for pause := step; err == nil && oldest <= own; pause = min(2*pause, maxPause) {
 		if !wait.For(ctx, pause) {
 			return context.Cause(ctx)
 		}
-		oldest, err = oldestOpenXID(ctx, p.conn)
+		poll, cancel := context.WithTimeout(ctx, catalogPollTimeout)
+		oldest, err = oldestOpenXID(poll, p.conn)
+		cancel()
 	}
 	return err
 }
