@@ -27,6 +27,7 @@ type mux struct {
 	listener       net.Listener
 	self           raft.ServerAddress
 	dial           func(address string, timeout time.Duration) (net.Conn, error)
+	identify       func(address string) (nodeInfo, error)
 	checkHandshake func(raftHandshake) error // rejects a Raft connection not meant for this node
 	serveRequest   func(net.Conn)            // handles a request
 	cfg            Config
@@ -72,6 +73,7 @@ func (n *Node) openMux(ctx context.Context, s *storage) (*mux, error) {
 		}
 		return dialNode(ctx, cfg, address)
 	}
+	w.identify = func(address string) (nodeInfo, error) { return n.caller.fetchNodeInfo(ctx, address) }
 	w.checkHandshake = n.checkRaftHandshake
 	w.serveRequest = func(c net.Conn) { n.servePeerConn(ctx, c) }
 	return w, nil

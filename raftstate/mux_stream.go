@@ -1,6 +1,7 @@
 package raftstate
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
@@ -33,11 +35,28 @@ func (s *stream) Accept() (net.Conn, error) {
 	}
 }
 
-// Dial connects to a member. The handshake names the member's data directory ID, so a different
-// node at the same address rejects the connection. Dial retries until the timeout, because after
+// Dial returns a connection to a member that follows the member's address.
+func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	conn, err := s.dial(to, timeout)
+	if err != nil {
+		return nil, err
+	}
+	return &renewingConn{Conn: conn, dialed: time.Now(), reopen: func() (net.Conn, error) {
+		// The handshake has no response, so ask first: a wrong DNS record or a rejected certificate
+		// must not end a working connection. A node that replaces the member asks to join.
+		address, incarnation := splitAddress(s.addressOverrides.currentAddress(to))
+		if info, err := s.mux.identify(address); err != nil || info.incarnation != incarnation {
+			return nil, cmp.Or(err, redial.ErrOtherServer)
+		}
+		return s.dial(to, timeout)
+	}}, nil
+}
+
+// dial connects to a member. The handshake names the member's data directory ID, so a different
+// node at the same address rejects the connection. dial retries until the timeout, because after
 // each failed Dial the Raft library backs off exponentially, up to ten seconds. That would delay
 // replication to a node that has just come back, as in a rolling restart.
-func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (s *stream) dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if _, incarnation := splitAddress(to); incarnation == pendingDataDirID {
 		return nil, errors.New("the node was added to the cluster but has not joined yet")
 	}
