@@ -109,13 +109,28 @@ func (s *Sink) probeCredentials(ctx context.Context) {
 	}
 }
 
-// clusterIDTimeout is the timeout of each call in awaitBroker.
+// clusterIDTimeout is the timeout of each call in awaitClusterID.
 const clusterIDTimeout = 500 * time.Millisecond
 
 // awaitBroker returns nil once any broker has responded to the admin client, now or earlier. On
 // connecting, the client requests the broker list without topics; listing all topics of a large
 // cluster would take too long.
 func (s *Sink) awaitBroker(ctx context.Context, limit time.Duration) error {
+	_, err := awaitClusterID(ctx, s.admin, limit)
+	return err
+}
+
+// FetchClusterID returns the ID of the cluster that a new client reaches.
+func FetchClusterID(ctx context.Context, cfg Config) (string, error) {
+	admin, err := cfg.openAdmin()
+	if err != nil {
+		return "", err
+	}
+	defer rdkafka.CloseWithTimeout(admin.Close)
+	return awaitClusterID(ctx, admin, maxAdminTimeout)
+}
+
+func awaitClusterID(ctx context.Context, admin *rdkafka.Admin, limit time.Duration) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	// rd_kafka_clusterid checks for the ID, releases its lock, and only then waits for new
@@ -123,13 +138,13 @@ func (s *Sink) awaitBroker(ctx context.Context, limit time.Duration) error {
 	// several short calls.
 	for {
 		try, end := context.WithTimeout(ctx, clusterIDTimeout)
-		_, err := s.admin.ClusterID(try)
+		id, err := admin.ClusterID(try)
 		end()
 		switch {
 		case err == nil:
-			return nil
+			return id, nil
 		case ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded):
-			return fmt.Errorf("waiting for a response from Kafka: %w", err)
+			return "", fmt.Errorf("waiting for a response from Kafka: %w", err)
 		}
 	}
 }

@@ -115,6 +115,7 @@ type SelfReport struct {
 	Level     int         `json:"level"` // see raftstate.Level
 
 	PendingConfig []kafkasync.Fault `json:"pending_config,omitempty"`
+	Problem       *kafkasync.Fault  `json:"problem,omitempty"`
 }
 
 // Reply is a node's response, or the error of the request.

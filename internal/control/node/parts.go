@@ -25,6 +25,8 @@ type Dependencies struct {
 	// OpenSink opens the sink of a pipeline.
 	OpenSink   func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error)
 	ReachKafka func(ctx context.Context) error
+	// KafkaClusterID returns the ID of the cluster that a new client reaches. It may be nil.
+	KafkaClusterID func(context.Context) (string, error)
 	// CheckWriters returns a warning for each foreign pipeline that has recently written to the
 	// topics. A foreign pipeline is one from another config file. See
 	// kafka.CheckForOtherPipelinesOnTopics.
@@ -54,7 +56,7 @@ type Dependencies struct {
 
 // ProductionDependencies returns the real database, Kafka and Raft dependencies for cfg.
 func ProductionDependencies(cfg *config.Config) Dependencies {
-	return Dependencies{
+	deps := Dependencies{
 		NewSource: database.New,
 		OpenSink: func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error) {
 			return openSink(ctx, cfg.Kafka, o, status)
@@ -68,4 +70,8 @@ func ProductionDependencies(cfg *config.Config) Dependencies {
 		Raft:        raftConfigOf(cfg),
 		Timing:      timingOf(cfg),
 	}
+	if !cfg.Embedded {
+		deps.KafkaClusterID = func(ctx context.Context) (string, error) { return kafka.FetchClusterID(ctx, cfg.Kafka) }
+	}
+	return deps
 }

@@ -125,6 +125,7 @@ func (s *simCluster) parts(cfg *config.Config) node.Dependencies {
 		return s.kafka.openSink(ctx)
 	}
 	parts.ReachKafka, parts.Groups, parts.StoreGroups = s.kafka.reach, s.kafka, s.kafka
+	parts.KafkaClusterID = nil
 	parts.CheckWriters = func(context.Context, []kafka.Topic) []kafkasync.Finding { return nil }
 	parts.ListenHTTP = func(ctx context.Context) (net.Listener, error) { return s.network.Listen(ctx, cfg.NodeID+":7480") }
 	parts.Raft.NewListener, parts.Raft.Dial = s.network.Listen, s.network.Dialer(cfg.NodeID)

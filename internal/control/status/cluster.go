@@ -139,6 +139,9 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		default:
 			node.Reachable, node.Behind = true, committed-min(committed, reply.Answer.Applied)
 			node.PendingConfig = reply.Answer.PendingConfig
+			if problem := reply.Answer.Problem; problem != nil {
+				node.LastError = api.LastErrorOf(problem)
+			}
 			// Report captured tables that the node's config file omits. On a single node, the
 			// pipelines' errors already name those tables.
 			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 {

@@ -38,6 +38,8 @@ type Config struct {
 	Groups      Groups
 	ReachKafka  func(context.Context) error // returns nil if Kafka answers
 	Logger      *slog.Logger
+	// KafkaClusterID returns the ID of the cluster that a new client reaches. It may be nil.
+	KafkaClusterID func(context.Context) (string, error)
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
 }
@@ -66,6 +68,8 @@ type Collector struct {
 	history   *chartHistory
 	consumers *consumerMonitor
 	unreached atomic.Pointer[Reachability] // see RecordUnreachableServers
+
+	kafkaMoved atomic.Pointer[kafkasync.Fault] // see watchKafkaCluster
 }
 
 // New returns the collector of a node.
@@ -81,6 +85,9 @@ func (r *Collector) Run(ctx context.Context) {
 	tasks.Go(func() { r.history.run(ctx) })
 	tasks.Go(func() { r.consumers.run(ctx) })
 	tasks.Go(func() { (&unusedTopicLogger{report: r, delayedTopics: r.Pairs, log: r.Logger}).run(ctx) })
+	if r.KafkaClusterID != nil {
+		tasks.Go(func() { r.watchKafkaCluster(ctx) })
+	}
 	tasks.Wait()
 }
 
@@ -116,7 +123,7 @@ func (r *Collector) IsLeader() bool { return cluster.IsLeader(r.Peers.Status()) 
 func (r *Collector) SelfReport() cluster.SelfReport {
 	s := r.Peers.Status()
 	self := cluster.SelfReport{
-		Address: r.Address, Role: s.Role, Applied: s.Applied, Committed: s.Committed,
+		Address: r.Address, Role: s.Role, Applied: s.Applied, Committed: s.Committed, Problem: r.kafkaMoved.Load(),
 		Delays: r.Delays.Status(), Lacks: r.Pipelines.TablesMissingFromConfig(cluster.CapturedTables(s.Pipelines)), Level: raftstate.Level,
 	}
 	if r.PendingConfig != nil {

@@ -64,18 +64,18 @@ func Run(ctx context.Context, opts Options, fn func(kafkasync.Message) error) (e
 
 func consumerConfig(opts Options) *ck.ConfigMap {
 	m := ck.ConfigMap{
-		"client.id": "kafkasync-consume",
 		// librdkafka requires a group.id, even if no group is joined.
 		"group.id":                           "kafkasync-consume",
 		"enable.auto.commit":                 opts.Group != "",
 		"enable.auto.offset.store":           false,
 		"allow.auto.create.topics":           false,
-		"log.connection.close":               false,
 		"go.logs.channel.enable":             false,
 		"log_level":                          0, // the calls return the errors that matter
 		"topic.metadata.refresh.interval.ms": 10000,
 	}
-	for name, value := range opts.Properties {
+	properties := rdkafka.DefaultProperties("kafkasync-consume")
+	maps.Copy(properties, opts.Properties)
+	for name, value := range properties {
 		m[name] = value // producer-only properties are harmless here
 	}
 	maps.Copy(m, ck.ConfigMap{"bootstrap.servers": strings.Join(opts.Brokers, ",")})
