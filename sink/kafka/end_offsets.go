@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -88,8 +89,11 @@ func (s *Sink) fetchEndOffsets(ctx context.Context, names []string, pairs []kafk
 	started := time.Now()
 	return s.retry(ctx, func(ctx context.Context) error {
 		found, err := s.FetchTopics(ctx, names)
+		if failed, ok := errors.AsType[*rdkafka.TopicError](err); ok {
+			return s.explainUnlessTransient(failed.Topic, err)
+		}
 		if err != nil {
-			return s.explainUnlessTransient(names[0], err)
+			return err
 		}
 		for i := range pairs {
 			p := &pairs[i]

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
@@ -95,5 +96,16 @@ func TestPrepareDelayedTopic_ReturnsNoTopicIDForOldBrokers(t *testing.T) {
 	pair, err := sinktest.PrepareDelayedTopic(t.Context(), open(t, cfg, kafka.Options{}), "products", time.Minute)
 	if err != nil || pair.ID != "" || len(pair.Ends) != 2 {
 		t.Errorf("got %+v and %v, want no id and the ends of 2 partitions", pair, err)
+	}
+}
+
+func TestPrepareDelayedTopics_NamesForbiddenTopic(t *testing.T) {
+	for _, request := range []kmsg.Key{kmsg.Metadata, kmsg.ListOffsets} {
+		f := newWideFixture(t, 2).start(t)
+		f.cluster.Fault(kfake.Fault{Keys: []kmsg.Key{request}, Topic: "t1", Err: kerr.TopicAuthorizationFailed, Count: -1})
+		err := f.PrepareDelayedTopics(t.Context(), []kafkasync.Pair{{Topic: "t0"}, {Topic: "t1"}})
+		if fault, ok := errors.AsType[*kafkasync.Fault](err); !ok || !strings.Contains(fault.Fix, "--topic t1 ") {
+			t.Errorf("%s: got %v, want the command that grants access to t1", request.Name(), err)
+		}
 	}
 }

@@ -242,19 +242,20 @@ func (s *Sink) probeStall(ctx context.Context, p *stallProbe) error {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	names := slicesx.Map(s.wide.used, (*wideTopic).Name)
+	described := s.describeTopics(ctx, names)
+	for i, t := range s.wide.used {
+		// A topic without acknowledgements may be too new for the broker that has responded.
+		written := slices.ContainsFunc(t.AckedEndOffsets(), func(end int64) bool { return end > 0 })
+		if written && isUnknownTopic(described[i].err) {
+			return s.topicDeletedFault(t.Name(), described[i].err)
+		}
+	}
 	found, err := s.FetchTopics(ctx, names)
 	reached := err == nil && !slices.ContainsFunc(found, func(t sink.Topic) bool { return slices.Contains(t.Ends, -1) }) &&
-		!slices.ContainsFunc(s.describeTopics(ctx, names), description.lacksReplicas)
+		!slices.ContainsFunc(described, description.lacksReplicas)
 	if p.last = time.Now(); !reached {
 		p.reachedSince = time.Time{}
 		return nil
-	}
-	for _, t := range s.wide.used {
-		// A topic without acknowledgements may be too new for the broker that has responded.
-		written := slices.ContainsFunc(t.AckedEndOffsets(), func(end int64) bool { return end > 0 })
-		if written && !slices.ContainsFunc(found, func(f sink.Topic) bool { return f.Name == t.Name() }) {
-			return s.topicDeletedFault(t.Name(), ck.NewError(ck.ErrUnknownTopicOrPart, "", false))
-		}
 	}
 	if p.reachedSince.IsZero() {
 		p.reachedSince = p.last

@@ -332,6 +332,17 @@ func TestWide_ReportsDeletedTopic(t *testing.T) {
 	}
 }
 
+func TestWide_ReportsDeletedTopicWhileAnotherLacksLeader(t *testing.T) {
+	f := newWideFixture(t, 2).start(t)
+	f.request(t, &kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("t1")}}})
+	f.cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ListOffsets, kmsg.Produce}, Topic: "t0", Err: kerr.LeaderNotAvailable, Count: -1})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := f.Publish(ctx, f.changes(100)); err == nil || !strings.Contains(err.Error(), "the topic t1 was deleted") {
+		t.Errorf("got %v, want the deleted topic named", err)
+	}
+}
+
 func TestWide_ReportsStallAndEndsWithContext(t *testing.T) {
 	f := newWideFixture(t, 1).start(t)
 	f.intercept(func(r *kmsg.ProduceRequest) *kmsg.ProduceResponse { return refuse(r, kerr.NotEnoughReplicas.Code) })

@@ -33,6 +33,15 @@ type PartitionOffsets struct {
 	Leaderless bool // all replicas are down; Begin and End are unknown
 }
 
+// TopicError says which topic of a request has failed. It has the text of Err.
+type TopicError struct {
+	Topic string
+	Err   error
+}
+
+func (e *TopicError) Error() string { return e.Err.Error() }
+func (e *TopicError) Unwrap() error { return e.Err }
+
 // TopicAdmin is the part of an admin client that Offsets uses.
 type TopicAdmin interface {
 	DescribeTopics(context.Context, ck.TopicCollection, ...ck.DescribeTopicsAdminOption) (ck.DescribeTopicsResult, error)
@@ -209,7 +218,7 @@ func (o *Offsets) ListPartitions(ctx context.Context, topics []string) (_ []Part
 		case ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic:
 			continue
 		default:
-			return nil, fmt.Errorf("fetching the metadata of topic %s: %w", t.Name, t.Error)
+			return nil, fmt.Errorf("fetching the metadata of topic %s: %w", t.Name, &TopicError{t.Name, t.Error})
 		}
 		id := ""
 		if t.TopicID.GetMostSignificantBits() != 0 || t.TopicID.GetLeastSignificantBits() != 0 {
@@ -270,7 +279,7 @@ func (o *Offsets) listWithoutRetry(ctx context.Context, partitions []PartitionOf
 		i, ok := index[PartitionKey{*p.Topic, p.Partition}]
 		switch {
 		case one.Error.Code() != ck.ErrNoError:
-			return nil, one.Error
+			return nil, &TopicError{*p.Topic, one.Error}
 		case ok && one.Offset != ck.OffsetInvalid:
 			found[i] = int64(one.Offset)
 			answered++
