@@ -1,11 +1,14 @@
 package e2e_test
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -13,9 +16,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // sourceLink is a node with a store, whose database is written to during every fault.
@@ -42,6 +50,7 @@ func newSourceLink(t *testing.T, flavour string) link {
 	}
 	l.exec = l.db.exec
 	l.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT)")
+	l.exec("CREATE TABLE archive (id BIGINT PRIMARY KEY)")
 	address := regexp.MustCompile(`127\.0\.0\.1:\d+`)
 	l.old = address.FindString(l.db.pipeline(""))
 	l.hostName = newHostName(t, l.old)
@@ -86,6 +95,7 @@ func (l *sourceLink) alternate() {
 	before := l.node.site.restarts(l.t)
 	l.pointAt(l.old, l.next)
 	l.writeUntilStored(redial.MaxAge)
+	l.backfillNewRow("1")
 	if n := l.node.site.restarts(l.t) - before; n > 0 {
 		l.t.Errorf("got %d restarts, want none", n)
 	}
@@ -93,8 +103,54 @@ func (l *sourceLink) alternate() {
 
 // The address still alternates, so the new stream must also find the primary.
 func (l *sourceLink) silence() {
+	// The node's own backfills end with its stream, which would hide that their connections hang.
+	pages, waiter := l.openBackfillReader(), l.openBackfillReader()
 	l.silenceOpenConns()
+	var calls sync.WaitGroup
+	ctx, cancel := context.WithTimeout(l.t.Context(), followLimit)
+	defer cancel()
+	defer calls.Wait()
+	givesUp := func(err error) {
+		if err == nil || ctx.Err() != nil {
+			l.t.Errorf("got %v from a backfill's silent connection, want it given up", err)
+		}
+	}
+	calls.Go(func() { givesUp(waiter.AwaitOpenTransactions(ctx)) })
+	calls.Go(func() { givesUp(l.readPage(ctx, pages)) })
 	l.writeUntilStored(0)
+}
+
+func (l *sourceLink) openBackfillReader() source.Reader {
+	cfg, err := config.Load(l.node.site.file)
+	must(l.t, err)
+	router, err := route.New("shop", []route.Rule{{Match: l.db.schema + ".*"}}, route.Encoding{})
+	must(l.t, err)
+	db, err := database.New(cfg, cfg.Pipelines[0], router, false, slog.New(slog.DiscardHandler))
+	must(l.t, err)
+	reader, err := db.Read(l.t.Context())
+	must(l.t, err)
+	l.t.Cleanup(func() { _ = reader.Close() }) // its connection is broken
+	must(l.t, l.readPage(l.t.Context(), reader))
+	return reader
+}
+
+func (l *sourceLink) readPage(ctx context.Context, from source.Reader) error {
+	_, err := from.Next(ctx, source.Page{Table: l.db.schema + ".archive", Limit: 1}, new(source.Batch))
+	return err
+}
+
+// backfillNewRow inserts a row on the current primary, and requires that a backfill finds it.
+func (l *sourceLink) backfillNewRow(id string) {
+	l.exec("INSERT INTO archive VALUES (" + id + ")")
+	l.node.site.awaitStatus(l.t, "no gap", func(s *api.Status) bool { return len(s.Gaps) == 0 })
+	l.node.site.mustRun(l.t, "backfill", "start", l.db.name, "--table", l.db.schema+".archive")
+	brokers := devtest.Kafka(l.t).Brokers()
+	devtest.Until(l.t, followLimit, "the backfill publishes the row", func() (found bool) {
+		readTo(l.t, brokers, endOffsets(l.t, brokers, l.topic+"-archive"), func(r *kgo.Record) {
+			found = found || string(r.Key) == id && parse(l.t, r).Op == kafkasync.Refreshed
+		})
+		return found
+	})
 }
 
 func (l *sourceLink) move() {
@@ -110,6 +166,7 @@ func (l *sourceLink) move() {
 	l.exec = l.standby.exec
 	l.writeUntilStored(0)
 	l.node.site.mustRun(l.t, "store", "verify", "cache")
+	l.backfillNewRow("2")
 	l.visitOldPrimary()
 	l.requireAllPublished()
 }
@@ -122,11 +179,7 @@ func (l *sourceLink) visitOldPrimary() {
 		l.db.exec("DELETE FROM products")
 	}
 	l.pointAt(l.old)
-	l.network.mu.Lock()
-	for conn := range l.network.open { // saves the wait for three checks of the address
-		resetConn(conn.client)
-	}
-	l.network.mu.Unlock()
+	l.network.resetAll() // saves the wait for three checks of the address
 	l.node.awaitState(l.t, "stopped")
 	l.requireEqualStore()
 	l.pointAt(l.old, l.next)

@@ -63,13 +63,19 @@ func TestConnections_FollowTheirAddress(t *testing.T) {
 		"redstream": func(t *testing.T) link { return newRedisLink(t, true) },
 		"replica":   newReplicaLink, "table": newTableLink, "search": newSearchLink, "http2": newWebhookLink,
 		"embeddings": newEmbeddingLink, "registry": newRegistryLink, "node": newNodeLink,
+		"raft": newRaftLink, "kafka cluster": newClusterLink, "table count": newCountLink,
+		"librdkafka": func(t *testing.T) link { return newKafkaLink(t, 1) },
+		"franz-go":   func(t *testing.T) link { return newKafkaLink(t, 50) },
 	} {
 		all.Go(func() {
 			t.Run(name, func(t *testing.T) {
 				l := start(t)
 				l.alternate()
+				began := time.Now()
 				l.silence()
+				silent := time.Since(began)
 				l.move()
+				t.Logf("the silence took %s, and the move %s", silent, time.Since(began)-silent)
 			})
 		})
 	}
@@ -124,6 +130,14 @@ func (h *hostName) endEra() string { return strconv.FormatInt(h.era.Add(1)-1, 10
 
 func (h *hostName) silenceOpenConns() { h.network.silence([2]string{h.endEra(), toDatabase}) }
 
+func (l *faultyNetwork) resetAll() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for conn := range l.open {
+		resetConn(conn.client)
+	}
+}
+
 // poolLink is a client with a connection pool.
 type poolLink struct {
 	*hostName
@@ -131,6 +145,7 @@ type poolLink struct {
 	old, next string
 	promote   func() // makes next usable
 	use       func(context.Context) error
+	target    store.Target // if the client is one
 }
 
 func newPoolLink(t *testing.T, old, next string) *poolLink {
@@ -177,6 +192,7 @@ func (l *poolLink) move() {
 // writeTo makes the link use a store's target.
 func (l *poolLink) writeTo(target store.Target, err error) link {
 	must(l.t, err)
+	l.target = target
 	l.t.Cleanup(func() { noError(l.t, target.Writer.(io.Closer).Close()) })
 	l.use = func(ctx context.Context) error {
 		if target.Marker == nil {
@@ -220,6 +236,19 @@ func newTableLink(t *testing.T) link {
 			return []source.ResultColumn{{Name: "id", SQLType: "bigint", KeyOrder: 1}}, nil
 		},
 	}, "copy"))
+}
+
+// A count may take minutes, unlike the other statements of a table target.
+func newCountLink(t *testing.T) link {
+	l := newTableLink(t).(*poolLink)
+	l.use = func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, followLimit)
+		defer cancel()
+		_, err := l.target.Reader.Count(ctx, "")
+		must(t, ctx.Err())
+		return err
+	}
+	return l
 }
 
 // A reader endpoint falls back to the primary while its replica is replaced.
