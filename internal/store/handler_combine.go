@@ -67,12 +67,19 @@ func (h *handler) writeCombined(ctx, waiting context.Context, writers chan struc
 }
 
 func (h *handler) writeIfVisible(ctx context.Context, w *work) error {
-	visible, cancel := context.WithTimeout(ctx, maxEditWait)
-	defer cancel()
-	if err := h.gen.loader.awaitVisible(visible, w.commits); err != nil {
-		return errors.Join(errWriteAlone, err)
+	write := func(ctx context.Context) error {
+		_, err := h.loadAndWrite(ctx, h.gen.loader, w.docs)
+		return err
 	}
-	_, err := h.loadAndWrite(ctx, h.gen.loader, w.docs)
+	err := source.IfVisible(ctx, h.gen.loader.documents, w.commits, write)
+	if errors.Is(err, source.ErrNotVisible) {
+		visible, cancel := context.WithTimeout(ctx, maxEditWait)
+		defer cancel()
+		if err := h.gen.loader.awaitVisible(visible, w.commits); err != nil {
+			return errors.Join(errWriteAlone, err)
+		}
+		err = write(ctx)
+	}
 	if err != nil && ctx.Err() != nil {
 		return errWriteAlone
 	}

@@ -29,6 +29,19 @@ type Visibility struct {
 	Lacked  []source.Commit // the commits that are unknown to the server
 }
 
+type guardKey struct{}
+
+// Guard implements source.Guard.
+func (l *Loader[C]) Guard(ctx context.Context, commits []source.Commit) (context.Context, bool) {
+	return context.WithValue(ctx, guardKey{}, commits), l.db.Guards
+}
+
+// Guarded returns the commits that a statement under ctx must check.
+func Guarded(ctx context.Context) []source.Commit {
+	commits, _ := ctx.Value(guardKey{}).([]source.Commit)
+	return commits
+}
+
 // AwaitVisible implements source.Documents.
 //
 // The server may not know a transaction, for one of two reasons. If the server is the old primary,

@@ -54,6 +54,8 @@ type Database[C Conn] struct {
 	// Watch returns a function that checks whether the given transactions are visible to other
 	// sessions yet. Watch returns nil if the database can check none of the transactions.
 	Watch func(commits []source.Commit) VisibilityCheck[C]
+	// Guards is set if loads and lookups check the commits that Guarded returns.
+	Guards bool
 	// Explain wraps an error with the context that an operator needs.
 	Explain  func(error) error
 	Selector source.Selector
@@ -157,7 +159,7 @@ func (l *Loader[C]) withPooledConn(ctx context.Context, do func(context.Context,
 		// Retrying on a new connection handles anything that may have happened since the last use:
 		// a server restart, a failover, or an ALTER TABLE that invalidated a prepared statement.
 		err := l.runOnConn(ctx, k, checkpoint, do)
-		if err == nil || ctx.Err() != nil || errors.Is(err, errNoResponse) || errors.Is(err, source.ErrLocked) {
+		if isUsableAfter(err) || ctx.Err() != nil || errors.Is(err, errNoResponse) || errors.Is(err, source.ErrLocked) {
 			return l.db.Explain(err)
 		}
 	}
@@ -195,13 +197,15 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 	})
 	work, network := elapsed()
 	source.RecordTime(ctx, work, network)
-	if kept = err == nil; kept {
+	if kept = isUsableAfter(err); kept {
 		l.idle.Put(k, k.epoch)
 	} else if errors.Is(err, errNoResponse) {
 		l.idle.End(k.epoch)
 	}
 	return err
 }
+
+func isUsableAfter(err error) bool { return err == nil || errors.Is(err, source.ErrNotVisible) }
 
 // runWithResponseTimeout calls the function with a context that expires after responseTimeout.
 func runWithResponseTimeout(ctx context.Context, do func(context.Context) error) error {

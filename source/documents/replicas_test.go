@@ -152,6 +152,7 @@ func (p replicaPair) commitWithoutReplica(t *testing.T) source.Position {
 		p.awaitWaitingCommit(t, "source")
 	}
 	wantWaiting(t, d, commits)
+	p.wantGuarded(t, d, commits, false)
 	if p.kind == mysql.MariaDB {
 		// Before that, AwaitVisible would query the binlog position, and block behind the next
 		// commit.
@@ -173,7 +174,37 @@ func (p replicaPair) commitWithoutReplica(t *testing.T) source.Position {
 	wantWaiting(t, d, commits)
 	wantDocuments(t, d, "1", `{"id":1,"v":"old"}`) // waiting calls do not hold connections
 	p.hold(false)
+	waiting.Wait()
+	p.wantGuarded(t, d, commits, p.kind == pg)
 	return head
+}
+
+// wantGuarded checks that, under source.IfVisible, a load and a lookup return the new row or none.
+func (p replicaPair) wantGuarded(t *testing.T, d source.Documents, commits []source.Commit, wantRow bool) {
+	t.Helper()
+	finder := p.source(t, route.Encoding{}, nil).(source.Tracer).NewAffectedDocumentFinder(func() source.Position { return "" })
+	defer finder.Close(t.Context())
+	var loaded, found string
+	loadErr := source.IfVisible(t.Context(), d, commits, func(ctx context.Context) error {
+		return d.Load(ctx, []string{"1"}, func(_ int, fields []source.Field, refused error) error {
+			loaded = string(fields[1].Value.Bytes)
+			return refused
+		})
+	})
+	findErr := source.IfVisible(t.Context(), finder, commits, func(ctx context.Context) error {
+		lookup := &source.Lookup{Inputs: []string{"id"}, Types: []string{"int"}, SQL: "SELECT v FROM t", KeyColumns: 1}
+		return finder.Find(ctx, p.table("t"), lookup, [][]source.Value{{{Kind: source.Null}}}, func(keys [][]source.Value) error {
+			found = string(keys[len(keys)-1][0].Bytes)
+			return nil
+		})
+	})
+	want, wantErr := "", source.ErrNotVisible
+	if wantRow {
+		want, wantErr = "new", nil
+	}
+	if loaded != want || found != want || !errors.Is(loadErr, wantErr) || !errors.Is(findErr, wantErr) {
+		t.Errorf("loaded %q (%v) and found %q (%v), want %q (%v)", loaded, loadErr, found, findErr, want, wantErr)
+	}
 }
 
 // awaitWaitingCommit waits until a commit is waiting for a replica. primary is the term that the

@@ -36,7 +36,7 @@ func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 }
 
 func (s *Source) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
-	return documents.New(documents.Database[*documentConn]{Connect: s.connectForDocuments, Watch: newCommitVisibilityCheck, Explain: s.withPipelineName, Selector: s.selector, Replica: s.newReadReplicaCallbacks()}, checkpoint)
+	return documents.New(documents.Database[*documentConn]{Connect: s.connectForDocuments, Watch: newCommitVisibilityCheck, Guards: true, Explain: s.withPipelineName, Selector: s.selector, Replica: s.newReadReplicaCallbacks()}, checkpoint)
 }
 
 // connectForDocuments connects to the primary that the checkpoint refers to.

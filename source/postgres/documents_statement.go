@@ -244,10 +244,17 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 	for i := range arrays {
 		arrays[i] = encodeTextArray(keys, i)
 	}
-	var batch pgconn.Batch
-	batch.ExecPrepared(s.name+shapeSuffix, nil, nil, nil)
-	batch.ExecPrepared(s.name, arrays, nil, nil)
-	results := s.c.conn.PgConn().ExecBatch(ctx, &batch)
+	var commits []source.Commit
+	if len(keys) > 0 { // otherwise the statement is being prepared
+		commits = documents.Guarded(ctx)
+	}
+	results, err := s.c.execGuarded(ctx, commits, func(batch *pgconn.Batch) {
+		batch.ExecPrepared(s.name+shapeSuffix, nil, nil, nil)
+		batch.ExecPrepared(s.name, arrays, nil, nil)
+	})
+	if err != nil {
+		return s.classifyError(err)
+	}
 	var readErr error
 	for results.NextResult() {
 		rows := results.ResultReader()

@@ -160,6 +160,13 @@ var errDeferred = errors.New("the lookup must be deferred")
 // runJob runs a job's lookup, or returns errDeferred. It leaves a small result in w.messages.
 func (w *worker) runJob(ctx context.Context, j *job) error {
 	e := j.group.edge
+	// A scan or a bulk lookup is too costly to run in vain.
+	if load := w.records.StoreLoad(&e.gen.Generation); !w.mustDefer(j, load) && !e.lookup.Scans && !j.isBulk() {
+		err := source.IfVisible(ctx, w.finder, j.commits, func(ctx context.Context) error { return w.lookUp(ctx, j, load) })
+		if !errors.Is(err, source.ErrNotVisible) {
+			return err
+		}
+	}
 	// Wait also if the rows are then deferred, so that their commits need not be saved.
 	limited, cancel := context.WithDeadline(ctx, j.deadline())
 	defer cancel()
@@ -170,9 +177,19 @@ func (w *worker) runJob(ctx context.Context, j *job) error {
 	if load.Paused { // collect the next changes, so that few visibility checks remain
 		w.queue.update(func() { j.group.collectUntil = time.Now().Add(saveInterval) })
 	}
-	if load.Paused || j.group.repeats && w.deferred.mustDefer(e, load) {
+	if w.mustDefer(j, load) {
 		return errDeferred
 	}
+	return w.lookUp(ctx, j, load)
+}
+
+func (w *worker) mustDefer(j *job, load StoreLoad) bool {
+	return load.Paused || j.group.repeats && w.deferred.mustDefer(j.group.edge, load)
+}
+
+// lookUp runs a job's lookup, and charges it.
+func (w *worker) lookUp(ctx context.Context, j *job, load StoreLoad) error {
+	e := j.group.edge
 	l := &lookup{edge: e, rows: slices.Sorted(maps.Keys(j.rows)), changed: j.commits[0].At, deadline: j.deadline(), publishAll: j.publishAlone}
 	l.onLarge = func() error {
 		if load.Throttled && w.deferred.enabled.Load() {

@@ -1,0 +1,54 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+)
+
+// execGuarded runs the statements that add queues, in one round trip. It checks the commits first,
+// and returns source.ErrNotVisible unless the statements see them. See source.Guard.
+func (c *documentConn) execGuarded(ctx context.Context, commits []source.Commit, add func(*pgconn.Batch)) (*pgconn.MultiResultReader, error) {
+	var batch pgconn.Batch
+	if len(commits) > 0 {
+		batch.ExecParams(txSnapshotSQL, nil, nil, nil, nil)
+	}
+	add(&batch)
+	results := c.conn.PgConn().ExecBatch(ctx, &batch)
+	if len(commits) == 0 || results.NextResult() && showsCommits(results.ResultReader().Read(), commits) {
+		return results, nil
+	}
+	// An error of the statements does not count: an outdated row may have caused it.
+	if err := results.Close(); c.conn.IsClosed() {
+		return nil, cmp.Or(err, source.ErrNotVisible)
+	}
+	return nil, source.ErrNotVisible
+}
+
+// showsCommits reports whether a result of txSnapshotSQL proves the commits visible.
+func showsCommits(result *pgconn.Result, commits []source.Commit) bool {
+	if result.Err != nil || len(result.Rows) != 1 {
+		return false
+	}
+	row := result.Rows[0]
+	snapshot, err := parseTxSnapshot(string(row[0]), string(row[1]), string(row[2]))
+	v := snapshot.visibilityOfCommits(commits)
+	return err == nil && !v.Running && len(v.Lacked) == 0
+}
+
+// queryGuarded is execGuarded for one statement, and the commits that ctx guards.
+func (c *documentConn) queryGuarded(ctx context.Context, sql string, params [][]byte) *pgconn.Result {
+	results, err := c.execGuarded(ctx, documents.Guarded(ctx), func(b *pgconn.Batch) { b.ExecParams(sql, params, nil, nil, nil) })
+	if err != nil {
+		return &pgconn.Result{Err: err}
+	}
+	all, err := results.ReadAll()
+	if err != nil {
+		return &pgconn.Result{Err: err}
+	}
+	return all[0]
+}
