@@ -39,12 +39,13 @@ func targetWithHook(t *testing.T, hook commandHook) store.Target {
 
 func TestScripts_DeclareEveryKeyForDragonfly(t *testing.T) {
 	const strict = `
-local declared, call = {}, redis.call
+local declared = {}
 for _, key in ipairs(KEYS) do declared[key] = true end
-local redis = {call = function(command, key, ...)
+local function checked(call) return function(command, key, ...)
 	if not declared[key] then error('script tried accessing undeclared key ' .. key) end
 	return call(command, key, ...)
-end}
+end end
+local redis = {call = checked(redis.call), pcall = checked(redis.pcall)}
 `
 	storetest.Run(t, func(t *testing.T) store.Target {
 		return targetWithHook(t, func(cmd goredis.Cmder, run func() error) error {
