@@ -202,13 +202,19 @@ func (t *target) Watch(ctx context.Context, generation string, requestPass func(
 		identity, err = t.tableFingerprint(ctx, conn, l)
 		return err
 	})
-	if err != nil || identity == l.generation.Identity {
+	if err != nil {
 		return t.wrapWithRemedy(doing, err)
 	}
-	if !strings.HasPrefix(identity, l.generation.Identity+" ") { // earlier releases stored one hash
+	// If the address has moved away and back, the server lacks writes but has its own identity.
+	last := t.watched.Load()
+	moved := last != nil && last.Name == generation && last.Identity != identity
+	if moved || !strings.HasPrefix(identity+" ", l.generation.Identity+" ") { // earlier releases stored one hash
 		if err := requestPass("the target table was truncated, altered or restored, or its server has restarted"); err != nil {
 			return err
 		}
+	}
+	if t.watched.Store(&generationRow{Name: generation, Identity: identity}); identity == l.generation.Identity {
+		return nil
 	}
 	return t.wrapWithRemedy(doing, t.exec(ctx, "UPDATE "+t.generationTableName()+" SET identity = $2 WHERE name = $1", generation, identity))
 }

@@ -68,6 +68,7 @@ type target struct {
 	connector *postgres.Connector
 	slots     chan struct{} // semaphore for the connections in use
 	idle      redial.Idle[*session]
+	watched   atomic.Pointer[generationRow] // the name and identity after the last Watch
 
 	schema, name string // of the table, without quotes
 	table        string // with quotes

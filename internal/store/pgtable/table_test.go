@@ -213,6 +213,18 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	}
 }
 
+// A column's type stands in for the server's start time: both are part of the identity.
+func TestWatch_NoticesReturnToFirstServer(t *testing.T) {
+	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
+	fill := route.BookkeepingTableNamePrefix("public", "products") + "_fill"
+	first := p.queryText("SELECT identity FROM " + fill)
+	p.exec("ALTER TABLE products ALTER name TYPE varchar")
+	p.requirePassRequested(true, "a switchover")
+	p.exec("ALTER TABLE products ALTER name TYPE text; UPDATE " + fill + " SET identity = '" + first + "'")
+	p.requirePassRequested(true, "its rollback")
+	p.requireResult("SELECT identity FROM "+fill, first)
+}
+
 func TestVersionsTable_ForgetsRowsDeletedOverAnHourAgo(t *testing.T) {
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	p.write(product("1", 1, "cup"), product("2", 1, ""), product("3", 1, ""))
