@@ -18,19 +18,14 @@ import (
 // is writable if its option file does not set read_only, but lacks the transactions read since the
 // failover.
 func (s *Source) connectForResume(ctx context.Context, at position) (*session, error) {
+	if len(s.address.hosts) == 1 {
+		return s.connectToBestServer(ctx, at)
+	}
 	c, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 	err = s.verifyResume(ctx, c, at)
-	// A single host may alternate between the old primary and the new one.
-	for n := 1; n < redial.Attempts && len(s.address.hosts) == 1 && (err != nil || c.server.readOnly); n++ {
-		c.close()
-		if c, err = s.connect(ctx); err != nil {
-			return nil, err
-		}
-		err = s.verifyResume(ctx, c, at)
-	}
 	if err == nil {
 		return c, nil
 	}
@@ -39,6 +34,47 @@ func (s *Source) connectForResume(ctx context.Context, at position) (*session, e
 		return nil, err
 	}
 	return s.connectToNewPrimary(ctx, c, at, err)
+}
+
+// connectToBestServer is connectForResume for a single host, which may alternate between servers.
+// A writable server decides, even with an error: redial.Watch would end a stream from any other.
+func (s *Source) connectToBestServer(ctx context.Context, at position) (best *session, refused error) {
+	bestRank := -1
+	for n := 0; n < redial.Attempts && (best == nil || best.server.readOnly); n++ {
+		c, err := s.connect(ctx)
+		if err != nil && best == nil {
+			return nil, err
+		} else if err != nil {
+			break // repeating a failed login could lock the account
+		}
+		err = s.verifyResume(ctx, c, at)
+		rank := resumeRank(c.server, err)
+		if err != nil {
+			c.close()
+			c = nil
+		}
+		if rank > bestRank {
+			best, c, bestRank, refused = c, best, rank, err
+		}
+		if c != nil {
+			c.close()
+		}
+	}
+	return best, refused
+}
+
+// resumeRank orders servers by whether they accept writes, and then by the result of verifyResume.
+func resumeRank(found server, err error) (rank int) {
+	switch {
+	case err == nil:
+		rank = 2
+	case kafkasync.ClassOf(err) != kafkasync.Stop || errors.As(err, new(*behindError)):
+		rank = 1 // may still become usable
+	}
+	if !found.readOnly {
+		rank += 3
+	}
+	return rank
 }
 
 // connectToNewPrimary connects to the server that replaced an old primary. The new server's binlog
@@ -181,8 +217,7 @@ func (s *Source) skipLostTransactions(ctx context.Context, err error, at positio
 	if connectErr != nil {
 		return nil, at, connectErr
 	}
-	// A read-only server is no successor, but a stalled replica or the primary before a switchover.
-	if c.server.readOnly || s.requireSharedHistory(ctx, c, memory.PositionMinutesAgo(), memory) != nil {
+	if !s.getsNewTransactions(ctx, c) || s.requireSharedHistory(ctx, c, memory.PositionMinutesAgo(), memory) != nil {
 		c.close()
 		return nil, at, err
 	}
@@ -195,4 +230,19 @@ func (s *Source) skipLostTransactions(ctx context.Context, err error, at positio
 		return nil, at, err
 	}
 	return c, behind.positionWithoutMissing, nil
+}
+
+// getsNewTransactions reports whether the server is a primary or a running replica. Any other is no
+// successor, but a stopped replica or the primary before a switchover, whose rows stay stale. If a
+// running replica gets skipped transactions after all, they are read again.
+func (s *Source) getsNewTransactions(ctx context.Context, c *session) bool {
+	if !c.server.readOnly {
+		return true
+	}
+	isRunning := c.isRunningMySQLReplica
+	if s.mariaDB() {
+		isRunning = c.isRunningMariaDBReplica
+	}
+	running, err := isRunning(ctx)
+	return err == nil && running
 }

@@ -2,6 +2,7 @@ package mysql_test
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // wantBehindIsWaitedFor reads a row, and opens the binlog of a replica that has received it and not
@@ -24,6 +26,11 @@ func wantBehindIsWaitedFor(t *testing.T, db *database, replica *devstack.MySQL, 
 			t.Fatal(err)
 		}
 	}
+	executed, err := db.server.ExecutedGTIDs(t.Context())
+	if err := errors.Join(err, replica.WaitForGTIDs(t.Context(), executed)); err != nil {
+		t.Fatal(err)
+	}
+	before := source.Position(replica.Flavour() + ":" + executed)
 	apply("STOP")
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.wants(t, "t c id=1")
@@ -37,6 +44,16 @@ func wantBehindIsWaitedFor(t *testing.T, db *database, replica *devstack.MySQL, 
 		return err
 	}
 	wantFault(t, inspect(), kafkasync.Wait, replica.Addr(), "does not yet have all transactions")
+	skipping := func(from source.Position) error {
+		one := &database{server: replica, name: db.name}
+		memory := olderPosition{sourcetest.NewStateAfterCrashInSetup(), before}
+		stream, err := one.openWithSkips(t, one.config(), db.selector(columns{"t": nil})).Open(t.Context(), from, memory)
+		if err == nil {
+			err = stream.Close()
+		}
+		return err
+	}
+	wantStop(t, skipping(p.pos), "lacks transactions")
 	apply("START")
 	eventually(t, func() bool {
 		err := inspect()
@@ -45,7 +62,34 @@ func wantBehindIsWaitedFor(t *testing.T, db *database, replica *devstack.MySQL, 
 		}
 		return err == nil
 	})
+	if err := skipping(p.pos + "000"); err != nil {
+		t.Errorf("got %v, want that a running replica resumes without transactions that a failover has lost", err)
+	}
 }
+
+// wantBestServerIsKept alternates between two read-only servers. The last attempt reaches the stale
+// one.
+func wantBestServerIsKept(t *testing.T, current *devstack.MySQL, stale *database, p *streamReader) {
+	t.Helper()
+	db := &database{server: current, name: stale.name}
+	db.connect(t)
+	db.run(t, "SET GLOBAL read_only = ON")
+	defer db.run(t, "SET GLOBAL read_only = OFF")
+	cfg := db.config()
+	cfg.URL = "mysql://root@" + newProxy(t, db.server.Addr(), stale.server.Addr()).addr() + "/"
+	if _, err := open(t, cfg, db.suite()).CheckLogRetained(t.Context(), p.pos, time.Now()); err != nil {
+		t.Errorf("got %v, want the server that has the position", err)
+	}
+}
+
+// olderPosition is a pipeline's state with a given PositionMinutesAgo.
+type olderPosition struct {
+	source.PipelineState
+
+	at source.Position
+}
+
+func (o olderPosition) PositionMinutesAgo() source.Position { return o.at }
 
 // oldPrimaryComesBack makes the former primary writable again, as after a restart without read_only
 // in its option file. That server is first in the URL. p reads its successor.
@@ -57,6 +101,7 @@ func oldPrimaryComesBack(t *testing.T, old *database, replaced *devstack.MySQL, 
 			t.Fatal(err)
 		}
 	}
+	wantBestServerIsKept(t, replaced, old, p)
 	run(old.server, "SET GLOBAL read_only = OFF")
 	cfg := old.config()
 	cfg.URL = "mysql://root@" + old.server.Addr() + "," + replaced.Addr() + "/"
