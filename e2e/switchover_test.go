@@ -117,8 +117,7 @@ func newHostName(t *testing.T, server string) *hostName {
 	h.pointAt(server)
 	h.network.proxy(t, tcpProxy{
 		address: h.address, to: toDatabase, from: func(*net.TCPConn) string { return strconv.FormatInt(h.era.Load(), 10) },
-		// Each server gets two connections in a row, which a login needs if TLS is only preferred.
-		moved: func() string { servers := *h.servers.Load(); return servers[int(h.dials.Add(1)/2)%len(servers)] },
+		moved: func() string { servers := *h.servers.Load(); return servers[int(h.dials.Add(1))%len(servers)] },
 	})
 	return h
 }

@@ -131,11 +131,16 @@ func (s *Source) connectTo(ctx context.Context, host string) (*session, error) {
 // that was used, or nil for an unencrypted connection.
 func (s *Source) authenticate(ctx context.Context, host string) (conn *client.Conn, secure *tls.Config, err error) {
 	secure = s.tls.Reload().config(host)
-	conn, err = s.dial(ctx, host, secure, noConnWrapper)
-	if err != nil && s.address.tls.mode == tlsPreferred && isTLSUnsupported(err) {
-		secure = nil
-		conn, err = s.dial(ctx, host, secure, noConnWrapper)
-	}
+	conn, err = s.dial(ctx, host, secure, func(c net.Conn) (net.Conn, error) {
+		if s.address.tls.mode != tlsPreferred {
+			return c, nil
+		}
+		greeted := awaitGreeting(c)
+		if greeted.lacksTLS {
+			secure = nil
+		}
+		return greeted, nil
+	})
 	if err != nil {
 		return nil, nil, s.classifyConnectError(err, host)
 	}
@@ -153,9 +158,6 @@ const sessionSettings = "NAMES utf8mb4 /*!80030 , show_gipk_in_create_table_and_
 
 // isTLSUnsupported reports whether err is the library's untyped error for a server without TLS.
 func isTLSUnsupported(err error) bool { return strings.Contains(err.Error(), "does not support TLS") }
-
-// noConnWrapper returns the connection unchanged. Pass it to dial if no wrapper is needed.
-func noConnWrapper(c net.Conn) (net.Conn, error) { return c, nil }
 
 // dial connects and authenticates. go-mysql ignores ctx during the handshake, so dial closes the
 // connection itself if ctx is canceled.
@@ -176,7 +178,11 @@ func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap
 			return nil, errors.Join(err, c.Close())
 		}
 		stop = context.AfterFunc(ctx, func() { _ = c.Close() })
-		return wrap(documents.Metered(ctx, c))
+		wrapped, err := wrap(documents.Metered(ctx, c))
+		if greeted, ok := wrapped.(*greetedConn); ok && greeted.lacksTLS {
+			secure = nil
+		}
+		return wrapped, err
 	}
 	conn, err := client.ConnectWithDialer(ctx, "tcp", host, s.address.user, password, "", dial, func(c *client.Conn) error {
 		c.SetTLSConfig(secure)

@@ -27,7 +27,7 @@ func AskOver(ctx context.Context, r source.Reader, sql string) ([][]string, erro
 
 // GivesUpAfter returns the TCP_USER_TIMEOUT of a reader's connection.
 func GivesUpAfter(r source.Reader) (time.Duration, error) {
-	raw, err := r.(*reader).session.conn.Conn.Conn.(*net.TCPConn).SyscallConn()
+	raw, err := r.(*reader).session.conn.Conn.Conn.(*greetedConn).Conn.(*net.TCPConn).SyscallConn()
 	if err != nil {
 		return 0, err
 	}

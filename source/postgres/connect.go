@@ -64,6 +64,8 @@ func login(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn, reloadErr := reloadCertificates(conn)
+	ctx, done := dialOnce(ctx, &conn.Config)
+	defer done()
 	c, err := retryOnConnReset(&conn.Config, func() (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, conn) })
 	if err != nil {
 		return nil, withCertificateReloadError(classifyError(err, "connecting to the database"), reloadErr)
@@ -126,6 +128,9 @@ func withCertificateReloadError(err, reloadErr error) error {
 func connectWalsender(ctx context.Context, conn *pgconn.Config, doing string) (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
+	conn = conn.Copy()
+	ctx, done := dialOnce(ctx, conn)
+	defer done()
 	c, err := retryOnConnReset(conn, func() (*pgconn.PgConn, error) { return pgconn.ConnectConfig(ctx, conn) })
 	if err != nil {
 		return nil, classifyError(err, doing)
