@@ -25,3 +25,17 @@ func (ReplicaBehindError) Error() string { return ErrReplicaBehind.Error() }
 
 // Unwrap returns ErrReplicaBehind.
 func (ReplicaBehindError) Unwrap() error { return ErrReplicaBehind }
+
+// ServerIdentifier is an optional interface of a Source.
+type ServerIdentifier interface {
+	// StreamServerID identifies the server of the latest stream; "" before the first. Unlike a
+	// position, it differs between a disk clone and its original. It may change at a restart.
+	StreamServerID() string
+}
+
+// ServerFollower is an optional interface of a Loader.
+type ServerFollower interface {
+	// FollowServer keeps the Loader off the clones of the server with the given StreamServerID. ""
+	// lifts the restriction.
+	FollowServer(id string)
+}

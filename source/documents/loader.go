@@ -71,6 +71,7 @@ type Loader[C Conn] struct {
 	bulkSlots  chan struct{} // semaphore for large statements that use or await a connection
 	replica    *Loader[C]    // nil without a read replica
 	idle       redial.Idle[*pooledConn[C]]
+	server     atomic.Value // see FollowServer
 
 	mu         sync.Mutex
 	closed     bool
@@ -90,7 +91,7 @@ type pooledConn[C Conn] struct {
 // New returns a loader without connecting. checkpoint returns the pipeline's committed position.
 func New[C Conn](db Database[C], checkpoint func() source.Position) *Loader[C] {
 	l := &Loader[C]{db: db, checkpoint: checkpoint, slots: make(chan struct{}, maxConns), bulkSlots: make(chan struct{}, maxConns-1)}
-	// The pipeline follows a moved address, and connections to the primary follow its checkpoint.
+	// The pipeline follows a moved address, and connections to the primary follow the pipeline.
 	l.idle.Ageless = true
 	if db.Replica != nil {
 		l.replica = newReplicaLoader(db)
@@ -165,7 +166,7 @@ func (l *Loader[C]) withPooledConn(ctx context.Context, do func(context.Context,
 	}
 	k = &pooledConn[C]{epoch: epoch, checked: checkpoint, statements: map[source.Query]prepared{}}
 	err := runWithResponseTimeout(ctx, func(ctx context.Context) (err error) {
-		k.conn, err = l.db.Connect(context.WithValue(ctx, networkTimeKey{}, &k.network), checkpoint)
+		k.conn, err = l.connect(context.WithValue(ctx, networkTimeKey{}, &k.network), checkpoint)
 		source.RecordTime(ctx, 0, time.Duration(k.network.Load()))
 		return err
 	})
@@ -187,6 +188,9 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 	}()
 	elapsed := k.startStopwatch()
 	err := runWithResponseTimeout(ctx, func(ctx context.Context) error {
+		if l.isOnClone(k.conn) {
+			return errServerChanged
+		}
 		if checkpoint != k.checked {
 			if belongs, err := k.conn.IsPrimaryFor(ctx, checkpoint); err != nil || !belongs {
 				return errors.Join(errServerChanged, err)

@@ -104,6 +104,22 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 	return c.session.binlogContains(ctx, c.source.mariaDB(), at)
 }
 
+// StreamServerID implements source.ServerIdentifier.
+func (s *Source) StreamServerID() string {
+	if from := s.streamServer.Load(); from != nil {
+		return from.identity
+	}
+	return ""
+}
+
+// IsCloneOf reports whether the server is not the one with the given StreamServerID, but has the
+// same server_uuid. MariaDB has none, and the nodes of a Galera cluster may share their server_id.
+func (c *documentConn) IsCloneOf(id string) bool {
+	uuid, _, _ := strings.Cut(id, "/")
+	own := c.session.server.identity
+	return !c.source.mariaDB() && own != id && strings.HasPrefix(own, uuid+"/")
+}
+
 // sampleKeys returns the keys of the first rows of a table.
 func (c *documentConn) sampleKeys(ctx context.Context, table string, limit int) (keys []documents.Key, err error) {
 	var b source.Batch

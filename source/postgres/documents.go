@@ -24,6 +24,7 @@ type documentConn struct {
 	*pageReader
 
 	server         walPosition  // identifies the server; zero if opened without a checkpoint
+	started        string       // see identity
 	row            source.Batch // holds the values of one document
 	prefersIndexes bool         // preferIndexesSQL has run
 }
@@ -42,13 +43,16 @@ func (s *Source) newLoader(checkpoint func() source.Position) *documents.Loader[
 // connectForDocuments connects to the primary that the checkpoint refers to.
 func (s *Source) connectForDocuments(ctx context.Context, checkpoint source.Position) (c *documentConn, err error) {
 	c = &documentConn{}
-	settings := s.conn.Copy()
+	settings, started := s.conn.Copy(), ""
 	settings.ValidateConnect = withSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
 	if checkpoint != "" {
 		if c.server, err = parseCheckpoint(checkpoint); err != nil {
 			return nil, err
 		}
-		settings = pinToServer(settings, c.server)
+		settings = pin(settings, func(id identity) bool {
+			started = id.started
+			return id.includes(c.server)
+		})
 	}
 	c.pageReader, err = s.openDocumentReader(ctx, settings)
 	if errors.Is(err, errOtherServer) || errors.Is(err, pgconn.ErrStandbyConnection) {
@@ -60,6 +64,7 @@ func (s *Source) connectForDocuments(ctx context.Context, checkpoint source.Posi
 	} else if err != nil {
 		return nil, err
 	}
+	c.started = started
 	return c, nil
 }
 
@@ -88,6 +93,9 @@ func (c *documentConn) IsPrimaryFor(_ context.Context, checkpoint source.Positio
 	at, err := parsePosition(checkpoint)
 	return at.system == c.server.system && at.timeline == c.server.timeline, err
 }
+
+// IsCloneOf reports whether the server is not the one with the given StreamServerID.
+func (c *documentConn) IsCloneOf(id string) bool { return c.started != "" && c.started != id }
 
 // txSnapshotSQL reads the running transactions, the next transaction ID and the end of the WAL.
 // Asking for the next ID would allocate it. Since age(x) is the next ID minus x, the query computes

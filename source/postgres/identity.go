@@ -40,6 +40,14 @@ func (id identity) is(other identity) bool {
 	return id.system == other.system && id.timeline == other.timeline && id.started == other.started
 }
 
+// StreamServerID implements source.ServerIdentifier.
+func (s *Source) StreamServerID() string {
+	if id := s.streamServer.Load(); id != nil {
+		return id.started
+	}
+	return ""
+}
+
 // mayContinue reports whether the server is on the timeline of at, or on a later one.
 func (id identity) mayContinue(at walPosition) bool {
 	return id.system == at.system && id.timeline >= at.timeline

@@ -3,6 +3,8 @@ package postgres
 import (
 	"errors"
 	"testing"
+
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // A copy of the disk has the system identifier and the timeline of its original, and stale rows.
@@ -13,6 +15,15 @@ func TestPin_RejectsDiskClone(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer closeConn(t.Context(), conn)
+	s.streamServer.Store(&original)
+	loader := s.newLoader(func() source.Position { return original.position() })
+	defer loader.Close(t.Context())
+	for _, id := range []string{s.StreamServerID(), "1"} {
+		loader.FollowServer(id)
+		if _, err := loader.QueryValue(t.Context(), "SELECT 1"); (err != nil) != (id == "1") {
+			t.Errorf("a store that follows %s: got %v, want an error only for another server", id, err)
+		}
+	}
 	original.started, original.lsn = "1", original.lsn+1<<40 // the test server plays the clone
 	s.streamServer.Store(&original)
 	if _, err := s.Read(t.Context()); !errors.Is(err, errOtherServer) {

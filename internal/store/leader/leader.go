@@ -24,6 +24,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // Records keeps the records of the stores in the Raft state. It is implemented by *raftstate.Node.
@@ -219,7 +220,7 @@ func (s *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api
 	if err := s.addOwnershipInfo(ctx, o.Store, &answer); err != nil {
 		return api.Result{}, err
 	}
-	answer.Position = cluster.PipelineState(s.records, m.Name).Position
+	answer.Position, answer.Server = cluster.PipelineState(s.records, m.Name).Position, streamServerID(m)
 	var result api.Result
 	result.Answer, err = json.Marshal(answer)
 	return result, err
@@ -324,4 +325,15 @@ func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *re
 		defer cancel()
 		answer.Seq, _ = out.ReserveAfterChanges(ctx)
 	}
+}
+
+// streamServerID returns record.Answer.Server. Without a stream, the server may have restarted.
+func streamServerID(m *supervisor.Pipeline) string {
+	if m == nil || m.Outlet.Load() == nil {
+		return ""
+	}
+	if db, ok := m.Source.(source.ServerIdentifier); ok {
+		return db.StreamServerID()
+	}
+	return ""
 }

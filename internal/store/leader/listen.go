@@ -49,7 +49,7 @@ func (s *Leader) LongPollAllStores(ctx context.Context, o api.AllStoresLongPoll)
 	timeout := time.NewTimer(wait.ClockAlignedPause(record.ReportEvery))
 	defer timeout.Stop()
 	announced := s.revisionChanged.Next()
-	answer := record.LongPollResponse{News: s.checkLongPollRevisions(o), Positions: map[string]source.Position{}}
+	answer := record.LongPollResponse{News: s.checkLongPollRevisions(o), Positions: map[string]source.Position{}, Servers: map[string]string{}}
 	for waiting := true; waiting && len(answer.News) == 0; {
 		select {
 		case <-announced:
@@ -62,7 +62,7 @@ func (s *Leader) LongPollAllStores(ctx context.Context, o api.AllStoresLongPoll)
 		}
 	}
 	for _, p := range s.records.Status().Pipelines {
-		answer.Positions[p.Name] = p.Position
+		answer.Positions[p.Name], answer.Servers[p.Name] = p.Position, streamServerID(s.pipelines.Find(p.Name))
 	}
 	result.Answer, err = json.Marshal(answer)
 	return result, err

@@ -177,6 +177,9 @@ type Answer struct {
 	// Position is the pipeline's checkpoint, which also identifies the primary database server that
 	// the pipeline reads. After a failover, it tells the store which server to load documents from.
 	Position source.Position `json:"position"`
+	// Server tells that server from its disk clones: see source.ServerIdentifier. It is "" while the
+	// pipeline is not streaming.
+	Server string `json:"server,omitempty"`
 	// Unpublished is the age of the oldest change that Kafka does not have yet; -1 while the
 	// pipeline is not streaming.
 	Unpublished time.Duration `json:"unpublished"`
@@ -227,7 +230,8 @@ type LongPollResponse struct {
 	// by store name. The value 0 means that the leader has no recent status report for that store
 	// from the polling process.
 	News      map[string]int64           `json:"news,omitempty"`
-	Positions map[string]source.Position `json:"positions"` // Answer.Position, by pipeline
+	Positions map[string]source.Position `json:"positions"`         // Answer.Position, by pipeline
+	Servers   map[string]string          `json:"servers,omitempty"` // Answer.Server, by pipeline
 }
 
 // IsStoreIdle reports whether the store does nothing but apply new changes, so that its processes

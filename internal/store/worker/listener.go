@@ -99,9 +99,7 @@ func (l *leaderPoller) notifySubscribedStores(bulletin *record.LongPollResponse,
 			s.revision = news
 			s.changed.Broadcast()
 		}
-		if position := bulletin.Positions[s.store.Pipeline]; position != "" && position != *s.store.checkpoint.Load() {
-			s.store.checkpoint.Store(&position)
-		}
+		s.store.followPipeline(bulletin.Positions[s.store.Pipeline], bulletin.Servers[s.store.Pipeline])
 	}
 	l.failed = failed
 }

@@ -48,6 +48,17 @@ type Source struct {
 	checkpoint atomic.Pointer[source.Position] // from the leader's latest answer
 }
 
+// followPipeline tells the loader which server the pipeline reads, if the leader has said so.
+func (s *Source) followPipeline(checkpoint source.Position, server string) {
+	if checkpoint == "" {
+		return
+	}
+	s.checkpoint.Store(&checkpoint)
+	if loader, ok := s.Loader.Loader.(source.ServerFollower); ok {
+		loader.FollowServer(server)
+	}
+}
+
 // Set holds the stores of a config file.
 type Set struct {
 	All     []Store

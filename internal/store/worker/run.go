@@ -162,8 +162,8 @@ func (o *Store) sendReportToLeader(ctx context.Context, node *client.Client, r *
 	if err := json.Unmarshal(result.Answer, &answer); err != nil {
 		return answer, fmt.Errorf("decoding the leader's response: %w", err)
 	}
-	if answer.Position != "" && o.Source != nil {
-		o.checkpoint.Store(&answer.Position)
+	if o.Source != nil {
+		o.followPipeline(answer.Position, answer.Server)
 	}
 	return answer, nil
 }

@@ -1,0 +1,39 @@
+package documents
+
+import (
+	"context"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// cloneDetector is a Conn that can tell a disk clone from its original, which no checkpoint can.
+type cloneDetector interface {
+	// IsCloneOf reports, without a query, whether the connection's server only looks like the one
+	// with the given source.ServerIdentifier.StreamServerID.
+	IsCloneOf(id string) bool
+}
+
+// FollowServer implements source.ServerFollower.
+func (l *Loader[C]) FollowServer(id string) { l.server.Store(id) }
+
+func (l *Loader[C]) isOnClone(conn C) bool {
+	id, _ := l.server.Load().(string)
+	detector, ok := any(conn).(cloneDetector)
+	return ok && id != "" && detector.IsCloneOf(id)
+}
+
+// connect opens a connection to the server that the pipeline reads.
+func (l *Loader[C]) connect(ctx context.Context, checkpoint source.Position) (conn C, err error) {
+	for range redial.Attempts {
+		if conn, err = l.db.Connect(ctx, checkpoint); err != nil || !l.isOnClone(conn) {
+			return conn, err
+		}
+		_ = conn.Close() // a read-only connection has nothing to lose
+	}
+	return conn, &kafkasync.Fault{
+		Class: kafkasync.Wait, What: "the database's address leads to a different server than the one that the pipeline reads",
+		Fix: "no action is needed during a switchover or restart; otherwise use an address that leads to one server",
+	}
+}
