@@ -19,13 +19,20 @@ type smallTxnQueues struct {
 	tails    int // how often tailing has started
 }
 
+// Messages overtake in the order of their rank, and displace only those of the same rank.
+const (
+	rankEdit   = iota // of a transaction with at most fewMessages
+	rankSmall         // of another small transaction, or of a lookup
+	rankRepeat        // of a document that has changed lately
+	ranks
+)
+
 // smallTxnQueue holds one partition's messages that are to be applied ahead of its backlog.
 type smallTxnQueue struct {
 	arrived chan struct{} // signaled when a message is queued
 
 	// The fields below are guarded by smallTxnQueues.mu.
-	edits   []kafkasync.Message
-	repeats []kafkasync.Message // of documents that have changed lately; they never displace edits
+	byRank [ranks][]kafkasync.Message
 
 	// These describe the newest transaction in the partition.
 	pos       string // its WAL or binlog position; "" if its messages carry none
@@ -58,20 +65,41 @@ func (e *smallTxnQueues) add(m *kafkasync.Message) {
 		l.seen = maxSmall - fewMessages
 	}
 	if l.seen, l.seenAt, l.tail = l.seen+1, time.Now(), e.tails; l.seen == maxSmall+1 { // it is not small after all
-		l.edits, l.repeats = slices.DeleteFunc(l.edits, l.inNewestTxn), slices.DeleteFunc(l.repeats, l.inNewestTxn)
+		for rank, queue := range l.byRank {
+			l.byRank[rank] = slices.DeleteFunc(queue, l.inNewestTxn)
+		}
 	}
 	if l.seen > maxSmall {
 		return
 	}
-	edit, queue := *m, &l.edits
+	if l.seen == fewMessages+1 {
+		l.demoteNewestTxn()
+	}
+	edit, rank := *m, rankEdit
 	edit.Value, edit.Sweep = nil, 0 // a sweep must not be applied out of order
 	if e.recent.add(string(m.Key)) > 0 {
-		queue = &l.repeats
+		rank = rankRepeat
+	} else if l.seen > fewMessages {
+		rank = rankSmall
 	}
-	*queue = append((*queue)[max(0, len(*queue)+1-maxCombined):], edit)
+	l.push(rank, &edit)
 	select {
 	case l.arrived <- struct{}{}:
 	default:
+	}
+}
+
+// push queues a message. A full queue drops its oldest.
+func (l *smallTxnQueue) push(rank int, m *kafkasync.Message) {
+	queue := l.byRank[rank]
+	l.byRank[rank] = append(queue[max(0, len(queue)+1-maxCombined):], *m)
+}
+
+func (l *smallTxnQueue) demoteNewestTxn() {
+	edits := l.byRank[rankEdit]
+	for n := len(edits) - 1; n >= 0 && l.inNewestTxn(edits[n]); n-- {
+		l.push(rankSmall, &edits[n])
+		l.byRank[rankEdit] = edits[:n]
 	}
 }
 
@@ -95,7 +123,7 @@ func (e *smallTxnQueues) has(partition int32, ready func(*kafkasync.Message) boo
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l := e.queueFor(partition)
-	for _, queue := range [][]kafkasync.Message{l.edits, l.repeats} {
+	for _, queue := range l.byRank {
 		for i := range queue {
 			found = found || l.isComplete(&queue[i]) && ready(&queue[i])
 		}
@@ -118,8 +146,9 @@ func (e *smallTxnQueues) take(partition int32, ready func(*kafkasync.Message) bo
 		}
 		return queue
 	}
-	l.edits = takeFrom(l.edits, maxSmall)
-	l.repeats = takeFrom(l.repeats, fewMessages)
+	for rank, limit := range [ranks]int{rankEdit: maxSmall, rankSmall: maxSmall, rankRepeat: fewMessages} {
+		l.byRank[rank] = takeFrom(l.byRank[rank], limit)
+	}
 	return taken
 }
 

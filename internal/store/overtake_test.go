@@ -227,11 +227,24 @@ func TestPriorityQueue_HotRowsDoNotDisplaceEdit(t *testing.T) {
 	for i := range 10 * maxCombined {
 		e.add(new(singleRowMessage(i%3, int64(1+i))))
 	}
-	if queued := len(e.queues[0].repeats); queued != maxCombined {
+	if queued := len(e.queues[0].byRank[rankRepeat]); queued != maxCombined {
 		t.Errorf("got %d queued repeats, want %d", queued, maxCombined)
 	}
 	if got := e.take(0, anyMessage); len(got) != 10 || string(got[3].Key) != key(7) {
 		t.Errorf("got %+v, want the first changes and a few repeats", got)
+	}
+}
+
+func TestPriorityQueue_LookupResultsDoNotDisplaceEdit(t *testing.T) {
+	var e smallTxnQueues
+	e.add(new(singleRowMessage(0, 0)))
+	for i := range 10 * maxCombined {
+		m := singleRowMessage(1+i, int64(1+i))
+		m.Pos = fmt.Sprint("lookup ", i/25)
+		e.add(&m)
+	}
+	if got := e.take(0, anyMessage); len(got) != maxSmall || string(got[0].Key) != key(0) {
+		t.Errorf("got %d messages, starting with %s; want the edit first, and then lookup results", len(got), got[0].Key)
 	}
 }
 
