@@ -21,13 +21,14 @@ func (d *deferredRows) isOverdrawn(e *tableDependency, burst time.Duration) bool
 	return e.usage.repeats.Pause(burst/time.Duration(max(1, d.budget.Debtors()))) > 0
 }
 
-// mustDefer reports whether a repeat has to wait.
-func (d *deferredRows) mustDefer(e *tableDependency, load StoreLoad) bool {
+// mustDefer reports whether a repeat has to wait. A large one is left to the worker for deferred
+// rows even if its turn has come, so that it holds up no first change.
+func (d *deferredRows) mustDefer(e *tableDependency, load StoreLoad, large bool) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	// New repeats must not take every turn of a slow store from the deferred rows.
 	queued := d.sets[e.id] != nil && !load.Throttled
-	return d.enabled.Load() && (queued || load.Backlog > 0 || d.isOverdrawn(e, repeatBurst/2))
+	return d.enabled.Load() && (large || queued || load.Backlog > 0 || d.isOverdrawn(e, repeatBurst/2))
 }
 
 // charge takes from the budget the time of a repeat's lookup, and of loading its documents.

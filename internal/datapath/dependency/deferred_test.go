@@ -312,6 +312,47 @@ func TestQueue_EditOvertakesLargeLookups(t *testing.T) {
 	})
 }
 
+func TestQueue_EditDoesNotWaitForRepeatOfLargeLookup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.finds, r.takes = map[string]int{"1": 1000}, time.Second
+		r.start()
+		r.rename(1, 2*time.Second)
+		r.rename(1, time.Millisecond)
+		r.with(func() { r.takes = 0 })
+		r.rename(2, 10*time.Millisecond)
+		r.with(func() {
+			if len(r.batches) != 3 || len(r.sent) != 1001 {
+				t.Errorf("got %d lookups and %d messages, want the edit's message while the repeat's lookup runs", len(r.batches), len(r.sent))
+			}
+		})
+	})
+}
+
+func TestRepeats_OfManyRowsAreDeferredDuringLargeLookup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.finds = map[string]int{"1": 250_000}
+		r.start()
+		renameMany := func(each time.Duration) {
+			for id := range 500 {
+				r.rename(2+id, each)
+			}
+		}
+		renameMany(time.Millisecond)
+		r.with(func() { r.sendTakes = time.Second })
+		r.rename(1, time.Millisecond)
+		r.with(func() { r.visible = time.Now().Add(time.Second) }) // the repeats collect in one job
+		renameMany(time.Millisecond)
+		r.pass(20 * time.Second)
+		r.with(func() {
+			if n := len(slices.DeleteFunc(slices.Clone(r.sent), func(m string) bool { return m == "101 for a" })); n != 1000 {
+				t.Errorf("got %d messages besides those of the large lookup, want 1,000", n)
+			}
+		})
+	})
+}
+
 func TestRepeats_OfScanningLookupStayWithinBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)

@@ -74,7 +74,8 @@ const (
 	handedOver // the sender publishes its messages, or its rows are deferred and not saved yet
 )
 
-func (j *job) isBulk() bool { return j.large || len(j.rows) > pace.Small }
+// isBulk is false for repeats of many rows. They are deferred, which must not wait for a bulk job.
+func (j *job) isBulk() bool { return j.large || len(j.rows) > pace.Small && !j.group.repeats }
 
 func (j *job) deadline() time.Time { return j.created.Add(maxWait) }
 
@@ -241,6 +242,10 @@ func (q *queue) markLarge(j *job) error {
 		return nil
 	}
 	j.large = true
+	for row := range j.rows {
+		q.packed = append(q.packed[:0], row...)
+		q.seen.put(q.seenKey(j.group.edge, largeRow), 0, 0)
+	}
 	if slices.ContainsFunc(q.jobs, func(other *job) bool { return other != j && other.state == running && other.isBulk() }) {
 		return errBulkRuns
 	}

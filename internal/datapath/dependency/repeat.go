@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -12,7 +13,7 @@ import (
 const repeatWindow = time.Minute
 
 // These end a key of queue.seen.
-const changedRow, skippedRow byte = 0, 1
+const changedRow, skippedRow, largeRow byte = 0, 1, 2
 
 // isRepeat reports whether another transaction has changed the row in q.packed lately, and records
 // this change. l holds the first changes. Only the first maxRows rows of a transaction count, so
@@ -45,6 +46,20 @@ func (q *queue) addSkippedRow(e *tableDependency, inputs []source.Value) {
 	q.expireSeen()
 	q.packed = encodeRow(q.packed[:0], inputs)
 	q.seen.put(q.seenKey(e, skippedRow), 0, 0)
+}
+
+// mayBeLarge reports whether a job has many rows, or a row of a recent large lookup. The size of a
+// result shows only when the query has ended, and edits would have waited for it by then.
+func (q *queue) mayBeLarge(j *job) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for row := range j.rows {
+		q.packed = append(q.packed[:0], row...)
+		if _, large := q.seen.get(q.seenKey(j.group.edge, largeRow)); large {
+			return true
+		}
+	}
+	return len(j.rows) > pace.Small
 }
 
 func (q *queue) seenKey(e *tableDependency, kind byte) []byte {

@@ -184,7 +184,7 @@ func (w *worker) runJob(ctx context.Context, j *job) error {
 }
 
 func (w *worker) mustDefer(j *job, load StoreLoad) bool {
-	return load.Paused || j.group.repeats && w.deferred.mustDefer(j.group.edge, load)
+	return load.Paused || j.group.repeats && w.deferred.mustDefer(j.group.edge, load, w.queue.mayBeLarge(j))
 }
 
 // lookUp runs a job's lookup, and charges it.
