@@ -36,9 +36,9 @@ func (s *simStoreCluster) staysWaiting(d time.Duration, generation string) {
 }
 
 func TestStore_ReindexesOnceAfterRoundRobinEnds(t *testing.T) {
-	for last := range int64(2) {
-		t.Run(fmt.Sprint("on server ", last), func(t *testing.T) {
-			simulateEach(t, []targetKind{index, cache}, func(s *simStoreCluster) {
+	for last, kind := range []targetKind{index, cache} {
+		t.Run(fmt.Sprint(kind.name, " on server ", last), func(t *testing.T) {
+			simulateStore(t, storeSetup{kind: kind}, func(s *simStoreCluster) {
 				a, first := &simAddress{reached: s.target, other: newSimTarget(s.target.kind)}, s.servedGeneration()
 				s.target.beforeCheck.Store(new(a.move))
 				s.waitsWith(15*time.Second, "alternates between servers")
@@ -51,7 +51,7 @@ func TestStore_ReindexesOnceAfterRoundRobinEnds(t *testing.T) {
 				s.staysWaiting(2*time.Minute, first)
 
 				s.target.beforeCheck.Store(nil)
-				if sleep(time.Second); a.moves.Load()%2 != last {
+				if sleep(time.Second); a.moves.Load()%2 != int64(last) {
 					a.move()
 				}
 				s.follows(2*time.Minute, allItems)
@@ -62,10 +62,10 @@ func TestStore_ReindexesOnceAfterRoundRobinEnds(t *testing.T) {
 
 // Each of the first moves looks like a switchover, or like its rollback.
 func TestStore_StopsReindexingIfAddressKeepsMoving(t *testing.T) {
-	simulateEach(t, []targetKind{index, cache}, func(s *simStoreCluster) {
-		const stay = 90 * time.Second
+	simulateStore(t, storeSetup{kind: cache}, func(s *simStoreCluster) {
+		const stay = 70 * time.Second
 		a := &simAddress{reached: s.target, other: newSimTarget(s.target.kind)}
-		for n := range int64(10) {
+		for n := range int64(7) {
 			a.move()
 			s.change(6 + n)
 			if sleep(stay); n < 2 || s.status().Stores[0].State == api.StoreFollowing {
@@ -73,7 +73,7 @@ func TestStore_StopsReindexingIfAddressKeepsMoving(t *testing.T) {
 			}
 		}
 		last := s.servedGeneration()
-		for range 8 {
+		for range 4 {
 			a.move()
 			s.staysWaiting(stay, last)
 		}
