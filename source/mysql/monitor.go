@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -305,13 +306,14 @@ func (m *monitor) sendTableListToStream(ctx context.Context) error {
 		return err
 	}
 	defer c.close()
-	l, err := m.server.source.listTablesAndBinlogEnd(ctx, c)
-	if err != nil {
+	return redial.WhileBusy(ctx, binlogServer{m.server.source, c.server}.isRunningQuery, func(ctx context.Context) error {
+		l, err := m.server.source.listTablesAndBinlogEnd(ctx, c)
+		if err == nil {
+			m.listing.Store(l)
+			signalNonBlocking(m.listed)
+		}
 		return err
-	}
-	m.listing.Store(l)
-	signalNonBlocking(m.listed)
-	return nil
+	})
 }
 
 // checkServerRole checks whether the server is writable and whether it waits for a replica. If the
