@@ -74,6 +74,7 @@ type deferredSet struct {
 type deferredRow struct {
 	values            string // encoded by encodeRow
 	changed, deferred time.Time
+	repeats           int // how often it was deferred again while it waited
 }
 
 // add defers a job's rows. If they do not fit, it evicts the largest set, and retry reports whether
@@ -112,7 +113,7 @@ func (d *deferredRows) addRow(id lookupID, values, column string, changed time.T
 	}
 	s.column = cmp.Or(column, s.column)
 	if row := s.waiting[values]; row != nil {
-		if changed.Before(row.changed) {
+		if row.repeats++; changed.Before(row.changed) {
 			row.changed = changed
 		}
 		return true
@@ -120,7 +121,7 @@ func (d *deferredRows) addRow(id lookupID, values, column string, changed time.T
 	if d.bytes+len(values) > maxDeferredBytes {
 		return false
 	}
-	row := &deferredRow{values, changed, time.Now()}
+	row := &deferredRow{values: values, changed: changed, deferred: time.Now()}
 	s.rows, s.waiting[values], s.bytes = append(s.rows, row), row, s.bytes+len(values)
 	d.sets[id], d.bytes, d.dirty = s, d.bytes+len(values), true
 	return true
@@ -140,12 +141,15 @@ func oldestChange(rows []*deferredRow) time.Time {
 	return slices.MinFunc(rows, func(a, b *deferredRow) int { return a.changed.Compare(b.changed) }).changed
 }
 
-// finish removes the n rows that were taken from a set.
-func (d *deferredRows) finish(s *deferredSet, n int) {
+// finish removes the n rows that were taken from a set. Those in again get another turn.
+func (d *deferredRows) finish(s *deferredSet, n int, again []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, row := range s.rows[:n] {
 		d.bytes, s.bytes = d.bytes-len(row.values), s.bytes-len(row.values)
+	}
+	for _, values := range again {
+		d.addRow(s.id, values, "", time.Now()) // it has just made room
 	}
 	if s.rows, d.dirty = slices.Delete(s.rows, 0, n), true; len(s.rows) == 0 {
 		delete(d.sets, s.id)

@@ -14,6 +14,9 @@ import (
 // more statements, and more would give the store a backlog.
 const documentsPerTurn = 2000
 
+// busyRepeats is the deferredRow.repeats from which a row probably changes before its next turn.
+const busyRepeats = 3
+
 // serveDeferredRows looks up the deferred rows, oldest first, until ctx ends or a request for a
 // reconciliation fails.
 func (w *worker) serveDeferredRows(ctx context.Context, tracked func() *trackedGenerations) error {
@@ -65,30 +68,40 @@ func (w *worker) serveSet(ctx context.Context, s *deferredSet, tracked *trackedG
 		return true, w.abandonSet(ctx, s, tracked, s.id.Table+tooManyRows)
 	}
 	load := w.records.StoreLoad(&e.gen.Generation)
-	l, released := w.deferred.nextLookup(s, e, load)
-	if l == nil {
+	lookups, released := w.deferred.nextLookups(s, e, load)
+	if len(lookups) == 0 {
 		return false, nil
 	}
-	switch err := w.runLookupQuery(ctx, l); {
-	case err == nil:
-	case ctx.Err() != nil:
-		return true, context.Cause(ctx)
-	case w.isTransient(ctx, e, err) && time.Now().Before(l.deadline):
-		w.deferred.putBack(s)
-		return true, nil
-	default:
-		return true, w.abandonSet(ctx, s, tracked, w.suspend(e))
+	var again []string
+	rows, found := 0, 0
+	for _, l := range lookups {
+		switch err := w.runLookupQuery(ctx, l); {
+		case err == nil:
+		case ctx.Err() != nil:
+			return true, context.Cause(ctx)
+		case w.isTransient(ctx, e, err) && time.Now().Before(l.deadline):
+			w.deferred.putBack(s)
+			return true, nil
+		default:
+			return true, w.abandonSet(ctx, s, tracked, w.suspend(e))
+		}
+		if !released { // a test suite's waits must not use up the budget of the next hours
+			w.deferred.charge(l, load)
+		}
+		if rows, found = rows+len(l.rows), found+l.found; l.owesDelay {
+			again = l.rows
+		}
 	}
-	if !released { // a test suite's waits must not use up the budget of the next hours
-		w.deferred.charge(l, load)
-	}
-	s.batch = max(1, min(maxRows, 8*s.batch, len(l.rows)*documentsPerTurn/max(1, l.found)))
-	w.deferred.finish(s, len(l.rows))
+	s.batch = max(1, min(maxRows, 8*s.batch, rows*documentsPerTurn/max(1, found)))
+	w.deferred.finish(s, rows, again)
 	return true, nil
 }
 
-// nextLookup takes the oldest rows of a set, or returns nil if they must wait.
-func (d *deferredRows) nextLookup(s *deferredSet, e *tableDependency, load StoreLoad) (_ *lookup, released bool) {
+// nextLookups takes the oldest rows of a set, or returns nil if they must wait.
+//
+// While the budget is used up, a row that keeps changing gets no delay messages, which would double
+// its cost. It stays deferred instead, and its last turn has the delay messages.
+func (d *deferredRows) nextLookups(s *deferredSet, e *tableDependency, load StoreLoad) (_ []*lookup, released bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n, now := 0, time.Now()
@@ -110,7 +123,17 @@ func (d *deferredRows) nextLookup(s *deferredSet, e *tableDependency, load Store
 		n = s.batch
 	}
 	// With the time of the change, the messages and their delay copies would look like a backlog.
-	return &lookup{edge: e, rows: s.take(n), changed: now, deadline: now.Add(maxWait), publishAll: true}, released
+	last := lookup{edge: e, changed: now, deadline: now.Add(maxWait), publishAll: true}
+	busy := last
+	busy.skipDelay = !released && !e.lookup.Scans && d.isOverdrawn(e, repeatBurst/2)
+	for i, values := range s.take(n) {
+		l := &last
+		if busy.skipDelay && s.rows[i].repeats >= busyRepeats {
+			l = &busy
+		}
+		l.rows = append(l.rows, values)
+	}
+	return slices.DeleteFunc([]*lookup{&last, &busy}, func(l *lookup) bool { return len(l.rows) == 0 }), released
 }
 
 // abandonSet replaces a set's rows with a reconciliation, unless their generation is gone.
@@ -124,6 +147,6 @@ func (w *worker) abandonSet(ctx context.Context, s *deferredSet, tracked *tracke
 			return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
 		}
 	}
-	w.deferred.finish(s, len(rows))
+	w.deferred.finish(s, len(rows), nil)
 	return nil
 }

@@ -42,7 +42,7 @@ func TestRepeats_CostTheSameAtAnyRate(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTrackerFixture(t)
 				r.addGenerations(tt.stores - 1)
-				r.load.DocumentCost = cost / 2 // the delay message loads the document again
+				r.load.DocumentCost = cost / 2 // a delay message loads the document again
 				r.start()
 				for n := range int(lasts / tt.every) {
 					r.rename(n%rows, tt.every)
@@ -52,11 +52,44 @@ func TestRepeats_CostTheSameAtAnyRate(t *testing.T) {
 				}
 				r.with(func() {
 					// 5% of two minutes, a second of burst, and each store's last lookup.
-					if spent := time.Duration(len(r.sent)-rows*tt.stores) * cost; spent < 6*time.Second || spent > 7*time.Second+time.Duration(tt.stores)*rows*cost || len(r.passes) > 0 {
+					if spent := time.Duration(len(r.sent)+len(r.delayed)-2*rows*tt.stores) * cost / 2; spent < 6*time.Second || spent > 7*time.Second+time.Duration(tt.stores)*rows*cost || len(r.passes) > 0 {
 						t.Errorf("got repeats for %s and the passes %q, want about 7s and none", spent, r.passes)
 					}
 				})
 			})
+		})
+	}
+}
+
+func TestBusyRow_GetsDelayMessagesWithItsLastTurn(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newTrackerFixture(t)
+			r.load.DocumentCost = time.Second // a turn takes 20 seconds of the budget
+			r.start()
+			for n := range 295 {
+				if r.rename(1, time.Second); n%40 == 0 {
+					r.rename(2, 0)
+				}
+			}
+			if r.pass(50 * time.Second); restart {
+				r.stop()
+				r.start()
+			}
+			r.pass(10 * time.Minute)
+			if _, age := r.Deferred("a"); age > 0 {
+				t.Errorf("got a row that is deferred for %s, want none", age)
+			}
+			r.stop()
+			skipped, lastDelayed := map[string]int{}, map[string]bool{}
+			for i, m := range r.sent {
+				if lastDelayed[m] = slices.Contains(r.delayed, i); !lastDelayed[m] {
+					skipped[m]++
+				}
+			}
+			if skipped["101 for a"] < 3 || skipped["102 for a"] > 0 || !lastDelayed["101 for a"] {
+				t.Errorf("got the messages %q with delays at %v, want none only for the busy row's middle turns", r.sent, r.delayed)
+			}
 		})
 	}
 }

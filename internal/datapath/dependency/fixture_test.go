@@ -53,6 +53,7 @@ type trackerFixture struct {
 	gaveUp      bool
 	passes      []string // the reason and the commit of each request
 	sent        []string // the key and the consumer of each message of a lookup
+	delayed     []int    // the indexes in sent of the messages that have a delay
 	batches     []int    // the rows of each lookup
 	visible     time.Time
 	takes       time.Duration // the duration of a lookup
@@ -192,6 +193,9 @@ func (r *trackerFixture) Send(ctx context.Context, messages []kafkasync.Message)
 		r.sends++
 		for i, m := range messages {
 			messages[i].Seq = time.Now().UnixMicro()
+			if m.Delay > 0 {
+				r.delayed = append(r.delayed, len(r.sent))
+			}
 			r.sent, r.lastSent[m.For] = append(r.sent, string(m.Key)+" for "+m.For), time.Now()
 		}
 	})

@@ -216,12 +216,14 @@ type lookup struct {
 	changed    time.Time // for the messages
 	deadline   time.Time
 	publishAll bool         // otherwise a small result is left in worker.messages
+	skipDelay  bool         // see nextLookups
 	onLarge    func() error // called before a large result is published; may be nil
 
-	took    time.Duration // in the database
-	found   int
-	delayed int   // the found documents that a delay message loads again
-	lastSeq int64 // of the published messages
+	took      time.Duration // in the database
+	found     int
+	delayed   int   // the found documents that a delay message loads again
+	lastSeq   int64 // of the published messages
+	owesDelay bool  // delay messages were skipped
 }
 
 // runLookupQuery runs a lookup, and publishes a message for each affected document.
@@ -258,7 +260,11 @@ func (w *worker) publishKeys(ctx context.Context, l *lookup, keys [][]source.Val
 		if err := w.appendMessages(l, part); err != nil {
 			return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
 		}
-		if w.messages[0].Delay > 0 {
+		if w.messages[0].Delay > 0 && l.skipDelay {
+			for i := range w.messages {
+				w.messages[i].Delay, l.owesDelay = 0, true
+			}
+		} else if w.messages[0].Delay > 0 {
 			l.delayed += len(part)
 		}
 		if l.found <= pace.Combined && !l.publishAll {
