@@ -55,9 +55,10 @@ func (gen *generation) survey(ctx context.Context, known *record.Generation) (se
 }
 
 // surveyWhileLost tells the leader if a lost generation comes and goes while its reindex is
-// delayed: see record.Generation.EarliestReindexTime.
+// delayed: see record.Generation.EarliestReindexTime. Only one process reports: each remembers its
+// own writes, so two may disagree about one server, which would look like two servers.
 func (gen *generation) surveyWhileLost(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known != answer.Record.NewestGeneration() || known.Outdated != ErrDataLost.Error() {
+	if !answer.InCharge || known != answer.Record.NewestGeneration() || known.Outdated != ErrDataLost.Error() {
 		return nil
 	}
 	seen, err := gen.survey(ctx, known)

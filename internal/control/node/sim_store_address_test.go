@@ -80,3 +80,22 @@ func TestStore_StopsReindexingIfAddressKeepsMoving(t *testing.T) {
 		s.follows(5*time.Minute, allItems)
 	})
 }
+
+func TestStore_ReindexesIfProcessesDisagreeAboutOneServer(t *testing.T) {
+	simulateStore(t, storeSetup{kind: cache}, func(s *simStoreCluster) {
+		s.startProcess(allItems)
+		s.target.wipe() // the next loss has its reindex delayed
+		sleep(10 * time.Second)
+		s.follows(time.Minute, allItems)
+		var unlucky atomic.Pointer[targetClient]
+		for range 3 {
+			lost := s.servedGeneration()
+			s.target.missesWrites.Store(new(func(c *targetClient, generation string) bool {
+				unlucky.CompareAndSwap(nil, c)
+				return generation == lost && unlucky.Load() == c
+			}))
+			s.shows(4*time.Minute, "a reindex", func(api.Store) bool { return s.servedGeneration() != lost })
+			s.follows(time.Minute, allItems)
+		}
+	})
+}

@@ -36,6 +36,8 @@ type simTarget struct {
 	// refreshLatency is a time.Duration.
 	refreshLatency atomic.Int64
 	beforeCheck    atomic.Pointer[func()] // runs before each check for data loss
+	// missesWrites makes that check fail for a client that remembers writes which are gone.
+	missesWrites atomic.Pointer[func(c *targetClient, generation string) bool]
 
 	mu      sync.Mutex
 	indexes map[string]*simIndex // by generation; the other kinds of target have only the key ""
@@ -194,6 +196,9 @@ func (c *targetClient) Create(_ context.Context, generation string, _ store.Owne
 func (c *targetClient) CheckAndRaiseDataLossCounter(_ context.Context, generation string, least, next int64) error {
 	if before := c.beforeCheck.Load(); before != nil {
 		(*before)()
+	}
+	if misses := c.missesWrites.Load(); misses != nil && (*misses)(c, generation) {
+		return store.ErrDataLost
 	}
 	return c.request(func() error {
 		if mark, exists := c.marks[generation]; !exists || mark < least {
