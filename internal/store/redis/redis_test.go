@@ -238,6 +238,10 @@ func TestDataLossCheck_NoticesEviction(t *testing.T) {
 	must(t, target.Marker.Create(ctx, next, store.Owner{}))
 	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, next, 0, 0))
 
+	// After a switchover, the replicated field holds the count of another server.
+	must(t, client.HSet(ctx, "p:kafkasync:fill", "evictions", next+" other 0").Err())
+	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, next, 0, 0))
+
 	// The policy changes, and changes back, while the store is stopped.
 	must(t, client.Do(ctx, "SET", "other", "x", "EX", 600).Err())
 	set("1", "volatile-lru")

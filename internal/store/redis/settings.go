@@ -16,13 +16,14 @@ const fixSentinel = "set the store's url to an address that always leads to the 
 type evictions struct {
 	count  string // since the server's start
 	policy string
-	unsafe bool // documents can be evicted now
+	unsafe bool   // documents can be evicted now
+	run    string // identifies the server process, to which count belongs
 }
 
 // checkSettings returns an error if the server cannot keep documents.
 func (t *target) checkSettings(ctx context.Context) (evictions, error) {
 	info, err := t.client.InfoMap(ctx).Result()
-	e := evictions{count: info["Stats"]["evicted_keys"], policy: info["Memory"]["maxmemory_policy"]}
+	e := evictions{count: info["Stats"]["evicted_keys"], policy: info["Memory"]["maxmemory_policy"], run: info["Server"]["run_id"]}
 	e.unsafe = policyEvictsKeysWithoutTTL(e.policy) && info["Memory"]["maxmemory"] != "0"
 	switch address := t.client.Options().Addr; {
 	case err != nil:
@@ -44,17 +45,17 @@ func (t *target) checkSettings(ctx context.Context) (evictions, error) {
 }
 
 // evictionScript returns 1 if Redis may have evicted documents of the generation. It keeps
-// "GENERATION COUNT" or "GENERATION lost" in the field evictions, to outlast a restart of kafkasync.
-// A full Redis may refuse that write. ARGV[2] to ARGV[4] are the fields of the type evictions.
+// "GENERATION RUN COUNT" in the field evictions, to outlast a restart. COUNT is "lost" after a loss.
+// A full Redis may refuse that write. ARGV[2] to ARGV[5] are the fields of the type evictions.
 //
 // If the count has changed under a policy that evicts nothing, the policy was different in between.
 const evictionScript = generationPrelude + `
 local stored, count = redis.call('HGET', KEYS[1], 'evictions') or '', ARGV[2]
-local name, before = string.match(stored, '^(.*) (.*)$')
-if name ~= fill then before = count end
+local name, run, before = string.match(stored, '^(.*) (.*) (.*)$')
+if name ~= fill or run ~= ARGV[5] and before ~= 'lost' then before = count end
 local changed = count ~= before and ARGV[3] ~= '' and not string.find(ARGV[3], '^volatile')
 local lost = before == 'lost' or count ~= '0' and (changed or ARGV[4] == '1')
-local state = fill .. ' ' .. (lost and 'lost' or count)
+local state = fill .. ' ' .. ARGV[5] .. ' ' .. (lost and 'lost' or count)
 if state ~= stored then redis.pcall('HSET', KEYS[1], 'evictions', state) end
 return lost and 1 or 0`
 
@@ -65,7 +66,7 @@ func (t *target) checkEviction(ctx context.Context, generation string) error {
 	if unusable != nil && !e.unsafe {
 		return unusable
 	}
-	lost, err := t.runScript(ctx, "checking for evicted keys in", evictionScript, generation, nil, e.count, e.policy, e.unsafe)
+	lost, err := t.runScript(ctx, "checking for evicted keys in", evictionScript, generation, nil, e.count, e.policy, e.unsafe, e.run)
 	if lost == 1 {
 		err = t.dataLostError()
 	}
