@@ -262,6 +262,9 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 		}
 		keys, indexes = append(keys, key), append(indexes, i)
 	}
+	if len(keys) == 0 && len(Guarded(ctx)) > 0 {
+		return source.ErrNotVisible // no statement would check the commits
+	}
 	if sql := statement.MainTableFilter().KeysSQL; sql != "" && len(keys) > 0 {
 		if keys, indexes, err = k.dropKeysWithoutRow(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes); err != nil {
 			return err

@@ -153,6 +153,10 @@ func (p replicaPair) commitWithoutReplica(t *testing.T) source.Position {
 	}
 	wantWaiting(t, d, commits)
 	p.wantGuarded(t, d, commits, false)
+	loadBadKey := func(ctx context.Context) error { return d.Load(ctx, []string{"no number"}, nil) }
+	if err := source.IfVisible(t.Context(), d, commits, loadBadKey); !errors.Is(err, source.ErrNotVisible) {
+		t.Errorf("got %v from a load that needs no statement, want ErrNotVisible", err)
+	}
 	if p.kind == mysql.MariaDB {
 		// Before that, AwaitVisible would query the binlog position, and block behind the next
 		// commit.
