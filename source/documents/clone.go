@@ -16,10 +16,13 @@ type cloneDetector interface {
 }
 
 // FollowServer implements source.ServerFollower.
-func (l *Loader[C]) FollowServer(id string) { l.server.Store(id) }
+func (l *Loader[C]) FollowServer(id string) { l.FollowStream(func() string { return id }) }
+
+// FollowStream is FollowServer for a loader in the pipeline's own process.
+func (l *Loader[C]) FollowStream(serverID func() string) { l.server.Store(&serverID) }
 
 func (l *Loader[C]) isOnClone(conn C) bool {
-	id, _ := l.server.Load().(string)
+	id := (*l.server.Load())()
 	detector, ok := any(conn).(cloneDetector)
 	return ok && id != "" && detector.IsCloneOf(id)
 }

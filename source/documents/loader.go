@@ -71,7 +71,7 @@ type Loader[C Conn] struct {
 	bulkSlots  chan struct{} // semaphore for large statements that use or await a connection
 	replica    *Loader[C]    // nil without a read replica
 	idle       redial.Idle[*pooledConn[C]]
-	server     atomic.Value // see FollowServer
+	server     atomic.Pointer[func() string] // see FollowServer
 
 	mu         sync.Mutex
 	closed     bool
@@ -93,6 +93,7 @@ func New[C Conn](db Database[C], checkpoint func() source.Position) *Loader[C] {
 	l := &Loader[C]{db: db, checkpoint: checkpoint, slots: make(chan struct{}, maxConns), bulkSlots: make(chan struct{}, maxConns-1)}
 	// The pipeline follows a moved address, and connections to the primary follow the pipeline.
 	l.idle.Ageless = true
+	l.FollowServer("")
 	if db.Replica != nil {
 		l.replica = newReplicaLoader(db)
 		l.replica.idle.Ageless = false

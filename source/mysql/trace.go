@@ -130,7 +130,9 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]
 // NewAffectedDocumentFinder implements source.Tracer. The Finder runs the queries (lookups) that
 // find the documents affected by changed rows.
 func (s *Source) NewAffectedDocumentFinder(checkpoint func() source.Position) source.Finder {
-	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
+	loader := s.newLoader(checkpoint)
+	loader.FollowStream(s.StreamServerID)
+	return trace.Finder[*documentConn]{Loader: loader}
 }
 
 // The query that finds the affected documents receives the changed rows through JSON_TABLE, and

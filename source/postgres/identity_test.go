@@ -32,6 +32,13 @@ func TestPin_RejectsDiskClone(t *testing.T) {
 	if _, err := s.connectForDocuments(t.Context(), original.position()); !errors.Is(err, errOtherServer) {
 		t.Errorf("a store: got %v, want %v", err, errOtherServer)
 	}
+	checkpoint := original
+	checkpoint.lsn -= 1 << 40
+	finder := s.NewAffectedDocumentFinder(checkpoint.position)
+	defer finder.Close(t.Context())
+	if err := finder.AwaitVisible(t.Context(), []source.Commit{{Xid: 3}}); err == nil {
+		t.Error("a lookup: got no error, want one for another server")
+	}
 	if server, err := s.probeAddress(t.Context(), original); err != nil || server.Same {
 		t.Errorf("a stream: got %+v and %v, want another server", server, err)
 	}

@@ -245,7 +245,9 @@ func (c *traceCatalog) estimateConstantSearch(ctx context.Context, s *planStep) 
 // NewAffectedDocumentFinder implements source.Tracer. The Finder looks up the documents that a
 // changed row affects.
 func (s *Source) NewAffectedDocumentFinder(checkpoint func() source.Position) source.Finder {
-	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
+	loader := s.newLoader(checkpoint)
+	loader.FollowStream(s.StreamServerID)
+	return trace.Finder[*documentConn]{Loader: loader}
 }
 
 // affectedDocumentKeysSQL returns the statement that finds the documents affected by some changed
