@@ -64,7 +64,9 @@ func DelayResponses(cluster *kfake.Cluster, delay time.Duration, keys ...kmsg.Ke
 		cluster.ControlKey(key.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
 			cluster.KeepControl()
 			if !hurried.Load() {
-				cluster.SleepControl(func() { <-time.After(delay) })
+				// SleepControl races with pipelined requests: kfake's waiter removes the last one,
+				// the next starts a second waiter, and the first then finds it in the queue too.
+				<-time.After(delay)
 			}
 			return nil, nil, false
 		})
