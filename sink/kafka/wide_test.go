@@ -370,9 +370,19 @@ func TestPublish_NamesQuota(t *testing.T) {
 			f := newWideFixture(t, 1)
 			f.cfg.Properties = properties
 			f.Sink = open(t, f.cfg, f.opts)
+			var records atomic.Int32
 			f.intercept(func(r *kmsg.ProduceRequest) *kmsg.ProduceResponse {
 				response := refuse(r, 0)
-				response.ThrottleMillis = 120_000
+				for _, p := range r.Topics[0].Partitions {
+					var batch kmsg.RecordBatch
+					if err := batch.ReadFrom(p.Records); err != nil {
+						t.Error(err)
+					}
+					records.Add(batch.NumRecords)
+				}
+				if records.Load() >= 5 { // a further request of the batch would wait
+					response.ThrottleMillis = 120_000
+				}
 				return response
 			})
 			f.publish(t, f.changes(5))
