@@ -91,7 +91,7 @@ func newKafkaLink(t *testing.T, batch int) link {
 		sent    int64
 	)
 	t.Cleanup(func() { readers.Wait(); noError(t, out.Close()) })
-	handle := func(_ context.Context, msgs []kafkasync.Message) error {
+	handle := func(_ context.Context, msgs []kafkasync.Message) error { //nolint:unparam // a consumer.HandlerFunc
 		for _, m := range msgs {
 			if _, again := seen.LoadOrStore(m.Seq, true); !again {
 				read.Add(1)

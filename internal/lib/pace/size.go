@@ -2,9 +2,11 @@ package pace
 
 import "sync"
 
-// Small is the most rows of a change that counts as an edit. Edits go ahead of bulk work, also when
-// several share a lookup, statement or write of up to Combined documents.
-const Small, Combined = 100, 3 * Small
+// Small is the most rows of a change that counts as an edit. Edits go ahead of bulk work.
+const Small = 100
+
+// Combined is the most documents of a lookup, statement or write that several edits share.
+const Combined = 3 * Small
 
 // Size is the number of items per request. It halves after a failure, and doubles again after
 // successes. It is safe for concurrent use.
