@@ -1,6 +1,7 @@
 package documents
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"time"
@@ -11,6 +12,9 @@ import (
 const (
 	// maxReservedTime is how long a statement may be expected to occupy the reserved connection.
 	maxReservedTime = 100 * time.Millisecond
+	// A query is slow if maxKeys take over slowTime. For yieldFor after another query's bulk
+	// statement, the slow queries leave it a connection.
+	slowTime, yieldFor = time.Second, 2 * Timeout
 	// minSampleKeys is the number of keys from which a statement's time is mostly that of its rows.
 	minSampleKeys = 100
 )
@@ -47,4 +51,25 @@ func (d *documents[C]) DocumentCost() time.Duration {
 
 func (d *documents[C]) isBulk(keys int) bool {
 	return keys > pace.Combined || keys > 1 && time.Duration(keys)*d.DocumentCost() > maxReservedTime
+}
+
+// takeSlowSlot precedes a bulk statement. Connections are handed out in turn, so beside the reindex
+// of a slow query, every statement of another store's backlog would wait for seconds.
+func (d *documents[C]) takeSlowSlot(ctx context.Context) (release func(), err error) {
+	slow := maxKeys*d.DocumentCost() > slowTime
+	d.mu.Lock()
+	if !slow {
+		d.fastBulkAt = time.Now()
+	}
+	yields := slow && time.Since(d.fastBulkAt) < yieldFor
+	d.mu.Unlock()
+	if !yields {
+		return func() {}, nil
+	}
+	select {
+	case d.slowSlots <- struct{}{}:
+		return func() { <-d.slowSlots }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
 }

@@ -69,12 +69,14 @@ type Loader[C Conn] struct {
 	checkpoint func() source.Position
 	slots      chan struct{} // semaphore for the connections in use
 	bulkSlots  chan struct{} // semaphore for large statements that use or await a connection
+	slowSlots  chan struct{} // semaphore for the slow ones among them: see takeSlowSlot
 	replica    *Loader[C]    // nil without a read replica
 	idle       redial.Idle[*pooledConn[C]]
 	server     atomic.Pointer[func() string] // see FollowServer
 
 	mu         sync.Mutex
 	closed     bool
+	fastBulkAt time.Time // see takeSlowSlot
 	lostBefore time.Time // see AwaitVisible
 }
 
@@ -90,7 +92,8 @@ type pooledConn[C Conn] struct {
 
 // New returns a loader without connecting. checkpoint returns the pipeline's committed position.
 func New[C Conn](db Database[C], checkpoint func() source.Position) *Loader[C] {
-	l := &Loader[C]{db: db, checkpoint: checkpoint, slots: make(chan struct{}, maxConns), bulkSlots: make(chan struct{}, maxConns-1)}
+	l := &Loader[C]{db: db, checkpoint: checkpoint}
+	l.SetMaxConns(maxConns)
 	// The pipeline follows a moved address, and connections to the primary follow the pipeline.
 	l.idle.Ageless = true
 	l.FollowServer("")

@@ -9,6 +9,7 @@ import (
 func (l *Loader[C]) SetMaxConns(n int) {
 	n = max(n, 2)
 	l.slots, l.bulkSlots = make(chan struct{}, n), make(chan struct{}, n-1)
+	l.slowSlots = make(chan struct{}, max(1, n-2))
 	if l.replica != nil {
 		l.replica.SetMaxConns(n)
 	}
