@@ -267,8 +267,8 @@ func (ct *captureTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn
 			return err
 		}
 		ct.skipped.invalidateSkipDecisions() // rows of a table that is no longer captured may have to be skipped
-		ct.unpublishUnneededTables(ctx, conn, before)
 	}
+	ct.unpublishUnneededTables(ctx, conn, inv.publication)
 	return incomplete
 }
 

@@ -128,6 +128,24 @@ func TestCoverageTracker_UnpublishesTableWithKeylessPartition(t *testing.T) {
 	}
 }
 
+// A new table is in the publication at once, but counts as captured only after older transactions.
+func TestCoverageTracker_UnpublishesStoreTargetThatWasNotCapturedYet(t *testing.T) {
+	router, err := route.New("shop", []route.Rule{{Match: "public.*"}}, route.Encoding{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ct := newSharedTrackerFixture(t, router, "CREATE TABLE t (id int PRIMARY KEY)")
+	ct.run(t, "CREATE TABLE copy (id int PRIMARY KEY)", "ALTER PUBLICATION "+quoteName(ct.captureTracker.source.cfg.Publication)+" ADD TABLE copy")
+	router.SetTablesNeededByStores(route.StoreRequirements{Rule: route.DefaultRuleForStoreTables("shop"), Targets: []string{"public.copy"}})
+	if _, err := ct.syncPublicationAtStreamStart(t.Context(), ct.conn, ct.startPosition); err != nil {
+		t.Fatal(err)
+	}
+	ct.refreshOnce(t)
+	if ct.lastInventory.byName("public.copy").Published || !ct.covers("public.t") {
+		t.Errorf("got %+v, want only public.t in the publication", ct.lastInventory.entries)
+	}
+}
+
 // Migrations fill a new table and give it the name of the old one. The WAL does not hold the rows
 // of the new table under that name.
 func TestRename_RecordsGapIfAnotherTableTakesCapturedName(t *testing.T) {

@@ -5,8 +5,6 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // tableReleaser is implemented by a table selector that also captures tables without a config rule,
@@ -23,25 +21,25 @@ type tableReleaser interface {
 //
 // A table stays if another program may use the publication, or if the statement fails. The only
 // cost is that the server keeps decoding the table's rows.
-func (ct *captureTracker) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage) {
+func (ct *captureTracker) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, p *publication) {
 	rules, ok := ct.source.selector.(tableReleaser)
 	if !ok {
 		return
 	}
-	name := ct.source.cfg.Publication
-	for _, c := range before {
-		if _, dropped := c.DroppedAt(); dropped || !rules.IsNoLongerNeededByStores(c.Table) {
+	// The captured tables would lack a member that still waits for older transactions.
+	for _, m := range p.Members {
+		if !rules.IsNoLongerNeededByStores(m.Name) {
 			continue
 		}
 		var foreign bool
 		var slots []string
-		err := conn.QueryRow(ctx, publicationUsersSQL, name).Scan(&foreign, &slots)
+		err := conn.QueryRow(ctx, publicationUsersSQL, p.Name).Scan(&foreign, &slots)
 		if err == nil && !foreign && !slices.ContainsFunc(slots, func(slot string) bool { return slot != ct.source.cfg.Slot }) {
-			err = execPublicationDDL(ctx, conn, dropFromPublicationSQL(name, quoteTable(c.Table)))
+			err = execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, quoteTable(m.Name)))
 		}
 		if err != nil {
 			ct.source.log.InfoContext(ctx, "a table could not be removed from the publication, although no store depends on the table",
-				"table", c.Table, "err", err)
+				"table", m.Name, "err", err)
 		}
 	}
 }

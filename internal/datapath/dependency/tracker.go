@@ -113,11 +113,12 @@ func (t *Tracker) SelectTablesToCapture(ctx context.Context, run pipeline.StoreC
 	implied := slices.Concat(needs.Roots, slices.Collect(maps.Keys(needs.Reads)))
 	implied = slices.DeleteFunc(implied, t.matchesConfiguredTableRule)
 	for _, table := range run.QueryOnlyTables() {
-		if isCaptured(run.CapturedTables(), table) && !t.matchesConfiguredTableRule(table) && !slices.Contains(implied, table) {
+		if !t.matchesConfiguredTableRule(table) && !slices.Contains(implied, table) {
 			needs.Released = append(needs.Released, table)
 		}
 	}
-	if err := run.SaveQueryOnlyTables(ctx, slices.Compact(slices.Sorted(slices.Values(slices.Concat(implied, needs.Released))))); err != nil {
+	leaving := slices.DeleteFunc(slices.Clone(needs.Released), func(table string) bool { return !isCaptured(run.CapturedTables(), table) })
+	if err := run.SaveQueryOnlyTables(ctx, slices.Compact(slices.Sorted(slices.Values(slices.Concat(implied, leaving))))); err != nil {
 		return err
 	}
 	t.cfg.Router.SetTablesNeededByStores(needs)

@@ -257,6 +257,11 @@ func TestTracker_CapturesTableWhileStoreNeedsIt(t *testing.T) {
 		r.covered = r.covered[:2]
 		step(&source.Trace{}, true)
 		r.has("remembered tables", &r.captured, products, variants)
+		step(shopTrace(), true)
+		step(without, true)
+		if !r.router.IsNoLongerNeededByStores(categories) {
+			t.Error("a table that the query has lost before it was captured is not released")
+		}
 	})
 }
 
