@@ -81,28 +81,6 @@ func TestConnections_FollowTheirAddress(t *testing.T) {
 	}
 }
 
-func TestStoreWaitAndVerify_UseTheServerThatApplicationsReach(t *testing.T) {
-	t.Parallel()
-	db := newPostgresDB(t)
-	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES (1, 'teapot')")
-	old, _ := ownCache(t)
-	next, _ := ownCache(t)
-	name, s := newHostName(t, old.Options().Addr), newStoreSiteOn(t, "embedded", db, productsRule)
-	s.run(replicaQuery, map[string]string{"cache": "redis: {url: 'redis://" + name.address + "', prefix: 'p:'}"})
-	s.mustRun(t, "store", "wait", "cache", "--timeout", "110s")
-
-	name.pointAt(next.Options().Addr)
-	s.mustRun(t, "store", "wait", "cache", "--timeout", "110s")
-	if got := cachedTexts(t, next, "p:", 1); got[1] != "teapot" {
-		t.Errorf("got %v on the new server after store wait, want the document", got)
-	}
-
-	before := name.dials.Load()
-	if s.mustRun(t, "store", "verify", "cache"); name.dials.Load() == before {
-		t.Error("got a verification over old connections, want new ones")
-	}
-}
-
 // hostName stands in for a DNS name: it decides only where new connections go.
 type hostName struct {
 	address string

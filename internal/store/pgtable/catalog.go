@@ -95,10 +95,19 @@ func (t *target) newColumnLayout(generation generationRow, table []column) *colu
 
 // reloadLayout reads the target table's columns from the catalog, and the list of columns that the
 // store writes from kafkasync's own metadata table. It caches and returns the resulting layout.
-func (t *target) reloadLayout(ctx context.Context) (l *columnLayout, err error) {
+func (t *target) reloadLayout(ctx context.Context) (*columnLayout, error) {
+	return t.reloadLayoutAfter(ctx, func(context.Context, *session) error { return nil })
+}
+
+// reloadLayoutAfter first calls write on the same connection. The next connection may lead to
+// another server, which would seem to have lost the write.
+func (t *target) reloadLayoutAfter(ctx context.Context, write func(context.Context, *session) error) (l *columnLayout, err error) {
 	var table []column
 	var generation generationRow
 	err = t.withConn(ctx, func(ctx context.Context, conn *session) (err error) {
+		if err := write(ctx, conn); err != nil {
+			return err
+		}
 		if table, err = t.readColumns(ctx, conn); err == nil {
 			generation, err = t.readGenerationRow(ctx, conn)
 		}

@@ -77,7 +77,7 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 	if err != nil {
 		return t.wrapWithRemedy(doing, err)
 	}
-	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
+	l, err = t.reloadLayoutAfter(ctx, func(ctx context.Context, conn *session) error {
 		if err := t.createStateTables(ctx, conn); err != nil {
 			return err
 		}
@@ -89,9 +89,6 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 			ON CONFLICT (target) DO UPDATE SET name = $2, owner = $3, mark = 0, columns = $4, identity = $5 WHERE f.name < $2`,
 			t.table, generation, encodeOwnerAsJSON(owner), l.generation.Columns, identity, t.lockID)
 	})
-	if err == nil {
-		l, err = t.reloadLayout(ctx)
-	}
 	switch {
 	case err != nil:
 	case l.generation.Name == generation && l.generation.Owner.IsKnownToDifferFrom(owner):
