@@ -168,12 +168,13 @@ func (d *documents[C]) withPooledConn(ctx context.Context, do func(context.Conte
 // withPrioritizedConn is like Loader.withPrioritizedConn, but first checks that a read
 // replica has caught up.
 func (d *documents[C]) withPrioritizedConn(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
-	if d.isBulk(keyCount) {
+	bulk := d.isBulk(keyCount)
+	if bulk {
 		release, err := d.takeSlowSlot(ctx)
 		if err != nil {
 			return err
 		}
 		defer release()
 	}
-	return d.Loader.withPrioritizedConn(ctx, d.isBulk(keyCount), d.wrapWithReplicaCheck(do))
+	return d.Loader.withPrioritizedConn(ctx, bulk, d.wrapWithReplicaCheck(do))
 }

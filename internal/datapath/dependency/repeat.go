@@ -51,6 +51,9 @@ func (q *queue) addSkippedRow(e *tableDependency, inputs []source.Value) {
 // mayBeLarge reports whether a job has many rows, or a row of a recent large lookup. The size of a
 // result shows only when the query has ended, and edits would have waited for it by then.
 func (q *queue) mayBeLarge(j *job) bool {
+	if len(j.rows) > pace.Small {
+		return true
+	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for row := range j.rows {
@@ -59,7 +62,7 @@ func (q *queue) mayBeLarge(j *job) bool {
 			return true
 		}
 	}
-	return len(j.rows) > pace.Small
+	return false
 }
 
 func (q *queue) seenKey(e *tableDependency, kind byte) []byte {
