@@ -52,17 +52,14 @@ func (h *handler) awaitConsumerGroupCaughtUp(ctx context.Context) error {
 	return h.gen.store.cfg.Client.Barrier(ctx, h.group)
 }
 
-// tailTopic passes the newest messages of a topic to the callback, without joining the consumer
-// group. It starts maxCombined messages before the end of each partition. The reason
-// is that tailing begins only after the store has noticed its lag, and a small transaction that
-// deserves priority may already be in the topic by then.
-func (s *Store) tailTopic(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
+// tailTopic passes the newest messages of a topic to each, without joining the consumer group.
+func (s *Store) tailTopic(ctx context.Context, topic string, start tail.StartFunc, each func(kafkasync.Message) error) error {
 	// By default, librdkafka would prefetch 100,000 messages for each lagging store.
 	properties := map[string]string{
 		"queued.min.messages": "2000", "queued.max.messages.kbytes": "1024", "fetch.message.max.bytes": "65536", "fetch.queue.backoff.ms": "5",
 		"fetch.wait.max.ms": "100",
 	}
 	maps.Copy(properties, s.cfg.Kafka)
-	options := tail.Options{Brokers: s.cfg.Brokers, Properties: properties, Token: s.cfg.Token, Topic: topic, Rewind: maxCombined}
+	options := tail.Options{Brokers: s.cfg.Brokers, Properties: properties, Token: s.cfg.Token, Topic: topic, Start: start}
 	return s.cfg.Client.Tail(ctx, options, each)
 }

@@ -25,6 +25,8 @@ const (
 	fewMessages = maxSmall / 10
 	// minBacklog is the number of waiting messages from which a partition has a backlog.
 	minBacklog = 500
+	// maxRewind is how many messages of a new backlog, in all partitions, are searched for edits.
+	maxRewind = 30000
 )
 
 // Lag.

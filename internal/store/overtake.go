@@ -28,7 +28,7 @@ func (h *handler) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.Answe
 		cancel()
 	})
 	h.smallTxns.startTail()
-	err := h.gen.store.tailTopic(ctx, h.gen.def.Topic, func(m kafkasync.Message) error {
+	err := h.gen.store.tailTopic(ctx, h.gen.def.Topic, h.tailStart, func(m kafkasync.Message) error {
 		isChange := m.Op == kafkasync.Created || m.Op == kafkasync.Updated || m.Op == kafkasync.Deleted
 		if isChange && m.Delayed == 0 && m.Table == h.gen.def.Table && (m.For == "" || m.For == h.group.Name) {
 			h.smallTxns.add(&m)
@@ -42,6 +42,17 @@ func (h *handler) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.Answe
 		wait.For(ctx, tailDuration)
 	}
 	return nil
+}
+
+// tailStart goes back into the backlog. Tailing begins only once the store has noticed its lag, and
+// by then thousands of messages of a bulk change may have followed an edit.
+func (h *handler) tailStart(partition int32, partitions int, end int64) int64 {
+	start := end - maxCombined
+	oldest, _ := h.inFlight.Load(partition)
+	if m, ok := oldest.(unfinished); ok {
+		start = min(start, max(m.offset, end-int64(maxRewind/partitions)))
+	}
+	return start
 }
 
 // isReadByApplications reports whether applications read the documents of this generation: it is

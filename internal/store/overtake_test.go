@@ -119,6 +119,40 @@ func TestConsumerLag_SmallTransactionOvertakesWaitingBatch(t *testing.T) {
 	}
 }
 
+func TestConsumerLag_EditOvertakesIfPublishedBeforeTailing(t *testing.T) {
+	withPassFixture(t, 3000, func(t *testing.T, r *passFixture) {
+		s, topic := r.generation.store, bulkMessages(3000)
+		topic[1500] = singleRowMessage(1500, 1500)
+		s.cfg.Client.Tail = func(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error {
+			if got := o.Start(0, 3, 1e6); got != 1e6-maxRewind/3 {
+				t.Errorf("got the start %d in a backlog of a million, want one near its end", got)
+			}
+			for _, m := range topic[o.Start(0, 3, int64(len(topic))):] {
+				_ = each(m) // never fails
+			}
+			<-s.smallTxnWriter
+			<-ctx.Done()
+			return context.Cause(ctx)
+		}
+		r.nextReport()
+		for range maxWriters { // other partitions are writing
+			s.writers <- struct{}{}
+		}
+		s.smallTxnWriter <- struct{}{} // until the bulk is known to be large
+		r.setRows(0, 3000, "new")
+		var tasks sync.WaitGroup
+		tasks.Go(func() { r.handle(topic[:minBacklog]...) })
+		synctest.Wait()
+		tasks.Go(func() { _ = r.run(t.Context(), r.generation.handler.tailSmallTxnsWhileLagging) }) // never fails
+		synctest.Wait()
+		if got := r.docs[key(1500)]; string(got.Body) != string(body("new")) || r.writes != 1 {
+			t.Errorf("got %+v and %d writes, want only the edit while the backlog waits", got, r.writes)
+		}
+		<-s.writers
+		tasks.Wait()
+	})
+}
+
 // A target without versions keeps the write that arrives last, so two loads of one document must
 // not overlap.
 func TestPriorityQueue_NeverLoadsOneRowConcurrently(t *testing.T) {

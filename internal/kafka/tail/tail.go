@@ -30,11 +30,14 @@ type Options struct {
 	Properties    map[string]string // librdkafka properties, as under kafka.config
 	Token         rdkafka.TokenFunc // for SASL/OAUTHBEARER; may be nil
 	Topic         string
-	FromBeginning bool   // default is the end; committed offsets take precedence
-	Rewind        int64  // without a group, start this many records before each end
-	Group         string // optional consumer group to join and commit for
-	Limit         int    // stop after this many records; 0 means no limit
+	FromBeginning bool      // default is the end; committed offsets take precedence
+	Group         string    // optional consumer group to join and commit for
+	Limit         int       // stop after this many records; 0 means no limit
+	Start         StartFunc // without a group, replaces the default; may be nil
 }
+
+// StartFunc returns the first offset to read in one of a topic's partitions, given its end.
+type StartFunc func(partition int32, partitions int, end int64) int64
 
 // Run calls fn with each record. It returns nil after Limit records, ctx's error when ctx ends, or
 // the first other error. For a record that kafkasync did not write, Run fills in only the message
@@ -110,9 +113,11 @@ func assignAllPartitions(ctx context.Context, consumer *ck.Consumer, opts Option
 		if err != nil {
 			return fmt.Errorf("fetching the end offset of partition %d: %w", p.ID, err)
 		}
-		at := max(low, high-opts.Rewind)
+		at := high
 		if opts.FromBeginning {
 			at = low
+		} else if opts.Start != nil {
+			at = max(low, opts.Start(p.ID, len(topic.Partitions), high))
 		}
 		positions = append(positions, ck.TopicPartition{Topic: &opts.Topic, Partition: p.ID, Offset: ck.Offset(at)})
 	}

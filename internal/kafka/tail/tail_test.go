@@ -73,14 +73,14 @@ func TestRun_ReadingFromBeginningReturnsEveryMessageUnchanged(t *testing.T) {
 	}
 }
 
-func TestRun_RewindOptionShowsLastNMessagesOfEachPartition(t *testing.T) {
+func TestRun_StartOptionShowsLastNMessagesOfEachPartition(t *testing.T) {
 	opts := options(t)
 	msgs := sinktest.Messages(opts.Topic, 1, 50)
 	for i := range msgs {
-		msgs[i].Key = msgs[0].Key // one partition has all messages, and the others have fewer than Rewind
+		msgs[i].Key = msgs[0].Key // one partition has all messages, and the others have none
 	}
 	publish(t, opts, msgs)
-	opts.Rewind, opts.Limit = 2, 2
+	opts.Start, opts.Limit = func(_ int32, _ int, end int64) int64 { return end - 2 }, 2
 	if got, want := seqs(t, opts), map[int64]int{msgs[48].Seq: 1, msgs[49].Seq: 1}; !maps.Equal(got, want) {
 		t.Errorf("got the messages %v, want %v", got, want)
 	}
