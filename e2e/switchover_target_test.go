@@ -67,7 +67,7 @@ func TestStore_WaitsUntilTargetAddressSettles(t *testing.T) {
 }
 
 // alwaysFresh ends a pool's epoch before each use of a connection.
-type alwaysFresh struct{ context.Context }
+type alwaysFresh struct{ context.Context } //nolint:containedctx // it is a context
 
 func (c alwaysFresh) Value(key any) any { return redial.Fresh(c.Context).Value(key) }
 
