@@ -30,9 +30,7 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 			}
 		}
 		r.nextReport()
-		for range maxWriters { // other partitions are writing
-			s.writers <- struct{}{}
-		}
+		r.occupyWriters()
 		s.smallTxnWriter <- struct{}{} // until the bulk is known to be large
 		r.setRows(0, 1000, "new")
 		at := func(i int, op kafkasync.Op, pos string) kafkasync.Message {
@@ -70,6 +68,13 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 	})
 }
 
+// occupyWriters takes the slots for bulk writes, as other partitions' backlogs would.
+func (r *passFixture) occupyWriters() {
+	for range maxWriters {
+		r.generation.store.writers <- struct{}{}
+	}
+}
+
 // singleRowMessage returns the message of a single-row transaction that changed row i.
 func singleRowMessage(i int, offset int64) kafkasync.Message {
 	m := message(key(i), 'u', 10+offset)
@@ -100,9 +105,7 @@ func TestConsumerLag_SmallTransactionOvertakesWaitingBatch(t *testing.T) {
 			withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
 				r.nextReport()
 				writers := r.generation.store.writers
-				for range maxWriters { // other partitions are writing their backlogs
-					writers <- struct{}{}
-				}
+				r.occupyWriters()
 				r.generation.handler.smallTxns.markLagging()
 				r.setRows(0, 1000, "new")
 				var worker sync.WaitGroup
@@ -135,9 +138,7 @@ func TestConsumerLag_EditOvertakesIfPublishedBeforeTailing(t *testing.T) {
 			return context.Cause(ctx)
 		}
 		r.nextReport()
-		for range maxWriters { // other partitions are writing
-			s.writers <- struct{}{}
-		}
+		r.occupyWriters()
 		s.smallTxnWriter <- struct{}{} // until the bulk is known to be large
 		r.setRows(0, 3000, "new")
 		var tasks sync.WaitGroup
@@ -161,9 +162,7 @@ func TestPriorityQueue_NeverLoadsOneRowConcurrently(t *testing.T) {
 			withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
 				r.nextReport()
 				writers := r.generation.store.writers
-				for range maxWriters {
-					writers <- struct{}{}
-				}
+				r.occupyWriters()
 				var loaded []time.Time
 				r.loading, r.afterLoad = 10*time.Second, func() { loaded = append(loaded, time.Now()) }
 				time.AfterFunc(time.Second, func() { <-writers })
@@ -245,9 +244,7 @@ func TestCombinedWrite_EndsWhenAnyPartitionIsRevoked(t *testing.T) {
 func TestWriteBatch_SmallBatchBypassesBusyWriters(t *testing.T) {
 	withPassFixture(t, 1, func(t *testing.T, r *passFixture) {
 		r.nextReport()
-		for range maxWriters {
-			r.generation.store.writers <- struct{}{}
-		}
+		r.occupyWriters()
 		r.setRows(0, 1, "new")
 		if r.handle(message(key(0), 'u', 10)); r.countDifferences() > 0 {
 			t.Errorf("got %+v, want the edit", r.docs)
