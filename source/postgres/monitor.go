@@ -38,6 +38,7 @@ type monitor struct {
 	abort            func(error)
 	tracker          *captureTracker
 	slot             *slotWatch
+	horizon          *horizonWatch
 	withoutStreaming bool // pgoutput's streaming option is off
 	walEnd           atomic.Uint64
 	clock            source.Clock
@@ -131,6 +132,9 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			return err
 		}
 		m.updateCaughtUpTime(at())
+		if err := m.horizon.observe(ctx, conn); err != nil {
+			return err
+		}
 		if err := m.reenableStreaming(ctx, conn, at()); err != nil {
 			return err
 		}

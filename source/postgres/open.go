@@ -172,6 +172,7 @@ func (s *Source) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPositi
 		},
 		monitor: &monitor{
 			conn: sameServer, log: s.log, tracker: ct, slot: &slotWatch{source: s, log: s.log, retained: &s.retained}, done: make(chan struct{}),
+			horizon: s.watchHorizon(at),
 		},
 		watchdog:      &watchdog{conn: sameServer, server: conn.Conn().RemoteAddr(), node: s.node, done: make(chan struct{})},
 		feedbackEvery: feedbackEvery,

@@ -106,6 +106,7 @@ type Source struct {
 	logged                loggedProblems
 
 	catalogPolledAt atomic.Pointer[time.Time]
+	horizon         atomic.Pointer[horizonWatch] // of the last stream
 }
 
 // New validates the settings. It does not connect.

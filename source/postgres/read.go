@@ -37,6 +37,7 @@ type pageReader struct {
 	conn     *pgx.Conn
 	settings *pgx.ConnConfig // of conn
 	plan     *pagePlan       // for the table that was read last
+	recent   *recentPlan     // the same for NextRecent
 }
 
 // Read implements source.Readable.
@@ -96,13 +97,18 @@ func (p *pageReader) AwaitOpenTransactions(ctx context.Context) error {
 
 // Next implements source.Reader.
 func (p *pageReader) Next(ctx context.Context, page source.Page, b *source.Batch) (progress source.Progress, err error) {
-	pid := backendPID(p.conn.PgConn())
-	busy := func(ctx context.Context) (bool, error) { return isBackendBusy(ctx, p.settings, pid, "state <> 'idle'") }
-	err = redial.WhileBusy(ctx, busy, func(ctx context.Context) (err error) {
+	err = p.whileServerIsBusy(ctx, func(ctx context.Context) (err error) {
 		progress, err = p.readPageOrReplan(ctx, page, b)
 		return err
 	})
 	return progress, err
+}
+
+// whileServerIsBusy runs read, and cancels it if the server is no longer working on the query.
+func (p *pageReader) whileServerIsBusy(ctx context.Context, read func(context.Context) error) error {
+	pid := backendPID(p.conn.PgConn())
+	busy := func(ctx context.Context) (bool, error) { return isBackendBusy(ctx, p.settings, pid, "state <> 'idle'") }
+	return redial.WhileBusy(ctx, busy, read)
 }
 
 func (p *pageReader) readPageOrReplan(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {

@@ -68,10 +68,7 @@ func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan
 	if order == nil {
 		return nil, t.noUsableIndexFault(key)
 	}
-	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.quotedName(), total: total, createdAt: time.Now()}
-	if t.Kind != 'p' {
-		plan.quoted = "ONLY " + plan.quoted
-	}
+	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.fromClause(), total: total, createdAt: time.Now()}
 	if plan.unreadable, err = unreadableTablesFault(ctx, p.conn, p.source.selector, []table{*t}); err != nil {
 		return nil, err
 	}
@@ -98,16 +95,27 @@ func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan
 	return plan, nil
 }
 
+// fromClause returns the quoted name that reads a table's partitions, but not its child tables.
+func (t *table) fromClause() string {
+	if t.Kind == 'p' {
+		return t.quotedName()
+	}
+	return "ONLY " + t.quotedName()
+}
+
 const findTableSQL = `SELECT c.oid, ` + relationColumnsSQL + `
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTablesWhereSQL + `
 	  AND n.nspname = $1 AND c.relname = $2`
 
-// rowEstimateSQL adds up the row estimates of all partitions, because a partitioned table itself
-// may have none. The result is -1 if the server has no estimate.
-const rowEstimateSQL = `WITH RECURSIVE tree (oid) AS (
+// partitionTreeSQL lists the table $1 and its partitions.
+const partitionTreeSQL = `WITH RECURSIVE tree (oid) AS (
 		SELECT $1::oid
 		UNION ALL
-		SELECT i.inhrelid FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'p' JOIN pg_inherits i ON i.inhparent = t.oid)
+		SELECT i.inhrelid FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'p' JOIN pg_inherits i ON i.inhparent = t.oid)`
+
+// rowEstimateSQL adds up the row estimates of all partitions, because a partitioned table itself
+// may have none. The result is -1 if the server has no estimate.
+const rowEstimateSQL = partitionTreeSQL + `
 	SELECT coalesce(sum(l.reltuples)::bigint, -1) FROM tree t JOIN pg_class l ON l.oid = t.oid WHERE l.relkind = 'r' AND l.reltuples >= 0`
 
 const fixDroppedTable = "no action is needed if the table was dropped: its backfill ends automatically"

@@ -1,0 +1,101 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// horizonInterval is how often a horizon is observed. The first stage of a gap's repair sends the
+// rows of up to that much time before the gap.
+const horizonInterval = 10 * time.Second
+
+var _ source.HorizonTracker = (*Source)(nil)
+
+// horizon is the xmin of a snapshot, with a position that was read after the snapshot was taken. A
+// transaction that commits after that position had not ended in the snapshot, so its ID and the IDs
+// of its subtransactions are at least xmin.
+type horizon struct {
+	xmin int64 // includes the epoch
+	at   walPosition
+}
+
+// parseHorizon parses XMIN@POSITION.
+func parseHorizon(text source.Horizon) (h horizon, err error) {
+	xmin, position, _ := strings.Cut(string(text), "@")
+	if h.xmin, err = strconv.ParseInt(xmin, 10, 64); err != nil {
+		return h, fmt.Errorf("horizon %q is invalid: expected XMIN@POSITION", text)
+	}
+	h.at, err = parsePosition(source.Position(position))
+	return h, err
+}
+
+// horizonWatch observes the horizon of one stream's server.
+type horizonWatch struct {
+	server     walPosition
+	observedAt time.Time // used only by the monitor
+	last       atomic.Value
+}
+
+// watchHorizon forgets the last stream's horizon, which may be of another server.
+func (s *Source) watchHorizon(server walPosition) *horizonWatch {
+	w := &horizonWatch{server: server}
+	s.horizon.Store(w)
+	return w
+}
+
+// observe reads the horizon if that is due. It uses the insert position, because the write position
+// can be behind an asynchronous commit that the snapshot already sees.
+func (w *horizonWatch) observe(ctx context.Context, conn *pgx.Conn) error {
+	if time.Since(w.observedAt) < horizonInterval {
+		return nil
+	}
+	w.observedAt = time.Now()
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	var xmin, lsn string
+	err := conn.QueryRow(ctx, "SELECT pg_snapshot_xmin(pg_current_snapshot())::text, pg_current_wal_insert_lsn()::text").Scan(&xmin, &lsn)
+	at := w.server
+	if err == nil {
+		at.lsn, err = pglogrepl.ParseLSN(lsn)
+	}
+	if err != nil {
+		return classifyError(err, "reading the oldest open transaction's ID")
+	}
+	w.last.Store(source.Horizon(xmin + "@" + string(at.position())))
+	return nil
+}
+
+// CurrentHorizon implements source.HorizonTracker.
+func (s *Source) CurrentHorizon() (h source.Horizon) {
+	if w := s.horizon.Load(); w != nil {
+		h, _ = w.last.Load().(source.Horizon)
+	}
+	return h
+}
+
+// HorizonAt implements source.HorizonTracker. The LSN decides across timelines too: a horizon from
+// WAL that a failover has lost is ahead of the new primary's transaction IDs.
+func (s *Source) HorizonAt(known []source.Horizon, p source.Position) (found source.Horizon) {
+	at, err := parsePosition(p)
+	if err != nil {
+		return ""
+	}
+	var newest walPosition
+	for _, text := range known {
+		h, err := parseHorizon(text)
+		passed := err == nil && h.at.system == at.system && h.at.timeline <= at.timeline && h.at.lsn <= at.lsn
+		if passed && (h.at.timeline > newest.timeline || h.at.timeline == newest.timeline && h.at.lsn >= newest.lsn) {
+			found, newest = text, h.at
+		}
+	}
+	return found
+}

@@ -1,0 +1,168 @@
+package postgres
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	// maxPageBlocks is how many blocks one page of recent rows scans, in all partitions together.
+	maxPageBlocks = 1024
+	// sampleBlocks is about how many blocks are read to tell whether most rows are recent.
+	sampleBlocks = 100
+)
+
+var _ source.RecentReader = (*pageReader)(nil)
+
+// recentPlan holds what is needed to scan the heap of one table. Its key is ctid and tableoid, so a
+// page reads the same range of blocks in each partition. It reads them through the parent, because
+// the role may have no privileges on the partitions.
+type recentPlan struct {
+	pagePlan
+
+	extra  []string // see source.RecentPage.Columns
+	blocks []int64  // the size of each partition
+}
+
+// heapCursor is where a scan of the heap continues. Its JSON is stored in Raft.
+type heapCursor struct {
+	// These fields identify the last row that was read. Offsets start at 1.
+	Block     int64  `json:"block"`
+	Offset    int    `json:"offset"`
+	Partition uint32 `json:"partition"`
+
+	Span int64 `json:"span"` // blocks of the next page; fewer where many rows are recent
+	// End is the size in blocks when the scan began. Later blocks hold only rows that the stream
+	// delivers, and the scan might never catch up with them.
+	End int64 `json:"end"`
+}
+
+// NextRecent implements source.RecentReader.
+func (p *pageReader) NextRecent(ctx context.Context, page source.RecentPage, b *source.Batch) (progress source.Progress, err error) {
+	b.Reset()
+	err = p.whileServerIsBusy(ctx, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+		defer cancel()
+		progress, err = p.readRecentPage(ctx, page, b)
+		return err
+	})
+	return progress, classifyError(err, "reading the recently changed rows of "+page.Table)
+}
+
+func (p *pageReader) readRecentPage(ctx context.Context, page source.RecentPage, b *source.Batch) (source.Progress, error) {
+	since, err := parseHorizon(page.Since)
+	if err != nil {
+		return source.Progress{}, err
+	}
+	plan, err := p.getOrBuildRecentPlan(ctx, page)
+	if err != nil {
+		return source.Progress{}, err
+	}
+	// A frozen row keeps its xmin, which seems to be in the future once it is 2^31 transactions old.
+	recent := fmt.Sprintf("age(xmin) BETWEEN 0 AND (SELECT age('%d'::xid))", since.xmin&math.MaxUint32)
+	at := heapCursor{Span: maxPageBlocks, End: slices.Max(append(plan.blocks, 0))}
+	if page.After != "" {
+		err = json.Unmarshal([]byte(page.After), &at)
+	} else if worth, err := p.isWorthScanning(ctx, plan, since, recent); !worth {
+		return source.Progress{Total: plan.total}, err
+	}
+	if err != nil {
+		return source.Progress{}, fmt.Errorf("resuming at %s: %w", page.After, err)
+	}
+	end := min(at.End, at.Block+max(1, at.Span/plan.partitionsWithBlock(at.Block)))
+	sql := fmt.Sprintf("SELECT true, %s FROM %s WHERE ctid >= '(%d,%d)' AND ctid < '(%d,0)' AND %s AND (ctid, tableoid) > ('(%[3]d,%[4]d)'::tid, %[7]d::oid) "+
+		"ORDER BY ctid, tableoid LIMIT %d", strings.Join(slices.Concat(plan.wanted, plan.key), ", "), plan.quoted, at.Block, at.Offset, end, recent, at.Partition, page.Limit)
+	progress, read := source.Progress{Total: plan.total}, time.Now()
+	rows := p.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil)
+	last, err := plan.scanRows(rows, b, read, &progress)
+	if _, closed := rows.Close(); err == nil {
+		err = closed
+	}
+	if progress.Took = time.Since(read); err != nil {
+		return progress, err
+	}
+	next := heapCursor{Block: end, Span: min(2*at.Span, maxPageBlocks), End: at.End}
+	if progress.More || progress.Read == page.Limit {
+		next.Span = max(1, at.Span/2)
+		if _, err := fmt.Sscanf(string(last[0])+string(last[1]), "(%d,%d)%d", &next.Block, &next.Offset, &next.Partition); err != nil {
+			return progress, fmt.Errorf("parsing the ctid %s: %w", last[0], err)
+		}
+	}
+	cursor, err := json.Marshal(next)
+	progress.Last, progress.More = string(cursor), next.Block < next.End
+	return progress, err
+}
+
+// isWorthScanning is false if the horizon is too old to be compared with 32-bit transaction IDs, or
+// if most rows of a large table are recent.
+func (p *pageReader) isWorthScanning(ctx context.Context, plan *recentPlan, since horizon, recent string) (worth bool, err error) {
+	sql := fmt.Sprintf("SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint - %d < %d", since.xmin, math.MaxInt32)
+	var blocks int64
+	for _, n := range plan.blocks {
+		blocks += n
+	}
+	if blocks > sampleBlocks {
+		sql += fmt.Sprintf(" AND (SELECT 2 * count(*) FILTER (WHERE %s) <= count(*) FROM %s TABLESAMPLE SYSTEM (%g))",
+			recent, plan.quoted, 100*sampleBlocks/float64(blocks))
+	}
+	err = p.conn.QueryRow(ctx, sql).Scan(&worth)
+	return worth, err
+}
+
+// partitionsWithBlock returns how many partitions reach a block, but at least 1.
+func (q *recentPlan) partitionsWithBlock(block int64) (n int64) {
+	for _, size := range q.blocks {
+		if size > block {
+			n++
+		}
+	}
+	return max(1, n)
+}
+
+const heapSizesSQL = partitionTreeSQL + `
+	SELECT ARRAY (SELECT coalesce(pg_relation_size(oid), 0) / current_setting('block_size')::int FROM tree), (` + rowEstimateSQL + `)`
+
+// getOrBuildRecentPlan returns the cached plan for a table, or builds a new one. The table needs no
+// key.
+func (p *pageReader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPage) (*recentPlan, error) {
+	known := p.recent
+	if known != nil && page.After != "" && known.table.Name == page.Table && slices.Equal(known.extra, page.Columns) && time.Since(known.createdAt) < planTTL {
+		return known, nil
+	}
+	t, err := findTable(ctx, p.conn, page.Table, fixDroppedTable)
+	if err != nil {
+		return nil, err
+	}
+	columns := attributeNames(t.Columns)
+	wanted, err := p.source.selector.WantedColumns(page.Table, columns, t.primaryKey())
+	if err != nil {
+		return nil, fmt.Errorf("choosing the columns: %w", err)
+	}
+	for _, name := range page.Columns {
+		if slices.Contains(columns, name) && !slices.Contains(wanted, name) {
+			wanted = append(slices.Clip(wanted), name)
+		}
+	}
+	types, err := t.columnTypes(ctx, p.conn)
+	if err != nil {
+		return nil, err
+	}
+	plan := &recentPlan{extra: page.Columns, pagePlan: pagePlan{
+		table: &source.Table{Name: page.Table, Columns: wanted, PrimaryKey: t.primaryKey()}, quoted: t.fromClause(), key: []string{"ctid", "tableoid"}, createdAt: time.Now(),
+	}}
+	for _, name := range wanted {
+		plan.wanted, plan.table.Types = append(plan.wanted, quoteName(name)), append(plan.table.Types, types[name])
+	}
+	if err := p.conn.QueryRow(ctx, heapSizesSQL, t.OID).Scan(&plan.blocks, &plan.total); err != nil {
+		return nil, err
+	}
+	p.recent = plan
+	return plan, nil
+}
