@@ -12,6 +12,7 @@ ZIG_VERSION := 0.17.1
 ZIG         := $(CACHE)/zig-$(ZIG_VERSION)/ziglang/zig
 T           ?= 30s
 MINUTES     ?= 30
+FAULTS      ?= 20
 SEED        ?=
 RACE        ?=
 # The timeout of a single test. A test that exceeds it aborts the run, which prints the test's name.
@@ -43,7 +44,7 @@ export CGO_ENABLED := 1
 # hundreds of commands.
 export GORACE := atexit_sleep_ms=0
 .DEFAULT_GOAL := help
-.PHONY: help all build darwin vulncheck package try-packages demo page test test-e2e test-others test-all soak soak-busy chaos chaos-consumers short lint fmt bench servers fuzz versions embeddings
+.PHONY: help all build darwin vulncheck package try-packages demo page test test-e2e test-others test-all soak soak-busy chaos chaos-consumers clusters short lint fmt bench servers fuzz versions embeddings
 
 help: ## Lists the targets
 	@sed -n 's/^\([a-z-]*\):.*## /  make \1	/p' Makefile | expand -t 24
@@ -85,14 +86,14 @@ test-others:
 	$(if $(SEQUENTIAL),$(GOTEST) -p 3 $(SEQUENTIAL) || status=$$?;) \
 	exit $$status
 
-test-all: ## What a change has to pass, beside make lint: all tiers but soak and model
+test-all: ## What a change has to pass, beside make lint: all tiers but soak, model and clusters
 	@# One Kafka per package: a node polls all consumer groups, and a full run leaves hundreds.
 	@# A test's timeout includes the time that its parallel subtests queue behind other tests.
 	$(MAKE) test TIERS=smoke,integration,outage,delivery SHARED=opensearch,registry LIMIT=30m
 
 soak: ## The soak tier, and the long variants of other tests: 100 kills, 5 million rows in one transaction, 100 restarts, 20 failovers, a long Kafka outage
 	TEST_TIERS=soak go test -race -count=1 -timeout 90m ./...
-	E2E_KILLS=100 E2E_ROWS=5000000 E2E_TOUCHES=100000 E2E_STORES=100000 E2E_RESTARTS=100 E2E_FAILOVERS=20 E2E_ROUNDS=1000 E2E_SOAK=1 E2E_REAL_INTERVALS=1 go test -count=1 -v -timeout 210m ./e2e
+	E2E_KILLS=100 E2E_ROWS=5000000 E2E_TOUCHES=100000 E2E_STORES=100000 E2E_RESTARTS=100 E2E_FAILOVERS=20 E2E_ROUNDS=1000 E2E_SOAK=1 E2E_REAL_INTERVALS=1 go test -count=1 -v -timeout 210m -skip '^TestClusters_' ./e2e
 	E2E_SOAK=1 go test -count=1 -v -timeout 20m -run TestUnderLoad_ ./delayer
 
 chaos: ## Three nodes under load and random faults for MINUTES=30; SEED=... reproduces a run; SOURCE=mysql, SOURCE=mariadb
@@ -101,6 +102,9 @@ chaos: ## Three nodes under load and random faults for MINUTES=30; SEED=... repr
 
 chaos-consumers: ## An index and a cache fed by consumers that are killed, frozen and rebalanced for MINUTES=30; SEED=... reproduces a run
 	E2E_CONSUMERS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 30 ))m -run '^TestConsumers_CopiesEqualSourceTableDespiteFaults$$' ./e2e
+
+clusters: ## Three nodes follow Patroni, Galera and Group Replication through FAULTS=20 faults each; SEED=... reproduces a run; RUN=... selects tests; needs root
+	TEST_TIERS=clusters E2E_CLUSTER_FAULTS=$(FAULTS) E2E_SEED=$(SEED) go test -count=1 -v -timeout 280m -run '^TestClusters_$(RUN)' ./e2e
 
 page: ## The status page in Chromium, which has to be installed (apt-get install chromium): checks, and screenshots in .cache/page
 	go test -tags browser -count=1 -run '^TestPage_WorksInBrowser$$' ./internal/control/web

@@ -21,6 +21,7 @@ jobs:
           - chaos SOURCE=mariadb
           - soak-busy
           - chaos-consumers
+          - clusters
           - versions
           - embeddings
           - fuzz

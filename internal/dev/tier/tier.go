@@ -24,7 +24,7 @@ const Variable = "TEST_TIERS"
 // Tier is a class of tests.
 type Tier string
 
-// The tiers. CI runs all but Soak and Model on every change.
+// The tiers. CI runs all but Soak, Model and Clusters on every change.
 const (
 	// Smoke holds the tests against real servers that `make test` runs. For each database, they
 	// cover the conformance suites, the column types, a killed node and one store. Together with
@@ -43,6 +43,9 @@ const (
 	Soak Tier = "soak"
 	// Model tests download and run a real embedding model. They run nightly.
 	Model Tier = "model"
+	// Clusters holds the tests against replicated servers with real cluster managers, such as
+	// Patroni. They are in package e2e, are named TestClusters_*, and run nightly.
+	Clusters Tier = "clusters"
 )
 
 var declared sync.Map //nolint:gochecknoglobals // the names of the running tests that are in a selected tier; testing.TB holds no values
@@ -82,7 +85,7 @@ func isTierSelected(list string, tier Tier) (bool, error) {
 	if list == "" {
 		return true, nil
 	}
-	all := []Tier{Smoke, Integration, Outage, Delivery, Soak, Model}
+	all := []Tier{Smoke, Integration, Outage, Delivery, Soak, Model, Clusters}
 	names := strings.Split(list, ",")
 	for _, name := range names {
 		if !slices.Contains(all, Tier(name)) {
