@@ -283,6 +283,17 @@ func (l *Lease) SaveTopicOffsets(ctx context.Context, topics []string) error {
 	return nil
 }
 
+// TruncatedTables returns what this lease or an earlier one saved with SaveTruncatedTables.
+func (l *Lease) TruncatedTables() []string {
+	return bucketValue(l.node.machine, state.TruncatesBucket(), l.pipeline)
+}
+
+// SaveTruncatedTables stores the recently truncated tables, and waits for a quorum.
+func (l *Lease) SaveTruncatedTables(ctx context.Context, tables []string) error {
+	_, err := l.node.propose(ctx, state.TruncatesBucket().BuildPutCommand(l.pipeline, tables))
+	return err
+}
+
 // DeletePipelineState deletes the pipeline's state except for its epoch and sequence number limit,
 // so that epochs and sequence numbers keep increasing if it starts again. The lease must not be
 // used afterwards.

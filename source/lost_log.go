@@ -11,6 +11,9 @@ type LostError struct {
 	// Overflow is set if the server retained so much WAL for the pipeline that its disk was at
 	// risk. Creating a new slot immediately could fill the disk again.
 	Overflow bool
+	// Final is set if the server is certainly the right one, and will never have the missing WAL or
+	// binlog. The pipeline then recovers without a grace period.
+	Final bool
 }
 
 // Error returns the text of the Fault.

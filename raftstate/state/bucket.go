@@ -81,6 +81,12 @@ func TopicOffsetsBucket() Bucket[[]string] {
 	return newSliceBucket("topics/", func(text string) DelayRule { return DelayRule{Topics: text} }, func(n DelayRule) string { return n.Topics })
 }
 
+// TruncatesBucket holds the tables of each pipeline that were truncated in the last minutes.
+func TruncatesBucket() Bucket[[]string] {
+	return newSliceBucket("truncates/", func(table string) DelayRule { return DelayRule{Topics: " " + table} },
+		func(n DelayRule) string { return strings.TrimPrefix(n.Topics, " ") })
+}
+
 // StoreRecordsBucket holds the encoded state of each store (a query and the index or cache kept
 // equal to it), by store name.
 func StoreRecordsBucket() Bucket[string] { return newStringBucket("stores/") }
@@ -111,6 +117,7 @@ func CommandsToDeletePipeline(pipeline string) []SetDelayRules {
 	return []SetDelayRules{
 		PauseTimesBucket().BuildPutCommand(pipeline, time.Time{}), TopicOffsetsBucket().BuildPutCommand(pipeline, nil),
 		SlotOverflowsBucket().BuildPutCommand(pipeline, nil), DeferredRowsBucket().BuildPutCommand(pipeline, ""),
+		TruncatesBucket().BuildPutCommand(pipeline, nil),
 	}
 }
 

@@ -54,8 +54,8 @@ type skippableLease interface {
 // unchanged.
 //
 // It first allows a grace period, during which it returns a Fault of class Wait. It then skips the
-// lost changes and returns errRecovered. There is no grace period if the position after the lost
-// changes is known (LostError.After), because no server will ever send those changes.
+// lost changes and returns errRecovered. There is no grace period if no server will ever send
+// those changes: see LostError.After and LostError.Final.
 func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLease, err error) error {
 	var lost *source.LostError
 	switch {
@@ -68,7 +68,10 @@ func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLeas
 	if what := wait.StableErrorText(err); what != r.loss {
 		r.loss, r.since = what, time.Now()
 	}
-	due := r.since.Add(r.grace)
+	due := r.since
+	if !lost.Final {
+		due = due.Add(r.grace)
+	}
 	if backoffEnd := resumeTimeAfterWALLimit(lease.SlotOverflowTimes(), time.Now()); lost.Overflow && backoffEnd.After(due) {
 		due = backoffEnd
 	}

@@ -155,3 +155,16 @@ func TestAutoRecovery_BacksOffAfterSlotExceedsWALLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestAutoRecovery_SkipsFinalLossAtOnceButKeepsBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lease, r := &skippingLease{}, newAutoRecovery(&truncatedServer{}, nil)
+		invalidated := &source.LostError{Err: &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot was invalidated"}, Overflow: true, Final: true}
+		if err := r.recoverIfLogLost(t.Context(), lease, invalidated); !errors.Is(err, errRecovered) {
+			t.Errorf("first loss: got %v, want a recovery at once", err)
+		}
+		if err := r.recoverIfLogLost(t.Context(), lease, invalidated); kafkasync.ClassOf(err) != kafkasync.Wait || len(lease.skipped) != 1 {
+			t.Errorf("second loss: got %v and %q, want a wait", err, lease.skipped)
+		}
+	})
+}

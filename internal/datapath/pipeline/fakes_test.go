@@ -50,6 +50,7 @@ type fakeCluster struct {
 	commits   int
 	pairs     []kafkasync.Pair
 	topics    []string
+	truncated []string
 	point     pointFunc
 	onCommits func(source.Position) // called with each position before it is committed
 }
@@ -164,6 +165,16 @@ func (l *fakeLease) Topics() []string {
 
 func (l *fakeLease) SaveTopicOffsets(ctx context.Context, topics []string) error {
 	return l.apply(ctx, "KeepTopics", func() { l.c.topics = topics })
+}
+
+func (l *fakeLease) TruncatedTables() []string {
+	l.c.mu.Lock()
+	defer l.c.mu.Unlock()
+	return l.c.truncated
+}
+
+func (l *fakeLease) SaveTruncatedTables(ctx context.Context, tables []string) error {
+	return l.apply(ctx, "KeepTruncates", func() { l.c.truncated = tables })
 }
 
 // knows reports whether the cluster knows the pair of a message that carries a delay.

@@ -279,4 +279,5 @@ type Lease interface {
 	SequenceReservation
 	DelayedTopicStore
 	TopicStateStore
+	TruncateStore
 }

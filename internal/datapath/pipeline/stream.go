@@ -29,7 +29,7 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	publish := &publisher{
 		router: p.cfg.Router, dependents: p.cfg.Dependents, sink: out, lease: lease, acked: acked, status: p.status,
 		seq: newSequenceAllocator(lease.FirstMessageSequenceNumber()), delayedTopics: newDelayedTopicRegistry(out, lease, topicIDs),
-		tombstones: newRecentTombstones(), recentlyChanged: newRecentlyChangedRows(), touch: touched,
+		tombstones: newRecentTombstones(), recentlyChanged: newRecentlyChangedRows(), touch: touched, truncates: newTruncateLog(lease),
 	}
 	commit := &committer{
 		every: p.cfg.CommitEvery, checkpointNow: p.checkpointNow, lease: lease, stream: stream, acked: acked, status: p.status, touch: touched,
@@ -58,6 +58,7 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 		return read.stopped
 	})
 	start(func() error { return commit.run(ctx) })
+	start(func() error { return publish.truncates.expire(ctx) })
 	start(func() error { return topics.checkPeriodically(ctx, p.cfg.CheckTopicsEvery) })
 	// Messages for documents affected by changes to joined tables (lookups) have their own Kafka
 	// producer, so that they do not wait behind the pages of a backfill.
@@ -168,6 +169,7 @@ type publisher struct {
 	tombstones      *recentTombstones
 	recentlyChanged *recentlyChangedRows
 	touch           *touchQueue
+	truncates       *truncateLog
 
 	msgs []kafkasync.Message
 	buf  route.Buffer
@@ -195,6 +197,9 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	p.touch.add(&p.buf.TouchQueries)
 	began := time.Now()
 	if err := p.delayedTopics.saveNewTopicsInRaft(ctx, p.msgs); err != nil {
+		return err
+	}
+	if err := p.truncates.record(ctx, b); err != nil {
 		return err
 	}
 	if len(p.msgs) > 0 {
