@@ -42,6 +42,12 @@ func mayImport() map[string][]string {
 		// Cancelable sleeps, and backoff for retries.
 		"internal/lib/wait": {"."},
 
+		// Waits until queries see transactions.
+		"internal/lib/visibility": {"internal/lib/wait"},
+
+		// Narrows a failure down to the items that cause it.
+		"internal/lib/bisect": nil,
+
 		// Keeps connections on the server that their address leads to.
 		"internal/lib/redial": {".", "internal/lib/wait"},
 
@@ -68,7 +74,7 @@ func mayImport() map[string][]string {
 		"source/findings": {".", "source/faults", "internal/lib/human", "internal/lib/typo"},
 
 		// Shared by the sources: loading the documents of stores.
-		"source/documents": {".", "internal/lib/redial", "internal/lib/pace", "source", "internal/lib/wait"},
+		"source/documents": {".", "internal/lib/visibility", "internal/lib/redial", "internal/lib/pace", "source", "internal/lib/wait"},
 
 		// Traces a changed row to the documents that it affects, and the SQL parser for that.
 		"source/sqltree": nil,
@@ -109,11 +115,17 @@ func mayImport() map[string][]string {
 		// Injects errors into librdkafka, for tests.
 		"internal/kafka/rdkafka/rdkafkatest": {"internal/kafka/rdkafka", kafka},
 
+		// Reads a topic without a consumer group.
+		"internal/kafka/tail": {".", "internal/kafka/rdkafka", kafka},
+
+		// Lets edits pass a backlog, for stores and the library.
+		"internal/kafka/overtake": {".", "internal/kafka/tail", "internal/lib/pace", "internal/lib/wait", "github.com/cespare/xxhash/v2"},
+
 		// Consumer group code shared by consumer and delayer.
 		"internal/kafka/group": {".", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
 
 		// The interface through which consumer uses Kafka.
-		"internal/kafka/group/broker": {".", "internal/kafka/group"},
+		"internal/kafka/group/broker": {".", "internal/kafka/group", "internal/kafka/tail"},
 
 		// An in-memory Kafka for tests of consumer group members.
 		"internal/kafka/group/grouptest": {".", "internal/kafka/group", "internal/kafka/rdkafka", kafka},
@@ -150,13 +162,13 @@ func mayImport() map[string][]string {
 		"delayer": {".", "sink", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/histogram", "internal/lib/wait", kafka},
 
 		// The library for consumers: no Raft, no database driver.
-		"consumer":              {".", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/gtid", "internal/lib/human", "internal/lib/wait", kafka, "golang.org/x/text"},
+		"consumer":              {".", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/bisect", "internal/lib/visibility", "internal/lib/gtid", "internal/lib/human", "internal/lib/wait", kafka, "golang.org/x/text"},
 		"consumer/metrics":      {"consumer", "github.com/prometheus"},
-		"consumer/consumertest": {".", "consumer", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/group/grouptest", "internal/kafka/rdkafka"},
+		"consumer/consumertest": {".", "consumer", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/group/grouptest", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/wait"},
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route"},
-		"internal/store":            {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/human", "source", "internal/kafka/group", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
+		"internal/store":            {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/human", "source", "internal/kafka/group", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/kafka/overtake", "internal/lib/bisect", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
 		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/chunk", "internal/lib/slicesx", "internal/lib/human", "internal/lib/wait", "internal/store", "internal/store/record"},
 		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store"},
 
@@ -172,9 +184,6 @@ func mayImport() map[string][]string {
 
 		// The table of all targets.
 		"internal/store/targets": {"internal/lib/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
-
-		// Shows a topic in the terminal.
-		"internal/kafka/tail": {".", "internal/kafka/rdkafka", kafka},
 
 		// The test suites that every adapter must pass.
 		"source/sourcetest": {".", "source"},

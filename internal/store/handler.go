@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -29,9 +30,9 @@ type handler struct {
 	// truncating lets only one TRUNCATE message be applied at a time. Every partition delivers a
 	// copy of the message, and only the first copy has many documents to delete.
 	truncating sync.Mutex
-	smallTxns  smallTxnQueues
+	smallTxns  overtake.Queues
 	combiner   combiner
-	recent     recentDocuments
+	recent     overtake.Recent
 	repeats    atomic.Pointer[pace.Account] // see repeatAccount
 }
 

@@ -4,36 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
-
-// recentDocuments counts the changes of documents within the last one to two repeatWindows.
-type recentDocuments struct {
-	mu           sync.Mutex
-	newer, older map[uint64]int // by the hash of the ID
-	rotated      time.Time
-}
-
-// add counts a change, and returns the number of earlier ones.
-func (r *recentDocuments) add(id string) int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if age := time.Since(r.rotated); age >= repeatWindow || len(r.newer) >= maxRecentDocuments {
-		if r.newer, r.older, r.rotated = map[uint64]int{}, r.newer, time.Now(); age >= 2*repeatWindow {
-			r.older = nil
-		}
-	}
-	hash := xxhash.Sum64String(id)
-	r.newer[hash]++
-	return r.newer[hash] + r.older[hash] - 1
-}
 
 // repeatAccount returns the generation's part of repeat_share; nil if repeats are not limited.
 func (h *handler) repeatAccount() *pace.Account {
@@ -52,7 +29,7 @@ func (h *handler) markRepeats(w *work, added []*pendingDoc, messages []kafkasync
 	counted := map[*pendingDoc]bool{}
 	for i := range messages {
 		if d := w.byID[string(messages[i].Key)]; d != nil && messages[i].Delayed == 0 && !counted[d] {
-			d.repeat, counted[d] = h.recent.add(d.id) >= 2 && d.repeat, true
+			d.repeat, counted[d] = h.recent.Add(d.id) >= 2 && d.repeat, true
 		}
 	}
 }
@@ -67,7 +44,7 @@ func (h *handler) collectRepeats(ctx context.Context, w *work, batch []kafkasync
 	h.markRepeats(w, w.docs, batch)
 	until := time.Now().Add(min(account.Pause(repeatBurst), maxRepeatPause))
 	// With a backlog, the changes have collected already, and a pause would add to the lag.
-	for time.Now().Before(until) && len(w.docs) < maxKeys && !isBacklog(w.cursor.Lag()) && !w.endsWithDeletes() && !w.isStopping() {
+	for time.Now().Before(until) && len(w.docs) < maxKeys && !overtake.IsBacklog(w.cursor.Lag()) && !w.endsWithDeletes() && !w.isStopping() {
 		edits := slices.DeleteFunc(slices.Clone(w.docs), func(d *pendingDoc) bool { return d.repeat })
 		if len(edits) == len(w.docs) || len(edits) > maxSmall {
 			break

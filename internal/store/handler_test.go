@@ -224,7 +224,7 @@ func TestLockedRow_DelaysNoEdit(t *testing.T) {
 		})
 		r.update(0, 1, "new")
 		for i := 1; i < 20; i++ {
-			r.generation.handler.smallTxns.add(&r.kafka.Publish(r.change(i, "edit"))[0])
+			r.generation.handler.smallTxns.Add(&r.kafka.Publish(r.change(i, "edit"))[0])
 			if r.kafka.Pass(2 * time.Second); r.countDifferences() != 1 {
 				t.Errorf("edit %d waits for the locked row", i)
 			}

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"maps"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
@@ -50,16 +49,4 @@ func KafkaClient() Client {
 // processes, has handled every message that is now in the topic.
 func (h *handler) awaitConsumerGroupCaughtUp(ctx context.Context) error {
 	return h.gen.store.cfg.Client.Barrier(ctx, h.group)
-}
-
-// tailTopic passes the newest messages of a topic to each, without joining the consumer group.
-func (s *Store) tailTopic(ctx context.Context, topic string, start tail.StartFunc, each func(kafkasync.Message) error) error {
-	// By default, librdkafka would prefetch 100,000 messages for each lagging store.
-	properties := map[string]string{
-		"queued.min.messages": "2000", "queued.max.messages.kbytes": "1024", "fetch.message.max.bytes": "65536", "fetch.queue.backoff.ms": "5",
-		"fetch.wait.max.ms": "100",
-	}
-	maps.Copy(properties, s.cfg.Kafka)
-	options := tail.Options{Brokers: s.cfg.Brokers, Properties: properties, Token: s.cfg.Token, Topic: topic, Start: start}
-	return s.cfg.Client.Tail(ctx, options, each)
 }

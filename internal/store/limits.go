@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 )
 
@@ -19,29 +20,17 @@ const (
 	// A transaction or batch is small, and likely a user's edit, if it has at most maxSmall
 	// documents in a partition. It is combined with others, overtakes, and uses the primary.
 	maxSmall = pace.Small
-	// maxCombined bounds a write of several small batches, and a partition's queue of them.
+	// maxCombined bounds a write of several small batches.
 	maxCombined = pace.Combined
-	// fewMessages is how many messages may overtake although they are probably no edits.
-	fewMessages = maxSmall / 10
-	// minBacklog is the number of waiting messages from which a partition has a backlog.
-	minBacklog = 500
-	// maxRewind is how many messages of a new backlog, in all partitions, are searched for edits.
-	maxRewind = 30000
 )
 
 // Lag.
 const (
-	// maxEditWait is how long edits wait for something that may be stuck: an invisible commit, a
-	// fetch, or the batch before them.
-	maxEditWait = time.Second
+	maxEditWait = overtake.MaxWait
 	// maxMergeTime is how long a backlog is read before its documents are written.
 	maxMergeTime = 10 * time.Second
 	// fetchPollInterval is how often a handler that reads on checks for fetched messages.
 	fetchPollInterval = 5 * time.Millisecond
-	// txnGap is the silence after which a tailed transaction counts as complete.
-	txnGap = 50 * time.Millisecond
-	// tailDuration is how long after the last lag the topic is tailed for small transactions.
-	tailDuration = 10 * time.Second
 )
 
 // Repeats.
@@ -50,8 +39,6 @@ const (
 	maxRepeatPause = 2 * time.Second
 	// repeatBurst is the database time that repeated documents may take before the first pause.
 	repeatBurst = 250 * time.Millisecond
-	// repeatWindow and maxRecentDocuments bound each half of recentDocuments.
-	repeatWindow, maxRecentDocuments = 2 * maxRepeatPause, 5000
 )
 
 // The target.

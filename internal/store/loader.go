@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/bisect"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -145,22 +146,9 @@ var errBatchTooLarge = errors.New("the batch of documents is too large to load i
 // loadDocumentBodies sets the bodies of docs, and returns their size.
 func (l *loader) loadDocumentBodies(ctx context.Context, docs []Document, limit int) (rejected map[string]error, size int, err error) {
 	rejected = map[string]error{}
-	// Recover from a panic. It would crash this process, and then every process that receives the
-	// same messages. Return errBatchTooLarge instead, so that the caller retries with half of the
-	// documents. The document that causes the panic is eventually loaded alone, and is rejected.
-	defer func() {
-		switch cause := recover(); {
-		case cause == nil:
-		case len(docs) > 1:
-			err = errBatchTooLarge
-		default:
-			rejected[docs[0].ID], err = fmt.Errorf("kafkasync cannot process the document because of a bug: %v", cause), nil
-		}
-	}()
 	defer l.store.meter.waitFor(record.OnDatabase)()
-	keys := idsOf(docs)
 	var scratch []byte
-	err = l.documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
+	set := func(d *Document, fields []source.Field, why error) error {
 		if why == nil {
 			fields, why = route.DocumentFields(fields, l.def.Document)
 		}
@@ -168,15 +156,22 @@ func (l *loader) loadDocumentBodies(ctx context.Context, docs []Document, limit 
 			scratch, why = route.AppendDocument(scratch[:0], fields, l.store.cfg.Encoding, l.def.Booleans)
 		}
 		if why != nil {
-			rejected[keys[i]] = why
+			rejected[d.ID] = why
 			return nil //nolint:nilerr // a rejected document does not block the others
 		}
 		if size += len(scratch); size > limit && len(docs) > 1 {
 			return errBatchTooLarge
 		}
-		docs[i].Body = slices.Clone(scratch)
-		delete(rejected, keys[i])
+		d.Body = slices.Clone(scratch)
+		delete(rejected, d.ID)
 		return nil
+	}
+	// A panic would crash this process, and then every process that receives the same messages.
+	err = bisect.Run(docs, func(part []Document) error {
+		return l.documents.Load(ctx, idsOf(part), func(i int, fields []source.Field, why error) error { return set(&part[i], fields, why) })
+	}, bisect.IsPanic, func(d Document, err error) {
+		bug, _ := errors.AsType[*bisect.PanicError](err)
+		rejected[d.ID] = fmt.Errorf("kafkasync cannot process the document because of a bug: %v", bug.Value)
 	})
 	return rejected, size, err
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
@@ -39,7 +40,7 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 			return m
 		}
 		var backlog []kafkasync.Message
-		for i := range minBacklog {
+		for i := range overtake.MinBacklog {
 			backlog = append(backlog, at(i, 'u', "bulk"))
 		}
 		var tasks sync.WaitGroup
@@ -49,7 +50,7 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 
 		foreign := at(903, 'u', "d")
 		foreign.For = "another group"
-		for i := minBacklog; i < 900; i++ {
+		for i := overtake.MinBacklog; i < 900; i++ {
 			topicEnd <- at(i, 'u', "bulk")
 		}
 		for _, m := range []kafkasync.Message{at(900, 't', "a"), at(901, 'r', "b"), asDelayMessage(at(902, 'u', "c")), foreign, at(904, 'u', "edit")} {
@@ -61,8 +62,8 @@ func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing
 			t.Errorf("got %+v and %d writes, want only the edit while the backlog waits", edit, r.writes)
 		}
 		<-s.writers
-		wait.For(t.Context(), tailDuration+2*time.Second)
-		if tasks.Wait(); reading || r.writes != 1+minBacklog {
+		wait.For(t.Context(), overtake.TailDuration+2*time.Second)
+		if tasks.Wait(); reading || r.writes != 1+overtake.MinBacklog {
 			t.Errorf("got %d writes, want the backlog written, and the reader ended", r.writes)
 		}
 	})
@@ -97,8 +98,8 @@ func TestConsumerLag_SmallTransactionOvertakesWaitingBatch(t *testing.T) {
 		batch []kafkasync.Message
 		edit  kafkasync.Message
 	}{
-		"the batch has the same document": {bulkMessages(minBacklog), singleRowMessage(7, 5000)},
-		"the edit is part of the batch":   {append(bulkMessages(minBacklog), singleRowMessage(900, minBacklog)), singleRowMessage(900, minBacklog)},
+		"the batch has the same document": {bulkMessages(overtake.MinBacklog), singleRowMessage(7, 5000)},
+		"the edit is part of the batch":   {append(bulkMessages(overtake.MinBacklog), singleRowMessage(900, overtake.MinBacklog)), singleRowMessage(900, overtake.MinBacklog)},
 		"the batch is the backlog's last": {bulkMessages(maxSmall + 1), singleRowMessage(900, 5000)},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -106,11 +107,11 @@ func TestConsumerLag_SmallTransactionOvertakesWaitingBatch(t *testing.T) {
 				r.nextReport()
 				writers := r.generation.store.writers
 				r.occupyWriters()
-				r.generation.handler.smallTxns.markLagging()
+				r.generation.handler.smallTxns.MarkLagging()
 				r.setRows(0, 1000, "new")
 				var worker sync.WaitGroup
 				worker.Go(func() { r.handle(tt.batch...) })
-				r.generation.handler.smallTxns.add(&tt.edit)
+				r.generation.handler.smallTxns.Add(&tt.edit)
 				synctest.Wait()
 				if got := r.docs[string(tt.edit.Key)]; string(got.Body) != string(body("new")) || r.writes != 1 {
 					t.Errorf("got %+v and %d writes, want only the edit while the batch queues", got, r.writes)
@@ -127,7 +128,7 @@ func TestConsumerLag_EditOvertakesIfPublishedBeforeTailing(t *testing.T) {
 		s, topic := r.generation.store, bulkMessages(3000)
 		topic[1500] = singleRowMessage(1500, 1500)
 		s.cfg.Client.Tail = func(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error {
-			if got := o.Start(0, 3, 1e6); got != 1e6-maxRewind/3 {
+			if got := o.Start(0, 3, 1e6); got != 1e6-overtake.MaxRewind/3 {
 				t.Errorf("got the start %d in a backlog of a million, want one near its end", got)
 			}
 			for _, m := range topic[o.Start(0, 3, int64(len(topic))):] {
@@ -142,7 +143,7 @@ func TestConsumerLag_EditOvertakesIfPublishedBeforeTailing(t *testing.T) {
 		s.smallTxnWriter <- struct{}{} // until the bulk is known to be large
 		r.setRows(0, 3000, "new")
 		var tasks sync.WaitGroup
-		tasks.Go(func() { r.handle(topic[:minBacklog]...) })
+		tasks.Go(func() { r.handle(topic[:overtake.MinBacklog]...) })
 		synctest.Wait()
 		tasks.Go(func() { _ = r.run(t.Context(), r.generation.handler.tailSmallTxnsWhileLagging) }) // never fails
 		synctest.Wait()
@@ -166,8 +167,8 @@ func TestPriorityQueue_NeverLoadsOneRowConcurrently(t *testing.T) {
 				var loaded []time.Time
 				r.loading, r.afterLoad = 10*time.Second, func() { loaded = append(loaded, time.Now()) }
 				time.AfterFunc(time.Second, func() { <-writers })
-				time.AfterFunc(editAfter, func() { r.generation.handler.smallTxns.add(new(singleRowMessage(7, 5000))) })
-				r.handle(bulkMessages(minBacklog)...)
+				time.AfterFunc(editAfter, func() { r.generation.handler.smallTxns.Add(new(singleRowMessage(7, 5000))) })
+				r.handle(bulkMessages(overtake.MinBacklog)...)
 				r.handle(singleRowMessage(7, 5000))
 				for i := range len(loaded) - 1 {
 					if apart := loaded[i+1].Sub(loaded[i]); apart < r.loading {
@@ -178,19 +179,6 @@ func TestPriorityQueue_NeverLoadsOneRowConcurrently(t *testing.T) {
 		})
 	}
 }
-
-func TestPriorityQueue_DefersChangeWhileItsDocumentIsBeingWritten(t *testing.T) {
-	var e smallTxnQueues
-	e.add(&kafkasync.Message{Offset: 10, Key: []byte("busy")})
-	e.add(&kafkasync.Message{Offset: 11, Key: []byte("other")})
-	first := e.take(0, func(m *kafkasync.Message) bool { return string(m.Key) != "busy" })
-	second := e.take(0, anyMessage)
-	if len(first) != 1 || string(first[0].Key) != "other" || len(second) != 1 || string(second[0].Key) != "busy" {
-		t.Errorf("got %+v and then %+v, want the other document first, and the busy one with the next batch", first, second)
-	}
-}
-
-func anyMessage(*kafkasync.Message) bool { return true }
 
 func TestSmallBatches_ShareOneLoad(t *testing.T) {
 	withPassFixture(t, 12, func(t *testing.T, r *passFixture) {
@@ -248,50 +236,6 @@ func TestWriteBatch_SmallBatchBypassesBusyWriters(t *testing.T) {
 		r.setRows(0, 1, "new")
 		if r.handle(message(key(0), 'u', 10)); r.countDifferences() > 0 {
 			t.Errorf("got %+v, want the edit", r.docs)
-		}
-	})
-}
-
-func TestPriorityQueue_HotRowsDoNotDisplaceEdit(t *testing.T) {
-	var e smallTxnQueues
-	e.add(new(singleRowMessage(7, 0)))
-	for i := range 10 * maxCombined {
-		e.add(new(singleRowMessage(i%3, int64(1+i))))
-	}
-	if queued := len(e.queues[0].byRank[rankRepeat]); queued != maxCombined {
-		t.Errorf("got %d queued repeats, want %d", queued, maxCombined)
-	}
-	if got := e.take(0, anyMessage); len(got) != 10 || string(got[3].Key) != key(7) {
-		t.Errorf("got %+v, want the first changes and a few repeats", got)
-	}
-}
-
-func TestPriorityQueue_LookupResultsDoNotDisplaceEdit(t *testing.T) {
-	var e smallTxnQueues
-	e.add(new(singleRowMessage(0, 0)))
-	for i := range 10 * maxCombined {
-		m := singleRowMessage(1+i, int64(1+i))
-		m.Pos = fmt.Sprint("lookup ", i/25)
-		e.add(&m)
-	}
-	if got := e.take(0, anyMessage); len(got) != maxSmall || string(got[0].Key) != key(0) {
-		t.Errorf("got %d messages, starting with %s; want the edit first, and then lookup results", len(got), got[0].Key)
-	}
-}
-
-func TestPriorityQueue_TakesNoFragmentOfBulkChange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var e smallTxnQueues
-		e.startTail()
-		for i := range 100 {
-			m := singleRowMessage(i, int64(1000+i))
-			m.Pos = fmt.Sprint(i / 50)
-			e.add(&m)
-		}
-		early := e.take(0, anyMessage)
-		wait.For(t.Context(), txnGap)
-		if got := e.take(0, anyMessage); len(early) > 0 || len(got) != 50 || got[0].Pos != "1" {
-			t.Errorf("got %d and then %d messages, want none, and then the second transaction", len(early), len(got))
 		}
 	})
 }

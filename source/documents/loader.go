@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/visibility"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -73,11 +74,11 @@ type Loader[C Conn] struct {
 	replica    *Loader[C]    // nil without a read replica
 	idle       redial.Idle[*pooledConn[C]]
 	server     atomic.Pointer[func() string] // see FollowServer
+	commits    visibility.Waiter
 
 	mu         sync.Mutex
 	closed     bool
 	fastBulkAt time.Time // see takeSlowSlot
-	lostBefore time.Time // see AwaitVisible
 }
 
 // pooledConn is a connection with its cached state.

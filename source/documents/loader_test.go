@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/visibility"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -177,7 +178,7 @@ func TestAwaitVisible_WaitsOnlyOnceForCommitsLostInFailover(t *testing.T) {
 		}{{-2 * time.Second, true}, {-time.Second, false}, {10 * time.Second, true}} {
 			began := time.Now()
 			err := l.AwaitVisible(t.Context(), []source.Commit{{Xid: 7, At: failover.Add(c.committed)}})
-			if took := time.Since(began); err != nil || (took >= unknownCommitTimeout) != c.waits {
+			if took := time.Since(began); err != nil || (took >= visibility.UnknownTimeout) != c.waits {
 				t.Errorf("a commit %s after the failover: got %v after %s, want that it is awaited: %v", c.committed, err, took, c.waits)
 			}
 		}
@@ -186,7 +187,7 @@ func TestAwaitVisible_WaitsOnlyOnceForCommitsLostInFailover(t *testing.T) {
 
 func TestAwaitVisible_NeverGivesUpOnCommitThatIsLoggedButNotYetVisible(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*unknownCommitTimeout)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*visibility.UnknownTimeout)
 		defer cancel()
 		l := (&fakeDatabase{answer: func([]source.Commit) Visibility { return Visibility{Running: true} }}).loader(t)
 		if err := l.AwaitVisible(ctx, []source.Commit{{Xid: 7}}); !errors.Is(err, context.DeadlineExceeded) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/visibility"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -115,7 +116,7 @@ func isReplicaBehindOrDiverged(err error) bool {
 // the primary sends it before committing it. After replayTimeout, the result is errBehind or
 // errDiverged.
 func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primaryPosition source.Position) error {
-	for pause, began := 10*minPollInterval, time.Now(); ; pause = min(2*pause, maxPollInterval) {
+	for pause, began := 10*visibility.MinPollInterval, time.Now(); ; pause = min(2*pause, visibility.MaxPollInterval) {
 		at, reached, err := l.db.Replica.Replayed(replica, ctx, primaryPosition)
 		if err != nil {
 			return err
