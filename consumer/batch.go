@@ -16,6 +16,7 @@ type batch struct {
 	mergedFrom       map[int64]int64     // by offset, the oldest offset that a message has replaced
 	undecodable      []undecodable
 	failuresByOffset map[int64]messageFailure // per-message errors that the handler returned
+	commits          *commits                 // to wait for; nil if there are none
 	next             int64                    // offset after the last record and any transaction markers that follow it
 }
 

@@ -60,6 +60,23 @@ type Config struct {
 	// to Kafka, for Lag, Barrier and the status page.
 	LoadOffset func(ctx context.Context, topic string, partition int32) (StoredOffset, error)
 
+	// Concurrency is the most handler calls at once, and so bounds the connections that the handler
+	// and Primary use. With 0, each partition may have one call.
+	Concurrency int
+	// Overtake handles small transactions ahead of a backlog, and again in order. It is for handlers
+	// that reload rows or compare versions, such as Sync, and cannot be combined with LoadOffset.
+	//
+	// An early call has one slot beyond Concurrency. It commits nothing, and is neither retried nor
+	// dead-lettered. It may run beside its partition's batch, unless that batch has the same row or
+	// a truncate. Its messages have no Extra headers.
+	Overtake bool
+	// Primary runs a query on the primary database, with any driver. The query returns one row with
+	// one boolean. If Primary is set, a batch waits until its transactions are visible there, which
+	// with a synchronous standby can be long after their messages have arrived. A transaction that
+	// the server does not know counts as lost in a failover after 15 s, so all Topics must come from
+	// this database. MariaDB, and MySQL without GTIDs, cannot tell, and are not asked.
+	Primary func(ctx context.Context, query string) (bool, error)
+
 	BatchSize int           // the maximum number of messages in a batch; default 1000
 	Memory    int           // approximate byte limit for buffered messages; default 64 MiB
 	RetryMin  time.Duration // initial backoff, doubled after each failure; default 100 ms
@@ -196,6 +213,12 @@ func (c Config) validate() error {
 	}
 	if c.DeadLetters != "" && c.LoadOffset != nil {
 		addErr("DeadLetters and LoadOffset cannot both be set, because a dead letter cannot be written in the handler's database transaction")
+	}
+	if c.Overtake && c.LoadOffset != nil {
+		addErr("Overtake and LoadOffset cannot both be set, because Overtake passes messages to the handler twice")
+	}
+	if c.Concurrency < 0 {
+		addErr("Concurrency is %d, but must be positive, or 0 for one call for each partition", c.Concurrency)
 	}
 	if c.Drain < 0 {
 		addErr("Drain is %s, but must be positive", c.Drain)

@@ -1,12 +1,13 @@
 // Package consumer keeps an application's own data store in sync with a database. It consumes
 // kafkasync's topics and passes their messages to a Handler. Sync is a Handler that loads, upserts
-// and deletes the rows of one table.
+// and deletes the rows of one table, and Tables combines the handlers of several.
 //
 //	group -> partitions -> batch, each row once -> Handler -> committed offset
 //
-// Delivery is at least once. The batches of a partition arrive in order and one at a time, and an
-// offset is committed only when all messages before it are done. A failing or slow handler delays
-// only its own partition and does not block heartbeats. A panic in a handler ends the process.
+// Delivery is at least once. The batches of a partition arrive in order and one at a time (but
+// see Config.Overtake), and an offset is committed only when all messages before it are done. A
+// failing or slow handler delays only its own partition and does not block heartbeats. A panic in a
+// handler ends the process (but see Sync.Isolate).
 // Config.Memory bounds the buffered messages. Nothing is skipped: a failed batch is retried
 // indefinitely, and Status reports it. Only Config.DeadLetters stops the retries, for individual
 // messages. For side effects that must not be repeated, Config.LoadOffset keeps the offsets in the
@@ -20,6 +21,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,7 +38,8 @@ type Handler interface {
 	// when all of them are done; after an error the same messages are retried with backoff (see
 	// Failed for errors of individual messages). ctx ends, with the cause ErrRevoked, when another
 	// member already owns the partition or when Config.Drain has expired. Handle may keep the
-	// messages. It is called concurrently for different partitions.
+	// messages. It is called concurrently for different partitions, and for early calls (see
+	// Config.Overtake).
 	Handle(ctx context.Context, batch []kafkasync.Message) error
 }
 
@@ -65,6 +68,7 @@ type Consumer struct {
 	broker broker.Broker
 	log    *slog.Logger
 	status *status
+	gate   *gate
 	active atomic.Bool // a Run has not returned yet
 
 	pollInterval time.Duration
@@ -74,6 +78,7 @@ type Consumer struct {
 	// Topics that did not exist when Run first joined the group.
 	missing map[string]bool
 	running *runningHandlers
+	ends    map[string]*topicEnd // by topic; empty without Config.Overtake
 }
 
 // New validates cfg and returns a consumer. Call Run to start it.
@@ -100,7 +105,7 @@ func NewOn(cfg Config, b broker.Broker) (*Consumer, error) {
 
 func newWithBroker(cfg Config, b broker.Broker) *Consumer {
 	return &Consumer{
-		cfg: cfg, broker: b, log: cfg.Logger.With("consumer", cfg.Name), status: newStatus(),
+		cfg: cfg, broker: b, log: cfg.Logger.With("consumer", cfg.Name), status: newStatus(), gate: newGate(&cfg),
 		pollInterval: pollInterval, lastKnown: map[rdkafka.PartitionKey]rdkafka.Position{}, lastRead: map[rdkafka.PartitionKey]lastRead{}, running: newRunningHandlers(),
 	}
 }
@@ -124,12 +129,24 @@ func (c *Consumer) Run(ctx context.Context, h Handler) error {
 		return ErrRunning
 	}
 	defer c.active.Store(false)
-	if v, ok := h.(interface{ Validate() error }); ok {
-		if err := v.Validate(); err != nil {
-			return err
+	if _, ok := h.(Tables); ok && c.cfg.LoadOffset != nil {
+		return errTablesWithLoadOffset
+	}
+	if err := validateHandler(h); err != nil {
+		return err
+	}
+	c.missing, c.running, c.ends = nil, newRunningHandlers(), map[string]*topicEnd{}
+	var tails sync.WaitGroup
+	defer tails.Wait()
+	tailing, stop := context.WithCancel(ctx)
+	defer stop()
+	for _, topic := range c.cfg.Topics {
+		if end := new(topicEnd); c.cfg.Overtake {
+			c.ends[topic] = end
+			tails.Go(func() { c.followTopicEnd(tailing, topic, end) })
 		}
 	}
-	c.missing, c.running = nil, newRunningHandlers()
+	ctx = context.WithValue(ctx, witnessesKey{}, new(sync.Map))
 	ctx = context.WithValue(ctx, staleRowWarnerKey{}, &staleRowWarner{log: c.log})
 	err := c.consumeAndRejoinOnError(ctx, h)
 	return errors.Join(err, c.running.stopTracking())

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 )
 
 const (
@@ -66,6 +67,11 @@ func (k *kafkaBroker) Join(ctx context.Context) (joined group.Client, missing []
 	}
 	member.KeepLeaderless = true // keep reading the other partitions
 	return member, missing, nil
+}
+
+// Tail implements broker.Broker.
+func (*kafkaBroker) Tail(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error {
+	return tail.Run(ctx, o, each)
 }
 
 // diagnoseTimeout finds out why an admin request timed out. An admin client sees an authentication

@@ -67,7 +67,7 @@ func newGroupMember(c *Consumer, joined group.Client, h Handler) *groupMember {
 		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stopWorker, Drop: m.dropPartition, Divide: m.divideMemoryAmongPartitions,
 		Explain: m.explainMembershipError, Show: c.status.setError, Grace: c.cfg.Drain, Every: commitEvery, Surveys: 3,
 	}, c.lastKnown, c.log)
-	m.worker = &worker{cfg: m.cfg, client: joined, handler: h, status: c.status, exits: m.workerExits, runReturned: m.runReturned, wake: m.interruptPoll}
+	m.worker = &worker{cfg: m.cfg, client: joined, handler: h, status: c.status, gate: c.gate, ends: c.ends, exits: m.workerExits, runReturned: m.runReturned, wake: m.interruptPoll}
 	return m
 }
 

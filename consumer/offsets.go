@@ -40,7 +40,7 @@ func CheckpointOf(ctx context.Context) (c Checkpoint, ok bool) {
 	return c, ok
 }
 
-// loadTimeout bounds a call of Config.LoadOffset.
+// loadTimeout bounds a call of Config.LoadOffset, and a check with Config.Primary.
 const loadTimeout = 10 * time.Second
 
 // errOffsetMoved means that the offset in the application's database is not the one that this
@@ -127,7 +127,9 @@ func (w *worker) handleBatchWithCheckpoint(ctx context.Context, p *partition, b 
 		}
 	}
 	c := Checkpoint{Topic: p.Topic, Partition: p.Number, Previous: p.stored, Next: StoredOffset{TopicID: p.meta.id, Offset: next}}
-	if err := w.callHandler(context.WithValue(ctx, checkpointKey{}, c), p, b.pending); err != nil {
+	if err := w.handleInOrder(context.WithValue(ctx, checkpointKey{}, c), p, b); errors.Is(err, group.ErrStopped) {
+		return err
+	} else if err != nil {
 		if stored, failed := w.cfg.loadOffset(ctx, p.PartitionKey); failed == nil && stored != p.stored {
 			w.cfg.Logger.InfoContext(ctx, "Config.LoadOffset returned a different offset than expected: resuming at the returned offset",
 				"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number,

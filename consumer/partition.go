@@ -2,10 +2,7 @@ package consumer
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"log/slog"
-	"math/bits"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,7 +11,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
-	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
@@ -31,10 +27,12 @@ type partition struct {
 	assignedAt time.Time            // when it was assigned
 
 	skipDeduplication bool         // batches are not deduplicated
+	awaitsCommits     bool         // Config.Primary is set
 	stored            StoredOffset // as last loaded or stored; only the worker uses it
 
 	done             atomic.Int64              // all messages before this offset are done
 	handlerStartedAt atomic.Pointer[time.Time] // start of the running handler call; nil if none
+	earlyStartedAt   atomic.Pointer[time.Time] // the same for an early call
 
 	end int64 // end offset as of the last offset poll; 0 if unknown
 
@@ -83,6 +81,9 @@ func (p *partition) nextBatch() *batch {
 		return nil
 	}
 	b.next, p.buffer = max(b.next, end), b.pending
+	if p.awaitsCommits { // also for those of the messages that deduplication drops
+		b.commits = commitsOf(b.pending)
+	}
 	if !p.skipDeduplication {
 		b.deduplicateByRow(&p.rows)
 	}
@@ -90,12 +91,7 @@ func (p *partition) nextBatch() *batch {
 }
 
 func (p *partition) isReadableLocked() bool {
-	select {
-	case <-p.stop:
-		return false
-	default:
-		return p.reader != nil && p.readErr == nil
-	}
+	return !isClosed(p.stop) && p.reader != nil && p.readErr == nil
 }
 
 // readLocked adds fetched records to b. It returns the partition's end offset if it has read that
@@ -202,124 +198,4 @@ func (p *partition) lastReadPosition() lastRead {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return lastRead{offset: p.done.Load(), outOfRange: rdkafka.IsOutOfRange(p.readErr), newest: p.newest, onGapCalledAt: p.onGapCalledAt}
-}
-
-// worker passes batches to the handler. The goroutines of all partitions share one worker.
-type worker struct {
-	cfg              *Config
-	client           group.Client
-	handler          Handler
-	status           *status
-	exits            chan<- *partition
-	runReturned      <-chan struct{} // closed when nothing receives from exits any more
-	wake             func()
-	deadLetterSender broker.Sender // nil: there is no dead-letter topic
-}
-
-// processBatches handles b and the following batches, until there are none or the worker is
-// stopped.
-func (w *worker) processBatches(ctx context.Context, p *partition, b *batch) {
-	for ; b != nil; b = p.nextBatch() {
-		if !w.retryUntilDone(ctx, p, b) {
-			break
-		}
-	}
-	w.notifyExit(p)
-}
-
-// notifyExit tells the member that a partition's worker has exited.
-func (w *worker) notifyExit(p *partition) {
-	select {
-	case w.exits <- p:
-		w.wake()
-	case <-w.runReturned:
-	}
-}
-
-// retryUntilDone retries a batch until it is done. It returns false if the worker must stop first.
-func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) bool {
-	ctx, release := w.withCursor(ctx, p, b)
-	defer release()
-	for n := 1; ; n++ {
-		err := w.attemptBatch(ctx, p, b)
-		if errors.Is(err, group.ErrStopped) {
-			return false
-		}
-		if errors.Is(err, errOffsetMoved) {
-			p.stopReading(err) // startWorkers restarts it
-			return false
-		}
-		if err != nil && w.deadLetterSender != nil {
-			err = w.sendDeadLetters(ctx, b, err)
-		}
-		p.markDone(b.firstUnfinishedOffset())
-		if err == nil {
-			w.status.clearFailure(p)
-			return true
-		}
-		wait := group.Backoff(n, w.cfg.RetryMin, w.cfg.RetryMax)
-		w.status.recordFailure(p, n, err)
-		level := slog.LevelDebug
-		// Warn only on attempts 1, 2, 4, 8 and so on, because an unavailable target fails every
-		// partition repeatedly.
-		if bits.OnesCount(uint(n)) == 1 {
-			level = slog.LevelWarn
-		}
-		w.cfg.Logger.Log(ctx, level, "handling messages failed", "consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number,
-			"offset", p.done.Load(), "attempt", n, "again_in", wait.String(), "err", err)
-		select {
-		case <-p.stop:
-			return false
-		case <-time.After(wait):
-		}
-	}
-}
-
-// attemptBatch calls the handler once, with the messages of a batch that no earlier attempt has
-// handled successfully. It returns an error if a message fails, or if the batch contains an
-// undecodable record.
-func (w *worker) attemptBatch(ctx context.Context, p *partition, b *batch) error {
-	if w.cfg.LoadOffset != nil {
-		return w.handleBatchWithCheckpoint(ctx, p, b)
-	}
-	var err error
-	if len(b.pending) > 0 {
-		if err = w.callHandler(ctx, p, b.pending); err == nil {
-			clear(b.pending) // partition.buffer keeps the array, and would keep the messages alive
-			b.pending = nil
-		} else {
-			err = b.keepOnlyFailedMessages(err)
-		}
-	}
-	for i := range b.undecodable {
-		err = errors.Join(err, b.undecodable[i].err)
-	}
-	return err
-}
-
-// stuckAfter is how long a handler call may run before the log and the status report it.
-const stuckAfter = time.Minute
-
-// callHandler calls the handler, and warns if the call takes longer than stuckAfter.
-func (w *worker) callHandler(ctx context.Context, p *partition, messages []kafkasync.Message) error {
-	p.handlerStartedAt.Store(new(time.Now()))
-	defer p.handlerStartedAt.Store(nil)
-	offset := p.done.Load()
-	if len(messages) > 0 {
-		offset = messages[0].Offset
-	}
-	warning := time.AfterFunc(stuckAfter, func() {
-		if since := p.handlerStartedAt.Load(); since == nil || time.Since(*since) < stuckAfter {
-			return // see backlog.MarkDone
-		}
-		w.cfg.Logger.WarnContext(ctx, "a long-running handler call is blocking its partition: set timeouts on the handler's network requests",
-			"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number, "offset", offset, "after", stuckAfter.String())
-	})
-	defer warning.Stop()
-	return w.handler.Handle(ctx, cloneMessages(messages))
-}
-
-// cloneMessages copies the slice, because the handler may sort or modify its batch.
-func cloneMessages(messages []kafkasync.Message) []kafkasync.Message {
-	return append([]kafkasync.Message{}, messages...)
 }

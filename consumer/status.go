@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
@@ -15,6 +16,11 @@ type Status struct {
 	Partitions []PartitionStatus
 	// Buried is how many messages this process has sent to the dead-letter topic.
 	Buried int64
+	// Handled is how many messages the handler has finished, without duplicates and early calls.
+	Handled int64
+	// Calls is how many handler calls have returned, and CallTime how long they took together.
+	Calls    int64
+	CallTime time.Duration
 	// Err is an error that does not belong to a partition, such as Kafka being unreachable, or nil.
 	Err error
 }
@@ -39,9 +45,13 @@ type PartitionStatus struct {
 func (c *Consumer) Status() Status { return c.status.snapshot() }
 
 type status struct {
+	handled atomic.Int64
+
 	mu          sync.Mutex
 	partitions  map[*partition]*PartitionStatus
 	deadLetters int64
+	calls       int64
+	callTime    time.Duration
 	err         error
 	errAt       time.Time // when err was set
 }
@@ -51,12 +61,12 @@ func newStatus() *status { return &status{partitions: map[*partition]*PartitionS
 func (s *status) snapshot() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := Status{Buried: s.deadLetters, Err: s.err}
+	all := Status{Buried: s.deadLetters, Handled: s.handled.Load(), Calls: s.calls, CallTime: s.callTime, Err: s.err}
 	for p, one := range s.partitions {
 		one := *one
 		one.Done = p.done.Load()
-		if called := p.handlerStartedAt.Load(); called != nil && time.Since(*called) >= stuckAfter {
-			one.Stuck = true
+		for _, called := range []*time.Time{p.handlerStartedAt.Load(), p.earlyStartedAt.Load()} {
+			one.Stuck = one.Stuck || called != nil && time.Since(*called) >= stuckAfter
 		}
 		all.Partitions = append(all.Partitions, one)
 	}
@@ -131,4 +141,10 @@ func (s *status) addDeadLetters(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.deadLetters += int64(n)
+}
+
+func (s *status) countCall(began time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.calls, s.callTime = s.calls+1, s.callTime+time.Since(began)
 }

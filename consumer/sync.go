@@ -6,16 +6,12 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"reflect"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
-	"golang.org/x/text/collate"
-	"golang.org/x/text/language"
-
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/bisect"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -47,6 +43,12 @@ type Sync[K comparable, Row any] struct {
 	// no new id, so Stale's result must reflect earlier Upsert and Delete calls. If Stale is nil,
 	// such rows stay in the store, and Sync logs a warning.
 	Stale func(ctx context.Context, version int64) ([]K, error)
+
+	// Isolate keeps one bad row from failing its batch or ending the process. If Load fails, or if
+	// Load, Upsert or Delete panics, Sync repeats the call with each half of the rows. A row that
+	// fails alone is reported with Failed. An outage fails no row: Load's error counts against a row
+	// only while Load still returns another one. A panic in Truncate or Stale fails the batch.
+	Isolate bool
 }
 
 // Item is a row that Sync found in the database, and passes to Upsert.
@@ -95,6 +97,13 @@ func (s Sync[K, Row]) Validate() error {
 
 // Handle implements Handler.
 func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) error {
+	if s.Isolate {
+		return bisect.Catch(func() error { return s.handle(ctx, batch) })
+	}
+	return s.handle(ctx, batch)
+}
+
+func (s Sync[K, Row]) handle(ctx context.Context, batch []kafkasync.Message) error {
 	plan, err := idDecoderFor[K]()
 	if err != nil {
 		return err
@@ -145,7 +154,7 @@ func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error 
 	if err != nil {
 		return err
 	}
-	if again := rows.idsToLoadAgain(func(id K) bool { _, ok := loaded[id]; return ok }); len(again) > 0 {
+	if again := rows.idsToLoadAgain(func(id K) bool { _, ok := loaded[id]; return ok || rows.failed[id] != nil }); len(again) > 0 {
 		if !wait.For(ctx, reloadAfter) {
 			return context.Cause(ctx)
 		}
@@ -161,6 +170,8 @@ func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error 
 		m := rows.newest[id]
 		row, ok := loaded[id]
 		switch {
+		case rows.failed[id] != nil:
+			err = errors.Join(err, Failed(*m, fmt.Errorf("loading the row with the id %v: %w", id, rows.failed[id])))
 		case ok:
 			found = append(found, Item[K, Row]{id, row, Version(m), *m})
 		case rows.unrequested != nil: // the unrequested row may be this one
@@ -170,10 +181,10 @@ func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error 
 		}
 	}
 	if len(found) > 0 {
-		err = errors.Join(err, s.Upsert(ctx, found))
+		err = errors.Join(err, writeRows(ctx, s.Isolate, found, s.Upsert, func(i Item[K, Row]) kafkasync.Message { return i.Message }))
 	}
 	if len(missing) > 0 && isNilOrPerMessageFailure(err) {
-		err = errors.Join(err, s.Delete(ctx, missing))
+		err = errors.Join(err, writeRows(ctx, s.Isolate, missing, s.Delete, func(r Ref[K]) kafkasync.Message { return r.Message }))
 	}
 	return err
 }
@@ -191,7 +202,7 @@ func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error 
 // Or the id is still Bob, and Load itself changed the spelling. Then no message for bob will come,
 // and treating Bob as missing would lose the row.
 func (s Sync[K, Row]) load(ctx context.Context, rows *changedRows[K], ids []K) (map[K]Row, error) {
-	loaded, err := s.Load(ctx, ids)
+	loaded, err := s.loadRows(ctx, rows, ids)
 	if err != nil {
 		return nil, err
 	}
@@ -235,6 +246,7 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *changedRows[K], ids []K) (
 type changedRows[K comparable] struct {
 	ids    []K
 	newest map[K]*kafkasync.Message
+	failed map[K]error        // the rows that cannot be loaded: see Sync.Isolate
 	sweep  *kafkasync.Message // the message that ends a backfill, or nil
 	stale  bool               // the ids are from Stale; expect no delete message
 
@@ -245,7 +257,7 @@ type changedRows[K comparable] struct {
 }
 
 func newChangedRows[K comparable]() *changedRows[K] {
-	return &changedRows[K]{newest: map[K]*kafkasync.Message{}}
+	return &changedRows[K]{newest: map[K]*kafkasync.Message{}, failed: map[K]error{}}
 }
 
 // add records m as the newest message for id, unless a newer message is already recorded. A batch
@@ -364,37 +376,4 @@ func (s Sync[K, Row]) reloadRowsOlderThanBackfill(ctx context.Context, m kafkasy
 			}
 		}
 	}
-}
-
-// idCollator detects ids that a database may treat as equal. Many collations ignore case, accents
-// and trailing spaces.
-type idCollator[K comparable] struct{ order *collate.Collator }
-
-func newIDCollator[K comparable]() idCollator[K] {
-	return idCollator[K]{collate.New(language.Und, collate.Loose)}
-}
-
-// collationKey returns id with each string replaced by its collation key.
-func (s idCollator[K]) collationKey(id K) K {
-	for _, text := range stringFields(&id) {
-		text.SetString(string(s.order.KeyFromString(&collate.Buffer{}, strings.TrimRight(text.String(), " "))))
-	}
-	return id
-}
-
-// stringFields returns the string fields of an id, or the id itself if it is a string.
-func stringFields[K comparable](id *K) (texts []reflect.Value) {
-	value := reflect.ValueOf(id).Elem()
-	if value.Kind() == reflect.String {
-		return []reflect.Value{value}
-	}
-	if value.Kind() != reflect.Struct {
-		return nil
-	}
-	for _, f := range value.Fields() {
-		if f.Kind() == reflect.String && f.CanSet() {
-			texts = append(texts, f)
-		}
-	}
-	return texts
 }

@@ -46,9 +46,20 @@ func newKafka(t *testing.T, cfg consumer.Config) *Kafka {
 
 // Publish writes messages and returns them as written, after giving the consumer time to handle
 // them. Each goes to its Message.Partition or, if that is 0 and the message has a key, to the key's
-// partition. Publish fills in Seq, Pipeline and Committed if they are unset.
+// partition. Publish fills in Seq, Pipeline and Committed if they are unset, so that for
+// Config.Overtake the messages of one call are one transaction. Config.Primary is asked only about
+// messages with Pos and Xid, or with a GTID in Pos; they wait for as long as it returns false.
 func (k *Kafka) Publish(messages ...kafkasync.Message) []kafkasync.Message {
 	k.t.Helper()
+	k.write(messages)
+	k.Pass(deliveryDelay)
+	return messages
+}
+
+func (k *Kafka) write(messages []kafkasync.Message) {
+	k.t.Helper()
+	k.broker.publishing.Lock()
+	defer k.broker.publishing.Unlock()
 	for i := range messages {
 		m := &messages[i]
 		if m.Seq == 0 {
@@ -72,8 +83,6 @@ func (k *Kafka) Publish(messages ...kafkasync.Message) []kafkasync.Message {
 		}
 		m.Offset = written.Offset
 	}
-	k.Pass(deliveryDelay)
-	return messages
 }
 
 // deliveryDelay is how long the consumer may take to pass a new message to the handler.

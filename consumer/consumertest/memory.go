@@ -1,23 +1,29 @@
 package consumertest
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
 	"sync"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/tail"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // inMemoryBroker implements broker.Broker with an in-memory Kafka and a dead-letter topic.
 type inMemoryBroker struct {
 	*grouptest.Kafka
 
-	topics []string
-	name   string // of the group
+	topics     []string
+	name       string // of the group
+	appended   wait.Signal
+	publishing sync.RWMutex // held by Publish, so that the consumer sees its messages arrive together
 
 	mu         sync.Mutex
 	commitErr  error // if set, all commits fail with it
@@ -45,9 +51,54 @@ func (m *inMemoryBroker) Join(context.Context) (joined group.Client, missing []s
 	return m.group().Join(Partitions*len(m.topics), m.injectCommitError), nil, nil
 }
 
+// Append writes a record, and wakes Tail.
+func (m *inMemoryBroker) Append(topic string, partition int, r grouptest.Record) (grouptest.Record, bool) {
+	defer m.appended.Broadcast()
+	return m.Kafka.Append(topic, partition, r)
+}
+
+// Tail implements broker.Broker.
+func (m *inMemoryBroker) Tail(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error {
+	next := map[int32]int64{}
+	for {
+		appended := m.appended.Next()
+		for p := range int32(Partitions) {
+			records := m.PartitionRecords(o.Topic, p)
+			if _, started := next[p]; !started && len(records) > 0 {
+				next[p] = o.Start(p, Partitions, records[len(records)-1].Offset+1)
+			}
+			for i := range records {
+				r := &records[i]
+				if r.Offset < next[p] {
+					continue
+				}
+				next[p] = r.Offset + 1
+				message := kafkasync.Message{Topic: o.Topic, Partition: p, Offset: r.Offset, Key: slices.Clone(r.Key), Value: slices.Clone(r.Value)}
+				var err error
+				for _, h := range r.Headers {
+					err = cmp.Or(err, message.SetHeader(h.Key, h.Value))
+				}
+				if err == nil {
+					err = each(message)
+				}
+				if err != nil {
+					return err
+				}
+			}
+		}
+		select {
+		case <-appended:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
 // injectCommitError is the fault hook that the fake Kafka client calls with the name of each
 // operation. It returns m.commitErr for offset commits, and nil otherwise.
 func (m *inMemoryBroker) injectCommitError(point string) error {
+	m.publishing.RLock()
+	defer m.publishing.RUnlock()
 	if !strings.HasPrefix(point, "Committing") {
 		return nil
 	}

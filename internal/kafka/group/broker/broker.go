@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 )
 
 // Broker is a consumer's access to Kafka: it joins the consumer group, and opens producers.
@@ -16,6 +17,8 @@ type Broker interface {
 	Join(ctx context.Context) (joined group.Client, missing []string, err error)
 	// OpenSender returns a Sender that writes to a topic. The topic must exist.
 	OpenSender(ctx context.Context, topic string) (Sender, error)
+	// Tail reads a topic without joining the group, as tail.Run does.
+	Tail(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error
 }
 
 // Sender produces records to one topic. Send is safe for concurrent use, and fails after Close.

@@ -1,0 +1,128 @@
+package consumer
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/bisect"
+)
+
+const (
+	// maxWitnesses is how many ids of existing rows are kept for each table.
+	maxWitnesses = 10
+	// maxFailedProbes is how many witnesses must fail to show an outage.
+	maxFailedProbes = 3
+	// maxBlindLoads is how many calls of Load may fail in search of a first row that can be loaded.
+	maxBlindLoads = 32
+)
+
+// witnessesKey is the context key of a *sync.Map from each table to the ids of rows that Load has
+// returned lately. Sync is a value without state, so Consumer.Run provides the map.
+type witnessesKey struct{}
+
+// rowLoader calls Load, and narrows a failure down to its rows. See Sync.Isolate.
+//
+// Only a witness tells a bad row from an outage: a row that Load has returned before, and still
+// returns. An empty result proves nothing, because Load may fail on every row that exists.
+type rowLoader[K comparable, Row any] struct {
+	sync      Sync[K, Row]
+	witnesses *sync.Map
+}
+
+// loadRows returns the rows that Load finds. With Isolate, it adds the bad ones to rows.failed.
+func (s Sync[K, Row]) loadRows(ctx context.Context, rows *changedRows[K], ids []K) (map[K]Row, error) {
+	if !s.Isolate {
+		return s.Load(ctx, ids)
+	}
+	l := rowLoader[K, Row]{sync: s}
+	if l.witnesses, _ = ctx.Value(witnessesKey{}).(*sync.Map); l.witnesses == nil {
+		l.witnesses = new(sync.Map)
+	}
+	all, blind := make(map[K]Row, len(ids)), 0
+	var unproven error // of a row that failed while nothing showed that Load works
+	var proven bool
+	err := bisect.Run(ids, func(part []K) error {
+		loaded, err := s.Load(ctx, slices.Clone(part))
+		if err == nil {
+			maps.Copy(all, loaded)
+			l.remember(loaded)
+		}
+		return err
+	}, func(err error) bool {
+		var outage error
+		if proven, outage = l.probe(ctx); !proven && !bisect.IsPanic(err) {
+			blind++
+		}
+		return outage == nil && blind <= maxBlindLoads
+	}, func(id K, err error) {
+		if rows.failed[id] = err; !proven && !bisect.IsPanic(err) {
+			unproven = err
+		}
+	})
+	if err == nil && unproven != nil {
+		if proven, outage := l.probe(ctx); !proven || outage != nil {
+			err = unproven
+		}
+	}
+	return all, err
+}
+
+func (l rowLoader[K, Row]) remember(loaded map[K]Row) {
+	ids := l.witnessIDs()
+	for id := range loaded {
+		if !slices.Contains(ids, id) {
+			ids = append(ids, id)
+			l.witnesses.Store(l.sync.Table, ids[max(0, len(ids)-maxWitnesses):])
+			return
+		}
+	}
+}
+
+func (l rowLoader[K, Row]) witnessIDs() []K {
+	value, _ := l.witnesses.Load(l.sync.Table)
+	ids, _ := value.([]K)
+	return slices.Clone(ids)
+}
+
+// probe loads one witness after the other, the newest first, until Load returns one. A witness may
+// have been deleted or gone bad since. probe returns an error in an outage.
+func (l rowLoader[K, Row]) probe(ctx context.Context) (proven bool, _ error) {
+	failures := 0
+	for _, id := range slices.Backward(l.witnessIDs()) {
+		err := bisect.Catch(func() error {
+			loaded, err := l.sync.Load(ctx, []K{id})
+			proven = err == nil && len(loaded) > 0
+			return err
+		})
+		if proven {
+			return true, nil
+		}
+		if err != nil {
+			failures++
+		}
+		if failures == maxFailedProbes {
+			return false, err
+		}
+	}
+	return false, context.Cause(ctx)
+}
+
+// writeRows calls Upsert or Delete. With Sync.Isolate, it narrows a panic down to its rows.
+func writeRows[T any](ctx context.Context, isolate bool, rows []T, write func(context.Context, []T) error, of func(T) kafkasync.Message) error {
+	if !isolate {
+		return write(ctx, rows)
+	}
+	var failed []error
+	err := bisect.Run(rows, func(part []T) error {
+		err := write(ctx, slices.Clone(part))
+		if isNilOrPerMessageFailure(err) {
+			failed, err = append(failed, err), nil
+		}
+		return err
+	}, bisect.IsPanic, func(row T, err error) { failed = append(failed, Failed(of(row), err)) })
+	return errors.Join(append(failed, err)...)
+}
