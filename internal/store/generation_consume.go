@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -20,7 +21,7 @@ func (h *handler) consume(ctx context.Context, _ *record.Answer, known *record.G
 	// Do not consume in the stages Planned and Created, because the group's initial offsets are not
 	// set yet. Also, a process that cannot run the query must not take partitions from the other
 	// processes.
-	if known.Stage == record.Planned || known.Stage == record.Created || h.gen.store.whyQueryMustNotRun(h.gen.def.Query) != nil {
+	if known.Stage == record.Planned || known.Stage == record.Created || h.gen.store.whyQueryMustNotRun(h.gen.def.Query) != nil || h.gen.store.hasHandedOver() {
 		return nil
 	}
 	lags, err := h.gen.store.cfg.Client.Lag(ctx, h.group)
@@ -47,21 +48,38 @@ func (h *handler) consume(ctx context.Context, _ *record.Answer, known *record.G
 	// From now on, errors come from the consumer's status.
 	h.gen.store.setLastError("consume "+h.gen.name, nil)
 	h.gen.store.cfg.Logger.InfoContext(ctx, "the store is following changes to its table", "table", h.gen.def.Table, "fill", h.gen.name, "standalone", standalone)
+	h.inFlight.Clear() // another process may have finished those messages
 	h.consumer.Store(c)
 	defer h.consumer.Store(nil)
 	consuming, stop := context.WithCancel(ctx)
 	defer stop()
+	handling, abandon := context.WithCancel(context.WithoutCancel(ctx))
+	defer abandon()
 	go func() {
 		defer stop()
-		h.gen.store.awaitConsumerModeChange(consuming, standalone)
+		if h.gen.store.awaitConsumerModeChange(consuming, standalone); h.gen.store.hasHandedOver() {
+			stop()
+			abandon() // the batches cannot finish, so do not wait for them
+		}
 	}()
-	if err := c.Run(consuming, h); consuming.Err() == nil {
+	if err := c.Run(consuming, h.until(handling)); consuming.Err() == nil {
 		return err
 	}
 	return nil
 }
 
-// awaitConsumerModeChange blocks until the consumer must restart in the other mode, or ctx ends.
+// until returns a handler whose calls are canceled when handling ends.
+func (h *handler) until(handling context.Context) consumer.Handler {
+	return consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(handling, cancel)()
+		return h.Handle(ctx, batch)
+	})
+}
+
+// awaitConsumerModeChange blocks until the consumer must restart in the other mode, the process
+// hands over, or ctx ends.
 //
 // If only one process runs a store, that process uses a standalone consumer, which needs no Kafka
 // client of its own and waits for no rebalance. If several processes run the store, they join the
@@ -75,7 +93,7 @@ func (s *Store) awaitConsumerModeChange(ctx context.Context, standalone bool) {
 		if !alone {
 			lastShared = time.Now()
 		}
-		if standalone && !alone || !standalone && time.Since(lastShared) > standaloneAfter {
+		if standalone && !alone || !standalone && time.Since(lastShared) > standaloneAfter || s.hasHandedOver() {
 			return
 		}
 		select {

@@ -36,6 +36,7 @@ func (s *Store) runChecksUnlessPaused(ctx context.Context) {
 func (s *Store) runChecksUntilPaused(ctx context.Context) {
 	s.checking.Store(true)
 	defer s.checking.Store(false)
+	defer s.reach.Store(&record.Reach{})
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -43,6 +44,7 @@ func (s *Store) runChecksUntilPaused(ctx context.Context) {
 	counting := s.meter.charging(ctx, &s.meter.cost.Loads)
 	tasks.Go(func() { s.repeatTask(ctx, "test target", checkQueryInterval, s.probeTarget) })
 	tasks.Go(func() { s.repeatTask(ctx, "examine query", checkQueryInterval, s.checkQuery) })
+	tasks.Go(func() { s.repeatTask(ctx, "hand over", afterReport, (&handover{store: s}).check) })
 	tasks.Go(func() { s.repeatTask(ctx, cleanupTask, afterReport, s.removeReplacedGenerations) })
 	tasks.Go(func() { s.repeatTask(counting, "count new query", afterReport, s.blockDestructiveQueryChange) })
 	_ = s.awaitAnswer(ctx, func(a *record.Answer) bool { return a.Record.IsPaused() }) // fails only when ctx ends

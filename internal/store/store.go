@@ -87,6 +87,7 @@ type Store struct {
 	reported    atomic.Pointer[record.Report] // the status in the last successful report
 	analysisDue atomic.Int64                  // the next refreshDependencies, in Unix nanoseconds
 	fit         atomic.Pointer[Fit]           // see recheckTarget
+	reach       atomic.Pointer[record.Reach]  // see handover
 	leaderClock source.Clock
 	wakeTasks   wait.Signal // wakes the tasks that run afterReport
 
@@ -124,6 +125,7 @@ func New(cfg Config) *Store {
 	s.smallTxnWriter, s.stopped = make(chan struct{}, 1), map[string]chan struct{}{}
 	s.RecordConfigReload(cfg.Siblings)
 	s.answer.Store(&record.Answer{})
+	s.reach.Store(&record.Reach{})
 	return s
 }
 
@@ -276,7 +278,9 @@ func (s *Store) populateStatusReport(r *record.Report) {
 			lastError = cmp.Or(lastError, err)
 		}
 	}
-	if lastError != nil {
+	if r.Reach = *s.reach.Load(); r.Reach.HandedOver != nil {
+		r.Ready = false // and its errors no longer block the store
+	} else if lastError != nil {
 		_, r.Held = errors.AsType[record.NeedsApprovalError](lastError)
 		_, r.Foreign = errors.AsType[ownershipConflictError](lastError)
 		doing, fault := kafkasync.FaultOf(lastError)

@@ -97,6 +97,8 @@ type storeProcess struct {
 	killed atomic.Bool
 	opened atomic.Int64 // how often the target of search was opened
 	stop   func()
+
+	toDatabase, toTarget link
 }
 
 var errKilled = errors.New("the process was killed")
@@ -132,14 +134,16 @@ func (s *simStoreCluster) startProcess(query string) {
 	p.Process = process
 	process.Parts = worker.ExternalSystems{
 		NewLoader: func(*config.Config, config.Pipeline, source.Selector, func() source.Position, *slog.Logger) (database.Loader, error) {
-			return database.Loader{Loader: s.db, Tracer: s.db}, nil
+			return database.Loader{Loader: linkedLoader{s.db, &p.toDatabase}, Tracer: s.db}, nil
 		},
 		OpenTarget: func(kind targets.Kind, _ targets.Config, name string) (targets.Opened, error) {
 			if other := s.others[name]; other != nil {
 				return targets.Opened{Target: other.connect(p.alive), Place: name}, nil
 			}
 			p.opened.Add(1)
-			return targets.Opened{Target: s.target.connect(p.alive), Place: kind.Name}, nil
+			target := s.target.connect(p.alive)
+			target.Writer = linkedWriter{target.Writer, &p.toTarget}
+			return targets.Opened{Target: target, Place: kind.Name}, nil
 		},
 		Kafka: s.kafka.client(p.alive),
 	}

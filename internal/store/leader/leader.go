@@ -141,7 +141,7 @@ func (s *Leader) storeStateAndLiveReports(name string, latest *record.Report) (*
 		h.explain.receive(latest)
 		// A new or changed process can alter which process is in charge of the store. Wake the long
 		// polls, because an idle process would otherwise not ask the leader for a while.
-		if len(h.reports) > 0 && (!known || before.Ready != latest.Ready || before.Definition.Hash != latest.Definition.Hash) {
+		if len(h.reports) > 0 && (!known || before.Ready != latest.Ready || before.Reach.Stalled != latest.Reach.Stalled || before.Definition.Hash != latest.Definition.Hash) {
 			s.wakeLongPollsLocked(h)
 		}
 		h.reports[latest.Process] = receivedReport{*latest, time.Now(), time.Now()}
@@ -231,6 +231,7 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	answer := record.Answer{Now: time.Now().UTC().Truncate(time.Millisecond), Unpublished: -1, Background: true, Processes: len(live)}
+	addPeerReach(&answer, r, live)
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = s.tryDeleteOldConsumerGroup(ctx, h, name, e.Generation)
 	}

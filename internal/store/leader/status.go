@@ -121,10 +121,11 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	addGenerationProgressToStatus(one, known, live)
 	for i := range live {
 		if r := &live[i]; r.LastError != nil {
-			lastError = cmp.Or(lastError, s.withAdviceForConfigFile(*r.LastError))
+			lastError = cmp.Or(lastError, s.withAdviceForConfigFile(errorOfProcess(r, live)))
 		}
 		one.Warnings = live[0].Warnings
 	}
+	warnOfHandovers(one, live)
 	warnIfQueryTablesUntracked(one, known, live)
 	lastError = cmp.Or(lastError, whyLiveGenerationIsStale(one.Name, known))
 	switch {

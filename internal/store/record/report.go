@@ -66,6 +66,7 @@ type Report struct {
 	// Paused is true once the process has stopped its work for a pause. It is nil from a process of
 	// an earlier release, which also does not support Answer.Explain.
 	Paused *bool `json:"paused,omitempty"`
+	Reach  Reach `json:"reach,omitzero"`
 	// Explained answers Answer.Explain. It is sent once.
 	Explained *ExplainResponse `json:"explained,omitempty"`
 	// Generations holds the progress of the live generation and of the generation being built, by
@@ -90,6 +91,15 @@ type Report struct {
 	// return it in Answer.Seq. A document's version normally comes from its message. The process
 	// uses the reserved number for writes that have no message, such as repairs.
 	Number bool `json:"number,omitempty"`
+}
+
+// Reach says whether a process can use the database and the target. The processes of a store probe
+// them only while one of the processes is stalled.
+type Reach struct {
+	Stalled bool `json:"stalled,omitempty"` // it makes no progress, or has handed over
+	Reaches bool `json:"reaches,omitempty"` // it is probing, and its last probe has passed
+	// HandedOver says why the process leaves all work to the others, or is nil.
+	HandedOver *kafkasync.Fault `json:"handed_over,omitempty"`
 }
 
 // Progress is a store process's progress with one generation: the live generation or the one being
@@ -164,6 +174,9 @@ type Answer struct {
 	// Processes is how many processes are running this store; 0 from a leader of an earlier
 	// release.
 	Processes int `json:"processes,omitempty"`
+	// PeerStalled and PeerReaches are set if another process reports that: see Reach.
+	PeerStalled bool `json:"peer_stalled,omitempty"`
+	PeerReaches bool `json:"peer_reaches,omitempty"`
 
 	// Installation is the random id of this kafkasync installation. Stores write it into their
 	// targets' metadata to show who owns the data. It is "" from a leader of an earlier release.
@@ -239,7 +252,7 @@ type LongPollResponse struct {
 // because it can pause for hours.
 func (a *Answer) IsStoreIdle() bool {
 	r, gen := &a.Record, a.Record.Served
-	if gen == nil || r.Next != nil || len(r.Retired) > 0 || r.Verification.IsRunning() {
+	if gen == nil || r.Next != nil || len(r.Retired) > 0 || r.Verification.IsRunning() || a.PeerStalled {
 		return false
 	}
 	p := &gen.Passes
