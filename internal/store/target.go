@@ -196,6 +196,33 @@ type Switcher interface {
 // reindex.
 var ErrDataLost = errors.New("the store's documents were deleted or restored from a backup")
 
+// UnavailableError means that the part of a target that holds some documents is down, such as one
+// shard. The store postpones these documents, and sends the others of the request again.
+type UnavailableError struct {
+	IDs map[string]bool
+	Err error // of the first document
+}
+
+func (e *UnavailableError) Error() string { return e.Err.Error() }
+
+func (e *UnavailableError) Unwrap() error { return e.Err }
+
+// Add adds a document, and the error that the target has returned for it.
+func (e *UnavailableError) Add(id string, err error) {
+	if e.IDs == nil {
+		e.IDs, e.Err = map[string]bool{}, err
+	}
+	e.IDs[id] = true
+}
+
+// OrNil returns e, or nil if it has no documents.
+func (e *UnavailableError) OrNil() error {
+	if len(e.IDs) == 0 {
+		return nil
+	}
+	return e
+}
+
 // Document is a document to write or delete.
 type Document struct {
 	ID      string // the key of the row's messages

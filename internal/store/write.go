@@ -39,11 +39,8 @@ func (gen *generation) writeLoadedDocuments(ctx context.Context, loaded []Docume
 		toWrite = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return rejected[d.ID] != nil })
 	}
 	done := gen.store.meter.waitFor(record.OnTarget)
-	toWrite, err := gen.reader.dropRedundantWrites(ctx, toWrite)
+	toWrite = gen.reader.dropRedundantWrites(ctx, toWrite)
 	done()
-	if err != nil {
-		return err
-	}
 	indexOf := func(d Document) int { return slices.Index(idsOf(loaded), d.ID) }
 	for began := time.Now().Round(0); len(toWrite) > 0; { // the wall clock, as in the loader
 		n, err := 0, errSlowTarget

@@ -25,10 +25,12 @@ func isRedundantWrite(d *Document, stored Stored) bool {
 // It looks the documents up with a cheap search first, and then fetches the remaining ones by ID.
 // The search sees the target as of its last index refresh, so it can miss another process's recent
 // write. That adds no risk: the same write could also arrive right after the check.
-func (r *targetReader) dropRedundantWrites(ctx context.Context, docs []Document) ([]Document, error) {
+//
+// A lookup only saves writes, so the documents are written if it fails, as while a shard is down.
+func (r *targetReader) dropRedundantWrites(ctx context.Context, docs []Document) []Document {
 	reader, ok := r.Reader.(VersionReader)
 	if !ok {
-		return docs, nil
+		return docs
 	}
 	candidates := map[string]uint64{}
 	for i := range docs {
@@ -37,11 +39,11 @@ func (r *targetReader) dropRedundantWrites(ctx context.Context, docs []Document)
 		}
 	}
 	if len(candidates) == 0 {
-		return docs, nil
+		return docs
 	}
 	stored, err := r.findDocsWithMatchingHash(ctx, candidates)
 	if err != nil {
-		return nil, err
+		return docs
 	}
 	docs = slices.DeleteFunc(slices.Clone(docs), func(d Document) bool { return isRedundantWrite(&d, stored[d.ID]) })
 	var unrefreshed []string
@@ -50,6 +52,6 @@ func (r *targetReader) dropRedundantWrites(ctx context.Context, docs []Document)
 			unrefreshed = append(unrefreshed, docs[i].ID)
 		}
 	}
-	stored, err = reader.DocumentVersions(ctx, r.name, unrefreshed)
-	return slices.DeleteFunc(docs, func(d Document) bool { return isRedundantWrite(&d, stored[d.ID]) }), err
+	stored, _ = reader.DocumentVersions(ctx, r.name, unrefreshed)
+	return slices.DeleteFunc(docs, func(d Document) bool { return isRedundantWrite(&d, stored[d.ID]) })
 }

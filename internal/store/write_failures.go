@@ -36,7 +36,15 @@ type failure struct {
 }
 
 func mayBeCausedByDocument(ctx context.Context, err error) bool {
-	return err != nil && ctx.Err() == nil && !isOverload(err) && !errors.Is(err, ErrDataLost)
+	return err != nil && ctx.Err() == nil && !isOverload(err) && !errors.Is(err, ErrDataLost) && unavailableIDs(err) == nil
+}
+
+// unavailableIDs returns the documents of an UnavailableError, or nil.
+func unavailableIDs(err error) map[string]bool {
+	if down, ok := errors.AsType[*UnavailableError](err); ok {
+		return down.IDs
+	}
+	return nil
 }
 
 func (f *failures) has(id string) bool {

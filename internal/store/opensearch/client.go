@@ -89,7 +89,22 @@ func newClient(cfg Config) (*client, error) {
 
 // send sends a request, and decodes the response into result unless result is nil. body is nil,
 // JSON as bytes, or a value to encode. The error for a missing index is store.ErrDataLost.
+//
+// Until a restarting cluster has loaded its state, it reports every index as missing
+// (elastic/elasticsearch issue 67497). A count fails with status 503 then, so it confirms the loss.
 func (c *client) send(ctx context.Context, method, path string, body, result any) error {
+	err := c.sendOnce(ctx, method, path, body, result)
+	index, _, _ := strings.Cut(path[1:], "/")
+	if !errors.Is(err, store.ErrDataLost) || strings.HasPrefix(index, "_") {
+		return err
+	}
+	if err := c.sendOnce(ctx, http.MethodGet, "/"+index+"/_count", nil, nil); err != nil && !isRefusal(err) {
+		return err
+	}
+	return c.sendOnce(ctx, method, path, body, result) // the state may have been loaded just now
+}
+
+func (c *client) sendOnce(ctx context.Context, method, path string, body, result any) error {
 	ctx, cancel := withRequestTimeout(ctx)
 	defer cancel()
 	request, err := c.newRequest(ctx, method, path, body)

@@ -80,6 +80,12 @@ func httpStatusOf(err error) int {
 	return 0
 }
 
+// isRefusal reports whether the engine will not serve such a request, however often it is sent.
+func isRefusal(err error) bool {
+	f, ok := errors.AsType[*engineError](err)
+	return ok && f.status >= http.StatusBadRequest && f.status < http.StatusInternalServerError && !f.isOverload()
+}
+
 // transportFault explains a request that got no complete response. ctx is the request's context.
 func transportFault(ctx context.Context, host string, err error) error {
 	if failed, ok := errors.AsType[*url.Error](err); ok {
@@ -147,6 +153,8 @@ func (c *client) suggestFix(f *engineError) string {
 	switch blocked := f.cause.Type == clusterBlock; {
 	case f.cause.Type == indexClosed, blocked && strings.Contains(f.cause.Reason, "index closed"):
 		return "the index is closed; open it: POST /" + index + "/_open"
+	case blocked && strings.Contains(f.cause.Reason, "state not recovered"):
+		return "wait: the search cluster is starting, and has not loaded its indexes yet; if that lasts, start its missing nodes"
 	case blocked && f.status == http.StatusTooManyRequests:
 		return "a disk on a search engine node is full (GET /_cat/allocation?v): free some space, " +
 			"and the engine lifts the block automatically"

@@ -31,6 +31,7 @@ type Index struct {
 	metaMu    sync.Mutex                       // serializes _meta updates, which replace all keys
 	uuids     sync.Map                         // of the indexes, by generation, as first seen
 	aliasMu   sync.Mutex                       // serializes alias updates
+	outage    shardOutage
 }
 
 // New reads the files that the config names, without connecting. name is the store's name.
@@ -105,7 +106,10 @@ func (x *Index) Create(ctx context.Context, generation string, owner store.Owner
 		}
 		fallthrough
 	case err == nil:
-		return x.postponeTemplateAliases(ctx, generation)
+		if err := x.postponeTemplateAliases(ctx, generation); err != nil {
+			return err
+		}
+		return x.recordShards(ctx, generation)
 	case httpStatusOf(err) == http.StatusBadRequest:
 		return x.indexCreationError(err)
 	default:
@@ -219,7 +223,7 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 
 // CheckAndRaiseDataLossCounter implements store.DataLossDetector with a counter in the index's
 // _meta. If the counter is below least, the index was restored from a backup, and the error is
-// store.ErrDataLost. Otherwise the counter is raised to next.
+// store.ErrDataLost, as it is for a lost shard. Otherwise the counter is raised to next.
 func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()
@@ -236,9 +240,11 @@ func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation str
 	if first, _ := x.uuids.LoadOrStore(generation, index.Settings.Index.UUID); first != index.Settings.Index.UUID {
 		return store.ErrDataLost
 	}
-	if ours.Mark >= next {
-		return nil
+	shards, err := x.checkShards(ctx, index)
+	if err != nil || ours.Mark >= next {
+		return err
 	}
+	index.Mappings.Meta[shardsKey], _ = json.Marshal(shards) // never fails for strings
 	return x.putMeta(ctx, index, "kafkasync", meta{next})
 }
 

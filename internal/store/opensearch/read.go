@@ -263,17 +263,22 @@ func (x *Index) multiGet(ctx context.Context, generation string, ids []string, q
 	if err := x.client.send(ctx, http.MethodPost, indexPath(x.indexName(generation), "/_mget"+query), map[string]any{"ids": ids}, &answer); err != nil {
 		return err
 	}
+	var unavailable store.UnavailableError
 	for _, doc := range answer.Docs {
 		switch {
 		case doc.Error.Type == indexNotFound:
 			return store.ErrDataLost
 		case doc.Error.Type != "":
-			return fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexName(generation), doc.Error.text())
+			err := fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexName(generation), doc.Error.text())
+			if !doc.Error.isShardUnavailable() {
+				return err
+			}
+			unavailable.Add(doc.ID, err)
 		case doc.Found:
 			callback(doc.ID, doc.Version, doc.Source)
 		}
 	}
-	return nil
+	return unavailable.OrNil()
 }
 
 // Count implements store.Reader. It omits the documents written since the engine's last refresh.

@@ -131,7 +131,7 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error,items.delete._index"
 	alias := x.writeAliasName(generation)
 	var answer json.RawMessage
-	if err := x.client.send(ctx, http.MethodPost, indexPath(alias, bulk), body, &answer); err != nil {
+	if err := x.client.send(ctx, http.MethodPost, indexPath(alias, bulk+"&timeout="+x.outage.bulkTimeout()), body, &answer); err != nil {
 		return err
 	}
 	// Skip decoding a response that reports no problem. Decoding its items would take as long as
@@ -146,6 +146,7 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 		return fmt.Errorf("writing documents: the response is not from OpenSearch or Elasticsearch: %.100q", answer)
 	}
 	var failed error
+	var unavailable store.UnavailableError
 	for _, actions := range all.Items {
 		for _, item := range actions {
 			// Detect that someone has deleted the index, and with it the alias. A delete action
@@ -162,12 +163,15 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 				rejections[item.ID] = modelError{errors.New(item.Error.text())}
 			case rejected:
 				rejections[item.ID] = errors.New(item.Error.text())
+			case item.Error.isShardUnavailable():
+				unavailable.Add(item.ID, x.itemError(generation, &item))
+				x.outage.note()
 			case failed == nil:
 				failed = store.WithHTTPStatus(x.itemError(generation, &item), item.Status, nil)
 			}
 		}
 	}
-	return failed
+	return cmp.Or(failed, unavailable.OrNil())
 }
 
 // isDocumentRejected reports whether the document itself is the reason for the error, so that a

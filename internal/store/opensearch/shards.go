@@ -1,0 +1,114 @@
+package opensearch
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// shardsKey is the key in an index's _meta that holds its shardHistories. Earlier releases
+// overwrite the whole value of the key "kafkasync".
+const shardsKey = "kafkasync_shards"
+
+// shardHistories detects the loss of a shard. The data loss counter cannot: it is in the cluster
+// state, which outlives the shards.
+//
+// A shard keeps its history UUID through restarts, relocations and the promotion of a replica. It
+// gets a new one if it is allocated empty or from a stale copy, or restored from a snapshot.
+type shardHistories struct {
+	Index   string            `json:"index"`   // the UUID; a copy of the index has other histories
+	History map[string]string `json:"history"` // by the number of the shard
+}
+
+// checkShards returns store.ErrDataLost if a shard has another history than _meta records.
+// Otherwise it returns the recorded histories, with those of the shards that are new to it.
+func (x *Index) checkShards(ctx context.Context, index *indexInfo) (shardHistories, error) {
+	var known shardHistories
+	if uuid := index.Settings.Index.UUID; json.Unmarshal(index.Mappings.Meta[shardsKey], &known) != nil || known.Index != uuid {
+		known = shardHistories{Index: uuid}
+	}
+	now, err := x.readHistories(ctx, index.name)
+	for shard, history := range now {
+		if was := known.History[shard]; was != "" && was != history {
+			return known, store.ErrDataLost
+		}
+	}
+	if len(now) < len(known.History) && len(now) > 0 {
+		x.outage.note()
+	}
+	maps.Copy(now, known.History)
+	known.History = now
+	return known, err
+}
+
+// readHistories returns the history UUID of each primary shard that is running. It returns none if
+// the engine does not offer them, as Elastic Serverless does not.
+func (x *Index) readHistories(ctx context.Context, index string) (map[string]string, error) {
+	var stats struct {
+		Indices map[string]struct {
+			Shards map[string][]struct {
+				Routing struct {
+					State   string
+					Primary bool
+				}
+				Commit struct {
+					Data struct {
+						History string `json:"history_uuid"`
+					} `json:"user_data"`
+				}
+			}
+		}
+	}
+	const path = "/_stats/store?level=shards&filter_path=**.routing.state,**.routing.primary,**.user_data.history_uuid"
+	err := x.client.send(ctx, http.MethodGet, indexPath(index, path), nil, &stats)
+	if isRefusal(err) {
+		err = nil
+	}
+	histories := map[string]string{}
+	for shard, copies := range stats.Indices[index].Shards {
+		for _, c := range copies {
+			if c.Routing.Primary && c.Routing.State != "INITIALIZING" && c.Commit.Data.History != "" {
+				histories[shard] = c.Commit.Data.History
+			}
+		}
+	}
+	return histories, err
+}
+
+// recordShards records the histories of a new index. Later, they are only recorded together with
+// the data loss counter: a second writer of _meta could set that counter back.
+func (x *Index) recordShards(ctx context.Context, generation string) error {
+	index, err := x.fetchIndexInfo(ctx, generation)
+	if err != nil || index.Mappings.Meta[shardsKey] != nil {
+		return err
+	}
+	shards, err := x.checkShards(ctx, index)
+	if err != nil {
+		return err
+	}
+	return x.putMeta(ctx, index, shardsKey, shards)
+}
+
+// shardOutage remembers when a shard was last found unavailable.
+type shardOutage struct{ at atomic.Pointer[time.Time] }
+
+func (o *shardOutage) note() { o.at.Store(new(time.Now())) }
+
+// bulkTimeout returns how long the engine may hold a bulk request for an unavailable shard, and so
+// one of the store's writers. It is not always short, because it also bounds mapping updates.
+func (o *shardOutage) bulkTimeout() string {
+	if at := o.at.Load(); at != nil && time.Since(*at) < 30*time.Second {
+		return "100ms"
+	}
+	return "10s"
+}
+
+// isShardUnavailable reports whether a document's shard has no copy that can serve the request.
+func (c *errorCause) isShardUnavailable() bool {
+	return c.hasType("unavailable_shards_exception") || c.hasType("no_shard_available_action_exception")
+}
