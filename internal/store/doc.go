@@ -20,7 +20,8 @@
 // Stages 3 and 4 wait for an operator if the result would have less than half of the previous
 // documents. This is the delete guard.
 //
-// These fields of record.Generation change the normal course:
+// These fields of record.Generation change the normal course. record.Phase and record.Hold sum them
+// up:
 //
 //   - Outdated: the target has lost data, or an operator has run 'store rebuild'. The field is
 //     never cleared, and a reindex replaces the generation.

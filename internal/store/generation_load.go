@@ -166,7 +166,7 @@ func (f *filler) checkSwitchIsSafe(ctx context.Context, next, former *record.Gen
 	switch {
 	case err != nil && !errors.Is(err, ErrDataLost):
 		return err
-	case record.WouldDeleteOverHalf(had, has, 0):
+	case record.HoldSwitch.Withholds(had, has):
 		return record.NewDeleteGuardError(name, fmt.Sprintf("the new index has only %d documents instead of %d", has, had))
 	case next.MoreRefused && !former.MoreRefused && had > 0:
 		return record.NeedsApprovalError{Fault: &kafkasync.Fault{

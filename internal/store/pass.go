@@ -22,20 +22,7 @@ const (
 
 // reconciliation is one reconciliation run, or pass: it compares all documents in the target with
 // the query, and writes every document that differs. Unlike 'store verify', it does not assume that
-// a Kafka message follows when a row changes.
-//
-// The reason for a pass determines how much it is throttled:
-//
-//   - A requested pass follows a change that has no message, such as DDL. It uses the store's
-//     reconcile_share of the time.
-//   - Regular passes repeat while the query's result can change without any message, as with now().
-//     They also use reconcile_share.
-//   - Background passes are a routine check every 1 to 10 minutes, within the pipeline's
-//     background_share. After one has repaired stale documents, they use reconcile_share for an
-//     hour.
-//   - A repair pass follows an unclean restart, and runs at the pipeline's backfill_rate.
-//   - A pass that 'store wait' is waiting for runs at full speed, up to a limit for the whole
-//     pipeline (waitBurst and waitShare).
+// a Kafka message follows when a row changes. See record.Policy for the kinds of passes.
 type reconciliation struct {
 	scan
 
@@ -64,7 +51,7 @@ type reconciler struct {
 // For a target that cannot be read back, the leader runs the passes instead.
 func (r *reconciler) reconcileTargetWithQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	mayRun := r.gen.store.whyQueryMustNotRun(r.gen.def.Query) == nil // checkQuery reports why not
-	if known != answer.Record.Served || r.gen.target.Reader == nil || known.HasLostData() || known.Resending || !mayRun {
+	if known != answer.Record.Served || r.gen.target.Reader == nil || !known.Phase().AllowsPasses() || !mayRun {
 		return nil
 	}
 	passes := &known.Passes
@@ -145,20 +132,25 @@ func newReconciliation(gen *generation, passes *record.ReconciliationState, coun
 	}
 	p.pacer, p.guard.Peak = p.currentPacer, max(p.guard.Peak, count)
 	p.work.Store(int64(current.Work))
-	p.replica.mayWait = p.shouldWaitForReplica
+	p.replica.mayWait = func() bool { return p.policy().AwaitsReplica }
 	p.audit = newAudit(gen.store.answer.Load().Record.Verification, current)
 	return p
 }
 
+func (p *reconciliation) policy() record.Policy {
+	return p.generation.store.answer.Load().PolicyOf(p.generation.cachedRaftState(), &p.stored)
+}
+
 func (p *reconciliation) currentPacer() *pacer {
 	s := p.generation.store
-	switch answer, known := s.answer.Load(), p.generation.cachedRaftState(); {
-	case known.Passes.Repair:
+	switch p.policy().Pace {
+	case record.PaceRepair:
 		return cmp.Or(s.cfg.Budgets.repairs, p.unthrottled)
-	case answer.Hurry >= p.stored.ID:
+	case record.PaceWait:
 		return s.cfg.Budgets.waits
-	case p.stored.IsRoutineDriftCheck() && known.Passes.Regular == "" && !known.RepairedStaleDocsRecently(answer.Now):
+	case record.PaceBackground:
 		return s.backgroundPacer
+	case record.PaceStore:
 	}
 	return s.pacer
 }
@@ -198,7 +190,7 @@ func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error
 	// Clear the error of the previous attempt now, and not when this attempt ends. A background
 	// reconciliation is throttled so much that it can take hours, and the status would show the old
 	// error all that time.
-	if p.stored.IsRoutineDriftCheck() {
+	if p.policy().Routine {
 		p.generation.store.setLastError("reconcile "+p.generation.name, nil)
 	}
 	if err := p.generation.loader.documents.AwaitVisible(ctx, p.stored.CommitsToAwait()); err != nil {
@@ -208,7 +200,7 @@ func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error
 	// consumer may have loaded a document before the change, and not written it yet. That stale
 	// write could land after the table scan has found the document correct. Periodic
 	// reconciliations need not wait, because their next run repairs such a document.
-	if !p.stored.IsRoutineDriftCheck() && p.stored.Why != p.generation.cachedRaftState().Passes.Regular {
+	if p.policy().AwaitsWrites {
 		if err := p.generation.handler.awaitMessagesHandled(ctx); err != nil {
 			return err
 		}
@@ -263,7 +255,7 @@ func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string
 		// Background reconciliation ignores documents that other programs have written; the weekly
 		// verification handles them. The exception is a target with a Watcher, to which only this
 		// store is meant to write.
-		leave := one.changedByOtherProgram() && p.stored.IsRoutineDriftCheck() && p.generation.target.Watcher == nil
+		leave := one.changedByOtherProgram() && p.policy().Routine && p.generation.target.Watcher == nil
 		if _, isRejected := listed[id]; one.want != one.got && !isRejected {
 			repairs := !p.blockedDeletes[id] && !leave
 			if p.audit.add(id, one, repairs); repairs {

@@ -77,10 +77,7 @@ func (p *reconciliation) findDriftedDocuments(ctx context.Context) (found drift,
 // differ from the query, such as during a reindex or after a schema change. Such differences must
 // not raise an alarm.
 func (p *reconciliation) staleDocumentsAreExpected() bool {
-	known := p.generation.cachedRaftState()
-	passes := &known.Passes
-	return p.generation.store.answer.Load().Record.Next != nil || known.HasLostData() || known.Resending || known.MoreRefused ||
-		known.HasUnhandledSchemaChange() || passes.Regular != "" || passes.Requested != nil || p.progress.Held > 0
+	return !p.generation.store.answer.Load().Record.IsSettled() || p.progress.Held > 0
 }
 
 // readVersions returns the version that each document has in the target. If another program has

@@ -13,7 +13,7 @@ import (
 // still differ.
 func (p *reconciliation) recheckAndRepairMismatches(ctx context.Context) (err error) {
 	var found drift
-	if p.stored.IsRoutineDriftCheck() && len(p.suspects) > 0 {
+	if p.policy().Routine && len(p.suspects) > 0 {
 		if found, err = p.findDriftedDocuments(ctx); err != nil {
 			return err
 		}

@@ -95,7 +95,7 @@ func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.G
 		}
 	}
 	has, err := s.countDocuments(ctx, s.cfg.Definition, (had+1)/2)
-	if err == nil && reader == nil && (has == 0 || record.WouldDeleteOverHalf(had, has, 0)) {
+	if err == nil && reader == nil && (has == 0 || record.HoldQuery.Withholds(had, has)) {
 		// The target is write-only, so count its documents by running the query that produced them.
 		// If a schema migration has broken that query, assume one document for each row of the
 		// source table.
@@ -104,7 +104,7 @@ func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.G
 			had, err = tableRows, nil
 		}
 	}
-	if err != nil || !record.WouldDeleteOverHalf(had, has, 0) {
+	if err != nil || !record.HoldQuery.Withholds(had, has) {
 		return nil, err
 	}
 	return record.NewDeleteGuardError(s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil

@@ -138,14 +138,6 @@ func (gen *generation) replicaWarnings() []kafkasync.Fault {
 	return []kafkasync.Fault{{What: truncateText(what, maxErrorBytes), Fix: fault.Fix}}
 }
 
-// shouldWaitForReplica reports whether this reconciliation should wait while the read replica is
-// down or lags, instead of reading the primary. Only a routine background reconciliation waits.
-// Even that does not wait if the store needs continuous reconciliation, or if a 'store wait'
-// command is waiting for the result.
-func (p *reconciliation) shouldWaitForReplica() bool {
-	return p.stored.IsRoutineDriftCheck() && p.generation.cachedRaftState().Passes.Regular == "" && p.generation.store.answer.Load().Hurry < p.stored.ID
-}
-
 // recountDocumentsOnPrimary counts the query's documents on the primary, if the count from the
 // replica would trip the delete guard. The replica may lack the latest inserts. The limit
 // would mistake the documents of those rows for documents to delete.

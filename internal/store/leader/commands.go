@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
@@ -52,7 +51,7 @@ func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (ap
 	}
 	command := &storeCommand{o, s, known, live}
 	do := map[string]func(context.Context) (api.Result, error){
-		"rebuild": command.rebuild, "verify": command.startVerification, "retry": command.retryRejectedDocuments, "adopt": command.approveBlockedAction, "drop": command.drop,
+		"rebuild": command.rebuild, "verify": command.startVerification, "retry": command.retryRejectedDocuments, "adopt": command.adopt, "drop": command.drop,
 	}[o.Do]
 	if do == nil {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown store command %q", o.Do), "", "use rebuild, verify, retry, adopt or drop")
@@ -133,61 +132,6 @@ func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 			}
 		}
 	})
-}
-
-// approveBlockedAction implements 'store adopt', which approves a blocked action such as a mass
-// delete. If nothing is blocked yet, it approves the outcome of the running load in advance: the
-// switch to the new generation, or the sweep after all rows were resent.
-func (o *storeCommand) approveBlockedAction(ctx context.Context) (api.Result, error) {
-	if o.isTargetOwnedByOther() {
-		return o.approveTargetTakeover(ctx)
-	}
-	if at := slices.IndexFunc(o.live, func(r record.Report) bool { return r.Shrinks }); at >= 0 {
-		text := fmt.Sprintf("Store %s is being reindexed with the new query. Documents that the new query does not return will be deleted.", o.Store)
-		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.Adopted = o.live[at].Definition.Hash })
-	}
-	text := fmt.Sprintf("Store %s will delete every document that its query does not return, even if this removes most of the documents.", o.Store)
-	gen, served, held := o.known.NewestGeneration(), o.known.Served, o.leader.pendingApprovalFault(o.Store, &o.known) != nil
-	switch {
-	case !held && served != nil && served.Passes.DeletesAwaitingApproval() > 0:
-		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.ApproveHeldDeletes(time.Now().UTC().Truncate(time.Millisecond)) })
-	case served != nil && served.Resending && (gen == served || held && !served.Adopt && served.Stage == record.Backfilling):
-		gen = served
-	case aliasConflict(&o.known, o.live) != nil:
-		return o.approveAliasMove(ctx, aliasConflict(&o.known, o.live))
-	case gen == served || gen.Definition.InPlace && !held:
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is not waiting for a confirmation", "",
-			"'kafkasync store list' shows the state of the store")
-	case !gen.Definition.InPlace:
-		text = fmt.Sprintf("Once the new index of store %s is complete, searches switch to the new index, regardless of how many documents it has. "+
-			"If an existing index has the same name as the store's alias (the index setting), that index is deleted.", o.Store)
-	}
-	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
-		if same := r.Generation(gen.Name); same != nil {
-			same.Adopt = true
-		}
-	})
-}
-
-// pendingApprovalFault returns the error that explains why an action, such as a mass delete, is
-// blocked until an operator runs 'store adopt'. It returns nil if no action is blocked.
-func (s *Leader) pendingApprovalFault(name string, known *record.Record) *kafkasync.Fault {
-	h, live := s.storeStateAndLiveReports(name, nil)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	// An action that the operator has just approved still shows as blocked until the store process
-	// sends its next status report. Ignore such outdated errors.
-	foreign := known.Next != nil && !s.mayOverwriteForeignTarget(name, known)
-	adopted := known.NewestGeneration() != nil && known.NewestGeneration().Adopt
-	if hold, ok := errors.AsType[record.NeedsApprovalError](h.lastError); ok && !adopted {
-		return hold.Fault
-	}
-	for _, r := range live {
-		if r.Shrinks && known.Adopted != r.Definition.Hash || r.Held && !r.Shrinks && !adopted || r.Foreign && foreign {
-			return r.LastError
-		}
-	}
-	return nil
 }
 
 // awaitRemovedStoreStopped lets 'store drop' follow 'reload' at once. A process never reports that

@@ -153,18 +153,18 @@ func (d *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *rec
 // For an in-place reindex, rows is compared with the target's current document count instead, if
 // that is lower. It is lower after a TRUNCATE that the store has already applied.
 func (d *storeCoordinator) maySweepStaleDocuments(gen *record.Generation, rows int64) (bool, error) {
-	had, minimum := d.known.Rows, int64(0)
+	had, hold := d.known.Rows, record.HoldSweep
 	p, runs := d.report.Generations[gen.Name]
 	counted := runs && p.Documents >= 0
 	switch {
 	case gen.Resending:
-		minimum = record.MinDocsForDeleteGuard
+		hold = record.HoldResend
 	case !gen.Definition.InPlace || gen.Definition.Queue:
 		return true, nil
 	case counted:
 		had = min(had, p.Documents)
 	}
-	if gen.Adopt || d.cfg.Ephemeral || !record.WouldDeleteOverHalf(had, rows, minimum) {
+	if gen.Adopt || d.cfg.Ephemeral || !hold.Withholds(had, rows) {
 		return true, nil
 	}
 	return false, record.NewDeleteGuardError(d.name, fmt.Sprintf("%s has shrunk from %s to %s rows",

@@ -272,8 +272,8 @@ func TestOperatorApproval_UnblocksMassDeleteAfterRedisReindex(t *testing.T) {
 	}
 	w.setBackfillState(&b, "redis", backfill.Done, 3, nil)
 	w.expectFault("kafkasync store adopt search")
-	if _, err := w.ExecuteStoreCommand(t.Context(), adopt); err != nil {
-		t.Fatal(err)
+	if result, err := w.ExecuteStoreCommand(t.Context(), adopt); err != nil || !strings.Contains(result.Text, "approves the deletes at the end of the reindex") {
+		t.Fatalf("got %+v and %v, want the approved action named", result, err)
 	}
 	if got := w.setBackfillState(&b, "redis", backfill.Done, 3, nil); got != record.Sent {
 		t.Errorf("got the stage %s after adopt, want sent", got)

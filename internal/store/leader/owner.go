@@ -5,9 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"slices"
 
-	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -101,30 +99,4 @@ func (s *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error
 		}
 	}
 	return nil
-}
-
-// isTargetOwnedByOther reports whether the store is blocked because its target has another owner.
-func (o *storeCommand) isTargetOwnedByOther() bool {
-	return o.known.Next != nil && slices.ContainsFunc(o.live, func(r record.Report) bool { return r.Foreign })
-}
-
-// approveTargetTakeover records the operator's permission ('store adopt') for the store to
-// overwrite a target that belongs to another store or installation.
-func (o *storeCommand) approveTargetTakeover(ctx context.Context) (api.Result, error) {
-	if o.leader.cfg.Ephemeral {
-		return api.Result{}, api.Refuse(api.Conflict, "an ephemeral run never replaces a normal run's documents", "",
-			"give store "+o.Store+" its own index or prefix in the config file")
-	}
-	d := &o.known.Next.Definition
-	effect := "Searches switch to the new index once it is complete. The other owner's index is kept: delete it if it is not needed."
-	if d.InPlace {
-		effect = "The other owner's data is overwritten, and the other owner can no longer write."
-	}
-	result := api.Result{Text: fmt.Sprintf("Store %s takes over its target (%s). %s", o.Store, d.Place, effect)}
-	if o.DryRun {
-		return result, nil
-	}
-	err := o.leader.allowOverwritingTarget(ctx, o.Store, d.Place)
-	result.Done = err == nil
-	return result, err
 }

@@ -133,7 +133,7 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 		return err
 	}
 	event.Progress, event.Ended = &record.PassProgress{Checked: b.Rows, Written: b.Rows}, true
-	if !d.cfg.Ephemeral && record.WouldDeleteOverHalf(d.known.Rows, b.Rows, record.MinDocsForDeleteGuard) {
+	if !d.cfg.Ephemeral && record.HoldDeletes.Withholds(d.known.Rows, b.Rows) {
 		event.Progress.Held = d.known.Rows - b.Rows
 	}
 	return d.updateGenerationState(ctx, gen.Name, func(stored *record.Record, gen *record.Generation) {

@@ -34,14 +34,14 @@ func TestRepairAfterLostMessages_RestartsRunningReconciliation(t *testing.T) {
 	gen.Passes.Apply(&record.ReconciliationEvent{ID: 2}, now)
 	end := &record.ReconciliationEvent{ID: 2, Began: now, Progress: &record.PassProgress{}, Ended: true}
 	gen.RequestRepairAfterMessageLoss()
-	if gen.Passes.Apply(end, now); isGenerationFullyLoaded(gen) || !gen.Passes.IsRunDue(now) || !gen.Retried.IsZero() {
+	if gen.Passes.Apply(end, now); gen.Phase() != record.Repairing || !gen.Passes.IsRunDue(now) || !gen.Retried.IsZero() {
 		t.Fatalf("got %+v, want a new pass and a retry of the rejected documents to be due", gen)
 	}
 	gen.Passes.Apply(&record.ReconciliationEvent{ID: 2}, now)
 	if gen.Passes.Current.IsRoutineDriftCheck() {
 		t.Error("got a background pass, whose repairs would count as drift")
 	}
-	if gen.Passes.Apply(end, now); !isGenerationFullyLoaded(gen) {
+	if gen.Passes.Apply(end, now); gen.Phase() != record.Following {
 		t.Errorf("got %+v, want that the pass ends the repair", gen)
 	}
 }

@@ -162,15 +162,11 @@ func (w *catchUpWaiter) pollUntil(ctx context.Context, step string, done func(*r
 		if err := cmp.Or(err, cluster.RequireLeader(w.records), w.failIfStoreNeedsOperator(&known)); err != nil {
 			return false, err
 		}
-		if gen := known.Served; w.served != nil && (!isGenerationFullyLoaded(gen) || gen.Name != w.served.Name) {
+		if gen := known.Served; w.served != nil && (gen.Phase() != record.Following || gen.Name != w.served.Name) {
 			return false, errGenerationReplaced
 		}
 		return done(&known)
 	})
-}
-
-func isGenerationFullyLoaded(gen *record.Generation) bool {
-	return gen != nil && gen.Stage == record.Sent && !gen.HasLostData() && !gen.Resending && !gen.Passes.Repair
 }
 
 // failIfStoreNeedsOperator returns an error if the store cannot catch up without an operator.

@@ -32,7 +32,7 @@ func (w *catchUpWaiter) awaitGenerationLoaded(ctx context.Context) error {
 	return w.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
 		_, live := w.storeStateAndLiveReports(w.name, nil)
 		ready := w.records.Ready() == nil
-		if !ready || !isGenerationFullyLoaded(known.Served) || known.Next != nil || len(live) == 0 || w.isConfigReloadPending(&live[0]) ||
+		if !ready || known.Served.Phase() != record.Following || known.Next != nil || len(live) == 0 || w.isConfigReloadPending(&live[0]) ||
 			storeDefinitionsDiffer(live) || live[0].Definition.Hash != known.Served.Definition.Hash || known.Served.AdoptAlias != "" {
 			return false, nil
 		}

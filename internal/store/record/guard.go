@@ -11,11 +11,6 @@ import (
 // table can halve in ordinary use. For a reindex, the limit applies to stores of any size.
 const MinDocsForDeleteGuard = 100
 
-// WouldDeleteOverHalf reports whether a store would be left with less than half of the documents
-// that it had. Such a mass delete needs an operator's approval. The result is always false if had
-// is below minimum.
-func WouldDeleteOverHalf(had, left, minimum int64) bool { return had >= minimum && 2*left < had }
-
 // NeedsApprovalError is the error of a store that waits for an operator to confirm a risky action,
 // such as a mass delete, with 'store adopt'.
 type NeedsApprovalError struct{ *kafkasync.Fault }
@@ -60,7 +55,7 @@ type DeleteGuard struct {
 // Either condition alone can be normal. A store of the last hour's orders deletes many times its
 // size in a day, and an application may delete most of a table.
 func (g *DeleteGuard) AllowsDeleting(n, remaining int64) bool {
-	return !WouldDeleteOverHalf(g.Peak, max(g.Peak-g.Deleted-n, remaining), MinDocsForDeleteGuard)
+	return !HoldDeletes.Withholds(g.Peak, max(g.Peak-g.Deleted-n, remaining))
 }
 
 // CurrentDeleteGuard returns the delete guard's counters for a new scan of a target that now has

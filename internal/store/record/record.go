@@ -342,6 +342,11 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 			r.Verification = &Verification{ID: v.ID}
 		}
 	}
+	// A resend of rejected documents may set the stage back just before the generation goes live.
+	// Nothing else would advance that stage again.
+	if gen == r.Served && !gen.Resending {
+		gen.Stage = Sent
+	}
 	r.updateVerification(gen, e, now)
 }
 

@@ -126,7 +126,7 @@ func verificationProblem(s *api.Store) Problem {
 	b := storeButton("Repair", "The store is compared with its query again. Wrong documents are rewritten, and extra documents are deleted.",
 		api.ManageStore{Store: s.Name, Do: "verify", Repair: true})
 	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: FormatVerificationResult(&s.Verification.Counts), Fix: b.Command, Buttons: []StatusPageButton{b}}
-	if v := s.Verification; record.WouldDeleteOverHalf(v.Checked+v.Extra, v.Checked, 0) {
+	if v := s.Verification; record.HoldSweep.Withholds(v.Checked+v.Extra, v.Checked) {
 		p.Fix = "check whether the store's table was emptied by mistake\nonly if the rows were deleted on purpose: " + p.Fix
 	}
 	return p

@@ -1,0 +1,99 @@
+package record
+
+import (
+	"slices"
+	"time"
+)
+
+// HoldKind is an action that a store takes only with an operator's consent ('store adopt'). Its
+// value names the action for the operator.
+type HoldKind string
+
+// The kinds of holds, in the order in which they are approved.
+const (
+	HoldOwner   HoldKind = "the takeover of another owner's target"
+	HoldQuery   HoldKind = "the changed query"
+	HoldDeletes HoldKind = "the deletes of a reconciliation pass"
+	HoldResend  HoldKind = "the deletes after a restart of the embedded broker"
+	HoldAlias   HoldKind = "the move of an alias"
+	HoldSweep   HoldKind = "the deletes at the end of the reindex"
+	HoldSwitch  HoldKind = "the switch to the new index"
+)
+
+// Withholds reports whether the action needs consent because it would leave a store with less than
+// half of the documents that it had. This is the delete guard.
+func (k HoldKind) Withholds(had, left int64) bool {
+	if (k == HoldDeletes || k == HoldResend) && had < MinDocsForDeleteGuard {
+		return false
+	}
+	return 2*left < had
+}
+
+// Hold is an action that an operator can approve now.
+type Hold struct {
+	Kind HoldKind
+	// Subject is what the consent is limited to: the Definition.Hash for HoldQuery, the
+	// AliasConflict.Effect for HoldAlias, and otherwise the name of a generation.
+	Subject string
+}
+
+// Holds returns what 'store adopt' can approve; one call approves the first. live are the reports
+// of the store's processes. blocked says whether one of them, or the leader, has a
+// NeedsApprovalError that is not approved yet. HoldResend and HoldSwitch can also be approved in
+// advance.
+func (r *Record) Holds(live []Report, blocked bool) (holds []Hold) {
+	served, next := r.Served, r.Next
+	if next != nil && slices.ContainsFunc(live, func(r Report) bool { return r.Foreign }) {
+		holds = append(holds, Hold{HoldOwner, next.Name})
+	}
+	if at := slices.IndexFunc(live, func(r Report) bool { return r.Shrinks }); at >= 0 {
+		holds = append(holds, Hold{HoldQuery, live[at].Definition.Hash})
+	}
+	if served != nil && !blocked && served.Passes.DeletesAwaitingApproval() > 0 {
+		holds = append(holds, Hold{HoldDeletes, served.Name})
+	}
+	if served != nil && served.Resending && (next == nil || blocked && !served.Adopt && served.Stage == Backfilling) {
+		holds = append(holds, Hold{HoldResend, served.Name})
+	}
+	switch conflict := r.AliasConflict(live); {
+	case conflict != nil:
+		holds = append(holds, Hold{HoldAlias, conflict.Effect})
+	case next == nil:
+	case !next.Definition.InPlace:
+		holds = append(holds, Hold{HoldSwitch, next.Name})
+	case blocked:
+		holds = append(holds, Hold{HoldSweep, next.Name})
+	}
+	return holds
+}
+
+// Approve records an operator's consent. That for HoldOwner is kept outside the record.
+func (r *Record) Approve(h Hold, now time.Time) {
+	switch h.Kind {
+	case HoldOwner:
+	case HoldQuery:
+		r.Adopted = h.Subject
+	case HoldDeletes:
+		r.ApproveHeldDeletes(now)
+	case HoldAlias:
+		r.Served.AdoptAlias = h.Subject
+	case HoldResend, HoldSweep, HoldSwitch:
+		if gen := r.Generation(h.Subject); gen != nil {
+			gen.Adopt = true
+		}
+	}
+}
+
+// AliasConflict returns the conflict that a process reports for the live generation. It returns nil
+// during a reindex, whose switch decides about the aliases.
+func (r *Record) AliasConflict(live []Report) *AliasConflict {
+	if r.Served == nil || r.Next != nil {
+		return nil
+	}
+	for i := range live {
+		if conflict := live[i].Generations[r.Served.Name].Alias; conflict != nil {
+			return conflict
+		}
+	}
+	return nil
+}

@@ -1,0 +1,143 @@
+package record_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// reachableRecords returns a record for each combination of flags that a live generation can have.
+func reachableRecords() (all []*record.Record) {
+	flags := []func(*record.Record){
+		func(r *record.Record) { r.Next = &record.Generation{} },
+		func(r *record.Record) { r.Served.Outdated = record.ReasonManualRebuild },
+		func(r *record.Record) { r.Served.Outdated = "lost" },
+		func(r *record.Record) { r.Served.Resending = true },
+		func(r *record.Record) { r.Served.Resending, r.Served.Stage = true, record.Backfilling },
+		func(r *record.Record) {
+			r.Served.Resending, r.Served.Resuming, r.Served.Stage = true, true, record.Created
+		},
+		func(r *record.Record) { r.Served.Passes.Repair, r.Served.Passes.Requested = true, &record.Request{} },
+		func(r *record.Record) { r.Served.Passes.Requested = &record.Request{} },
+		func(r *record.Record) { r.Served.Passes.Regular = "now()" },
+		func(r *record.Record) { r.Served.MoreRefused = true },
+		func(r *record.Record) { r.Served.Sweep = 1 },
+	}
+	for set := range 1 << len(flags) {
+		gen := &record.Generation{Stage: record.Sent, Trace: &source.Trace{}, Followed: "none"}
+		r := &record.Record{Served: gen}
+		for i, flag := range flags {
+			if set&(1<<i) != 0 {
+				flag(r)
+			}
+		}
+		all = append(all, r)
+	}
+	return all
+}
+
+// Each question is answered from the phase, and from the flags that it stands for.
+func TestPhase_AgreesWithFlags(t *testing.T) {
+	for _, r := range reachableRecords() {
+		gen, passes, phase := r.Served, &r.Served.Passes, r.Served.Phase()
+		repairs := passes.Repair || gen.Resending && !gen.Resuming
+		explained := r.Next != nil || gen.HasLostData() || gen.Resending || gen.MoreRefused || passes.Regular != "" || passes.Requested != nil
+		for question, answers := range map[string][2]bool{
+			"may 'store wait' return": {phase == record.Following, gen.Stage == record.Sent && !gen.HasLostData() && !gen.Resending && !passes.Repair},
+			"may a pass run":          {phase.AllowsPasses(), !gen.HasLostData() && !gen.Resending},
+			"is a difference drift":   {r.IsSettled(), !explained},
+			"is the store idle":       {(&record.Answer{Record: *r}).IsStoreIdle(), !explained && gen.Sweep == gen.Swept && gen.Outdated == ""},
+			"may a shutdown drain it": {phase != record.Resuming && phase != record.Recovering, !gen.Resending},
+			"is it shown as starting": {phase == record.Resuming, !repairs && gen.Resuming},
+			// No pass repairs a generation that has lost data.
+			"is it shown as repairing": {phase == record.Recovering || phase == record.Repairing, repairs && phase != record.Lost},
+		} {
+			if answers[0] != answers[1] {
+				t.Fatalf("%s: got %t, want %t, for %+v", question, answers[0], answers[1], gen)
+			}
+		}
+	}
+}
+
+func TestPhase_IsFollowingIfResendBeganAsGenerationWentLive(t *testing.T) {
+	r := &record.Record{Next: &record.Generation{Name: "1", Stage: record.Backfilling}}
+	if r.ApplyStoreEvent(&record.Event{Generation: "1", Served: true}, noon); r.Served.Phase() != record.Following {
+		t.Errorf("got %+v, want a generation that 'store wait' accepts", r.Served)
+	}
+}
+
+func TestPolicy_FollowsFromReasonForPass(t *testing.T) {
+	drifted := record.Drift{Repaired: noon.Add(-time.Minute)}
+	regular := record.ReconciliationState{Regular: "now()"}
+	for name, c := range map[string]struct {
+		why   string
+		gen   record.Generation
+		hurry int
+		want  record.Policy
+	}{
+		"background":          {want: record.Policy{Pace: record.PaceBackground, Routine: true, AwaitsReplica: true}},
+		"after drift":         {gen: record.Generation{Drift: drifted}, want: record.Policy{Pace: record.PaceStore, Routine: true, AwaitsReplica: true}},
+		"awaited":             {hurry: 1, want: record.Policy{Pace: record.PaceWait, Routine: true}},
+		"before regular ones": {gen: record.Generation{Passes: regular}, want: record.Policy{Pace: record.PaceStore, Routine: true}},
+		"regular":             {why: "now()", gen: record.Generation{Passes: regular}, want: record.Policy{Pace: record.PaceStore}},
+		"requested":           {why: "DDL", gen: record.Generation{Passes: regular}, want: record.Policy{Pace: record.PaceStore, AwaitsWrites: true}},
+		"an awaited repair": {
+			why: record.WhyRepair, gen: record.Generation{Passes: record.ReconciliationState{Repair: true}}, hurry: 1,
+			want: record.Policy{Pace: record.PaceRepair, AwaitsWrites: true},
+		},
+	} {
+		pass := &record.ReconciliationRun{ID: 1, Request: record.Request{Why: c.why}}
+		if got := (&record.Answer{Now: noon, Hurry: c.hurry}).PolicyOf(&c.gen, pass); got != c.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+func TestHolds_AreListedInOrderOfApproval(t *testing.T) {
+	served, next := &record.Generation{Name: "1"}, &record.Generation{Name: "2"}
+	inPlace := &record.Generation{Name: "2", Definition: record.Definition{InPlace: true}}
+	resending := &record.Generation{Name: "1", Resending: true, Stage: record.Backfilling}
+	deleting := &record.Generation{Name: "1", Passes: record.ReconciliationState{Last: &record.ReconciliationRun{PassProgress: record.PassProgress{Held: 1}}}}
+	alias := record.Report{Generations: map[string]record.Progress{"1": {Alias: &record.AliasConflict{Effect: "takes it"}}}}
+	one := func(kind record.HoldKind, subject string) []record.Hold {
+		return []record.Hold{{Kind: kind, Subject: subject}}
+	}
+	switchTo := one(record.HoldSwitch, "2")
+	for i, c := range []struct {
+		served, next *record.Generation
+		report       record.Report
+		blocked      bool
+		want         []record.Hold
+	}{
+		{served: served},
+		{next: inPlace},
+		{next: inPlace, blocked: true, want: one(record.HoldSweep, "2")},
+		{next: next, report: record.Report{Foreign: true}, want: slices.Concat(one(record.HoldOwner, "2"), switchTo)},
+		{served: served, report: record.Report{Shrinks: true, Definition: record.Definition{Hash: "h"}}, want: one(record.HoldQuery, "h")},
+		{served: deleting, next: next, want: slices.Concat(one(record.HoldDeletes, "1"), switchTo)},
+		{served: deleting, next: next, blocked: true, want: switchTo},
+		{served: resending, want: one(record.HoldResend, "1")},
+		{served: resending, next: next, want: switchTo},
+		{served: resending, next: next, blocked: true, want: slices.Concat(one(record.HoldResend, "1"), switchTo)},
+		{served: served, report: alias, want: one(record.HoldAlias, "takes it")},
+		{served: served, next: next, report: alias, want: switchTo},
+	} {
+		if got := (&record.Record{Served: c.served, Next: c.next}).Holds([]record.Report{c.report}, c.blocked); !slices.Equal(got, c.want) {
+			t.Errorf("case %d: got %v, want %v", i, got, c.want)
+		}
+	}
+}
+
+func TestDeleteGuard_ExemptsSmallStoresExceptInReindex(t *testing.T) {
+	for kind, small := range map[record.HoldKind]bool{
+		record.HoldDeletes: false, record.HoldResend: false, record.HoldQuery: true, record.HoldSweep: true, record.HoldSwitch: true,
+	} {
+		if got, want := fmt.Sprint(kind.Withholds(100, 50), kind.Withholds(100, 49), kind.Withholds(99, 0)), fmt.Sprint(false, true, small); got != want {
+			t.Errorf("%s: got %s, want %s", kind, got, want)
+		}
+	}
+}
