@@ -3,6 +3,8 @@ package source
 import (
 	"context"
 	"time"
+
+	"github.com/kafkasync/kafkasync"
 )
 
 // Server holds the maintenance operations on a source's database server. A node runs them
@@ -23,6 +25,12 @@ type Server interface {
 	// pipeline's position. While a stream is open, the source does this itself.
 	UnpublishTablesWithFailingDML(ctx context.Context, from Position) error
 	slotManager
+}
+
+// Warner is a Server that also reports on other servers and on settings.
+type Warner interface {
+	// Warnings returns the problems that do not end the stream, and advice that may not apply.
+	Warnings() (problems []kafkasync.Fault, notes []string)
 }
 
 // slotManager holds the operations on replication slots and publications. They do nothing on a

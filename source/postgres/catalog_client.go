@@ -90,6 +90,22 @@ func (c *catalogClient) BinaryEqualsText(ctx context.Context, oid uint32) (textu
 	return textual, err
 }
 
+// sendsNullForDefaults reports whether a server version sends NULL as the old value of a column
+// that was added with a default after the row was written. 15.6 and 16.2 have fixed that.
+func sendsNullForDefaults(version int) bool {
+	return version >= 150000 && version < 150006 || version >= 160000 && version < 160002
+}
+
+const defaultedColumnsSQL = `SELECT coalesce(array_agg(DISTINCT attname::text), '{}') FROM pg_attribute WHERE atthasmissing AND NOT attisdropped
+	AND attrelid IN (SELECT $1::oid UNION SELECT relid FROM pg_partition_tree($1::oid::regclass))`
+
+func (c *catalogClient) defaultedColumns(ctx context.Context, oid uint32) (names []string, err error) {
+	err = c.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		return classifyError(conn.QueryRow(ctx, defaultedColumnsSQL, oid).Scan(&names), "listing the columns that were added with a default")
+	})
+	return names, err
+}
+
 func (c *catalogClient) NewestMatchingPrimaryKey(table uint32, fits func([]string) bool) []string {
 	return c.keys.newestMatchingKey(table, fits)
 }

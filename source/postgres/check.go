@@ -85,7 +85,7 @@ func (c *checker) run(ctx context.Context) {
 	c.checkInheritanceChildren(ctx, conn)
 	c.checkSelectPrivilege(ctx, conn)
 	c.checkPaginationIndexes()
-	c.checkPublication()
+	c.checkPublication(ctx)
 	c.hintIfCannotPublishNewTables(ctx, conn)
 	c.checkSlot()
 	c.checkPipelineCanResume(ctx, conn)

@@ -29,6 +29,11 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 		return
 	}
 	primary, standbys := c.inspectStandbys(ctx)
+	if own, err := identify(ctx, conn.PgConn()); err == nil && isMultiHost(c.source.conn) {
+		for _, f := range (&hostWatch{source: c.source, own: own}).check(ctx, time.Now()) {
+			c.Warnf("P19", f.Risk, f.Fix, "%s", f.What)
+		}
+	}
 	if c.server.Version < 170000 {
 		c.checkSlotCopiesOnStandbys(standbys)
 		if len(standbys) == 0 {
@@ -131,7 +136,7 @@ func (c *checker) checkSynchronizedStandbySlots(replicated bool, physical []phys
 		return
 	}
 	const why = "changes may be published before the standby has received them. A failover to that standby then loses these changes, " +
-		"and consumers are not notified"
+		"and their rows have to be repaired"
 	const what = "synchronized_standby_slots is empty"
 	if len(alive) == 0 {
 		c.Warnf("P22", why, "SELECT pg_create_physical_replication_slot('standby_1'); "+
@@ -279,8 +284,13 @@ func (c *checker) checkPatroni() {
 		return
 	}
 	const why = "each restart causes a gap (missed changes), and all tables have to be resent"
-	fix := fmt.Sprintf("patronictl edit-config # add if missing: ignore_slots: [{name: %s, type: logical, database: %q, plugin: pgoutput}]",
-		c.source.cfg.Slot, c.server.Database)
+	// ignore_slots would leave the slot on the former primary at each switchover. From Postgres 17
+	// on, Patroni would create a permanent slot without the failover option.
+	entry := "slots: {%s: {type: logical, database: %q, plugin: pgoutput}}"
+	if c.server.Version >= failoverVersion {
+		entry = "ignore_slots: [{name: %s, type: logical, database: %q, plugin: pgoutput}]; better, upgrade Patroni to 4.1"
+	}
+	fix := "patronictl edit-config # add if missing: " + fmt.Sprintf(entry, c.source.cfg.Slot, c.server.Database)
 	if c.server.Version >= failoverVersion && (c.slot == nil || c.slot.Failover) {
 		// Patroni 4.1 and later keep a slot that has the failover option.
 		c.Hintf("P36", why, fix, "Patroni before 4.1 drops slot %s at each restart, unless its configuration names the slot", c.source.cfg.Slot)

@@ -270,8 +270,8 @@ func (c *checker) hintIfSuperuser() {
 // once, but other sessions see the commit only after the standby acknowledges it, and the standby
 // may be down.
 //
-// Second, if any client can become a synchronous standby, the application's commits may wait for
-// kafkasync.
+// Second, the wildcard lets any client become a synchronous standby. kafkasync itself avoids that:
+// see confirmGate.
 func (c *checker) checkSyncReplication(ctx context.Context, conn *pgx.Conn) {
 	var standbys, awaited string
 	err := conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").
@@ -281,9 +281,9 @@ func (c *checker) checkSyncReplication(ctx context.Context, conn *pgx.Conn) {
 		return
 	}
 	if strings.Contains(standbys, "*") {
-		c.Errorf("P31", "if this pipeline becomes a synchronous standby, the application's commits block while Kafka is unreachable",
+		c.Warnf("P31", "another replication client, or kafkasync before v0.8.0, can acknowledge commits that no standby has",
 			"replace * with the application_name of each standby: "+c.server.adviseSettingChange(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}).Text,
-			"any replication client, including this pipeline, can become a synchronous standby (synchronous_standby_names is %s)", standbys)
+			"any replication client can become a synchronous standby (synchronous_standby_names is %s)", standbys)
 		return
 	}
 	if standbys == "" || awaited != "" {

@@ -283,5 +283,7 @@ func TestCheck_ReportsThatSyncReplicationStreamsRowsBeforeTheyAreVisible(t *test
 		t.Errorf("got %+v, want a hint about synchronous replication", got)
 	}
 	db.run(t, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")
-	eventually(t, func() bool { return check().Severity == kafkasync.SeverityError })
+	eventually(t, func() bool {
+		return strings.Contains(check().What, "any replication client") && check().Severity == kafkasync.SeverityWarning
+	})
 }

@@ -109,7 +109,10 @@ func (c *checker) checkPipelineCanResume(ctx context.Context, conn *pgx.Conn) {
 				return
 			}
 		}
-		err = c.source.requireResumable(ctx, c.slot, at)
+		var h history
+		if h, err = c.source.connectAndQueryHistory(ctx); err == nil {
+			err = h.prove(c.slot, progress{checkpoint: at}).Err
+		}
 		c.Okf("P18", "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.lsn)
 	}
 	c.Okf("P19", "the pipeline can resume on this server (server on timeline %d, checkpoint on timeline %d)", c.serverPosition.timeline, at.timeline)

@@ -70,7 +70,7 @@ const missingEmitPrivilegeSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
 func (c *checker) checkHeartbeatDelivery(ctx context.Context, conn *pgx.Conn) {
 	// The heartbeat cannot arrive if an earlier check found a problem with the server, connection,
 	// publication or slot, or if the server is waiting for a standby.
-	if c.HasProblem("P02", "P04", "P07", "P15", "P16", "P17", "P18", "P19") || c.heldByStandby {
+	if c.HasProblem("P02", "P04", "P07", "P15", "P16", "P17", "P18", "P19") || c.heldByStandby || c.slot != nil && c.pub == nil {
 		return
 	}
 	var emit string
@@ -121,7 +121,7 @@ func (c *checker) checkRunningNodeAcksHeartbeat(ctx context.Context, conn *pgx.C
 		c.reportFailure("P26", err)
 		return
 	}
-	c.Warnf("P26", "the node is lagging or blocked", "kafkasync status # shows the cause", "the running node has not confirmed a heartbeat within %s", probeWait)
+	c.Warnf("P26", "the node is lagging or blocked; with synchronous replication, it also waits for open transactions", "kafkasync status # shows the cause", "the running node has not confirmed a heartbeat within %s", probeWait)
 }
 
 // checkSlotDeliversHeartbeat writes a heartbeat and reads the slot until the heartbeat arrives. It

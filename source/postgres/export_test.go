@@ -2,9 +2,12 @@ package postgres
 
 import (
 	"testing"
+	"time"
 
+	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -12,4 +15,18 @@ import (
 func TypeTables(t *testing.T, selector source.Selector) (*Source, *pgx.Conn, []string) {
 	r, _, tables := typeTables(t)
 	return r.source(t, selector), r.conn, tables
+}
+
+// CheckOtherHosts runs the checks of the URL's other servers that a stream would run at these times
+// after it opened, and returns the problems of the last one.
+func CheckOtherHosts(t *testing.T, s *Source, after ...time.Duration) (found []kafkasync.Fault) {
+	h, err := s.connectAndQueryHistory(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := &hostWatch{source: s, own: *s.streamServer.Load(), promotedAt: h.promotedAt(), flushed: func() pglogrepl.LSN { return h.server.lsn }}
+	for _, d := range after {
+		found = w.check(t.Context(), time.Now().Add(d))
+	}
+	return found
 }

@@ -46,11 +46,11 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err := firstFault(facts.requireFreeSlotAndSender(slot)); err != nil {
 		return "", err
 	}
-	if slot != nil && !memory.ServerSetupStarted() {
-		if err := s.requireCompatibleSlot(slot); err != nil {
+	unread := slot != nil && !memory.ServerSetupStarted()
+	if unread {
+		if err := s.requireUnreadSlot(ctx, conn, slot); err != nil {
 			return "", err
 		}
-		return "", s.foreignSlotFault(slot)
 	}
 	found, err := s.tablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
 	if err != nil {
@@ -61,9 +61,15 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineSt
 			return "", err
 		}
 	}
-	if slot != nil {
+	if slot != nil && !unread {
 		return s.adoptSlot(ctx, conn, slot, memory)
 	}
+	return s.publishAndStartSlot(ctx, conn, found, unread, memory)
+}
+
+// publishAndStartSlot creates the publication, and then creates the slot, or advances it if it
+// exists.
+func (s *Source) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found []table, exists bool, memory source.PipelineState) (source.Position, error) {
 	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
 	if err != nil {
 		return "", err
@@ -82,7 +88,11 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err := s.saveInitialCapturedTables(ctx, conn, memory, found, server); err != nil {
 		return "", err
 	}
-	server.lsn, err = s.createSlotReportingBlockers(ctx, conn, replication)
+	if exists {
+		server.lsn, err = s.advancePastOpenTransactions(ctx, conn)
+	} else {
+		server.lsn, err = s.createSlotReportingBlockers(ctx, conn, replication)
+	}
 	return server.position(), err
 }
 

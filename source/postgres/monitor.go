@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,7 @@ type monitor struct {
 	abort            func(error)
 	tracker          *captureTracker
 	slot             *slotWatch
+	gate             *confirmGate
 	horizon          *horizonWatch
 	withoutStreaming bool // pgoutput's streaming option is off
 	walEnd           atomic.Uint64
@@ -75,12 +77,15 @@ func (m *monitor) updateCaughtUpTime(streamLSN pglogrepl.LSN) {
 // stream has reached.
 func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() pglogrepl.LSN) {
 	defer close(m.done)
+	defer m.slot.source.failover.withheld.Store(nil)
+	defer m.slot.source.failover.unsafe.Store(nil)
 	logged := ""
 	for ctx.Err() == nil {
 		err := m.pollUntilError(ctx, streamLSN)
 		if ctx.Err() != nil {
 			return
 		}
+		m.stopConfirmGate(err)
 		if hasSQLState(err, "57P03") {
 			// The server is shutting down, or has restarted and no longer serves our stream.
 			m.abort(err)
@@ -111,6 +116,10 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 	var refreshAt, slotCheckedAt time.Time
 	var refreshes wait.DutyCycle
 	for {
+		if err := m.gate.poll(ctx, conn); err != nil {
+			return err
+		}
+		m.slot.source.failover.unsafe.Store(nil)
 		if err := observeClock(ctx, conn, &m.clock); err != nil {
 			return err
 		}
@@ -140,14 +149,15 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 		}
 		if now := at(); now != last {
 			last, since = now, time.Now()
+			m.slot.source.failover.withheld.Store(nil)
 		} else if time.Since(since) >= heartbeatEvery {
-			if err := writeHeartbeat(ctx, conn); err != nil {
+			if err := cmp.Or(m.explainSilence(ctx, conn, now), writeHeartbeat(ctx, conn)); err != nil {
 				return err
 			}
 			since = time.Now()
 		}
-		if !wait.For(ctx, wait.ClockAlignedPause(walPollInterval)) {
-			return ctx.Err()
+		if err := m.gate.pollOnCheckpoints(ctx, conn, wait.ClockAlignedPause(walPollInterval)); err != nil {
+			return err
 		}
 	}
 }

@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -43,6 +42,10 @@ func parseCheckpoint(from source.Position) (walPosition, error) {
 }
 
 func (s *Source) open(ctx context.Context, at walPosition, memory source.PipelineState) (_ *stream, err error) {
+	if _, known := s.failover.published.Begin(memory); !known { // another node may have read another server
+		s.failover.previous.Store(nil)
+		s.failover.shutDown.Store(false)
+	}
 	conn, id, err := s.connectForResume(ctx, at)
 	if err != nil {
 		return nil, err
@@ -55,6 +58,7 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Pipelin
 	}()
 	slot, err := s.findUsableSlot(ctx, conn, at, storedSlotName(memory))
 	if err != nil {
+		s.markIfSlotCannotCome(ctx, err, conn, id, at)
 		return nil, err
 	}
 	if err := s.evictStaleWalsender(ctx, conn, slot, at, memory); err != nil {
@@ -73,6 +77,8 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Pipelin
 	st.wire = w
 	memory.SetSourceSpecificState(source.Position(s.cfg.Slot))
 	s.streamServer.Store(&id)
+	s.failover.previous.Store(new(replication.Conn().RemoteAddr()))
+	s.failover.shutDown.Store(false)
 	s.startGoroutines(ctx, st, id)
 	return st, nil
 }
@@ -87,17 +93,14 @@ func (s *Source) connectReplicationTo(ctx context.Context, id identity, w *messa
 // startReplication determines the start position, brings the publication up to date, and starts
 // replication.
 func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, at walPosition, memory source.PipelineState) (*stream, error) {
-	server, err := identifySystem(ctx, replication)
+	h, err := queryHistory(ctx, replication)
 	if err != nil {
 		return nil, err
 	}
-	start, err := s.resumePosition(ctx, replication, server, slot, at)
-	if source.IsLostLog(err) && server.lsn < at.lsn {
-		return nil, errors.Join(recordGapsForTruncatedWAL(ctx, memory, at), err)
-	}
-	if err != nil {
+	if err := s.requireContinuity(ctx, h, slot, at, memory); err != nil {
 		return nil, err
 	}
+	start := h.resumeAt(at)
 	ct := s.newCaptureTracker(memory)
 	published, err := ct.syncPublicationAtStreamStart(ctx, conn, start)
 	if err != nil {
@@ -123,25 +126,19 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 		return nil, classifyError(err, fmt.Sprintf("reading slot %s", s.cfg.Slot))
 	}
 	st := s.newStream(replication, ct, start)
-	st.monitor.walEnd.Store(uint64(server.lsn)) // or a batch before the first poll would reset the lag
+	st.monitor.walEnd.Store(uint64(h.server.lsn)) // or a batch before the first poll would reset the lag
 	st.decoder.Binary, st.decoder.TextOnly, st.decoder.Unstreamed, st.feedbackEvery = binary, &s.textOnly, &s.streamingOffUntil, interval
 	st.serverVersion = ct.lastInventory.publication.Server
 	st.monitor.withoutStreaming = streaming == nil
-	return st, nil
-}
-
-// recordGapsForTruncatedWAL records a gap for every captured table, when the server's WAL ends
-// before the checkpoint, as after a restore. This cannot wait: new writes soon extend the WAL past
-// the checkpoint, and a restarted pipeline would then resume without noticing the loss.
-func recordGapsForTruncatedWAL(ctx context.Context, memory source.PipelineState, at walPosition) error {
-	const cause = "the server's WAL ends before the position that was already read: " +
-		"the server was restored to an earlier point, or lost the end of its WAL"
-	covered := memory.CapturedTables()
-	gaps := make([]source.Gap, len(covered))
-	for i, c := range covered {
-		gaps[i] = source.Gap{Table: c.Table, To: at.position(), Cause: cause}
+	if sendsNullForDefaults(st.serverVersion) {
+		st.decoder.DefaultedColumns = st.skipped.catalog.defaultedColumns
 	}
-	return memory.SaveCapturedTables(ctx, covered, gaps)
+	if last, _ := s.failover.published.Begin(memory); last.timeline == start.timeline {
+		st.published = last.lsn
+	}
+	st.promotedAt, st.reported = h.promotedAt(), slot.ConfirmedFlush
+	st.flushed.Store(uint64(slot.ConfirmedFlush))
+	return st, st.monitor.gate.poll(ctx, conn)
 }
 
 // findUsableSlot returns the pipeline's slot, or an error if it is missing, invalidated or
@@ -179,7 +176,9 @@ func (s *Source) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPositi
 		isDecoding:    func(ctx context.Context) (bool, error) { return isWalsenderDecoding(ctx, sameServer, backendPID(conn)) },
 		requests:      make(chan batchRequest), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
+	st.monitor.gate = &confirmGate{confirmed: st.confirmedLSN, release: st.requestFeedback}
 	st.confirmed.Store(uint64(at.lsn))
+	st.flushed.Store(uint64(at.lsn))
 	st.reached.Store(uint64(at.lsn))
 	st.received.Store(-1)
 	st.monitor.answeredAt.Store(&now)
@@ -205,6 +204,8 @@ func (s *Source) startGoroutines(ctx context.Context, st *stream, server identit
 		defer close(st.watchdog.done)
 		var address sync.WaitGroup
 		address.Go(func() { s.watchAddress(ctx, server, st.monitor.abort) })
+		hosts := &hostWatch{source: s, own: server, promotedAt: st.promotedAt, flushed: st.flushedLSN}
+		address.Go(func() { hosts.run(ctx) })
 		st.watchdog.run(ctx)
 		address.Wait()
 	}()

@@ -13,11 +13,11 @@
 // format.
 //
 // Start reading at stream.go, which decodes the WAL with package pgoutput. first_start.go creates
-// the publication and the slot, open.go starts the stream, and timeline.go resumes after a failover
-// or a loss of WAL. coverage*.go decide which tables are captured, and coverage_skipped.go which
-// rows are skipped. monitor.go monitors the server, and read*.go read rows for backfills. check*.go
-// implement kafkasync check with the same conditions as a run; provider.go adapts their fixes to
-// managed servers.
+// the publication and the slot, open.go starts the stream, continuity.go decides where it resumes,
+// and timeline.go recovers from a loss of WAL. coverage*.go decide which tables are captured, and
+// coverage_skipped.go which rows are skipped. monitor.go monitors the server, failover.go the other
+// servers, and read*.go read rows for backfills. check*.go implement kafkasync check with the same
+// conditions as a run; provider.go adapts their fixes to managed servers.
 package postgres
 
 import (
@@ -102,6 +102,7 @@ type Source struct {
 	// slotExistedAtLastDrop is whether the slot existed at the last attempt to drop it.
 	slotExistedAtLastDrop atomic.Bool
 	keys                  primaryKeyHistory
+	failover              failoverState
 	captureProblems       atomic.Pointer[map[string]error]
 	logged                loggedProblems
 

@@ -55,7 +55,10 @@ func TestCheck_FixesAreProviderSpecific(t *testing.T) {
 		if got := p.requireProblem(t, fails, "P02", "replica").Fix; !strings.HasPrefix(got, "patronictl edit-config --pg 'wal_level=logical' #") {
 			t.Errorf("got %q, want the command of Patroni", got)
 		}
-		want := fmt.Sprintf(`ignore_slots: [{name: %s, type: logical, database: "postgres", plugin: pgoutput}]`, p.cfg.Slot)
+		want := fmt.Sprintf(`: slots: {%s: {type: logical, database: "postgres", plugin: pgoutput}}`, p.cfg.Slot)
+		if query(t, p.adminURL, "SELECT current_setting('server_version_num')::int >= 170000") == "t" {
+			want = fmt.Sprintf(`ignore_slots: [{name: %s, type: logical, database: "postgres", plugin: pgoutput}]`, p.cfg.Slot)
+		}
 		if got := p.findingsWithFix(t, "P36"); len(got) != 1 || !strings.Contains(got[0].Fix, want) {
 			t.Errorf("got %+v, want %s", got, want)
 		}

@@ -155,7 +155,7 @@ func (s *slotState) requireNotInvalidated() error {
 	if why := s.whyUnreadable(); why != "" {
 		return &source.LostError{
 			Err:      newPipelineStoppingFault(riskSlotGone, fixNewSlot, "the replication slot %s was invalidated: %s", s.Name, why),
-			Overflow: s.WALStatus == "lost" && !s.Conflicting,
+			Overflow: s.WALStatus == "lost" && !s.Conflicting, Final: true,
 		}
 	}
 	return nil

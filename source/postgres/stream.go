@@ -40,13 +40,15 @@ type stream struct {
 	watchdog *watchdog
 
 	feedbackEvery time.Duration
-	serverVersion int // server_version_num
+	serverVersion int           // server_version_num
+	promotedAt    pglogrepl.LSN // see history.promotedAt
 	// isDecoding asks the server whether our walsender is busy.
 	isDecoding func(context.Context) (bool, error)
 
 	requests          chan batchRequest
-	confirm           chan struct{} // capacity 1; signals that confirmed has advanced
+	confirm           chan struct{} // capacity 1; signals that there may be new feedback
 	confirmed         atomic.Uint64 // the server may remove WAL before this LSN
+	flushed           atomic.Uint64 // as much of confirmed as the server was told: see confirmGate
 	reached           atomic.Uint64 // at.lsn, for other goroutines
 	openTxEnd         atomic.Uint64 // commit LSN of the transaction that is being read; 0 if there is none
 	openTxUnreadBytes atomic.Uint64 // bytes of that transaction that are still unread
@@ -59,6 +61,7 @@ type stream struct {
 	// The fields below belong to the run goroutine.
 	at        walPosition   // position up to which Next has returned changes
 	changeLSN pglogrepl.LSN // LSN of the newest change
+	published pglogrepl.LSN // see failoverState.published
 	// streamedLSN is how far the server had decoded when it sent the latest chunk of an in-progress
 	// transaction.
 	streamedLSN pglogrepl.LSN
@@ -122,7 +125,9 @@ func (s *stream) run(ctx context.Context) {
 			}
 			r.done <- err
 		case <-s.confirm:
-			s.err = s.sendFeedback()
+			if s.hasNewFeedback() {
+				s.err = s.sendFeedback()
+			}
 		case <-tick.C:
 			s.err = s.sendFeedback()
 		}
@@ -218,7 +223,7 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 // see no more feedback and time us out. The second request stays unread in the socket, and shows
 // the server that we are alive.
 func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct{}, until time.Time) error {
-	if s.reported != s.confirmedLSN() || s.unanswered < 2 && time.Since(s.reportedAt) >= s.feedbackEvery {
+	if s.hasNewFeedback() || s.unanswered < 2 && time.Since(s.reportedAt) >= s.feedbackEvery {
 		if err := s.sendFeedback(); err != nil {
 			return err
 		}
@@ -245,7 +250,7 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 		return context.Cause(ctx)
 	default:
 	}
-	if s.reported != s.confirmedLSN() {
+	if s.hasNewFeedback() {
 		return nil
 	}
 	s.logLargeMessage(ctx)

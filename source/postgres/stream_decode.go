@@ -44,6 +44,10 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 	}
 	s.updateUnreadBytes()
 	b.Behind = s.unreadBytes()
+	if end := max(s.at.lsn, pglogrepl.LSN(s.openTxEnd.Load()+1)); len(b.Changes) > 0 && end > s.published {
+		s.published = end
+		s.source.failover.published.Set(walPosition{s.at.system, s.at.timeline, end})
+	}
 	if b.Pos != "" {
 		s.pendingErr, failed = failed, nil
 	}
@@ -64,6 +68,7 @@ func (s *stream) handleMessage(ctx context.Context, b *source.Batch, kind byte, 
 		}
 		return s.retryWithoutStreaming(s.explainIfServerCannotSendTx(err))
 	case 'c', 'C': // CopyDone; CommandComplete alone if the server is shutting down
+		s.source.failover.shutDown.Store(kind == 'C')
 		return &kafkasync.Fault{What: "the server has ended the replication stream"}
 	case 'N':
 		return s.retryWithoutStreaming(checkNoticeForSkippedChanges(body))

@@ -1,9 +1,9 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -52,77 +52,6 @@ func parseTimelineHistory(content []byte) ([]timelineAncestor, error) {
 	return history, nil
 }
 
-// resumePosition returns the position on the server's current timeline at which to resume from the
-// checkpoint `at`.
-//
-// If the server cannot send everything after the checkpoint, the error is a Fault that stops the
-// pipeline. The error is also a source.LostError if the server may be the right one and only lacks
-// some WAL. An unrelated server or an old primary does not cause a LostError.
-func (s *Source) resumePosition(ctx context.Context, replication *pgconn.PgConn, server walPosition, slot *slotState, at walPosition) (walPosition, error) {
-	if server.system != at.system || server.timeline <= at.timeline {
-		return at, requireCheckpointInWAL(server, slot, at)
-	}
-	history, err := queryTimelineHistory(ctx, replication, server.timeline)
-	if err != nil {
-		return walPosition{}, err
-	}
-	end, err := timelineSwitchPoint(history, server, slot, at)
-	if err != nil {
-		return walPosition{}, err
-	}
-	start := walPosition{system: server.system, timeline: server.timeline, lsn: slot.ConfirmedFlush}
-	about := []any{
-		"slot", slot.Name, "timeline", server.timeline, "switch", end.String(),
-		"checkpoint", string(at.position()), "start", string(start.position()),
-	}
-	if at.lsn > end {
-		s.log.WarnContext(ctx, "the failover lost changes that were already published: "+
-			"the new primary had not received the end of the old primary's WAL. The affected rows have reverted to their earlier values, "+
-			"and consumers are not notified", about...)
-	} else {
-		s.log.InfoContext(ctx, "a standby was promoted; reading resumes on the new primary", about...)
-	}
-	return start, nil
-}
-
-// requireResumable returns the error that would stop the pipeline from resuming at the checkpoint,
-// or nil.
-func (s *Source) requireResumable(ctx context.Context, slot *slotState, at walPosition) error {
-	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
-	if err != nil {
-		return err
-	}
-	defer closeConn(ctx, replication)
-	server, err := identifySystem(ctx, replication)
-	if err == nil {
-		_, err = s.resumePosition(ctx, replication, server, slot, at)
-	}
-	return err
-}
-
-// requireCheckpointInWAL returns an error if the server's WAL does not contain the checkpoint, or
-// if the slot has moved past the checkpoint.
-func requireCheckpointInWAL(server walPosition, slot *slotState, at walPosition) error {
-	switch {
-	case server.system != at.system:
-		return systemIDMismatchFault(server.system, slot, at)
-	case server.timeline < at.timeline:
-		return newPipelineStoppingFault(fmt.Sprintf("the changes written on timeline %d are missing from this server", at.timeline),
-			"stop this server and point source.postgres.url at the current primary; or, to stay on this server, run: "+fixNewSlot,
-			"the server is on timeline %d, but the pipeline's checkpoint at %s is on timeline %d: "+
-				"the server is the old primary from before a failover, or was restored to an earlier point",
-			server.timeline, at.lsn, at.timeline)
-	case server.lsn < at.lsn:
-		return source.WrapInLostError(newPipelineStoppingFault("changes made after the restore point were published, but are no longer in the database", fixNewSlot,
-			"the server's WAL ends before the pipeline's checkpoint at %s: the server was restored to an earlier point", at.lsn))
-	case slot.ConfirmedFlush > at.lsn:
-		return source.WrapInLostError(newPipelineStoppingFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
-			"the replication slot %s has moved to %s, beyond the pipeline's checkpoint at %s: "+
-				"another client has read the slot, or the slot was recreated", slot.Name, slot.ConfirmedFlush, at.lsn))
-	}
-	return nil
-}
-
 // systemIDMismatchFault returns the Fault for a server whose system identifier differs from the one
 // in the checkpoint.
 func systemIDMismatchFault(system string, slot *slotState, at walPosition) error {
@@ -141,37 +70,6 @@ func systemIDMismatchAdvice(slot *slotState) string {
 		return before + "you ran pg_upgrade and it copied the slot, run: " + fixAdoptSlot
 	}
 	return before + "this server replaces the previous one, run: " + fixNewSlot
-}
-
-// timelineSwitchPoint returns the LSN at which the server's history branched off the checkpoint's
-// older timeline, as after a failover.
-//
-// The checkpoint may lie past this branch point, where the two timelines have different commits at
-// the same LSNs. Resuming at the checkpoint would then silently skip commits of the new timeline.
-// So the stream resumes at the slot's confirmed LSN instead. timelineSwitchPoint returns a Fault if
-// the slot is already past the branch point or the checkpoint.
-func timelineSwitchPoint(history []timelineAncestor, server walPosition, slot *slotState, at walPosition) (pglogrepl.LSN, error) {
-	i := slices.IndexFunc(history, func(a timelineAncestor) bool { return a.timeline == at.timeline })
-	if i < 0 {
-		return 0, newPipelineStoppingFault("changes made since the two timelines diverged may be lost",
-			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: %s", at.timeline, fixNewSlot),
-			"the server is on timeline %d, which does not descend from timeline %d, "+
-				"the timeline of the pipeline's checkpoint", server.timeline, at.timeline)
-	}
-	end := history[i].end
-	switch {
-	case slot.ConfirmedFlush > at.lsn:
-		return 0, source.WrapInLostError(newPipelineStoppingFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
-			"the server was promoted to timeline %d, and its replication slot %s is at %s, beyond the pipeline's checkpoint at %s on timeline %d: "+
-				"another client has read the slot, or the slot was recreated",
-			server.timeline, slot.Name, slot.ConfirmedFlush, at.lsn, at.timeline))
-	case slot.ConfirmedFlush > end:
-		return 0, source.WrapInLostError(newPipelineStoppingFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
-			"the server's history branched off from timeline %d at %s, but the replication slot %s has moved past that point, to %s: "+
-				"another client has read the slot, or the slot was recreated",
-			at.timeline, end, slot.Name, slot.ConfirmedFlush))
-	}
-	return end, nil
 }
 
 // queryTimelineHistory returns the ancestors of the server's timeline.
@@ -247,10 +145,11 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 		return "", err
 	}
 	defer closeConn(ctx, replication)
-	server, err := identifySystem(ctx, replication)
+	h, err := queryHistory(ctx, replication)
 	if err != nil {
 		return "", err
 	}
+	server := h.server
 	conn, err := connect(ctx, pinToServer(s.conn, server))
 	if err != nil {
 		return "", err
@@ -259,10 +158,15 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 	if from == "" { // the slot was lost before the pipeline had a position
 		return "", s.dropSlot(ctx, conn)
 	}
-	for _, p := range []source.Position{from, earlier} {
-		if err := requireDescendantTimeline(ctx, replication, server, p, p == earlier); err != nil {
-			return "", err
-		}
+	var p progress
+	if p.checkpoint, err = parseCheckpoint(from); err != nil {
+		return "", err
+	}
+	if p.earlier, err = parseCheckpoint(earlier); err != nil {
+		return "", err
+	}
+	if err := cmp.Or(h.requireTimeline(nil, p.checkpoint), h.requireTimeline(nil, p.earlier), h.requireRecentCopy(p)); err != nil {
+		return "", err
 	}
 	slot, err := findSlot(ctx, conn, s.cfg.Slot)
 	if err != nil {
@@ -281,7 +185,7 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 		return "", err
 	}
 	if slot != nil && slot.whyUnreadable() == "" {
-		server.lsn, err = s.findResumeLSNOnExistingSlot(ctx, conn, replication, slot, server, from, memory)
+		server.lsn, err = s.findResumeLSNOnExistingSlot(ctx, conn, h, slot, p, memory)
 		if err == nil || lostWALFault(err) == nil {
 			return server.position(), err
 		}
@@ -289,56 +193,21 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 	if err := s.dropSlot(ctx, conn); err != nil {
 		return "", err
 	}
+	if server.timeline > p.checkpoint.timeline {
+		s.noteFormerPrimary()
+	}
 	server.lsn, err = s.createSlotReportingBlockers(ctx, conn, replication)
 	return server.position(), err
 }
 
 // findResumeLSNOnExistingSlot returns the LSN at which to resume on a slot that has not been
 // invalidated.
-func (s *Source) findResumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, server walPosition, from source.Position, memory source.PipelineState) (pglogrepl.LSN, error) {
-	at, err := parseCheckpoint(from)
-	if err != nil {
+func (s *Source) findResumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, h history, slot *slotState, p progress, memory source.PipelineState) (pglogrepl.LSN, error) {
+	if err := s.evictStaleWalsender(ctx, conn, slot, p.checkpoint, memory); err != nil {
 		return 0, err
 	}
-	if err := s.evictStaleWalsender(ctx, conn, slot, at, memory); err != nil {
-		return 0, err
-	}
-	if _, err := s.resumePosition(ctx, replication, server, slot, at); source.IsLostLog(err) {
+	if h.prove(slot, p).Continuity == source.Related {
 		return slot.ConfirmedFlush, nil
-	} else if err != nil {
-		return 0, err
 	}
-	return queryLSN(ctx, conn, "moving slot "+slot.Name+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", slot.Name)
-}
-
-// requireDescendantTimeline returns an error unless the server is on the timeline of position p, or
-// on a later timeline that descends from it. If `reached` is true, the server must also have the
-// WAL of p's timeline up to p.
-func requireDescendantTimeline(ctx context.Context, replication *pgconn.PgConn, server walPosition, p source.Position, reached bool) error {
-	at, err := parseCheckpoint(p)
-	if err != nil {
-		return err
-	}
-	end := server.lsn
-	switch {
-	case server.system != at.system:
-		return systemIDMismatchFault(server.system, nil, at)
-	case server.timeline < at.timeline:
-		return requireCheckpointInWAL(server, &slotState{}, at)
-	case server.timeline > at.timeline:
-		history, err := queryTimelineHistory(ctx, replication, server.timeline)
-		if err != nil {
-			return err
-		}
-		i := slices.IndexFunc(history, func(a timelineAncestor) bool { return a.timeline == at.timeline })
-		if end = 0; i >= 0 {
-			end = history[i].end
-		}
-	}
-	if reached && end < at.lsn || end == 0 {
-		return newPipelineStoppingFault("changes since the checkpoint are not published", "point source.postgres.url at the previous server; or, to stay on this server, run: "+fixNewSlot,
-			"the server on timeline %d never received the WAL at %s, which the pipeline has already read: "+
-				"the server is an older copy of the database", server.timeline, p)
-	}
-	return nil
+	return s.advanceSlot(ctx, conn)
 }

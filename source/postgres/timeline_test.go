@@ -47,8 +47,8 @@ func FuzzHistory(f *testing.F) {
 }
 
 // The positions are those of a server that left timeline 3 at 0/500, when it was promoted.
-func TestTimelineSwitchPoint_RequiresCommonHistory(t *testing.T) {
-	history := []timelineAncestor{{1, 0x200}, {3, 0x500}}
+func TestProve_RequiresCommonHistory(t *testing.T) {
+	ancestors := []timelineAncestor{{1, 0x200}, {3, 0x500}}
 	at := func(timeline int32, lsn pglogrepl.LSN) walPosition { return walPosition{"7", timeline, lsn} }
 	for _, c := range []struct {
 		name           string
@@ -70,12 +70,7 @@ func TestTimelineSwitchPoint_RequiresCommonHistory(t *testing.T) {
 		{"a slot recreated on the same timeline", at(3, 0x900), 0x500, at(3, 0x400), "has moved to 0/500", "--adopt-slot"},
 	} {
 		slot := &slotState{Name: "s", ConfirmedFlush: c.confirmed}
-		var err error
-		if c.server.system != c.checkpoint.system || c.server.timeline <= c.checkpoint.timeline {
-			err = requireCheckpointInWAL(c.server, slot, c.checkpoint)
-		} else {
-			_, err = timelineSwitchPoint(history, c.server, slot, c.checkpoint)
-		}
+		err := history{c.server, ancestors}.prove(slot, progress{checkpoint: c.checkpoint}).Err
 		switch {
 		case c.want == "":
 			if err != nil {
@@ -83,6 +78,31 @@ func TestTimelineSwitchPoint_RequiresCommonHistory(t *testing.T) {
 			}
 		case kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), c.wantsFix):
 			t.Errorf("%s: got %v, want a stop with %q and %q", c.name, err, c.want, c.wantsFix)
+		}
+	}
+}
+
+func TestProve_TellsLostCommitsFromLostHistory(t *testing.T) {
+	at := func(timeline int32, lsn pglogrepl.LSN) walPosition { return walPosition{"7", timeline, lsn} }
+	h, unknown := history{at(5, 0x900), []timelineAncestor{{1, 0x200}, {3, 0x500}}}, walPosition{}
+	for name, c := range map[string]struct {
+		progress
+		want  source.Continuity
+		start pglogrepl.LSN
+	}{
+		"all was replicated":                     {progress{at(3, 0x400), at(3, 0x300), at(3, 0x500)}, source.Continuous, 0x400},
+		"only heartbeats were lost":              {progress{at(3, 0x600), at(3, 0x600), at(3, 0x450)}, source.Continuous, 0x500},
+		"messages ran ahead of the checkpoint":   {progress{at(3, 0x400), at(3, 0x300), at(3, 0x501)}, source.Forked, 0x400},
+		"the leader died too":                    {progress{at(3, 0x400), at(3, 0x300), unknown}, source.Forked, 0x400},
+		"the checkpoint is past the fork":        {progress{at(3, 0x600), at(3, 0x300), at(3, 0x600)}, source.Forked, 0x500},
+		"an earlier failover lost the old one":   {progress{at(3, 0x600), at(1, 0x250), at(3, 0x600)}, source.Forked, 0x500},
+		"the standby was minutes behind":         {progress{at(3, 0x700), at(3, 0x600), at(3, 0x700)}, source.Unproven, 0x500},
+		"a new leader, and the same server":      {progress{at(5, 0x800), at(5, 0x700), unknown}, source.Continuous, 0x800},
+		"the slot has moved past the checkpoint": {progress{at(1, 0x50), at(1, 0x50), unknown}, source.Related, 0x50},
+	} {
+		got, start := h.prove(&slotState{ConfirmedFlush: 0x100}, c.progress), h.resumeAt(c.checkpoint)
+		if got.Continuity != c.want || start != at(5, c.start) {
+			t.Errorf("%s: got %+v and a start at %v, want %d and %s", name, got, start, c.want, c.start)
 		}
 	}
 }

@@ -189,27 +189,49 @@ func (s *stream) Confirm(_ context.Context, p source.Position) error {
 		return fmt.Errorf("confirming the position: %w", err)
 	}
 	s.confirmed.Store(uint64(at.lsn))
+	s.monitor.gate.checkpointMoved()
+	s.requestFeedback()
+	return nil
+}
+
+// requestFeedback makes the stream's goroutine send positions that have changed.
+func (s *stream) requestFeedback() {
 	select {
 	case s.confirm <- struct{}{}:
 	default: // a signal is pending, and its receiver will load the newer value
 	}
 	s.interruptRead()
-	return nil
 }
+
+// hasNewFeedback reports whether a position has changed since the last feedback.
+func (s *stream) hasNewFeedback() bool {
+	write, flush := s.monitor.gate.positions()
+	return write > s.reported || flush > s.flushedLSN()
+}
+
+// flushedLSN returns the slot's position, once the server has processed our feedback.
+func (s *stream) flushedLSN() pglogrepl.LSN { return pglogrepl.LSN(s.flushed.Load()) }
 
 // confirmedLSN returns the LSN that was confirmed last.
 func (s *stream) confirmedLSN() pglogrepl.LSN { return pglogrepl.LSN(s.confirmed.Load()) }
 
-// sendFeedback sends the confirmed LSN as the written, flushed and applied position. All three are
-// set, because some implementations (pglogrepl) treat zero as "everything", and a zero can block
-// synchronous commits. If the server has been silent, the feedback also requests a keepalive.
+// sendFeedback advances the slot as far as the confirmGate allows. It always ends with a flush
+// position of 0, which leaves the slot where it is, and makes us no candidate for a synchronous
+// standby. If the server has been silent, the feedback also requests a keepalive.
 func (s *stream) sendFeedback() error {
-	now, lsn := time.Now(), s.confirmedLSN()
+	now := time.Now()
+	write, flush := s.monitor.gate.positions()
+	write = max(write, s.reported)
 	ask := now.Sub(s.receivedAt) > s.feedbackEvery/2
-	if err := s.send(encodeStatusUpdate(lsn, now, ask)); err != nil {
+	var updates []byte
+	if flush > s.flushedLSN() {
+		updates = appendStatusUpdate(updates, flush, flush, now, false)
+		s.flushed.Store(uint64(flush))
+	}
+	if err := s.send(appendStatusUpdate(updates, write, 0, now, ask)); err != nil {
 		return classifyError(err, "confirming the position to the server")
 	}
-	s.reported, s.reportedAt = lsn, now
+	s.reported, s.reportedAt = write, now
 	if ask {
 		s.unanswered++
 	}
@@ -241,12 +263,11 @@ func (s *stream) send(message []byte) error {
 	return err
 }
 
-// encodeStatusUpdate encodes a standby status update as CopyData (manual, "Streaming
+// appendStatusUpdate appends a standby status update as CopyData (manual, "Streaming
 // Replication Protocol").
-func encodeStatusUpdate(lsn pglogrepl.LSN, now time.Time, ask bool) []byte {
-	m := make([]byte, 0, 39)
+func appendStatusUpdate(m []byte, write, flush pglogrepl.LSN, now time.Time, ask bool) []byte {
 	m = append(m, 'd', 0, 0, 0, 38, 'r')
-	for range 3 { // written, flushed, applied
+	for _, lsn := range []pglogrepl.LSN{write, flush, write} { // the third is the applied position
 		m = binary.BigEndian.AppendUint64(m, uint64(lsn))
 	}
 	m = binary.BigEndian.AppendUint64(m, uint64(now.UnixMicro()-pgoutput.Epoch))
@@ -259,6 +280,9 @@ func encodeStatusUpdate(lsn pglogrepl.LSN, now time.Time, ask bool) []byte {
 // endReplication sends the last confirmed position and CopyDone, and waits for ReadyForQuery. That
 // reply shows that the server has read both messages and released the slot.
 func (s *stream) endReplication() error {
+	if gate := s.monitor.gate; !gate.synchronous.Load() {
+		gate.polling.Store(false) // the monitor has ended, and no commit waits
+	}
 	if err := s.sendFeedback(); err != nil {
 		return err
 	}

@@ -160,6 +160,9 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 		if refused := r.Pipelines[i].RefusedSchemas; refused != nil {
 			shown.RefusedSchemas = refused()
 		}
+		if db, ok := r.Pipelines[i].Source.(source.Warner); ok {
+			shown.Warnings, shown.Notes = db.Warnings()
+		}
 		if slowed := r.Pipelines[i].SlowedBy; slowed != nil {
 			shown.SlowedBy = slowed()
 		}

@@ -66,6 +66,10 @@ type Decoder struct {
 	// If it is nil, they are not checked.
 	Transactions Transactions
 
+	// DefaultedColumns returns the columns that old rows of a table have only through a default. It
+	// is set for the server versions that send NULL as the old value of such a column.
+	DefaultedColumns func(ctx context.Context, table uint32) ([]string, error)
+
 	Binary bool // the server was asked for binary output
 	// TextOnly, if not nil, is set to true when the decoder meets a column that has no binary
 	// decoder. The next stream must then use text format.

@@ -1,7 +1,9 @@
 package pgoutput
 
 import (
+	"context"
 	"fmt"
+	"slices"
 
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -12,15 +14,28 @@ import (
 // replica identity can differ from its parent's.
 func (rel *relation) decodeOldRow(b *source.Batch, r *reader, kind byte) ([]source.Value, error) {
 	row, err := rel.decodeRow(b, r, true)
-	if err != nil || kind == 'O' {
+	if err != nil || kind == 'O' && rel.defaulted == nil {
 		return row, err
 	}
 	for i := range row {
-		if row[i].Kind == source.Null {
+		if row[i].Kind == source.Null && (kind != 'O' || slices.Contains(rel.defaulted, i)) {
 			row[i] = source.Value{}
 		}
 	}
 	return row, nil
+}
+
+// findDefaultedColumns sets rel.defaulted. A change from such a default to NULL looks like no
+// change, so no update of the table can be ignored.
+func (d *Decoder) findDefaultedColumns(ctx context.Context, rel *relation) error {
+	if rel.defaulted = nil; d.DefaultedColumns == nil {
+		return nil
+	}
+	names, err := d.DefaultedColumns(ctx, rel.message.oid)
+	for _, name := range names {
+		rel.ignored, rel.defaulted = nil, append(rel.defaulted, slices.Index(rel.table.Columns, name))
+	}
+	return err
 }
 
 // decodeRow decodes the wanted columns of a tuple. If `whole` is set, it also reads past the

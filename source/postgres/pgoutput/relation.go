@@ -39,6 +39,9 @@ type relation struct {
 	columns []column      // all columns, in tuple order
 	last    int           // index of the last wanted column; decoding stops after it
 	ignored []bool        // see ignoredColumnMask
+	// defaulted holds the indexes in a decoded row whose old NULL proves nothing: see
+	// Decoder.DefaultedColumns.
+	defaulted []int
 }
 
 // column is one column of a relation's tuples.
@@ -174,6 +177,9 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 	rel.table.OldUnknown = slices.DeleteFunc(d.columnsReadByStoreQueries(rel), func(column string) bool { return !d.walLacksOldValues(rel, []string{column}) })
 	if unique := m.uniqueColumns(); len(rel.table.OldUnknown) > 0 && !d.walLacksOldValues(rel, unique) {
 		rel.table.Identity = unique
+	}
+	if err := d.findDefaultedColumns(ctx, rel); err != nil {
+		return fmt.Errorf("inspecting the defaults of %s: %w", name, err)
 	}
 	rel.resolved = true
 	return nil

@@ -163,7 +163,7 @@ func (d *Decoder) chooseColumnsToBuffer(m *relationMessage) *bufferedColumns {
 		}
 	}
 	l := newBufferedColumns(keep)
-	if len(identity) > 0 { // else all columns are kept, and the replay decides
+	if len(identity) > 0 && d.DefaultedColumns == nil { // else the replay decides
 		l.ignored = ignoredColumnMask(d.Selector, m.tableName(), columns, identity)
 	}
 	return l

@@ -46,6 +46,9 @@ func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all [
 	for _, why := range p.SlowedBy {
 		all = append(all, ProgressLine{Text: "publishes slowly, because " + why, Share: -1})
 	}
+	for _, note := range p.Notes {
+		all = append(all, ProgressLine{Text: "notes that " + note, Share: -1})
+	}
 	if p.Throttle != nil {
 		all = append(all, ProgressLine{Text: "is throttling its backfills, because " + p.Throttle.Why, Share: -1})
 	}

@@ -40,8 +40,8 @@ type Verdict struct {
 // Evaluate returns the verdict on a status, with every problem that needs an operator's attention.
 func Evaluate(s *api.Status, now time.Time) Verdict {
 	found := slices.Concat(
-		pipelineErrorProblems(s), nodeProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s), backfillProblems(s, now),
-		allStoreProblems(s), unrepairedGapProblems(s), delayProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
+		pipelineErrorProblems(s), nodeProblems(s), serverProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s),
+		backfillProblems(s, now), allStoreProblems(s), unrepairedGapProblems(s), delayProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
 	)
 	slices.SortStableFunc(found, func(a, b Problem) int {
 		switch {
@@ -197,6 +197,15 @@ func nodeProblems(s *api.Status) (found []Problem) {
 			one.What = "Node " + n.ID + ": " + one.What
 		}
 		found = append(found, one)
+	}
+	return found
+}
+
+func serverProblems(s *api.Status) (found []Problem) {
+	for i := range s.Pipelines {
+		for _, f := range s.Pipelines[i].Warnings {
+			found = append(found, Problem{What: "Pipeline " + s.Pipelines[i].Name + ": " + f.What, Risk: f.Risk, Fix: f.Fix})
+		}
 	}
 	return found
 }

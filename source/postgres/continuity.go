@@ -1,0 +1,193 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// history is the WAL that a server has: its current position, and the timelines that lead to it.
+type history struct {
+	server    walPosition
+	ancestors []timelineAncestor
+}
+
+func queryHistory(ctx context.Context, replication *pgconn.PgConn) (h history, err error) {
+	if h.server, err = identifySystem(ctx, replication); err == nil && h.server.timeline > 1 {
+		h.ancestors, err = queryTimelineHistory(ctx, replication, h.server.timeline)
+	}
+	return h, err
+}
+
+// connectAndQueryHistory calls queryHistory on a temporary replication connection.
+func (s *Source) connectAndQueryHistory(ctx context.Context) (history, error) {
+	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
+	if err != nil {
+		return history{}, err
+	}
+	defer closeConn(ctx, replication)
+	return queryHistory(ctx, replication)
+}
+
+// end returns the LSN up to which the server has the WAL of a timeline, or 0 if it has none of it.
+func (h history) end(timeline int32) pglogrepl.LSN {
+	if timeline == h.server.timeline {
+		return h.server.lsn
+	}
+	if i := slices.IndexFunc(h.ancestors, func(a timelineAncestor) bool { return a.timeline == timeline }); i >= 0 {
+		return h.ancestors[i].end
+	}
+	return 0
+}
+
+func (h history) has(p walPosition) bool {
+	return p.system == h.server.system && p.lsn <= h.end(p.timeline)
+}
+
+// promotedAt returns the LSN at which the server's timeline began; 0 for the first timeline.
+func (h history) promotedAt() pglogrepl.LSN {
+	if len(h.ancestors) == 0 {
+		return 0
+	}
+	return h.ancestors[len(h.ancestors)-1].end
+}
+
+// resumeAt returns where to read on. Past a fork, two timelines have different commits at the same
+// LSNs, so a later checkpoint would skip commits. The slot may be much older, as on a former
+// primary, and the catalog rows that its changes need may be gone.
+func (h history) resumeAt(checkpoint walPosition) walPosition {
+	return walPosition{h.server.system, h.server.timeline, min(checkpoint.lsn, h.end(checkpoint.timeline))}
+}
+
+// progress is what a server has to continue. Only the checkpoint is always known.
+type progress struct {
+	checkpoint walPosition
+	earlier    walPosition // see source.CaptureState.PositionMinutesAgo
+	published  walPosition // see source.ReadAhead
+}
+
+// prove returns what the server's history and its slot prove.
+func (h history) prove(slot *slotState, p progress) source.Verdict {
+	at, end := p.checkpoint, h.end(p.checkpoint.timeline)
+	if err := h.requireTimeline(slot, at); err != nil {
+		return source.Verdict{Err: err}
+	}
+	promoted := h.server.timeline > at.timeline
+	related := func(risk, fix, format string, args ...any) source.Verdict {
+		return source.Verdict{Continuity: source.Related, Err: source.WrapInLostError(newPipelineStoppingFault(risk, fix, format, args...))}
+	}
+	const skipped, readBefore = "changes between the checkpoint and the slot's position are not published",
+		"another client has read the slot, or the slot was recreated"
+	switch {
+	case !promoted && end < at.lsn:
+		return related("changes made after the restore point were published, but are no longer in the database", fixNewSlot,
+			"the server's WAL ends before the pipeline's checkpoint at %s: the server was restored to an earlier point", at.lsn)
+	case !promoted && slot.ConfirmedFlush > at.lsn:
+		return related(skipped, fixAdoptSlot, "the replication slot %s has moved to %s, beyond the pipeline's checkpoint at %s: "+readBefore,
+			slot.Name, slot.ConfirmedFlush, at.lsn)
+	case slot.ConfirmedFlush > at.lsn:
+		return related(skipped, fixAdoptSlot, "the server was promoted to timeline %d, and its replication slot %s is at %s, "+
+			"beyond the pipeline's checkpoint at %s on timeline %d: "+readBefore, h.server.timeline, slot.Name, slot.ConfirmedFlush, at.lsn, at.timeline)
+	case slot.ConfirmedFlush > end:
+		return related(skipped, fixAdoptSlot, "the server's history branched off from timeline %d at %s, "+
+			"but the replication slot %s has moved past that point, to %s: "+readBefore, at.timeline, end, slot.Name, slot.ConfirmedFlush)
+	case !promoted, h.has(p.published):
+		return source.Verdict{Continuity: source.Continuous}
+	}
+	if err := h.requireRecentCopy(p); err != nil {
+		return source.Verdict{Err: err}
+	}
+	return source.Verdict{Continuity: source.Forked}
+}
+
+// requireTimeline returns a Fault unless the server is on the checkpoint's timeline, or on one that
+// descends from it. slot may be nil.
+func (h history) requireTimeline(slot *slotState, at walPosition) error {
+	switch {
+	case h.server.system != at.system:
+		return systemIDMismatchFault(h.server.system, slot, at)
+	case h.server.timeline < at.timeline:
+		return newPipelineStoppingFault(fmt.Sprintf("the changes written on timeline %d are missing from this server", at.timeline),
+			"stop this server and point source.postgres.url at the current primary; or, to stay on this server, run: "+fixNewSlot,
+			"the server is on timeline %d, but the pipeline's checkpoint at %s is on timeline %d: "+
+				"the server is the old primary from before a failover, or was restored to an earlier point",
+			h.server.timeline, at.lsn, at.timeline)
+	case h.end(at.timeline) == 0:
+		return newPipelineStoppingFault("changes made since the two timelines diverged may be lost",
+			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: %s", at.timeline, fixNewSlot),
+			"the server is on timeline %d, which does not descend from timeline %d, "+
+				"the timeline of the pipeline's checkpoint", h.server.timeline, at.timeline)
+	}
+	return nil
+}
+
+// requireRecentCopy returns a Fault if a server that has the checkpoint's timeline lacks the
+// position of some minutes ago. A position on an older timeline needs no proof: the server has all
+// that an earlier failover has left of it.
+func (h history) requireRecentCopy(p progress) error {
+	if p.earlier.timeline < p.checkpoint.timeline || h.has(p.earlier) {
+		return nil
+	}
+	return newPipelineStoppingFault("changes since the checkpoint are not published",
+		"point source.postgres.url at the previous server; or, to stay on this server, run: "+fixNewSlot,
+		"the server on timeline %d never received the WAL at %s, which the pipeline has already read: "+
+			"the server is an older copy of the database", h.server.timeline, p.earlier.position())
+}
+
+// requireContinuity acts on what the server proves, and returns nil if the stream may open.
+func (s *Source) requireContinuity(ctx context.Context, h history, slot *slotState, at walPosition, memory source.PipelineState) error {
+	p := progress{checkpoint: at}
+	p.earlier, _ = parsePosition(memory.PositionMinutesAgo()) // zero if there is none
+	if published, known := s.failover.published.Begin(memory); known {
+		p.published = published
+	}
+	verdict := h.prove(slot, p)
+	if verdict.Continuity == source.Related && h.server.lsn < at.lsn {
+		if err := recordGapsForTruncatedWAL(ctx, memory, at); err != nil {
+			return err
+		}
+	}
+	if err := verdict.Apply(ctx, memory, s.selector, at.position()); err != nil {
+		return err
+	}
+	if !h.has(p.published) {
+		s.failover.published.Set(h.server) // another node may have published everything so far
+	}
+	if h.server.timeline == at.timeline {
+		return nil
+	}
+	s.noteFormerPrimary()
+	about := []any{
+		"slot", slot.Name, "timeline", h.server.timeline, "switch", h.end(at.timeline).String(),
+		"checkpoint", string(at.position()), "start", string(h.resumeAt(at).position()),
+	}
+	switch {
+	case verdict.Continuity == source.Continuous:
+		s.log.InfoContext(ctx, "a standby was promoted; reading resumes on the new primary", about...)
+	case h.has(at) && p.published == walPosition{}:
+		s.log.InfoContext(ctx, "a standby was promoted, and may lack the last changes that an earlier leader published; they will be repaired", about...)
+	default:
+		s.log.WarnContext(ctx, "the failover lost changes that were already published: "+
+			"the new primary had not received the end of the old primary's WAL. Their rows will be repaired", about...)
+	}
+	return nil
+}
+
+// recordGapsForTruncatedWAL records a gap for every captured table, when the server's WAL ends
+// before the checkpoint, as after a restore. This cannot wait: new writes soon extend the WAL past
+// the checkpoint, and a restarted pipeline would then resume without noticing the loss.
+func recordGapsForTruncatedWAL(ctx context.Context, memory source.PipelineState, at walPosition) error {
+	const cause = "the server's WAL ends before the position that was already read: " +
+		"the server was restored to an earlier point, or lost the end of its WAL"
+	covered := memory.CapturedTables()
+	gaps := make([]source.Gap, len(covered))
+	for i, c := range covered {
+		gaps[i] = source.Gap{Table: c.Table, To: at.position(), Cause: cause}
+	}
+	return memory.SaveCapturedTables(ctx, covered, gaps)
+}

@@ -1,0 +1,76 @@
+package postgres
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+// requireUnreadSlot returns an error unless a slot that exists before the first start was made for
+// this pipeline, as Patroni makes its permanent slots. An earlier reader would have a publication.
+func (s *Source) requireUnreadSlot(ctx context.Context, conn *pgx.Conn, slot *slotState) error {
+	if err := s.requireCompatibleSlot(slot); err != nil {
+		return err
+	}
+	p, err := findPublication(ctx, conn, s.cfg.Publication)
+	if err != nil {
+		return err
+	}
+	if p != nil || slot.ActivePID != 0 || s.requireUsableSlot(slot) != nil {
+		return s.foreignSlotFault(slot)
+	}
+	return nil
+}
+
+// advancePastOpenTransactions moves the slot to where a new one would start. The server cannot
+// decode a transaction that began before the publication was created.
+func (s *Source) advancePastOpenTransactions(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
+	report := func(error) {}
+	if s.blocked != nil {
+		report = s.blocked
+	}
+	defer report(nil)
+	awaited, err := openTransactions(ctx, conn)
+	for began := time.Now(); err == nil && len(awaited) > 0; {
+		if time.Since(began) >= blockerPollInterval {
+			report(&kafkasync.Fault{
+				Class: kafkasync.Wait, What: "the replication slot cannot be adopted until an open transaction ends: " + awaited[0].Holder, Fix: awaited[0].endSQL(),
+			})
+		}
+		wait.For(ctx, walPollInterval/5)
+		var open []openTransaction
+		open, err = openTransactions(ctx, conn)
+		awaited = slices.DeleteFunc(awaited, func(t openTransaction) bool {
+			return !slices.ContainsFunc(open, func(o openTransaction) bool { return o.XID == t.XID })
+		})
+	}
+	if err != nil {
+		return 0, err
+	}
+	// The slot stops at the last flushed record, and this commit flushes asynchronous ones.
+	if err := writeHeartbeat(ctx, conn); err != nil {
+		return 0, err
+	}
+	return s.advanceSlot(ctx, conn)
+}
+
+// advanceSlot moves the slot to the end of the WAL, and returns its new position.
+func (s *Source) advanceSlot(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
+	return queryLSN(ctx, conn, "moving slot "+s.cfg.Slot+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", s.cfg.Slot)
+}
+
+// isSlotUnread reports whether a slot without a publication is probably one that Patroni has made
+// before the first start.
+func (c *checker) isSlotUnread(ctx context.Context) bool {
+	if !c.server.Patroni || c.slot.ActivePID != 0 || c.opts.Checkpoint == nil {
+		return c.server.Patroni && c.slot.ActivePID == 0
+	}
+	at, _ := c.opts.Checkpoint(ctx) // no node may be running yet
+	return at == ""
+}
