@@ -136,6 +136,9 @@ func mayImport() map[string][]string {
 		// Histograms, for status and metrics.
 		"internal/lib/histogram": nil,
 
+		// Translates the database URLs of other programs.
+		"internal/lib/dburl": nil,
+
 		// Glob patterns.
 		"internal/lib/glob": nil,
 
@@ -167,7 +170,7 @@ func mayImport() map[string][]string {
 		"consumer/consumertest": {".", "consumer", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/group/grouptest", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/wait"},
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
-		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route"},
+		"internal/store/query":      {"source/sqltree", ".", "source", "internal/datapath/dependency", "internal/datapath/route"},
 		"internal/store":            {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/human", "source", "internal/kafka/group", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/kafka/overtake", "internal/lib/bisect", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
 		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/chunk", "internal/lib/slicesx", "internal/lib/human", "internal/lib/wait", "internal/store", "internal/store/record"},
 		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store"},
@@ -183,7 +186,7 @@ func mayImport() map[string][]string {
 		"internal/store/pgtable/pgtabletest": {".", "source", "internal/datapath/route", "internal/store", "internal/store/pgtable", pgx},
 
 		// The table of all targets.
-		"internal/store/targets": {"internal/lib/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
+		"internal/store/targets": {"internal/lib/dburl", "internal/lib/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
 
 		// The test suites that every adapter must pass.
 		"source/sourcetest": {".", "source"},
@@ -218,12 +221,12 @@ func mayImport() map[string][]string {
 		"internal/store/leader":                {".", "internal/lib/redial", "config", "consumer", "source", "sink/kafka", "internal/kafka/group", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
-		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml"},
+		"config":                           {"internal/lib/dburl", ".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml"},
 		"internal/control/node":            append(everyone, "internal/lib/slicesx", "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/datapath/dependency", "internal/control/status", "internal/store/leader", "internal/control/supervisor", "github.com/prometheus"),
 		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/wait"},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
-		"internal/control/setup":           {".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web"},
+		"internal/control/setup":           {"internal/lib/dburl", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web"},
 		"internal/dev/devstack":            {"internal/lib/wait", pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka},
 		"internal/dev/devstack/devaws":     {pgx, embedded},
