@@ -86,6 +86,9 @@ func mayImport() map[string][]string {
 		// Reads files that are replaced while the program runs.
 		"internal/lib/renewed": nil,
 
+		// Client certificates of targets, and the causes of TLS errors.
+		"internal/lib/tlsclient": {"internal/lib/renewed"},
+
 		// Temporary files for data that does not fit in memory.
 		"source/scratch": nil,
 
@@ -155,7 +158,7 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one external system each. They never import each other.
-		"source/postgres": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
+		"source/postgres": {"internal/lib/renewed", ".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
 		"source/mysql":    {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/lib/gtid", "internal/lib/renewed", gomysql},
 		"sink/kafka/wide": {".", "internal/kafka/rdkafka", kafka, embedded},
 		"sink/kafka":      {".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
@@ -173,12 +176,12 @@ func mayImport() map[string][]string {
 		"internal/store/query":      {"source/sqltree", ".", "source", "internal/datapath/dependency", "internal/datapath/route"},
 		"internal/store":            {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/human", "source", "internal/kafka/group", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/kafka/overtake", "internal/lib/bisect", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
 		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/chunk", "internal/lib/slicesx", "internal/lib/human", "internal/lib/wait", "internal/store", "internal/store/record"},
-		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store"},
+		"internal/store/opensearch": {"internal/lib/tlsclient", ".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store"},
 
 		// The other targets of a store, and the test suite that all must pass.
-		"internal/store/redis":     {".", "internal/lib/redial", "internal/store", "github.com/redis/go-redis/v9"},
-		"internal/store/redstream": {".", "internal/store", "internal/store/redis", "github.com/redis/go-redis/v9"},
-		"internal/store/webhook":   {".", "internal/lib/redial", "internal/store"},
+		"internal/store/redis":     {"internal/lib/tlsclient", ".", "internal/lib/redial", "internal/store", "github.com/redis/go-redis/v9"},
+		"internal/store/redstream": {"internal/lib/tlsclient", ".", "internal/store", "internal/store/redis", "github.com/redis/go-redis/v9"},
+		"internal/store/webhook":   {"internal/lib/tlsclient", ".", "internal/lib/redial", "internal/store"},
 		"internal/store/pgtable":   {".", "internal/lib/redial", "internal/lib/slicesx", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store", "internal/store/record", "github.com/cespare/xxhash/v2", pgx},
 		"internal/store/storetest": {"internal/store"},
 
@@ -186,7 +189,7 @@ func mayImport() map[string][]string {
 		"internal/store/pgtable/pgtabletest": {".", "source", "internal/datapath/route", "internal/store", "internal/store/pgtable", pgx},
 
 		// The table of all targets.
-		"internal/store/targets": {"internal/lib/dburl", "internal/lib/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
+		"internal/store/targets": {"internal/lib/tlsclient", "internal/lib/dburl", "internal/lib/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
 
 		// The test suites that every adapter must pass.
 		"source/sourcetest": {".", "source"},
