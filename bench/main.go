@@ -28,6 +28,7 @@ import (
 type options struct {
 	rows, txs, rounds, rate int
 	products, statementRows int
+	gapRows, missed         int
 	latency, rest           time.Duration
 	source                  string // a key of databaseKinds
 	only                    string // comma-separated benchmark names; "" for all
@@ -80,6 +81,8 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	flags.StringVar(&o.out, "out", "bench/out/result.md", "write the result into this `file` as well; \"\": nowhere")
 	flags.StringVar(&o.binary, "binary", "", "measure this kafkasync `program` instead of one built now")
 	flags.IntVar(&o.statementRows, "statement", 500_000, "`rows` of the large statement in the part "+partCluster)
+	flags.IntVar(&o.gapRows, "gap-rows", 20_000_000, "`rows` of all tables in the part "+partGap+", which runs only if -only names it")
+	flags.IntVar(&o.missed, "missed", 10_000, "`changes` that are missed in the part "+partGap)
 	flags.BoolVar(&o.tls, "tls", false, "use TLS to the database in all parts, not only in "+partCluster)
 	o.cluster.addFlags(flags)
 	o.busy.addFlags(flags)
@@ -112,6 +115,8 @@ func (o options) validate() error {
 		return fmt.Errorf("-only is %s: want the part %s alone", o.only, partBackground)
 	case o.shouldRunBenchmark(partEmbeddings) && o.only != partEmbeddings:
 		return fmt.Errorf("-only is %s: want the part %s alone", o.only, partEmbeddings)
+	case o.shouldRunBenchmark(partGap) && (o.missed < 2 || o.missed > o.products || o.gapRows < max(o.missed, gapTables) || o.latencyUpdateCount() < 1):
+		return fmt.Errorf("-missed is %d: want at least 2, at most -gap-rows and -products, and a -latency above 0", o.missed)
 	case o.peer != "" && o.peer != peerDebezium && o.peer != peerPGSync:
 		return fmt.Errorf("-peer is %q: want %s or %s", o.peer, peerDebezium, peerPGSync)
 	case o.peer == peerDebezium && !o.shouldRunBenchmark(partCommit) && !o.shouldRunBenchmark(partLatency) && !o.shouldRunBenchmark(partCluster):

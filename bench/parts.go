@@ -36,7 +36,7 @@ func benchmarkNames() []string {
 	for _, p := range pipelineBenchmarks() {
 		names = append(names, p.name)
 	}
-	return append(names, partCluster, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex)
+	return append(names, partCluster, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex, partGap)
 }
 
 // selectedBenchmarks returns the per-round benchmarks that the command-line flags do not exclude.
@@ -58,6 +58,9 @@ func (o options) isSelectedByFlag(name string) bool {
 func (o options) shouldRunBenchmark(name string) bool {
 	if name == partCluster {
 		return o.isSelectedByFlag(name) && o.cluster.lasts > 0
+	}
+	if name == partGap {
+		return o.only != "" && o.isSelectedByFlag(name) && o.source == "postgres"
 	}
 	if name == partBusy && o.busy.lasts == 0 {
 		return false
@@ -102,6 +105,13 @@ func (b *bench) measureAllAndReport(ctx context.Context) (string, error) {
 			return "", err
 		}
 		table = cluster + table
+	}
+	if b.o.shouldRunBenchmark(partGap) {
+		gap, err := b.measureGapRepair(ctx)
+		if err != nil {
+			return "", err
+		}
+		table += gap
 	}
 	if !b.o.needsOpenSearch() {
 		return r.markdown() + table, nil

@@ -83,6 +83,9 @@ func (b *bench) startServersAndBuild(ctx context.Context) (err error) {
 	if len(b.o.selectedBenchmarks()) == 0 {
 		b.o.rows = 1 // the store benchmarks create their own tables
 	}
+	if b.o.shouldRunBenchmark(partGap) {
+		b.o.rows = max(b.o.rows, b.o.latencyUpdateCount()+1)
+	}
 	b.progressf("filling a table with %d rows", b.o.rows)
 	if err := b.db.createProductsTable(ctx, b.o.rows); err != nil {
 		return err

@@ -29,7 +29,7 @@ kafka: %[4]s
 pipelines:
   - name: %[1]s
     source: {postgres: {url: %[5]q}}
-    backfill_rate: max
+    backfill_rate: %[12]s
     background_share: %[10]s
     tables:
       - {match: public.products, topic: %[1]s, delay: %[6]s}
@@ -43,6 +43,7 @@ type storeSetup struct {
 	delay    time.Duration // time until each change is delivered a second time
 	table    string        // the SQL table to write to; "" writes to the search index
 	stock    bool          // add stockTable to the schema, and use stockQuery
+	rate     string        // the backfill_rate; "" for max
 
 	backgroundShare string // "" for the default
 	embed           string // embedConfig, or ""
@@ -68,7 +69,7 @@ func (b *bench) kafkasyncStarter(setup storeSetup) func(context.Context, *shop) 
 			target = fmt.Sprintf("postgres: {url: %q, table: %s}", s.server.URL(s.name), setup.table)
 		}
 		text := fmt.Sprintf(storeConfig, s.name, file+".data", address, brokers, s.server.URL(s.name), setup.delay, query, target, token,
-			cmp.Or(setup.backgroundShare, "1%"), setup.embed)
+			cmp.Or(setup.backgroundShare, "1%"), setup.embed, cmp.Or(setup.rate, "max"))
 		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), s.exec(ctx, migration), b.awaitIdle(ctx)); err != nil {
 			return nil, fmt.Errorf("preparing: %w", err)
 		}
