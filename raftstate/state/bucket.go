@@ -118,6 +118,7 @@ func CommandsToDeletePipeline(pipeline string) []SetDelayRules {
 		PauseTimesBucket().BuildPutCommand(pipeline, time.Time{}), TopicOffsetsBucket().BuildPutCommand(pipeline, nil),
 		SlotOverflowsBucket().BuildPutCommand(pipeline, nil), DeferredRowsBucket().BuildPutCommand(pipeline, ""),
 		TruncatesBucket().BuildPutCommand(pipeline, nil),
+		HorizonsBucket().BuildPutCommand(pipeline, nil),
 	}
 }
 

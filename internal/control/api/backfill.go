@@ -27,6 +27,14 @@ type Backfill struct {
 	// FirstFill is set if the backfill is the table's initial snapshot. Why is then "gap", although
 	// no change was missed.
 	FirstFill bool `json:"first_fill"`
+	// Recent is the first stage of a gap's repair, if it has one. Rows and Began do not include it.
+	Recent *RecentStage `json:"recent,omitempty"`
+}
+
+// RecentStage sends the rows that were written since a gap began, before the whole table.
+type RecentStage struct {
+	Rows int64 `json:"rows"` // published so far
+	Done bool  `json:"done"`
 }
 
 // Shown returns the state for display. A running backfill that is blocked by an error is shown as
@@ -51,7 +59,7 @@ func (b *Backfill) Share() float64 {
 	switch {
 	case b.State == "done":
 		return 1
-	case b.Total <= 0:
+	case b.Total <= 0, b.Recent != nil && !b.Recent.Done:
 		return -1
 	}
 	return min(1, float64(b.Rows)/float64(b.Total))
@@ -59,10 +67,17 @@ func (b *Backfill) Share() float64 {
 
 // Progress formats the published and the estimated total rows, as in "120 of about 500 rows".
 func (b *Backfill) Progress() string {
+	text := human.WithCommas(b.Rows) + " rows"
 	if b.Total > b.Rows {
-		return human.WithCommas(b.Rows) + " of about " + human.WithCommas(b.Total) + " rows"
+		text = human.WithCommas(b.Rows) + " of about " + human.WithCommas(b.Total) + " rows"
 	}
-	return human.WithCommas(b.Rows) + " rows"
+	switch {
+	case b.Recent != nil && !b.Recent.Done:
+		return "recently changed rows first (" + human.WithCommas(b.Recent.Rows) + " so far)"
+	case b.Recent != nil && b.Recent.Rows > 0:
+		return text + ", after " + human.WithCommas(b.Recent.Rows) + " recently changed"
+	}
+	return text
 }
 
 // RateAndTimeLeft returns the average rows per second, and the remaining time at that rate; both

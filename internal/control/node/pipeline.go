@@ -42,8 +42,8 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		return supervisor.Pipeline{}, err
 	}
 	stored := &raftstore.Repository{Pipeline: p.Name, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
-	wake := make(chan struct{}, 1)
-	beside, err := n.newBackfillRunner(p, router, source, stored, wake, log)
+	wake, tracker := make(chan struct{}, 1), n.newDependencyTracker(p, router, source, log)
+	beside, err := n.newBackfillRunner(p, router, source, stored, tracker, wake, log)
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
@@ -51,7 +51,6 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	producers := kafka.Options{Logger: log, Appended: n.clock.ObserveBrokerTime, Health: &kafka.Health{}}
 	writers := &sharedTopicCheck{cfg: n.cfg, check: n.deps.CheckWriters, log: log}
 	outlet := &atomic.Pointer[pipeline.BackfillPublisher]{}
-	tracker := n.newDependencyTracker(p, router, source, log)
 	for _, one := range append(router.DelayRules(), route.DelayRuleForStoreTables(n.cfg.Name)) {
 		n.delayRules = append(n.delayRules, raftstate.DelayRule(one))
 	}

@@ -85,10 +85,13 @@ func withPeriodicTableSchemaReload(runBackfills func(context.Context, *pipeline.
 
 // newBackfillRunner returns the function that runs a pipeline's backfills concurrently with its
 // stream.
-func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.BackfillPublisher) error, error) {
+func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, dependents backfill.Dependents,
+	wake <-chan struct{}, log *slog.Logger,
+) (func(context.Context, *pipeline.BackfillPublisher) error, error) {
 	runner, err := backfill.New(backfill.Config{
 		Pipeline: p.Name, Source: db, Router: router, Repository: store, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
 		Refresh: router.PeriodicBackfillInterval, Timing: n.deps.Timing.Backfill, Children: storeStateOfPipeline{n, p.Name}.groupNeedsChildTables,
+		Horizons: n.raft, Dependents: dependents,
 		Held: func(b *backfill.Backfill) bool { return n.stores.HoldsBackfill(p.Name, b) },
 		PageRead: func(b *backfill.Backfill, rows int, took time.Duration) {
 			n.stores.RecordBackfillPage(p.Name, b, rows, took)

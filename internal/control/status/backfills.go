@@ -41,10 +41,13 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 		}
 		for _, g := range p.Gaps {
 			shown := GapStatusOf(p.Name, g, mode)
-			if one, known := closedBy[g]; known {
+			one, known := closedBy[g]
+			if known {
 				shown.Fix, shown.Closing = cmp.Or(remedyForBackfillState(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
 				shown.Fault = one.Fault
-			} else if left := time.Until(notBefore[g.Table]); shown.Closing && left > 0 {
+			}
+			betweenStages := one.Recent.Exists() && !one.Recent.IsUnfinished() && one.Since == 0
+			if left := time.Until(notBefore[g.Table]); (!known || betweenStages) && shown.Closing && left > 0 {
 				shown.Fix = fmt.Sprintf("wait: a backfill will resend the table in %s; "+
 					"the start is delayed because the previous backfill has just ended",
 					human.Seconds(left.Seconds()))
@@ -140,6 +143,8 @@ func remedyForBackfillState(pipeline string, one *backfill.Backfill) string {
 		return backfillStartCommand(pipeline, one.Table)
 	case one.Error != "":
 		return one.Error
+	case one.State == backfill.Running && one.Recent.IsUnfinished():
+		return fmt.Sprintf("wait: backfill %d is sending the recently changed rows (%d so far), and will then resend the table", one.ID, one.Recent.Rows)
 	case one.State == backfill.Running && !one.Sent.IsZero():
 		return fmt.Sprintf("wait: backfill %d has resent %d rows. The table is empty or may still be loading, "+
 			"so the purge of stale rows is postponed for up to an hour", one.ID, one.Rows)
@@ -160,6 +165,9 @@ func BackfillOf(pipeline string, one *backfill.Backfill) api.Backfill {
 		ID: one.ID, Pipeline: pipeline, Table: one.Table, Where: one.Where, For: one.For, Rate: one.Rate, Why: string(one.Why),
 		State: string(one.State), LastError: api.LastError{Error: one.Error, Fault: one.Fault}, Rows: one.Rows, Total: max(one.Total, -1),
 		FirstFill: one.IsInitialLoad(),
+	}
+	if one.Recent.Exists() {
+		b.Recent = &api.RecentStage{Rows: one.Recent.Rows, Done: !one.Recent.IsUnfinished()}
 	}
 	if !one.Began.IsZero() && one.Since != 0 {
 		b.Began = new(one.Began.UTC().Truncate(time.Millisecond))

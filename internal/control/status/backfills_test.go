@@ -2,6 +2,7 @@ package status
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 	"time"
 
@@ -69,6 +70,39 @@ func TestStatus_ShowsRepairsOfMissedChangesForOneDay(t *testing.T) {
 		}
 		if got != tt.want || len(status.Repairs) > 1 || len(status.Backfills) != 0 {
 			t.Errorf("%s: got %+v and the backfills %+v, want %q", name, status.Repairs, status.Backfills, tt.want)
+		}
+	}
+}
+
+func TestStatus_ShowsBothStagesOfRepair(t *testing.T) {
+	gap := source.Gap{Table: "public.items", From: "1", To: "2", Cause: "a lost slot"}
+	cooling := backfill.Backfill{Table: gap.Table, Why: backfill.GapRepair, State: backfill.Done, Gaps: []source.Gap{gap}, Sent: time.Now(), Took: time.Hour}
+	for _, tt := range []struct {
+		horizon       source.Horizon
+		since, rows   int64
+		fix, progress string
+	}{
+		{"5", 0, 0, "wait: backfill 7 is sending the recently changed rows (12 so far)", "recently changed rows first (12 so far)"},
+		{"", 0, 0, "wait: a backfill will resend the table in ", "0 of about 500 rows, after 12 recently changed"},
+		{"", 1, 120, "wait: backfill 7 is resending the table (120 of", "120 of about 500 rows, after 12 recently changed"},
+	} {
+		repair := backfill.Backfill{
+			Table: gap.Table, Why: backfill.GapRepair, State: backfill.Running, Gaps: []source.Gap{gap}, Since: tt.since, Rows: tt.rows, Total: 500,
+			Recent: backfill.RecentStage{To: gap.To, Since: tt.horizon, Rows: 12},
+		}
+		p := raftstate.Pipeline{Name: "shop", Gaps: []source.Gap{gap}}
+		for i, one := range []backfill.Backfill{cooling, repair} {
+			data, err := json.Marshal(one)
+			if err != nil {
+				t.Fatal(err)
+			}
+			p.Backfills = append(p.Backfills, raftstate.Backfill{ID: uint64(6 + i), Revision: 1, Data: string(data)})
+		}
+		var status api.Status
+		r := New(Config{Pipelines: supervisor.Pipelines{{Name: "shop", Backfills: &raftstore.Repository{Mode: backfill.All}}}})
+		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{p}})
+		if fix, progress := status.Gaps[0].Fix, status.Backfills[0].Progress(); !strings.HasPrefix(fix, tt.fix) || progress != tt.progress {
+			t.Errorf("got %q and %q, want %q and %q", fix, progress, tt.fix, tt.progress)
 		}
 	}
 }

@@ -14,6 +14,8 @@
 // Backfills take turns of about a second, in which they read and publish pages of rows. Changes
 // from the WAL or binlog have priority: a backfill pauses while they wait to be published.
 //
+// If the source can tell which rows were written during a gap, its repair sends those first.
+//
 // A touch backfill republishes the rows that a change to another table affects, such as all
 // products of a renamed category.
 //
@@ -32,6 +34,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -78,7 +81,7 @@ type Router interface {
 }
 
 // Config holds the dependencies and settings of a Runner. Rate, Again, Children, Held, PageRead,
-// Wake and Timing are optional.
+// Wake, Horizons, Dependents and Timing are optional.
 type Config struct {
 	Pipeline   string // the pipeline's name, for the commands that error messages suggest
 	Source     source.Readable
@@ -100,9 +103,12 @@ type Config struct {
 	PageRead func(b *Backfill, rows int, took time.Duration)
 	// Wake signals that a backfill was stored and can start immediately. If Wake is nil, the
 	// backfill starts at the next poll.
-	Wake   <-chan struct{}
-	Logger *slog.Logger
-	Timing Timing
+	Wake <-chan struct{}
+	// Horizons and Dependents serve the first stage of a repair; see RecentStage.
+	Horizons   HorizonStore
+	Dependents Dependents
+	Logger     *slog.Logger
+	Timing     Timing
 }
 
 func (c *Config) isHeld(b *Backfill) bool { return c.Held != nil && c.Held(b) }
@@ -151,6 +157,7 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 	c := &copier{Config: r.cfg, out: out}
 	defer c.disconnect()
 	s := &schedule{Config: r.cfg, estimateRowCount: c.estimateRowCount, backfills: map[string]*activeBackfill{}, txWaiter: newTxWaiter(r.cfg.Source, r.cfg.Logger), readyToBackfill: map[source.Gap]bool{}, backoffs: map[string]backoff{}}
+	s.recentScans = pace.NewAccount(recentShare)
 	w := &worker{Config: r.cfg, schedule: s, copier: c, unindexed: map[string]time.Time{}}
 	var settling sync.WaitGroup
 	defer settling.Wait()

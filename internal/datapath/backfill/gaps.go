@@ -87,13 +87,17 @@ func (s *schedule) scheduleGapBackfills(tables gapsByTable) {
 	for table := range tables {
 		bf := Backfill{Table: table, Why: GapRepair, State: Running}
 		if s.backfills[scheduleKey(&bf)] == nil {
-			b := &activeBackfill{Backfill: bf}
-			if last := s.lastFullBackfill[table]; last.RepairsLostChanges() && !s.Timing.Unguarded {
-				b.notBefore = last.EarliestNextAutoBackfill()
-			}
-			s.backfills[scheduleKey(&bf)] = b
+			s.backfills[scheduleKey(&bf)] = &activeBackfill{Backfill: bf, notBefore: s.cooldownEnd(table)}
 		}
 	}
+}
+
+// cooldownEnd returns when a table may be resent automatically, or zero if it has no cooldown.
+func (s *schedule) cooldownEnd(table string) time.Time {
+	if last := s.lastFullBackfill[table]; last.RepairsLostChanges() && !s.Timing.Unguarded {
+		return last.EarliestNextAutoBackfill()
+	}
+	return time.Time{}
 }
 
 // saveBlockedBackfills saves a backfill for each table whose gaps cannot be repaired yet. The
@@ -122,7 +126,7 @@ func (s *schedule) saveBlockedBackfills(ctx context.Context, tables gapsByTable)
 // The wait is usually short. A backfill that an operator requested waits for at most maxWait.
 func (s *schedule) mustWaitForTransactions(b *activeBackfill, now time.Time) bool {
 	const maxWait = 10 * time.Second
-	if b.Since != 0 || !b.canRepairGaps() || !s.tablesAwaitingTransactions[b.Table] {
+	if b.Since != 0 || b.Recent.IsUnfinished() || !b.canRepairGaps() || !s.tablesAwaitingTransactions[b.Table] {
 		return false
 	}
 	return b.Why == GapRepair && b.ID != 0 || b.Why == Requested && now.Sub(b.firstSeen) < maxWait

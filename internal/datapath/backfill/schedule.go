@@ -36,6 +36,8 @@ type schedule struct {
 	lastFullBackfill map[string]Backfill // by table, the last full backfill; see canRepairGaps
 	next             time.Time           // earliest time for any page; see throttleNextPage
 	rate             pace.Account        // enforces Config.Rate
+	recentScans      *pace.Account       // enforces recentShare
+	lastHorizon      source.Horizon      // the newest one that this run has saved
 	lastPoll         time.Time
 }
 
@@ -57,7 +59,8 @@ type activeBackfill struct {
 	sweepPostponedReason string        // why the sweep is postponed, as last stored
 	insertCount          uint64        // the table's insert count as of quietSince; see mayHaveRecentInserts
 	quietSince           time.Time
-	end                  tableEnd // see hasCopiedAllPreexistingRows
+	end                  tableEnd    // see hasCopiedAllPreexistingRows
+	recentTurn           *recentTurn // not stored yet
 }
 
 // scheduleKey returns the key of a backfill in schedule.backfills, which is normally the backfill's
@@ -118,6 +121,8 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context) {
 	maps.DeleteFunc(later, func(table string, _ []source.Gap) bool { return busy[table] || now[table] != nil })
 	s.scheduleGapBackfills(now)
 	s.saveBlockedBackfills(ctx, later)
+	s.planRecentStages(view.Gaps)
+	s.saveHorizons(ctx, &view)
 	s.startPeriodicBackfills(ctx, refreshed)
 }
 
@@ -148,7 +153,7 @@ func (s *schedule) loadStoredBackfill(bf *Backfill) {
 	case b == nil:
 		s.backfills[scheduleKey(bf)] = &activeBackfill{Backfill: *bf, firstSeen: time.Now()}
 	case b.Revision < bf.Revision:
-		b.Backfill, b.notBefore, b.sweepPostponedReason = *bf, time.Time{}, ""
+		b.Backfill, b.notBefore, b.sweepPostponedReason, b.recentTurn = *bf, time.Time{}, "", nil
 	}
 }
 
@@ -156,8 +161,12 @@ func (s *schedule) loadStoredBackfill(bf *Backfill) {
 // now.
 func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
 	var best *activeBackfill
+	sendingRecent := s.isSendingRecentRows()
 	for _, b := range s.backfills {
 		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPageDueTime(&b.Backfill)) || !s.covered[b.Table] || s.mustWaitForRunningTouch(&b.Backfill) || s.mustWaitForTransactions(b, now) {
+			continue
+		}
+		if s.mustPostponeWholeTable(b, sendingRecent, now) {
 			continue
 		}
 		if s.nextPageAllowedAt(b).Sub(now) > pollInterval || s.isHeld(&b.Backfill) {

@@ -56,6 +56,8 @@ type Backfill struct {
 	Fault *kafkasync.Fault `json:"fault,omitempty"`
 	Gaps  []source.Gap     `json:"gaps,omitempty"` // the gaps that it repairs, as of its start
 
+	Recent RecentStage `json:"recent,omitzero"` // the fields below describe only the whole table
+
 	// Since is a message sequence number from just before the backfill read its first row, so all
 	// of the backfill's messages have higher ones. It is 0 until the backfill starts.
 	Since int64     `json:"since,omitempty"`
@@ -131,9 +133,10 @@ func (b *Backfill) tableSchemaOrTopicChanged(p *pageBuffer) bool {
 // View is a snapshot of what Raft holds about one pipeline: its backfills, its missed changes and
 // its captured tables.
 type View struct {
-	Backfills []Backfill
-	Gaps      []source.Gap
-	Covered   []source.Coverage
+	Backfills  []Backfill
+	Gaps       []source.Gap
+	Covered    []source.Coverage
+	Checkpoint source.Position
 }
 
 // ErrChanged is returned by Repository.Save if someone else has changed the backfill since the
@@ -160,7 +163,7 @@ type Repository interface {
 func (b *Backfill) completionSummary(ended time.Time) Backfill {
 	return Backfill{
 		ID: b.ID, Revision: b.Revision, Table: b.Table, Why: GapRepair, State: Done, Gaps: b.Gaps, Topic: b.Topic, Rows: b.Rows,
-		Began: b.Began, Sent: b.Sent, Took: b.Took, Ended: ended,
+		Began: b.Began, Sent: b.Sent, Took: b.Took, Ended: ended, Recent: b.Recent,
 	}
 }
 

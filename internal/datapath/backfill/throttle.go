@@ -36,16 +36,21 @@ const (
 
 // nextPageSize returns the size of a backfill's next page, in rows.
 func (c *copier) nextPageSize(b *activeBackfill) int {
-	pageRows, first := maxRows, initialRows
+	pageRows, first := c.maxPageRows(&b.Backfill), initialRows
 	if b.Why == Refresh {
-		pageRows, first = refreshRows, refreshRows
-	}
-	if rate := c.maxRowsPerSecond(&b.Backfill); rate > 0 {
-		pageRows = min(pageRows, max(minRows, rate/pagesPerSecond))
+		pageRows, first = min(pageRows, refreshRows), refreshRows
 	}
 	b.limit = max(minRows, min(cmp.Or(b.limit, first), pageRows))
 	b.limit = min(b.limit, cmp.Or(b.rowsThatFit, b.limit))
 	return b.limit
+}
+
+// maxPageRows returns the largest page that a backfill's rate limit allows.
+func (c *copier) maxPageRows(bf *Backfill) int {
+	if rate := c.maxRowsPerSecond(bf); rate > 0 {
+		return min(maxRows, max(minRows, rate/pagesPerSecond))
+	}
+	return maxRows
 }
 
 // maxRowsThatFitInPage returns how many rows fit into a page's byte limit, judging by the average
@@ -117,7 +122,11 @@ func (s *schedule) throttleNextPage(b *activeBackfill, page *source.Progress) {
 func (s *schedule) nextPageAllowedAt(b *activeBackfill) time.Time {
 	const burst = time.Second / pagesPerSecond
 	at := laterTime(s.next, s.backoffs[b.Table].until)
-	if pause := max(s.rate.Pause(burst), b.rate.Pause(burst)); pause > 0 {
+	pause := max(s.rate.Pause(burst), b.rate.Pause(burst))
+	if b.Recent.IsUnfinished() {
+		pause = max(pause, s.recentScans.Pause(0))
+	}
+	if pause > 0 {
 		return laterTime(at, time.Now().Add(pause))
 	}
 	return at

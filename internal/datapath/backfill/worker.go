@@ -39,6 +39,10 @@ type worker struct {
 // runOneTurn reads and publishes the rows of one backfill for about a second. If that fails, it
 // decides whether and when the backfill is retried.
 func (w *worker) runOneTurn(ctx context.Context, b *activeBackfill) {
+	if b.Recent.IsUnfinished() {
+		w.runRecentTurn(ctx, b)
+		return
+	}
 	if w.touchQueryRecentlyTimedOut(&b.Backfill) {
 		w.fallBackToWholeTableBackfill(ctx, b, errSlow, missingIndexAdvice(b.Table))
 		return

@@ -107,7 +107,7 @@ func CheckNodesSupportBackfills(replies map[string]cluster.Reply[cluster.SelfRep
 func (b *Repository) View() backfill.View {
 	for _, p := range b.Raft.Status().Pipelines {
 		if p.Name == b.Pipeline {
-			return backfill.View{Backfills: b.Decode(p.Backfills), Gaps: p.Gaps, Covered: p.Covered}
+			return backfill.View{Backfills: b.Decode(p.Backfills), Gaps: p.Gaps, Covered: p.Covered, Checkpoint: p.Position}
 		}
 	}
 	return backfill.View{}

@@ -1,0 +1,55 @@
+package backfill
+
+import (
+	"context"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// HorizonStore keeps horizons in the cluster. It is implemented by *raftstate.Node.
+type HorizonStore interface {
+	// Horizons returns those of all pipelines, because a renamed pipeline has gaps that begin at the
+	// checkpoint of its former name.
+	Horizons() []source.Horizon
+	// SaveHorizons replaces the horizons of a pipeline.
+	SaveHorizons(ctx context.Context, pipeline string, horizons []source.Horizon) error
+}
+
+// horizonAt returns the horizon for the changes after a position, or "" if none is known.
+func (s *schedule) horizonAt(known []source.Horizon, p source.Position) source.Horizon {
+	if db, ok := s.Source.(source.HorizonTracker); ok {
+		return db.HorizonAt(known, p)
+	}
+	return ""
+}
+
+// saveHorizons stores the source's current horizon, and drops the horizons that neither the
+// checkpoint nor a gap needs. It first waits until the checkpoint has passed the last one, or a
+// lagging pipeline would keep replacing the horizon that it is about to reach.
+func (s *schedule) saveHorizons(ctx context.Context, view *View) {
+	db, ok := s.Source.(source.HorizonTracker)
+	if !ok || s.Horizons == nil || s.Mode == Off {
+		return
+	}
+	current := db.CurrentHorizon()
+	if current == s.lastHorizon || s.lastHorizon != "" && db.HorizonAt([]source.Horizon{s.lastHorizon}, view.Checkpoint) == "" {
+		return
+	}
+	known, needed := s.Horizons.Horizons(), map[source.Position]bool{view.Checkpoint: true}
+	for _, g := range view.Gaps {
+		needed[g.From] = true
+	}
+	keep := []source.Horizon{current}
+	for p := range needed {
+		if h := db.HorizonAt(known, p); h != "" && !slices.Contains(keep, h) {
+			keep = append(keep, h)
+		}
+	}
+	if err := s.Horizons.SaveHorizons(ctx, s.Pipeline, keep); err != nil {
+		s.Logger.DebugContext(ctx, "the horizon for the repair of gaps could not be saved", "err", err)
+		return
+	}
+	s.lastHorizon = current
+	s.Logger.DebugContext(ctx, "saved the horizon for the repair of gaps", "horizon", string(current))
+}

@@ -1,0 +1,25 @@
+package raftstate
+
+import (
+	"context"
+
+	"github.com/kafkasync/kafkasync/raftstate/state"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Horizons returns the horizons of all pipelines, as far as this node has applied the log.
+func (n *Node) Horizons() (all []source.Horizon) {
+	n.machine.mu.RLock()
+	defer n.machine.mu.RUnlock()
+	for _, horizons := range state.HorizonsBucket().All(&n.machine.state) {
+		all = append(all, horizons...)
+	}
+	return all
+}
+
+// SaveHorizons replaces a pipeline's horizons, and returns once a quorum has stored them. Only the
+// holder of the pipeline's lease may call it.
+func (n *Node) SaveHorizons(ctx context.Context, pipeline string, horizons []source.Horizon) error {
+	_, err := n.propose(ctx, state.HorizonsBucket().BuildPutCommand(pipeline, horizons))
+	return err
+}
