@@ -248,6 +248,19 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 	}
 }
 
+// ReconcileStores implements pipeline.Dependents.
+func (t *Tracker) ReconcileStores(ctx context.Context, why string) error {
+	for _, gen := range t.cfg.Records.Generations() {
+		if !gen.Started {
+			continue
+		}
+		if err := t.cfg.Records.RequestReconciliation(ctx, &gen, why, source.Commit{}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // readsTable reports whether the query of this generation is known to read a table.
 func (gen *Generation) readsTable(table string) bool {
 	named := func(d source.Dependency) bool { return d.Table == table }

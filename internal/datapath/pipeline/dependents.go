@@ -27,6 +27,8 @@ type Dependents interface {
 	// missed changes that also need a backfill. A table that is only used in joins needs none,
 	// because the reconciliation repairs the affected documents.
 	HandleMissedChanges(ctx context.Context, before []source.Coverage, gaps []source.Gap) ([]source.Gap, error)
+	// ReconcileStores schedules a reconciliation of each store that has begun to load.
+	ReconcileStores(ctx context.Context, why string) error
 	// BeginTracking is called once the source is open, before the first call of
 	// AppendDocumentMessages.
 	BeginTracking(ctx context.Context)
@@ -122,6 +124,8 @@ func (noopDependencyTracker) BeginTracking(context.Context)     {}
 func (noopDependencyTracker) Run(context.Context, Sender) error { return nil }
 func (noopDependencyTracker) LastQueuedJobID() uint64           { return 0 }
 func (noopDependencyTracker) JobsDoneUpTo(uint64) bool          { return true }
+
+func (noopDependencyTracker) ReconcileStores(context.Context, string) error { return nil }
 
 func (noopDependencyTracker) HandleMissedChanges(_ context.Context, _ []source.Coverage, gaps []source.Gap) ([]source.Gap, error) {
 	return gaps, nil

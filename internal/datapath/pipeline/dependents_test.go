@@ -30,6 +30,8 @@ func (s *slowLookups) HandleMissedChanges(context.Context, []source.Coverage, []
 	return nil, nil
 }
 
+func (s *slowLookups) ReconcileStores(context.Context, string) error { return nil }
+
 func (s *slowLookups) AppendDocumentMessages(dst []kafkasync.Message, _ *route.Buffer, _ *source.Change) []kafkasync.Message {
 	s.queued.Add(1)
 	return dst

@@ -77,11 +77,5 @@ func (l *truncateLog) saveIfResized(ctx context.Context, before int) error {
 
 // ReconcileStores implements source.FailoverState.
 func (l *runLease) ReconcileStores(ctx context.Context) error {
-	covered := l.CapturedTables()
-	missed := make([]source.Gap, len(covered))
-	for i, c := range covered {
-		missed[i].Table = c.Table
-	}
-	_, err := l.dependents.HandleMissedChanges(ctx, covered, missed)
-	return err
+	return l.dependents.ReconcileStores(ctx, "a failover may have lost commits")
 }
