@@ -149,7 +149,9 @@ func (h *handler) writePending(ctx context.Context, w *work) error {
 		return err
 	}
 	for len(w.byID) > 0 {
-		if err := h.writeAlone(ctx, w, w.nextDocs()); err != nil {
+		untried := len(w.docs)
+		// Once unavailable documents are set aside, the others need not wait for the next attempt.
+		if err := h.writeAlone(ctx, w, w.nextDocs()); err != nil && (unavailableIDs(err) == nil || len(w.docs) == untried) {
 			return err
 		}
 		if len(w.byID) > 0 && w.isStopping() {
@@ -169,6 +171,9 @@ func (h *handler) writeSmall(ctx context.Context, w *work, docs []*pendingDoc) e
 	if err == nil {
 		w.commits = nil
 		w.finish(docs, nil)
+	} else if unavailableIDs(err) != nil {
+		w.finish(nil, unavailableAmong(docs, err))
+		return errWriteAlone
 	} else if _, ok := errors.AsType[unwrittenError](err); ok {
 		w.finish(nil, docs)
 	}
@@ -194,7 +199,7 @@ func (h *handler) writeAlone(ctx context.Context, w *work, docs []*pendingDoc) e
 	defer h.gen.loader.learnFrom(from)
 	done, err := h.loadAndWrite(ctx, from, docs)
 	unwritten, _ := errors.AsType[unwrittenError](err)
-	w.finish(docs[:done], docs[done:done+unwritten.suspects])
+	w.finish(docs[:done], slices.Concat(docs[done:done+unwritten.suspects], unavailableAmong(docs[done:], err)))
 	return err
 }
 

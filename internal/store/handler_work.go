@@ -159,6 +159,15 @@ func (w *work) finish(written, suspects []*pendingDoc) {
 	w.gen.handler.inFlight.Store(w.partition, *oldest)
 }
 
+// unavailableAmong returns those of docs whose part of the target is down, according to err.
+func unavailableAmong(docs []*pendingDoc, err error) []*pendingDoc {
+	down := unavailableIDs(err)
+	if down == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(docs), func(d *pendingDoc) bool { return !down[d.id] })
+}
+
 // endsWithDeletes reports whether a truncate or sweep follows the documents. No message is done
 // before that.
 func (w *work) endsWithDeletes() bool {
