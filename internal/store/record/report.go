@@ -252,11 +252,9 @@ type LongPollResponse struct {
 // because it can pause for hours.
 func (a *Answer) IsStoreIdle() bool {
 	r, gen := &a.Record, a.Record.Served
-	if gen == nil || r.Next != nil || len(r.Retired) > 0 || r.Verification.IsRunning() || a.PeerStalled {
+	if !r.IsSettled() || len(r.Retired) > 0 || r.Verification.IsRunning() || a.PeerStalled {
 		return false
 	}
-	p := &gen.Passes
-	loaded := gen.Stage == Sent && gen.Sweep == gen.Swept && !gen.Resending && gen.Outdated == "" && !gen.MoreRefused
-	traced := gen.Trace != nil && !gen.HasUnhandledSchemaChange() && p.Regular == "" && !gen.RepairedStaleDocsRecently(a.Now)
-	return loaded && traced && p.Requested == nil && (p.Current == nil || p.Current.IsRoutineDriftCheck())
+	due := gen.Sweep != gen.Swept || gen.Outdated != "" || gen.Trace == nil || gen.RepairedStaleDocsRecently(a.Now)
+	return !due && (gen.Passes.Current == nil || gen.Passes.Current.IsRoutineDriftCheck())
 }
