@@ -54,16 +54,17 @@ func TestWatch_EndsStreamOnlyIfAddressHasMoved(t *testing.T) {
 		servers, warning string
 		moved            time.Duration
 	}{
-		"no change":                         {servers: "S"},
-		"a switchover":                      {servers: "O", moved: 15 * time.Second},
-		"a move to a replica":               {servers: "o", moved: 45 * time.Second},
-		"alternating with the new primary":  {servers: "sO", moved: 15 * time.Second},
-		"alternating with the old primary":  {servers: "oS"},
-		"alternating between replicas":      {servers: "oos"},
-		"the old primary for half a minute": {servers: strings.Repeat("o", 2*Attempts) + "S"},
-		"two primaries":                     {servers: "OSS", warning: "alternates"},
-		"some connections fail":             {servers: "--S"},
-		"all connections fail":              {servers: "-", warning: "wrong password"},
+		"no change":                          {servers: "S"},
+		"a switchover":                       {servers: "O", moved: 15 * time.Second},
+		"a move to a replica":                {servers: "o", moved: 45 * time.Second},
+		"alternating with the new primary":   {servers: "sO", moved: 15 * time.Second},
+		"a replica that starts to alternate": {servers: strings.Repeat("s", Attempts+1) + "O", moved: 45 * time.Second},
+		"alternating with the old primary":   {servers: "oS"},
+		"alternating between replicas":       {servers: "oos"},
+		"the old primary for half a minute":  {servers: strings.Repeat("o", 2*Attempts) + "S"},
+		"two primaries":                      {servers: "OSS", warning: "alternates"},
+		"some connections fail":              {servers: "--S"},
+		"all connections fail":               {servers: "-", warning: "wrong password"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -89,6 +90,19 @@ func TestWatch_EndsStreamOnlyIfAddressHasMoved(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWatch_LogsInToReplicaOnceForEachCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const checks = 100
+		ctx, cancel := context.WithTimeout(t.Context(), checks*checkInterval+time.Second)
+		defer cancel()
+		logins := 0
+		err := Watch(ctx, func(context.Context) (Server, error) { logins++; return Server{Same: true}, nil }, func(error) {})
+		if want := Attempts + checks - 1; err != nil || logins != want {
+			t.Errorf("got %d logins and %v, want %d", logins, err, want)
+		}
+	})
 }
 
 func TestWhileBusy_CancelsOnlyIfServerIsIdle(t *testing.T) {

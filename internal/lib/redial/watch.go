@@ -54,9 +54,10 @@ var ErrMoved = errors.New("the database's address now leads to a different serve
 // passes to warn why the stream may be missing changes, or nil.
 func Watch(ctx context.Context, probe func(context.Context) (Server, error), warn func(error)) error {
 	defer warn(nil)
-	missed, split := 0, 0
+	missed, split, replica := 0, 0, false
 	for wait.For(ctx, checkInterval) {
-		seen, err := survey(ctx, probe)
+		seen, err := survey(ctx, probe, replica)
+		replica = seen[Server{Same: true}]
 		own, primary := seen[Server{Same: true, Primary: true}], seen[Server{Primary: true}]
 		if missed++; own || seen[Server{Same: true}] {
 			missed = 0
@@ -87,12 +88,13 @@ func Watch(ctx context.Context, probe func(context.Context) (Server, error), war
 }
 
 // survey returns the servers behind an address. It stops early at the stream's server, if that is
-// still a primary.
-func survey(ctx context.Context, probe func(context.Context) (Server, error)) (seen map[Server]bool, err error) {
+// still a primary, or was a replica at the last check too. Only the check that finds it demoted
+// must search for its successor; later checks still find one that the address leads to in turn.
+func survey(ctx context.Context, probe func(context.Context) (Server, error), replica bool) (seen map[Server]bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, checkInterval)
 	defer cancel()
 	seen = map[Server]bool{}
-	for n := 0; n < Attempts && ctx.Err() == nil && !seen[Server{Same: true, Primary: true}]; n++ {
+	for n := 0; n < Attempts && ctx.Err() == nil && !seen[Server{Same: true, Primary: true}] && (!replica || !seen[Server{Same: true}]); n++ {
 		var server Server
 		switch server, err = probe(ctx); {
 		case err == nil:
