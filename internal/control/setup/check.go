@@ -75,7 +75,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 // settings and exists only while the node runs.
 func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) []kafkasync.Finding {
 	if !cfg.Embedded {
-		return kafka.Check(ctx, cfg.Kafka, topics)
+		return kafka.Check(ctx, cfg.Kafka, topics, consumerGroups(cfg, topics)...)
 	}
 	f := okFinding("K01", "the node uses the embedded broker, which only the stores of this node can read")
 	if len(cfg.Stores) == 0 && cfg.StoresProblem == nil {
@@ -84,6 +84,21 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 			"add a store, or replace 'kafka: embedded' with 'kafka: {brokers: [HOST:PORT]}'"
 	}
 	return []kafkasync.Finding{f}
+}
+
+// consumerGroups returns the groups of the delayer and the stores. The name of a store's group
+// changes with each reindex.
+func consumerGroups(cfg *config.Config, topics []kafka.Topic) (groups []kafka.GroupFamily) {
+	if at := slices.IndexFunc(topics, func(t kafka.Topic) bool { return t.Delay > 0 }); at >= 0 {
+		groups = append(groups, kafka.GroupFamily{
+			Name: fmt.Sprintf("%s-delayer-%d", cfg.Name, topics[at].Delay.Milliseconds()), Prefix: cfg.Name + "-delayer-", Risk: "no delay messages are sent",
+		})
+	}
+	if len(cfg.Stores) > 0 {
+		prefix := cfg.Name + "-store-"
+		groups = append(groups, kafka.GroupFamily{Name: prefix + cfg.Stores[0].Name + "-check", Prefix: prefix, Risk: "a store cannot start its initial load, or a reindex"})
+	}
+	return groups
 }
 
 // fetchStatus returns the status from the node at the configured address.

@@ -154,7 +154,9 @@ func pollRecords(ctx context.Context, consumer *ck.Consumer, opts Options, fn fu
 			}
 			seen++
 		case ck.Error:
-			if e.IsFatal() || isPermanentError(e.Code()) {
+			// librdkafka looks for the coordinator of its group.id even if it joins no group.
+			harmless := opts.Group == "" && e.Code() == ck.ErrGroupAuthorizationFailed
+			if e.IsFatal() || isPermanentError(e.Code()) && !harmless {
 				return fmt.Errorf("reading topic %s: %w", opts.Topic, e)
 			}
 		}

@@ -161,6 +161,11 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 // API, and assumes an external Kafka.
 func (s *Leader) withAdviceForConfigFile(fault kafkasync.Fault) error {
 	fix := strings.NewReplacer("Config.Brokers", "kafka.brokers", "Config.Kafka", "kafka.config", "Config.Topics", "the table's rule").Replace(fault.Fix)
+	// Each reindex has a group of its own, so an ACL must cover them all.
+	if groups := "--group " + s.cfg.Name + "-store-"; strings.Contains(fix, groups) {
+		command, _, _ := strings.Cut(fix, groups)
+		fix = command + groups + " --resource-pattern-type prefixed --operation Read --operation Delete"
+	}
 	if s.cfg.Embedded && strings.Contains(fault.Fix, "Config.Brokers") {
 		fix = "check the node's log for errors of the embedded broker; if the problem persists, restart the node"
 	}
