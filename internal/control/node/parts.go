@@ -71,7 +71,7 @@ func ProductionDependencies(cfg *config.Config) Dependencies {
 		Timing:      timingOf(cfg),
 	}
 	if !cfg.Embedded {
-		deps.KafkaClusterID = func(ctx context.Context) (string, error) { return kafka.FetchClusterID(ctx, cfg.Kafka) }
+		deps.KafkaClusterID = kafka.ClusterIDFetcher(cfg.Kafka)
 	}
 	return deps
 }
