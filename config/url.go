@@ -80,6 +80,7 @@ func (r *reader) readPostgres(f field, pipeline scalarValue) postgres.Config {
 	c.Password = p.readPassword(db)
 	c.AWSRegion = p.readRDSRegion(db, c.Password)
 	c.ReadURL, c.ReadPassword = p.readReplicaURL(db, c.Password, c.AWSRegion, dburl.Postgres)
+	c.PasswordFile, c.ReadPasswordFile = p.passwordFiles(&c.Password, &c.ReadPassword, c.ReadURL)
 	if t, ok := p.readString("slot"); ok {
 		c.Slot = t.value
 		if !validSlotName(t.value) {
@@ -126,6 +127,7 @@ func (r *reader) readMySQL(f field, cluster string, c *Pipeline, taken *usedRepl
 	c.MySQL.Password = m.readPassword(db)
 	c.MySQL.AWSRegion = m.readRDSRegion(db, c.MySQL.Password)
 	c.MySQL.ReadURL, c.MySQL.ReadPassword = m.readReplicaURL(db, c.MySQL.Password, c.MySQL.AWSRegion, dburl.MySQL)
+	c.MySQL.PasswordFile, c.MySQL.ReadPasswordFile = m.passwordFiles(&c.MySQL.Password, &c.MySQL.ReadPassword, c.MySQL.ReadURL)
 	m.readServerID(&c.MySQL.ServerID, taken.nodes)
 	r.reserveMySQLServerID(f, db, c.MySQL.ServerID, taken)
 }

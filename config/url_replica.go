@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/lib/dburl"
@@ -30,4 +31,26 @@ func (o *yamlMapping) readReplicaURL(primary dburl.URL, password, region, kind s
 		heir = replica
 	}
 	return heir.Text(), cmp.Or(replica.Password(), password, primary.Password())
+}
+
+// fileReference matches a quoted value that is a single ${file:PATH}.
+var fileReference = regexp.MustCompile(`^"\$\{file:([^}\\]+)\}"$`)
+
+// passwordFiles returns the file that the `password` setting refers to, for the primary and for a
+// replica that inherits the password. It clears the passwords that the file replaces, so that a
+// rotation does not count as a change of the config file.
+func (o *yamlMapping) passwordFiles(password, readPassword *string, readURL string) (file, readFile string) {
+	if *password == "" {
+		return "", ""
+	}
+	t, _ := o.readString("password")
+	m := fileReference.FindStringSubmatch(t.quoted)
+	if m == nil {
+		return "", ""
+	}
+	if replica, _ := dburl.Parse(readURL); readURL != "" && replica.Password() == "" {
+		*readPassword, readFile = "", m[1]
+	}
+	*password = ""
+	return m[1], readFile
 }

@@ -2,6 +2,8 @@ package config_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -35,6 +37,21 @@ func TestParse_HidesPasswordInEverySpellingOfURL(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), "nope") || leak(err.Error()) != "" {
 				t.Errorf("%s under %s: got %v, want an error without the password", url, kind, err)
 			}
+		}
+	}
+}
+
+func TestParse_RotatedPasswordFileLeavesPipelineUnchanged(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "password")
+	for _, password := range []string{"Za1", "Zb1"} {
+		if err := os.WriteFile(file, []byte(password), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for replica, want := range map[string]string{"ro": " " + file, "ro:own": "own "} {
+			source := fmt.Sprintf(`mysql: {url: "mysql://cdc@db/shop", read_url: "mysql://%s@r/", password: "${file:%s}"}`, replica, file)
+			got := mustParse(t, withURLs(source, `"postgres://w@db/a"`)).Pipelines[0].MySQL
+			expect(t, "primary", got.Password+" "+got.PasswordFile, " "+file)
+			expect(t, "replica", got.ReadPassword+" "+got.ReadPasswordFile, want)
 		}
 	}
 }
