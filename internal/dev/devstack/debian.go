@@ -22,16 +22,22 @@ type unpackedPackageDir struct {
 
 // command returns the command line for one of the unpacked programs.
 func (t unpackedPackageDir) command(program string, args ...string) ([]string, error) {
-	loader, libs, err := t.dynamicLoader()
+	path, err := t.firstGlobMatch(filepath.Join("usr/sbin", program), filepath.Join("usr/bin", program))
 	if err != nil {
 		return nil, err
 	}
-	path, err := t.firstGlobMatch(filepath.Join("usr/sbin", program), filepath.Join("usr/bin", program))
+	if t.isConda() {
+		return append([]string{path}, args...), nil
+	}
+	loader, libs, err := t.dynamicLoader()
 	if err != nil {
 		return nil, err
 	}
 	return append([]string{loader, "--library-path", libs, path}, args...), nil
 }
+
+// isConda reports whether usr is a conda environment, whose programs use the system's loader.
+func (t unpackedPackageDir) isConda() bool { return exists(t.filePath("usr/conda-meta")) }
 
 // dynamicLoader returns the path of the unpacked dynamic loader, and its library search path.
 func (t unpackedPackageDir) dynamicLoader() (path, libs string, err error) {

@@ -39,6 +39,8 @@ const (
 	// ComponentMySQL is Debian's newest MySQL, unpacked into the cache directory.
 	ComponentMySQL   Component = "mysql"
 	ComponentMariaDB Component = "mariadb" // version 10.11 from Debian 12, unpacked like MySQL
+	ComponentIPRoute Component = "iproute" // ip and ss
+	ComponentRsync   Component = "rsync"   // for Galera's state transfer
 	ComponentSystemd Component = "systemd" // for systemd-analyze; no service is started
 	ComponentRedis   Component = "redis"   // Debian's package of the server
 	// ComponentRuby includes Rails, Puma, the ActiveRecord drivers and the C library of the rdkafka
@@ -73,6 +75,8 @@ func installers() map[Component]installer {
 		ComponentOpenSearch: {openSearchEngine().installed, installOpenSearch},
 		ComponentRegistry:   {isRegistryInstalled, installRegistry},
 		ComponentKcat:       aptInstaller("kcat", "kcat"),
+		ComponentIPRoute:    aptInstaller("ip", "iproute2"),
+		ComponentRsync:      aptInstaller("rsync", "rsync"),
 		ComponentSystemd:    aptInstaller("systemd-analyze", "systemd"),
 		ComponentPgBouncer:  aptServerInstaller(pgBouncerInstalled, "pgbouncer"),
 		ComponentRedis:      aptServerInstaller(func() bool { return isOnPath("redis-server") }, "redis-server"),

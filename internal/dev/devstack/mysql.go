@@ -213,7 +213,7 @@ func (m *MySQL) Start(ctx context.Context) error {
 	if err := m.configure(); err != nil {
 		return err
 	}
-	line, err := m.tree.command(m.flavour.daemon, mysqldDirectoryArgs(m.tree, m.dataDir(), "--defaults-file="+m.filePath("my.cnf"))...)
+	line, err := m.commandLine()
 	if err != nil {
 		return err
 	}
@@ -222,6 +222,10 @@ func (m *MySQL) Start(ctx context.Context) error {
 		return err
 	}
 	return proc.awaitReady(ctx, func(context.Context) bool { return m.isReady() })
+}
+
+func (m *MySQL) commandLine() ([]string, error) {
+	return m.tree.command(m.flavour.daemon, mysqldDirectoryArgs(m.tree, m.dataDir(), "--defaults-file="+m.filePath("my.cnf"))...)
 }
 
 // isReady reports whether the server executes statements. It reads the server's log, because a test

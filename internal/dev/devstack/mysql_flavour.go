@@ -2,6 +2,7 @@ package devstack
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -16,6 +17,7 @@ type mysqlFlavour struct {
 	key      string // in a config file, and for go-mysql
 	dirName  string // the installation's directory in the cache
 	packages debianPackages
+	conda    string // the version on conda-forge, if the server does not come from packages
 	label    string // in the log line of an installation
 	daemon   string // the server's program
 	settings map[string]string
@@ -42,8 +44,14 @@ type mysqlDialect struct {
 	waitExecuted string // a query that returns 1 once the server has executed a set of GTIDs
 }
 
+// Environment variables that select another version for all servers of a process.
+const (
+	mysqlVersionVariable   = "DEVTEST_MYSQL"   // a version on conda-forge, such as "8.0" or "8.4"
+	mariadbVersionVariable = "DEVTEST_MARIADB" // "10.11" or "11.8"
+)
+
 func flavourMySQL() mysqlFlavour {
-	return mysqlFlavour{
+	f := mysqlFlavour{
 		name: "MySQL", key: "mysql", dirName: "mysql-sid", daemon: "mysqld",
 		packages: debianPackages{release: "sid", withDeps: []string{"mysql-server-core", "mysql-client-core"}},
 		label:    "MySQL (apt-get, 66 MB, unpacked beside the system)",
@@ -71,13 +79,18 @@ func flavourMySQL() mysqlFlavour {
 			waitExecuted:     "SELECT GTID_SUBSET(%s, @@global.gtid_executed)",
 		},
 	}
+	if f.conda = os.Getenv(mysqlVersionVariable); f.conda != "" {
+		f.dirName, f.label = "mysql-"+f.conda, "MySQL "+f.conda+" (conda-forge)"
+	}
+	return f
 }
 
 func flavourMariaDB() mysqlFlavour {
+	release := map[string]string{"": "bookworm", "10.11": "bookworm", "11.8": "trixie"}[os.Getenv(mariadbVersionVariable)]
 	return mysqlFlavour{
-		name: "MariaDB", key: "mariadb", dirName: "mariadb-bookworm-galera", daemon: "mariadbd",
+		name: "MariaDB", key: "mariadb", dirName: "mariadb-" + release + "-galera", daemon: "mariadbd",
 		packages: debianPackages{
-			release: "bookworm", withDeps: []string{"mariadb-server-core", "mariadb-client-core"},
+			release: release, withDeps: []string{"mariadb-server-core", "mariadb-client-core"},
 			// These packages provide the auth_ed25519 plugin, mariadb-binlog and Galera (wsrep_on).
 			withoutDeps: []string{"mariadb-server", "mariadb-client", "galera-4"},
 		},
@@ -138,9 +151,13 @@ func createMariaDBDataDir(ctx context.Context, tree unpackedPackageDir, data str
 	}
 	sql := []io.Reader{strings.NewReader("CREATE DATABASE mysql;\nUSE mysql;\nSET @auth_root_socket = NULL;\n")}
 	for _, name := range []string{
-		"mysql_system_tables", "mysql_performance_tables", "mysql_system_tables_data", "maria_add_gis_sp_bootstrap", "mysql_sys_schema",
+		"system_tables", "performance_tables", "system_tables_data", "add_gis_sp_bootstrap", "sys_schema",
 	} {
-		text, err := os.Open(tree.filePath("usr/share/mysql/" + name + ".sql"))
+		path, err := tree.firstGlobMatch("usr/share/m*/m*_" + name + ".sql") // mysql before version 11, then mariadb
+		if err != nil {
+			return err
+		}
+		text, err := os.Open(path)
 		if err != nil {
 			return fmt.Errorf("opening the system tables' definition: %w", err)
 		}
@@ -161,10 +178,16 @@ func createMariaDBDataDir(ctx context.Context, tree unpackedPackageDir, data str
 
 // mysqldDirectoryArgs returns the mysqld arguments that set the server's directories.
 func mysqldDirectoryArgs(tree unpackedPackageDir, data, defaults string) []string {
+	messages, plugins := tree.filePath("usr/share/mysql"), tree.filePath("usr/lib/mysql/plugin")
+	if exists(tree.filePath("usr/share/mariadb/english")) {
+		messages = tree.filePath("usr/share/mariadb")
+	}
+	if tree.isConda() {
+		plugins = tree.filePath("usr/lib/plugin")
+	}
 	args := []string{
 		defaults, // must come first
-		"--basedir=" + tree.filePath("usr"), "--lc-messages-dir=" + tree.filePath("usr/share/mysql"),
-		"--plugin-dir=" + tree.filePath("usr/lib/mysql/plugin"), "--datadir=" + data,
+		"--basedir=" + tree.filePath("usr"), "--lc-messages-dir=" + messages, "--plugin-dir=" + plugins, "--datadir=" + data,
 	}
 	if os.Geteuid() == 0 {
 		args = append(args, "--user=root") // without this option, the server refuses to run as root
@@ -200,7 +223,7 @@ func (f mysqlFlavour) install(ctx context.Context, log io.Writer) error {
 	logInstalling(log, "%s into %s", f.label, dir)
 	return createDirAtomically(dir, func(work, staged string) error {
 		tree := unpackedPackageDir{filepath.Join(staged, mysqlTree)}
-		if err := f.packages.unpack(ctx, work, tree.root); err != nil {
+		if err := f.download(ctx, work, tree, dir+"-programs"); err != nil {
 			return err
 		}
 		if err := f.create(ctx, tree, filepath.Join(staged, mysqlData), nil); err != nil {
@@ -208,4 +231,23 @@ func (f mysqlFlavour) install(ctx context.Context, log io.Writer) error {
 		}
 		return nil
 	})
+}
+
+// download fills tree. Packages from conda-forge cannot be moved, so they go to prefix, and tree
+// links to them.
+func (f mysqlFlavour) download(ctx context.Context, work string, tree unpackedPackageDir, prefix string) error {
+	switch {
+	case f.packages.release == "":
+		return fmt.Errorf("%s: got %q, want 10.11 or 11.8", mariadbVersionVariable, os.Getenv(mariadbVersionVariable))
+	case f.conda == "":
+		return f.packages.unpack(ctx, work, tree.root)
+	case !exists(prefix):
+		if err := installFromConda(ctx, prefix, "mysql-server="+f.conda, "mysql-client="+f.conda); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(os.MkdirAll(tree.root, 0o755), os.Symlink(prefix, tree.filePath("usr"))); err != nil {
+		return fmt.Errorf("linking to the programs: %w", err)
+	}
+	return nil
 }

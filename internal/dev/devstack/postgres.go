@@ -42,7 +42,7 @@ type Postgres struct {
 // StartPostgres starts a server and returns once it accepts connections. ctx limits
 // only the start; the server then runs until Close.
 func StartPostgres(ctx context.Context, cfg PostgresConfig) (*Postgres, error) {
-	bin, err := binDirForVersion(cfg.Version)
+	bin, err := PostgresBinDir(cfg.Version)
 	if err != nil {
 		return nil, err
 	}

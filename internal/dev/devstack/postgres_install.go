@@ -134,9 +134,9 @@ func (r postgresRelease) isInstalled() bool {
 	return err == nil && exists(dir)
 }
 
-// binDirForVersion returns the bin directory of an installed Postgres version. An empty version
+// PostgresBinDir returns the bin directory of an installed Postgres version. An empty version
 // selects the system's own Postgres installation.
-func binDirForVersion(version string) (string, error) {
+func PostgresBinDir(version string) (string, error) {
 	if version == "" {
 		return systemPostgresBinDir()
 	}
