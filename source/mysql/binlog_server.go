@@ -38,7 +38,8 @@ func (l binlogServer) watchAddress(ctx context.Context, endStream func(error)) {
 			return redial.Server{}, err
 		}
 		defer c.close()
-		return redial.Server{Same: c.server.identity == l.server.identity, Primary: !c.server.readOnly}, nil
+		r, err := c.queryRole(ctx, l.source.mariaDB())
+		return redial.Server{Same: c.server.identity == l.server.identity, Primary: r.isPrimary()}, err
 	}
 	if err := redial.Watch(ctx, probe, func(why error) { l.source.addressErr.Store(&why) }); err != nil {
 		endStream(err)

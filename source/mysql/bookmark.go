@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -15,7 +16,7 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 		return nil, s.withPipelineName(err)
 	}
 	defer c.session.close()
-	end, err := c.session.currentPosition(ctx, s.mariaDB())
+	end, err := s.latestCommit(ctx, c.session)
 	if err != nil {
 		return nil, s.withPipelineName(err)
 	}
@@ -24,6 +25,36 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 		return err == nil && at.hasReached(end)
 	}, nil
 }
+
+// latestCommit returns the end of the binlog. It fails if the server receives no changes, because
+// reaching that end would then prove nothing.
+func (s *Source) latestCommit(ctx context.Context, c *session) (position, error) {
+	r, err := s.queryRoleAmongHosts(ctx, c)
+	if err != nil {
+		return position{}, err
+	}
+	if err := s.requireChanges(c.server.host, r); err != nil && len(s.address.hosts) > 1 {
+		return position{}, redial.OtherServer(err) // the pipeline is about to leave this server
+	} else if err != nil {
+		return position{}, err
+	}
+	if from := s.streamServer.Load(); r.galera.on && from != nil && from.identity != c.server.identity {
+		// Each member of a Galera cluster has GTIDs that the others never get.
+		if c, err = (binlogServer{s, *from}).connect(ctx); err != nil {
+			return position{}, redial.OtherServer(err)
+		}
+		defer c.close()
+	}
+	if r.galera.on {
+		if _, err := execSQL(ctx, c.conn, "waiting for the commits of other members", "SET "+causalReads); err != nil {
+			return position{}, err
+		}
+	}
+	return c.currentPosition(ctx, s.mariaDB())
+}
+
+// causalReads makes a Galera member apply all of the cluster's commits before it runs a SELECT.
+const causalReads = "SESSION wsrep_sync_wait = 1"
 
 // MayLoadBeforeVisible implements source.EarlyLoader. It reports whether a query may read a row
 // before the row's change is visible. That can happen on MySQL without GTIDs, where the server does

@@ -90,6 +90,7 @@ func (c *checker) run(ctx context.Context) {
 	// The error is ignored: checkBinlogAccess reports why the binlog cannot be read.
 	c.server.oldestBinlogAge, _ = c.source.oldestBinlogAge(ctx, c.conn, c.server.host)
 	c.checkRetention(c.server)
+	c.checkReceivesChanges(c.server)
 	c.checkReplica(ctx)
 	c.checkGaleraNode(c.server)
 	c.checkSemiSync(c.server)

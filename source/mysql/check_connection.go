@@ -14,13 +14,14 @@ func (c *checker) connect(ctx context.Context) bool {
 		conn, server := c.connectAndCheckServer(ctx, host)
 		switch {
 		case conn == nil:
-		case c.conn == nil && (len(hosts) == 1 || !isReadOnly(server.variables["read_only"]) && (followed == "" || followed == host)):
+		case c.conn == nil && (len(hosts) == 1 || server.role.isPrimary() && (followed == "" || followed == host)):
 			c.conn, c.server = conn, server
 		default:
 			server.standby = true
 			c.checkBinlogSettings(server)
 			c.checkGTIDSettings(server)
 			c.checkRetention(server)
+			c.checkReceivesChanges(server)
 			c.checkReplicaSettings(server)
 			c.checkGaleraNode(server)
 			c.checkSemiSync(server)
@@ -93,6 +94,11 @@ func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*clie
 		return nil, serverFacts{}
 	}
 	server.encrypted = secure != nil
+	probe := &session{conn: conn}
+	probe.server.host, probe.server.version, probe.server.gtid = host, server.version, server.variableIs("gtid_mode", "ON")
+	if server.role, err = c.source.queryRoleAmongHosts(ctx, probe); err != nil {
+		c.reportFailure("M11", err)
+	}
 	return conn, server
 }
 

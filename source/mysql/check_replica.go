@@ -8,7 +8,9 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // checkReplica checks that the server, if it is a replica, logs the changes of its primary.
@@ -21,7 +23,7 @@ func (c *checker) checkReplica(ctx context.Context) {
 	}
 	switch {
 	case isMissingPrivilege(err):
-		c.Hintf("M11", "if the server is a replica that does not log replicated changes, those changes are not published",
+		c.Hintf("M11", "if the server is a replica that has lost its primary or does not log replicated changes, those changes are not published",
 			"GRANT "+c.replicaStatusPrivilege()+" ON *.* TO "+c.server.user+";",
 			"the user lacks the privilege to check whether the server is a replica")
 	case err != nil:
@@ -33,6 +35,25 @@ func (c *checker) checkReplica(ctx context.Context) {
 		c.Warnf("M11", "while the server is a replica, its binlog omits the replicated changes. "+
 			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
 			c.server.adviceToSetAndRestart(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.displayName(), name)
+	}
+}
+
+// checkReceivesChanges checks that a replica or a member of a cluster still gets the changes of the
+// other servers.
+func (c *checker) checkReceivesChanges(f serverFacts) {
+	err := f.role.noChangesFault(f.host)
+	if !f.standby {
+		err = c.source.requireChanges(f.host, f.role)
+	}
+	switch fault, found := errors.AsType[*kafkasync.Fault](err); {
+	case found && f.standby:
+		c.Warnf("M11", "the server cannot take over without losing changes", fault.Fix, "%s", fault.What)
+	case found:
+		c.Errorf("M11", "changes on the other servers are not published", fault.Fix, "%s", fault.What)
+	case f.role.group != "" && f.role.missingGrant != "" && !f.standby:
+		c.WarnWithSQLFixf("M11", "if the server loses contact with its group, changes may go unpublished without a warning",
+			faults.SQLFix("GRANT "+f.role.missingGrant+" TO "+f.user+";", ""),
+			"the user lacks the privilege to check whether the server is in the majority of its replication group")
 	}
 }
 

@@ -97,6 +97,7 @@ type serverFacts struct {
 	standby         bool   // one of several servers in the URL, and not the one that is read
 	encrypted       bool   // the connection uses TLS
 	variables       map[string]string
+	role            role // set only by check
 	rds             rdsRetention
 	oldestBinlogAge time.Duration // see Source.oldestBinlogAge; 0 if unknown
 }

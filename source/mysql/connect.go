@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -26,6 +27,8 @@ type session struct {
 	server     server
 	binlogFile uint64                      // file number last seen by queryLastCommittedPosition; initially 0
 	prefetched map[string]prefetchedResult // by statement
+	denied     map[string]denial           // see unlessDenied
+	peersAsked time.Time                   // see queryRoleAmongHosts
 }
 
 func (c *session) close() { closeGracefully(c.conn) }
@@ -80,7 +83,7 @@ func (s *Source) connect(ctx context.Context) (*session, error) {
 	defer cancel()
 	var best error
 	for _, host := range s.address.hosts {
-		c, err := s.tryHost(ctx, host)
+		c, err := s.tryHostForBinlog(ctx, host)
 		if err == nil {
 			return c, nil
 		}
@@ -92,22 +95,50 @@ func (s *Source) connect(ctx context.Context) (*session, error) {
 }
 
 // tryHost connects to one host within that host's share of connectTimeout. If the URL lists several
-// hosts, a read-only server is an error.
+// hosts, a server that is read-only or cut off from its cluster is an error.
 func (s *Source) tryHost(ctx context.Context, host string) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout/time.Duration(len(s.address.hosts)))
 	defer cancel()
 	c, err := s.connectTo(ctx, host)
-	if err != nil {
+	if err != nil || len(s.address.hosts) == 1 || s.isReadReplica {
+		return c, err
+	}
+	if err := s.requirePrimary(ctx, c); err != nil {
+		c.close()
 		return nil, err
 	}
-	if len(s.address.hosts) > 1 && c.server.readOnly && !s.isReadReplica {
-		c.close()
-		return nil, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "no server in the URL accepts writes",
-			Fix: fmt.Sprintf("wait for the failover to finish, or add the primary to source.%s.url; "+
-				"to read from a replica, list only that replica", s.cfg.Flavour),
-			Unreachable: true, // no reachable server is the primary
+	return c, nil
+}
+
+func (s *Source) requirePrimary(ctx context.Context, c *session) error {
+	if !c.server.readOnly {
+		if r, err := c.queryRole(ctx, s.mariaDB()); err != nil || r.isPrimary() {
+			return err
 		}
+	}
+	return s.noPrimaryFault()
+}
+
+func (s *Source) noPrimaryFault() error {
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: "no server in the URL accepts writes",
+		Fix: fmt.Sprintf("wait for the failover to finish, or add the primary to source.%s.url; "+
+			"to read from a replica, list only that replica", s.cfg.Flavour),
+		Unreachable: true, // no reachable server is the primary
+	}
+}
+
+// tryHostForBinlog is tryHost, but may also consult the other hosts. That can take seconds, which a
+// document loader need not spend: the checkpoint soon tells it which server is out of date.
+func (s *Source) tryHostForBinlog(ctx context.Context, host string) (*session, error) {
+	c, err := s.tryHost(ctx, host)
+	if err != nil || len(s.address.hosts) == 1 || s.mariaDB() {
+		return c, err
+	}
+	r, err := s.queryRoleAmongHosts(ctx, c)
+	if err != nil || !r.isPrimary() {
+		c.close()
+		return nil, cmp.Or(err, s.noPrimaryFault())
 	}
 	return c, nil
 }

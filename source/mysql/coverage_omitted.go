@@ -84,7 +84,7 @@ func (o *skippedTables) deleteIf(gone func(table string) bool) {
 // published. It includes tables that are no longer captured.
 func (s *Source) CaptureProblems() map[string]error {
 	why := map[string]error{}
-	for _, problem := range []*error{s.addressErr.Load(), s.unloggedErr.Load()} {
+	for _, problem := range []*error{s.addressErr.Load(), s.replicationErr.Load()} {
 		if problem != nil && *problem != nil {
 			for _, table := range s.Tables() {
 				why[table] = *problem

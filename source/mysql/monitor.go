@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -317,11 +318,11 @@ func (m *monitor) sendTableListToStream(ctx context.Context) error {
 }
 
 // checkServerRole checks whether the server is writable and whether it waits for a replica. If the
-// server has become read-only and the URL lists others, checkServerRole ends the stream: another
+// server is read-only or cut off and the URL lists others, checkServerRole ends the stream: another
 // server may have been promoted, and this binlog may never grow again. It also ends the stream if
 // the server can no longer log any changes.
 func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error) {
-	r, err := c.queryRole(ctx, m.server.source.mariaDB())
+	r, err := m.server.source.queryRoleAmongHosts(ctx, c)
 	if err != nil {
 		return r, err
 	}
@@ -329,10 +330,11 @@ func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error)
 	switch {
 	case r.isReadOnlyNonLoggingReplica():
 		return r, m.endStreamWithFault(unloggedChangesFault(c.server.host, r.disabledLogVariable))
-	case r.readOnly && len(m.server.source.address.hosts) > 1:
-		return r, m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the server at %s no longer accepts writes", c.server.host)})
+	case !r.isPrimary() && len(m.server.source.address.hosts) > 1:
+		what := fmt.Sprintf("the server at %s no longer accepts writes: %s", c.server.host, cmp.Or(r.cutOff, "it is read-only"))
+		return r, m.endStreamWithFault(&kafkasync.Fault{What: what})
 	}
-	m.server.source.warnIfReplicaDoesNotLog(ctx, c.server.host, r)
+	m.server.source.warnIfChangesAreMissing(ctx, c.server.host, r)
 	return r, nil
 }
 

@@ -62,7 +62,7 @@ type Source struct {
 	streamServer   atomic.Pointer[server] // the server of the latest stream; nil before the first
 	catchUp        catchUpTimer
 	skipped        skippedTables
-	unloggedErr    atomic.Pointer[error] // why all tables are missing changes, or nil
+	replicationErr atomic.Pointer[error] // why all tables are missing changes, or nil
 	addressErr     atomic.Pointer[error] // see redial.Watch
 	warned         warningLimiter        // rate-limits the warnings about gaps
 	originalNames  map[string]string     // original names of renamed tables, by current name

@@ -47,7 +47,10 @@ func (s *Source) connectToBestServer(ctx context.Context, at position) (best *se
 		} else if err != nil {
 			break // repeating a failed login could lock the account
 		}
-		err = s.verifyResume(ctx, c, at)
+		r, err := c.queryRole(ctx, s.mariaDB())
+		if c.server.readOnly = !r.isPrimary(); err == nil { // a server that is cut off counts as read-only
+			err = s.verifyResume(ctx, c, at)
+		}
 		rank := resumeRank(c.server, err)
 		if err != nil {
 			c.close()
@@ -236,13 +239,6 @@ func (s *Source) skipLostTransactions(ctx context.Context, err error, at positio
 // successor, but a stopped replica or the primary before a switchover, whose rows stay stale. If a
 // running replica gets skipped transactions after all, they are read again.
 func (s *Source) getsNewTransactions(ctx context.Context, c *session) bool {
-	if !c.server.readOnly {
-		return true
-	}
-	isRunning := c.isRunningMySQLReplica
-	if s.mariaDB() {
-		isRunning = c.isRunningMariaDBReplica
-	}
-	running, err := isRunning(ctx)
-	return err == nil && running
+	r, err := c.queryRole(ctx, s.mariaDB())
+	return err == nil && r.cutOff == "" && (!r.readOnly || r.applies)
 }

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -178,79 +177,6 @@ func (c *session) binlogEnd(ctx context.Context, mariaDB bool) (file string, at 
 	return rows[0][0], at, nil
 }
 
-// role is a server's role in replication.
-type role struct {
-	readOnly            bool
-	semiSync            bool   // commits wait for a replica's acknowledgement
-	disabledLogVariable string // the variable that keeps replicated changes out of the binlog, or ""
-	appliesUnlogged     bool   // currently applies unlogged changes, as a replica or Galera node
-}
-
-func (c *session) queryRole(ctx context.Context, mariaDB bool) (r role, err error) {
-	rows, err := c.queryStrings(ctx, "checking whether the server is a primary", `SHOW GLOBAL VARIABLES WHERE Variable_name IN
-		('read_only', 'rpl_semi_sync_source_enabled', 'rpl_semi_sync_master_enabled', 'log_replica_updates', 'log_slave_updates')`)
-	if err != nil {
-		return role{}, err
-	}
-	for _, row := range rows {
-		switch row[0] {
-		case "read_only":
-			r.readOnly = isReadOnly(row[1])
-		case "log_replica_updates", "log_slave_updates": // newer MySQL versions have both
-			if row[1] == "OFF" && r.disabledLogVariable == "" {
-				r.disabledLogVariable = row[0]
-			}
-		default:
-			r.semiSync = r.semiSync || row[1] == "ON"
-		}
-	}
-	switch {
-	case r.disabledLogVariable == "":
-	case mariaDB:
-		r.appliesUnlogged, err = c.isRunningMariaDBReplica(ctx)
-	default:
-		if r.appliesUnlogged, err = c.isRunningMySQLReplica(ctx); isMissingPrivilege(err) {
-			// Without the privilege to read the replica status, assume that the server applies no
-			// unlogged replicated changes.
-			r.disabledLogVariable, err = "", nil
-		}
-	}
-	return r, err
-}
-
-// isRunningMySQLReplica reports whether MySQL's replica SQL thread is running.
-func (c *session) isRunningMySQLReplica(ctx context.Context) (bool, error) {
-	statement, _ := replicationStatusQueries(false, serverFacts{version: c.server.version})
-	result, err := execSQL(ctx, c.conn, "checking whether the server is a replica", statement)
-	if err != nil || result.Resultset == nil {
-		return false, err
-	}
-	for i := range result.RowNumber() {
-		// The column's name depends on the version.
-		for _, column := range []string{"Replica_SQL_Running", "Slave_SQL_Running"} {
-			if running, err := result.GetStringByName(i, column); err == nil && running == "Yes" {
-				return true, nil
-			}
-		}
-	}
-	return false, nil
-}
-
-// isRunningMariaDBReplica reports whether MariaDB is running as a replica or a Galera node. It
-// reads status variables, which unlike SHOW REPLICA STATUS need no privilege.
-func (c *session) isRunningMariaDBReplica(ctx context.Context) (bool, error) {
-	rows, err := c.queryStrings(ctx, "checking whether the server is a replica",
-		"SHOW GLOBAL STATUS WHERE Variable_name IN ('Slaves_running', 'wsrep_cluster_size')")
-	return slices.ContainsFunc(rows, func(row []string) bool { return statusShowsReplication(row[0], row[1]) }), err
-}
-
-// statusShowsReplication reports whether a MariaDB status variable shows that the server applies
-// changes from other servers: a running replica thread, or a Galera cluster size above 1.
-func statusShowsReplication(variable, value string) bool {
-	n, err := strconv.Atoi(value)
-	return err == nil && (n > 1 || n == 1 && variable == "Slaves_running")
-}
-
 // isReadOnlyNonLoggingReplica reports whether the server is read-only and does not log the changes
 // that it replicates. No change can then reach its binlog.
 func (r role) isReadOnlyNonLoggingReplica() bool { return r.appliesUnlogged && r.readOnly }
@@ -269,16 +195,26 @@ func unloggedChangesFault(host, setting string) *kafkasync.Fault {
 // the changes that it has already applied stay missing from the binlog.
 const backfillHint = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
 
-// warnIfReplicaDoesNotLog warns once if replicated changes are missing from the binlog,
-// and saves the result for the pipeline's status.
-func (s *Source) warnIfReplicaDoesNotLog(ctx context.Context, host string, r role) {
-	var why error
+// warnIfChangesAreMissing warns once if the server does not receive or log the changes of other
+// servers, and saves the result for the pipeline's status. The stream goes on, because the binlog
+// may have unread transactions, and grows again once the server is repaired.
+func (s *Source) warnIfChangesAreMissing(ctx context.Context, host string, r role) {
+	why := s.requireChanges(host, r)
 	if r.appliesUnlogged {
 		why = s.withPipelineName(unloggedChangesFault(host, r.disabledLogVariable))
 	}
-	if was := s.unloggedErr.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
+	if was := s.replicationErr.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
 		s.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)
 	}
+}
+
+// requireChanges returns an error if the server that is read receives no changes. Of several hosts
+// the primary is read, whose own replication does not matter.
+func (s *Source) requireChanges(host string, r role) error {
+	if len(s.address.hosts) > 1 {
+		r.stalled = ""
+	}
+	return r.noChangesFault(host)
 }
 
 // werePurgedGTIDsNeverLogged reports whether transactions in MySQL's gtid_purged were never written

@@ -175,7 +175,7 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 //
 // The added transactions are recorded as a gap (missed changes). The exception is a replica that
 // does not log replicated changes, which would get a new gap every second. There, the pipeline's
-// status reports the problem instead (see warnIfReplicaDoesNotLog).
+// status reports the problem instead (see warnIfChangesAreMissing).
 func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 	gone := s.monitor.purged.Load()
 	if gone == nil || s.decoder.tx.open || s.decoder.isCurrentEventBefore(&gone.asOf) {
