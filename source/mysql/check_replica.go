@@ -117,7 +117,7 @@ func (c *checker) checkGaleraNode(f serverFacts) {
 	}
 	if !f.isEnabled("wsrep_gtid_mode") {
 		c.Warnf("R08", "each server of the cluster numbers transactions differently. After a failover, "+
-			"the pipeline cannot find its stored position, and stops",
+			"the pipeline cannot find its stored position, so it resends all tables or stops",
 			adviceToEditOptionFile("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
 			"%s is a member of a Galera cluster, and wsrep_gtid_mode is OFF", f.displayName())
 	}

@@ -28,13 +28,12 @@ const (
 	causeRekeyed         = "the table's primary key moved to another column, so its rows have new ids"
 	causeStatementLogged = "the binlog contains a statement instead of row events, and the statement may have changed the table: " +
 		"a session has binlog_format=STATEMENT or MIXED"
-	causeTemporary    = "the binlog does not show whether a TRUNCATE emptied this table or a temporary table of the same name"
-	causeMisread      = "the binlog lacks the table's column names (binlog_row_metadata), so rows were decoded with a newer table definition"
-	causeRollback     = "changes of the table were published before the binlog showed that they were rolled back"
-	causeMissedXA     = "the changes of a committed XA transaction were missed, because it was prepared before kafkasync began to read the binlog"
-	causeUnlogged     = "the server has changes that are not in its binlog, for example from a restored dump with GTIDs"
-	causeFailoverLoss = "a failover lost transactions that were already published, and this table has no delay messages to correct them (delay: 0)"
-	causeLost         = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
+	causeTemporary = "the binlog does not show whether a TRUNCATE emptied this table or a temporary table of the same name"
+	causeMisread   = "the binlog lacks the table's column names (binlog_row_metadata), so rows were decoded with a newer table definition"
+	causeRollback  = "changes of the table were published before the binlog showed that they were rolled back"
+	causeMissedXA  = "the changes of a committed XA transaction were missed, because it was prepared before kafkasync began to read the binlog"
+	causeUnlogged  = "the server has changes that are not in its binlog, for example from a restored dump with GTIDs"
+	causeLost      = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
 )
 
 // capturedTableTracker maintains the list of captured tables that is stored in Raft. Each entry has

@@ -147,6 +147,7 @@ func TestFailover_SkipsLostTransactions(t *testing.T) {
 		there.connect(t)
 		there.run(t, "SET GLOBAL read_only = OFF", "INSERT INTO t VALUES (3)")
 
+
 		selector := repeatSelector{db.selector(wanted), db.prefix() + "t"}
 		p.memory.SetPositionMinutesAgo(p.pos) // as for a server that was promoted long ago
 		_, err = there.openWithSkips(t, there.config(), selector).Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
@@ -281,7 +282,8 @@ func TestStream_MissesNoChangesAcrossMigrationsRestartsAndFailover(t *testing.T)
 		t.Cleanup(func() { _ = replica.Close() })
 		cfg := db.config()
 		cfg.URL = "mysql://root@" + primary.Addr() + "," + replica.Addr() + "/"
-		p := db.follow(t, db.openWithSkips(t, cfg, db.everything(t)))
+		s := db.openWithSkips(t, cfg, db.everything(t))
+		p := db.follow(t, s)
 		n := 0
 		reads := func() {
 			t.Helper()
@@ -298,7 +300,8 @@ func TestStream_MissesNoChangesAcrossMigrationsRestartsAndFailover(t *testing.T)
 			if err := p.stream.Close(); err != nil {
 				t.Fatal(err)
 			}
-			p = db.reads(t, db.openWithSkips(t, cfg, db.everything(t)), p.pos, p.memory)
+			s = db.openWithSkips(t, cfg, db.everything(t))
+			p = db.reads(t, s, p.pos, p.memory)
 		}
 		swap := func(copied, aside string) string {
 			return fmt.Sprintf("CREATE TABLE %[1]s LIKE t; ALTER TABLE %[1]s ADD COLUMN c%[3]d int; INSERT INTO %[1]s SELECT *, 1 FROM t; RENAME TABLE t TO %[2]s, %[1]s TO t; INSERT INTO t (id) VALUES (%[3]d); DROP TABLE %[2]s",
@@ -349,7 +352,7 @@ func TestStream_MissesNoChangesAcrossMigrationsRestartsAndFailover(t *testing.T)
 		})
 		there.connect(t)
 		there.run(t, "SET GLOBAL read_only = OFF")
-		p = db.reads(t, db.openWithSkips(t, cfg, db.everything(t)), p.pos, p.memory)
+		p = db.reads(t, s, p.pos, p.memory) // only this source knows that nothing published was lost
 		db.conn = there.conn
 		reads()
 		restart()

@@ -39,6 +39,7 @@ type monitor struct {
 	endStream  func(error)
 	done       chan struct{}
 	clock      source.Clock
+	marks      markHistory
 
 	listing atomic.Pointer[tableListing] // the latest listing; nil once the stream has taken it
 	listed  chan struct{}                // signaled after each listing
@@ -327,6 +328,9 @@ func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error)
 		return r, err
 	}
 	m.semiSync.setWaitsForReplica(r.semiSync)
+	if r.cutOff == "" {
+		m.marks.record(r.galera.markIfNeeded(), time.Now())
+	}
 	switch {
 	case r.isReadOnlyNonLoggingReplica():
 		return r, m.endStreamWithFault(unloggedChangesFault(c.server.host, r.disabledLogVariable))

@@ -14,7 +14,7 @@
 // and passes them to the decoder (decoder*.go), which converts them to changes. The decoder gets
 // table definitions from tables*.go, decodes rows with package rows, and parses statements with
 // package ddl. coverage*.go keep the list of captured tables and their gaps, monitor.go
-// monitors the server, and resume*.go check where reading can resume. read*.go read existing rows
+// monitors the server, and resume.go decides where reading can resume. read*.go read existing rows
 // for backfills, and check*.go implement kafkasync check.
 package mysql
 
@@ -61,6 +61,8 @@ type Source struct {
 	tables         atomic.Pointer[[]string]
 	streamServer   atomic.Pointer[server] // the server of the latest stream; nil before the first
 	catchUp        catchUpTimer
+	readAhead      source.ReadAhead[published]
+	chosen         atomic.Pointer[chosenPosition] // see originOf
 	skipped        skippedTables
 	replicationErr atomic.Pointer[error] // why all tables are missing changes, or nil
 	addressErr     atomic.Pointer[error] // see redial.Watch

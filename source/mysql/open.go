@@ -33,18 +33,20 @@ func (s *Source) parseCheckpoint(from source.Position) (position, error) {
 	return at, nil
 }
 
-func (s *Source) open(ctx context.Context, at position, memory source.PipelineState) (*stream, error) {
-	at.readFromServer = savedFilePosition(memory).server
-	c, err := s.connectForResume(ctx, at)
-	checkpoint := at
-	if err = s.catchUp.asRetryableIfCatchingUp(err); err != nil {
-		if c, at, err = s.skipLostTransactions(ctx, err, at, memory); err != nil {
-			return nil, s.recordGapsIfBinlogLost(ctx, err, memory, at)
-		}
+func (s *Source) open(ctx context.Context, checkpoint position, memory source.PipelineState) (*stream, error) {
+	checkpoint.origin = s.originOf(checkpoint, memory)
+	c, at, verdict := s.proveContinuity(ctx, checkpoint, memory)
+	if c != nil {
+		defer c.close()
 	}
-	defer c.close()
+	if err := verdict.Apply(ctx, memory, s.selector, checkpoint.encode()); err != nil {
+		return nil, s.recordGapsIfBinlogLost(ctx, err, memory, checkpoint)
+	}
 	r, err := c.queryRole(ctx, s.mariaDB())
 	if err != nil {
+		return nil, err
+	}
+	if at, err = c.adaptToMember(ctx, r.galera, at); err != nil {
 		return nil, err
 	}
 	if r.isReadOnlyNonLoggingReplica() {
@@ -80,6 +82,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.PipelineSt
 	s.tables.Store(&tables)
 	s.streamServer.Store(&c.server)
 	s.lostAt = ""
+	st.rememberStart(checkpoint, listed.end, r.galera)
 	st.startMonitor(ctx)
 	return st, nil
 }
@@ -127,7 +130,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err := memory.SaveCapturedTables(ctx, covered, nil); err != nil {
 		return "", fmt.Errorf("storing the list of captured tables: %w", err)
 	}
-	saveFilePosition(memory, filePosition{c.server.uuid, unreadFile, firstOffset})
+	origin{filePosition{c.server.uuid, unreadFile, firstOffset}, r.galera.markIfNeeded()}.save(memory)
 	return at.encode(), nil
 }
 

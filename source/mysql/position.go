@@ -24,9 +24,14 @@ type position struct {
 	set   gtid.Set           // of kindMySQL
 	maria gtid.MariaPosition // of kindMariaDB
 	file  filePosition       // of kindFile
-	// readFromServer is the UUID of the server whose binlog this position came from, if known. It
-	// is not part of the encoded position.
-	readFromServer gtid.UUID
+	// origin is where the checkpoint was read. It is not part of the encoded position, and is nil
+	// for a position that has another source, such as an operator.
+	origin *origin
+}
+
+// wasReadFrom reports whether the position is known to come from the binlog of the given server.
+func (p position) wasReadFrom(from server) bool {
+	return p.origin != nil && p.origin.server == from.uuid
 }
 
 type kind string

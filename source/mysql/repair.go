@@ -23,9 +23,11 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 			Class: kafkasync.Stop, What: err.Error(), Fix: "write the position in the format that `kafkasync position show` prints",
 		}
 	}
-	if err := s.validateSeek(ctx, at); err != nil {
+	on, err := s.serverForSeek(ctx, at)
+	if err != nil {
 		return false, s.withPipelineName(err)
 	}
+	s.chosen.Store(&chosenPosition{to, on.uuid})
 	if from == "" {
 		return true, nil
 	}
@@ -37,12 +39,25 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 }
 
 func (s *Source) validateSeek(ctx context.Context, at position) error {
+	_, err := s.serverForSeek(ctx, at)
+	return err
+}
+
+// serverForSeek returns the server that can send the binlog after a position.
+func (s *Source) serverForSeek(ctx context.Context, at position) (server, error) {
 	c, err := s.connectForResume(ctx, at)
 	if err != nil {
-		return err
+		return server{}, err
 	}
 	defer c.close()
-	return s.verifyBinlogReadableFrom(ctx, c, at)
+	r, err := c.queryRole(ctx, s.mariaDB())
+	if err != nil {
+		return server{}, err
+	}
+	if at, err = c.adaptToMember(ctx, r.galera, at); err != nil {
+		return server{}, err
+	}
+	return c.server, s.verifyBinlogReadableFrom(ctx, c, at)
 }
 
 // verifyBinlogReadableFrom briefly requests the binlog from a position. That is the only way to

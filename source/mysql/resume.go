@@ -1,218 +1,124 @@
 package mysql
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// verifyResume checks that the server's binlog can be read from a position: it has the same
-// history, it has reached the position, and nothing after the position was purged.
-func (s *Source) verifyResume(ctx context.Context, c *session, at position) error {
+// proveContinuity decides where a stream resumes. It returns a server and a position only with the
+// answers Continuous and Forked. resume_position.go examines one server, and resume_failover.go
+// chooses among several.
+func (s *Source) proveContinuity(ctx context.Context, checkpoint position, memory source.PipelineState) (*session, position, source.Verdict) {
+	last, known := s.readAhead.Begin(memory)
+	c, err := s.connectForResume(ctx, checkpoint)
+	err = s.catchUp.asRetryableIfCatchingUp(err)
+	behind, isBehind := errors.AsType[*behindError](err)
 	switch {
-	case at.kind == kindMariaDB && s.mariaDB():
-		return verifyResumeMariaDB(ctx, c, at)
-	case at.kind == kindMySQL && !s.mariaDB():
-		if !c.server.gtid {
-			return &kafkasync.Fault{
-				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.server.host),
-				Risk: "transactions without a GTID, because a GTID position cannot track them", Fix: fixGTIDs + " or run " + fixNewSlot, SQL: fixGTIDs,
+	case err == nil:
+		lost, err := s.mayLackPublished(ctx, c, checkpoint, last, known)
+		if err != nil {
+			c.close()
+			return nil, position{}, source.Verdict{Err: err}
+		}
+		if lost {
+			return c, checkpoint, source.Verdict{Continuity: source.Forked}
+		}
+		return c, checkpoint, source.Verdict{Continuity: source.Continuous}
+	case source.IsLostLog(err): // RecoverFromLogLoss asks for the proof, after a grace period
+		return nil, position{}, source.Verdict{Continuity: source.Related, Err: err}
+	case !s.skipUnreadable || kafkasync.ClassOf(err) != kafkasync.Stop:
+	case isBehind && behind.fork.kind != "":
+		c, connectErr := s.connectForResume(ctx, behind.fork)
+		if connectErr != nil {
+			return nil, position{}, source.Verdict{Err: connectErr}
+		}
+		if s.getsNewTransactions(ctx, c) && s.requireSharedHistory(ctx, c, memory.PositionMinutesAgo(), memory) == nil {
+			s.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them",
+				"server", c.server.host, "lacks", behind.missing, "from", string(behind.fork.encode()))
+			return c, behind.fork, source.Verdict{Continuity: source.Forked}
+		}
+		c.close()
+	case isBehind && behind.hasReplicated, errors.Is(err, errOtherNumbering):
+		// Waiting would prove no more, so the error names the position, and gets no grace period.
+		end, proofErr := s.endOfRelatedServer(ctx, memory)
+		if proofErr == nil {
+			return nil, position{}, source.Verdict{Continuity: source.Related, Err: &source.LostError{Err: err, After: end}}
+		}
+		if kafkasync.ClassOf(proofErr) != kafkasync.Stop {
+			err = proofErr
+		}
+	}
+	return nil, position{}, source.Verdict{Err: err}
+}
+
+// getsNewTransactions reports whether the server is a primary or a running replica. Any other is no
+// successor, but a stopped replica or the primary before a switchover, whose rows stay stale. If a
+// running replica gets skipped transactions after all, they are read again.
+func (s *Source) getsNewTransactions(ctx context.Context, c *session) bool {
+	r, err := c.queryRole(ctx, s.mariaDB())
+	return err == nil && r.cutOff == "" && (!r.readOnly || r.applies)
+}
+
+// endOfRelatedServer returns the end of the binlog of a successor that had the pipeline's position
+// of some minutes ago.
+func (s *Source) endOfRelatedServer(ctx context.Context, memory source.PipelineState) (source.Position, error) {
+	c, err := s.connectAfterLogLoss(ctx, memory.PositionMinutesAgo(), memory)
+	if err != nil {
+		return "", err
+	}
+	defer c.close()
+	if !s.getsNewTransactions(ctx, c) {
+		return "", serverMismatchFault(c.server.host, "it receives no changes")
+	}
+	end, err := c.currentPosition(ctx, s.mariaDB())
+	if err != nil {
+		return "", err
+	}
+	s.chosen.Store(&chosenPosition{end.encode(), c.server.uuid})
+	return end.encode(), nil
+}
+
+// published is how far a stream has handed out changes, which may be beyond the checkpoint.
+type published struct {
+	end  source.Position
+	open string // the GTID of a transaction after end whose first changes were handed out, or ""
+}
+
+// trackReadAhead records the progress of a batch. A transaction that still waits for a
+// semi-synchronous replica does not count: no query has seen it, so its loss leaves nothing stale.
+func (s *stream) trackReadAhead(b *source.Batch) {
+	if s.pastStart = s.pastStart || s.decoder.coverage.caughtUp; s.pastStart && b.Pos != "" {
+		s.published = published{end: b.Pos}
+	}
+	if n := len(b.Changes); n > 0 && (b.Pos == "" || s.decoder.tx.containsChange(&b.Changes[n-1])) && !s.semiSync.isEnabled() {
+		s.published.open = b.Changes[n-1].Place
+	}
+	s.source.readAhead.Set(s.published)
+}
+
+// mayLackPublished reports whether another server, which has the checkpoint, may lack transactions
+// that were published after it. If last is not known, it assumes so, provided that the pipeline may
+// repair them. A Galera cluster or a group logs only what its other members have received.
+func (s *Source) mayLackPublished(ctx context.Context, c *session, checkpoint position, last published, known bool) (bool, error) {
+	if checkpoint.origin.file == "" || checkpoint.wasReadFrom(c.server) {
+		return false, nil
+	}
+	r, err := c.queryRole(ctx, s.mariaDB())
+	switch {
+	case err != nil || r.galera.on || r.group != "":
+		return false, err
+	case !known:
+		return s.skipUnreadable, nil
+	}
+	for _, text := range []source.Position{last.end, source.Position(string(checkpoint.kind) + ":" + last.open)} {
+		if at, err := parsePosition(text); err == nil && at.kind == checkpoint.kind {
+			if has, err := c.binlogContains(ctx, s.mariaDB(), at); err != nil || !has {
+				return err == nil, err
 			}
 		}
-		return verifyResumeMySQL(ctx, c, at)
-	case at.kind == kindFile && !s.mariaDB():
-		return s.verifyResumeAtFilePosition(ctx, c, at.file)
 	}
-	return faults.DatabaseKindChangedFault(s.cfg.Flavour, string(at.encode()))
-}
-
-func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
-	at := from.set
-	rows, err := c.queryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_executed, @@global.gtid_purged")
-	if err != nil {
-		return err
-	}
-	executed, err := gtid.ParseSet(rows[0][0])
-	if err != nil {
-		return fmt.Errorf("reading the binlog's GTID state: %w", err)
-	}
-	purged, err := gtid.ParseSet(rows[0][1])
-	if err != nil {
-		return fmt.Errorf("reading the binlog's GTID state: %w", err)
-	}
-	switch lacks := at.Minus(executed); {
-	case lacks.Empty():
-	case lacks.HasTransactionFrom(c.server.uuid), from.readFromServer == c.server.uuid && !at.Overlaps(executed):
-		// Either the binlog was reset, or the server lost transactions that originated on it. No
-		// other server will resend those, and this server will reuse their GTIDs.
-		return newBinlogLostError(lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
-	case !at.Overlaps(executed):
-		return serverMismatchFault(c.server.host, "the server has none of the transactions that the pipeline has read")
-	default:
-		from.set = at.Minus(lacks)
-		return &behindError{lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())), c.server.host, uint64(lacks.Count()), from}
-	}
-	gone := purged.Minus(at)
-	if gone.Empty() {
-		return nil
-	}
-	if never, err := c.werePurgedGTIDsNeverLogged(ctx, from, gone); err != nil || never {
-		return err
-	}
-	return source.WrapInLostError(binlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
-}
-
-// verifyResumeMariaDB checks that MariaDB's binlog has reached every GTID of a position. It cannot
-// detect a purged binlog, which MariaDB reports only when the binlog is requested.
-func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
-	at := from.maria
-	lacks, history, replicated, err := c.missingGTIDs(ctx, at)
-	if err != nil || len(lacks) == 0 {
-		return err
-	}
-	own, err := c.ownServerID(ctx)
-	if err != nil {
-		return err
-	}
-	var texts []string
-	foreign, missing := true, uint64(0)
-	for _, id := range lacks {
-		texts = append(texts, id.String())
-		foreign = foreign && !history.HasServerAndDomain(id)
-		missing += replicated.TransactionsBehind(id) // local writes do not count as catching up
-	}
-	var fault error = lostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
-	switch {
-	case from.readFromServer == c.server.uuid && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
-		return &binlogLostError{source.WrapInLostError(fault), true} // domains deleted, or binlog reset
-	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
-		return newBinlogLostError(fault) // as in verifyResumeMySQL
-	case foreign && len(lacks) == at.DomainCount():
-		// The server has none of the position's GTIDs, so it is probably unrelated. It may also be
-		// a replica that has not yet applied its new primary's first transaction.
-		fault = serverMismatchFault(c.server.host,
-			"its binlog has no transactions from the servers that generated the GTIDs "+strings.Join(texts, ","))
-	}
-	if missing == 0 {
-		if r, err := c.queryRole(ctx, true); err != nil || r.disabledLogVariable != "" {
-			return cmp.Or[error](err, transactionsNotInBinlogFault(c.server.host, r.disabledLogVariable))
-		}
-	}
-	from.maria = at.Clone()
-	for _, id := range lacks {
-		if !from.maria.RewindDomainTo(replicated, id) {
-			from = position{}
-			break
-		}
-	}
-	return &behindError{fault, c.server.host, missing, from}
-}
-
-// transactionsNotInBinlogFault returns the fault for a server that applied unread transactions
-// without logging them.
-func transactionsNotInBinlogFault(host, setting string) *kafkasync.Fault {
-	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
-			"so the pipeline cannot read them: %s is OFF", host, setting),
-		Risk: "the changes made by the transactions that are missing from the binlog",
-		Fix: "point the source URL at a server that has these transactions in its binlog; or " + adviceToEditOptionFile(setting+"=ON") +
-			", and then run " + fixNewSlot,
-	}
-}
-
-// ownServerID returns the server_id that this MariaDB server puts in the GTIDs of its own
-// transactions. It returns 0 in a Galera cluster, where other servers use the same id.
-func (c *session) ownServerID(ctx context.Context) (uint32, error) {
-	const operation = "reading the server's server_id"
-	rows, err := c.queryStrings(ctx, operation, "SELECT @@global.server_id, (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON')")
-	if err != nil || rows[0][1] == "ON" {
-		return 0, err
-	}
-	number, err := strconv.ParseUint(rows[0][0], 10, 32)
-	if err != nil {
-		return 0, fmt.Errorf("%s: %w", operation, err)
-	}
-	return uint32(number), nil
-}
-
-// missingGTIDs returns the GTIDs in a position that MariaDB's binlog lacks. history is the server's
-// gtid_binlog_state, and replicated is its gtid_slave_pos.
-func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids []gtid.MariaID, history gtid.MariaHistory, replicated gtid.MariaPosition, err error) {
-	rows, err := c.queryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos, @@global.log_slave_updates")
-	if err != nil {
-		return nil, history, replicated, err
-	}
-	if history, err = gtid.ParseMariaHistory(rows[0][0]); err != nil {
-		return nil, history, replicated, fmt.Errorf("reading the binlog's GTID state: %w", err)
-	}
-	if replicated, err = gtid.ParseMariaPosition(rows[0][1]); err != nil {
-		return nil, history, replicated, fmt.Errorf("reading the server's replication position: %w", err)
-	}
-	// A GTID is not missing if it is the last one replicated in its domain (gtid_slave_pos). The
-	// server can stream from that GTID even if its binlog lacks it, as after a restore from a
-	// backup or when replicated changes are not logged. If gtid_slave_pos is further ahead, the
-	// GTID is missing: the pipeline needs the transactions in between, and the binlog lacks them.
-	unlogged := rows[0][2] == "0"
-	return slices.DeleteFunc(history.UnknownGTIDs(at), func(id gtid.MariaID) bool {
-		return (unlogged || !history.HasDomain(id.Domain)) && replicated.IsNewestInDomain(id)
-	}), history, replicated, nil
-}
-
-func (s *Source) verifyResumeAtFilePosition(ctx context.Context, c *session, at filePosition) error {
-	if at.server != c.server.uuid {
-		return serverMismatchFault(c.server.host,
-			fmt.Sprintf("its server_uuid is %s, but the stored binlog file and offset are valid only on %s", c.server.uuid, at.server))
-	}
-	files, err := c.binlogFiles(ctx)
-	if err != nil {
-		return err
-	}
-	if how := at.describeTruncation(files); how != "" {
-		return newBinlogLostError(lostTransactionsFault(errors.New(how)))
-	}
-	if slices.ContainsFunc(files, func(f binlogFile) bool { return f.name == at.file }) {
-		return nil
-	}
-	return source.WrapInLostError(binlogPurgedFault(errors.New("missing file: " + at.file)))
-}
-
-// positionHasLocalGTIDs reports whether a position contains transactions that originated on this
-// server. It applies only to GTID positions; verifyResumeAtFilePosition checks file positions.
-func (c *session) positionHasLocalGTIDs(ctx context.Context, at position) (bool, error) {
-	if at.kind != kindMariaDB {
-		return at.set.HasTransactionFrom(c.server.uuid), nil
-	}
-	own, err := c.ownServerID(ctx)
-	return at.maria.WithoutServer(own).DomainCount() < at.maria.DomainCount(), err
-}
-
-// describeTruncation returns an explanation for the user if this position lies beyond the end of
-// the server's binlog files, and otherwise "". A purged old file does not count as truncation.
-func (o filePosition) describeTruncation(files []binlogFile) string {
-	for _, f := range files {
-		if f.name != o.file {
-			continue
-		}
-		if f.size < uint64(o.offset) {
-			return fmt.Sprintf("the binlog file %s ends at offset %d, before the pipeline's position", f.name, f.size)
-		}
-		return ""
-	}
-	if len(files) == 0 {
-		return ""
-	}
-	last := files[len(files)-1].name
-	if order, err := o.compare(filePosition{server: o.server, file: last, offset: firstOffset}); err != nil || order <= 0 {
-		return ""
-	}
-	return fmt.Sprintf("there is no binlog file %s; the newest file is %s", o.file, last)
+	return false, nil
 }

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // connectForResume connects to a server on which reading can resume at the given position. That is
@@ -89,13 +89,6 @@ func (s *Source) connectToNewPrimary(ctx context.Context, old *session, at posit
 	// Try only the hosts that follow the old primary in the connection URL. Those before it were
 	// already tried, and are unreachable or read-only.
 	others := s.address.hosts[slices.Index(s.address.hosts, old.server.host)+1:]
-	if len(others) == 0 {
-		return nil, refused
-	}
-	end, err := old.currentPosition(ctx, s.mariaDB())
-	if err != nil {
-		return nil, err
-	}
 	for _, host := range others {
 		c, err := s.tryHost(ctx, host)
 		if err != nil {
@@ -108,7 +101,7 @@ func (s *Source) connectToNewPrimary(ctx context.Context, old *session, at posit
 			}
 			continue
 		}
-		holds, err := c.binlogContains(ctx, s.mariaDB(), end)
+		holds, err := s.supersedes(ctx, c, old)
 		if err == nil && holds {
 			return c, nil
 		}
@@ -119,6 +112,21 @@ func (s *Source) connectToNewPrimary(ctx context.Context, old *session, at posit
 		return nil, err
 	}
 	return nil, refused
+}
+
+// supersedes reports whether a server has all transactions of another, or will get them because
+// both are in the same Galera cluster.
+func (s *Source) supersedes(ctx context.Context, c, other *session) (bool, error) {
+	own, err := c.queryRole(ctx, s.mariaDB())
+	theirs, otherErr := other.queryRole(ctx, s.mariaDB())
+	if err := cmp.Or(err, otherErr); err != nil || own.galera.isInTouchWith(theirs.galera) {
+		return err == nil, err
+	}
+	end, err := other.currentPosition(ctx, s.mariaDB())
+	if err != nil {
+		return false, err
+	}
+	return c.binlogContains(ctx, s.mariaDB(), end)
 }
 
 // binlogContains reports whether the server's binlog contains everything up to end, the end of
@@ -150,9 +158,10 @@ const catchUpTimeout = 30 * time.Second
 type behindError struct {
 	error
 
-	host                   string
-	missing                uint64   // number of transactions, estimated from their sequence numbers
-	positionWithoutMissing position // the position without those transactions; zero if unknown
+	host          string
+	missing       uint64   // number of transactions, estimated from their sequence numbers
+	fork          position // the position without those transactions; zero if unknown
+	hasReplicated bool     // false for a server that has only ever been a primary
 }
 
 func (e *behindError) Unwrap() error { return e.error }
@@ -201,44 +210,4 @@ func (p *catchUpTimer) asRetryableIfCatchingUp(err error) error {
 		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s does not yet have all transactions that the pipeline has read", behind.host),
 		Fix: "no action is needed if the server is still applying the transactions: reading resumes as soon as the server has them",
 	}
-}
-
-// skipLostTransactions resumes after a failover to a server that will never get some transactions
-// that were already read. It removes those transactions from the position.
-//
-// Consumers may hold values from the lost transactions. The delay message of each message
-// corrects them. A table without a delay is marked for a backfill instead.
-//
-// The function returns err if the server is not known to be the old primary's successor, or if the
-// decision is left to an operator.
-func (s *Source) skipLostTransactions(ctx context.Context, err error, at position, memory source.PipelineState) (*session, position, error) {
-	var behind *behindError
-	if !s.skipUnreadable || !errors.As(err, &behind) || kafkasync.ClassOf(err) != kafkasync.Stop || behind.positionWithoutMissing.kind == "" {
-		return nil, at, err
-	}
-	c, connectErr := s.connectForResume(ctx, behind.positionWithoutMissing)
-	if connectErr != nil {
-		return nil, at, connectErr
-	}
-	if !s.getsNewTransactions(ctx, c) || s.requireSharedHistory(ctx, c, memory.PositionMinutesAgo(), memory) != nil {
-		c.close()
-		return nil, at, err
-	}
-	s.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them", "server", c.server.host, "lacks", behind.missing, "from", string(behind.positionWithoutMissing.encode()))
-	once := slices.DeleteFunc(memory.CapturedTables(), func(known source.Coverage) bool {
-		return known.Until != "" || source.HasDelay(s.selector, known.Table)
-	})
-	if err := s.recordGaps(ctx, memory, once, at.encode(), causeFailoverLoss); err != nil {
-		c.close()
-		return nil, at, err
-	}
-	return c, behind.positionWithoutMissing, nil
-}
-
-// getsNewTransactions reports whether the server is a primary or a running replica. Any other is no
-// successor, but a stopped replica or the primary before a switchover, whose rows stay stale. If a
-// running replica gets skipped transactions after all, they are read again.
-func (s *Source) getsNewTransactions(ctx context.Context, c *session) bool {
-	r, err := c.queryRole(ctx, s.mariaDB())
-	return err == nil && r.cutOff == "" && (!r.readOnly || r.applies)
 }

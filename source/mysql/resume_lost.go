@@ -3,9 +3,7 @@ package mysql
 import (
 	"context"
 	"errors"
-	"math"
 	"slices"
-	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
@@ -45,33 +43,6 @@ func (s *Source) recordGapsIfBinlogLost(ctx context.Context, err error, memory s
 	return err
 }
 
-// unreadFile is a placeholder file name, which means that nothing has been read yet.
-const unreadFile = "unread.000001"
-
-// saveFilePosition stores the binlog file and offset of the end of the last transaction read. They
-// are saved with the checkpoint, in PipelineState.SourceSpecificState, which earlier releases
-// ignore.
-func saveFilePosition(memory source.PipelineState, read filePosition) {
-	memory.SetSourceSpecificState(position{kind: kindFile, file: read}.encode())
-}
-
-// savedFilePosition returns what saveFilePosition stored, or the zero value if that is unknown.
-func savedFilePosition(memory source.PipelineState) filePosition {
-	// Ignore anything after a space: some versions stored additional fields there.
-	text, _, _ := strings.Cut(string(memory.SourceSpecificState()), " ")
-	at, err := parsePosition(source.Position(text))
-	if err != nil {
-		return filePosition{}
-	}
-	return at.file
-}
-
-func (s *stream) saveBinlogFileAndOffset(e transactionEnd) {
-	if e.file != "" {
-		saveFilePosition(s.decoder.coverage.memory, filePosition{s.server.uuid, e.file, uint32(min(e.offset, math.MaxUint32))})
-	}
-}
-
 // detectBinlogTruncation checks whether the server has lost the end of its binlog: its files end
 // before the last transaction that was read from them. If so, it records missed changes for all
 // tables, once per position.
@@ -79,7 +50,7 @@ func (s *stream) saveBinlogFileAndOffset(e transactionEnd) {
 // The server may reuse the lost GTIDs, so that new transactions seem to have been read already. A
 // server reuses only its own GTIDs, so the check is skipped if the position contains none of them.
 func (s *Source) detectBinlogTruncation(ctx context.Context, c *session, memory source.PipelineState, at position) error {
-	read := savedFilePosition(memory)
+	read := savedOrigin(memory)
 	since := func(known source.Coverage) bool { return known.Since != at.encode() }
 	if read.file == "" || read.server != c.server.uuid || !slices.ContainsFunc(memory.CapturedTables(), since) {
 		return nil
@@ -129,6 +100,7 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, earlier source.Position
 	} else if err != nil {
 		return "", err
 	}
+	s.chosen.Store(&chosenPosition{end.encode(), c.server.uuid})
 	return end.encode(), nil
 }
 
@@ -169,11 +141,7 @@ func (s *Source) connectAfterLogLoss(ctx context.Context, earlier source.Positio
 // orderServersByProgress determines which of two servers has all transactions of the other.
 func (s *Source) orderServersByProgress(ctx context.Context, a, b *session) (newer, older *session, err error) {
 	for range 2 {
-		end, err := b.currentPosition(ctx, s.mariaDB())
-		if err != nil {
-			return a, b, err
-		}
-		if holds, err := a.binlogContains(ctx, s.mariaDB(), end); err != nil || holds {
+		if holds, err := s.supersedes(ctx, a, b); err != nil || holds {
 			return a, b, err
 		}
 		a, b = b, a
@@ -189,7 +157,13 @@ func (s *Source) requireSharedHistory(ctx context.Context, c *session, pos sourc
 	if err != nil {
 		return err
 	}
-	at.readFromServer = savedFilePosition(memory).server
+	read := savedOrigin(memory)
+	if known, err := c.requireClusterReached(ctx, s.mariaDB(), read.mark); known || err != nil {
+		return err
+	}
+	if read.server == c.server.uuid {
+		at.origin = &origin{filePosition: filePosition{server: read.server, file: unreadFile}}
+	}
 	err = s.verifyResume(ctx, c, at)
 	var lost *binlogLostError
 	if !errors.As(err, &lost) || lost.domainsGone {

@@ -90,6 +90,12 @@ func (s *semiSync) setWaitsForReplica(replica bool) {
 	}
 }
 
+func (s *semiSync) isEnabled() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.waitsForReplica
+}
+
 // updateCommittedPosition records how far the server has committed. It returns how long the pending
 // checkpoint has been waiting for a commit, or 0 if none is waiting.
 func (s *semiSync) updateCommittedPosition(committed committedPosition) (waited time.Duration) {

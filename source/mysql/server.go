@@ -222,7 +222,7 @@ func (s *Source) requireChanges(host string, r role) error {
 // this server does not log replicated changes. It returns false if the position was read from a
 // different server, because the pipeline may then still need these transactions.
 func (c *session) werePurgedGTIDsNeverLogged(ctx context.Context, at position, purged gtid.Set) (bool, error) {
-	if at.readFromServer != c.server.uuid || purged.HasTransactionFrom(c.server.uuid) {
+	if !at.wasReadFrom(c.server) || purged.HasTransactionFrom(c.server.uuid) {
 		return false, nil
 	}
 	r, err := c.queryRole(ctx, false)

@@ -15,17 +15,19 @@ import (
 // stream is an open binlog stream. The dump's goroutine fills the queue, Next drains it, and the
 // monitor polls the server in its own goroutine.
 type stream struct {
-	source   *Source
-	server   server
-	dump     *dump
-	decoder  *decoder
-	catalog  *catalogClient // shared with the decoder
-	semiSync *semiSync
-	monitor  *monitor
-	cancel   context.CancelFunc
-	waiting  *events.Event // the event that did not fit into the last batch, or nil
-	closing  sync.Once
-	held     atomic.Int64 // see source.BatchLinger.HeldBytes
+	source    *Source
+	server    server
+	dump      *dump
+	decoder   *decoder
+	catalog   *catalogClient // shared with the decoder
+	semiSync  *semiSync
+	monitor   *monitor
+	cancel    context.CancelFunc
+	waiting   *events.Event // the event that did not fit into the last batch, or nil
+	closing   sync.Once
+	held      atomic.Int64 // see source.BatchLinger.HeldBytes
+	published published // see trackReadAhead
+	pastStart bool // the stream has reached the end that the binlog had at Open
 	// pendingErr is an error that followed the changes of the last batch. Next returns it.
 	pendingErr error
 }
@@ -61,6 +63,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 		return err
 	}
 	s.decoder.trackPublishedChanges(b)
+	s.trackReadAhead(b)
 	return nil
 }
 
@@ -148,7 +151,7 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 	}
 	if e, ok := s.semiSync.takeCommittedPosition(s.decoder.takeNextCheckpoint); ok {
 		b.Pos = e.at.encode()
-		s.saveBinlogFileAndOffset(e)
+		s.saveOrigin(e)
 		return s.decoder.coverage.updateTablesIfCaughtUp(ctx, e.at)
 	}
 	if !s.decoder.tx.open {

@@ -132,6 +132,15 @@ func (p *MariaPosition) Add(id MariaID) {
 	p.newest[id.Domain] = id
 }
 
+// AdvanceTo moves p forward to other in each domain in which other has a higher sequence number.
+func (p *MariaPosition) AdvanceTo(other MariaPosition) {
+	for _, id := range other.newest {
+		if p.TransactionsBehind(id) > 0 {
+			p.Add(id)
+		}
+	}
+}
+
 // RewindDomainTo moves p back to target in one replication domain, current.Domain, and reports
 // whether it did. It does so only if target has a GTID in that domain whose sequence number is
 // below current.Sequence.

@@ -1,0 +1,230 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
+)
+
+// verifyResume checks that the server's binlog can be read from a position: it has the same
+// history, it has reached the position, and nothing after the position was purged.
+func (s *Source) verifyResume(ctx context.Context, c *session, at position) error {
+	switch {
+	case at.kind == kindMariaDB && s.mariaDB():
+		return verifyResumeMariaDB(ctx, c, at)
+	case at.kind == kindMySQL && !s.mariaDB():
+		if !c.server.gtid {
+			return &kafkasync.Fault{
+				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.server.host),
+				Risk: "transactions without a GTID, because a GTID position cannot track them", Fix: fixGTIDs + " or run " + fixNewSlot, SQL: fixGTIDs,
+			}
+		}
+		return verifyResumeMySQL(ctx, c, at)
+	case at.kind == kindFile && !s.mariaDB():
+		return s.verifyResumeAtFilePosition(ctx, c, at.file)
+	}
+	return faults.DatabaseKindChangedFault(s.cfg.Flavour, string(at.encode()))
+}
+
+func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
+	at := from.set
+	rows, err := c.queryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_executed, @@global.gtid_purged")
+	if err != nil {
+		return err
+	}
+	executed, err := gtid.ParseSet(rows[0][0])
+	if err != nil {
+		return fmt.Errorf("reading the binlog's GTID state: %w", err)
+	}
+	purged, err := gtid.ParseSet(rows[0][1])
+	if err != nil {
+		return fmt.Errorf("reading the binlog's GTID state: %w", err)
+	}
+	switch lacks := at.Minus(executed); {
+	case lacks.Empty():
+	case lacks.HasTransactionFrom(c.server.uuid), from.wasReadFrom(c.server) && !at.Overlaps(executed):
+		// Either the binlog was reset, or the server lost transactions that originated on it. No
+		// other server will resend those, and this server will reuse their GTIDs.
+		return newBinlogLostError(lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
+	case !at.Overlaps(executed):
+		return serverMismatchFault(c.server.host, "the server has none of the transactions that the pipeline has read")
+	default:
+		from.set = at.Minus(lacks)
+		return &behindError{lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())), c.server.host, uint64(lacks.Count()), from, true}
+	}
+	gone := purged.Minus(at)
+	if gone.Empty() {
+		return nil
+	}
+	if never, err := c.werePurgedGTIDsNeverLogged(ctx, from, gone); err != nil || never {
+		return err
+	}
+	return source.WrapInLostError(binlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
+}
+
+// verifyResumeMariaDB checks that MariaDB's binlog has reached every GTID of a position. It cannot
+// detect a purged binlog, which MariaDB reports only when the binlog is requested.
+func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
+	r, err := c.queryRole(ctx, true)
+	if err != nil {
+		return err
+	}
+	if err := c.requireSameNumbering(ctx, r, from); err != nil {
+		return err
+	}
+	if from, err = c.adaptToMember(ctx, r.galera, from); err != nil {
+		return err
+	}
+	at := from.maria
+	lacks, history, replicated, err := c.missingGTIDs(ctx, at)
+	if err != nil || len(lacks) == 0 {
+		return err
+	}
+	own, err := c.ownServerID(ctx)
+	if err != nil {
+		return err
+	}
+	if r.galera.on { // Galera does not advance gtid_slave_pos
+		end, err := c.currentPosition(ctx, true)
+		if replicated = end.maria; err != nil {
+			return err
+		}
+	}
+	var texts []string
+	foreign, missing := true, uint64(0)
+	for _, id := range lacks {
+		texts = append(texts, id.String())
+		foreign = foreign && !history.HasServerAndDomain(id)
+		missing += replicated.TransactionsBehind(id) // local writes do not count as catching up
+	}
+	var fault error = lostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
+	switch {
+	case from.wasReadFrom(c.server) && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
+		return &binlogLostError{source.WrapInLostError(fault), true} // domains deleted, or binlog reset
+	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
+		return newBinlogLostError(fault) // as in verifyResumeMySQL
+	case foreign && len(lacks) == at.DomainCount():
+		// The server has none of the position's GTIDs, so it is probably unrelated. It may also be
+		// a replica that has not yet applied its new primary's first transaction.
+		fault = serverMismatchFault(c.server.host,
+			"its binlog has no transactions from the servers that generated the GTIDs "+strings.Join(texts, ","))
+	}
+	if missing == 0 && r.disabledLogVariable != "" {
+		return transactionsNotInBinlogFault(c.server.host, r.disabledLogVariable)
+	}
+	behind := &behindError{error: fault, host: c.server.host, missing: missing, hasReplicated: !replicated.Empty()}
+	// A Galera member's position includes its own writes, so it does not show the fork.
+	from.maria = at.Clone()
+	if !r.galera.on && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return !from.maria.RewindDomainTo(replicated, id) }) {
+		behind.fork = from
+	}
+	return behind
+}
+
+// transactionsNotInBinlogFault returns the fault for a server that applied unread transactions
+// without logging them.
+func transactionsNotInBinlogFault(host, setting string) *kafkasync.Fault {
+	return &kafkasync.Fault{
+		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
+			"so the pipeline cannot read them: %s is OFF", host, setting),
+		Risk: "the changes made by the transactions that are missing from the binlog",
+		Fix: "point the source URL at a server that has these transactions in its binlog; or " + adviceToEditOptionFile(setting+"=ON") +
+			", and then run " + fixNewSlot,
+	}
+}
+
+// ownServerID returns the server_id that this MariaDB server puts in the GTIDs of its own
+// transactions. It returns 0 in a Galera cluster, where other servers use the same id.
+func (c *session) ownServerID(ctx context.Context) (uint32, error) {
+	const operation = "reading the server's server_id"
+	rows, err := c.queryStrings(ctx, operation, "SELECT @@global.server_id, (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON')")
+	if err != nil || rows[0][1] == "ON" {
+		return 0, err
+	}
+	number, err := strconv.ParseUint(rows[0][0], 10, 32)
+	if err != nil {
+		return 0, fmt.Errorf("%s: %w", operation, err)
+	}
+	return uint32(number), nil
+}
+
+// missingGTIDs returns the GTIDs in a position that MariaDB's binlog lacks. history is the server's
+// gtid_binlog_state, and replicated is its gtid_slave_pos.
+func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids []gtid.MariaID, history gtid.MariaHistory, replicated gtid.MariaPosition, err error) {
+	rows, err := c.queryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos, @@global.log_slave_updates")
+	if err != nil {
+		return nil, history, replicated, err
+	}
+	if history, err = gtid.ParseMariaHistory(rows[0][0]); err != nil {
+		return nil, history, replicated, fmt.Errorf("reading the binlog's GTID state: %w", err)
+	}
+	if replicated, err = gtid.ParseMariaPosition(rows[0][1]); err != nil {
+		return nil, history, replicated, fmt.Errorf("reading the server's replication position: %w", err)
+	}
+	// A GTID is not missing if it is the last one replicated in its domain (gtid_slave_pos). The
+	// server can stream from that GTID even if its binlog lacks it, as after a restore from a
+	// backup or when replicated changes are not logged. If gtid_slave_pos is further ahead, the
+	// GTID is missing: the pipeline needs the transactions in between, and the binlog lacks them.
+	unlogged := rows[0][2] == "0"
+	return slices.DeleteFunc(history.UnknownGTIDs(at), func(id gtid.MariaID) bool {
+		return (unlogged || !history.HasDomain(id.Domain)) && replicated.IsNewestInDomain(id)
+	}), history, replicated, nil
+}
+
+func (s *Source) verifyResumeAtFilePosition(ctx context.Context, c *session, at filePosition) error {
+	if at.server != c.server.uuid {
+		return serverMismatchFault(c.server.host,
+			fmt.Sprintf("its server_uuid is %s, but the stored binlog file and offset are valid only on %s", c.server.uuid, at.server))
+	}
+	files, err := c.binlogFiles(ctx)
+	if err != nil {
+		return err
+	}
+	if how := at.describeTruncation(files); how != "" {
+		return newBinlogLostError(lostTransactionsFault(errors.New(how)))
+	}
+	if slices.ContainsFunc(files, func(f binlogFile) bool { return f.name == at.file }) {
+		return nil
+	}
+	return source.WrapInLostError(binlogPurgedFault(errors.New("missing file: " + at.file)))
+}
+
+// positionHasLocalGTIDs reports whether a position contains transactions that originated on this
+// server. It applies only to GTID positions; verifyResumeAtFilePosition checks file positions.
+func (c *session) positionHasLocalGTIDs(ctx context.Context, at position) (bool, error) {
+	if at.kind != kindMariaDB {
+		return at.set.HasTransactionFrom(c.server.uuid), nil
+	}
+	own, err := c.ownServerID(ctx)
+	return at.maria.WithoutServer(own).DomainCount() < at.maria.DomainCount(), err
+}
+
+// describeTruncation returns an explanation for the user if this position lies beyond the end of
+// the server's binlog files, and otherwise "". A purged old file does not count as truncation.
+func (o filePosition) describeTruncation(files []binlogFile) string {
+	for _, f := range files {
+		if f.name != o.file {
+			continue
+		}
+		if f.size < uint64(o.offset) {
+			return fmt.Sprintf("the binlog file %s ends at offset %d, before the pipeline's position", f.name, f.size)
+		}
+		return ""
+	}
+	if len(files) == 0 {
+		return ""
+	}
+	last := files[len(files)-1].name
+	if order, err := o.compare(filePosition{server: o.server, file: last, offset: firstOffset}); err != nil || order <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("there is no binlog file %s; the newest file is %s", o.file, last)
+}
