@@ -67,7 +67,7 @@ func (r *reader) connect(ctx context.Context) error {
 // sessionSettingsForSelects returns the session settings that make queries for rows behave the same
 // on every server. Text arrives in the column's charset, as in the binlog. A query on a locked
 // table fails after one second, so that the backfill can read other tables and retry this one
-// later.
+// later. A query whose client has vanished holds its metadata lock for net_write_timeout.
 func (s *Source) sessionSettingsForSelects() []string {
 	// Without information_schema_stats_expiry = 0, row estimates could be a day old.
 	own := "max_execution_time = 0, information_schema_stats_expiry = 0"
@@ -77,7 +77,7 @@ func (s *Source) sessionSettingsForSelects() []string {
 	return []string{
 		"NAMES utf8mb4",
 		"SESSION lock_wait_timeout = 1, character_set_results = NULL, sql_mode = 'ALLOW_INVALID_DATES', time_zone = '+00:00', autocommit = 1, " +
-			"sql_big_selects = 1, sql_select_limit = DEFAULT, wait_timeout = 86400, " + own,
+			"sql_big_selects = 1, sql_select_limit = DEFAULT, wait_timeout = 86400, net_write_timeout = 25, " + own,
 		"SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY",
 	}
 }

@@ -135,7 +135,9 @@ func connectWalsender(ctx context.Context, conn *pgconn.Config, doing string) (*
 	if err != nil {
 		return nil, classifyError(err, doing)
 	}
-	if err := reapplyStartupParamsIfProxied(ctx, c, conn.RuntimeParams); err != nil {
+	// The connection is not read while Kafka is down, which the server would take for a dead client.
+	err = classifyError(c.Exec(ctx, "SET tcp_user_timeout = 0").Close(), doing)
+	if err = cmp.Or(err, reapplyStartupParamsIfProxied(ctx, c, conn.RuntimeParams)); err != nil {
 		closeConn(ctx, c)
 		return nil, err
 	}
@@ -198,16 +200,26 @@ func splitTimeoutAmongHosts(conn *pgx.ConnConfig, limit time.Duration) {
 //
 // A server-wide default_transaction_read_only is left on: it is used to fence an old primary, or a
 // managed server with a full disk.
-const sessionSQL = `SELECT count(set_config(name, CASE name WHEN 'default_transaction_read_only' THEN 'off' WHEN 'synchronous_commit' THEN 'local' ELSE '0' END, false)) FROM pg_settings
-	WHERE name IN ('transaction_timeout', 'idle_session_timeout', 'tcp_user_timeout') AND setting <> '0'
+const sessionSQL = `SELECT count(set_config(name, CASE name WHEN 'default_transaction_read_only' THEN 'off' WHEN 'synchronous_commit' THEN 'local'
+		WHEN 'client_connection_check_interval' THEN '5s' ELSE '0' END, false)) FROM pg_settings
+	WHERE name IN ('transaction_timeout', 'idle_session_timeout') AND setting <> '0'
+	   OR name = 'client_connection_check_interval' AND setting = '0' AND version() LIKE '%linux%'
 	   OR name = 'synchronous_commit' AND setting NOT IN ('off', 'local')
 	   OR name = 'default_transaction_read_only' AND setting = 'on' AND source IN ('global', 'database', 'user', 'database user')`
 
-// withSessionSettings returns a ValidateConnect hook that runs sessionSQL and then calls validate,
-// which may be nil.
+// deadClientSettings make the server drop a connection whose client has vanished for 24 s, and with
+// it the session's locks and snapshot. No statement_timeout interrupts a blocked write. A running
+// query notices through client_connection_check_interval, which not every platform has.
+func deadClientSettings() map[string]string {
+	return map[string]string{"tcp_user_timeout": "24000", "tcp_keepalives_idle": "10", "tcp_keepalives_interval": "2", "tcp_keepalives_count": "7"}
+}
+
+// withSessionSettings returns a ValidateConnect hook that runs sessionSQL, applies
+// deadClientSettings, and then calls validate, which may be nil.
 func withSessionSettings(validate pgconn.ValidateConnectFunc) pgconn.ValidateConnectFunc {
+	sql := sessionSQL + "; " + setConfigSQL(deadClientSettings(), false)
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
-		if err := conn.Exec(ctx, sessionSQL).Close(); err != nil {
+		if err := conn.Exec(ctx, sql).Close(); err != nil {
 			return fmt.Errorf("setting up the session: %w", err)
 		}
 		if validate == nil {

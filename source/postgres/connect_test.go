@@ -38,6 +38,41 @@ func TestConnect_DetectsDeadHost(t *testing.T) {
 	}
 }
 
+// A walsender's client does not read while Kafka is down.
+func TestConnect_MakesServerDropVanishedClient(t *testing.T) {
+	s := newDualFormatReader(t).source(t, allTablesSelector{})
+	const sql = "SELECT current_setting('tcp_user_timeout') || ' ' || current_setting('tcp_keepalives_idle')"
+	ordinary, err := connect(t.Context(), s.conn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer closeConn(t.Context(), ordinary)
+	if got, err := queryRow(t.Context(), ordinary.PgConn(), sql, 1); err != nil || got[0] != "24000 10" {
+		t.Errorf("an ordinary connection: got %q and %v, want a user timeout and keepalives", got, err)
+	}
+	walsender, err := s.connectReplication(t.Context(), new(messageReader), "kafkasync test")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer closeConn(t.Context(), walsender)
+	if got, err := queryRow(t.Context(), walsender, sql, 1); err != nil || got[0] != "0 10" {
+		t.Errorf("a walsender: got %q and %v, want only keepalives", got, err)
+	}
+	target, err := NewConnector(Config{URL: s.conn.ConnString()}, "kafkasync test", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	session, err := target.Open(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer session.Close()
+	var got string
+	if err := session.QueryRow(t.Context(), sql).Scan(&got); err != nil || got != "24000 10" {
+		t.Errorf("a table target: got %q and %v, want a user timeout and keepalives", got, err)
+	}
+}
+
 func TestFeedbackInterval_IsThirdOfSenderTimeout(t *testing.T) {
 	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	r.run(t, "ALTER ROLE postgres IN DATABASE "+quoteName(r.conn.Config().Database)+" SET wal_sender_timeout = '12s'")

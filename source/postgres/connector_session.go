@@ -68,7 +68,8 @@ func (c *Connector) transactionSetup(synchronousCommit, transactionTimeout strin
 	if readOnlyRole {
 		setup = append(setup, "SET transaction_read_only = off")
 	}
-	settings := maps.Clone(c.conn.RuntimeParams)
+	settings := deadClientSettings()
+	maps.Copy(settings, c.conn.RuntimeParams)
 	if settings["synchronous_commit"] = synchronousCommit; synchronousCommit == "off" {
 		settings["synchronous_commit"] = "local"
 	}

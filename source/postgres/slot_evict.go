@@ -19,6 +19,9 @@ const (
 	maxApplicationNameLen = 63 // bytes of application_name that the server stores
 	clusterIDPrefixLen    = 8  // characters of the cluster ID in application_name
 	evictionTimeout       = 5 * time.Second
+	// signalEvery is how often a walsender is told to terminate. The first signal makes it write a
+	// last message, which blocks if the client has vanished. Only another signal ends that write.
+	signalEvery = 250 * time.Millisecond
 )
 
 // applicationName returns the application_name of a run's replication connection: "kafkasync
@@ -127,7 +130,10 @@ func (s *Source) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *s
 	ctx, cancel := context.WithTimeout(ctx, 2*evictionTimeout)
 	defer cancel()
 	var gone bool
-	err := conn.QueryRow(ctx, terminateSQL, slot.Name, slot.ActivePID, slot.Application, slot.ActiveSince, evictionTimeout.Milliseconds()).Scan(&gone)
+	var err error
+	for began := time.Now(); err == nil && !gone && time.Since(began) < evictionTimeout; {
+		err = conn.QueryRow(ctx, terminateSQL, slot.Name, slot.ActivePID, slot.Application, slot.ActiveSince, signalEvery.Milliseconds()).Scan(&gone)
+	}
 	switch {
 	case errors.Is(err, pgx.ErrNoRows): // the walsender has already exited
 		return nil

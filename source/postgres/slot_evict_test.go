@@ -73,15 +73,15 @@ func TestEvict_TerminatesFrozenWalsenderOfEarlierRun(t *testing.T) {
 	// This does not fit into the connection's buffers, so the walsender blocks while it writes.
 	db.run(t, "ALTER TABLE t ALTER x SET STORAGE PLAIN", "INSERT INTO t SELECT n, repeat('x', 7000) FROM generate_series(1, 3000) n")
 	again := memory.AfterPipelineRestart()
-	var stream source.Stream
-	eventually(t, func() bool { // a busy walsender may need more time to end than Open allows
-		var err error
-		stream, err = s.Open(t.Context(), head, again)
-		if err != nil && kafkasync.ClassOf(err) != kafkasync.Wait {
-			t.Fatalf("Open: %v", err)
-		}
-		return err == nil
+	eventually(t, func() bool {
+		var blocked bool
+		err := db.conn.QueryRow(t.Context(), "SELECT wait_event = 'WalSenderWriteData' FROM pg_stat_activity WHERE pid = $1", old).Scan(&blocked)
+		return err == nil && blocked
 	})
+	stream, err := s.Open(t.Context(), head, again)
+	if err != nil {
+		t.Fatalf("got %v, want the slot at the first attempt", err)
+	}
 	t.Cleanup(func() { _ = stream.Close() })
 	p := &streamRecorder{stream: stream, memory: again, pos: head}
 	if got := len(p.read(t, 3000)); got != 3000 {

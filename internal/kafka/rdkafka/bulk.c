@@ -1,7 +1,9 @@
 #include "bulk.h"
 
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/socket.h>
 
 // The opaque pointer of a record, which comes back with its delivery report: the lower 32 bits are its cost, the upper ones the number of its headers' form.
 static void *mark(uint32_t cost, uint32_t number) { return (void *)((uintptr_t)number << 32 | cost); }
@@ -112,6 +114,22 @@ static void throttled(rd_kafka_t *rk, const char *broker, int32_t id, int ms, vo
 }
 
 void ks_report_throttling(rd_kafka_conf_t *conf) { rd_kafka_conf_set_throttle_cb(conf, throttled); }
+
+static int open_socket(int domain, int type, int protocol, void *opaque) {
+  (void)opaque;
+#ifdef SOCK_CLOEXEC
+  type |= SOCK_CLOEXEC;
+#endif
+  int fd = socket(domain, type, protocol);
+  if (fd >= 0) { // neither call can fail on a new socket
+    struct linger none = {.l_onoff = 1, .l_linger = 0};
+    fcntl(fd, F_SETFD, FD_CLOEXEC);
+    setsockopt(fd, SOL_SOCKET, SO_LINGER, &none, sizeof none);
+  }
+  return fd;
+}
+
+void ks_discard_on_close(rd_kafka_conf_t *conf) { rd_kafka_conf_set_socket_cb(conf, open_socket); }
 
 void ks_poll(rd_kafka_queue_t *queue, ks_headers *headers, ks_report *report) {
   int timeout_ms = -1;

@@ -45,6 +45,10 @@ typedef struct {
 // ks_report_throttling makes ks_poll set throttled.
 void ks_report_throttling(rd_kafka_conf_t *conf);
 
+// ks_discard_on_close makes the kernel discard the unsent data of a socket that is closed. It would
+// otherwise resend that data for minutes, and deliver it behind the records of the next leader.
+void ks_discard_on_close(rd_kafka_conf_t *conf);
+
 // ks_poll waits for events without a limit, or until rd_kafka_queue_yield is called,
 // and takes several at once if there are more.
 void ks_poll(rd_kafka_queue_t *queue, ks_headers *headers, ks_report *report);

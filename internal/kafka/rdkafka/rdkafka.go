@@ -101,6 +101,7 @@ func newClientHandle(kind C.rd_kafka_type_t, properties map[string]string, event
 	C.rd_kafka_conf_set_events(conf, events|C.RD_KAFKA_EVENT_ERROR|C.RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH)
 	if kind == C.RD_KAFKA_PRODUCER {
 		C.ks_report_throttling(conf)
+		C.ks_discard_on_close(conf)
 	}
 
 	text := (*C.char)(C.malloc(errorTextSize))

@@ -18,10 +18,20 @@ type hooks struct {
 	connected atomic.Bool // until then, no record waits for this client
 }
 
-// OnBrokerConnect implements kgo.HookBrokerConnect.
-func (h *hooks) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
-	if err != nil && h.connected.Load() {
-		h.events.Retrying(convertError(err))
+// OnBrokerConnect implements kgo.HookBrokerConnect. It makes the kernel discard the connection's
+// unsent data when it is closed. That data could otherwise arrive behind the next leader's records.
+func (h *hooks) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, conn net.Conn, err error) {
+	if err != nil {
+		if h.connected.Load() {
+			h.events.Retrying(convertError(err))
+		}
+		return
+	}
+	if secure, ok := conn.(interface{ NetConn() net.Conn }); ok {
+		conn = secure.NetConn()
+	}
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // fails only if the connection is closed already
 	}
 }
 
