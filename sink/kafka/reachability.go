@@ -85,9 +85,12 @@ func (s *Sink) contactAllBrokers(ctx context.Context, limit time.Duration) (brok
 }
 
 // brokerResponds reports whether a particular broker responds. It requests one of the broker's
-// settings, which only that broker can answer. An error response counts too.
+// settings, which only that broker can answer. An error response counts too. The broker ignores the
+// second name, which makes the request larger than a packet: some paths drop only full packets.
 func (s *Sink) brokerResponds(ctx context.Context, broker int) bool {
-	setting := ck.ConfigResource{Type: ck.ResourceBroker, Name: strconv.Itoa(broker), Config: []ck.ConfigEntry{{Name: "message.max.bytes"}}}
+	setting := ck.ConfigResource{Type: ck.ResourceBroker, Name: strconv.Itoa(broker), Config: []ck.ConfigEntry{
+		{Name: "message.max.bytes"}, {Name: strings.Repeat("x", 10_000)},
+	}}
 	_, err := s.admin.DescribeConfigs(ctx, []ck.ConfigResource{setting}, adminTimeoutOption(ctx))
 	return err == nil || ctx.Err() == nil && !isTransient(err)
 }

@@ -272,6 +272,7 @@ const (
 type binlogConn struct {
 	timeout      atomic.Int64 // read timeout
 	lastResponse atomic.Int64 // the server's last response to the monitor, in Unix nanoseconds
+	lastRead     atomic.Int64 // when the connection last delivered data, likewise
 	silent       atomic.Int64 // duration of the read that timed out; 0 if none did
 	overdue      atomic.Bool  // the current read has timed out at least once
 	thread       string       // the connection's ID on the server
@@ -330,6 +331,12 @@ func (l *binlogConn) respondedRecently() bool {
 	return time.Since(time.Unix(0, l.lastResponse.Load())) < responseTimeout
 }
 
+// Silence implements source.SilenceReporter.
+func (s *stream) Silence() time.Duration {
+	l := s.dump.binlogConn
+	return time.Since(time.Unix(0, max(l.lastResponse.Load(), l.lastRead.Load())))
+}
+
 // deadlineConn is a connection with a read timeout.
 type deadlineConn struct {
 	net.Conn
@@ -343,6 +350,9 @@ func (c *deadlineConn) Read(p []byte) (int, error) {
 			return 0, err
 		}
 		n, err := c.Conn.Read(p)
+		if n > 0 {
+			c.binlogConn.lastRead.Store(time.Now().UnixNano())
+		}
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}

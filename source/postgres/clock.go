@@ -25,6 +25,9 @@ func observeClock(ctx context.Context, conn *pgx.Conn, clock *source.Clock) erro
 // ClockOffset implements source.ClockReporter.
 func (s *stream) ClockOffset() time.Duration { return s.monitor.clock.Offset() }
 
+// Silence implements source.SilenceReporter.
+func (s *stream) Silence() time.Duration { return s.watchdog.silence() }
+
 func (c *checker) checkClock(ctx context.Context, conn *pgx.Conn) {
 	var clock source.Clock
 	if err := observeClock(ctx, conn, &clock); err != nil {

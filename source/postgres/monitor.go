@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -289,7 +290,8 @@ func ping(ctx context.Context, to *pgx.ConnConfig) error {
 		return err
 	}
 	defer closeConn(ctx, conn)
-	return classifyError(conn.Ping(ctx), "pinging the server")
+	payload := bytes.Repeat([]byte("x"), source.ProbeBytes)
+	return classifyError(conn.PgConn().ExecParams(ctx, "SELECT $1::text", [][]byte{payload}, nil, nil, nil).Read().Err, "pinging the server")
 }
 
 // isWalsenderDecoding reports whether the walsender with this PID is busy, rather than waiting for

@@ -32,6 +32,7 @@ type handoverReason struct {
 	// captured tables that are missing from the config file of node From
 	Lacks     cluster.Tables `json:"lacks"`
 	Unreached string         `json:"unreached,omitempty"` // servers that From cannot reach
+	Hold      time.Duration  `json:"hold,omitempty"`      // see reachCheckInterval; 0 for the shortest
 }
 
 // logText returns the parts of a log message about the reason: this node's problem, a description
@@ -194,8 +195,8 @@ func (h *leadershipHandover) awaitStepDown(ctx context.Context) bool {
 // recordIncomingTransfer records that the leader is about to transfer leadership to this node, and
 // why.
 func (h *leadershipHandover) recordIncomingTransfer(ctx context.Context, why handoverReason) {
-	if now := time.Now(); why.Unreached != "" {
-		h.probes.tookOverAt.Store(&now)
+	if hold := max(why.Hold, reachCheckInterval); why.Unreached != "" {
+		h.probes.takeover.Store(&takeover{time.Now().Add(hold), hold})
 		h.log.InfoContext(ctx, "this node takes over leadership from a node that cannot reach the database or Kafka",
 			"instead_of", why.From, "unreached", why.Unreached)
 		return

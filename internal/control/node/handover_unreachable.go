@@ -1,36 +1,56 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/status"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 const (
-	// reachCheckAfter is how long a pipeline must have been waiting before the leader probes its
+	// reachCheckAfter is how long a pipeline must have been in trouble before the leader probes its
 	// servers. The probe of an unresponsive server takes status.ProbeTimeout.
-	reachCheckAfter = 3 * time.Second
-	// reachCheckInterval is the pause after a successful probe. A node that took over because of
-	// its better connectivity also stays the leader for at least this long. This keeps leadership
-	// from flapping on an unstable network.
+	reachCheckAfter = status.SuspectAfter
+	// reachCheckInterval is the pause after a successful probe, while the trouble lasts. A node
+	// that took over because of its better connectivity also stays the leader for at least this
+	// long. That holding time doubles, up to maxHold, if the node hands over within calmAfter of
+	// its end. So an unstable network, or a server that is slow for all, causes no loop.
 	reachCheckInterval = 30 * time.Second
+	maxHold, calmAfter = 8 * time.Minute, 2 * time.Minute
 )
 
 // connectivityProbeState is what the leader remembers between its probes of Kafka and the
 // databases. The probes decide whether to transfer leadership to a node with better connectivity.
 type connectivityProbeState struct {
-	since      map[string]time.Time      // when each pipeline was first seen not streaming
-	next       time.Time                 // when to probe again
-	tookOverAt atomic.Pointer[time.Time] // when this node took over because of its connectivity
+	troubles map[string]trouble       // by pipeline
+	next     time.Time                // when to probe again
+	takeover atomic.Pointer[takeover] // the last one because of this node's connectivity
 
 	// why no node with better connectivity could take over, as last logged
 	loggedObstacle string
+}
+
+// trouble begins when a pipeline waits, fails, or hears nothing from its database. After a
+// failure it ends only with progress, because a new stream may block at the same place.
+type trouble struct {
+	since    time.Time        // zero without trouble
+	failedAt *source.Position // where the pipeline last failed; nil if it has not
+	failures uint64           // of the pipeline's runs on this node, ever
+}
+
+// takeover says until when, and for how long, a new leader keeps its role.
+type takeover struct {
+	until time.Time
+	hold  time.Duration
 }
 
 // stepDownIfDisconnected tries to transfer leadership if a pipeline is stalled on a server that
@@ -42,7 +62,7 @@ func (h *leadershipHandover) stepDownIfDisconnected(ctx context.Context, state r
 	waiting := h.stalledPipelines()
 	if len(waiting) == 0 {
 		h.report.RecordUnreachableServers(nil)
-		h.probes.loggedObstacle = ""
+		h.probes.next, h.probes.loggedObstacle = time.Time{}, ""
 		return false
 	}
 	if time.Now().Before(h.probes.next) {
@@ -57,15 +77,18 @@ func (h *leadershipHandover) stepDownIfDisconnected(ctx context.Context, state r
 		return false
 	}
 	h.report.RecordUnreachableServers(&mine)
-	if chosen := h.probes.tookOverAt.Load(); chosen != nil && time.Since(*chosen) < reachCheckInterval {
+	why := handoverReason{From: state.ID, Unreached: human.List(missing)}
+	if last := h.probes.takeover.Load(); last != nil && time.Now().Before(last.until) {
 		return true
+	} else if last != nil && time.Since(last.until) < calmAfter {
+		why.Hold = min(2*last.hold, maxHold)
 	}
 	voters := followerIDs(state)
 	replies := cluster.PollNodesWithTimeout[status.Reachability](ctx, status.ProbeTimeout+cluster.PollTimeout, h.report.Peers, voters, cluster.AskReachability, covered)
 	if len(h.stalledPipelines()) == 0 { // the pipelines may have recovered during the poll
 		return true
 	}
-	h.transferToFirstEligible(ctx, voters, handoverReason{From: state.ID, Unreached: human.List(missing)}, func(id string) string {
+	h.transferToFirstEligible(ctx, voters, why, func(id string) string {
 		r := replies[id]
 		if why := whyCannotTakeOver(id, r.Err, r.Answer.Lacks.Without(mine.Lacks)); why != "" {
 			return why
@@ -78,30 +101,35 @@ func (h *leadershipHandover) stepDownIfDisconnected(ctx context.Context, state r
 	return true
 }
 
-// stalledPipelines returns the pipelines that have been starting or waiting on this leader for at
-// least reachCheckAfter. Stopped and paused pipelines do not count.
+// stalledPipelines returns the pipelines that have been in trouble on this leader for at least
+// reachCheckAfter. Stopped and paused pipelines do not count.
 func (h *leadershipHandover) stalledPipelines() (names []string) {
-	now, since := time.Now(), map[string]time.Time{}
+	now, troubles := time.Now(), map[string]trouble{}
 	for _, p := range h.report.PipelineSnapshots() {
-		if !status.MayBeWaitingForServer(p.State) {
-			continue
+		t, known := h.probes.troubles[p.Name]
+		failures := p.Restarts[kafkasync.Retry.String()] + p.Restarts[kafkasync.Wait.String()]
+		switch {
+		case known && failures > t.failures:
+			t.since, t.failedAt = cmp.Or(t.since, now), &p.Position
+		case status.MayBeWaitingForServer(&p):
+			t.since = cmp.Or(t.since, now.Add(-p.Silence))
+		// A new stream's lag is 0 until it has been measured.
+		case p.State != pipeline.Streaming, t.failedAt == nil, *t.failedAt != p.Position, p.LagBytes == 0 && now.Sub(t.since) >= reachCheckAfter:
+			t = trouble{}
 		}
-		first, known := h.probes.since[p.Name]
-		if !known {
-			first = now
-		}
-		since[p.Name] = first
-		if now.Sub(first) >= reachCheckAfter {
+		if !t.since.IsZero() && now.Sub(t.since) >= reachCheckAfter {
 			names = append(names, p.Name)
 		}
+		t.failures = failures
+		troubles[p.Name] = t
 	}
-	h.probes.since = since
+	h.probes.troubles = troubles
 	return names
 }
 
 // clearTimersAndProbeResults clears the state that applies only while this node is the leader.
 func (h *leadershipHandover) clearTimersAndProbeResults() {
 	h.nextConfigPoll, h.loggedObstacle = time.Time{}, ""
-	h.probes.since, h.probes.next, h.probes.loggedObstacle = nil, time.Time{}, ""
+	h.probes.troubles, h.probes.next, h.probes.loggedObstacle = nil, time.Time{}, ""
 	h.report.RecordUnreachableServers(nil)
 }

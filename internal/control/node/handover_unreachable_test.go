@@ -174,3 +174,17 @@ func TestStatus_NamesNodesThatCannotReachServers(t *testing.T) {
 		says("a table is not mentioned", "")
 	})
 }
+
+func TestHandover_HoldingTimeDoublesWhileHandoversRecur(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newPartitionedCluster()
+		for end := time.Now().Add(15 * time.Minute); time.Now().Before(end); {
+			f.unreached = map[string]bool{f.leader + " shop": true}
+			f.inspect(t, f.leader, time.Second)
+		}
+		// The first at once, and the others after 30 s and 1, 2 and 4 minutes.
+		if got := len(f.transferred); got != 5 {
+			t.Errorf("got %d transfers, want 5", got)
+		}
+	})
+}

@@ -39,6 +39,7 @@ type simCluster struct {
 	network simnet.Network
 	db      *simDatabase
 	kafka   *simKafka
+	paths   map[string]*databasePath // by node; a node without one has a perfect path
 	config  string
 	dir     string
 	running map[string]func() error // by ID: stops the node, and returns the error of Run
@@ -119,6 +120,9 @@ func (s *simCluster) start(ids ...string) {
 func (s *simCluster) parts(cfg *config.Config) node.Dependencies {
 	parts := node.ProductionDependencies(cfg)
 	parts.NewSource = func(*config.Config, config.Pipeline, source.Selector, bool, *slog.Logger) (database.Source, error) {
+		if path := s.paths[cfg.NodeID]; path != nil {
+			return linkedSource{s.db, path}, nil
+		}
 		return s.db, nil
 	}
 	parts.OpenSink = func(ctx context.Context, _ kafka.Options, _ *pipeline.Status) (sink.Sink, error) {

@@ -3,7 +3,6 @@
 package status
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -143,7 +142,11 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 	r.addBackfills(&status, state)
 	for i, s := range r.PipelineSnapshots() {
 		p := remembered[s.Name]
-		s.Err = cmp.Or(r.unreachableServersFault(state, s), s.Err)
+		if err := r.unreachableServersFault(state, s); err != nil {
+			if s.Err = err; s.State == pipeline.Streaming { // the stream has not timed out yet
+				s.State = pipeline.Waiting
+			}
+		}
 		state := s.State
 		if state == pipeline.Paused {
 			state = pipeline.Waiting // see api.Pipeline.PausedSince

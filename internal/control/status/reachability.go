@@ -18,6 +18,10 @@ import (
 // ProbeTimeout is how long a server may take to answer.
 const ProbeTimeout = 2 * time.Second
 
+// SuspectAfter is how long a pipeline may wait, or hear nothing from its database, before the
+// leader probes the servers.
+const SuspectAfter = 3 * time.Second
+
 // ProbeResult is the result of probing a server.
 type ProbeResult struct {
 	api.LastError      // empty if the server responds and accepts this node
@@ -112,17 +116,16 @@ func (r *Reachability) serversWhere(pipelines []string, matches func(ProbeResult
 
 func pipelineDatabaseLabel(pipeline string) string { return "the database of pipeline " + pipeline }
 
-// MayBeWaitingForServer reports whether a pipeline in this state may be blocked by an
-// unreachable server.
-func MayBeWaitingForServer(s pipeline.State) bool {
-	return s == pipeline.Starting || s == pipeline.Waiting
+// MayBeWaitingForServer reports whether a pipeline may be blocked by an unreachable server.
+func MayBeWaitingForServer(s *pipeline.Snapshot) bool {
+	return s.State == pipeline.Starting || s.State == pipeline.Waiting || s.State == pipeline.Streaming && s.Silence >= SuspectAfter
 }
 
 // unreachableServersFault returns a Fault that names the servers that a pipeline needs but this
 // node cannot reach. It returns nil on a follower, or if the pipeline waits for another reason.
 func (r *Collector) unreachableServersFault(state raftstate.Status, s pipeline.Snapshot) error {
 	found := r.unreached.Load()
-	if found == nil || !cluster.IsLeader(state) || !MayBeWaitingForServer(s.State) {
+	if found == nil || !cluster.IsLeader(state) || !MayBeWaitingForServer(&s) {
 		return nil
 	}
 	var whats, fixes []string

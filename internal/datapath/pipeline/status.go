@@ -49,10 +49,12 @@ type Snapshot struct {
 	//     server has unread WAL or binlog or the stream is not open;
 	//   - otherwise 0.
 	LagSeconds float64
-	Err        error              // why the last run ended or this run waits; may be nil
-	Changes    map[TableOp]uint64 // published changes, since the process started
-	Published  map[string]uint64  // published messages by topic, since the process started
-	Restarts   map[string]uint64  // by cause, since the process started
+	// Silence is how long the open stream has heard nothing from the database, or 0.
+	Silence   time.Duration
+	Err       error              // why the last run ended or this run waits; may be nil
+	Changes   map[TableOp]uint64 // published changes, since the process started
+	Published map[string]uint64  // published messages by topic, since the process started
+	Restarts  map[string]uint64  // by cause, since the process started
 	// Loss describes the part of the WAL or binlog that the server has lost. It is "" unless Err is
 	// due to a source.LostError.
 	Loss string
@@ -168,7 +170,12 @@ func (s *Status) Snapshot(now time.Time) Snapshot {
 	if s.stall != nil {
 		state, err = Waiting, s.stall
 	}
+	var silence time.Duration
+	if stream, ok := s.lag.lagReporter.(source.SilenceReporter); ok {
+		silence = stream.Silence()
+	}
 	return Snapshot{
+		Silence:                silence,
 		Name:                   s.name,
 		State:                  state,
 		Epoch:                  s.epoch,
