@@ -109,12 +109,14 @@ clusters: ## Three nodes follow Patroni, Galera and Group Replication through FA
 page: ## The status page in Chromium, which has to be installed (apt-get install chromium): checks, and screenshots in .cache/page
 	go test -tags browser -count=1 -run '^TestPage_WorksInBrowser$$' ./internal/control/web
 
-versions: ## The tests of the Postgres source on each version from 14 to 18, and those of stores on Elasticsearch 7.17, 8.15 and 9.1
+versions: ## The tests of the Postgres source on each version from 14 to 18, the smoke tests of the MySQL source on MySQL 8.0 and 8.4 and MariaDB 11.8, and those of stores on Elasticsearch 7.17, 8.15 and 9.1
 	@# 14 has no publication with row filters, column lists or whole schemas.
 	DEVTEST_POSTGRES=14 go test -count=1 ./source/postgres -skip 'TestFindPublication_ReadsFiltersAndColumnLists|TestCoverage_CapturesNewTableInPublishedSchema|/a_column_list|/a_row_filter|/a_publication_with_a_filter|/its_schema_is_published'
 	for v in 15 16; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres; done
 	@# On 17 and later, a physical slot with our slot's name is also taken for a standby's slot.
 	for v in 17 18; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres -skip '/a_physical_slot'; done
+	DEVTEST_MYSQL=8.0 DEVTEST_MARIADB=11.8 TEST_TIERS=smoke go test -count=1 ./source/mysql
+	DEVTEST_MYSQL=8.4 TEST_TIERS=smoke go test -count=1 ./source/mysql
 	@# Elastic's test distribution lacks the token filters of the manual's settings file.
 	for v in 7.17 8.15 9.1; do export DEVTEST_ELASTICSEARCH=$$v; go test -count=1 ./internal/store/opensearch -skip TestSettings_ExampleInManualWorks; \
 		go test -count=1 -timeout 20m ./e2e -run '^Test(Store_ManagesIndexLifecycle|Store_InitialLoad|Stores_MatchQuery|Upgrade_StoresMatchQuery)/^postgres$$'; done

@@ -4,7 +4,9 @@ package rowstest
 
 import (
 	"fmt"
+	"os"
 	"slices"
+	"strings"
 
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -30,9 +32,10 @@ func samplesExpectingServerText(sql ...string) (samples []Sample) {
 	return samples
 }
 
-// Types returns all column types of MySQL and MariaDB.
+// Types returns all column types of MySQL and MariaDB. VECTOR is missing if the tests run MySQL 8.
 func Types() []Type {
-	return slices.Concat(numberTypes(), floatTypes(), textTypes(), binaryTypes(), timeTypes(), zeroDateTypes(), uuidAndInetTypes())
+	all := slices.Concat(numberTypes(), floatTypes(), textTypes(), binaryTypes(), timeTypes(), zeroDateTypes(), uuidAndInetTypes())
+	return slices.DeleteFunc(all, func(k Type) bool { return k.Name == "vector(3)" && strings.HasPrefix(os.Getenv("DEVTEST_MYSQL"), "8.") })
 }
 
 func numberTypes() []Type {
