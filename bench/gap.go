@@ -145,14 +145,18 @@ func (b *bench) measureGapOfStore(ctx context.Context, s *shop) (_ time.Duration
 	return time.Since(resumed), err
 }
 
-// loseSlot freezes a node, drops its slot, runs statements, and returns when the node has a new slot.
+// loseSlot freezes a node, invalidates its slot, runs statements, and waits for a new slot.
 func (b *bench) loseSlot(ctx context.Context, p *program, pid int, db postgresSession, pipeline, statements string) (time.Time, error) {
 	if err := errors.Join(sleep(ctx, horizonWait), syscall.Kill(pid, syscall.SIGSTOP)); err != nil {
 		return time.Time{}, err
 	}
-	slot := replicationSlotName(pipeline)
-	err := db.exec(ctx, "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = '"+slot+"'")
-	if err := errors.Join(err, b.db.(*postgres).dropSlot(ctx, slot), db.exec(ctx, statements), syscall.Kill(pid, syscall.SIGCONT)); err != nil {
+	err := db.exec(ctx, "ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'")
+	for lost := false; !lost && err == nil; {
+		err = errors.Join(db.exec(ctx, "SELECT pg_reload_conf(), pg_logical_emit_message(false, 'bench', ''), pg_switch_wal()"), db.exec(ctx, "CHECKPOINT"),
+			db.conn.QueryRow(ctx, "SELECT wal_status = 'lost' FROM pg_replication_slots WHERE slot_name = $1", replicationSlotName(pipeline)).Scan(&lost))
+	}
+	err = errors.Join(err, db.exec(ctx, "ALTER SYSTEM RESET max_slot_wal_keep_size"), db.exec(ctx, "SELECT pg_reload_conf()"))
+	if err := errors.Join(err, db.exec(ctx, statements), syscall.Kill(pid, syscall.SIGCONT)); err != nil {
 		return time.Time{}, fmt.Errorf("causing a gap: %w", err)
 	}
 	b.progressf("waiting for %s to get a new slot", pipeline)
