@@ -49,8 +49,8 @@ func Check(ctx context.Context, cfg Config, topics []Topic, groups ...GroupFamil
 	brokers, findings := s.checkBrokersRespond(ctx)
 	if brokers > 0 {
 		findings = append(findings, s.checkWideBatches(ctx)...)
-		findings = append(findings, s.checkTopics(ctx, topics, brokers)...)
-		findings = append(findings, s.checkGroups(ctx, groups)...)
+		findings = append(findings, s.admin.checkTopics(ctx, topics, brokers)...)
+		findings = append(findings, s.admin.checkGroups(ctx, groups)...)
 		findings = append(findings, CheckForOtherPipelinesOnTopics(ctx, cfg, topics)...)
 	}
 	if err := s.Close(); err != nil {
@@ -125,42 +125,42 @@ func (s *Sink) checkWideBatches(ctx context.Context) []kafkasync.Finding {
 }
 
 // checkTopics needs three requests for all topics.
-func (s *Sink) checkTopics(ctx context.Context, topics []Topic, brokers int) (findings []kafkasync.Finding) {
+func (a *topicAdmin) checkTopics(ctx context.Context, topics []Topic, brokers int) (findings []kafkasync.Finding) {
 	if len(topics) == 0 {
 		return nil
 	}
 	bounded, cancel := context.WithTimeout(ctx, 3*checkTimeout)
 	defer cancel()
-	described := s.describeTopics(bounded, topicNames(topics))
+	described := a.describeTopics(bounded, topicNames(topics))
 	var existing, missing []string
 	for i, d := range described {
 		if d.err == nil {
 			existing = append(existing, topics[i].Name)
-		} else if isUnknownTopic(d.err) && s.cfg.Topics.Create {
+		} else if isUnknownTopic(d.err) && a.cfg.Topics.Create {
 			missing = append(missing, topics[i].Name)
 		}
 	}
-	settings, refused := s.fetchTopicSettings(bounded, existing), s.tryCreate(bounded, missing, nil, true)
+	settings, refused := a.fetchTopicSettings(bounded, existing), a.tryCreate(bounded, missing, nil, true)
 	for i, t := range topics {
 		switch err := cmp.Or(refused[t.Name], described[i].err); {
 		case isUnknownTopic(err):
-			findings = append(findings, s.checkMissingTopic(t, err)...)
+			findings = append(findings, a.checkMissingTopic(t, err)...)
 		case err != nil:
-			findings = append(findings, kafkasync.FindingOf("K02", s.explainTopicError(t.Name, err)))
+			findings = append(findings, kafkasync.FindingOf("K02", a.explainTopicError(t.Name, err)))
 		default:
-			findings = append(findings, s.checkTopic(ctx, t, described[i].TopicDescription, settings[t.Name], brokers)...)
+			findings = append(findings, a.checkTopic(ctx, t, described[i].TopicDescription, settings[t.Name], brokers)...)
 		}
 	}
-	return append(findings, s.checkTotalPartitions(len(missing), brokers)...)
+	return append(findings, a.checkTotalPartitions(len(missing), brokers)...)
 }
 
-func (s *Sink) checkTopic(ctx context.Context, t Topic, described ck.TopicDescription, fetched topicSettings, brokers int) []kafkasync.Finding {
+func (a *topicAdmin) checkTopic(ctx context.Context, t Topic, described ck.TopicDescription, fetched topicSettings, brokers int) []kafkasync.Finding {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	if what, why := findMissingACL(described.AuthorizedOperations, t); what != "" {
 		return []kafkasync.Finding{{
 			ID: "K02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("Kafka does not allow kafkasync to %s the topic %s", what, t.Name),
-			Why: why, Fix: s.commandToGrantTopicAccess(t.Name),
+			Why: why, Fix: a.commandToGrantTopicAccess(t.Name),
 		}}
 	}
 	findings := []kafkasync.Finding{{
@@ -173,16 +173,16 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, described ck.TopicDescri
 			ID: "K03", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the settings of the topic %s cannot be read: %s", t.Name, err),
 			Why:  "the topic's durability and retention settings cannot be checked",
-			Fix:  s.cfg.formatGrantACLCommand("--topic " + t.Name + " --operation DescribeConfigs"),
+			Fix:  a.cfg.formatGrantACLCommand("--topic " + t.Name + " --operation DescribeConfigs"),
 		})
 	}
-	findings = append(findings, s.checkUncleanElection(t, settings)...)
-	findings = append(findings, s.checkReplicas(t, described, settings, brokers)...)
-	findings = append(findings, s.checkCompaction(t, settings)...)
-	findings = append(findings, s.checkRetention(ctx, t, described, settings)...)
-	findings = append(findings, s.checkTimestampType(t, settings)...)
-	findings = append(findings, s.checkPartitions(t, len(described.Partitions))...)
-	return append(findings, s.checkMaxMessageSize(t, settings)...)
+	findings = append(findings, a.checkUncleanElection(t, settings)...)
+	findings = append(findings, a.checkReplicas(t, described, settings, brokers)...)
+	findings = append(findings, a.checkCompaction(t, settings)...)
+	findings = append(findings, a.checkRetention(ctx, t, described, settings)...)
+	findings = append(findings, a.checkTimestampType(t, settings)...)
+	findings = append(findings, a.checkPartitions(t, len(described.Partitions))...)
+	return append(findings, a.checkMaxMessageSize(t, settings)...)
 }
 
 // findMissingACL returns an operation that the topic's ACLs deny, and the consequence of that. It
@@ -202,21 +202,21 @@ func findMissingACL(allowed []ck.ACLOperation, t Topic) (what, why string) {
 	return "", ""
 }
 
-func (s *Sink) checkMissingTopic(t Topic, missing error) []kafkasync.Finding {
-	if !s.cfg.Topics.Create {
-		return []kafkasync.Finding{kafkasync.FindingOf("K02", s.missingTopicFault(t.Name, missing))}
+func (a *topicAdmin) checkMissingTopic(t Topic, missing error) []kafkasync.Finding {
+	if !a.cfg.Topics.Create {
+		return []kafkasync.Finding{kafkasync.FindingOf("K02", a.missingTopicFault(t.Name, missing))}
 	}
 	findings := []kafkasync.Finding{{
 		ID: "K02", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s", t.Name, human.PluralizeWithoutCommas(s.cfg.partitions(), "partition")),
+		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s", t.Name, human.PluralizeWithoutCommas(a.cfg.partitions(), "partition")),
 	}}
-	if short := s.checkRetentionTime(t, s.topicSpec(t.Name, s.cfg.defaultTopicSettings()).Config); t.Delay > 0 && short != nil {
+	if short := a.checkRetentionTime(t, a.topicSpec(t.Name, a.cfg.defaultTopicSettings()).Config); t.Delay > 0 && short != nil {
 		short.What = fmt.Sprintf("%s in kafka.topics.config is too short for the new topic %s, "+
 			"which has a delay of %s", retentionTime, t.Name, t.Delay)
 		short.Fix = fmt.Sprintf("remove %s from kafka.topics.config, or set it to %d or more", retentionTime, (t.Delay + retentionMargin).Milliseconds())
 		findings = append(findings, *short)
 	}
-	if t.Truncates && strings.Contains(s.cfg.Topics.Config[cleanupPolicy], "compact") {
+	if t.Truncates && strings.Contains(a.cfg.Topics.Config[cleanupPolicy], "compact") {
 		findings = append(findings, kafkasync.Finding{
 			ID: "K04", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the topic %s would be compacted (%s in kafka.topics.config), but a table rule sends truncate messages to the topic",
@@ -233,11 +233,11 @@ const maxReplicas = 1000
 
 // checkTotalPartitions adds up the partitions of the topics that will be created. Hosted Kafka
 // services limit the total, which a dry run per topic does not reveal.
-func (s *Sink) checkTotalPartitions(missing, brokers int) []kafkasync.Finding {
+func (a *topicAdmin) checkTotalPartitions(missing, brokers int) []kafkasync.Finding {
 	if missing < 2 {
 		return nil
 	}
-	partitions, replicas := missing*s.cfg.partitions(), s.cfg.replicationFactor()
+	partitions, replicas := missing*a.cfg.partitions(), a.cfg.replicationFactor()
 	if replicas < 0 {
 		replicas = min(3, brokers) // the usual default of brokers
 	}
@@ -266,12 +266,12 @@ type topicSettings struct {
 	err    error
 }
 
-func (s *Sink) fetchTopicSettings(ctx context.Context, names []string) map[string]topicSettings {
+func (a *topicAdmin) fetchTopicSettings(ctx context.Context, names []string) map[string]topicSettings {
 	if len(names) == 0 {
 		return nil
 	}
 	resources := slicesx.Map(names, func(name string) ck.ConfigResource { return ck.ConfigResource{Type: ck.ResourceTopic, Name: name} })
-	results, err := s.admin.DescribeConfigs(ctx, resources, adminTimeoutOption(ctx))
+	results, err := a.DescribeConfigs(ctx, resources, adminTimeoutOption(ctx))
 	found := map[string]topicSettings{}
 	for _, name := range names {
 		found[name] = topicSettings{err: err}

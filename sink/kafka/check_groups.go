@@ -19,26 +19,26 @@ type GroupFamily struct {
 
 // checkGroups warns once for each prefix whose groups kafkasync may not read. It is no error,
 // because the groups that exist today may have ACLs of their own.
-func (s *Sink) checkGroups(ctx context.Context, groups []GroupFamily) (findings []kafkasync.Finding) {
+func (a *topicAdmin) checkGroups(ctx context.Context, groups []GroupFamily) (findings []kafkasync.Finding) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	var denied []string
 	for _, g := range groups {
-		if slices.Contains(denied, g.Prefix) || s.mayReadGroup(ctx, g.Name) {
+		if slices.Contains(denied, g.Prefix) || a.mayReadGroup(ctx, g.Name) {
 			continue
 		}
 		denied = append(denied, g.Prefix)
 		findings = append(findings, kafkasync.Finding{
 			ID: "K11", Severity: kafkasync.SeverityWarning, What: "Kafka does not allow kafkasync to use the consumer groups " + g.Prefix + "*",
-			Why: g.Risk, Fix: s.cfg.formatGrantACLCommand("--group " + g.Prefix + " --resource-pattern-type prefixed --operation Read"),
+			Why: g.Risk, Fix: a.cfg.formatGrantACLCommand("--group " + g.Prefix + " --resource-pattern-type prefixed --operation Read"),
 		})
 	}
 	return findings
 }
 
 // mayReadGroup returns false only if Kafka says so. Some brokers list no allowed operations.
-func (s *Sink) mayReadGroup(ctx context.Context, name string) bool {
-	result, err := s.admin.DescribeConsumerGroups(ctx, []string{name}, ck.SetAdminOptionIncludeAuthorizedOperations(true))
+func (a *topicAdmin) mayReadGroup(ctx context.Context, name string) bool {
+	result, err := a.DescribeConsumerGroups(ctx, []string{name}, ck.SetAdminOptionIncludeAuthorizedOperations(true))
 	if err != nil || len(result.ConsumerGroupDescriptions) == 0 {
 		return !rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed)
 	}

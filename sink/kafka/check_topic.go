@@ -17,7 +17,7 @@ import (
 // defaultBatchBytes is the default of librdkafka's batch.size, in bytes.
 const defaultBatchBytes = 1000000
 
-func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings map[string]string, brokers int) []kafkasync.Finding {
+func (a *topicAdmin) checkReplicas(t Topic, described ck.TopicDescription, settings map[string]string, brokers int) []kafkasync.Finding {
 	replicas := brokers
 	for _, p := range described.Partitions {
 		replicas = min(replicas, len(p.Replicas))
@@ -32,7 +32,7 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, human.PluralizeWithoutCommas(replicas, "replica")),
 			"Kafka before 3.7 rejects all messages for the topic; with later versions, "+
 				"publishing is blocked whenever a broker with one of the replicas is down",
-			s.formatAlterTopicCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", max(1, replicas-1))))
+			a.formatAlterTopicCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", max(1, replicas-1))))
 	case replicas == 1 && brokers == 1:
 		return warn(fmt.Sprintf("the topic %s has a single replica, on the cluster's only broker", t.Name),
 			"the topic's messages are lost if that broker's disk fails", "run three brokers in production")
@@ -42,16 +42,16 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 			"raise the topic's replication factor with kafka-reassign-partitions.sh, and set kafka.topics.replication: 3 for new topics")
 	case inSync < 2:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d", t.Name, inSync),
-			"a message may be acknowledged by a single broker, and lost if that broker fails", s.formatAlterTopicCommand(t.Name, "min.insync.replicas=2"))
+			"a message may be acknowledged by a single broker, and lost if that broker fails", a.formatAlterTopicCommand(t.Name, "min.insync.replicas=2"))
 	case inSync == replicas:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, human.PluralizeWithoutCommas(replicas, "replica")),
-			"publishing is blocked whenever a broker with one of the replicas is down", s.formatAlterTopicCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", replicas-1)))
+			"publishing is blocked whenever a broker with one of the replicas is down", a.formatAlterTopicCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", replicas-1)))
 	}
 	return nil
 }
 
 // checkUncleanElection warns if unclean leader election is enabled.
-func (s *Sink) checkUncleanElection(t Topic, settings map[string]string) []kafkasync.Finding {
+func (a *topicAdmin) checkUncleanElection(t Topic, settings map[string]string) []kafkasync.Finding {
 	const unclean = "unclean.leader.election.enable"
 	if settings[unclean] != "true" {
 		return nil
@@ -60,7 +60,7 @@ func (s *Sink) checkUncleanElection(t Topic, settings map[string]string) []kafka
 		ID: "K03", Severity: kafkasync.SeverityWarning,
 		What: fmt.Sprintf("the topic %s has %s=true", t.Name, unclean),
 		Why:  "if an out-of-sync replica becomes the leader of a partition, acknowledged messages are lost, and the whole table must be resent",
-		Fix:  s.formatAlterTopicCommand(t.Name, unclean+"=false"),
+		Fix:  a.formatAlterTopicCommand(t.Name, unclean+"=false"),
 	}}
 }
 
@@ -70,7 +70,7 @@ const whyTruncateWouldStop = "the pipeline would stop at the first TRUNCATE, bec
 
 // checkCompaction checks whether the topic's cleanup.policy fits its delay messages,
 // tombstones and truncates.
-func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.Finding {
+func (a *topicAdmin) checkCompaction(t Topic, settings map[string]string) []kafkasync.Finding {
 	policy := settings[cleanupPolicy]
 	compacted := strings.Contains(policy, "compact")
 	var all []kafkasync.Finding
@@ -79,7 +79,7 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 			ID: "K04", Severity: kafkasync.SeverityWarning, // many tables are never truncated
 			What: fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends truncate messages to it", t.Name, policy),
 			Why:  whyTruncateWouldStop,
-			Fix:  s.adviceForTruncateOnCompactedTopic(t.Name),
+			Fix:  a.adviceForTruncateOnCompactedTopic(t.Name),
 		})
 	}
 	found := kafkasync.Finding{ID: "K04", Severity: kafkasync.SeverityWarning}
@@ -93,15 +93,15 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 		found.Severity = kafkasync.SeverityError
 		found.What = fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends delay messages to it", t.Name, policy)
 		found.Why = "compaction can remove a message before its delay message is sent, and a delay message can bring a deleted key back"
-		found.Fix = "set delay: 0 in the table rule, or run: " + s.formatAlterTopicCommand(t.Name, "cleanup.policy=delete")
+		found.Fix = "set delay: 0 in the table rule, or run: " + a.formatAlterTopicCommand(t.Name, "cleanup.policy=delete")
 	case t.Tombstones && !compacted:
 		found.What = fmt.Sprintf("a table rule sends tombstones to the topic %s, which is not compacted (cleanup.policy=%s)", t.Name, policy)
 		found.Why = "only compaction removes the records of a deleted key; without it, a tombstone is just an extra record for each delete"
-		found.Fix = "set tombstones: false in the table rule, or run: " + s.formatAlterTopicCommand(t.Name, "cleanup.policy=compact")
+		found.Fix = "set tombstones: false in the table rule, or run: " + a.formatAlterTopicCommand(t.Name, "cleanup.policy=compact")
 	case policy == "compact" && !t.Tombstones:
 		found.What = fmt.Sprintf("the topic %s is compacted, but no table rule sends tombstones to it", t.Name)
 		found.Why = "the last message of each deleted row is retained forever"
-		found.Fix = "set tombstones: true in the table rule, or run: " + s.formatAlterTopicCommand(t.Name, "cleanup.policy=delete")
+		found.Fix = "set tombstones: true in the table rule, or run: " + a.formatAlterTopicCommand(t.Name, "cleanup.policy=delete")
 	default:
 		return all
 	}
@@ -110,7 +110,7 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 
 // checkTimestampType checks that the topic uses broker timestamps, from which the delay of a
 // delay message is measured.
-func (s *Sink) checkTimestampType(t Topic, settings map[string]string) []kafkasync.Finding {
+func (a *topicAdmin) checkTimestampType(t Topic, settings map[string]string) []kafkasync.Finding {
 	if t.Delay == 0 || settings[timestampType] == "LogAppendTime" {
 		return nil
 	}
@@ -119,14 +119,14 @@ func (s *Sink) checkTimestampType(t Topic, settings map[string]string) []kafkasy
 		What: fmt.Sprintf("the topic %s has %s=%s", t.Name, timestampType, settings[timestampType]),
 		Why: "the delay is counted from the record's timestamp, which the producing node sets. If that node's clock is behind, " +
 			"the delay message is sent too early. If the clock is ahead, the delay message is sent too late",
-		Fix: s.formatAlterTopicCommand(t.Name, timestampType+"=LogAppendTime"),
+		Fix: a.formatAlterTopicCommand(t.Name, timestampType+"=LogAppendTime"),
 	}}
 }
 
 // checkPartitions compares the topic's partition count with kafka.topics.partitions. A difference
 // is harmless but may surprise, because the setting applies only to new topics.
-func (s *Sink) checkPartitions(t Topic, partitions int) []kafkasync.Finding {
-	wanted := s.cfg.Topics.Partitions
+func (a *topicAdmin) checkPartitions(t Topic, partitions int) []kafkasync.Finding {
+	wanted := a.cfg.Topics.Partitions
 	if wanted == 0 || wanted == partitions {
 		return nil
 	}
@@ -138,14 +138,14 @@ func (s *Sink) checkPartitions(t Topic, partitions int) []kafkasync.Finding {
 	if partitions < wanted {
 		found.Why = "more partitions let more consumers share the work. Adding partitions moves keys to other partitions, " +
 			"so a row's messages may briefly arrive out of order (the seq header gives the correct order)"
-		found.Fix = fmt.Sprintf("%s --alter --topic %s --partitions %d", s.cfg.kafkaCLICommand("kafka-topics.sh"), t.Name, wanted)
+		found.Fix = fmt.Sprintf("%s --alter --topic %s --partitions %d", a.cfg.kafkaCLICommand("kafka-topics.sh"), t.Name, wanted)
 	}
 	return []kafkasync.Finding{found}
 }
 
-func (s *Sink) checkMaxMessageSize(t Topic, settings map[string]string) []kafkasync.Finding {
+func (a *topicAdmin) checkMaxMessageSize(t Topic, settings map[string]string) []kafkasync.Finding {
 	batch := int64(defaultBatchBytes)
-	if set, err := strconv.ParseInt(s.cfg.Properties["batch.size"], 10, 64); err == nil {
+	if set, err := strconv.ParseInt(a.cfg.Properties["batch.size"], 10, 64); err == nil {
 		batch = set
 	}
 	limit, err := strconv.ParseInt(settings["max.message.bytes"], 10, 64)
@@ -156,12 +156,12 @@ func (s *Sink) checkMaxMessageSize(t Topic, settings map[string]string) []kafkas
 		ID: "K08", Severity: kafkasync.SeverityError,
 		What: fmt.Sprintf("the topic %s accepts batches up to %d bytes, but kafkasync sends batches up to %d bytes", t.Name, limit, batch),
 		Why:  "the pipeline would stop as soon as a large transaction fills a batch beyond the topic's limit",
-		Fix:  fmt.Sprintf("set batch.size: %d under kafka.config, or run: %s", limit, s.formatAlterTopicCommand(t.Name, "max.message.bytes=1048588")),
+		Fix:  fmt.Sprintf("set batch.size: %d under kafka.config, or run: %s", limit, a.formatAlterTopicCommand(t.Name, "max.message.bytes=1048588")),
 	}}
 }
 
-func (s *Sink) formatAlterTopicCommand(name, setting string) string {
-	return fmt.Sprintf("%s --alter --topic %s --add-config %s", s.cfg.kafkaCLICommand("kafka-configs.sh"), name, setting)
+func (a *topicAdmin) formatAlterTopicCommand(name, setting string) string {
+	return fmt.Sprintf("%s --alter --topic %s --add-config %s", a.cfg.kafkaCLICommand("kafka-configs.sh"), name, setting)
 }
 
 // retentionMargin is how much longer than its delay a topic should retain messages, at
@@ -169,18 +169,18 @@ func (s *Sink) formatAlterTopicCommand(name, setting string) string {
 const retentionMargin = 24 * time.Hour
 
 // checkRetention checks that the topic retains each record until its delay message is due.
-func (s *Sink) checkRetention(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string) []kafkasync.Finding {
+func (a *topicAdmin) checkRetention(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string) []kafkasync.Finding {
 	if t.Delay == 0 {
 		return nil
 	}
-	found := s.checkRetentionTime(t, settings)
+	found := a.checkRetentionTime(t, settings)
 	if found != nil && found.Severity == kafkasync.SeverityError {
 		// A problem with retention.ms already explains the missing records, so retention.bytes is
 		// not checked.
 		return []kafkasync.Finding{*found}
 	}
 	var findings []kafkasync.Finding
-	for _, f := range []*kafkasync.Finding{found, s.checkRetentionBytes(ctx, t, described, settings)} {
+	for _, f := range []*kafkasync.Finding{found, a.checkRetentionBytes(ctx, t, described, settings)} {
 		if f != nil {
 			findings = append(findings, *f)
 		}
@@ -190,7 +190,7 @@ func (s *Sink) checkRetention(ctx context.Context, t Topic, described ck.TopicDe
 
 // checkRetentionTime checks that retention.ms keeps messages long enough for their delay
 // messages. The delayer rereads them from the topic t.Delay after they were published.
-func (s *Sink) checkRetentionTime(t Topic, settings map[string]string) *kafkasync.Finding {
+func (a *topicAdmin) checkRetentionTime(t Topic, settings map[string]string) *kafkasync.Finding {
 	ms, err := strconv.ParseInt(settings[retentionTime], 10, 64)
 	retention := time.Duration(ms) * time.Millisecond
 	if err != nil || ms < 0 || retention >= t.Delay+retentionMargin { // negative means unlimited
@@ -200,7 +200,7 @@ func (s *Sink) checkRetentionTime(t Topic, settings map[string]string) *kafkasyn
 		ID: "K05", Severity: kafkasync.SeverityWarning,
 		What: fmt.Sprintf("the topic %s retains messages for only %s, and its delay messages are sent after %s", t.Name, retention, t.Delay),
 		Why:  fmt.Sprintf("delay messages are lost if kafkasync is down for more than %s", retention-t.Delay),
-		Fix:  s.formatAlterTopicCommand(t.Name, fmt.Sprintf("%s=%d", retentionTime, (t.Delay+retentionMargin).Milliseconds())),
+		Fix:  a.formatAlterTopicCommand(t.Name, fmt.Sprintf("%s=%d", retentionTime, (t.Delay+retentionMargin).Milliseconds())),
 	}
 	if retention <= t.Delay {
 		found.Severity = kafkasync.SeverityError
@@ -212,7 +212,7 @@ func (s *Sink) checkRetentionTime(t Topic, settings map[string]string) *kafkasyn
 // checkRetentionBytes checks whether retention.bytes deletes messages before their delay
 // messages. The delayer rereads them from the topic after t.Delay. The write rate is unknown, so it
 // looks for partitions where that has already happened.
-func (s *Sink) checkRetentionBytes(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string) *kafkasync.Finding {
+func (a *topicAdmin) checkRetentionBytes(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string) *kafkasync.Finding {
 	limit, err := strconv.ParseInt(settings[retentionBytes], 10, 64)
 	if err != nil || limit < 0 { // negative means unlimited
 		return nil
@@ -220,7 +220,7 @@ func (s *Sink) checkRetentionBytes(ctx context.Context, t Topic, described ck.To
 	found := &kafkasync.Finding{
 		ID: "K05", Severity: kafkasync.SeverityError,
 		What: fmt.Sprintf("the topic %s has a size limit (%s=%d)", t.Name, retentionBytes, limit),
-		Fix:  s.formatAlterTopicCommand(t.Name, retentionBytes+"=-1"),
+		Fix:  a.formatAlterTopicCommand(t.Name, retentionBytes+"=-1"),
 	}
 	if limit < DefaultInFlight {
 		found.Why = fmt.Sprintf("a bulk update can publish %d bytes in one burst, which exceeds the topic's size limit. "+
@@ -228,7 +228,7 @@ func (s *Sink) checkRetentionBytes(ctx context.Context, t Topic, described ck.To
 			DefaultInFlight)
 		return found
 	}
-	trimmed, err := s.countPartitionsTrimmedEarly(ctx, t, described, settings, limit)
+	trimmed, err := a.countPartitionsTrimmedEarly(ctx, t, described, settings, limit)
 	if trimmed > 0 {
 		found.What += fmt.Sprintf(", and %d of %s already retain messages for less than the delay of %s",
 			trimmed, human.PluralizeWithoutCommas(len(described.Partitions), "partition"), t.Delay)
@@ -245,12 +245,12 @@ func (s *Sink) checkRetentionBytes(ctx context.Context, t Topic, described ck.To
 
 // countPartitionsTrimmedEarly counts the partitions where retention.bytes has deleted records
 // too early: their start offset is above 0, and their oldest record is younger than the delay.
-func (s *Sink) countPartitionsTrimmedEarly(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string, limit int64) (int, error) {
+func (a *topicAdmin) countPartitionsTrimmedEarly(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string, limit int64) (int, error) {
 	since := ck.NewOffsetSpecForTimestamp(time.Now().Add(-t.Delay).UnixMilli())
 	var offsets [3][]int64
 	for i, wanted := range []ck.OffsetSpec{ck.EarliestOffsetSpec, since, ck.LatestOffsetSpec} {
 		var err error
-		if offsets[i], err = s.listOffsets(ctx, described, wanted); err != nil {
+		if offsets[i], err = a.listOffsets(ctx, described, wanted); err != nil {
 			return 0, fmt.Errorf("fetching the offsets of topic %s: %w", t.Name, err)
 		}
 	}
@@ -274,7 +274,7 @@ func (s *Sink) countPartitionsTrimmedEarly(ctx context.Context, t Topic, describ
 // listOffsets returns the wanted offset of each partition of a topic, by partition number. It
 // returns 0 for a leaderless partition instead of waiting, because the broker may be down for
 // hours.
-func (s *Sink) listOffsets(ctx context.Context, topic ck.TopicDescription, wanted ck.OffsetSpec) ([]int64, error) {
+func (a *topicAdmin) listOffsets(ctx context.Context, topic ck.TopicDescription, wanted ck.OffsetSpec) ([]int64, error) {
 	if len(topic.Partitions) == 0 {
 		return nil, transientError{fmt.Errorf("topic %s has no partitions yet", topic.Name)}
 	}
@@ -282,5 +282,5 @@ func (s *Sink) listOffsets(ctx context.Context, topic ck.TopicDescription, wante
 	for _, p := range topic.Partitions { // in any order
 		partitions[p.Partition] = rdkafka.PartitionOffsets{Topic: topic.Name, Number: int32(p.Partition), Leaderless: p.Leader == nil}
 	}
-	return (&rdkafka.Offsets{Admin: s.admin, KeepLeaderless: true}).List(ctx, partitions, wanted)
+	return (&rdkafka.Offsets{Admin: a.Admin, KeepLeaderless: true}).List(ctx, partitions, wanted)
 }

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strconv"
@@ -14,6 +15,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
+
+// topicAdmin describes, creates and checks topics, with a client of its own.
+type topicAdmin struct {
+	*rdkafka.Admin
+
+	cfg Config
+	log *slog.Logger
+}
 
 // maxDelayerOutage is how long the delayer (which resends messages after a delay) may be down
 // without losing a message. It is added to the retention of new topics.
@@ -70,10 +79,10 @@ func settingsToOmitByAttempt() [][]string {
 // createMissingTopics creates the topics, tolerating a concurrent creation by another node. If the
 // brokers reject a topic's settings, it retries with fewer of kafkasync's defaults. Settings that
 // the user has configured are sent in every attempt.
-func (s *Sink) createMissingTopics(ctx context.Context, topics []string) error {
+func (a *topicAdmin) createMissingTopics(ctx context.Context, topics []string) error {
 	refused := map[string]error{}
 	for _, names := range settingsToOmitByAttempt() {
-		given, left := s.cfg.defaultTopicSettings(), make(map[string]string)
+		given, left := a.cfg.defaultTopicSettings(), make(map[string]string)
 		for _, setting := range names {
 			if value, ok := given[setting]; ok {
 				left[setting] = value
@@ -83,16 +92,16 @@ func (s *Sink) createMissingTopics(ctx context.Context, topics []string) error {
 		if len(left) < len(names) {
 			continue // some names are not defaults here, so this repeats an earlier attempt
 		}
-		failed := s.tryCreate(ctx, topics, given, false)
+		failed := a.tryCreate(ctx, topics, given, false)
 		var again []string
 		for _, name := range topics {
 			switch err := failed[name]; {
 			case rdkafka.IsCode(err, ck.ErrInvalidConfig, ck.ErrPolicyViolation):
 				again, refused[name] = append(again, name), err
 			case err != nil:
-				return s.explainUnlessTransient(name, err)
+				return a.explainUnlessTransient(name, err)
 			case len(left) > 0:
-				s.log.Warn("topic created without some of kafkasync's default topic settings, because the brokers rejected those settings",
+				a.log.Warn("topic created without some of kafkasync's default topic settings, because the brokers rejected those settings",
 					"topic", name, "left_out", strings.Join(formatSettings(left), " "), "error", refused[name])
 			}
 		}
@@ -100,17 +109,17 @@ func (s *Sink) createMissingTopics(ctx context.Context, topics []string) error {
 			return nil
 		}
 	}
-	return s.explainTopicError(topics[0], refused[topics[0]])
+	return a.explainTopicError(topics[0], refused[topics[0]])
 }
 
 // topicSpec returns the request for a new topic, with the given defaults and the settings from
 // the config file.
-func (s *Sink) topicSpec(name string, given map[string]string) ck.TopicSpecification {
+func (a *topicAdmin) topicSpec(name string, given map[string]string) ck.TopicSpecification {
 	settings := make(map[string]string)
 	maps.Copy(settings, given)
-	maps.Copy(settings, s.cfg.Topics.Config)
+	maps.Copy(settings, a.cfg.Topics.Config)
 	return ck.TopicSpecification{
-		Topic: name, NumPartitions: s.cfg.partitions(), ReplicationFactor: s.cfg.replicationFactor(), Config: settings,
+		Topic: name, NumPartitions: a.cfg.partitions(), ReplicationFactor: a.cfg.replicationFactor(), Config: settings,
 	}
 }
 
@@ -119,11 +128,11 @@ func (s *Sink) topicSpec(name string, given map[string]string) ck.TopicSpecifica
 const maxCreatedTopics, maxCreatedPartitions = 100, 5000
 
 // tryCreate creates topics with the given defaults, and returns the error of each one that fails.
-func (s *Sink) tryCreate(ctx context.Context, names []string, given map[string]string, dryRun bool) map[string]error {
+func (a *topicAdmin) tryCreate(ctx context.Context, names []string, given map[string]string, dryRun bool) map[string]error {
 	failed := map[string]error{}
-	for some := range slices.Chunk(names, min(max(1, maxCreatedPartitions/s.cfg.partitions()), maxCreatedTopics)) {
-		specs := slicesx.Map(some, func(name string) ck.TopicSpecification { return s.topicSpec(name, given) })
-		results, err := s.admin.CreateTopics(ctx, specs, ck.SetAdminValidateOnly(dryRun), adminTimeoutOption(ctx))
+	for some := range slices.Chunk(names, min(max(1, maxCreatedPartitions/a.cfg.partitions()), maxCreatedTopics)) {
+		specs := slicesx.Map(some, func(name string) ck.TopicSpecification { return a.topicSpec(name, given) })
+		results, err := a.CreateTopics(ctx, specs, ck.SetAdminValidateOnly(dryRun), adminTimeoutOption(ctx))
 		for _, name := range some {
 			failed[name] = err
 		}
@@ -138,13 +147,13 @@ func (s *Sink) tryCreate(ctx context.Context, names []string, given map[string]s
 
 // formatCreateTopicCommand returns the command with which an operator can create the topic as
 // kafkasync would.
-func (s *Sink) formatCreateTopicCommand(name string) string {
+func (a *topicAdmin) formatCreateTopicCommand(name string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s --create --topic %s --partitions %d", s.cfg.kafkaCLICommand("kafka-topics.sh"), name, s.cfg.partitions())
-	if r := s.cfg.replicationFactor(); r > 0 {
+	fmt.Fprintf(&b, "%s --create --topic %s --partitions %d", a.cfg.kafkaCLICommand("kafka-topics.sh"), name, a.cfg.partitions())
+	if r := a.cfg.replicationFactor(); r > 0 {
 		fmt.Fprintf(&b, " --replication-factor %d", r)
 	}
-	for _, setting := range formatSettings(s.topicSpec(name, s.cfg.defaultTopicSettings()).Config) {
+	for _, setting := range formatSettings(a.topicSpec(name, a.cfg.defaultTopicSettings()).Config) {
 		b.WriteString(" --config " + setting)
 	}
 	return b.String()

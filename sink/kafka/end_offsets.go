@@ -37,7 +37,7 @@ func (s *Sink) AckedEndOffsets() []sink.Topic {
 
 // FetchTopics implements sink.Sink. The end offset of a leaderless partition is unknown.
 func (s *Sink) FetchTopics(ctx context.Context, names []string) ([]sink.Topic, error) {
-	brokers := rdkafka.Offsets{Admin: s.admin, KeepLeaderless: true}
+	brokers := rdkafka.Offsets{Admin: s.admin.Admin, KeepLeaderless: true}
 	// Fetch the topic IDs first, and the end offsets second, in case a topic is recreated in
 	// between. The result then has the old ID, so the next call notices that the ID has changed. In
 	// the reverse order, the result would have the new ID with the old offsets, and delay
@@ -90,7 +90,7 @@ func (s *Sink) fetchEndOffsets(ctx context.Context, names []string, pairs []kafk
 	return s.retry(ctx, func(ctx context.Context) error {
 		found, err := s.FetchTopics(ctx, names)
 		if failed, ok := errors.AsType[*rdkafka.TopicError](err); ok {
-			return s.explainUnlessTransient(failed.Topic, err)
+			return s.admin.explainUnlessTransient(failed.Topic, err)
 		}
 		if err != nil {
 			return err
@@ -103,7 +103,7 @@ func (s *Sink) fetchEndOffsets(ctx context.Context, names []string, pairs []kafk
 				if time.Since(started) < propagationTime {
 					return transientError{unknown} // a new topic takes time to reach every broker
 				}
-				return s.topicDeletedFault(p.Topic, unknown)
+				return s.admin.topicDeletedFault(p.Topic, unknown)
 			}
 			p.ID, p.Ends = found[at].ID, slicesx.Map(found[at].Ends, func(end int64) int64 { return max(0, end) })
 		}

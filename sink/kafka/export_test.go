@@ -38,7 +38,7 @@ func (s *Sink) ReconnectAdmin(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.admin.Close()
-	s.admin = admin
+	s.admin.Admin = admin
 }
 
 // Held returns how many bytes are in flight.

@@ -53,10 +53,10 @@ func (s *Sink) produceFault(err error, m *kafkasync.Message) error {
 	case rdkafka.IsCode(err, ck.ErrFatal):
 		return s.fatalProducerFault(err)
 	case isUnknownTopic(err):
-		return s.topicDeletedFault(m.Topic, err)
+		return s.admin.topicDeletedFault(m.Topic, err)
 	default:
 		// librdkafka caches a broker's error about the topic and returns it at once.
-		return s.explainTopicError(m.Topic, err)
+		return s.admin.explainTopicError(m.Topic, err)
 	}
 }
 
@@ -69,7 +69,7 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 	case rdkafka.IsCode(err, ck.ErrFatal):
 		return s.fatalProducerFault(err)
 	case isUnknownTopic(err), rdkafka.IsCode(err, ck.ErrUnknownTopicID):
-		return s.topicDeletedFault(refused.topic, err)
+		return s.admin.topicDeletedFault(refused.topic, err)
 	case rdkafka.IsCode(err, ck.ErrOffsetOutOfRange):
 		return &kafkasync.Fault{
 			Class: kafkasync.Retry, What: fmt.Sprintf("the topic %s has lost messages that Kafka had acknowledged", refused.topic), Err: err,
@@ -90,10 +90,10 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 			Class: kafkasync.Wait, Err: err,
 			What: fmt.Sprintf("the topic %s rejects messages, because the clock of this node is too far from the brokers' clock", refused.topic),
 			Fix: "synchronize the clock of this node, or let the brokers set " +
-				"the timestamps: " + s.formatAlterTopicCommand(refused.topic, timestampType+"=LogAppendTime"),
+				"the timestamps: " + s.admin.formatAlterTopicCommand(refused.topic, timestampType+"=LogAppendTime"),
 		}
 	default:
-		return s.explainTopicError(refused.topic, err)
+		return s.admin.explainTopicError(refused.topic, err)
 	}
 }
 
@@ -119,7 +119,7 @@ func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
 		Risk: "all later changes wait behind this message, and are lost if the database discards their WAL or binlog",
 		Fix: fmt.Sprintf("remove the large column from the table rule's payload, or raise both message.max.bytes (under kafka.config) and the "+
 			"topic's limit: %s (the topic's limit must be at least batch.size, which defaults to 1000000)",
-			s.formatAlterTopicCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))),
+			s.admin.formatAlterTopicCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))),
 		Err: err,
 	}
 }
@@ -137,17 +137,17 @@ func (s *Sink) invalidRecordFault(topic string, err error, msgs []kafkasync.Mess
 	if i := slices.IndexFunc(msgs, keyless); i >= 0 {
 		fault.What = fmt.Sprintf("the topic %s rejects the truncate message for table %s: the topic is compacted, and the message has no key",
 			topic, msgs[i].Table)
-		fault.Fix = s.adviceForTruncateOnCompactedTopic(topic)
+		fault.Fix = s.admin.adviceForTruncateOnCompactedTopic(topic)
 	}
 	return fault
 }
 
 // topicDeletedFault describes a topic that was deleted while it was in use. After restarting, the
 // pipeline creates the topic, or waits for an operator to create it.
-func (s *Sink) topicDeletedFault(name string, err error) error {
+func (a *topicAdmin) topicDeletedFault(name string, err error) error {
 	fix := "no action is needed: the pipeline restarts and creates the topic"
-	if !s.cfg.Topics.Create {
-		fix = s.formatCreateTopicCommand(name)
+	if !a.cfg.Topics.Create {
+		fix = a.formatCreateTopicCommand(name)
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
@@ -159,18 +159,18 @@ func (s *Sink) topicDeletedFault(name string, err error) error {
 }
 
 // missingTopicFault describes a missing topic when kafka.topics.create is false.
-func (s *Sink) missingTopicFault(name string, err error) error {
+func (a *topicAdmin) missingTopicFault(name string, err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("the topic %s does not exist, and kafka.topics.create is false", name),
-		Fix:   s.formatCreateTopicCommand(name),
+		Fix:   a.formatCreateTopicCommand(name),
 		Err:   err,
 	}
 }
 
 // explainTopicError turns a Kafka error about a topic into a Fault. For an unknown error code it
 // only adds the topic's name.
-func (s *Sink) explainTopicError(name string, err error) error {
+func (a *topicAdmin) explainTopicError(name string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	var known *kafkasync.Fault
 	var e ck.Error
@@ -180,13 +180,13 @@ func (s *Sink) explainTopicError(name string, err error) error {
 	switch e.Code() {
 	case ck.ErrTopicAuthorizationFailed, ck.ErrClusterAuthorizationFailed, ck.ErrPolicyViolation:
 		fault.What = fmt.Sprintf("Kafka does not allow kafkasync to use the topic %s", name)
-		fault.Fix = s.commandToGrantTopicAccess(name)
+		fault.Fix = a.commandToGrantTopicAccess(name)
 		if e.Code() == ck.ErrPolicyViolation {
 			fault.What = fmt.Sprintf("a broker policy forbids creating the topic %s with the settings that kafkasync uses", name)
-			fault.Fix = s.formatCreateTopicCommand(name)
+			fault.Fix = a.formatCreateTopicCommand(name)
 		}
 	case ck.ErrInvalidReplicationFactor:
-		fault.What = fmt.Sprintf("the topic %s cannot be created with %s", name, human.PluralizeWithoutCommas(s.cfg.replicationFactor(), "replica"))
+		fault.What = fmt.Sprintf("the topic %s cannot be created with %s", name, human.PluralizeWithoutCommas(a.cfg.replicationFactor(), "replica"))
 		fault.Fix = "start the missing brokers, or lower kafka.topics.replication"
 	case ck.ErrUnsupportedFeature:
 		fault.What = fmt.Sprintf("the brokers are too old to create or use the topic %s", name)
@@ -201,7 +201,7 @@ func (s *Sink) explainTopicError(name string, err error) error {
 		fault.Fix = "set a valid topic name in the table rule"
 	default:
 		if isUnknownTopic(err) {
-			return s.topicDeletedFault(name, err)
+			return a.topicDeletedFault(name, err)
 		}
 		return fmt.Errorf("using topic %s: %w", name, err)
 	}
@@ -230,10 +230,10 @@ func (s *Sink) noResponseFault(silent time.Duration) error {
 
 // adviceForTruncateOnCompactedTopic returns the advice for an operator whose compacted topic cannot
 // take TRUNCATE messages.
-func (s *Sink) adviceForTruncateOnCompactedTopic(topic string) string {
-	return "set truncate: skip in the table rule, or run: " + s.formatAlterTopicCommand(topic, cleanupPolicy+"=delete")
+func (a *topicAdmin) adviceForTruncateOnCompactedTopic(topic string) string {
+	return "set truncate: skip in the table rule, or run: " + a.formatAlterTopicCommand(topic, cleanupPolicy+"=delete")
 }
 
-func (s *Sink) commandToGrantTopicAccess(name string) string {
-	return s.cfg.formatGrantACLCommand("--topic " + name + " --operation Describe --operation Write --operation Create --operation Read")
+func (a *topicAdmin) commandToGrantTopicAccess(name string) string {
+	return a.cfg.formatGrantACLCommand("--topic " + name + " --operation Describe --operation Write --operation Create --operation Read")
 }

@@ -64,7 +64,7 @@ type Sink struct {
 	maxInFlightBytes int64
 
 	producer    *rdkafka.Producer
-	admin       *rdkafka.Admin          // a separate client that describes and creates topics
+	admin       *topicAdmin
 	files       rdkafka.CredentialFiles // certificate files as of the clients' creation
 	window      *inFlightWindow
 	watcherDone chan struct{} // closed when the watcher has ended
@@ -108,7 +108,7 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	}
 	s := &Sink{
 		cfg: cfg, log: opts.Logger, notify: opts.Notify, appended: opts.Appended, maxInFlightBytes: opts.InFlight,
-		producer: producer, admin: admin, files: files, window: newInFlightWindow(), watcherDone: make(chan struct{}),
+		producer: producer, admin: &topicAdmin{admin, cfg, opts.Logger}, files: files, window: newInFlightWindow(), watcherDone: make(chan struct{}),
 		topics: make(map[string]*rdkafka.Topic), health: opts.Health, wide: wideState{topics: map[string]*wideTopic{}, refreshed: time.Now()},
 	}
 	s.wide.cfg, s.wide.unsupported = wide.Translate(cfg.Brokers, cfg.Properties, cfg.Token)

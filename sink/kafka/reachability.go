@@ -119,7 +119,7 @@ const clusterIDTimeout = 500 * time.Millisecond
 // connecting, the client requests the broker list without topics; listing all topics of a large
 // cluster would take too long.
 func (s *Sink) awaitBroker(ctx context.Context, limit time.Duration) error {
-	_, err := awaitClusterID(ctx, s.admin, limit)
+	_, err := awaitClusterID(ctx, s.admin.Admin, limit)
 	return err
 }
 

@@ -61,7 +61,7 @@ func (s *Sink) openTopics(ctx context.Context, names []string) error {
 	for i, name := range names {
 		var err error
 		if handles[i], err = s.producer.Topic(name); err != nil {
-			return s.explainTopicError(name, err)
+			return s.admin.explainTopicError(name, err)
 		}
 	}
 	for i, topic := range handles {
@@ -97,14 +97,14 @@ func (s *Sink) ensureTopics(ctx context.Context, names []string) error {
 	var missing []string
 	err := s.retry(ctx, func(ctx context.Context) error {
 		missing = missing[:0]
-		for i, d := range s.describeTopics(ctx, names) {
+		for i, d := range s.admin.describeTopics(ctx, names) {
 			switch {
 			case isUnknownTopic(d.err) && s.cfg.Topics.Create:
 				missing = append(missing, names[i])
 			case isUnknownTopic(d.err):
-				return s.missingTopicFault(names[i], d.err)
+				return s.admin.missingTopicFault(names[i], d.err)
 			case d.err != nil:
-				return s.explainUnlessTransient(names[i], d.err)
+				return s.admin.explainUnlessTransient(names[i], d.err)
 			}
 		}
 		return nil
@@ -112,14 +112,14 @@ func (s *Sink) ensureTopics(ctx context.Context, names []string) error {
 	if err != nil || len(missing) == 0 {
 		return err
 	}
-	return s.retry(ctx, func(ctx context.Context) error { return s.createMissingTopics(ctx, missing) })
+	return s.retry(ctx, func(ctx context.Context) error { return s.admin.createMissingTopics(ctx, missing) })
 }
 
-func (s *Sink) explainUnlessTransient(name string, err error) error {
+func (a *topicAdmin) explainUnlessTransient(name string, err error) error {
 	if isTransient(err) {
 		return err
 	}
-	return s.explainTopicError(name, err)
+	return a.explainTopicError(name, err)
 }
 
 // description is a topic's description, or the reason why there is none.
@@ -130,8 +130,8 @@ type description struct {
 }
 
 // describeTopics describes each topic, in one request and without automatic topic creation.
-func (s *Sink) describeTopics(ctx context.Context, names []string) []description {
-	result, err := s.admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames(names),
+func (a *topicAdmin) describeTopics(ctx context.Context, names []string) []description {
+	result, err := a.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames(names),
 		ck.SetAdminOptionIncludeAuthorizedOperations(true), adminTimeoutOption(ctx))
 	found := map[string]description{}
 	for _, d := range result.TopicDescriptions {
@@ -182,7 +182,7 @@ func (s *Sink) awaitPartitionCount(ctx context.Context, topic *rdkafka.Topic) (i
 		return nil
 	})
 	if err != nil {
-		return 0, s.explainTopicError(topic.Name(), err)
+		return 0, s.admin.explainTopicError(topic.Name(), err)
 	}
 	return count, nil
 }

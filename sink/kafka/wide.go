@@ -242,12 +242,12 @@ func (s *Sink) probeStall(ctx context.Context, p *stallProbe) error {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	names := slicesx.Map(s.wide.used, (*wideTopic).Name)
-	described := s.describeTopics(ctx, names)
+	described := s.admin.describeTopics(ctx, names)
 	for i, t := range s.wide.used {
 		// A topic without acknowledgements may be too new for the broker that has responded.
 		written := slices.ContainsFunc(t.AckedEndOffsets(), func(end int64) bool { return end > 0 })
 		if written && isUnknownTopic(described[i].err) {
-			return s.topicDeletedFault(t.Name(), described[i].err)
+			return s.admin.topicDeletedFault(t.Name(), described[i].err)
 		}
 	}
 	found, err := s.FetchTopics(ctx, names)
