@@ -28,6 +28,9 @@ const (
 type Verdict struct {
 	Continuity Continuity
 	Err        error // why the server is only Related, or Unproven
+	// Moved is set if the server is not the one that was read. Stores load rows from the primary, so
+	// they may hold values of lost commits even if none of those was published.
+	Moved bool
 }
 
 // FailoverState is implemented by the CaptureState of a running pipeline.
@@ -47,10 +50,10 @@ const (
 // Related server, the error is a LostError, from which the supervisor recovers.
 func (v Verdict) Apply(ctx context.Context, state CaptureState, selector Selector, at Position) error {
 	switch {
-	case v.Continuity == Continuous:
+	case v.Continuity == Continuous && !v.Moved:
 		return nil
-	case v.Continuity == Forked:
-		return repairLostCommits(ctx, state, selector, at)
+	case v.Continuity == Continuous, v.Continuity == Forked:
+		return v.repairLostCommits(ctx, state, selector, at)
 	case v.Err == nil:
 		return errors.New("the server has not proved that it continues the pipeline's history")
 	case v.Continuity == Related && !IsLostLog(v.Err):
@@ -61,13 +64,16 @@ func (v Verdict) Apply(ctx context.Context, state CaptureState, selector Selecto
 
 // repairLostCommits repairs what delay messages cannot. They reload single rows, which undoes no
 // truncate, and they do not find a document through a joined row that is gone.
-func repairLostCommits(ctx context.Context, state CaptureState, selector Selector, at Position) error {
+func (v Verdict) repairLostCommits(ctx context.Context, state CaptureState, selector Selector, at Position) error {
 	var truncated []string
 	if pipeline, ok := state.(FailoverState); ok {
 		if err := pipeline.ReconcileStores(ctx); err != nil {
 			return err
 		}
 		truncated = pipeline.TruncatedTables()
+	}
+	if v.Continuity == Continuous {
+		return nil
 	}
 	var gaps []Gap
 	covered := state.CapturedTables()

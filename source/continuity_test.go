@@ -32,6 +32,7 @@ func TestVerdict_Apply(t *testing.T) {
 		resent      []string
 	}{
 		"continuous": {verdict: source.Verdict{Continuity: source.Continuous}},
+		"moved":      {verdict: source.Verdict{Continuity: source.Continuous, Moved: true}, passes: 1},
 		"forked":     {verdict: source.Verdict{Continuity: source.Forked}, passes: 1, resent: []string{"instant", "truncated"}},
 		"related":    {verdict: source.Verdict{Continuity: source.Related, Err: why}, fails: true, lost: true},
 		"unproven":   {verdict: source.Verdict{Err: why}, fails: true},

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -26,7 +27,8 @@ func (s *Source) proveContinuity(ctx context.Context, checkpoint position, memor
 		if lost {
 			return c, checkpoint, source.Verdict{Continuity: source.Forked}
 		}
-		return c, checkpoint, source.Verdict{Continuity: source.Continuous}
+		read := checkpoint.origin.server
+		return c, checkpoint, source.Verdict{Continuity: source.Continuous, Moved: read != (gtid.UUID{}) && read != c.server.uuid}
 	case source.IsLostLog(err): // RecoverFromLogLoss asks for the proof, after a grace period
 		return nil, position{}, source.Verdict{Continuity: source.Related, Err: err}
 	case !s.skipUnreadable || kafkasync.ClassOf(err) != kafkasync.Stop:

@@ -97,7 +97,7 @@ func (h history) prove(slot *slotState, p progress) source.Verdict {
 		return related(skipped, fixAdoptSlot, "the server's history branched off from timeline %d at %s, "+
 			"but the replication slot %s has moved past that point, to %s: "+readBefore, at.timeline, end, slot.Name, slot.ConfirmedFlush)
 	case !promoted, h.has(p.published):
-		return source.Verdict{Continuity: source.Continuous}
+		return source.Verdict{Continuity: source.Continuous, Moved: promoted}
 	}
 	if err := h.requireRecentCopy(p); err != nil {
 		return source.Verdict{Err: err}
