@@ -147,7 +147,6 @@ func TestFailover_SkipsLostTransactions(t *testing.T) {
 		there.connect(t)
 		there.run(t, "SET GLOBAL read_only = OFF", "INSERT INTO t VALUES (3)")
 
-
 		selector := repeatSelector{db.selector(wanted), db.prefix() + "t"}
 		p.memory.SetPositionMinutesAgo(p.pos) // as for a server that was promoted long ago
 		_, err = there.openWithSkips(t, there.config(), selector).Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())

@@ -26,8 +26,8 @@ type stream struct {
 	waiting   *events.Event // the event that did not fit into the last batch, or nil
 	closing   sync.Once
 	held      atomic.Int64 // see source.BatchLinger.HeldBytes
-	published published // see trackReadAhead
-	pastStart bool // the stream has reached the end that the binlog had at Open
+	published published    // see trackReadAhead
+	pastStart bool         // the stream has reached the end that the binlog had at Open
 	// pendingErr is an error that followed the changes of the last batch. Next returns it.
 	pendingErr error
 }
