@@ -72,7 +72,7 @@ func startPatroni(t *testing.T, version string) (dbCluster, *dbMachines) {
 	dcs := p.lan.add("etcd")
 	p.peers = append(p.peers, dcs)
 	dcs.start(t, append(etcd, "--data-dir=data", "--listen-client-urls=http://"+dcs.ip+":2379", "--advertise-client-urls=http://"+dcs.ip+":2379")...)
-	servers := ""
+	var servers strings.Builder
 	for _, m := range p.members {
 		dynamic, parameters := "slots: {kafkasync_shop: {type: logical, database: postgres, plugin: pgoutput}}", ""
 		if others := p.others(m); p.failoverSlots {
@@ -80,7 +80,7 @@ func startPatroni(t *testing.T, version string) (dbCluster, *dbMachines) {
 		}
 		m.write(t, "patroni.yml", fmt.Sprintf(patroniConfig, m.name, m.ip, dcs.ip, bin, m.dir, dynamic, parameters))
 		p.start(m)
-		servers += fmt.Sprintf("  server %s %s:5432\n", m.name, m.ip)
+		fmt.Fprintf(&servers, "  server %s %s:5432\n", m.name, m.ip)
 	}
 	p.balancer = p.lan.add("haproxy")
 	p.balancer.start(t, append(haproxy, "-db", "-f", p.balancer.write(t, "haproxy.cfg", `global
@@ -93,7 +93,7 @@ listen primary
   timeout server 1h
   option httpchk GET /primary
   default-server check port 8008 inter 1s fall 3 rise 1 on-marked-down shutdown-sessions
-`+servers))...)
+`+servers.String()))...)
 	return p, p.dbMachines
 }
 
@@ -174,7 +174,7 @@ func (p *patroniCluster) prepare() (primary *dbMember, portable bool) {
 func (p *patroniCluster) switchover(from, to *dbMember) {
 	p.t.Helper()
 	p.await(func(ctx context.Context) error {
-		if p.call(ctx, from, http.MethodGet, "/primary", "") != nil {
+		if p.call(ctx, to, http.MethodGet, "/primary", "") == nil {
 			return nil // an earlier request has outlasted its answer
 		}
 		return p.call(ctx, from, http.MethodPost, "/switchover", fmt.Sprintf(`{"leader": %q, "candidate": %q}`, from.name, to.name))
