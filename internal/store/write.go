@@ -73,6 +73,18 @@ func (gen *generation) writeRequest(ctx context.Context, docs []Document, reject
 	return n, err
 }
 
+// writeToTarget writes loaded documents to the target. If the generation has vector fields, it
+// computes the embeddings first.
+func (gen *generation) writeToTarget(ctx context.Context, docs []Document) (refused map[string]error, err error) {
+	if embeds := gen.vectors.embeddingSettings(); len(embeds) > 0 {
+		ctx, done := gen.store.meter.embedding(ctx)
+		defer done()
+		return gen.target.Embedder.EmbedAndWrite(ctx, storeLeader{gen.store}, gen.name, embeds, docs)
+	}
+	defer gen.store.meter.waitFor(record.OnTarget)()
+	return gen.target.Writer.Write(ctx, gen.name, docs)
+}
+
 // unwrittenError says how far a failed write of loaded documents has come.
 type unwrittenError struct {
 	error

@@ -108,18 +108,6 @@ func (v *vectorizer) embeddingSettings() []record.Embed {
 	return v.gen.def.Embeds
 }
 
-// writeToTarget writes loaded documents to the target. If the generation has vector fields, it
-// computes the embeddings first.
-func (gen *generation) writeToTarget(ctx context.Context, docs []Document) (refused map[string]error, err error) {
-	if embeds := gen.vectors.embeddingSettings(); len(embeds) > 0 {
-		ctx, done := gen.store.meter.embedding(ctx)
-		defer done()
-		return gen.target.Embedder.EmbedAndWrite(ctx, storeLeader{gen.store}, gen.name, embeds, docs)
-	}
-	defer gen.store.meter.waitFor(record.OnTarget)()
-	return gen.target.Writer.Write(ctx, gen.name, docs)
-}
-
 // embeddingTasks returns the background tasks for vector embeddings, or nil if the store has none.
 func (v *vectorizer) embeddingTasks() []task {
 	if v.gen.target.Embedder == nil {
