@@ -229,9 +229,9 @@ func addGenerationProgressToStatus(one *api.Store, known *record.Record, live []
 		}
 		one.State, one.Reconciliation = api.StoreFollowing, api.NewReconciliationStatus(&gen.Passes, time.Now())
 		one.Drift = api.NewDriftStatus(gen, time.Now())
-		if gen.Passes.Repair || gen.Resending && !gen.Resuming {
+		if phase := gen.Phase(); phase == record.Recovering || phase == record.Repairing {
 			one.State, one.Filling = api.StoreFilling, &api.StoreLoadProgress{Why: record.WhyRepair, Documents: -1, Total: -1}
-		} else if gen.Resuming {
+		} else if phase == record.Resuming {
 			one.State = api.StoreStarting
 		}
 		if v := known.Verification; v != nil && !v.Began.IsZero() {
