@@ -1,91 +1,67 @@
 package consumer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/lib/visibility"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // gate decides when a handler call may begin: when a slot is free (Config.Concurrency), and its
 // commits are visible (Config.Primary).
 type gate struct {
-	slots   chan struct{} // nil without a limit
+	slots   chan struct{}
 	early   chan struct{} // the one slot of early calls; nil without Config.Overtake
 	primary func(context.Context, string) (bool, error)
 	waiter  visibility.Waiter
 }
 
 func newGate(cfg *Config) *gate {
-	g := &gate{primary: cfg.Primary}
-	if cfg.Concurrency > 0 {
-		g.slots = make(chan struct{}, cfg.Concurrency)
-	}
+	g := &gate{primary: cfg.Primary, slots: make(chan struct{}, cmp.Or(cfg.Concurrency, math.MaxInt32))}
 	if cfg.Overtake {
 		g.early = make(chan struct{}, 1)
 	}
 	return g
 }
 
-// enter returns once the caller has a slot and the commits are visible, or with group.ErrStopped if
+// enter returns once the commits are visible and the caller has a slot, or with group.ErrStopped if
 // stop is closed first. An edit may also take the slot of early calls.
 func (g *gate) enter(ctx context.Context, stop <-chan struct{}, c *commits, isEdit bool) (release func(), err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		select {
+		case <-stop:
+			cancel(group.ErrStopped)
+		case <-ctx.Done():
+		}
+	}()
 	var spare chan struct{}
 	if isEdit {
 		spare = g.early
 	}
-	if release, err = acquire(stop, g.slots, spare); err != nil || c == nil {
-		return release, err
-	}
-	// A query needs a connection, and so a slot. Between queries, other partitions get that slot.
-	began := time.Now()
-	err = g.waiter.Await(ctx, func(ctx context.Context) (s visibility.State, err error) {
-		if release == nil {
-			if isClosed(stop) {
-				return s, group.ErrStopped
-			}
-			if release, err = acquire(stop, g.slots, spare); err != nil {
+	if began := time.Now(); c != nil {
+		err = g.waiter.Await(ctx, func(ctx context.Context) (s visibility.State, _ error) {
+			release, err := wait.Acquire(ctx, g.slots, spare) // a query needs a connection too
+			if err != nil {
 				return s, err
 			}
-		}
-		if s, err = c.check(ctx, g.primary); err != nil || s == (visibility.State{}) {
+			defer release()
+			if s, err = c.check(ctx, g.primary); s.Running && time.Since(began) >= stuckAfter { // for Status
+				err = fmt.Errorf("a transaction has not become visible on the primary within %s: check its synchronous standby", stuckAfter)
+			}
 			return s, err
-		}
-		release()
-		if release = nil; s.Running && time.Since(began) >= stuckAfter { // fail, so that Status shows it
-			err = fmt.Errorf("a transaction has not become visible on the primary within %s: check its synchronous standby", stuckAfter)
-		}
-		return s, err
-	})
-	switch {
-	case err == nil && release == nil: // a failover has lost a transaction
-		return acquire(stop, g.slots, spare)
-	case err != nil && release != nil:
-		release()
+		})
 	}
-	return release, err
-}
-
-// acquire takes one of slots or, if none is free, whichever comes first of slots and spare.
-func acquire(stop <-chan struct{}, slots, spare chan struct{}) (release func(), err error) {
-	if slots == nil {
-		return func() {}, nil
+	if err != nil {
+		return nil, cmp.Or(context.Cause(ctx), err)
 	}
-	select {
-	case slots <- struct{}{}:
-		return func() { <-slots }, nil
-	default:
-	}
-	select {
-	case slots <- struct{}{}:
-		return func() { <-slots }, nil
-	case spare <- struct{}{}:
-		return func() { <-spare }, nil
-	case <-stop:
-		return nil, group.ErrStopped
-	}
+	return wait.Acquire(ctx, g.slots, spare)
 }
 
 func isClosed(c <-chan struct{}) bool {

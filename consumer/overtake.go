@@ -61,7 +61,7 @@ func (w *worker) startOvertaking(ctx context.Context, p *partition, b overtake.B
 	}
 	b.Held, b.OnLag = func(string) bool { return isClosed(p.stop) }, end.lagging.Broadcast
 	b.Handle = func(waiting context.Context, take func() []kafkasync.Message) error {
-		release, err := acquire(waiting.Done(), w.gate.early, nil)
+		release, err := wait.Acquire(waiting, w.gate.early, nil)
 		if err != nil {
 			return err
 		}
@@ -83,7 +83,7 @@ func (w *worker) handleEarly(ctx context.Context, p *partition, messages []kafka
 	slices.SortFunc(messages, func(a, b kafkasync.Message) int { return cmp.Compare(a.Offset, b.Offset) })
 	// Each start of tailing reads some messages again.
 	messages = slices.CompactFunc(messages, func(a, b kafkasync.Message) bool { return a.Offset == b.Offset })
-	if c := w.commitsToAwait(messages); c != nil {
+	if c := commitsOf(messages); c != nil && w.cfg.Primary != nil {
 		soon, cancel := context.WithTimeout(ctx, overtake.MaxWait)
 		defer cancel()
 		err := w.gate.waiter.Await(soon, func(ctx context.Context) (visibility.State, error) { return c.check(ctx, w.gate.primary) })
@@ -97,11 +97,4 @@ func (w *worker) handleEarly(ctx context.Context, p *partition, messages []kafka
 	defer p.earlyStartedAt.Store(nil)
 	defer w.status.countCall(time.Now())
 	return w.handler.Handle(ctx, early.pending)
-}
-
-func (w *worker) commitsToAwait(messages []kafkasync.Message) *commits {
-	if w.cfg.Primary == nil {
-		return nil
-	}
-	return commitsOf(messages)
 }

@@ -26,6 +26,7 @@ const pollsPerRecommit = 6
 type offsetPoll struct {
 	began      time.Time
 	partitions []group.Partition
+	unowned    []rdkafka.PartitionKey
 	recommit   bool  // see pollsPerRecommit
 	lost       error // why the client must be replaced; if set, partitions is empty
 }
@@ -38,6 +39,7 @@ var errRecreated = errors.New("the topic was deleted and created again")
 // results to the member's goroutine.
 func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 	var contact group.LostBrokerDetector
+	var owners ownerWatch
 	for n := 1; wait.For(ctx, wait.ClockAlignedPause(m.pollInterval)); n++ {
 		s := offsetPoll{began: time.Now(), recommit: m.cfg.pool.IsStandalone() && n%pollsPerRecommit == 0}
 		var err error
@@ -49,6 +51,7 @@ func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 		if err != nil && s.lost == nil {
 			continue // the member's own requests will report an outage
 		}
+		owners, s.unowned = m.findUnowned(ctx, owners, s.partitions)
 		select {
 		case m.polls <- s:
 			m.interruptPoll()
@@ -59,7 +62,7 @@ func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 
 // applyOffsetPoll compares the assigned partitions with the result of an offset poll. It
 // returns an error if a partition is stalled.
-func (m *groupMember) applyOffsetPoll(s offsetPoll) error {
+func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 	if s.lost != nil {
 		return &rejoinError{s.lost}
 	}
@@ -95,8 +98,9 @@ func (m *groupMember) applyOffsetPoll(s offsetPoll) error {
 			return &rejoinError{err}
 		}
 		p.end = f.End
+		p.seeEnd(f.End)
 	}
-	return nil
+	return m.checkAllAreRead(ctx, s)
 }
 
 // pollShowsErrorIsResolved reports whether the successful offset poll s proves that err, the

@@ -193,8 +193,9 @@ func TestOvertake_NeverRunsBesideSameRowOrTruncate(t *testing.T) {
 		backlog := bulk(5000)
 		backlog[1500] = kafkasync.Message{Topic: "products", Partition: 1, Table: "public.products", Op: kafkasync.Truncated}
 		k.Publish(backlog...)
-		for i := range 300 {
+		for i := range 100 {
 			k.Publish(inOne(i * 977 % 5000))
+			k.Pass(20 * time.Millisecond)
 		}
 		if k.Pass(time.Minute); h.overlaps > 0 || h.most != 2 {
 			t.Errorf("got %d overlaps and %d calls at once, want none and 2", h.overlaps, h.most)
@@ -234,7 +235,7 @@ func TestTables_PassesEachMessageToHandlerOfItsTable(t *testing.T) {
 		all := bulk(4)
 		all[1].Table, all[2].Table = "public.brands", "public.other"
 		k.Publish(all...)
-		k.Pass(10 * time.Minute)
+		k.Pass(3 * time.Minute)
 		got := fmt.Sprint(products.times, brands.times)
 		if dead := k.DeadLetters(); got != "map[0:1 3:1] map[1:1]" || len(dead) != 1 || !strings.Contains(dead[0].Headers["dead-error"], "public.other") {
 			t.Errorf("got %s and the dead letters %v, want each row once, and the unknown table's as a dead letter", got, dead)

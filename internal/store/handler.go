@@ -186,7 +186,7 @@ func (h *handler) writeSmall(ctx context.Context, w *work, docs []*pendingDoc) e
 // only the changes of other documents may.
 func (h *handler) writeAlone(ctx context.Context, w *work, docs []*pendingDoc) error {
 	stop := h.startOvertaking(ctx, w, nil)
-	release, err := acquireEitherSemaphore(ctx, h.gen.store.writers, nil)
+	release, err := wait.Acquire(ctx, h.gen.store.writers, nil)
 	if stop(); err != nil {
 		return err
 	}
@@ -222,22 +222,4 @@ func (h *handler) loadAndWrite(ctx context.Context, from *loader, pending []*pen
 		return err
 	})
 	return done, err
-}
-
-// acquireEitherSemaphore takes a token from whichever semaphore has one first, and from tokens
-// if both have one. Either may be nil.
-func acquireEitherSemaphore(ctx context.Context, tokens, others chan struct{}) (release func(), err error) {
-	select {
-	case tokens <- struct{}{}:
-		return func() { <-tokens }, nil
-	default:
-	}
-	select {
-	case others <- struct{}{}:
-		return func() { <-others }, nil
-	case tokens <- struct{}{}:
-		return func() { <-tokens }, nil
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	}
 }

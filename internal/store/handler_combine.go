@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -47,7 +48,7 @@ func (h *handler) writeCombined(ctx, waiting context.Context, writers chan struc
 	if h.gen.isReadByApplications() {
 		reserved = h.gen.store.smallTxnWriter
 	}
-	release, err := acquireEitherSemaphore(waiting, writers, reserved)
+	release, err := wait.Acquire(waiting, writers, reserved)
 	if err == nil {
 		writing, abort := context.WithCancel(ctx)
 		if c := h.combiner.combine(own, abort); c != nil {

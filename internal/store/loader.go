@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/bisect"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -55,7 +56,7 @@ func (l *loader) loadDocumentsFromDB(ctx context.Context, docs []Document, use f
 	if len(docs) == 0 {
 		return nil
 	}
-	release, err := acquireEitherSemaphore(ctx, l.store.writers, nil)
+	release, err := wait.Acquire(ctx, l.store.writers, nil)
 	if err != nil {
 		return err
 	}

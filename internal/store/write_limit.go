@@ -74,7 +74,7 @@ func (l *writeLimiter) writeNext(ctx context.Context, docs []Document, send writ
 			return n, rejected, err
 		}
 	}
-	release, busy := acquireEitherSemaphore(queued, l.turn, nil)
+	release, busy := wait.Acquire(queued, l.turn, nil)
 	if busy != nil {
 		_, overload := l.pause()
 		return 0, nil, cmp.Or(overload, busy)

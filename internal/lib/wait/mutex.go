@@ -1,6 +1,9 @@
 package wait
 
-import "sync"
+import (
+	"context"
+	"sync"
+)
 
 // Mutex is a channel-based lock for code that holds it during a network request. A sync.Mutex would
 // hang tests that use testing/synctest: the fake clock stands still while a goroutine waits for a
@@ -18,3 +21,21 @@ func (m *Mutex) Lock() {
 
 // Unlock unlocks a locked mutex.
 func (m *Mutex) Unlock() { <-m.held }
+
+// Acquire takes a token from whichever semaphore has one first, and from tokens if both
+// have one. Either may be nil.
+func Acquire(ctx context.Context, tokens, others chan struct{}) (release func(), err error) {
+	select {
+	case tokens <- struct{}{}:
+		return func() { <-tokens }, nil
+	default:
+	}
+	select {
+	case others <- struct{}{}:
+		return func() { <-others }, nil
+	case tokens <- struct{}{}:
+		return func() { <-tokens }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
