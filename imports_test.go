@@ -239,7 +239,7 @@ func mayImport() map[string][]string {
 		"internal/dev/demo":                {".", "internal/lib/human", "internal/dev/devstack", "internal/kafka/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
 		"cmd/kafkasync":                    append(everyone, "internal/control/node", "internal/kafka/embedded", "internal/control/reload", "internal/control/setup", "internal/store/targets", "internal/store/worker", "internal/dev/demo", "internal/dev/devstack", "internal/kafka/tail", "internal/kafka/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                           nil,
-		"bench":                            {".", "internal/control/api", "internal/lib/human", "internal/dev/devstack", "internal/dev/devstack/devembed", "internal/kafka/tail", pgx, gomysql, kafka, embedded},
+		"bench":                            {".", "consumer", "internal/lib/wait", "internal/control/api", "internal/lib/human", "internal/dev/devstack", "internal/dev/devstack/devembed", "internal/kafka/tail", pgx, gomysql, kafka, embedded},
 		"internal/control/admin/admintest": {".", "config", "source", "source/sourcetest", "sink", "sink/sinktest", "raftstate", "internal/control/admin", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/dev/devstack/devtest", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/store/leader", "internal/control/supervisor"},
 		"e2e":                              append(everyone, "internal/control/node", "internal/dev/devstack", "internal/kafka/tail", pgx, kafka, embedded),
 	}

@@ -36,7 +36,7 @@ func benchmarkNames() []string {
 	for _, p := range pipelineBenchmarks() {
 		names = append(names, p.name)
 	}
-	return append(names, partCluster, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex, partGap)
+	return append(names, partCluster, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex, partGap, partOvertake)
 }
 
 // selectedBenchmarks returns the per-round benchmarks that the command-line flags do not exclude.
@@ -65,7 +65,7 @@ func (o options) shouldRunBenchmark(name string) bool {
 	if name == partBusy && o.busy.lasts == 0 {
 		return false
 	}
-	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex}, name) {
+	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex, partOvertake}, name) {
 		return o.isSelectedByFlag(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.selectedBenchmarks(), func(p benchmarkPart) bool { return p.name == name })
@@ -112,6 +112,13 @@ func (b *bench) measureAllAndReport(ctx context.Context) (string, error) {
 			return "", err
 		}
 		table += gap
+	}
+	if b.o.shouldRunBenchmark(partOvertake) {
+		library, err := b.measureOvertaking(ctx, b.kafka.Brokers())
+		if err != nil {
+			return "", err
+		}
+		table += library
 	}
 	if !b.o.needsOpenSearch() {
 		return r.markdown() + table, nil
