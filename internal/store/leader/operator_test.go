@@ -71,7 +71,7 @@ func TestStoreAdvice_FitsTheBroker(t *testing.T) {
 
 func TestStoreAdvice_GrantsGroupsOfAllGenerations(t *testing.T) {
 	s := &Leader{cfg: &config.Config{Name: "sync"}}
-	got := s.withAdviceForConfigFile(kafkasync.Fault{Fix: "acls --group " + record.ConsumerGroupName("sync", "s", "1") + " --operation Read"})
+	got := s.withAdviceForOwnError(&kafkasync.Fault{Fix: "acls --group " + record.ConsumerGroupName("sync", "s", "1") + " --operation Read"})
 	if want := "acls --group sync-store- --resource-pattern-type prefixed --operation Read"; !strings.Contains(got.Error(), want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

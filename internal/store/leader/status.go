@@ -2,6 +2,7 @@ package leader
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -113,7 +114,7 @@ func estimateTotalRows(all []api.Backfill, gen *record.Generation) int64 {
 func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr error) {
 	h, live := s.storeStateAndLiveReports(one.Name, nil)
 	s.mu.Lock()
-	lastError := cmp.Or(decodeErr, h.lastError)
+	lastError := cmp.Or(decodeErr, s.withAdviceForOwnError(h.lastError))
 	embedded := h.embedded
 	s.mu.Unlock()
 	one.Embeddings = embeddingStatus(embedded, known, live)
@@ -171,6 +172,16 @@ func (s *Leader) withAdviceForConfigFile(fault kafkasync.Fault) error {
 	}
 	fault.Fix = fix
 	return &fault
+}
+
+// withAdviceForOwnError is withAdviceForConfigFile for the leader, which uses package consumer to
+// create a generation's group.
+func (s *Leader) withAdviceForOwnError(err error) error {
+	if !errors.As(err, new(*kafkasync.Fault)) {
+		return err
+	}
+	doing, fault := kafkasync.FaultOf(err)
+	return fmt.Errorf("%s%w", doing, s.withAdviceForConfigFile(fault))
 }
 
 // whyLiveGenerationIsStale returns why the documents that applications see are stale, or nil.
