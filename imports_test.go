@@ -86,9 +86,6 @@ func mayImport() map[string][]string {
 		// Reads files that are replaced while the program runs.
 		"internal/lib/renewed": nil,
 
-		// Client certificates of targets, and the causes of TLS errors.
-		"internal/lib/tlsclient": {"internal/lib/renewed"},
-
 		// Temporary files for data that does not fit in memory.
 		"source/scratch": nil,
 
@@ -139,9 +136,6 @@ func mayImport() map[string][]string {
 		// Histograms, for status and metrics.
 		"internal/lib/histogram": nil,
 
-		// Translates the database URLs of other programs.
-		"internal/lib/dburl": nil,
-
 		// Glob patterns.
 		"internal/lib/glob": nil,
 
@@ -158,7 +152,7 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one external system each. They never import each other.
-		"source/postgres": {"internal/lib/renewed", ".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
+		"source/postgres": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
 		"source/mysql":    {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/lib/gtid", "internal/lib/renewed", gomysql},
 		"sink/kafka/wide": {".", "internal/kafka/rdkafka", kafka, embedded},
 		"sink/kafka":      {".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
@@ -173,15 +167,15 @@ func mayImport() map[string][]string {
 		"consumer/consumertest": {".", "consumer", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/group/grouptest", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/wait"},
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
-		"internal/store/query":      {"source/sqltree", ".", "source", "internal/datapath/dependency", "internal/datapath/route"},
+		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route"},
 		"internal/store":            {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/human", "source", "internal/kafka/group", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/kafka/overtake", "internal/lib/bisect", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
 		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/chunk", "internal/lib/slicesx", "internal/lib/human", "internal/lib/wait", "internal/store", "internal/store/record"},
-		"internal/store/opensearch": {"internal/lib/tlsclient", ".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store"},
+		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store"},
 
 		// The other targets of a store, and the test suite that all must pass.
-		"internal/store/redis":     {"internal/lib/tlsclient", ".", "internal/lib/redial", "internal/store", "github.com/redis/go-redis/v9"},
-		"internal/store/redstream": {"internal/lib/tlsclient", ".", "internal/store", "internal/store/redis", "github.com/redis/go-redis/v9"},
-		"internal/store/webhook":   {"internal/lib/tlsclient", ".", "internal/lib/redial", "internal/store"},
+		"internal/store/redis":     {".", "internal/lib/redial", "internal/store", "github.com/redis/go-redis/v9"},
+		"internal/store/redstream": {".", "internal/store", "internal/store/redis", "github.com/redis/go-redis/v9"},
+		"internal/store/webhook":   {".", "internal/lib/redial", "internal/store"},
 		"internal/store/pgtable":   {".", "internal/lib/redial", "internal/lib/slicesx", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store", "internal/store/record", "github.com/cespare/xxhash/v2", pgx},
 		"internal/store/storetest": {"internal/store"},
 
@@ -189,7 +183,7 @@ func mayImport() map[string][]string {
 		"internal/store/pgtable/pgtabletest": {".", "source", "internal/datapath/route", "internal/store", "internal/store/pgtable", pgx},
 
 		// The table of all targets.
-		"internal/store/targets": {"internal/lib/tlsclient", "internal/lib/dburl", "internal/lib/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
+		"internal/store/targets": {"internal/lib/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
 
 		// The test suites that every adapter must pass.
 		"source/sourcetest": {".", "source"},
@@ -224,12 +218,12 @@ func mayImport() map[string][]string {
 		"internal/store/leader":                {".", "internal/lib/redial", "config", "consumer", "source", "sink/kafka", "internal/kafka/group", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
-		"config":                           {"internal/lib/dburl", ".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml"},
+		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml"},
 		"internal/control/node":            append(everyone, "internal/lib/slicesx", "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/datapath/dependency", "internal/control/status", "internal/store/leader", "internal/control/supervisor", "github.com/prometheus"),
 		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/wait"},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
-		"internal/control/setup":           {"internal/lib/dburl", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web"},
+		"internal/control/setup":           {".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web"},
 		"internal/dev/devstack":            {"internal/lib/wait", pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka},
 		"internal/dev/devstack/devaws":     {pgx, embedded},

@@ -2,55 +2,39 @@ package config
 
 import (
 	"cmp"
-	"regexp"
+	"net/url"
 	"slices"
-
-	"github.com/kafkasync/kafkasync/internal/lib/dburl"
+	"strings"
 )
 
 // readReplicaURL reads the URL of a source's read replica, and returns it with its password. The
 // replica inherits the password and the parameters of the primary, so omitting the TLS parameters
 // does not weaken TLS. password is the source's `password` setting.
-func (o *yamlMapping) readReplicaURL(primary dburl.URL, password, region, kind string) (readURL, readPassword string) {
-	replica, ok := o.readSourceURL("read_url", kind)
+func (o *yamlMapping) readReplicaURL(primary databaseURL, password, region, formatHint string, parse func(string) (databaseURL, string)) (readURL, readPassword string) {
+	t, ok := o.readString("read_url")
 	if !ok {
 		return "", ""
 	}
-	if replica.Password() != "" && region != "" {
-		t, _ := o.readString("read_url")
+	replica, fault := parse(t.value)
+	switch {
+	case fault != "":
+		o.r.reportProblem(t.at, "the URL "+fault, formatHint)
+	case replica.hasPassword && region != "":
 		o.r.reportProblem(t.at, "read_url has a password, but "+awsRegionKey+" is set", "remove the password: IAM authentication uses a generated token instead")
 	}
-	heir := replica
-	for _, p := range primary.Params {
+	inherited := url.Values{}
+	for name, values := range primary.query {
 		own := []string{"host", "port", "user", "password", "dbname", "target_session_attrs"}
-		if !replica.Has(p.Name) && !slices.Contains(own, p.Name) {
-			heir.Params = append(heir.Params, p)
+		if !replica.query.Has(name) && !slices.Contains(own, name) {
+			inherited[name] = values
 		}
 	}
-	if heir.Validate() != nil { // such as the primary's ssl-ca with tls=required
-		heir = replica
+	base, query, _ := strings.Cut(t.value, "?")
+	// libpq does not decode + as a space.
+	query = strings.Trim(query+"&"+strings.ReplaceAll(inherited.Encode(), "+", "%20"), "&")
+	readURL = strings.TrimSuffix(base+"?"+query, "?")
+	if _, conflict := parse(readURL); conflict != "" { // such as the primary's ssl-ca with tls=required
+		readURL = t.value
 	}
-	return heir.Text(), cmp.Or(replica.Password(), password, primary.Password())
-}
-
-// fileReference matches a quoted value that is a single ${file:PATH}.
-var fileReference = regexp.MustCompile(`^"\$\{file:([^}\\]+)\}"$`)
-
-// passwordFiles returns the file that the `password` setting refers to, for the primary and for a
-// replica that inherits the password. It clears the passwords that the file replaces, so that a
-// rotation does not count as a change of the config file.
-func (o *yamlMapping) passwordFiles(password, readPassword *string, readURL string) (file, readFile string) {
-	if *password == "" {
-		return "", ""
-	}
-	t, _ := o.readString("password")
-	m := fileReference.FindStringSubmatch(t.quoted)
-	if m == nil {
-		return "", ""
-	}
-	if replica, _ := dburl.Parse(readURL); readURL != "" && replica.Password() == "" {
-		*readPassword, readFile = "", m[1]
-	}
-	*password = ""
-	return m[1], readFile
+	return readURL, cmp.Or(replica.secret, password, primary.secret)
 }

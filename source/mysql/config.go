@@ -37,10 +37,6 @@ type Config struct {
 
 	// ReadURL is the URL of a read replica, or "". ReadPassword is the password for that replica.
 	ReadURL, ReadPassword string
-
-	// PasswordFile and ReadPasswordFile replace Password and ReadPassword. They are read for each
-	// new connection, so a rotated password needs no restart.
-	PasswordFile, ReadPasswordFile string
 }
 
 // Validate checks the settings without connecting to a server. It reads the files that the URL
@@ -64,9 +60,6 @@ func (c Config) parseAddress() (*address, error) {
 	}
 	if c.Password != "" {
 		to.password = c.Password
-	}
-	if c.PasswordFile != "" {
-		to.passwordFile = renewed.Password(c.PasswordFile)
 	}
 	if c.AWSRegion != "" {
 		if to.tls.mode == tlsDisabled || to.tls.mode == tlsPreferred {
@@ -102,16 +95,12 @@ const defaultPort = "3306"
 type address struct {
 	hosts          []string // host:port
 	user, password string
-	passwordFile   *renewed.FileCache[string] // replaces password; may be nil
-	iam            *awsiam.Signer             // nil for password authentication
+	iam            *awsiam.Signer // nil for password authentication
 	tls            tlsSettings
 }
 
 // passwordFor returns the password for a new connection to host.
 func (a *address) passwordFor(ctx context.Context, host string) (string, error) {
-	if a.passwordFile != nil {
-		return a.passwordFile.Reload(), nil
-	}
 	if a.iam == nil {
 		return a.password, nil
 	}

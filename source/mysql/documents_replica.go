@@ -18,7 +18,7 @@ func (s *Source) readReplicaCallbacks() *documents.Replica[*documentConn] {
 	}
 	open := sync.OnceValues(func() (*Source, error) {
 		cfg := s.cfg
-		cfg.URL, cfg.Password, cfg.PasswordFile = cfg.ReadURL, cfg.ReadPassword, cfg.ReadPasswordFile
+		cfg.URL, cfg.Password = cfg.ReadURL, cfg.ReadPassword
 		replica, err := New(cfg, Options{Pipeline: s.pipeline, Application: s.application, Selector: s.selector, Logger: s.log})
 		if err == nil {
 			replica.isReadReplica = true

@@ -11,7 +11,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
-	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -38,20 +37,10 @@ func useIAMAuth(conn *pgx.ConnConfig, region string) error {
 	return nil
 }
 
-// usePasswordFile makes every connection with these settings read its password from a file.
-func usePasswordFile(conn *pgx.ConnConfig, path string) {
-	file := renewed.Password(path)
-	conn.Password = file.Reload()
-	conn.AfterNetConnect = func(_ context.Context, own *pgconn.Config, c net.Conn) (net.Conn, error) {
-		own.Password = file.Reload()
-		return c, nil
-	}
-}
-
 // iamFault returns the Fault for a rejected IAM token, or nil for any other authentication error.
 // RDS checks tokens through PAM.
 func iamFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
-	if isToken := strings.Contains(cfg.Password, "X-Amz-Signature="); !isToken || pg.Code != "28P01" && !strings.Contains(pg.Message, "PAM") {
+	if cfg.AfterNetConnect == nil || pg.Code != "28P01" && !strings.Contains(pg.Message, "PAM") {
 		return nil
 	}
 	return faults.SQLFix("GRANT rds_iam TO "+quoteName(cfg.User)+";", " -- also enable IAM authentication on the instance, set rds.iam_auth_for_replication = 1, "+

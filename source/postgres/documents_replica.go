@@ -36,7 +36,7 @@ func (s *Source) newReadReplicaCallbacks() *documents.Replica[*documentConn] {
 }
 
 func (s *Source) replicaConfig() (*pgx.ConnConfig, error) {
-	conn, err := connConfig(Config{URL: s.cfg.ReadURL, Password: s.cfg.ReadPassword, PasswordFile: s.cfg.ReadPasswordFile, AWSRegion: s.cfg.AWSRegion}, s.application)
+	conn, err := connConfig(Config{URL: s.cfg.ReadURL, Password: s.cfg.ReadPassword, AWSRegion: s.cfg.AWSRegion}, s.application)
 	if err != nil {
 		return nil, err
 	}

@@ -51,10 +51,6 @@ type Config struct {
 	// ReadURL and ReadPassword are the connection URL and the password for a read replica. ReadURL
 	// is "" if there is no replica.
 	ReadURL, ReadPassword string
-
-	// PasswordFile and ReadPasswordFile replace Password and ReadPassword. They are read for each
-	// new connection, so a rotated password needs no restart.
-	PasswordFile, ReadPasswordFile string
 }
 
 // Options holds the settings of a Source that are not in its section of the config file.
@@ -160,9 +156,6 @@ func bareConnConfig(cfg Config) (*pgx.ConnConfig, error) {
 	}
 	if cfg.Password != "" {
 		conn.Password = cfg.Password
-	}
-	if cfg.PasswordFile != "" {
-		usePasswordFile(conn, cfg.PasswordFile)
 	}
 	if cfg.AWSRegion != "" {
 		if err := useIAMAuth(conn, cfg.AWSRegion); err != nil {

@@ -191,7 +191,7 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 		return false, nil, err
 	}
 	other := &Source{
-		cfg:      Config{URL: s.cfg.URL, Password: s.cfg.Password, PasswordFile: s.cfg.PasswordFile, Slot: slot.Name, Publication: slot.Name},
+		cfg:      Config{URL: s.cfg.URL, Password: s.cfg.Password, Slot: slot.Name, Publication: slot.Name},
 		pipeline: pipeline, application: s.application, node: s.node, selector: s.selector, log: s.log, conn: s.conn.Copy(),
 	}
 	other.conn.Database = slot.Database

@@ -71,7 +71,7 @@ func ProductionDependencies(cfg *config.Config) Dependencies {
 		Timing:      timingOf(cfg),
 	}
 	if !cfg.Embedded {
-		deps.KafkaClusterID = kafka.ClusterIDFetcher(cfg.Kafka)
+		deps.KafkaClusterID = func(ctx context.Context) (string, error) { return kafka.FetchClusterID(ctx, cfg.Kafka) }
 	}
 	return deps
 }

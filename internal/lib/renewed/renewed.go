@@ -1,12 +1,7 @@
 // Package renewed reads files that are replaced while the program runs, such as certificates.
 package renewed
 
-import (
-	"fmt"
-	"os"
-	"strings"
-	"sync"
-)
+import "sync"
 
 // FileCache caches the last successfully read content of a set of files. It is safe for concurrent
 // use.
@@ -39,21 +34,4 @@ func (f *FileCache[T]) Reload() T {
 		f.warn(err)
 	}
 	return f.last
-}
-
-// Password returns a cache of the password in a file. An empty file counts as a failed read,
-// because a file that is rewritten in place is empty for a moment.
-func Password(path string) *FileCache[string] {
-	read := func() (string, error) {
-		data, err := os.ReadFile(path)
-		if err != nil {
-			return "", fmt.Errorf("reading the password: %w", err)
-		}
-		if password := strings.TrimSuffix(strings.TrimSuffix(string(data), "\n"), "\r"); password != "" {
-			return password, nil
-		}
-		return "", fmt.Errorf("reading the password: %s is empty", path)
-	}
-	first, _ := read()
-	return New(first, read, func(error) {}) // a refused login reports a missing or outdated password
 }

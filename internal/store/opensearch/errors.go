@@ -14,7 +14,6 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
@@ -88,8 +87,7 @@ func isRefusal(err error) bool {
 }
 
 // transportFault explains a request that got no complete response. ctx is the request's context.
-func transportFault(ctx context.Context, address *url.URL, err error) error {
-	host := address.Host
+func transportFault(ctx context.Context, host string, err error) error {
 	if failed, ok := errors.AsType[*url.Error](err); ok {
 		err = failed.Err // the rest is the URL, which may hold a password
 	}
@@ -102,8 +100,8 @@ func transportFault(ctx context.Context, address *url.URL, err error) error {
 	}
 	if errors.As(err, new(*tls.CertificateVerificationError)) {
 		fault.What = "the certificate of the search engine at " + host + " is not trusted"
+		fault.Fix = "set the store's ca to the path of a file with the CA certificate"
 	}
-	fault.Fix = cmp.Or(tlsclient.Advice(err, address.Scheme == "https", "https"), fault.Fix)
 	return fault
 }
 

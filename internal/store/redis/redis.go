@@ -33,7 +33,6 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
@@ -43,8 +42,6 @@ type Config struct {
 	Password string // overrides the password in URL
 	Prefix   string // begins every key, such as "products:"
 	CA       string // file with additional trusted CA certificates; optional
-
-	Client tlsclient.Certificate // optional
 }
 
 const (
@@ -104,9 +101,6 @@ func clientOptions(cfg Config) (*goredis.Options, error) {
 	case cfg.CA != "":
 		return nil, errors.New("the redis target sets ca, but its url does not use TLS: use rediss://")
 	}
-	if err := cfg.Client.AddTo(options.TLSConfig, options.TLSConfig != nil); err != nil {
-		return nil, err
-	}
 	if cfg.Password != "" {
 		options.Password = cfg.Password
 	}
@@ -159,11 +153,11 @@ func (t *target) wrapWithRemedy(doing string, err error) error {
 		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
 	}
 	var network *net.OpError
-	switch advice := tlsclient.Advice(err, t.client.Options().TLSConfig != nil, "rediss"); {
+	switch {
 	case errors.As(err, &network):
-		fault.Unreachable, fault.Fix = true, cmp.Or(advice, "start Redis, or correct the store's url in the config file")
-	case advice != "":
-		fault.Fix = advice
+		fault.Unreachable, fault.Fix = true, "start Redis, or correct the store's url in the config file"
+	case contains("x509:"):
+		fault.Fix = "set the store's ca to the path of a file with the CA certificate"
 	case contains("NOAUTH", "WRONGPASS", "ERR AUTH"):
 		fault.Fix = "correct the store's password, or the user name in its url, in the config file"
 	case contains("NOPERM", "The user executing the script"):

@@ -9,8 +9,6 @@ import (
 	"unicode"
 
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
-	"github.com/kafkasync/kafkasync/internal/lib/dburl"
-	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
@@ -49,12 +47,6 @@ func urlConfigKey(example, plainScheme, tlsScheme, listFix string) Key {
 	}}
 }
 
-// clientCertificate returns the keys cert and key. They are no Files, because their renewal needs
-// no reload.
-func (c Config) clientCertificate() tlsclient.Certificate {
-	return tlsclient.Certificate{Cert: c.TextSetting("cert"), Key: c.TextSetting("key")}
-}
-
 func searchEngineTargetKind(name string) Kind {
 	return Kind{
 		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true, Chunks: true,
@@ -68,8 +60,6 @@ func searchEngineTargetKind(name string) Kind {
 			{Name: "api_key", Type: Secret},
 			{Name: "aws_iam_region", Check: checkAWSRegion},
 			{Name: "ca", Type: File},
-			{Name: "cert"},
-			{Name: "key"},
 		},
 		Namespace: []string{"index"},
 		Template: `index: {{yaml (or .Index .Name)}}
@@ -84,7 +74,7 @@ separator: _   # the indexes are named ALIAS_TIME, as search libraries expect`,
 			index, err := opensearch.New(opensearch.Config{
 				URL: c.TextSetting("url"), Index: c.TextSetting("index"), Settings: c.TextSetting("settings"), Columns: c.Columns,
 				Username: c.TextSetting("username"), Password: c.TextSetting("password"), APIKey: c.TextSetting("api_key"), CA: c.TextSetting("ca"),
-				AWSRegion: c.TextSetting("aws_iam_region"), Vectors: c.Vectors, Separator: c.TextSetting("separator"), Client: c.clientCertificate(),
+				AWSRegion: c.TextSetting("aws_iam_region"), Vectors: c.Vectors, Separator: c.TextSetting("separator"),
 			}, storeName)
 			if err != nil {
 				return Opened{}, err
@@ -141,17 +131,10 @@ func checkAWSRegion(path, name, quoted string) (what, fix string) {
 const StarterSchema = "search"
 
 func postgresTargetKind() Kind {
-	url := urlConfigKey("postgres://writer@db/shop", "postgres://", "postgresql://", "")
-	url.Translate = func(value string) (string, error) {
-		if db, err := dburl.Parse(value); db.Kind == dburl.Postgres {
-			return db.Text(), err
-		}
-		return value, nil // Check refuses it
-	}
 	return Kind{
 		Name: "postgres", Purpose: "a table in a Postgres database",
 		Keys: []Key{
-			url,
+			urlConfigKey("postgres://writer@db/shop", "postgres://", "postgresql://", ""),
 			{Name: "table", Required: true, Fix: tableFix, Check: checkTableName},
 			{Name: "password", Type: Secret},
 			{Name: "aws_iam_region", Check: checkAWSRegion},
@@ -192,14 +175,12 @@ func redisTargetKind() Kind {
 			{Name: "prefix", Required: true, Fix: `set the prefix of the Redis keys, such as prefix: "products:"`},
 			{Name: "password", Type: Secret},
 			{Name: "ca", Type: File},
-			{Name: "cert"},
-			{Name: "key"},
 		},
 		Namespace:   []string{"prefix"},
 		Template:    `prefix: "{{.Name}}:"`,
 		Destination: "under the keys {{.Name}}:ID",
 		Open: func(c Config, _ string) (Opened, error) {
-			target, err := redis.New(redis.Config{URL: c.TextSetting("url"), Prefix: c.TextSetting("prefix"), Password: c.TextSetting("password"), CA: c.TextSetting("ca"), Client: c.clientCertificate()})
+			target, err := redis.New(redis.Config{URL: c.TextSetting("url"), Prefix: c.TextSetting("prefix"), Password: c.TextSetting("password"), CA: c.TextSetting("ca")})
 			return Opened{Target: target, Place: "redis " + c.TextSetting("prefix")}, err
 		},
 	}
@@ -221,8 +202,6 @@ func redstreamTargetKind() Kind {
 			{Name: "max_length", Type: Number},
 			{Name: "password", Type: Secret},
 			{Name: "ca", Type: File},
-			{Name: "cert"},
-			{Name: "key"},
 		},
 		IDsOnly:   true,
 		Namespace: []string{"namespace", "stream"},
@@ -232,7 +211,7 @@ consumers: [indexer]   # your Redstream::Consumer names; a stream entry is delet
 		Open: func(c Config, _ string) (Opened, error) {
 			cfg := redstream.Config{
 				URL: c.TextSetting("url"), Password: c.TextSetting("password"), CA: c.TextSetting("ca"), Namespace: c.TextSetting("namespace"), Stream: c.TextSetting("stream"),
-				Shards: c.NumberSetting("shards"), Consumers: c.ListSetting("consumers"), MaxLength: c.NumberSetting("max_length"), Client: c.clientCertificate(),
+				Shards: c.NumberSetting("shards"), Consumers: c.ListSetting("consumers"), MaxLength: c.NumberSetting("max_length"),
 			}
 			target, err := redstream.New(cfg)
 			place := "redstream " + strings.TrimPrefix(cfg.Namespace+":redstream:stream:", ":") + cfg.Stream
@@ -245,10 +224,10 @@ func httpTargetKind() Kind {
 	return Kind{
 		Name:        "http",
 		Purpose:     "an HTTP endpoint of your application",
-		Keys:        []Key{urlConfigKey("https://shop/documents", "http://", "https://", oneHTTPAddress), {Name: "token", Type: Secret}, {Name: "ca", Type: File}, {Name: "cert"}, {Name: "key"}},
+		Keys:        []Key{urlConfigKey("https://shop/documents", "http://", "https://", oneHTTPAddress), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
 		Destination: "at your receiver",
 		Open: func(c Config, storeName string) (Opened, error) {
-			target, err := webhook.New(webhook.Config{URL: c.TextSetting("url"), Token: c.TextSetting("token"), CA: c.TextSetting("ca"), Client: c.clientCertificate()}, storeName)
+			target, err := webhook.New(webhook.Config{URL: c.TextSetting("url"), Token: c.TextSetting("token"), CA: c.TextSetting("ca")}, storeName)
 			return Opened{Target: target, Place: "http"}, err
 		},
 	}

@@ -4,7 +4,6 @@ package webhook
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -19,7 +18,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
-	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
@@ -28,8 +26,6 @@ type Config struct {
 	URL   string // receives every request, by POST
 	Token string // sent as "Authorization: Bearer TOKEN"; optional
 	CA    string // file with additional trusted CA certificates; optional
-
-	Client tlsclient.Certificate // optional
 }
 
 const (
@@ -71,9 +67,6 @@ func New(cfg Config, name string) (store.Target, error) {
 	if transport.TLSClientConfig, err = store.ClientTLSConfig(cfg.CA); err != nil {
 		return store.Target{}, err
 	}
-	if err := cfg.Client.AddTo(transport.TLSClientConfig, u.Scheme == "https"); err != nil {
-		return store.Target{}, err
-	}
 	// A redirect would turn the POST into a GET, whose response would look like a success.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	client := &http.Client{Transport: redial.NewTransport(transport), Timeout: timeout, CheckRedirect: noRedirect}
@@ -112,10 +105,11 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 	}
 	response, err := r.client.Do(request)
 	if err != nil {
-		fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: stripURLFromError(err), Fix: "start the receiver, " +
+		fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: stripURLFromError(err), Unreachable: true, Fix: "start the receiver, " +
 			"or correct the store's url in the config file"}
-		fault.Unreachable = !errors.As(err, new(*tls.CertificateVerificationError))
-		fault.Fix = cmp.Or(tlsclient.Advice(err, request.URL.Scheme == "https", "https"), fault.Fix)
+		if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+			fault.Unreachable, fault.Fix = false, "set the store's ca to the path of a file with the CA certificate"
+		}
 		return nil, fault
 	}
 	responseBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
