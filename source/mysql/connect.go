@@ -179,6 +179,11 @@ func (s *Source) authenticate(ctx context.Context, host string) (conn *client.Co
 		_ = conn.Close()
 		return nil, nil, err
 	}
+	if s.mariaDB() {
+		// With causal reads, a Galera member without a majority fails every SELECT, also those that
+		// would show its role. A server that was built without Galera lacks the variable.
+		_, _ = execSQL(ctx, conn, "preparing a connection", "SET SESSION wsrep_sync_wait = 0")
+	}
 	return conn, secure, nil
 }
 
