@@ -104,7 +104,7 @@ chaos-consumers: ## An index and a cache fed by consumers that are killed, froze
 	E2E_CONSUMERS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 30 ))m -run '^TestConsumers_CopiesEqualSourceTableDespiteFaults$$' ./e2e
 
 clusters: ## Three nodes follow Patroni, Galera and Group Replication through FAULTS=20 faults each; SEED=... reproduces a run; RUN=... selects tests; needs root
-	TEST_TIERS=clusters E2E_CLUSTER_FAULTS=$(FAULTS) E2E_SEED=$(SEED) go test -count=1 -v -timeout 280m -run '^TestClusters_$(RUN)' ./e2e
+	TEST_TIERS=clusters E2E_CLUSTER_FAULTS=$(FAULTS) E2E_SEED=$(SEED) go test -count=1 -v -timeout 280m -run '^TestClusters_''$(RUN)' ./e2e
 
 page: ## The status page in Chromium, which has to be installed (apt-get install chromium): checks, and screenshots in .cache/page
 	go test -tags browser -count=1 -run '^TestPage_WorksInBrowser$$' ./internal/control/web
