@@ -121,7 +121,7 @@ const (
 // Config.Drain to finish, and their offsets are committed. If h has a method Validate() error, Run
 // calls it first and returns its error. While one Run is active, another returns ErrRunning at
 // once.
-func (c *Consumer) Run(ctx context.Context, h Handler) (err error) {
+func (c *Consumer) Run(ctx context.Context, h Handler) error {
 	if h == nil {
 		return errors.New("consumer: the handler passed to Run is nil")
 	}
@@ -129,12 +129,6 @@ func (c *Consumer) Run(ctx context.Context, h Handler) (err error) {
 		return ErrRunning
 	}
 	defer c.active.Store(false)
-	c.status.setEnded(nil)
-	defer func() {
-		if ctx.Err() == nil {
-			c.status.setEnded(err)
-		}
-	}()
 	if _, ok := h.(Tables); ok && c.cfg.LoadOffset != nil {
 		return errTablesWithLoadOffset
 	}
@@ -154,7 +148,7 @@ func (c *Consumer) Run(ctx context.Context, h Handler) (err error) {
 	}
 	ctx = context.WithValue(ctx, witnessesKey{}, new(sync.Map))
 	ctx = context.WithValue(ctx, staleRowWarnerKey{}, &staleRowWarner{log: c.log})
-	err = c.consumeAndRejoinOnError(ctx, h)
+	err := c.consumeAndRejoinOnError(ctx, h)
 	return errors.Join(err, c.running.stopTracking())
 }
 
@@ -212,7 +206,6 @@ func (c *Consumer) joinGroupAndConsume(ctx context.Context, h Handler) error {
 	}
 	m := newGroupMember(c, joined, h)
 	m.files, m.worker.deadLetterSender = files, letters
-	m.showMissingTopics(missing)
 	defer m.leaveGroup(ctx)
 	return m.run(ctx)
 }

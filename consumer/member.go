@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -41,9 +43,6 @@ type groupMember struct {
 	wakeMu      sync.Mutex
 	groupClosed bool // group.InterruptPoll must not be called any more
 
-	drainUntil time.Time // when the shutdown stops waiting for handlers; zero before it
-	rejoinedAt time.Time // when an unowned partition last made this member rejoin
-
 	idleWait time.Duration // how long Poll may wait while a partition is idle
 
 	buffers *sync.Pool // of *rdkafka.Records, for nextBatch
@@ -65,8 +64,7 @@ func newGroupMember(c *Consumer, joined group.Client, h Handler) *groupMember {
 		m.buffers = &c.cfg.pool.Buffers
 	}
 	m.Assignment = group.NewAssignment(joined, group.AssignmentConfig[*partition]{
-		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stopWorker, Resume: m.resumePartition,
-		Drop: m.dropPartition, Divide: m.assignmentChanged,
+		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stopWorker, Drop: m.dropPartition, Divide: m.divideMemoryAmongPartitions,
 		Explain: m.explainMembershipError, Show: c.status.setError, Grace: c.cfg.Drain, Every: commitEvery, Surveys: 3,
 	}, c.lastKnown, c.log)
 	m.worker = &worker{cfg: m.cfg, client: joined, handler: h, status: c.status, gate: c.gate, ends: c.ends, exits: m.workerExits, runReturned: m.runReturned, wake: m.interruptPoll}
@@ -112,7 +110,6 @@ func (m *groupMember) run(ctx context.Context) error {
 			return err
 		}
 	}
-	m.drainAtShutdown(ctx)
 	return context.Cause(ctx)
 }
 
@@ -126,10 +123,6 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return m.commitAndPoll(ctx, limit)
-}
-
-func (m *groupMember) commitAndPoll(ctx context.Context, limit time.Duration) error {
 	if err := m.Commit(false); err != nil {
 		return err
 	}
@@ -150,7 +143,7 @@ func (m *groupMember) handlePendingEvents(ctx context.Context) error {
 				return err
 			}
 		case s := <-m.polls:
-			if err := m.applyOffsetPoll(ctx, s); err != nil {
+			if err := m.applyOffsetPoll(s); err != nil {
 				return err
 			}
 		default:
@@ -189,10 +182,7 @@ func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration,
 			m.callOnGapAsync(ctx, p)
 			continue
 		}
-		b := p.unfinished
-		if p.unfinished = nil; b == nil {
-			b = p.nextBatch()
-		}
+		b := p.nextBatch()
 		m.updateFetchErrorStatus(ctx, p, b != nil)
 		if b == nil {
 			limit = min(limit, m.idleWait)
@@ -300,11 +290,6 @@ func (m *groupMember) dropPartition(p *partition) {
 	m.status.removePartition(p)
 }
 
-func (m *groupMember) assignmentChanged() {
-	m.status.setJoined(!m.Lost)
-	m.divideMemoryAmongPartitions()
-}
-
 // divideMemoryAmongPartitions splits Config.Memory among the partitions. An eighth is for the bytes
 // of batches, an eighth for per-message overhead (messageOverheadBytes), and the rest for
 // prefetched records.
@@ -312,6 +297,53 @@ func (m *groupMember) divideMemoryAmongPartitions() {
 	share := max(m.cfg.Memory/8/max(1, len(m.Partitions)), minBatchBytes)
 	for _, p := range m.Partitions {
 		p.setBatchLimits(min(m.cfg.BatchSize, max(1, share/messageOverheadBytes)), min(share, maxBatchBytes))
+	}
+}
+
+// leaveGroup waits up to Config.Drain for the handlers, commits the offsets and leaves the group.
+func (m *groupMember) leaveGroup(ctx context.Context) {
+	partitions := slices.Collect(maps.Values(m.Partitions))
+	for _, p := range partitions {
+		p.stopWorker()
+	}
+	m.awaitHandlers(ctx, slices.AppendSeq(partitions, maps.Values(m.lingering)))
+	m.Leave(ctx)
+	m.wakeMu.Lock()
+	m.groupClosed = true
+	m.wakeMu.Unlock()
+	m.group.Close()
+	if len(m.lingering) == 0 {
+		m.working.Wait()
+	}
+}
+
+// awaitHandlers waits up to Config.Drain for the partitions' handlers to return. It keeps polling,
+// so that the process stays in the group.
+func (m *groupMember) awaitHandlers(ctx context.Context, partitions []*partition) {
+	for until := time.Now().Add(m.cfg.Drain); time.Now().Before(until); {
+		if !slices.ContainsFunc(partitions, func(p *partition) bool { return p.busy }) {
+			return
+		}
+		event, err := m.group.Poll(min(time.Until(until)+time.Millisecond, commitEvery))
+		if err != nil {
+			m.log.InfoContext(ctx, "the consumer lost its group membership while handlers were running", "err", err)
+			return
+		}
+		if e, ok := event.(rdkafka.Revoked); ok && e.Lost {
+			for _, p := range partitions {
+				if p.busy {
+					p.cancel(ErrRevoked)
+				}
+			}
+		}
+		for more := true; more; {
+			select {
+			case p := <-m.workerExits:
+				_ = m.handleWorkerExit(ctx, p) // a gap that OnGap rejected is detected again later
+			default:
+				more = false
+			}
+		}
 	}
 }
 
@@ -324,4 +356,40 @@ func (r *rejoinError) Unwrap() error { return r.error }
 // isTransient reports whether an error goes away by itself or after rejoining the group.
 func isTransient(err error) bool {
 	return !errors.As(err, new(*onGapError)) && (errors.As(err, new(*rejoinError)) || rdkafka.IsTransient(err))
+}
+
+// runningHandlers tracks the handler calls that are in progress during one call of Run. It is kept
+// when the consumer rejoins the group, because a handler may still be running then. A reassigned
+// partition must wait for its previous handler.
+type runningHandlers struct {
+	workerExits chan *partition // partitions whose workers have exited
+	// This channel is closed when Run returns, so that a worker that exits later does not block.
+	runReturned chan struct{}
+	lingering   map[rdkafka.PartitionKey]*partition // revoked, but their handlers still run
+}
+
+func newRunningHandlers() *runningHandlers {
+	return &runningHandlers{workerExits: make(chan *partition, 16), runReturned: make(chan struct{}), lingering: map[rdkafka.PartitionKey]*partition{}}
+}
+
+// stopTracking stops tracking the handlers, and returns ErrDrain if a handler is still running.
+func (h *runningHandlers) stopTracking() error {
+	for more := true; more; {
+		select {
+		case p := <-h.workerExits:
+			delete(h.lingering, p.PartitionKey)
+		default:
+			more = false
+		}
+	}
+	close(h.runReturned)
+	if len(h.lingering) == 0 {
+		return nil
+	}
+	var still []string
+	for at := range h.lingering {
+		still = append(still, fmt.Sprintf("partition %d of topic %s", at.Number, at.Topic))
+	}
+	slices.Sort(still)
+	return fmt.Errorf("%w: %v", ErrDrain, still)
 }

@@ -29,10 +29,8 @@ type partition struct {
 	skipDeduplication bool         // batches are not deduplicated
 	awaitsCommits     bool         // Config.Primary is set
 	stored            StoredOffset // as last loaded or stored; only the worker uses it
-	unfinished        *batch       // left by a worker that was stopped; the next one begins with it
 
 	done             atomic.Int64              // all messages before this offset are done
-	knownEnd         atomic.Int64              // the highest end offset seen, for Status
 	handlerStartedAt atomic.Pointer[time.Time] // start of the running handler call; nil if none
 	earlyStartedAt   atomic.Pointer[time.Time] // the same for an early call
 
@@ -127,8 +125,6 @@ func (p *partition) readLocked(b *batch) int64 {
 }
 
 func (p *partition) markDone(offset int64) { p.done.Store(max(p.done.Load(), offset)) }
-
-func (p *partition) seeEnd(offset int64) { p.knownEnd.Store(max(p.knownEnd.Load(), offset)) }
 
 // takeFetchError returns and clears the latest fetch error. librdkafka retries by itself.
 func (p *partition) takeFetchError() error {

@@ -26,7 +26,6 @@ const pollsPerRecommit = 6
 type offsetPoll struct {
 	began      time.Time
 	partitions []group.Partition
-	unowned    []rdkafka.PartitionKey
 	recommit   bool  // see pollsPerRecommit
 	lost       error // why the client must be replaced; if set, partitions is empty
 }
@@ -39,7 +38,6 @@ var errRecreated = errors.New("the topic was deleted and created again")
 // results to the member's goroutine.
 func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 	var contact group.LostBrokerDetector
-	var owners ownerWatch
 	for n := 1; wait.For(ctx, wait.ClockAlignedPause(m.pollInterval)); n++ {
 		s := offsetPoll{began: time.Now(), recommit: m.cfg.pool.IsStandalone() && n%pollsPerRecommit == 0}
 		var err error
@@ -51,7 +49,6 @@ func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 		if err != nil && s.lost == nil {
 			continue // the member's own requests will report an outage
 		}
-		owners, s.unowned = m.findUnowned(ctx, owners, s.partitions)
 		select {
 		case m.polls <- s:
 			m.interruptPoll()
@@ -62,7 +59,7 @@ func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 
 // applyOffsetPoll compares the assigned partitions with the result of an offset poll. It
 // returns an error if a partition is stalled.
-func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
+func (m *groupMember) applyOffsetPoll(s offsetPoll) error {
 	if s.lost != nil {
 		return &rejoinError{s.lost}
 	}
@@ -98,9 +95,8 @@ func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 			return &rejoinError{err}
 		}
 		p.end = f.End
-		p.seeEnd(f.End)
 	}
-	return m.checkAllAreRead(ctx, s)
+	return nil
 }
 
 // pollShowsErrorIsResolved reports whether the successful offset poll s proves that err, the

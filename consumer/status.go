@@ -21,11 +21,7 @@ type Status struct {
 	// Calls is how many handler calls have returned, and CallTime how long they took together.
 	Calls    int64
 	CallTime time.Duration
-	// Joined is true while Run is active, and the group has given this process its share of the
-	// partitions. The share may be empty.
-	Joined bool
-	// Err is an error of the whole consumer, or nil: Kafka is unreachable, a topic does not exist,
-	// a partition has no owner, or Run has failed.
+	// Err is an error that does not belong to a partition, such as Kafka being unreachable, or nil.
 	Err error
 }
 
@@ -34,8 +30,6 @@ type PartitionStatus struct {
 	Topic     string
 	Partition int32
 	Done      int64 // all messages before this offset are done
-	// Lag is how many messages follow Done. The end of the partition may be up to 10 s old.
-	Lag int64
 	// Failing is the current batch's last error, Attempts is how often the batch has failed, and
 	// Since is when it first failed. They are zero if it has not failed. While fetching fails, they
 	// describe the fetch errors.
@@ -60,11 +54,6 @@ type status struct {
 	callTime    time.Duration
 	err         error
 	errAt       time.Time // when err was set
-	joined      bool
-	ended       error // why Run has failed
-	// unread says why partitions of unreadTopic are not read. Unlike err, it outlasts commits.
-	unread      error
-	unreadTopic string
 }
 
 func newStatus() *status { return &status{partitions: map[*partition]*PartitionStatus{}} }
@@ -72,11 +61,10 @@ func newStatus() *status { return &status{partitions: map[*partition]*PartitionS
 func (s *status) snapshot() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := Status{Buried: s.deadLetters, Handled: s.handled.Load(), Calls: s.calls, CallTime: s.callTime, Joined: s.joined, Err: cmp.Or(s.ended, s.err, s.unread)}
+	all := Status{Buried: s.deadLetters, Handled: s.handled.Load(), Calls: s.calls, CallTime: s.callTime, Err: s.err}
 	for p, one := range s.partitions {
 		one := *one
 		one.Done = p.done.Load()
-		one.Lag = max(0, p.knownEnd.Load()-one.Done)
 		for _, called := range []*time.Time{p.handlerStartedAt.Load(), p.earlyStartedAt.Load()} {
 			one.Stuck = one.Stuck || called != nil && time.Since(*called) >= stuckAfter
 		}
@@ -94,31 +82,6 @@ func (s *status) setError(err error) {
 	s.err, s.errAt = rdkafka.MoreInformativeError(s.err, err), time.Now()
 }
 
-// update changes fields under the lock.
-func (s *status) update(change func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	change()
-}
-
-func (s *status) setJoined(joined bool) { s.update(func() { s.joined = joined }) }
-
-func (s *status) setEnded(err error) { s.update(func() { s.ended = err }) }
-
-func (s *status) setUnread(topic string, err error) {
-	s.update(func() { s.unreadTopic, s.unread = topic, err })
-}
-
-func (s *status) assigned() map[rdkafka.PartitionKey]bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all := make(map[rdkafka.PartitionKey]bool, len(s.partitions))
-	for p := range s.partitions {
-		all[p.PartitionKey] = true
-	}
-	return all
-}
-
 // errorIfOlderThan returns the error shown in Status, or nil if that error was set after t.
 func (s *status) errorIfOlderThan(t time.Time) error {
 	s.mu.Lock()
@@ -133,12 +96,13 @@ func (s *status) trackAssignedPartition(p *partition, oldHandlerRunning bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.partitions[p] = &PartitionStatus{Topic: p.Topic, Partition: p.Number, Stuck: oldHandlerRunning}
-	if p.Topic == s.unreadTopic {
-		s.unread = nil
-	}
 }
 
-func (s *status) removePartition(p *partition) { s.update(func() { delete(s.partitions, p) }) }
+func (s *status) removePartition(p *partition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.partitions, p)
+}
 
 // markPartitionNotStuck clears a partition's Stuck flag, once the handler call left over from the
 // partition's previous assignment has returned.
@@ -173,8 +137,14 @@ func (s *status) clearFailure(of *partition) {
 	}
 }
 
-func (s *status) addDeadLetters(n int) { s.update(func() { s.deadLetters += int64(n) }) }
+func (s *status) addDeadLetters(n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.deadLetters += int64(n)
+}
 
 func (s *status) countCall(began time.Time) {
-	s.update(func() { s.calls, s.callTime = s.calls+1, s.callTime+time.Since(began) })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.calls, s.callTime = s.calls+1, s.callTime+time.Since(began)
 }

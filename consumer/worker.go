@@ -32,9 +32,6 @@ type worker struct {
 func (w *worker) processBatches(ctx context.Context, p *partition, b *batch) {
 	for ; b != nil; b = p.nextBatch() {
 		if !w.retryUntilDone(ctx, p, b) {
-			if isClosed(p.stop) {
-				p.unfinished = b
-			}
 			break
 		}
 	}
@@ -117,7 +114,6 @@ func (w *worker) attemptBatch(ctx context.Context, p *partition, b *batch) error
 // may overtake it. Afterwards, only the changes of other rows may.
 func (w *worker) handleInOrder(ctx context.Context, p *partition, b *batch) error {
 	behind := (&backlog{p: p, b: b, client: w.client}).Lag()
-	p.seeEnd(b.next + behind)
 	ahead := overtake.Batch{Partition: p.Number, Offset: p.done.Load(), Lag: behind + int64(len(b.pending)), Began: time.Now()}
 	stop := w.startOvertaking(ctx, p, ahead, nil)
 	release, err := w.gate.enter(ctx, p.stop, b.commits, ahead.Lag <= overtake.Few)

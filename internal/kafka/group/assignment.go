@@ -27,8 +27,6 @@ type AssignmentConfig[P any] struct {
 	// Stop tells a partition to start no new work. It reports whether the partition is still busy
 	// with a handler call or with unacknowledged messages.
 	Stop func(p P) (busy bool)
-	// Resume undoes Stop for a partition that is not busy. It may be nil. See Drain.
-	Resume func(p P)
 	// Drop closes a partition's reader, before the partition is unassigned.
 	Drop func(p P)
 	// Divide is called after the set of assigned partitions has changed, so that the caller can
@@ -99,8 +97,7 @@ type pendingAssign struct {
 type pendingRevoke[P any] struct {
 	positions  []rdkafka.Position
 	partitions []P // the revoked partitions that are being read
-	drain      *Drain[P]
-	fetching   bool // see resumeFetching
+	deadline   time.Time
 	lost       bool // another member may already own the partitions
 }
 
@@ -164,13 +161,12 @@ func withoutPartitions(positions, others []rdkafka.Position) []rdkafka.Position 
 
 // beginRevoke prepares the revocation of some partitions. The others keep running.
 func (a *Assignment[P]) beginRevoke(positions []rdkafka.Position, lost bool) *pendingRevoke[P] {
-	g := &pendingRevoke[P]{positions: positions, lost: lost}
+	g := &pendingRevoke[P]{positions: positions, lost: lost, deadline: time.Now().Add(a.work.Grace)}
 	for _, at := range positions {
 		if p, ok := a.Partitions[at.Key()]; ok {
 			g.partitions = append(g.partitions, p)
 		}
 	}
-	g.drain = a.NewDrain(g.partitions)
 	return g
 }
 
@@ -178,8 +174,11 @@ func (a *Assignment[P]) beginRevoke(positions []rdkafka.Position, lost bool) *pe
 // possible.
 func (a *Assignment[P]) applyPendingRebalance(ctx context.Context) error {
 	if g := a.pendingRevoke; g != nil {
-		if g.drain.Continue() && !g.lost {
-			a.resumeFetching(g)
+		busy := false
+		for _, p := range g.partitions {
+			busy = a.work.Stop(p) || busy
+		}
+		if busy && !g.lost && time.Now().Before(g.deadline) {
 			return nil
 		}
 		a.pendingRevoke = nil
@@ -312,7 +311,10 @@ func (a *Assignment[P]) RestartPartitions(ctx context.Context, positions []rdkaf
 
 // Leave commits the offsets and releases all partitions.
 func (a *Assignment[P]) Leave(ctx context.Context) {
-	positions := a.positions()
+	var positions []rdkafka.Position
+	for at := range a.Partitions {
+		positions = append(positions, rdkafka.Position{Topic: at.Topic, Partition: at.Number})
+	}
 	if len(positions) == 0 {
 		return
 	}
