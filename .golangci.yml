@@ -114,6 +114,7 @@ linters:
             - github.com/kafkasync/kafkasync/internal/lib/renewed
             - github.com/kafkasync/kafkasync/internal/lib/slicesx
             - github.com/kafkasync/kafkasync/internal/lib/typo
+            - github.com/kafkasync/kafkasync/internal/lib/visibility
             - github.com/kafkasync/kafkasync/internal/lib/wait
           deny:
             - {pkg: github.com/kafkasync/kafkasync/internal, desc: "an adapter knows its own interface only"}

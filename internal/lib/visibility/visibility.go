@@ -12,8 +12,10 @@ import (
 )
 
 const (
-	// Await first polls after MinPollInterval, and doubles the pause up to MaxPollInterval.
-	MinPollInterval, MaxPollInterval = time.Millisecond, 200 * time.Millisecond
+	// MinPollInterval is Await's first pause.
+	MinPollInterval = time.Millisecond
+	// MaxPollInterval bounds the pause, which doubles after each poll.
+	MaxPollInterval = 200 * time.Millisecond
 	// UnknownTimeout is how long Await waits for a transaction that is unknown to the server,
 	// before it assumes that a failover lost the transaction. The wait is needed because the caller
 	// may still be connected to the old primary.
