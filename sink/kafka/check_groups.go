@@ -2,7 +2,7 @@ package kafka
 
 import (
 	"context"
-	"slices"
+	"maps"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
@@ -17,33 +17,29 @@ type GroupFamily struct {
 	Risk   string // what fails without the ACL
 }
 
-// checkGroups warns once for each prefix whose groups kafkasync may not read. It is no error,
+// checkGroups warns once for each prefix whose groups kafkasync may not describe. It is no error,
 // because the groups that exist today may have ACLs of their own.
 func (a *topicAdmin) checkGroups(ctx context.Context, groups []GroupFamily) (findings []kafkasync.Finding) {
+	if len(groups) == 0 {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	var denied []string
+	properties := map[string]string{"bootstrap.servers": a.cfg.bootstrapServers(), "group.id": groups[0].Name}
+	maps.Copy(properties, a.cfg.Properties)
+	admin, err := rdkafka.NewGroupAdmin(properties, a.cfg.Token)
+	if err != nil {
+		return nil // K01 reports settings that librdkafka rejects
+	}
+	defer admin.Close()
 	for _, g := range groups {
-		if slices.Contains(denied, g.Prefix) || a.mayReadGroup(ctx, g.Name) {
+		if _, err := admin.Describe(ctx, g.Name); !rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed) {
 			continue
 		}
-		denied = append(denied, g.Prefix)
 		findings = append(findings, kafkasync.Finding{
 			ID: "K11", Severity: kafkasync.SeverityWarning, What: "Kafka does not allow kafkasync to use the consumer groups " + g.Prefix + "*",
 			Why: g.Risk, Fix: a.cfg.formatGrantACLCommand("--group " + g.Prefix + " --resource-pattern-type prefixed --operation Read"),
 		})
 	}
 	return findings
-}
-
-// mayReadGroup returns false only if Kafka says so. Some brokers list no allowed operations.
-func (a *topicAdmin) mayReadGroup(ctx context.Context, name string) bool {
-	result, err := a.DescribeConsumerGroups(ctx, []string{name}, ck.SetAdminOptionIncludeAuthorizedOperations(true))
-	if err != nil || len(result.ConsumerGroupDescriptions) == 0 {
-		return !rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed)
-	}
-	group := result.ConsumerGroupDescriptions[0]
-	allowed := group.AuthorizedOperations
-	return group.Error.Code() != ck.ErrGroupAuthorizationFailed &&
-		(len(allowed) == 0 || slices.Contains(allowed, ck.ACLOperationRead) || slices.Contains(allowed, ck.ACLOperationAll))
 }

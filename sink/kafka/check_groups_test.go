@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-func TestCheck_WarnsOfGroupsThatMayNotBeRead(t *testing.T) {
+func TestCheck_WarnsOfGroupsThatMayNotBeDescribed(t *testing.T) {
 	t.Parallel()
 	grant := func(prefix string, operation kmsg.ACLOperation) kfake.ACL {
 		return kfake.ACL{Resource: kmsg.ACLResourceTypeGroup, Name: prefix, Pattern: kmsg.ACLResourcePatternTypePrefixed, Operation: operation, Allow: true}
@@ -32,7 +32,7 @@ func TestCheck_WarnsOfGroupsThatMayNotBeRead(t *testing.T) {
 		}
 	}
 	const rest = " --resource-pattern-type prefixed --operation Read"
-	if want := []string{"described-" + rest, "hidden-" + rest}; !slices.Equal(got, want) {
+	if want := []string{"hidden-" + rest}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
