@@ -209,7 +209,11 @@ func (d *schemaChanger) create(ctx context.Context, conn *pgx.Conn, rng *rand.Ra
 		if born, err = endOfWAL(ctx, s.tx); err != nil {
 			return err
 		}
-		for range 1 + rng.IntN(3) { // an empty table would have no gap to show when capture began
+		// An empty table would have no gap to show when capture began, and write need not insert.
+		if err := s.run(ctx, k.name, kafkasync.Created, k.insert(), d.load.ids.Add(1)); err != nil {
+			return err
+		}
+		for range rng.IntN(3) {
 			if err := s.write(ctx, k); err != nil {
 				return err
 			}
