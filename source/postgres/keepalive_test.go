@@ -172,8 +172,8 @@ func TestStream_DisconnectsFromSilentServerUnlessWalsenderIsBusy(t *testing.T) {
 		began := time.Now()
 		err := s.stream.Next(t.Context(), new(source.Batch))
 		synctest.Wait()
-		if got, want := s.heard.Load(), int64(3*len(appendStatusUpdate(nil, 0, 0, began, true))); got != want {
-			// Expect two keepalive requests and the new position.
+		if got, want := s.heard.Load(), int64(4*len(appendStatusUpdate(nil, 0, 0, began, true))); got != want {
+			// Expect two keepalive requests, the new position, and the flush position 0 that follows it.
 			t.Errorf("the silent server was sent %d bytes, want %d: it does not read them", got, want)
 		}
 		if took := time.Since(began); asked != 4 || took < 4*silenceTimeout || took > time.Minute || !strings.Contains(fmt.Sprint(err), "is not decoding") {
