@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,7 +52,8 @@ func (h *backlogHandler) Handle(ctx context.Context, batch []kafkasync.Message) 
 
 // measureOvertaking compares a consumer with and without Config.Overtake.
 func (b *bench) measureOvertaking(ctx context.Context, brokers string) (string, error) {
-	text := fmt.Sprintf("\n| edits behind %d rows in the Go library | p50 ms | p99 ms | the backlog, s | ratio |\n|---|---|---|---|---|\n", b.o.products)
+	var text strings.Builder
+	fmt.Fprintf(&text, "\n| edits behind %d rows in the Go library | p50 ms | p99 ms | the backlog, s | ratio |\n|---|---|---|---|---|\n", b.o.products)
 	var base time.Duration
 	for _, overtake := range []bool{false, true} {
 		edits, took, err := b.measureBacklog(ctx, brokers, overtake)
@@ -61,10 +63,10 @@ func (b *bench) measureOvertaking(ctx context.Context, brokers string) (string, 
 		if !overtake {
 			base = took
 		}
-		text += fmt.Sprintf("| `Overtake: %t` | %.0f | %.0f | %.1f | %.2f |\n", overtake,
+		fmt.Fprintf(&text, "| `Overtake: %t` | %.0f | %.0f | %.1f | %.2f |\n", overtake,
 			milliseconds(percentile(edits, 50)), milliseconds(percentile(edits, 99)), took.Seconds(), took.Seconds()/base.Seconds())
 	}
-	return text, nil
+	return text.String(), nil
 }
 
 // measureBacklog returns the sorted latencies of the edits, and how long the backlog took.

@@ -107,8 +107,10 @@ func (s *Source) CheckReachable(ctx context.Context) error {
 	}
 	defer c.close()
 	if _, err = execSQL(ctx, c.conn, "pinging the server", fmt.Sprintf("SELECT '%*s' AS ping", source.ProbeBytes, "")); err != nil && ctx.Err() != nil {
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server accepts a login, but does not answer a large request", Unreachable: true,
-			Fix: "check the MTU of the network between this machine and the server"}
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait, What: "the server accepts a login, but does not answer a large request", Unreachable: true,
+			Fix: "check the MTU of the network between this machine and the server",
+		}
 	}
 	return nil
 }

@@ -2,7 +2,6 @@ package pgoutput
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -348,55 +347,3 @@ func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string,
 func sameSet(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
-
-// decodeTypeMessage stores the name of a type. The server sends it before the relations that use
-// the type.
-func (d *Decoder) decodeTypeMessage(r *reader) {
-	oid, name := r.uint32(), typeName{schema: r.cString(), name: r.cString()}
-	if d.types == nil {
-		d.types = map[uint32]typeName{}
-	}
-	d.types[oid] = name
-}
-
-// codecOf returns the codec for a column type. Neither its text decoder nor its binary decoder is
-// nil. If the type's binary format is not supported, the binary decoder is
-// failAndSwitchToTextFormat.
-func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
-	var c codec
-	switch name, custom := d.types[oid]; {
-	case !custom:
-		c = codecOf(oid)
-	case name.schema == "": // a domain
-		c = codecByTypeName(name.name)
-	default:
-		c = fallbackCodec()
-		if d.Binary {
-			textual, err := d.Catalog.BinaryEqualsText(ctx, oid)
-			if err != nil {
-				return codec{}, err
-			}
-			if textual {
-				c.binary = c.text
-			}
-		}
-	}
-	if c.binary == nil {
-		c.binary = d.failAndSwitchToTextFormat
-	}
-	return c, nil
-}
-
-// failAndSwitchToTextFormat is the binary decoder of types that have none. A binary stream meets
-// such a type only if the column's type has changed, either since the WAL was written or since the
-// stream started. failAndSwitchToTextFormat ends the stream, and the next one uses text format.
-func (d *Decoder) failAndSwitchToTextFormat(*source.Batch, []byte) (source.Value, error) {
-	if d.TextOnly != nil {
-		d.TextOnly.Store(true)
-	}
-	return source.Value{}, ErrNoBinary
-}
-
-// ErrNoBinary is the error for a column that can be decoded only from text. The stream is then
-// retried in text format.
-var ErrNoBinary = errors.New("the column's type can be decoded only as text, so the next attempt reads all columns as text")
