@@ -179,12 +179,16 @@ func (s *Source) authenticate(ctx context.Context, host string) (conn *client.Co
 		_ = conn.Close()
 		return nil, nil, err
 	}
+	s.disableCausalReads(ctx, conn)
+	return conn, secure, nil
+}
+
+// disableCausalReads keeps a Galera member without a majority from failing every SELECT, also those
+// that would show its role. A server that was built without Galera lacks the variable.
+func (s *Source) disableCausalReads(ctx context.Context, conn *client.Conn) {
 	if s.mariaDB() {
-		// With causal reads, a Galera member without a majority fails every SELECT, also those that
-		// would show its role. A server that was built without Galera lacks the variable.
 		_, _ = execSQL(ctx, conn, "preparing a connection", "SET SESSION wsrep_sync_wait = 0")
 	}
-	return conn, secure, nil
 }
 
 // sessionSettings apply to every SQL connection. Without SET NAMES, MariaDB would use its default

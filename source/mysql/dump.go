@@ -71,6 +71,7 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from server, at posit
 	if d.conn, err = s.dial(ctx, from.host, from.tlsConfig, d.binlogConn.withReadTimeout); err != nil {
 		return s.classifyConnectError(err, from.host)
 	}
+	s.disableCausalReads(ctx, d.conn)
 	is, err := s.identifyServer(ctx, d.conn, from.host)
 	if err != nil {
 		return err

@@ -179,7 +179,8 @@ func TestGalera_WithSharedGTIDsSwitchesDespiteLocalWrites(t *testing.T) {
 	}
 
 	t.Log("a member that loses its cluster is left")
-	g.first.run(t, "SET GLOBAL wsrep_provider_options = 'gmcast.isolate=1'")
+	// With causal reads, such a member fails every SELECT of a new connection.
+	g.first.run(t, "SET GLOBAL wsrep_sync_wait = 1", "SET GLOBAL wsrep_provider_options = 'gmcast.isolate=1'")
 	if err := p.fails(t); kafkasync.ClassOf(err) == kafkasync.Stop {
 		t.Fatalf("got %v, want to look for another member", err)
 	}
@@ -187,11 +188,4 @@ func TestGalera_WithSharedGTIDsSwitchesDespiteLocalWrites(t *testing.T) {
 	g.second.reads(t, s, p.pos, p.memory).wants(t, "t c id=51")
 	found := mysql.Check(t.Context(), g.config(g.first), g.first.selector(columns{"t": nil}), mysql.CheckOptions{Pipeline: "shop"})
 	pick(t, found, fails, "M11", "wsrep_ready is OFF")
-
-	t.Log("with causal reads, such a member fails every SELECT")
-	if err := g.first.server.Exec(t.Context(), "", "SET GLOBAL wsrep_sync_wait = 1"); err != nil {
-		t.Fatal(err)
-	}
-	_, err = g.source(t, g.first).Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
-	wantFault(t, err, kafkasync.Wait, "wsrep_ready is OFF")
 }
