@@ -33,9 +33,12 @@ func TestTruncateLog_RemembersEachTableForTenMinutes(t *testing.T) {
 			{Table: &source.Table{Name: "again"}, Op: kafkasync.Truncated}, {Table: &source.Table{Name: "updated"}, Op: kafkasync.Updated},
 		}}
 		for _, want := range [][]string{{"again", "earlier"}, {"again", "earlier"}, {"again"}} {
-			if err := log.record(t.Context(), batch); err != nil || !slices.Equal(store.tables, want) {
+			err := log.record(t.Context(), batch)
+			log.mu.Lock() // expire writes the store
+			if err != nil || !slices.Equal(store.tables, want) {
 				t.Errorf("got %q, %v, want %q", store.tables, err, want)
 			}
+			log.mu.Unlock()
 			wait.For(t.Context(), 7*time.Minute)
 			synctest.Wait()
 		}
