@@ -212,12 +212,19 @@ func (m *monitor) explainSilence(ctx context.Context, conn *pgx.Conn, at pglogre
 	if slot == nil || !slot.Failover {
 		return err
 	}
-	physical, listed, err := physicalSlots(ctx, conn)
+	_, listed, err := physicalSlots(ctx, conn)
 	var fault *kafkasync.Fault
+	before := m.walEndAtSilence
+	m.walEndAtSilence = pglogrepl.LSN(m.walEnd.Load())
 	for _, name := range listed {
-		if !slices.Contains(physical, physicalSlot{Name: name, Active: true}) {
+		standby, err := findSlot(ctx, conn, name)
+		if err != nil {
+			return err
+		}
+		// The slot of a standby that has vanished stays active until wal_sender_timeout.
+		if standby == nil || standby.ActivePID == 0 || standby.Restart < before {
 			fault = &kafkasync.Fault{
-				Class: kafkasync.Wait, What: "the server sends no changes, because synchronized_standby_slots names " + name + ", which no standby reads",
+				Class: kafkasync.Wait, What: "the server sends no changes, because synchronized_standby_slots names " + name + ", whose standby is down or behind",
 				Fix: "start that standby, or remove its slot from synchronized_standby_slots on the primary",
 			}
 		}

@@ -44,6 +44,7 @@ type monitor struct {
 	horizon          *horizonWatch
 	withoutStreaming bool // pgoutput's streaming option is off
 	walEnd           atomic.Uint64
+	walEndAtSilence  pglogrepl.LSN // walEnd at the last call of explainSilence
 	clock            source.Clock
 	// caughtUpAt is when the stream was last at the end of the WAL, or zero if it never was. It is
 	// nil before the first poll.

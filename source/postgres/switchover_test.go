@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -144,10 +146,15 @@ func TestSwitchover_PromotedCloneBesideWritablePrimary(t *testing.T) {
 
 func TestFailover_NamesSettingThatWithholdsWAL(t *testing.T) {
 	tier.Set(t, tier.Outage)
-	t.Parallel() // it waits for a heartbeat interval
+	t.Parallel() // it waits for two heartbeat intervals
 	f := newFailoverReader(t)
+	query(t, f.primary.URL("shop"), "ALTER SYSTEM SET wal_sender_timeout = 0") // the standby's slot stays active
 	f.insertAndFollow(t, f.primary, 1)
-	must(t, f.standby.Stop())
+	catchUp(t, f.primary, f.standby)
+	receiver, err := strconv.Atoi(query(t, f.standby.URL("shop"), "SELECT pid FROM pg_stat_wal_receiver"))
+	must(t, err)
+	must(t, syscall.Kill(receiver, syscall.SIGSTOP))
+	defer func() { must(t, syscall.Kill(receiver, syscall.SIGCONT)) }()
 	query(t, f.primary.URL("shop"), "ALTER SYSTEM SET synchronized_standby_slots = '"+f.standby.StandbySlot()+"'")
 	query(t, f.primary.URL("shop"), "SELECT pg_reload_conf()")
 	query(t, f.primary.URL("shop"), "INSERT INTO t VALUES (2)")
