@@ -289,10 +289,7 @@ type relationWithRoot struct {
 }
 
 func queryTablesOrPartitions(ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([]relationWithRoot, error) {
-	rows, err := conn.Query(ctx, sql, args...)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ := conn.Query(ctx, sql, args...) // the rows have the error, too
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (relationWithRoot, error) {
 		var h relationWithRoot
 		var kind, persistence, identity string
@@ -332,15 +329,12 @@ func loadColumnDefinitions(ctx context.Context, conn *pgx.Conn, tables []table, 
 	for i := range tables {
 		oids[i] = tables[i].OID
 	}
-	rows, err := conn.Query(ctx, columnsSQL, oids)
-	if err != nil {
-		return err
-	}
+	rows, _ := conn.Query(ctx, columnsSQL, oids) // the rows have the error, too
 	var oid uint32
 	var a attribute
 	var generated string
 	into := []any{&oid, &a.Name, &a.TypeOID, &a.TypeName, &a.NotNull, &generated, &a.Collation, &a.Folds, &a.Unvalidated}
-	_, err = pgx.ForEachRow(rows, into, func() error {
+	_, err := pgx.ForEachRow(rows, into, func() error {
 		a.Generated = parseAttgenerated(generated)
 		t := &tables[indexByOID[oid]]
 		t.Columns = append(t.Columns, a)
@@ -365,15 +359,12 @@ const indexesSQL = `SELECT i.indrelid, c.relname, k.columns, i.indisprimary, i.i
 	ORDER BY i.indrelid, c.relname`
 
 func queryIndexes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32][]index, error) {
-	rows, err := conn.Query(ctx, indexesSQL, oids)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ := conn.Query(ctx, indexesSQL, oids) // the rows have the error, too
 	found := map[uint32][]index{}
 	var oid uint32
 	var x index
 	into := []any{&oid, &x.Name, &x.Columns, &x.Primary, &x.ReplicaIdentity, &x.Usable, &x.Deferrable, &x.NotNull, &x.Generated}
-	_, err = pgx.ForEachRow(rows, into, func() error {
+	_, err := pgx.ForEachRow(rows, into, func() error {
 		found[oid] = append(found[oid], x)
 		x.Columns = nil // so that the next Scan does not overwrite the stored slice
 		return nil

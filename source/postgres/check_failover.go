@@ -85,10 +85,7 @@ const physicalSlotsSQL = `SELECT slot_name, active FROM pg_replication_slots WHE
 
 // physicalSlots returns the slots of standbys, and the names in synchronized_standby_slots.
 func physicalSlots(ctx context.Context, conn *pgx.Conn) ([]physicalSlot, []string, error) {
-	rows, err := conn.Query(ctx, physicalSlotsSQL)
-	if err != nil {
-		return nil, nil, classifyError(err, "listing the slots of standbys")
-	}
+	rows, _ := conn.Query(ctx, physicalSlotsSQL) // CollectRows returns the error
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[physicalSlot])
 	if err != nil {
 		return nil, nil, classifyError(err, "listing the slots of standbys")

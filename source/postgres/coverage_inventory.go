@@ -98,10 +98,7 @@ func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *publication) 
 			sql = inventorySQL
 		}
 	}
-	rows, err := conn.Query(ctx, sql, publication)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ := conn.Query(ctx, sql, publication) // CollectRows returns the error
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (e inventoryEntry, err error) {
 		var member, schema uint32
 		var in, name string
@@ -178,11 +175,7 @@ func endOfWAL(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
 }
 
 // queryLSN evaluates an SQL expression of type pg_lsn.
-func queryLSN(ctx context.Context, conn *pgx.Conn, doing, expression string, args ...any) (pglogrepl.LSN, error) {
-	var text string
-	if err := conn.QueryRow(ctx, "SELECT ("+expression+")::text", args...).Scan(&text); err != nil {
-		return 0, classifyError(err, doing)
-	}
-	lsn, err := pglogrepl.ParseLSN(text)
+func queryLSN(ctx context.Context, conn *pgx.Conn, doing, expression string, args ...any) (lsn pglogrepl.LSN, err error) {
+	err = conn.QueryRow(ctx, "SELECT ("+expression+")::text", args...).Scan(&lsn)
 	return lsn, classifyError(err, doing)
 }

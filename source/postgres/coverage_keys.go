@@ -189,16 +189,13 @@ func queryKeyColumns(ctx context.Context, conn *pgx.Conn, found []table) (map[ui
 	for i := range found {
 		oids[i] = found[i].OID
 	}
-	rows, err := conn.Query(ctx, `SELECT i.indrelid, string_agg(i.indkey[a.attnum - 1]::text, ' ' ORDER BY i.indkey[a.attnum - 1]), array_agg(a.attname::text ORDER BY a.attnum)
+	rows, _ := conn.Query(ctx, `SELECT i.indrelid, string_agg(i.indkey[a.attnum - 1]::text, ' ' ORDER BY i.indkey[a.attnum - 1]), array_agg(a.attname::text ORDER BY a.attnum)
 		FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indexrelid AND a.attnum <= i.indnkeyatts
-		WHERE i.indisprimary AND i.indrelid = ANY($1::oid[]) GROUP BY i.indrelid`, oids)
-	if err != nil {
-		return nil, err
-	}
+		WHERE i.indisprimary AND i.indrelid = ANY($1::oid[]) GROUP BY i.indrelid`, oids) // ForEachRow returns the error
 	keys := make(map[uint32]keyColumns, len(found))
 	var oid uint32
 	var at keyColumns
-	_, err = pgx.ForEachRow(rows, []any{&oid, &at.Numbers, &at.Names}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&oid, &at.Numbers, &at.Names}, func() error {
 		keys[oid] = at
 		at.Names = nil // so that the next Scan does not overwrite the stored slice
 		return nil

@@ -166,13 +166,10 @@ func (ct *captureTracker) restoreRewriteState() {
 }
 
 func queryRelfilenodes(ctx context.Context, conn *pgx.Conn) (map[uint32]uint32, error) {
-	rows, err := conn.Query(ctx, `SELECT oid, relfilenode FROM pg_class WHERE relkind = 'r' AND relpersistence = 'p' AND relfilenode <> oid AND oid >= 16384`)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ := conn.Query(ctx, `SELECT oid, relfilenode FROM pg_class WHERE relkind = 'r' AND relpersistence = 'p' AND relfilenode <> oid AND oid >= 16384`)
 	files := map[uint32]uint32{}
 	var table, file uint32
-	_, err = pgx.ForEachRow(rows, []any{&table, &file}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&table, &file}, func() error {
 		files[table] = file
 		return nil
 	})
@@ -188,18 +185,16 @@ func queryRelfilenodes(ctx context.Context, conn *pgx.Conn) (map[uint32]uint32, 
 // definition. VACUUM FULL and CLUSTER can change one, because they clear the default stored by ADD
 // COLUMN ... DEFAULT, but the rows keep their xmin.
 func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []uint32, lastInspection int64) (map[uint32]bool, error) {
-	rows, err := conn.Query(ctx, `SELECT root, format('%I.%I', n.nspname, c.relname)
+	rows, _ := conn.Query(ctx, `SELECT root, format('%I.%I', n.nspname, c.relname)
 		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 		CROSS JOIN LATERAL (SELECT coalesce(pg_partition_root(c.oid)::oid, c.oid) AS root) whole
 		WHERE root = ANY($1::oid[]) AND c.oid = ANY($2::oid[]) AND EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0
 			AND age(a.xmin) <= age(($3::bigint & 4294967295)::text::xid))`, covered, files, lastInspection)
-	if err != nil {
-		return nil, err
-	}
 	var root uint32
 	var name string
 	altered := map[string]uint32{}
-	if _, err := pgx.ForEachRow(rows, []any{&root, &name}, func() error { altered[name] = root; return nil }); err != nil {
+	_, err := pgx.ForEachRow(rows, []any{&root, &name}, func() error { altered[name] = root; return nil })
+	if err != nil {
 		return nil, err
 	}
 	found, began := map[uint32]bool{}, time.Now()
@@ -251,18 +246,11 @@ func wereRowsRewrittenSinceXID(ctx context.Context, conn *pgx.Conn, table string
 // TRUNCATE of the whole table, which is decoded normally. A table with only one partition is never
 // left out, because either kind of TRUNCATE looks the same there.
 func queryTruncatedPartitions(ctx context.Context, conn *pgx.Conn, changedOIDs []uint32, sinceLastPoll time.Duration) (map[uint32]bool, error) {
-	rows, err := conn.Query(ctx, `SELECT root FROM (
+	rows, _ := conn.Query(ctx, `SELECT root FROM (
 			SELECT pg_partition_root(oid)::oid AS root, xmin::text AS changed, oid = ANY($1::oid[]) AND (reltuples < 0 OR
 				coalesce(greatest(pg_stat_get_last_analyze_time(oid), pg_stat_get_last_autoanalyze_time(oid)) > clock_timestamp() - $2::interval, false)) AS truncated
 			FROM pg_class WHERE relispartition AND relkind = 'r') part
 		GROUP BY root HAVING bool_or(truncated) AND NOT (bool_and(truncated) AND count(*) > 1 AND count(DISTINCT changed) = 1)`, changedOIDs, sinceLastPoll)
-	if err != nil {
-		return nil, err
-	}
-	return collectTableOIDs(rows)
-}
-
-func collectTableOIDs(rows pgx.Rows) (map[uint32]bool, error) {
 	found := map[uint32]bool{}
 	var table uint32
 	_, err := pgx.ForEachRow(rows, []any{&table}, func() error {

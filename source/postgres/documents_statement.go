@@ -191,10 +191,7 @@ func describeTypes(ctx context.Context, conn *pgx.Conn, columns []pgconn.FieldDe
 	for i, f := range columns {
 		oids[i], modifiers[i] = f.DataTypeOID, f.TypeModifier
 	}
-	rows, err := conn.Query(ctx, describeTypesSQL, oids, modifiers)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ := conn.Query(ctx, describeTypesSQL, oids, modifiers) // CollectRows returns the error
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[columnType])
 }
 

@@ -112,14 +112,11 @@ const baseTypesSQL = `WITH RECURSIVE base (oid, at) AS (
 // baseTypes returns the base types of the given types. A type that was dropped, or has no binary
 // form, is missing in the result.
 func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]baseType, error) {
-	rows, err := conn.Query(ctx, baseTypesSQL, oids)
-	if err != nil {
-		return nil, classifyError(err, "reading the column types")
-	}
+	rows, _ := conn.Query(ctx, baseTypesSQL, oids) // ForEachRow returns the error
 	found := map[uint32]baseType{}
 	var oid uint32
 	var base baseType
-	_, err = pgx.ForEachRow(rows, []any{&oid, &base.oid, &base.textual}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&oid, &base.oid, &base.textual}, func() error {
 		found[oid] = base
 		return nil
 	})

@@ -69,13 +69,6 @@ func (p *publication) includesTable(t *table) bool {
 // filters and column lists.
 const publicationSchemasVersion = 150000
 
-// serverVersion returns server_version_num, such as 150014 for 15.14.
-func serverVersion(ctx context.Context, conn *pgx.Conn) (int, error) {
-	var n int
-	err := conn.QueryRow(ctx, "SELECT current_setting('server_version_num')::int").Scan(&n)
-	return n, classifyError(err, "reading the server version")
-}
-
 // publicationSQL describes a publication. Catalog columns that only newer Postgres versions have
 // are read through JSON, so that they are NULL on older versions.
 const publicationSQL = `SELECT p.oid, p.xmin::text, p.pubname, pg_get_userbyid(p.pubowner), pg_has_role(p.pubowner, 'USAGE'),
@@ -109,7 +102,7 @@ func findPublication(ctx context.Context, conn *pgx.Conn, name string) (*publica
 }
 
 func queryPublication(ctx context.Context, conn *pgx.Conn, name string) (*publication, error) {
-	version, err := serverVersion(ctx, conn)
+	version, err := queryServerVersion(ctx, conn.PgConn())
 	if err != nil {
 		return nil, err
 	}
@@ -126,10 +119,7 @@ func queryPublication(ctx context.Context, conn *pgx.Conn, name string) (*public
 	if version >= publicationSchemasVersion {
 		sql = members15SQL
 	}
-	rows, err := conn.Query(ctx, sql, p.OID)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ := conn.Query(ctx, sql, p.OID) // CollectRows returns the error
 	p.Members, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (m member, err error) {
 		var schema, name string
 		err = row.Scan(&m.OID, &m.Table, &schema, &name, &m.Columns, &m.Filter)
@@ -142,10 +132,7 @@ func queryPublication(ctx context.Context, conn *pgx.Conn, name string) (*public
 	if err != nil || version < publicationSchemasVersion {
 		return p, err
 	}
-	rows, err = conn.Query(ctx, schemas15SQL, p.OID)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ = conn.Query(ctx, schemas15SQL, p.OID) // CollectRows returns the error
 	p.Schemas, err = pgx.CollectRows(rows, pgx.RowTo[string])
 	return p, err
 }

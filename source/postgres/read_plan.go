@@ -207,13 +207,10 @@ const dummyValueTypesSQL = `WITH RECURSIVE base (n, oid) AS (
 // page query. Only the primary key columns and the Kafka message key columns (`key`) get a value.
 // The other columns are NULL.
 func (q *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string) (string, error) {
-	rows, err := conn.Query(ctx, dummyValueTypesSQL, q.types)
-	if err != nil {
-		return "", classifyError(err, "reading the column types")
-	}
+	rows, _ := conn.Query(ctx, dummyValueTypesSQL, q.types) // ForEachRow returns the error
 	columns := []string{"true"}
 	var category, name, format, own string
-	_, err = pgx.ForEachRow(rows, []any{&category, &name, &format, &own}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&category, &name, &format, &own}, func() error {
 		value := dummyLiteralForType(category, name, own)
 		if value == "" && category != "S" && name != "bytea" {
 			// No valid dummy value is known for this type, which may come from an extension. Use an

@@ -105,12 +105,11 @@ func findSlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, err
 
 func querySlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, error) {
 	s := &slotState{}
-	var restart, confirmed string
 	var inactive *time.Time
 	err := conn.QueryRow(ctx, slotSQL, name).Scan(&s.Name, &s.Plugin, &s.Database, &s.Temporary, &s.TwoPhase,
 		&s.ActivePID, &s.Application, &s.Address, &s.ActiveSince, &s.WALStatus, &s.SafeWALSize,
 		&s.InvalidationReason, &s.Conflicting,
-		&s.Failover, &s.Synced, &inactive, &restart, &confirmed, &s.Retained)
+		&s.Failover, &s.Synced, &inactive, &s.Restart, &s.ConfirmedFlush, &s.Retained)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, nil
 	}
@@ -119,12 +118,6 @@ func querySlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, er
 	}
 	if inactive != nil {
 		s.InactiveSince = *inactive
-	}
-	if s.Restart, err = pglogrepl.ParseLSN(restart); err != nil {
-		return nil, fmt.Errorf("parsing the slot's restart_lsn: %w", err)
-	}
-	if s.ConfirmedFlush, err = pglogrepl.ParseLSN(confirmed); err != nil {
-		return nil, fmt.Errorf("parsing the slot's confirmed_flush_lsn: %w", err)
 	}
 	return s, nil
 }
@@ -248,7 +241,7 @@ func createSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrep
 	return lsn, nil
 }
 
-// queryServerVersion reads server_version_num over a replication connection.
+// queryServerVersion returns server_version_num, such as 150014 for 15.14.
 func queryServerVersion(ctx context.Context, conn *pgconn.PgConn) (int, error) {
 	n, err := queryInt(ctx, conn, "SELECT current_setting('server_version_num')")
 	return n, classifyError(err, "reading the server version")
