@@ -179,10 +179,10 @@ func TestFindPublication_ReadsFiltersAndColumnLists(t *testing.T) {
 		return p
 	}
 	p := get("My pub")
-	if !p.Insert || p.Update || !p.Delete || p.Truncate || !p.ViaRoot || p.AllTables || !p.Owned || p.Owner != "postgres" {
+	if !p.Insert || p.Update || !p.Delete || p.Truncate || !p.ViaRoot || p.AllTables || !p.Owned {
 		t.Errorf("got %+v, want inserts and deletes by the root", p)
 	}
-	if m := p.member(found[0].OID); m == nil || m.Name != "public.b" || m.Filter != "(id > 5)" || m.Columns != nil || m.OID == 0 {
+	if m := p.member(found[0].OID); m == nil || m.Name != "public.b" || m.Filter != "(id > 5)" || m.Columns != nil {
 		t.Errorf("got %+v, want public.b with its filter", m)
 	}
 	if m := get("lists").member(found[0].OID); m == nil || !slices.Equal(m.Columns, []string{"id", "y"}) {

@@ -117,15 +117,7 @@ func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn
 	if err != nil {
 		return nil, err
 	}
-	found, err := ct.inspectTables(ctx, conn, &inv)
-	if err != nil {
-		return nil, err
-	}
-	if err := ct.syncCapturedTables(ctx, conn, &inv); err != nil {
-		return nil, err
-	}
-	compared, shape := inv.entries, inv.schemaHash
-	published, err := ct.ensureTablesInPublication(ctx, conn, &inv, found)
+	published, err := ct.applyCatalogChanges(ctx, conn, &inv)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +127,7 @@ func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn
 	if len(published) == 0 && (len(ct.problems) > 0 || source.HasConfiguredTableRules(ct.source.selector)) {
 		return nil, ct.noPublishableTablesError()
 	}
-	ct.lastInventory, ct.comparedTables, ct.schemaHash = inv, compared, shape
+	ct.lastInventory = inv
 	ct.saveCaptureProblems()
 	return published, nil
 }
@@ -185,7 +177,7 @@ func (ct *captureTracker) pollCatalog(ctx context.Context, conn *pgx.Conn) error
 	}
 	if now := time.Now(); ct.tablesOrPublicationChanged(&inv) || ct.shouldRetryAddingToPublication(&inv, now) {
 		ct.retryAt = now.Add(publishRetryInterval)
-		if err := ct.applyCatalogChanges(ctx, conn, &inv); err != nil {
+		if _, err := ct.applyCatalogChanges(ctx, conn, &inv); err != nil {
 			return err
 		}
 	}
@@ -200,24 +192,25 @@ func (ct *captureTracker) pollCatalog(ctx context.Context, conn *pgx.Conn) error
 }
 
 // applyCatalogChanges updates the stored list of captured tables, and the publication, after the
-// catalog has changed.
-func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) error {
+// catalog has changed. It returns the published tables.
+func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]table, error) {
 	found, err := ct.inspectTables(ctx, conn, inv)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := ct.syncCapturedTables(ctx, conn, inv); err != nil {
-		return err
+		return nil, err
 	}
 	// Take the snapshot before calling ensureTablesInPublication, which may read the catalog again.
 	// That second read may see newer DDL, which this poll has not handled. The next poll must still
 	// detect such DDL as a change.
 	compared, shape := inv.entries, inv.schemaHash
-	if _, err := ct.ensureTablesInPublication(ctx, conn, inv, found); err != nil {
-		return err
+	published, err := ct.ensureTablesInPublication(ctx, conn, inv, found)
+	if err != nil {
+		return nil, err
 	}
 	ct.comparedTables, ct.schemaHash = compared, shape
-	return nil
+	return published, nil
 }
 
 // tablesOrPublicationChanged reports whether the tables or the publication have changed since the

@@ -14,9 +14,6 @@ import (
 // tableInventory is the result of one catalog poll: all user tables of the database, and whether
 // each is in the Postgres publication.
 type tableInventory struct {
-	// lsn is the end of the WAL, read before the other fields. So if the publication changed before
-	// lsn, the other fields already show that change.
-	lsn         pglogrepl.LSN
 	publication *publication // nil: there is none
 	entries     []inventoryEntry
 	// schemaHash is a hash of the keys, replica identities, columns and partitions of all tables.
@@ -61,10 +58,6 @@ const (
 
 // readTableInventory lists all user tables, and whether each is in the publication.
 func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string) (tableInventory, error) {
-	lsn, err := endOfWAL(ctx, conn)
-	if err != nil {
-		return tableInventory{}, err
-	}
 	p, err := findPublication(ctx, conn, publication)
 	if err != nil {
 		return tableInventory{}, err
@@ -78,7 +71,7 @@ func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string)
 		return tableInventory{}, classifyError(err, "listing the tables")
 	}
 	inv := tableInventory{
-		lsn: lsn, publication: p, entries: entries, schemaHash: shape,
+		publication: p, entries: entries, schemaHash: shape,
 		names: make(map[string]int, len(entries)), memberships: map[string]int{},
 	}
 	for i, e := range entries {

@@ -168,7 +168,6 @@ func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pg
 	if err != nil {
 		return nil, later, err
 	}
-	inv.lsn = ct.lastInventory.lsn
 	ct.lastInventory = inv
 	for _, e := range inv.entries {
 		if e.Published && slices.Contains(names, e.Name) {

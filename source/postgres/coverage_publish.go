@@ -54,7 +54,6 @@ func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, 
 	// Update the caller's inventory to show the added tables as published. The new inventory may
 	// also reflect unrelated DDL. The next poll still detects that DDL, because applyCatalogChanges
 	// keeps the old inventory for the comparison.
-	now.lsn = inv.lsn
 	*inv = now
 	if now.publication == nil {
 		return errors.New("the publication was dropped while a table was being added")

@@ -106,7 +106,7 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err != nil {
 		return nil, err
 	}
-	s.setPublishedTableNames(published)
+	s.published.Store(new(tableNames(published)))
 	binary, err := s.canStreamInBinaryFormat(ctx, conn, published)
 	if err != nil {
 		return nil, err

@@ -26,7 +26,6 @@ type publication struct {
 	// that add or drop tables.
 	Version                          string
 	Name                             string
-	Owner                            string
 	Owned                            bool // the current role has the privileges of its owner
 	Made                             bool // the current role is its owner
 	Insert, Update, Delete, Truncate bool
@@ -41,9 +40,6 @@ type publication struct {
 
 // member is a table that was added to a publication by its name.
 type member struct {
-	// OID identifies the membership. It changes if the table is dropped from the publication and
-	// added again.
-	OID     uint32
 	Table   uint32
 	Name    string   // schema.table
 	Columns []string // nil: all
@@ -71,25 +67,25 @@ const publicationSchemasVersion = 150000
 
 // publicationSQL describes a publication. Catalog columns that only newer Postgres versions have
 // are read through JSON, so that they are NULL on older versions.
-const publicationSQL = `SELECT p.oid, p.xmin::text, p.pubname, pg_get_userbyid(p.pubowner), pg_has_role(p.pubowner, 'USAGE'),
+const publicationSQL = `SELECT p.oid, p.xmin::text, p.pubname, pg_has_role(p.pubowner, 'USAGE'),
 		pg_get_userbyid(p.pubowner) = current_user,
 		p.pubinsert, p.pubupdate, p.pubdelete, p.pubtruncate, p.pubviaroot, p.puballtables,
 		coalesce(to_jsonb(p) ->> 'pubgencols', 'n') = 's'
 	FROM pg_publication p WHERE p.pubname = $1`
 
 const (
-	membersSQL = `SELECT pr.oid, pr.prrelid, n.nspname, c.relname, NULL::text[], ''
+	membersSQL = `SELECT pr.prrelid, n.nspname, c.relname, NULL::text[], ''
 	FROM pg_publication_rel pr
 	JOIN pg_class c ON c.oid = pr.prrelid JOIN pg_namespace n ON n.oid = c.relnamespace
-	WHERE pr.prpubid = $1::oid ORDER BY 3, 4`
+	WHERE pr.prpubid = $1::oid ORDER BY 2, 3`
 
-	members15SQL = `SELECT pr.oid, pr.prrelid, n.nspname, c.relname,
+	members15SQL = `SELECT pr.prrelid, n.nspname, c.relname,
 		CASE WHEN pr.prattrs IS NOT NULL THEN (SELECT array_agg(a.attname::text ORDER BY a.attnum) FROM pg_attribute a
 		 WHERE a.attrelid = pr.prrelid AND a.attnum = ANY(pr.prattrs::int2[])) END,
 		coalesce(pg_get_expr(pr.prqual, pr.prrelid), '')
 	FROM pg_publication_rel pr
 	JOIN pg_class c ON c.oid = pr.prrelid JOIN pg_namespace n ON n.oid = c.relnamespace
-	WHERE pr.prpubid = $1::oid ORDER BY 3, 4`
+	WHERE pr.prpubid = $1::oid ORDER BY 2, 3`
 
 	schemas15SQL = `SELECT n.nspname FROM pg_publication_namespace pn
 	JOIN pg_namespace n ON n.oid = pn.pnnspid WHERE pn.pnpubid = $1::oid ORDER BY 1`
@@ -107,7 +103,7 @@ func queryPublication(ctx context.Context, conn *pgx.Conn, name string) (*public
 		return nil, err
 	}
 	p := &publication{Server: version, byTable: map[uint32]int{}}
-	err = conn.QueryRow(ctx, publicationSQL, name).Scan(&p.OID, &p.Version, &p.Name, &p.Owner, &p.Owned, &p.Made,
+	err = conn.QueryRow(ctx, publicationSQL, name).Scan(&p.OID, &p.Version, &p.Name, &p.Owned, &p.Made,
 		&p.Insert, &p.Update, &p.Delete, &p.Truncate, &p.ViaRoot, &p.AllTables, &p.Generated)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, nil
@@ -122,7 +118,7 @@ func queryPublication(ctx context.Context, conn *pgx.Conn, name string) (*public
 	rows, _ := conn.Query(ctx, sql, p.OID) // CollectRows returns the error
 	p.Members, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (m member, err error) {
 		var schema, name string
-		err = row.Scan(&m.OID, &m.Table, &schema, &name, &m.Columns, &m.Filter)
+		err = row.Scan(&m.Table, &schema, &name, &m.Columns, &m.Filter)
 		m.Name = source.FullName(schema, name)
 		return m, err
 	})
@@ -230,12 +226,6 @@ func withAddTableAdvice(err error, p *publication, t *table) error {
 	both := *fault
 	both.Fix += "\n" + joinStatements(addTablesSQL(p.Name, missing)) + runAsOwnerNote
 	return &both
-}
-
-// setPublishedTableNames saves the list that the method Source.Tables returns.
-func (s *Source) setPublishedTableNames(found []table) {
-	published := tableNames(found)
-	s.published.Store(&published)
 }
 
 // requireValidOptions rejects a publication that leaves out operations, or publishes partitions
