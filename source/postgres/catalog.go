@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -232,11 +233,7 @@ func (t *table) loadPartitions(ctx context.Context, conn *pgx.Conn) error {
 	if err != nil {
 		return classifyError(err, "listing the partitions")
 	}
-	oids := make([]uint32, len(leaves))
-	for i := range leaves {
-		oids[i] = leaves[i].OID
-	}
-	indexes, err := queryIndexes(ctx, conn, oids)
+	indexes, err := queryIndexes(ctx, conn, slicesx.Map(leaves, func(l relationWithRoot) uint32 { return l.OID }))
 	for _, l := range leaves {
 		l.Indexes = indexes[l.OID]
 		t.Leaves = append(t.Leaves, l.relation)
@@ -325,11 +322,7 @@ const columnsSQL = `SELECT attrelid, attname, atttypid, format_type(atttypid, at
 	ORDER BY attrelid, attnum`
 
 func loadColumnDefinitions(ctx context.Context, conn *pgx.Conn, tables []table, indexByOID map[uint32]int) error {
-	oids := make([]uint32, len(tables))
-	for i := range tables {
-		oids[i] = tables[i].OID
-	}
-	rows, _ := conn.Query(ctx, columnsSQL, oids) // the rows have the error, too
+	rows, _ := conn.Query(ctx, columnsSQL, tableOIDs(tables)) // the rows have the error, too
 	var oid uint32
 	var a attribute
 	var generated string

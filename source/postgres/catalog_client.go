@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -121,10 +122,7 @@ const rolledBackSQL = `SELECT coalesce(bool_or(coalesce(pg_xact_status((newest +
 	FROM unnest($1::bigint[]) id, (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS newest) now`
 
 func (c *catalogClient) AnyRolledBack(ctx context.Context, ids []uint32) (rolledBack bool, err error) {
-	wide := make([]int64, len(ids))
-	for i, id := range ids {
-		wide[i] = int64(id)
-	}
+	wide := slicesx.Map(ids, func(id uint32) int64 { return int64(id) })
 	err = c.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		return classifyError(conn.QueryRow(ctx, rolledBackSQL, wide).Scan(&rolledBack), "checking which savepoints were rolled back")
 	})

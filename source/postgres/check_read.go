@@ -16,9 +16,8 @@ import (
 // these are all tables that are published to Kafka. Otherwise they are only the tables whose
 // unchanged rows are republished, periodically or by touches.
 func (c *checker) tablesToRead() []table {
-	rules, knows := c.sel.(interface{ IsUnpublishedTable(table string) bool })
 	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool {
-		return knows && rules.IsUnpublishedTable(t.Name) || !c.opts.Backfill && !findings.RepublishesUnchangedRows(c.sel, t.Name)
+		return !findings.TableHasOwnMessages(c.sel, t.Name) || !c.opts.Backfill && !findings.RepublishesUnchangedRows(c.sel, t.Name)
 	})
 }
 

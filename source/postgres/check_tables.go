@@ -230,11 +230,7 @@ type childTable struct {
 // inheritance children, as in a TimescaleDB hypertable. Nothing is published unless a rule captures
 // the children.
 func (c *checker) checkInheritanceChildren(ctx context.Context, conn *pgx.Conn) {
-	oids := make([]uint32, len(c.captured))
-	for i := range c.captured {
-		oids[i] = c.captured[i].OID
-	}
-	rows, _ := conn.Query(ctx, childTablesSQL, oids)
+	rows, _ := conn.Query(ctx, childTablesSQL, tableOIDs(c.captured))
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[childTable]) // includes Query's error
 	if err != nil {
 		c.reportFailure("P14", classifyError(err, "listing child tables"))
@@ -325,10 +321,6 @@ func (c *checker) hintIfCannotPublishNewTables(ctx context.Context, conn *pgx.Co
 	if p == nil || p.AllTables || len(p.Schemas) > 0 || p.canAddTables(c.captured) {
 		return
 	}
-	var oids []uint32
-	for _, t := range tablesNotOwned(c.captured) {
-		oids = append(oids, t.OID)
-	}
 	var fixes []string
 	if !p.Owned {
 		fixes = append(fixes, fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s; ALTER PUBLICATION %s OWNER TO %[2]s;", quoteName(c.server.Database), role, quoteName(p.Name)))
@@ -338,7 +330,7 @@ func (c *checker) hintIfCannotPublishNewTables(ctx context.Context, conn *pgx.Co
 		superuser bool
 	)
 	remark := "-- note that members of the owner role can also alter and drop the tables"
-	rows, _ := conn.Query(ctx, ownersSQL, oids)
+	rows, _ := conn.Query(ctx, ownersSQL, tableOIDs(tablesNotOwned(c.captured)))
 	// ForEachRow also returns the error of Query.
 	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error {
 		if superuser {

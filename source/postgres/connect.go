@@ -174,21 +174,12 @@ func requirePrimaryIfMultiHost(conn *pgx.ConnConfig) {
 	}
 }
 
-func isMultiHost(conn *pgx.ConnConfig) bool {
-	// With sslmode=prefer, a fallback may be the same server.
-	return slices.ContainsFunc(conn.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.Host != conn.Host || f.Port != conn.Port })
-}
+func isMultiHost(conn *pgx.ConnConfig) bool { return len(distinctHosts(conn)) > 1 }
 
 // splitTimeoutAmongHosts divides limit among the servers in the URL, so that a server that drops
 // packets does not use up the time of the next one.
 func splitTimeoutAmongHosts(conn *pgx.ConnConfig, limit time.Duration) {
-	servers, host, port := 1, conn.Host, conn.Port
-	for _, f := range conn.Fallbacks {
-		if f.Host != host || f.Port != port {
-			servers, host, port = servers+1, f.Host, f.Port
-		}
-	}
-	if share := limit / time.Duration(servers); conn.ConnectTimeout == 0 || conn.ConnectTimeout > share {
+	if share := limit / time.Duration(len(distinctHosts(conn))); conn.ConnectTimeout == 0 || conn.ConnectTimeout > share {
 		conn.ConnectTimeout = share
 	}
 }

@@ -3,7 +3,6 @@ package postgres
 import (
 	"context"
 	"net"
-	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -25,7 +24,7 @@ func useIAMAuth(conn *pgx.ConnConfig, region string) error {
 			Fix: "use the RDS endpoint as the only host in source.postgres.url, and add sslmode=verify-full",
 		}
 	}
-	signer, address := awsiam.New(region), net.JoinHostPort(conn.Host, strconv.Itoa(int(conn.Port)))
+	signer, address := awsiam.New(region), joinHostPort(conn.Host, conn.Port)
 	conn.Password = "" // discard any password from PGPASSWORD or a password file
 	conn.AfterNetConnect = func(ctx context.Context, own *pgconn.Config, c net.Conn) (_ net.Conn, err error) {
 		// Setting the password here is safe, because each connection has its own copy of the

@@ -185,13 +185,9 @@ type keyColumns struct {
 }
 
 func queryKeyColumns(ctx context.Context, conn *pgx.Conn, found []table) (map[uint32]keyColumns, error) {
-	oids := make([]uint32, len(found))
-	for i := range found {
-		oids[i] = found[i].OID
-	}
 	rows, _ := conn.Query(ctx, `SELECT i.indrelid, string_agg(i.indkey[a.attnum - 1]::text, ' ' ORDER BY i.indkey[a.attnum - 1]), array_agg(a.attname::text ORDER BY a.attnum)
 		FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indexrelid AND a.attnum <= i.indnkeyatts
-		WHERE i.indisprimary AND i.indrelid = ANY($1::oid[]) GROUP BY i.indrelid`, oids) // ForEachRow returns the error
+		WHERE i.indisprimary AND i.indrelid = ANY($1::oid[]) GROUP BY i.indrelid`, tableOIDs(found)) // ForEachRow returns the error
 	keys := make(map[uint32]keyColumns, len(found))
 	var oid uint32
 	var at keyColumns

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -275,10 +276,7 @@ func (ct *captureTracker) detectTableRewrites(ctx context.Context, conn *pgx.Con
 		}
 	}
 	if len(other) > 0 {
-		var covered []uint32
-		for _, c := range ct.memory.CapturedTables() {
-			covered = append(covered, parseOIDFromCapturedTableID(c.ID))
-		}
+		covered := slicesx.Map(ct.memory.CapturedTables(), func(c source.Coverage) uint32 { return parseOIDFromCapturedTableID(c.ID) })
 		found, err := queryRewrittenTables(ctx, conn, covered, other, ct.rewrites.oldestXID)
 		if err != nil {
 			return classifyError(err, "looking for rewritten tables")

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
@@ -130,18 +131,12 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 
 // findKeyColumns returns the indexes of the key columns in the query's result, and sets s.kinds.
 func (s *documentStatement) findKeyColumns(ctx context.Context, table string, columns []pgconn.FieldDescription) ([]int, error) {
-	names, list := make([]string, len(columns)), make([]string, len(s.key))
-	for i, f := range columns {
-		names[i] = f.Name
-	}
+	names := slicesx.Map(columns, func(f pgconn.FieldDescription) string { return f.Name })
 	keyIndexes, err := documents.KeyColumnIndexes(s.spec, names, s.key)
 	if err != nil {
 		return nil, err
 	}
-	for i, name := range s.key {
-		list[i] = quoteName(name)
-	}
-	keysSQL := "SELECT " + strings.Join(list, ", ") + " FROM " + table
+	keysSQL := "SELECT " + quoteNames(s.key) + " FROM " + table
 	own, err := s.c.conn.PgConn().Prepare(ctx, "", keysSQL, nil)
 	if err != nil {
 		return nil, err
@@ -300,6 +295,10 @@ func encodeTextArray(keys []documents.Key, column int) []byte {
 	for n, key := range keys {
 		if n > 0 {
 			array = append(array, ',')
+		}
+		if key[column].Kind == source.Null {
+			array = append(array, "NULL"...)
+			continue
 		}
 		array = append(array, '"')
 		if v := key[column]; v.Kind == source.Binary {

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -41,10 +42,8 @@ func (s *Source) withPipelineName(err error) error {
 // firstFault returns the first non-nil Fault as an error. If there is none, it returns an untyped
 // nil rather than an error that holds a nil pointer.
 func firstFault(found ...*kafkasync.Fault) error {
-	for _, f := range found {
-		if f != nil {
-			return f
-		}
+	if f := cmp.Or(found...); f != nil {
+		return f
 	}
 	return nil
 }

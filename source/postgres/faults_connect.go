@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 )
@@ -113,12 +114,7 @@ func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault
 }
 
 func triesTLS(cfg *pgconn.Config) bool {
-	for _, f := range cfg.Fallbacks {
-		if f.TLSConfig != nil {
-			return true
-		}
-	}
-	return cfg.TLSConfig != nil
+	return cfg.TLSConfig != nil || slices.ContainsFunc(cfg.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.TLSConfig != nil })
 }
 
 // suggestHBALine returns the line of pg_hba.conf that would have allowed the connection. The
@@ -262,10 +258,7 @@ func tlsFault(err error) *kafkasync.Fault {
 
 // certificateHostNames lists the host names and addresses in a certificate.
 func certificateHostNames(cert *x509.Certificate) string {
-	all := append([]string{}, cert.DNSNames...)
-	for _, ip := range cert.IPAddresses {
-		all = append(all, ip.String())
-	}
+	all := slices.Concat(cert.DNSNames, slicesx.Map(cert.IPAddresses, net.IP.String))
 	if len(all) == 0 {
 		return "no host at all (it has no subjectAltName)"
 	}

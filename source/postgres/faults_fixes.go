@@ -108,12 +108,8 @@ func adviseMissingPrimaryKey(sel source.Selector, t *table) string {
 func addPrimaryKeySQL(t *table, all []string) string {
 	for _, x := range t.Indexes {
 		if x.Usable && x.NotNull {
-			quoted := make([]string, len(x.Columns))
-			for i, name := range x.Columns {
-				quoted[i] = quoteName(name)
-			}
 			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); -- or set key: [%s] in the table's rule",
-				t.quotedName(), strings.Join(quoted, ", "), strings.Join(x.Columns, ", "))
+				t.quotedName(), quoteNames(x.Columns), strings.Join(x.Columns, ", "))
 		}
 	}
 	name := "id"

@@ -311,11 +311,11 @@ func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState,
 			Fix:   "wait for the open transactions to end, or terminate them (see pg_stat_activity and pg_prepared_xacts)",
 		}
 	}
-	at, err := s.connectAndIdentifySystem(ctx)
+	h, err := s.connectAndQueryHistory(ctx)
 	if err != nil {
 		return "", err
 	}
-	at.lsn = slot.ConfirmedFlush
+	at := walPosition{h.server.system, h.server.timeline, slot.ConfirmedFlush}
 	if len(memory.CapturedTables()) > 0 {
 		return at.position(), nil
 	}
@@ -362,16 +362,6 @@ func openReplication(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, e
 		return nil, err
 	}
 	return conn, nil
-}
-
-// connectAndIdentifySystem calls identifySystem on a temporary replication connection.
-func (s *Source) connectAndIdentifySystem(ctx context.Context) (walPosition, error) {
-	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
-	if err != nil {
-		return walPosition{}, err
-	}
-	defer closeConn(ctx, replication)
-	return identifySystem(ctx, replication)
 }
 
 // identifySystem returns the server's system identifier, its timeline and the end of its WAL.

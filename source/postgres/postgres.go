@@ -33,6 +33,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -204,6 +205,9 @@ func setReplicationParams(conn *pgconn.Config) {
 
 // quoteName quotes an identifier for the replication grammar and for SQL.
 func quoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
+
+// quoteNames quotes identifiers, and joins them with commas.
+func quoteNames(names []string) string { return strings.Join(slicesx.Map(names, quoteName), ", ") }
 
 // quoteTable quotes the name of a captured table, schema.table.
 func quoteTable(name string) string {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -63,11 +64,8 @@ func knownProviders() []provider {
 
 // hostingProviderRoleNames returns the names of the database roles by which a hosting provider can
 // be recognized, such as rds_superuser for Amazon RDS.
-func hostingProviderRoleNames() (roles []string) {
-	for _, p := range knownProviders() {
-		roles = append(roles, p.role)
-	}
-	return roles
+func hostingProviderRoleNames() []string {
+	return slicesx.Map(knownProviders(), func(p provider) string { return p.role })
 }
 
 // providerForHost detects the provider from the host name, which is all we know of a server that

@@ -356,6 +356,10 @@ func tableNames(found []table) []string {
 	return slicesx.Map(found, func(t table) string { return t.Name })
 }
 
+func tableOIDs(found []table) []uint32 {
+	return slicesx.Map(found, func(t table) uint32 { return t.OID })
+}
+
 // tableListSQL returns the table list for a statement on a publication.
 func tableListSQL(found []table) string {
 	return strings.Join(slicesx.Map(found, func(t table) string { return withOnlyKeyword(t.quotedName()) }), ", ")

@@ -304,7 +304,7 @@ func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint s
 	}
 	ctx, cancel := context.WithTimeout(ctx, catalogPollTimeout)
 	defer cancel()
-	if now, err := s.connectAndIdentifySystem(ctx); err != nil || now.system != at.system {
+	if h, err := s.connectAndQueryHistory(ctx); err != nil || h.server.system != at.system {
 		return err
 	}
 	conn, err := s.connectPrimary(ctx)

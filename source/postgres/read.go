@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
@@ -221,11 +222,7 @@ func (q *pagePlan) scanRows(rows *pgconn.ResultReader, b *source.Batch, read tim
 // textDecodersFor returns text format decoders. The server reports a domain column as its base
 // type.
 func textDecodersFor(fields []pgconn.FieldDescription) []pgoutput.ValueDecoder {
-	decoders := make([]pgoutput.ValueDecoder, len(fields))
-	for i, f := range fields {
-		decoders[i] = pgoutput.TextDecoder(f.DataTypeOID)
-	}
-	return decoders
+	return slicesx.Map(fields, func(f pgconn.FieldDescription) pgoutput.ValueDecoder { return pgoutput.TextDecoder(f.DataTypeOID) })
 }
 
 // classifyReadError converts an error from reading the table to a Fault with a fix, if the server

@@ -67,17 +67,13 @@ func (t *table) noUsableIndexFault(key []string) *kafkasync.Fault {
 			fixes = append(fixes, t.enforceNotNullSQL(a))
 		}
 	}
-	columns := make([]string, len(key))
-	for i, name := range key {
-		columns[i] = quoteName(name)
-	}
 	// Index each partition separately: Postgres rejects a unique index on the parent unless it
 	// includes the partition key.
 	unindexed := slices.DeleteFunc(t.leafPartitionsOrSelf(), func(h relation) bool {
 		return slices.ContainsFunc(h.Indexes, func(x index) bool { return (x.Usable || x.Deferrable) && sameSet(x.Columns, key) })
 	})
 	for _, h := range unindexed[:min(len(unindexed), maxTablesInFix)] {
-		fixes = append(fixes, fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY ON %s (%s);", h.quotedName(), strings.Join(columns, ", ")))
+		fixes = append(fixes, fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY ON %s (%s);", h.quotedName(), quoteNames(key)))
 	}
 	fix := joinStatements(fixes)
 	if t.Kind == 'p' && len(unindexed) > 0 {

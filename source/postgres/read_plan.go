@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -180,11 +181,7 @@ func (q *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err err
 
 // encodeCursor encodes the key of the last row for source.Page.After.
 func (q *pagePlan) encodeCursor(last [][]byte) (string, error) {
-	texts := make([]string, len(last))
-	for i, text := range last {
-		texts[i] = string(text)
-	}
-	key, err := json.Marshal(texts)
+	key, err := json.Marshal(slicesx.Map(last, func(text []byte) string { return string(text) }))
 	if err != nil {
 		return "", fmt.Errorf("recording the last key of %s: %w", q.table.Name, err)
 	}

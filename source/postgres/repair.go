@@ -63,8 +63,8 @@ func (s *Source) inspectServerAndSlot(ctx context.Context) (walPosition, *slotSt
 	if err != nil {
 		return walPosition{}, nil, err
 	}
-	server, err := s.connectAndIdentifySystem(ctx)
-	return server, slot, err
+	h, err := s.connectAndQueryHistory(ctx)
+	return h.server, slot, err
 }
 
 // DropSlot implements source.Repairable: it drops the slot.

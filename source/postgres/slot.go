@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -266,9 +267,5 @@ func queryRow(ctx context.Context, conn *pgconn.PgConn, sql string, columns int)
 	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) != columns {
 		return nil, fmt.Errorf("the server did not return exactly one row of %d columns", columns)
 	}
-	row := make([]string, columns)
-	for i, value := range results[0].Rows[0] {
-		row[i] = string(value)
-	}
-	return row, nil
+	return slicesx.Map(results[0].Rows[0], func(value []byte) string { return string(value) }), nil
 }

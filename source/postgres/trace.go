@@ -16,7 +16,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
-	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 	"github.com/kafkasync/kafkasync/source/trace"
 )
@@ -66,9 +65,8 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 // if the cause is a common one. Other errors are returned unchanged.
 func (s *Source) explainPrepareError(ctx context.Context, catalog *traceCatalog, q source.Query, err error) error {
 	schema, name := source.SplitName(q.Table)
-	var refused *pgconn.PgError
 	// Row-level security errors have the same SQLSTATE, so check the routine too.
-	if errors.As(err, &refused) && refused.Code == "42501" && refused.Routine == "aclcheck_error" {
+	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == "42501" && refused.Routine == "aclcheck_error" {
 		return s.missingGrantsFault(ctx, catalog, q, refused)
 	}
 	switch root, _ := catalog.Relation(ctx, []string{schema, name}); {
@@ -277,7 +275,7 @@ func affectedDocumentKeysSQL(l *source.Lookup, arraySQL func(input int) string, 
 func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.Page) (keys [][]source.Value, cursor string, err error) {
 	var params [][]byte
 	for i := range page.Lookup.Types {
-		params = append(params, encodeNullableTextArray(page.Rows, i))
+		params = append(params, encodeTextArray(page.Rows, i))
 	}
 	params = append(params, append([]byte{}, page.After...)) // nil would be NULL
 	sql := affectedDocumentKeysSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, len(page.Rows), fmt.Sprintf("$%d", len(params)))
@@ -289,10 +287,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 		return nil, "", err
 	}
 	var values source.Batch
-	var decoders []pgoutput.ValueDecoder
-	for _, f := range result.FieldDescriptions {
-		decoders = append(decoders, pgoutput.TextDecoder(f.DataTypeOID))
-	}
+	decoders := textDecodersFor(result.FieldDescriptions)
 	for _, row := range result.Rows {
 		key := values.AllocRow(len(row) - 1)
 		for i := range key {
@@ -305,23 +300,6 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 		keys, cursor = append(keys, key), string(row[0])
 	}
 	return keys, cursor, nil
-}
-
-// encodeNullableTextArray returns one column of some rows as a value of type text[].
-func encodeNullableTextArray(rows [][]source.Value, column int) []byte {
-	array := []byte{'{'}
-	for n, row := range rows {
-		if n > 0 {
-			array = append(array, ',')
-		}
-		if row[column].Kind == source.Null {
-			array = append(array, "NULL"...)
-			continue
-		}
-		one := encodeTextArray(rows[n:n+1], column)
-		array = append(array, one[1:len(one)-1]...)
-	}
-	return append(array, '}')
 }
 
 // classifyLookupError classifies an error of the query for the affected documents. It
