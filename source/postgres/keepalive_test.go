@@ -63,8 +63,6 @@ func newFakeWalsender(t *testing.T) *fakeWalsender {
 	s := &Source{conn: parsed, selector: allTablesSelector{}, log: slog.New(slog.DiscardHandler)}
 	st := s.newStream(conn, s.newCaptureTracker(nil), walPosition{system: "1", timeline: 1, lsn: 0x1000})
 	st.wire, st.decoder.Catalog, st.decoder.Skipped = w, nil, nil
-	close(st.monitor.done) // there is no server to ask or to watch
-	close(st.watchdog.done)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	st.cancel = cancel
 	go st.run(ctx)

@@ -52,10 +52,7 @@ type monitor struct {
 	// answeredAt is when the server last answered. It starts as the time at which the stream was
 	// opened.
 	answeredAt atomic.Pointer[time.Time]
-	done       chan struct{}
 }
-
-func (m *monitor) waitUntilStopped() { <-m.done }
 
 // lagBytes returns how many bytes of WAL are known to follow lsn.
 func (m *monitor) lagBytes(lsn pglogrepl.LSN) int64 {
@@ -78,7 +75,6 @@ func (m *monitor) updateCaughtUpTime(streamLSN pglogrepl.LSN) {
 // pollServerUntilCanceled watches the server until ctx ends. streamLSN returns the LSN that the
 // stream has reached.
 func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() pglogrepl.LSN) {
-	defer close(m.done)
 	defer m.slot.source.failover.withheld.Store(nil)
 	defer m.slot.source.failover.unsafe.Store(nil)
 	logged := ""
@@ -239,10 +235,7 @@ type watchdog struct {
 	node    string
 	silence func() time.Duration // since the server last sent something on any open connection
 	abort   func(error)          // ends the stream
-	done    chan struct{}
 }
-
-func (w *watchdog) waitUntilStopped() { <-w.done }
 
 // run watches the server until ctx ends.
 func (w *watchdog) run(ctx context.Context) {

@@ -3,7 +3,6 @@ package postgres
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/jackc/pglogrepl"
@@ -168,10 +167,10 @@ func (s *Source) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPositi
 			Selector: s.selector, Catalog: catalog, Transactions: catalog, Skipped: ct.skipped, TempDir: s.tempDir, End: at.lsn,
 		},
 		monitor: &monitor{
-			conn: sameServer, log: s.log, tracker: ct, slot: &slotWatch{source: s, log: s.log, retained: &s.retained}, done: make(chan struct{}),
+			conn: sameServer, log: s.log, tracker: ct, slot: &slotWatch{source: s, log: s.log, retained: &s.retained},
 			horizon: s.watchHorizon(at),
 		},
-		watchdog:      &watchdog{conn: sameServer, server: conn.Conn().RemoteAddr(), node: s.node, done: make(chan struct{})},
+		watchdog:      &watchdog{conn: sameServer, server: conn.Conn().RemoteAddr(), node: s.node},
 		feedbackEvery: feedbackEvery,
 		isDecoding:    func(ctx context.Context) (bool, error) { return isWalsenderDecoding(ctx, sameServer, backendPID(conn)) },
 		requests:      make(chan batchRequest), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
@@ -198,15 +197,10 @@ func (s *Source) startGoroutines(ctx context.Context, st *stream, server identit
 	go st.run(ctx)
 	reached := func() pglogrepl.LSN { return pglogrepl.LSN(st.reached.Load()) }
 	st.monitor.tracker.confirmedLSN = st.confirmedLSN
-	go st.monitor.pollServerUntilCanceled(ctx, reached)
+	st.watchers.Go(func() { st.monitor.pollServerUntilCanceled(ctx, reached) })
 	st.watchdog.abort = st.monitor.abort
-	go func() {
-		defer close(st.watchdog.done)
-		var address sync.WaitGroup
-		address.Go(func() { s.watchAddress(ctx, server, st.monitor.abort) })
-		hosts := &hostWatch{source: s, own: server, promotedAt: st.promotedAt, flushed: st.flushedLSN}
-		address.Go(func() { hosts.run(ctx) })
-		st.watchdog.run(ctx)
-		address.Wait()
-	}()
+	st.watchers.Go(func() { st.watchdog.run(ctx) })
+	st.watchers.Go(func() { s.watchAddress(ctx, server, st.monitor.abort) })
+	hosts := &hostWatch{source: s, own: server, promotedAt: st.promotedAt, flushed: st.flushedLSN}
+	st.watchers.Go(func() { hosts.run(ctx) })
 }

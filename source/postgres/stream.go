@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +39,7 @@ type stream struct {
 	skipped  *skippedTables
 	monitor  *monitor
 	watchdog *watchdog
+	watchers sync.WaitGroup // all goroutines but run
 
 	feedbackEvery time.Duration
 	serverVersion int           // server_version_num
@@ -292,8 +294,7 @@ func (s *stream) Close() error {
 	s.cancel(errClosed)
 	s.interruptRead()
 	<-s.ended
-	s.monitor.waitUntilStopped()
-	s.watchdog.waitUntilStopped()
+	s.watchers.Wait()
 	// Close the socket directly. pgx would first send Terminate, but the walsender has already
 	// ended replication.
 	defer func() { _ = s.conn.Conn().Close() }()
