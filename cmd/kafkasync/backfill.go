@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 func newBackfillCmd() *cobra.Command {
@@ -62,11 +63,7 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 			if err != nil {
 				return err
 			}
-			var ids []uint64
-			for _, b := range result.Backfills {
-				ids = append(ids, b.ID)
-			}
-			return watchBackfills(cmd.Context(), node, cmd.OutOrStdout(), r.asJSON, ids)
+			return watchBackfills(cmd.Context(), node, cmd.OutOrStdout(), r.asJSON, backfillIDs(result.Backfills))
 		},
 	}
 	r.addFlags(cmd)
@@ -222,6 +219,13 @@ func activeBackfills(all []api.Backfill) []api.Backfill {
 	return shown[:min(len(shown), maxListedBackfills)]
 }
 
+func backfillIDs(all []api.Backfill) (ids []uint64) {
+	for i := range all {
+		ids = append(ids, all[i].ID)
+	}
+	return ids
+}
+
 // watchBackfills shows the progress of the backfills with the given ids until they have ended. If
 // ids is nil, it shows all backfills, including those that have not started yet. It returns an
 // error if a backfill fails while being watched.
@@ -233,9 +237,7 @@ func watchBackfills(ctx context.Context, node *client.Client, out io.Writer, asJ
 			f.seen.missedPolls[id] = 0
 		}
 	}
-	tick := time.NewTicker(watchInterval)
-	defer tick.Stop()
-	for {
+	for ; ; wait.For(ctx, watchInterval) {
 		answer, err := node.Status(ctx)
 		if ctx.Err() != nil {
 			return nil // interrupted, which ends --watch and not the backfill
@@ -249,11 +251,6 @@ func watchBackfills(ctx context.Context, node *client.Client, out io.Writer, asJ
 		}
 		if ended {
 			return f.seen.err
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return nil
 		}
 	}
 }

@@ -23,10 +23,8 @@ import (
 )
 
 func newConsumeCmd() *cobra.Command {
-	var file string
-	var brokers []string
+	var g consumerGroupFlags
 	var options tail.Options
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC",
 		Short: "Print the messages of a topic, one per line",
@@ -51,33 +49,25 @@ of a tombstone is null.`,
 			if options.Limit < 0 {
 				return usageErrorf("--limit cannot be %d: use a positive number, or 0 for no limit", options.Limit)
 			}
-			options.Topic, options.Brokers = args[0], brokers
-			hasFile := len(brokers) == 0 || cmd.Flags().Changed("config")
-			if hasFile {
-				cfg, err := loadKafkaConfig(cmd, file, brokers)
-				if err != nil {
-					return err
-				}
-				options.Properties, options.Token = cfg.Kafka.Properties, cfg.Kafka.Token
-				if len(brokers) == 0 {
-					options.Brokers = cfg.Kafka.Brokers
-				}
+			c, err := g.consumerConfig(cmd, "")
+			if err != nil {
+				return err
 			}
-			err := tail.Run(cmd.Context(), options, withSchemaDecoding(cmd, file, hasFile, newMessagePrinter(cmd.OutOrStdout(), asJSON)))
+			options.Topic, options.Brokers, options.Properties, options.Token = args[0], c.Brokers, c.Kafka, c.Token
+			hasFile := len(g.brokers) == 0 || cmd.Flags().Changed("config")
+			err = tail.Run(cmd.Context(), options, withSchemaDecoding(cmd, g.file, hasFile, newMessagePrinter(cmd.OutOrStdout(), g.asJSON)))
 			if cmd.Context().Err() != nil {
 				return nil //nolint:nilerr // interrupted, which is how the command normally ends
 			}
 			return explainReadError(cmd.Context(), options, err)
 		},
 	}
-	addConfigFlagWithDefaultPaths(cmd, &file)
+	g.addKafkaFlags(cmd)
 	flags := cmd.Flags()
-	flags.StringSliceVar(&brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
-		"the Kafka settings of the config file then apply only if -c is given")
 	flags.BoolVar(&options.FromBeginning, "from-beginning", false, "start at the oldest message instead of the end")
 	flags.StringVar(&options.Group, "group", "", "join the consumer group `NAME` and resume from its offsets")
 	flags.IntVar(&options.Limit, "limit", 0, "exit after `N` messages; 0 means no limit")
-	flags.BoolVar(&asJSON, "json", false, "print JSON objects, one per line")
+	flags.BoolVar(&g.asJSON, "json", false, "print JSON objects, one per line")
 	return cmd
 }
 
@@ -124,16 +114,11 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 	if !m.Committed.IsZero() {
 		when = m.Committed.UTC().Format(timeLayoutMillis)
 	}
-	table, key, value := "-", "-", "tombstone"
+	table := "-"
 	if m.Table != "" {
 		table = quoteIfUnprintable([]byte(m.Table))
 	}
-	if m.Key != nil {
-		key = quoteIfUnprintable(m.Key)
-	}
-	if m.Value != nil {
-		value = quoteIfUnprintable(m.Value)
-	}
+	key, value := keyAndValueForText(m.Key, m.Value)
 	fmt.Fprintf(&line, "%-24s  %-9s  %s  %s  %s", when, operationName(m.Op), table, key, value)
 	if m.Seq != 0 {
 		fmt.Fprintf(&line, "  seq %d", m.Seq)
@@ -154,6 +139,17 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 	line.WriteByte('\n')
 	_, err := io.WriteString(w, line.String())
 	return err
+}
+
+func keyAndValueForText(key, value []byte) (keyText, valueText string) {
+	keyText, valueText = "-", "tombstone"
+	if key != nil {
+		keyText = quoteIfUnprintable(key)
+	}
+	if value != nil {
+		valueText = quoteIfUnprintable(value)
+	}
+	return keyText, valueText
 }
 
 // operationName returns the display name of a message's operation, such as "created".

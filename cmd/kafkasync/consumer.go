@@ -37,14 +37,18 @@ type consumerGroupFlags struct {
 	asJSON          bool
 }
 
-func (g *consumerGroupFlags) addFlags(cmd *cobra.Command) {
+// addKafkaFlags adds the flags that say how to reach Kafka.
+func (g *consumerGroupFlags) addKafkaFlags(cmd *cobra.Command) {
 	addConfigFlagWithDefaultPaths(cmd, &g.file)
-	flags := cmd.Flags()
-	flags.StringSliceVar(&g.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
+	cmd.Flags().StringSliceVar(&g.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
 		"the Kafka settings of the config file then apply only if -c is given")
-	flags.StringSliceVar(&g.topics, "topic", nil, "limit the command to `TOPIC,...` (default: "+
+}
+
+func (g *consumerGroupFlags) addFlags(cmd *cobra.Command) {
+	g.addKafkaFlags(cmd)
+	cmd.Flags().StringSliceVar(&g.topics, "topic", nil, "limit the command to `TOPIC,...` (default: "+
 		"all topics that the consumer has started to read)")
-	flags.BoolVar(&g.asJSON, "json", false, "print a JSON array")
+	cmd.Flags().BoolVar(&g.asJSON, "json", false, "print a JSON array")
 }
 
 // consumerConfig builds the consumer.Config of the named group from the flags and the config file.
@@ -181,12 +185,7 @@ the consumer first. Without --yes, the command only prints the consumer's lag.`,
 				cmd.PrintErrln("Nothing was changed. Repeat the command with --yes to apply it.")
 				return errReported
 			}
-			c.Topics = nil
-			for _, p := range all {
-				if !slices.Contains(c.Topics, p.Topic) {
-					c.Topics = append(c.Topics, p.Topic)
-				}
-			}
+			c.Topics = topicsOf(all)
 			if all, err = consumer.Reset(ctx, c, start); err != nil {
 				return err
 			}
@@ -211,6 +210,15 @@ func parseResetPosition(to string) (consumer.Start, error) {
 		return consumer.Start{}, usageErrorf("--to must be earliest, latest, or a time such as 2026-11-30T08:00:00Z, not %q", to)
 	}
 	return consumer.At(at), nil
+}
+
+func topicsOf(all []consumer.PartitionLag) (topics []string) {
+	for _, p := range all {
+		if !slices.Contains(topics, p.Topic) {
+			topics = append(topics, p.Topic)
+		}
+	}
+	return topics
 }
 
 func isLeaderless(p consumer.PartitionLag) bool { return p.End < 0 }
@@ -288,20 +296,17 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 				return err
 			}
 			var begun []api.Backfill
-			var ids []uint64
 			for _, request := range requests {
 				request.Rate = rate
 				result, err := node.Execute(cmd.Context(), "/api/backfills", request)
 				if err != nil {
 					return err
 				}
-				for _, b := range result.Backfills {
-					begun, ids = append(begun, b), append(ids, b.ID)
-				}
+				begun = append(begun, result.Backfills...)
 			}
 			switch {
 			case follow:
-				return g.watchBackfillsAndLag(cmd, node, args[0], ids)
+				return g.watchBackfillsAndLag(cmd, node, args[0], backfillIDs(begun))
 			case g.asJSON:
 				return writeJSON(cmd.OutOrStdout(), begun)
 			}
@@ -325,12 +330,7 @@ func (g *consumerGroupFlags) backfillRequestsForConsumer(cmd *cobra.Command, nam
 	if err != nil {
 		return nil, err
 	}
-	var topics []string
-	for _, p := range all {
-		if !slices.Contains(topics, p.Topic) {
-			topics = append(topics, p.Topic)
-		}
-	}
+	topics := topicsOf(all)
 	cfg, err := loadPartialConfig(cmd, g.file, "pipelines.name", "pipelines.tables", "pipelines.bigint", "pipelines.binary")
 	if err != nil {
 		return nil, err

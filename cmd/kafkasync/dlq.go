@@ -28,10 +28,8 @@ type dlqFlags struct {
 }
 
 func (l *dlqFlags) addFlags(cmd *cobra.Command) {
-	addConfigFlagWithDefaultPaths(cmd, &l.file)
+	l.addKafkaFlags(cmd)
 	flags := cmd.Flags()
-	flags.StringSliceVar(&l.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
-		"the Kafka settings of the config file then apply only if -c is given")
 	flags.BoolVar(&l.asJSON, "json", false, "print JSON objects, one per line")
 	flags.StringVar(&l.source, "topic", "", "select only messages whose original topic is `TOPIC`")
 	flags.StringVar(&l.consumer, "consumer", "", "select only messages dead-lettered by consumer `NAME`")
@@ -152,13 +150,7 @@ func (l *dlqFlags) writeDeadLetter(w io.Writer, d *consumer.DeadLetter) error {
 	if l.asJSON {
 		return writeDeadLetterJSON(w, d)
 	}
-	key, value := "-", "tombstone"
-	if d.Key != nil {
-		key = quoteIfUnprintable(d.Key)
-	}
-	if d.Value != nil {
-		value = quoteIfUnprintable(d.Value)
-	}
+	key, value := keyAndValueForText(d.Key, d.Value)
 	_, err := fmt.Fprintf(w, "%s  %s  %s %d@%d  %s  %s  %s  %s\n", d.At.UTC().Format(timeLayoutMillis), quoteIfUnprintable([]byte(d.Consumer)),
 		quoteIfUnprintable([]byte(d.Topic)), d.SourcePartition, d.SourceOffset, key, value, formatAttempts(d.Attempts), quoteIfUnprintable([]byte(strings.Join(strings.Fields(d.Error), " "))))
 	return err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // watchInterval is the time between two updates of --watch.
@@ -116,9 +117,7 @@ func watchStatus(ctx context.Context, node *client.Client, s statusPrinter) erro
 		defer t.close()
 		s.out = controlCharEscaper{t}
 	}
-	tick := time.NewTicker(watchInterval)
-	defer tick.Stop()
-	for {
+	for ; ; wait.For(ctx, watchInterval) {
 		answer, err := node.Status(ctx)
 		if ctx.Err() != nil {
 			return nil // interrupted, which is how --watch normally ends
@@ -130,11 +129,6 @@ func watchStatus(ctx context.Context, node *client.Client, s statusPrinter) erro
 		}
 		if err != nil {
 			return err
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
 		}
 	}
 }

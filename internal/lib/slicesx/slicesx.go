@@ -19,3 +19,19 @@ func Find[T any](all []T, matches func(T) bool) *T {
 	}
 	return nil
 }
+
+// Distinct returns the first occurrence of each element. It takes quadratic time.
+func Distinct[T comparable](all []T) (distinct []T) {
+	for _, one := range all {
+		distinct = AppendNew(distinct, one)
+	}
+	return distinct
+}
+
+// AppendNew appends an element, unless the slice contains it.
+func AppendNew[T comparable](all []T, one T) []T {
+	if slices.Contains(all, one) {
+		return all
+	}
+	return append(all, one)
+}
