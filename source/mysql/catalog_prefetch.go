@@ -69,8 +69,7 @@ func isAboutTable(err *mysql.MyError) bool {
 
 // setOption sends COM_SET_OPTION, which go-mysql's client lacks.
 func (c *session) setOption(option byte) error {
-	c.conn.ResetSequence()
-	if err := c.conn.WritePacket([]byte{0, 0, 0, 0, mysql.COM_SET_OPTION, option, 0}); err != nil {
+	if err := sendCommand(c.conn, []byte{mysql.COM_SET_OPTION, option, 0}); err != nil {
 		return err
 	}
 	response, err := c.conn.ReadPacket()

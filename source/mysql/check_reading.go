@@ -229,7 +229,7 @@ func (r *reader) findReadableTables(ctx context.Context, tables []string) map[st
 	pages, readable := map[string][]string{}, map[string]bool{}
 	for _, table := range tables {
 		if p, err := r.cachedPlan(ctx, table); err == nil {
-			pages[table] = []string{p.pageSQL("SELECT "+strings.Join(p.selectList, ", "), 0, "")}
+			pages[table] = []string{p.emptyPageSQL()}
 		}
 	}
 	r.session.prefetch(ctx, tables, func(schema, table string) []string { return pages[source.FullName(schema, table)] })

@@ -2,7 +2,6 @@ package mysql
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 	"time"
 
@@ -13,16 +12,11 @@ import (
 
 // observeClock compares the server's clock with the local clock.
 func observeClock(ctx context.Context, conn *client.Conn, clock *source.Clock) error {
-	const operation = "reading the server's clock"
 	asked := time.Now()
 	// UNIX_TIMESTAMP(NOW(6)) would be wrong in the hour that repeats when daylight saving time ends.
-	rows, err := queryStrings(ctx, conn, operation, "SELECT @@timestamp")
+	seconds, err := queryValue(ctx, conn, "reading the server's clock", "SELECT @@timestamp", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
 	if err != nil {
 		return err
-	}
-	seconds, err := strconv.ParseFloat(rows[0][0], 64)
-	if err != nil {
-		return fmt.Errorf("%s: %w", operation, err)
 	}
 	clock.Observe(asked, time.UnixMicro(int64(seconds*1e6)), time.Now())
 	return nil

@@ -60,6 +60,24 @@ func queryStrings(ctx context.Context, conn *client.Conn, operation, sql string)
 	return resultStrings(result, operation)
 }
 
+// queryValue runs a statement that returns one value, and parses that value.
+func queryValue[T any](ctx context.Context, conn *client.Conn, operation, sql string, parse func(string) (T, error)) (value T, err error) {
+	rows, err := queryStrings(ctx, conn, operation, sql)
+	if err != nil {
+		return value, err
+	}
+	value, err = parse(rows[0][0])
+	return value, classifyError(err, operation)
+}
+
+// sendCommand sends a command for which the library has no method. WritePacket needs room for the
+// packet header before the body.
+func sendCommand(conn *client.Conn, body []byte) error {
+	const header = 4
+	conn.ResetSequence()
+	return conn.WritePacket(append(make([]byte, header, header+len(body)), body...))
+}
+
 func resultStrings(result *mysql.Result, operation string) (rows [][]string, err error) {
 	if result.Resultset == nil {
 		return nil, fmt.Errorf("%s: the server returned no result set", operation)

@@ -2,7 +2,6 @@ package mysql
 
 import (
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -87,35 +86,20 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 // statement.
 func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)) error {
 	conn, packet := s.c.session.conn, &s.c.packet
-	const header = 4
-	command := binary.LittleEndian.AppendUint32(append(make([]byte, header, 16), mysql.COM_STMT_EXECUTE), stmt.ID)
-	conn.ResetSequence()
-	// The appended bytes are the flags (no cursor) and the iteration count (1).
-	if err := conn.WritePacket(append(command, 0, 1, 0, 0, 0)); err != nil {
+	if err := sendExecute(conn, stmt); err != nil {
 		return err
 	}
 	result, err := s.readColumns()
 	if err != nil {
 		return err
 	}
-	// Size of the EOF packet that older servers send after the column definitions.
-	const eofPacketSize = 5
-	for first := true; ; first = false {
-		if err := packet.readPacket(conn); err != nil {
-			return err
+	return packet.readRows(conn, func(raw []byte) error {
+		row, _, err := result.DecodeRow(&s.c.buffer, raw, len(s.columns))
+		if err == nil {
+			each(row)
 		}
-		if (*packet)[0] == mysql.EOF_HEADER {
-			if first && len(*packet) == eofPacketSize {
-				continue
-			}
-			return nil
-		}
-		row, _, err := result.DecodeRow(&s.c.buffer, (*packet)[1:], len(s.columns))
-		if err != nil {
-			return err
-		}
-		each(row)
-	}
+		return err
+	})
 }
 
 // readColumns reads the column definitions at the start of a result set. It fails if they no longer

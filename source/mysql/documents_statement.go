@@ -10,6 +10,7 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 )
@@ -50,13 +51,9 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	if err != nil {
 		return nil, err
 	}
-	names := make([]string, len(facts.columns))
-	for i, column := range facts.columns {
-		names[i] = column.name
-	}
 	s := &documentStatement{c: c, spec: q, schema: facts.schema, tableVersion: version}
 	primary, _ := facts.keyColumns()
-	if s.key, err = c.source.selector.WantedColumns(q.Table, names, primary); err != nil {
+	if s.key, err = c.source.selector.WantedColumns(q.Table, facts.columnNames(), primary); err != nil {
 		return nil, invalidTableRuleFault(q.Table, err)
 	}
 	if err := s.resolveResultColumns(ctx, quoteName(facts.schema)+"."+quoteName(facts.name)); err != nil {
@@ -169,11 +166,7 @@ func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) err
 
 // KeyKinds implements documents.Statement.
 func (s *documentStatement) KeyKinds() []source.Kind {
-	kinds := make([]source.Kind, len(s.types))
-	for i, t := range s.types {
-		kinds[i] = t.kind()
-	}
-	return kinds
+	return slicesx.Map(s.types, wireType.kind)
 }
 
 // sqlForKeys returns the SQL that loads the documents with the given keys.

@@ -86,7 +86,7 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from server, at posit
 			return err
 		}
 	}
-	if err := d.sendCommand(buildRegisterReplicaCommand(s.cfg.ServerID, s.application)); err != nil {
+	if err := sendCommand(d.conn, buildRegisterReplicaCommand(s.cfg.ServerID, s.application)); err != nil {
 		return fmt.Errorf("%s: %w", operation, err)
 	}
 	if _, err := d.conn.ReadOKPacket(); err != nil {
@@ -96,7 +96,7 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from server, at posit
 	d.binlogConn.timeout.Store(int64(seekTimeout))
 	command, err := buildBinlogDumpCommand(s.cfg.ServerID, at)
 	if err == nil {
-		err = d.sendCommand(command)
+		err = sendCommand(d.conn, command)
 	}
 	if err != nil {
 		return fmt.Errorf("requesting the binlog: %w", err)
@@ -119,14 +119,6 @@ func (s *Source) binlogDumpSessionSettings(at position) []string {
 		settings = append(settings, "@mariadb_slave_capability = 4", "@slave_gtid_strict_mode = 1", "@slave_connect_state = "+quoteStringLiteral(at.maria.String()))
 	}
 	return settings
-}
-
-// sendCommand sends a command for which the library has no method. WritePacket needs room for the
-// packet header before the body.
-func (d *dump) sendCommand(body []byte) error {
-	const header = 4
-	d.conn.ResetSequence()
-	return d.conn.WritePacket(append(make([]byte, header, header+len(body)), body...))
 }
 
 // reportedReplicaHostName returns the host name under which the application appears in the server's

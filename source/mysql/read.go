@@ -133,7 +133,7 @@ func (r *reader) BuildRowWithZeroKey(ctx context.Context, table string, b *sourc
 // initRowDecoder sets up the decoder for a table's rows (p.result). It learns the column types
 // by preparing the SELECT, and reads no rows.
 func (r *reader) initRowDecoder(ctx context.Context, p *readPlan) error {
-	stmt, err := r.prepare(ctx, p, p.pageSQL("SELECT "+strings.Join(p.selectList, ", "), 0, ""))
+	stmt, err := r.prepare(ctx, p, p.emptyPageSQL())
 	if err != nil {
 		return err
 	}
@@ -194,23 +194,17 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 	// by it. Each query then reads at most page.Limit rows. As a WHERE clause, a condition that
 	// matches few rows would make the server scan for minutes to fill one page.
 	list := strings.Join(p.selectList, ", ")
+	from := p.nameWithForceIndex
 	if page.Indexed {
 		if after != "" {
 			after = "(" + after + ") AND "
 		}
-		if err = r.fetchRows(ctx, p, p.pageSQLFromTable(p.nameForFilteredRead, "SELECT "+list, page.Limit, after+"("+page.Where+"\n)"), b, &progress); err != nil {
-			return progress, r.classifyPageReadError(ctx, p, page, err)
-		}
-		if progress.Read > 0 {
-			progress.Last, err = p.encodeCursor(&r.buffer)
-		}
-		return progress, err
-	}
-	if page.Where != "" {
+		from, after = p.nameForFilteredRead, after+"("+page.Where+"\n)"
+	} else if page.Where != "" {
 		// The line break ends a trailing comment in the condition.
 		list += ", (" + page.Where + "\n) IS TRUE"
 	}
-	if err = r.fetchRows(ctx, p, p.pageSQL("SELECT "+list, page.Limit, after), b, &progress); err != nil {
+	if err = r.fetchRows(ctx, p, p.pageSQL(from, list, page.Limit, after), b, &progress); err != nil {
 		return progress, r.classifyPageReadError(ctx, p, page, err)
 	}
 	if progress.Read > 0 {
@@ -271,7 +265,7 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 	}
 	denied := hasErrorCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
 	if page.Where != "" && (denied || serverErrorFault(serverErr) == nil) {
-		if _, err := r.prepare(ctx, p, p.pageSQL("SELECT "+strings.Join(p.selectList, ", "), 0, "")); err == nil {
+		if _, err := r.prepare(ctx, p, p.emptyPageSQL()); err == nil {
 			if denied {
 				return r.subqueryDeniedFault(page, serverErr)
 			}

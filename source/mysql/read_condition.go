@@ -37,14 +37,9 @@ func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page sou
 	}
 	// The server sends TIMESTAMP values in the session's time zone, which is ambiguous for an hour
 	// when daylight saving time ends. So replace the zone with its current fixed offset.
-	const operation = "reading the server's time zone"
-	rows, err := r.session.queryStrings(ctx, operation, "SELECT TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), NOW())")
+	minutes, err := queryValue(ctx, r.session.conn, "reading the server's time zone", "SELECT TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), NOW())", strconv.Atoi)
 	if err != nil {
 		return err
-	}
-	minutes, err := strconv.Atoi(rows[0][0])
-	if err != nil {
-		return fmt.Errorf("%s: %w", operation, err)
 	}
 	r.utcOffset = time.Duration(minutes) * time.Minute
 	return r.setTimeZone(ctx, time.Now().In(time.FixedZone("", minutes*60)).Format("'-07:00'"))

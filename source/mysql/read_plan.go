@@ -94,10 +94,7 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 // buildReadPlan chooses the columns and the index that a table is read with.
 func (s *Source) buildReadPlan(table string, facts *tableFacts) (*readPlan, error) {
 	p := &readPlan{created: time.Now(), total: facts.total, name: quoteName(facts.schema) + "." + quoteName(facts.name)}
-	names := make([]string, len(facts.columns))
-	for i, c := range facts.columns {
-		names[i] = c.name
-	}
+	names := facts.columnNames()
 	primary, _ := facts.keyColumns()
 	wanted, err := s.selector.WantedColumns(table, names, primary)
 	if err != nil {
@@ -146,6 +143,10 @@ func (p *readPlan) addKeyColumnToSelect(k *keyPart, c *columnFacts) {
 		k.at = len(p.selectList)
 		p.selectList, p.types = append(p.selectList, expression), append(p.types, c.dataType)
 	}
+}
+
+func (f *tableFacts) columnNames() []string {
+	return slicesx.Map(f.columns, func(c columnFacts) string { return c.name })
 }
 
 func (f *tableFacts) column(name string) *columnFacts {
@@ -245,18 +246,18 @@ func (r *reader) queryTableFacts(ctx context.Context, operation string, f *table
 	return len(f.columns) > 0, f.loadUniqueIndexes(ctx, r.session, operation, sql[2])
 }
 
-// pageSQL returns the statement that reads up to limit rows in key order. after is the condition
-// for the start of the page.
-func (p *readPlan) pageSQL(selects string, limit int, after string) string {
-	return p.pageSQLFromTable(p.nameWithForceIndex, selects, limit, after)
+// emptyPageSQL returns a statement with the columns and the index of a page, but no rows.
+func (p *readPlan) emptyPageSQL() string {
+	return p.pageSQL(p.nameWithForceIndex, strings.Join(p.selectList, ", "), 0, "")
 }
 
-// pageSQLFromTable is like pageSQL, with an explicit table reference.
-func (p *readPlan) pageSQLFromTable(table, selects string, limit int, after string) string {
+// pageSQL returns the statement that reads up to limit rows in key order. after is the condition
+// for the start of the page.
+func (p *readPlan) pageSQL(table, selects string, limit int, after string) string {
 	if after != "" {
 		after = " WHERE " + after
 	}
-	return fmt.Sprintf("%s FROM %s%s ORDER BY %s LIMIT %d", selects, table, after, p.order.orderBySQL(), limit)
+	return fmt.Sprintf("SELECT %s FROM %s%s ORDER BY %s LIMIT %d", selects, table, after, p.order.orderBySQL(), limit)
 }
 
 // prepare prepares a statement. If the statement's result columns differ from those that the
@@ -277,10 +278,7 @@ func (r *reader) prepare(ctx context.Context, p *readPlan, sql string) (*client.
 
 // buildRowDecoder builds the result decoder from the server's column definitions.
 func (p *readPlan) buildRowDecoder(columnDefinitions [][]byte) error {
-	key := make([]int, len(p.order))
-	for i := range p.order {
-		key[i] = p.order[i].at
-	}
+	key := slicesx.Map(p.order, func(k keyPart) int { return k.at })
 	result, fields := rows.NewSelectRowDecoder(p.table.Columns, key), make([]mysql.Field, len(columnDefinitions))
 	for i, raw := range columnDefinitions {
 		err := fields[i].Parse(raw)
@@ -353,12 +351,7 @@ func (c *session) prepare(ctx context.Context, sql string) (stmt *client.Stmt, e
 // Stmt.Execute is not used, because it decodes values differently from the binlog decoder.
 func (c *session) executePrepared(ctx context.Context, stmt *client.Stmt, packet *packetBuffer, onRow func(row []byte) error) error {
 	return c.runOrCloseOnCancel(ctx, func() error {
-		const header = 4
-		command := append(make([]byte, header, 16), mysql.COM_STMT_EXECUTE)
-		command = binary.LittleEndian.AppendUint32(command, stmt.ID)
-		command = append(command, 0, 1, 0, 0, 0) // no cursor, one iteration
-		c.conn.ResetSequence()
-		if err := c.conn.WritePacket(command); err != nil {
+		if err := sendExecute(c.conn, stmt); err != nil {
 			return err
 		}
 		for range 1 + stmt.ColumnNum() { // skip the column count and definitions, known from stmt
@@ -366,24 +359,38 @@ func (c *session) executePrepared(ctx context.Context, stmt *client.Stmt, packet
 				return err
 			}
 		}
-		// Size of the EOF packet that older servers send after the column definitions.
-		const eofPacketSize = 5
-		for first := true; ; first = false {
-			if err := packet.readPacket(c.conn); err != nil {
+		if err := packet.readRows(c.conn, onRow); err != nil {
+			return err
+		}
+		return stmt.Close()
+	})
+}
+
+// sendExecute starts a prepared statement that has no parameters.
+func sendExecute(conn *client.Conn, stmt *client.Stmt) error {
+	command := binary.LittleEndian.AppendUint32([]byte{mysql.COM_STMT_EXECUTE}, stmt.ID)
+	return sendCommand(conn, append(command, 0, 1, 0, 0, 0)) // no cursor, one iteration
+}
+
+// readRows reads the rest of a result set after its column definitions.
+func (r *packetBuffer) readRows(conn *client.Conn, onRow func(row []byte) error) error {
+	// Size of the EOF packet that older servers send after the column definitions.
+	const eofPacketSize = 5
+	for first := true; ; first = false {
+		if err := r.readPacket(conn); err != nil {
+			return err
+		}
+		switch (*r)[0] {
+		case mysql.OK_HEADER:
+			if err := onRow((*r)[1:]); err != nil {
 				return err
 			}
-			switch (*packet)[0] {
-			case mysql.OK_HEADER:
-				if err := onRow((*packet)[1:]); err != nil {
-					return err
-				}
-			case mysql.EOF_HEADER:
-				if !first || len(*packet) != eofPacketSize {
-					return stmt.Close()
-				}
-			default:
-				return fmt.Errorf("the server sent a row that begins with the unexpected byte %#x", (*packet)[0])
+		case mysql.EOF_HEADER:
+			if !first || len(*r) != eofPacketSize {
+				return nil
 			}
+		default:
+			return fmt.Errorf("the server sent a row that begins with the unexpected byte %#x", (*r)[0])
 		}
-	})
+	}
 }

@@ -134,15 +134,8 @@ func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *session) 
 func (c *session) queryLastCommittedPosition(ctx context.Context, mariaDB bool) (committedPosition, error) {
 	const operation = "checking which transactions the server has committed"
 	if !mariaDB {
-		rows, err := c.queryStrings(ctx, operation, "SELECT @@global.gtid_executed")
-		if err != nil {
-			return committedPosition{}, err
-		}
-		set, err := gtid.ParseSet(rows[0][0])
-		if err != nil {
-			return committedPosition{}, fmt.Errorf("%s: %w", operation, err)
-		}
-		return committedPosition{set: set}, nil
+		set, err := queryValue(ctx, c.conn, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
+		return committedPosition{set: set}, err
 	}
 	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
 	if err != nil {

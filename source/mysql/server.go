@@ -120,18 +120,10 @@ func compareVersion(version string, major, minor int) (order int, ok bool) {
 func (c *session) currentPosition(ctx context.Context, mariaDB bool) (position, error) {
 	switch {
 	case mariaDB:
-		text, err := c.queryStrings(ctx, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos")
-		if err != nil {
-			return position{}, err
-		}
-		at, err := gtid.ParseMariaPosition(text[0][0])
+		at, err := queryValue(ctx, c.conn, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos", gtid.ParseMariaPosition)
 		return position{kind: kindMariaDB, maria: at}, err
 	case c.server.gtid:
-		text, err := c.queryStrings(ctx, "reading the current binlog position", "SELECT @@global.gtid_executed")
-		if err != nil {
-			return position{}, err
-		}
-		at, err := gtid.ParseSet(text[0][0])
+		at, err := queryValue(ctx, c.conn, "reading the current binlog position", "SELECT @@global.gtid_executed", gtid.ParseSet)
 		return position{kind: kindMySQL, set: at}, err
 	default:
 		file, at, err := c.binlogEnd(ctx, mariaDB)
@@ -149,16 +141,7 @@ func (c *session) queryPurgedGTIDs(ctx context.Context, mariaDB bool) (gtid.Set,
 	if mariaDB {
 		return gtid.Set{}, nil
 	}
-	const operation = "reading the purged GTIDs"
-	text, err := c.queryStrings(ctx, operation, "SELECT @@global.gtid_purged")
-	if err != nil {
-		return gtid.Set{}, err
-	}
-	set, err := gtid.ParseSet(text[0][0])
-	if err != nil {
-		return gtid.Set{}, fmt.Errorf("%s: %w", operation, err)
-	}
-	return set, nil
+	return queryValue(ctx, c.conn, "reading the purged GTIDs", "SELECT @@global.gtid_purged", gtid.ParseSet)
 }
 
 // binlogEnd returns the server's current binlog file and offset.
