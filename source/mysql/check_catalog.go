@@ -165,11 +165,8 @@ func (c *checker) readForeignKeys(ctx context.Context) error {
 	return nil
 }
 
-func fullNames(tables []checkedTable) (names []string) {
-	for i := range tables {
-		names = append(names, tables[i].fullName())
-	}
-	return names
+func fullNames(tables []checkedTable) []string {
+	return slicesx.Map(tables, func(t checkedTable) string { return t.fullName() })
 }
 
 // isBaseTable reports whether t is a base table, rather than a view or a sequence.
@@ -204,11 +201,7 @@ func (t *checkedTable) addIndexColumn(row []string) {
 
 // addForeignKey adds a foreign key if it has an action that changes rows.
 func (t *checkedTable) addForeignKey(name, parent, actions string) {
-	var rules []string
-	for _, rule := range foreignKeyAction.FindAllString(actions, -1) {
-		rules = append(rules, strings.TrimSpace(rule))
-	}
-	if len(rules) > 0 {
+	if rules := foreignKeyAction.FindAllString(actions, -1); len(rules) > 0 {
 		t.cascades = append(t.cascades, foreignKey{name: name, parent: parent, rule: strings.Join(rules, ", ")})
 	}
 }

@@ -3,7 +3,6 @@ package mysql
 import (
 	"context"
 	"errors"
-	"slices"
 	"strconv"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
@@ -157,8 +156,7 @@ func (c *checker) checkSemiSync(f serverFacts) {
 
 // isMissingPrivilege reports whether err is caused by a missing privilege.
 func isMissingPrivilege(err error) bool {
-	var serverErr *mysql.MyError
-	return errors.As(err, &serverErr) && slices.Contains([]uint16{mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR}, serverErr.Code)
+	return hasErrorCode(err, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
 }
 
 // checkServerIDConflicts checks that neither the server nor another binlog reader uses one of the

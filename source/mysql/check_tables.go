@@ -168,10 +168,7 @@ func unusedColumnName(columns []string) string {
 
 // checkColumnDecodable checks that the values of a column can be decoded from the binlog.
 func (c *checker) checkColumnDecodable(t *checkedTable, column *checkedColumn) {
-	if column == nil {
-		return
-	}
-	if strings.Contains(column.columnType, "COMPRESSED") {
+	if column != nil && strings.Contains(column.columnType, "COMPRESSED") {
 		c.Errorf("R05", c.consequenceOfUnpublishableTable(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
 			t.quotedName(), quoteName(column.name), strings.TrimSpace(stripCompressedComment(column.columnType))),
 			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.name, t.fullName())

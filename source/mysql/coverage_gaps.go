@@ -95,12 +95,7 @@ func (c *capturedTableTracker) skipUnreadableEvent(ctx context.Context, at posit
 	if !c.skipUnreadable && (len(published) > 0 || len(tables) == 0) {
 		return decodeErr
 	}
-	var unseen []string
-	for _, table := range published {
-		if !c.readable[table] {
-			unseen = append(unseen, table)
-		}
-	}
+	unseen := slices.DeleteFunc(published, func(table string) bool { return c.readable[table] })
 	refused, err := c.catalog.firstUnreadableTable(ctx, unseen)
 	switch {
 	case err != nil:

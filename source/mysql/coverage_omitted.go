@@ -122,10 +122,7 @@ func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at posit
 // willSkipTable reports whether a table's changes will not be published. Either the table is
 // already skipped as unpublishable, or another table owns its Kafka topic.
 func (c *capturedTableTracker) willSkipTable(table string) bool {
-	if reserveTopicForTable(c.selector, table) != nil {
-		return true
-	}
-	return c.isTableSkipped(table)
+	return reserveTopicForTable(c.selector, table) != nil || c.isTableSkipped(table)
 }
 
 // stopPublishingTable stops publishing a table at a position, so that it does not block the other

@@ -8,10 +8,12 @@ import (
 	"slices"
 	"time"
 
+	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
@@ -216,10 +218,7 @@ func (dec *decoder) handleGTIDList(e *events.Event) error {
 		return err
 	}
 	before := dec.domains
-	dec.domains = nil
-	for _, id := range list.GTIDs {
-		dec.domains = append(dec.domains, id.DomainID)
-	}
+	dec.domains = slicesx.Map(list.GTIDs, func(id gomysql.MariadbGTID) uint32 { return id.DomainID })
 	for _, domain := range before {
 		if id, ok := dec.at.maria.Newest(domain); ok && !slices.Contains(dec.domains, domain) && !slices.Contains(dec.deletedDomainGTIDs, id) {
 			dec.deletedDomainGTIDs, dec.moved, dec.advanced = append(dec.deletedDomainGTIDs, id), true, true

@@ -6,13 +6,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
@@ -126,11 +126,7 @@ func (dec *decoder) describeSideEffects(ctx context.Context, edit *ddl.Edit, use
 }
 
 func (dec *decoder) normalizeNames(names []string) []string {
-	names = slices.Clone(names)
-	for i := range names {
-		names[i] = dec.normalizeName(names[i])
-	}
-	return names
+	return slicesx.Map(names, dec.normalizeName)
 }
 
 // statusVars holds the status variables of a query event: how to parse the statement, and which
@@ -255,11 +251,7 @@ func parseDatabaseNames(value []byte) []string {
 	if value[0] == 0 || value[0] == tooManyDatabases {
 		return nil
 	}
-	var names []string
-	for name := range bytes.SplitSeq(bytes.TrimSuffix(value[1:], []byte{0}), []byte{0}) {
-		names = append(names, string(name))
-	}
-	return names
+	return strings.Split(strings.TrimSuffix(string(value[1:]), "\x00"), "\x00")
 }
 
 // statementToUTF8 converts a statement to UTF-8. Bytes that are invalid in its charset are

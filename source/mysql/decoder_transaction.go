@@ -3,7 +3,6 @@ package mysql
 import (
 	"context"
 	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -134,8 +133,7 @@ func parseMariaDBXID(body []byte, flags byte) (string, error) {
 	if len(data) < global+branch {
 		return "", errors.New("decoding the binlog: the id of an XA transaction is truncated")
 	}
-	return fmt.Sprintf("X'%s',X'%s',%d", strings.ToUpper(hex.EncodeToString(data[:global])),
-		strings.ToUpper(hex.EncodeToString(data[global:global+branch])), format), nil
+	return fmt.Sprintf("X'%X',X'%X',%d", data[:global], data[global:global+branch], format), nil
 }
 
 // readCompressedTransaction reads a whole compressed transaction. If it returns errBatchFull, the

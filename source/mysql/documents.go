@@ -72,8 +72,6 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 	if c.source.mariaDB() {
 		// MariaDB would turn a long IN list into a subquery, and might then scan the whole table.
 		own = fmt.Sprintf("max_statement_time = %g, in_predicate_conversion_threshold = 0", documents.Timeout.Seconds())
-	}
-	if c.source.mariaDB() {
 		// The GTIDs of another member would not show whether a commit is visible on this one.
 		if r, err := c.session.queryRole(ctx, true); err != nil {
 			return err

@@ -37,7 +37,6 @@ type monitor struct {
 	semiSync   *semiSync
 	onResponse func(context.Context, *session) error // called when the server responds
 	endStream  func(error)
-	done       chan struct{}
 	clock      source.Clock
 	marks      markHistory
 
@@ -69,11 +68,8 @@ type binlogFile struct {
 }
 
 func newMonitor(server binlogServer, log *slog.Logger, semiSync *semiSync, onAnswer func(context.Context, *session) error, endStream func(error)) *monitor {
-	return &monitor{server: server, log: log, semiSync: semiSync, onResponse: onAnswer, endStream: endStream, done: make(chan struct{}), listed: make(chan struct{}, 1)}
+	return &monitor{server: server, log: log, semiSync: semiSync, onResponse: onAnswer, endStream: endStream, listed: make(chan struct{}, 1)}
 }
-
-// waitUntilStopped returns when run has ended.
-func (m *monitor) waitUntilStopped() { <-m.done }
 
 // setStreamPosition records the stream's progress. If the file is unknown, inferStreamOffset
 // derives it from the GTID position.
@@ -138,7 +134,6 @@ func (m *monitor) lastCaughtUp() time.Time {
 
 // run watches the server until ctx ends.
 func (m *monitor) run(ctx context.Context) {
-	defer close(m.done)
 	var watchers sync.WaitGroup
 	watchers.Go(func() { m.watchTables(ctx) })
 	watchers.Go(func() { m.server.watchAddress(ctx, m.endStream) })

@@ -28,12 +28,9 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 		return false, s.withPipelineName(err)
 	}
 	s.chosen.Store(&chosenPosition{to, on.uuid})
-	if from == "" {
-		return true, nil
-	}
 	was, err := parsePosition(from)
 	if err != nil {
-		return true, nil //nolint:nilerr // it is of another kind of database, which the pipeline read before
+		return true, nil //nolint:nilerr // there is none yet, or it is of another kind of database
 	}
 	return !was.hasReached(at), nil
 }

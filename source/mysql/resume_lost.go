@@ -36,7 +36,7 @@ func (s *Source) recordGapsIfBinlogLost(ctx context.Context, err error, memory s
 	if !errors.As(err, new(*binlogLostError)) || s.lostAt == at.encode() {
 		return err
 	}
-	if err := s.recordGaps(ctx, memory, memory.CapturedTables(), at.encode(), causeLost); err != nil {
+	if err := s.recordLostBinlog(ctx, memory, memory.CapturedTables(), at); err != nil {
 		return err
 	}
 	s.lostAt = at.encode()
@@ -69,13 +69,12 @@ func (s *Source) detectBinlogTruncation(ctx context.Context, c *session, memory 
 	for i := range covered {
 		covered[i].Since = at.encode()
 	}
-	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
+	return s.recordLostBinlog(ctx, memory, covered, at)
 }
 
-// recordGaps records a gap (missed changes) for some tables, without needing an open
-// stream.
-func (s *Source) recordGaps(ctx context.Context, memory source.PipelineState, tables []source.Coverage, at source.Position, cause string) error {
-	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, memory.CapturedTables(), gapsForTables(tables, at, cause))
+// recordLostBinlog stores the captured tables with a gap for each, without needing an open stream.
+func (s *Source) recordLostBinlog(ctx context.Context, memory source.PipelineState, covered []source.Coverage, at position) error {
+	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
 }
 
 // RecoverFromLogLoss implements source.Repairable. Nothing has to be prepared: reading resumes at

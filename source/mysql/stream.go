@@ -15,19 +15,20 @@ import (
 // stream is an open binlog stream. The dump's goroutine fills the queue, Next drains it, and the
 // monitor polls the server in its own goroutine.
 type stream struct {
-	source    *Source
-	server    server
-	dump      *dump
-	decoder   *decoder
-	catalog   *catalogClient // shared with the decoder
-	semiSync  *semiSync
-	monitor   *monitor
-	cancel    context.CancelFunc
-	waiting   *events.Event // the event that did not fit into the last batch, or nil
-	closing   sync.Once
-	held      atomic.Int64 // see source.BatchLinger.HeldBytes
-	published published    // see trackReadAhead
-	pastStart bool         // the stream has reached the end that the binlog had at Open
+	source     *Source
+	server     server
+	dump       *dump
+	decoder    *decoder
+	catalog    *catalogClient // shared with the decoder
+	semiSync   *semiSync
+	monitor    *monitor
+	cancel     context.CancelFunc
+	waiting    *events.Event // the event that did not fit into the last batch, or nil
+	monitoring sync.WaitGroup
+	closing    sync.Once
+	held       atomic.Int64 // see source.BatchLinger.HeldBytes
+	published  published    // see trackReadAhead
+	pastStart  bool         // the stream has reached the end that the binlog had at Open
 	// pendingErr is an error that followed the changes of the last batch. Next returns it.
 	pendingErr error
 }
@@ -54,7 +55,7 @@ func (s *Source) newStream(from server, d *dump, at position, c *capturedTableTr
 // startMonitor starts the monitor, which outlives ctx and runs until Close.
 func (s *stream) startMonitor(ctx context.Context) {
 	ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	go s.monitor.run(ctx)
+	s.monitoring.Go(func() { s.monitor.run(ctx) })
 }
 
 // Next implements source.Stream.
@@ -284,7 +285,7 @@ func (s *stream) Close() error {
 	s.closing.Do(func() {
 		s.cancel()
 		s.dump.close()
-		s.monitor.waitUntilStopped()
+		s.monitoring.Wait()
 		if s.waiting != nil {
 			s.waiting.Free()
 			s.waiting = nil

@@ -41,12 +41,9 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 	case at.lsn > server.lsn:
 		return refuse("the position is beyond the end of the server's WAL, which is at %s", server.lsn)
 	}
-	if from == "" {
-		return true, nil
-	}
 	was, err := parsePosition(from)
 	if err != nil {
-		return true, nil //nolint:nilerr // it is of another kind of database, which the pipeline read before
+		return true, nil //nolint:nilerr // there is none yet, or it is of another kind of database
 	}
 	return was.system != at.system || was.timeline != at.timeline || was.lsn < at.lsn, nil
 }
