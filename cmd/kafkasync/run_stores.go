@@ -28,10 +28,7 @@ type storesSupervisor struct {
 // reload asks the supervisor to send SIGHUP to the 'kafkasync stores' child process. If the child
 // is not running because the config had no stores, the supervisor starts it instead.
 func (c *storesSupervisor) reload() {
-	select {
-	case c.reloads <- struct{}{}:
-	default:
-	}
+	wait.Notify(c.reloads)
 }
 
 // run restarts the 'kafkasync stores' process whenever it exits, until ctx ends. If no stores are

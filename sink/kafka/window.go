@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // recordOverhead is a record's memory use beyond its own bytes: librdkafka's message and headers,
@@ -35,7 +36,7 @@ func newInFlightWindow() *inFlightWindow { return &inFlightWindow{wake: make(cha
 func (w *inFlightWindow) releaseAcked(records, bytes int64) {
 	w.acked.Add(records)
 	w.held.Add(-bytes)
-	w.wakePublisher()
+	wait.Notify(w.wake)
 }
 
 // fail keeps the first failure and wakes Publish.
@@ -45,7 +46,7 @@ func (w *inFlightWindow) fail(err error) {
 		w.failed = err
 	}
 	w.mu.Unlock()
-	w.wakePublisher()
+	wait.Notify(w.wake)
 }
 
 func (w *inFlightWindow) failure() error {
@@ -66,13 +67,6 @@ func (w *inFlightWindow) getLastError() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.lastError
-}
-
-func (w *inFlightWindow) wakePublisher() {
-	select {
-	case w.wake <- struct{}{}:
-	default: // the previous signal is still there
-	}
 }
 
 const (

@@ -307,7 +307,7 @@ func (m *monitor) sendTableListToStream(ctx context.Context) error {
 		l, err := m.server.source.listTablesAndBinlogEnd(ctx, c)
 		if err == nil {
 			m.listing.Store(l)
-			signalNonBlocking(m.listed)
+			wait.Notify(m.listed)
 		}
 		return err
 	})

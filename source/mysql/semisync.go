@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // semiSync delays a checkpoint until the server has committed all transactions up to it. With
@@ -73,7 +74,7 @@ func (s *semiSync) takeCommittedPosition(readLatest func() (transactionEnd, bool
 		s.next, s.since = &e, time.Now()
 	}
 	if s.waitsForReplica && !s.done.includes(s.next) {
-		signalNonBlocking(s.pending)
+		wait.Notify(s.pending)
 		return transactionEnd{}, false
 	}
 	newest, s.next = *s.next, nil
@@ -86,7 +87,7 @@ func (s *semiSync) setWaitsForReplica(replica bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.waitsForReplica = replica; !replica && s.next != nil {
-		signalNonBlocking(s.released)
+		wait.Notify(s.released)
 	}
 }
 
@@ -106,10 +107,10 @@ func (s *semiSync) updateCommittedPosition(committed committedPosition) (waited 
 	case s.next == nil:
 		return 0
 	case committed.includes(s.next):
-		signalNonBlocking(s.released)
+		wait.Notify(s.released)
 		return 0
 	}
-	signalNonBlocking(s.pending)
+	wait.Notify(s.pending)
 	return time.Since(s.since)
 }
 
@@ -162,11 +163,4 @@ func (c *session) queryLastCommittedPosition(ctx context.Context, mariaDB bool) 
 		c.binlogFile = s.file
 	}
 	return s, nil
-}
-
-func signalNonBlocking(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default: // already signaled
-	}
 }

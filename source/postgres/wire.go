@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
@@ -196,10 +197,7 @@ func (s *stream) Confirm(_ context.Context, p source.Position) error {
 
 // requestFeedback makes the stream's goroutine send positions that have changed.
 func (s *stream) requestFeedback() {
-	select {
-	case s.confirm <- struct{}{}:
-	default: // a signal is pending, and its receiver will load the newer value
-	}
+	wait.Notify(s.confirm)
 	s.interruptRead()
 }
 

@@ -29,10 +29,7 @@ func newQueueTouchFunc(store backfill.Repository, router *route.Router, wake cha
 		if err := backfill.QueueTouchBackfill(ctx, store, router, l); err != nil {
 			return err
 		}
-		select {
-		case wake <- struct{}{}:
-		default: // a wakeup is already pending
-		}
+		wait.Notify(wake)
 		return nil
 	}
 }

@@ -23,6 +23,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -113,10 +114,7 @@ func New(cfg Config) (*Pipeline, error) {
 
 // RequestCheckpoint asks for a checkpoint ahead of the next regular one. It does not block.
 func (p *Pipeline) RequestCheckpoint() {
-	select {
-	case p.checkpointNow <- struct{}{}:
-	default:
-	}
+	wait.Notify(p.checkpointNow)
 }
 
 // Status returns the pipeline's status, which covers all of its runs.

@@ -99,10 +99,7 @@ func (p *ackedPosition) set(pos source.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.pos = pos
-	select {
-	case p.moved <- struct{}{}:
-	default:
-	}
+	wait.Notify(p.moved)
 }
 
 // newest returns the position, or "" if none has been acknowledged yet.

@@ -106,6 +106,14 @@ func (s *Signal) Broadcast() {
 	}
 }
 
+// Notify wakes the receiver of a channel with capacity 1, unless a wakeup is already pending.
+func Notify(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
 // WithGracePeriod returns a context that outlives ctx by the duration d. Calling cancel ends it
 // immediately.
 func WithGracePeriod(ctx context.Context, d time.Duration) (late context.Context, cancel context.CancelFunc) {
