@@ -34,13 +34,13 @@ func commandKinds() []commandKind {
 		newCommandKind("backfill/steer", (*Operator).changeBackfillState, nil),
 		newCommandKind("gap/close", (*Operator).closeGaps, nil),
 		newCommandKind("acknowledge", (*Operator).acknowledgeLostMessages, nil),
-		newCommandKind("store/steer", (*Operator).executeStoreCommand, nil),
-		newCommandKind("store/wait", (*Operator).awaitStoreCaughtUp, nil),
-		newCommandKind("store/pause", (*Operator).pauseStore, nil),
-		newCommandKind("store/explain", (*Operator).explainDocument, nil),
-		newCommandKind("store/report", (*Operator).handleStoreHeartbeat, nil),
-		newCommandKind("store/listen", (*Operator).longPollForStoreUpdate, nil),
-		newCommandKind("stores/listen", (*Operator).longPollForAnyStoreUpdate, nil),
+		newStoreCommandKind("store/steer", Stores.ExecuteStoreCommand),
+		newStoreCommandKind("store/wait", Stores.Wait),
+		newStoreCommandKind("store/pause", Stores.Pause),
+		newStoreCommandKind("store/explain", Stores.Explain),
+		newStoreCommandKind("store/report", Stores.HandleHeartbeat),
+		newStoreCommandKind("store/listen", Stores.LongPollStore),
+		newStoreCommandKind("stores/listen", Stores.LongPollAllStores),
 		newCommandKind("", (*Operator).reload, nil),
 		newCommandKind("", (*Operator).changeMembers, nil), // raftstate forwards these two
 		newCommandKind("", (*Operator).transferLeadership, nil),
@@ -89,6 +89,11 @@ func newCommandKind[O api.Command](name string, do func(*Operator, context.Conte
 	}
 }
 
+// newStoreCommandKind returns a commandKind that a method of Operator.Stores executes.
+func newStoreCommandKind[O api.Command](name string, do func(Stores, context.Context, O) (api.Result, error)) commandKind {
+	return newCommandKind(name, func(op *Operator, ctx context.Context, cmd O) (api.Result, error) { return do(op.Stores, ctx, cmd) }, nil)
+}
+
 func kindOfCommand(cmd api.Command) (commandKind, error) {
 	kinds := commandKinds()
 	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.matches(cmd) })
@@ -103,32 +108,4 @@ func (op *Operator) reload(ctx context.Context, cmd api.Reload) (api.Result, err
 		return api.Result{}, api.Refuse(api.Conflict, "this node has no config file to reload", "", "")
 	}
 	return op.Reload(ctx, cmd)
-}
-
-func (op *Operator) executeStoreCommand(ctx context.Context, cmd api.ManageStore) (api.Result, error) {
-	return op.Stores.ExecuteStoreCommand(ctx, cmd)
-}
-
-func (op *Operator) handleStoreHeartbeat(ctx context.Context, cmd api.StoreHeartbeat) (api.Result, error) {
-	return op.Stores.HandleHeartbeat(ctx, cmd)
-}
-
-func (op *Operator) longPollForStoreUpdate(ctx context.Context, cmd api.StoreLongPoll) (api.Result, error) {
-	return op.Stores.LongPollStore(ctx, cmd)
-}
-
-func (op *Operator) longPollForAnyStoreUpdate(ctx context.Context, cmd api.AllStoresLongPoll) (api.Result, error) {
-	return op.Stores.LongPollAllStores(ctx, cmd)
-}
-
-func (op *Operator) awaitStoreCaughtUp(ctx context.Context, cmd api.WaitForStore) (api.Result, error) {
-	return op.Stores.Wait(ctx, cmd)
-}
-
-func (op *Operator) pauseStore(ctx context.Context, cmd api.PauseStore) (api.Result, error) {
-	return op.Stores.Pause(ctx, cmd)
-}
-
-func (op *Operator) explainDocument(ctx context.Context, cmd api.ExplainDocument) (api.Result, error) {
-	return op.Stores.Explain(ctx, cmd)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -160,16 +161,13 @@ func (op *Operator) transferLeadership(ctx context.Context, cmd api.Transfer) (a
 func (op *Operator) awaitNewLeader(ctx context.Context, before, fallback string) string {
 	ctx, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 	defer cancel()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		if leader := op.Peers.Status().Leader; leader != "" && leader != before {
-			return "node " + leader
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return fallback
-		}
+	leader := ""
+	elected := func() bool {
+		leader = op.Peers.Status().Leader
+		return leader != "" && leader != before
 	}
+	if !wait.Poll(ctx, 10*time.Millisecond, elected) {
+		return fallback
+	}
+	return "node " + leader
 }

@@ -28,10 +28,7 @@ type CheckOptions struct {
 // Check runs the preflight checks of `kafkasync check` on a pipeline's database.
 func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel source.Selector, o CheckOptions) []kafkasync.Finding {
 	o.pipeline, o.application, o.nodes = p.Name, applicationName(cfg, p.Name), max(1, len(cfg.Cluster.Nodes))
-	o.slots = configuredSlotNames(cfg)
-	for _, p := range cfg.Pipelines {
-		o.pipelines = append(o.pipelines, p.Name)
-	}
+	o.pipelines, o.slots = PipelineNames(cfg), configuredSlotNames(cfg)
 	o.backfill = backfill.AutoStartMode(p.Backfill.Mode) != backfill.Off
 	kind := engineOf(cfg, p)
 	return slices.Concat(kind.check(ctx, sel, o), checkTouchRules(ctx, kind, sel, o), checkReplica(ctx, cfg, p), checkThrottle(ctx, cfg, p))

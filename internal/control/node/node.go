@@ -122,10 +122,10 @@ func (n *Node) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	failed := make(chan error, 2)
-	state := runInBackground(ctx, failed, "running Raft", n.raft.Run)
-	defer state.stopAndWait()
-	http := runInBackground(ctx, failed, "serving HTTP", func(ctx context.Context) error { return n.web.Serve(ctx, listener) })
-	defer http.stopAndWait()
+	stopRaft := runInBackground(ctx, failed, "running Raft", n.raft.Run)
+	defer stopRaft()
+	stopHTTP := runInBackground(ctx, failed, "serving HTTP", func(ctx context.Context) error { return n.web.Serve(ctx, listener) })
+	defer stopHTTP()
 
 	var pipelines, services sync.WaitGroup
 	pipelines.Go(func() {
@@ -153,9 +153,9 @@ func (n *Node) Run(ctx context.Context) error {
 	for _, slot := range n.slots {
 		services.Go(func() { slot.drop(ctx) })
 	}
-	state.stopAndWait()
+	stopRaft()
 	services.Wait()
-	http.stopAndWait()
+	stopHTTP()
 	if err == nil {
 		select {
 		case err = <-failed: // failed during the shutdown
@@ -165,29 +165,20 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// backgroundTask is a goroutine that keeps running after the node's context is canceled, until
-// stopAndWait is called.
-type backgroundTask struct {
-	cancel context.CancelFunc
-	done   chan struct{}
-}
-
-func runInBackground(ctx context.Context, failed chan<- error, what string, run func(context.Context) error) *backgroundTask {
+// runInBackground starts a goroutine that keeps running after ctx is canceled, until stopAndWait is
+// called.
+func runInBackground(ctx context.Context, failed chan<- error, what string, run func(context.Context) error) (stopAndWait func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	o := &backgroundTask{cancel: cancel, done: make(chan struct{})}
-	go func() {
-		defer close(o.done)
+	var running sync.WaitGroup
+	running.Go(func() {
 		if err := run(ctx); err != nil {
 			failed <- fmt.Errorf("%s: %w", what, err)
 		}
-	}()
-	return o
-}
-
-// stopAndWait cancels the task and waits until it has returned.
-func (t *backgroundTask) stopAndWait() {
-	t.cancel()
-	<-t.done
+	})
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
 // removedPipelineCheckInterval is how often the leader checks for pipelines that are no longer in

@@ -6,8 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
@@ -66,16 +64,8 @@ func configRejectedError(err error) error {
 
 // Checksum returns the SHA-256 of a config file in hex; "" unless it is a readable, regular file.
 func Checksum(path string) string {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-		return ""
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return ""
-	}
-	defer func() { _ = f.Close() }() // read-only, so the error does not matter
 	sum := sha256.New()
-	if _, err := io.Copy(sum, io.LimitReader(f, maxHashedBytes)); err != nil {
+	if !hashFile(sum, path) {
 		return ""
 	}
 	return hex.EncodeToString(sum.Sum(nil))

@@ -226,13 +226,21 @@ func hashFiles(paths ...string) string {
 	sum := sha256.New()
 	for _, path := range paths {
 		_, _ = sum.Write([]byte{0})
-		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-			continue
-		}
-		if f, err := os.Open(path); err == nil {
-			_, _ = io.Copy(sum, io.LimitReader(f, maxHashedBytes))
-			_ = f.Close() // read-only, so the error does not matter
-		}
+		hashFile(sum, path)
 	}
 	return string(sum.Sum(nil))
+}
+
+// hashFile adds a file's content to sum, and reports whether it is a readable, regular file.
+func hashFile(sum io.Writer, path string) bool {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	_, err = io.Copy(sum, io.LimitReader(f, maxHashedBytes))
+	_ = f.Close() // read-only, so the error does not matter
+	return err == nil
 }

@@ -103,10 +103,7 @@ func (all Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error
 			"add the pipeline back to the config file and restart the node, so that the node can reach the pipeline's database; or, "+
 				"if the pipeline is no longer needed: kafkasync pipeline drop "+name)
 	}
-	names := make([]string, len(all))
-	for i := range all {
-		names[i] = all[i].Name
-	}
+	names := slicesx.Map(all, func(p Pipeline) string { return p.Name })
 	fix := typo.DidYouMean(name, names, "the pipelines in this node's config file are: "+strings.Join(names, ", "))
 	return nil, api.Refuse(api.NotFound, "there is no pipeline "+name, "", fix)
 }

@@ -199,9 +199,7 @@ func (s *Supervisor) awaitRestart(ctx context.Context, err error, pause time.Dur
 		s.status.SetState(pipeline.Waiting, err)
 	}
 	s.status.CountRestart(labelForRestartCause(class, err))
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
-	return s.commandQueue.next(ctx, timer.C)
+	return s.commandQueue.next(ctx, time.After(pause))
 }
 
 // executeCommand acquires the pipeline's lease for an admin command and executes the command. Only
@@ -238,15 +236,11 @@ func (s *Supervisor) logRunError(ctx context.Context, err error) {
 	attrs := []any{"pipeline", s.name, "class", class.String(), "err", err}
 	switch {
 	case errors.Is(err, raftstate.ErrStopped): // the node is stopping, and its Run reports why
-		return
 	case errors.Is(err, raftstate.ErrLeadershipLost):
 		s.log.InfoContext(ctx, "this node is no longer the leader; the pipeline continues on the new leader", "pipeline", s.name)
-		return
-	}
-	switch class {
-	case kafkasync.Stop:
+	case class == kafkasync.Stop:
 		s.log.ErrorContext(ctx, "the pipeline has stopped", attrs...)
-	case kafkasync.Wait:
+	case class == kafkasync.Wait:
 		s.log.WarnContext(ctx, "the pipeline is waiting", attrs...)
 	default:
 		s.log.WarnContext(ctx, "the pipeline is restarting", attrs...)
