@@ -32,15 +32,10 @@ func (info nodeInfo) encode() []byte {
 	b := codec.PutString(codec.PutString(codec.PutString(nil, info.id), info.incarnation), info.cluster)
 	b = codec.PutString(codec.PutBool(codec.PutBool(b, info.empty), info.leads), info.leader)
 	b = codec.PutUint(codec.PutUint(b, info.lastIndex), info.applied)
-	b = codec.PutUint(b, uint64(len(info.configuredPeers)))
-	for _, p := range info.configuredPeers {
-		b = codec.PutString(codec.PutString(b, p.ID), p.Address)
-	}
-	b = codec.PutUint(b, uint64(len(info.members)))
-	for _, m := range info.members {
-		b = codec.PutBool(codec.PutString(codec.PutString(b, string(m.ID)), string(m.Address)), m.Suffrage == raft.Voter)
-	}
-	return b
+	b = codec.PutList(b, info.configuredPeers, func(b []byte, p Peer) []byte { return codec.PutString(codec.PutString(b, p.ID), p.Address) })
+	return codec.PutList(b, info.members, func(b []byte, m raft.Server) []byte {
+		return codec.PutBool(codec.PutString(codec.PutString(b, string(m.ID)), string(m.Address)), m.Suffrage == raft.Voter)
+	})
 }
 
 func decodeNodeInfo(data []byte) (nodeInfo, error) {
@@ -49,16 +44,14 @@ func decodeNodeInfo(data []byte) (nodeInfo, error) {
 		id: r.Text(), incarnation: r.Text(), cluster: r.Text(), empty: r.Bool(), leads: r.Bool(),
 		leader: r.Text(), lastIndex: r.Uint(), applied: r.Uint(),
 	}
-	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		info.configuredPeers = append(info.configuredPeers, Peer{ID: r.Text(), Address: r.Text()})
-	}
-	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
+	info.configuredPeers = codec.List(r, func() Peer { return Peer{ID: r.Text(), Address: r.Text()} })
+	info.members = codec.List(r, func() raft.Server {
 		m := raft.Server{ID: raft.ServerID(r.Text()), Address: raft.ServerAddress(r.Text()), Suffrage: raft.Nonvoter}
 		if r.Bool() {
 			m.Suffrage = raft.Voter
 		}
-		info.members = append(info.members, m)
-	}
+		return m
+	})
 	return info, r.CheckFullyDecoded()
 }
 

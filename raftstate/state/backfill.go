@@ -99,17 +99,11 @@ func (r *PipelineState) removeRepairedGaps(closed []source.Gap) {
 }
 
 func appendBackfills(b []byte, backfills []Backfill) []byte {
-	b = codec.PutUint(b, uint64(len(backfills)))
-	for _, f := range backfills {
-		b = codec.PutString(codec.PutUint(codec.PutUint(b, f.ID), f.Revision), f.Data)
-	}
-	return b
+	return codec.PutList(b, backfills, func(b []byte, f Backfill) []byte {
+		return codec.PutString(codec.PutUint(codec.PutUint(b, f.ID), f.Revision), f.Data)
+	})
 }
 
 func (r *commandReader) readBackfills() []Backfill {
-	var backfills []Backfill
-	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		backfills = append(backfills, Backfill{ID: r.Uint(), Revision: r.Uint(), Data: r.Text()})
-	}
-	return backfills
+	return codec.List(&r.Reader, func() Backfill { return Backfill{ID: r.Uint(), Revision: r.Uint(), Data: r.Text()} })
 }

@@ -150,41 +150,29 @@ func (r *PipelineState) gapsWithUnknownEnd() []source.Gap {
 }
 
 func appendCapturedTables(b []byte, covered []source.Coverage) []byte {
-	b = codec.PutUint(b, uint64(len(covered)))
-	for _, c := range covered {
+	return codec.PutList(b, covered, func(b []byte, c source.Coverage) []byte {
 		b = codec.PutString(codec.PutString(b, c.Table), c.ID)
-		b = codec.PutString(codec.PutString(b, string(c.Since)), string(c.Until))
-	}
-	return b
+		return codec.PutString(codec.PutString(b, string(c.Since)), string(c.Until))
+	})
 }
 
 func (r *commandReader) readCapturedTables() []source.Coverage {
-	var covered []source.Coverage
-	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		covered = append(covered, source.Coverage{
-			Table: r.Text(), ID: r.Text(), Since: source.Position(r.Text()), Until: source.Position(r.Text()),
-		})
-	}
-	return covered
+	return codec.List(&r.Reader, func() source.Coverage {
+		return source.Coverage{Table: r.Text(), ID: r.Text(), Since: source.Position(r.Text()), Until: source.Position(r.Text())}
+	})
 }
 
 func appendEncodedGaps(b []byte, gaps []source.Gap) []byte {
-	b = codec.PutUint(b, uint64(len(gaps)))
-	for _, g := range gaps {
+	return codec.PutList(b, gaps, func(b []byte, g source.Gap) []byte {
 		b = codec.PutString(codec.PutString(b, g.Table), string(g.From))
-		b = codec.PutString(codec.PutString(b, string(g.To)), g.Cause)
-	}
-	return b
+		return codec.PutString(codec.PutString(b, string(g.To)), g.Cause)
+	})
 }
 
 func (r *commandReader) readGaps() []source.Gap {
-	var gaps []source.Gap
-	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		gaps = append(gaps, source.Gap{
-			Table: r.Text(), From: source.Position(r.Text()), To: source.Position(r.Text()), Cause: r.Text(),
-		})
-	}
-	return gaps
+	return codec.List(&r.Reader, func() source.Gap {
+		return source.Gap{Table: r.Text(), From: source.Position(r.Text()), To: source.Position(r.Text()), Cause: r.Text()}
+	})
 }
 
 func appendSkippedWALRange(b []byte, l *skippedWALRange) []byte {

@@ -129,27 +129,11 @@ func compareByTopicThenDelay(a, b kafkasync.Pair) int {
 
 func appendDelayedTopic(b []byte, p kafkasync.Pair) []byte {
 	b = codec.PutString(codec.PutInt(codec.PutString(b, p.Topic), int64(p.Delay)), p.ID)
-	b = codec.PutUint(b, uint64(len(p.Ends)))
-	for _, end := range p.Ends {
-		b = codec.PutInt(b, end)
-	}
-	return b
+	return codec.PutList(b, p.Ends, codec.PutInt)
 }
 
 func (r *commandReader) readDelayedTopic() kafkasync.Pair {
-	p := kafkasync.Pair{Topic: r.Text(), Delay: time.Duration(r.Int()), ID: r.Text()}
-	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		p.Ends = append(p.Ends, r.Int())
-	}
-	return p
-}
-
-func appendDelayedTopics(b []byte, pairs []kafkasync.Pair) []byte {
-	b = codec.PutUint(b, uint64(len(pairs)))
-	for _, p := range pairs {
-		b = appendDelayedTopic(b, p)
-	}
-	return b
+	return kafkasync.Pair{Topic: r.Text(), Delay: time.Duration(r.Int()), ID: r.Text(), Ends: codec.List(&r.Reader, r.Int)}
 }
 
 func (r *commandReader) readDelayedTopics() []kafkasync.Pair {
@@ -165,27 +149,17 @@ func (r *commandReader) readDelayedTopics() []kafkasync.Pair {
 }
 
 func appendDelayRules(b []byte, delayRules []DelayRule) []byte {
-	b = codec.PutUint(b, uint64(len(delayRules)))
-	for _, n := range delayRules {
-		b = codec.PutInt(codec.PutString(b, n.Topics), int64(n.Delay))
-	}
-	return b
+	return codec.PutList(b, delayRules, func(b []byte, n DelayRule) []byte { return codec.PutInt(codec.PutString(b, n.Topics), int64(n.Delay)) })
 }
 
 func (r *commandReader) readDelayRules() []DelayRule {
-	var delayRules []DelayRule
-	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		delayRules = append(delayRules, DelayRule{Topics: r.Text(), Delay: time.Duration(r.Int())})
-	}
-	return delayRules
+	return codec.List(&r.Reader, func() DelayRule { return DelayRule{Topics: r.Text(), Delay: time.Duration(r.Int())} })
 }
 
 func appendDelayRulesMap(b []byte, byMember map[string][]DelayRule) []byte {
-	b = codec.PutUint(b, uint64(len(byMember)))
-	for _, member := range slices.Sorted(maps.Keys(byMember)) {
-		b = appendDelayRules(codec.PutString(b, member), byMember[member])
-	}
-	return b
+	return codec.PutList(b, slices.Sorted(maps.Keys(byMember)), func(b []byte, member string) []byte {
+		return appendDelayRules(codec.PutString(b, member), byMember[member])
+	})
 }
 
 func (r *commandReader) readDelayRulesMap() map[string][]DelayRule {

@@ -38,7 +38,7 @@ func EncodeSnapshot(s State) []byte {
 			b = appendBackfills(b, r.Backfills)
 		}
 	}
-	b = appendDelayRulesMap(appendDelayedTopics(codec.PutUint(b, s.revision), s.delayedTopics), s.rulesByMember)
+	b = appendDelayRulesMap(codec.PutList(codec.PutUint(b, s.revision), s.delayedTopics, appendDelayedTopic), s.rulesByMember)
 	if version > 3 {
 		b = codec.PutUint(b, s.lastBackfill)
 	}

@@ -34,6 +34,15 @@ func PutBool(b []byte, v bool) []byte {
 	return append(b, 0)
 }
 
+// PutList appends the length of a list, and then each element with put.
+func PutList[T any](b []byte, list []T, put func([]byte, T) []byte) []byte {
+	b = PutUint(b, uint64(len(list)))
+	for _, element := range list {
+		b = put(b, element)
+	}
+	return b
+}
+
 // Reader decodes values from the front of Rest. Once a value is missing, Failed is set and all
 // later values are zero.
 type Reader struct {
@@ -91,6 +100,14 @@ func (r *Reader) Bool() bool {
 	b := r.Byte()
 	r.Failed = r.Failed || b > 1
 	return b == 1
+}
+
+// List reads what PutList wrote. It calls read for each element, and returns nil for an empty list.
+func List[T any](r *Reader, read func() T) (list []T) {
+	for n := r.Uint(); n > 0 && !r.Failed; n-- {
+		list = append(list, read())
+	}
+	return list
 }
 
 // CheckFullyDecoded returns ErrMalformed unless all values were read and no bytes are left.
