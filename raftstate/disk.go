@@ -31,10 +31,12 @@ type disk struct {
 	pending     atomic.Int32  // writes in progress, including those that timed out
 	failed      chan struct{}
 	released    chan struct{} // closed once the node is disconnected; unblocks SetUint64
+	// running is set once Raft has started. From then on, the Raft library does not return write
+	// errors to this package, so watchDisk detects them through the channel failed.
+	running atomic.Bool
 
-	mu      sync.Mutex
-	err     error // the first write error; set before failed is closed
-	running bool  // Raft is running, and watchDisk is waiting on failed
+	mu  sync.Mutex
+	err error // the first write error; set before failed is closed
 	// othersHaveQuorum reports whether the other nodes have a quorum without this one. It is nil
 	// until Raft has started.
 	othersHaveQuorum func() bool
@@ -79,7 +81,7 @@ func (d *disk) Set(key, value []byte) error {
 // messages reach no other node, and storing a vote fails too.
 func (d *disk) SetUint64(key []byte, value uint64) error {
 	err := d.write(func() error { return d.BoltStore.SetUint64(key, value) })
-	if err == nil || string(key) != keyTerm || !d.hasRaftStarted() {
+	if err == nil || string(key) != keyTerm || !d.running.Load() {
 		return err
 	}
 	<-d.released
@@ -157,26 +159,12 @@ func (d *disk) firstWriteError() error {
 	return d.err
 }
 
-// markRaftStarted records that Raft has started. From then on, the Raft library does not return
-// write errors to this package, so watchDisk detects them through the channel d.failed.
-func (d *disk) markRaftStarted() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.running = true
-}
-
 // enableWriteTimeoutWhen makes writes time out whenever the callback reports that the other nodes
 // have a quorum without this one.
 func (d *disk) enableWriteTimeoutWhen(othersHaveQuorum func() bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.othersHaveQuorum = othersHaveQuorum
-}
-
-func (d *disk) hasRaftStarted() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.running
 }
 
 // unblockFailedTermWrite wakes up a SetUint64 call that has failed to store the Raft term. That

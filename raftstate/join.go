@@ -163,10 +163,7 @@ func (s *discovery) askToJoin(ctx context.Context, leader string) error {
 func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error {
 	every := s.cfg.ElectionTimeout
 	silent, inspected := time.Now(), false
-	for {
-		if !wait.For(ctx, every) {
-			return nil
-		}
+	for wait.For(ctx, every) {
 		if _, leader := r.LeaderWithID(); leader != "" {
 			silent = time.Now()
 			s.setWaiting(nil)
@@ -186,6 +183,7 @@ func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error 
 			return err
 		}
 	}
+	return nil
 }
 
 // findLeaderAndRejoin asks the other nodes for the leader, and asks the leader to admit this node.
@@ -253,13 +251,7 @@ func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []ra
 func (s *discovery) refreshMemberAddresses(ctx context.Context, r *raft.Raft) ([]raft.Server, pollResult) {
 	members := r.GetConfiguration().Configuration().Servers
 	found := s.caller.pollNodes(ctx, s.otherNodes(members))
-	of := found.replies[:0]
-	for _, reply := range found.replies {
-		if reply.cluster == s.storage.clusterID() || reply.hasNoCluster() {
-			of = append(of, reply)
-		}
-	}
-	found.replies = of
+	found.replies = slices.DeleteFunc(found.replies, func(r reply) bool { return r.cluster != s.storage.clusterID() && !r.hasNoCluster() })
 	s.addressOverrides.updateFromPoll(members, found)
 	return members, found
 }

@@ -76,7 +76,7 @@ func (n *Node) registerHoldLeaseCall(pipeline string) (leave func(), err error) 
 func (n *Node) awaitLeadership(ctx context.Context) (*leadershipTerm, error) {
 	for {
 		n.mu.Lock()
-		phase, t, changed := n.phase, n.term, n.changed
+		phase, t, changed := n.phase, n.term, n.changed.Next()
 		n.mu.Unlock()
 		if phase >= closing {
 			return nil, ErrStopped

@@ -13,17 +13,20 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
 // stateMachine is the Raft state machine. The library calls Apply, Snapshot and Restore from one
 // goroutine; the other methods may be called from any goroutine.
 type stateMachine struct {
-	mu                   sync.RWMutex
-	state                state.State
-	delayedTopicsChanged chan struct{} // closed and replaced when those topics change
-	err                  error         // why the machine has stopped applying entries
-	broken               chan struct{} // closed when err is set
+	mu     sync.RWMutex
+	state  state.State
+	err    error         // why the machine has stopped applying entries
+	broken chan struct{} // closed when err is set
+	// delayedTopicsChanged is used under mu. Otherwise a watcher could read the old topics, then wait
+	// for the next change, and so miss one.
+	delayedTopicsChanged wait.Signal
 
 	// observe is called under mu with the outcome of every entry; nil except in tests.
 	observe func(entry *raft.Log, out outcome)
@@ -37,7 +40,7 @@ type outcome struct {
 }
 
 func newStateMachine() *stateMachine {
-	return &stateMachine{state: state.New(), delayedTopicsChanged: make(chan struct{}), broken: make(chan struct{})}
+	return &stateMachine{state: state.New(), broken: make(chan struct{})}
 }
 
 // Apply applies a committed entry. It stops permanently at an entry that it cannot decode, because
@@ -58,7 +61,7 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 	// Notify watchers if the list of delayed topics has changed. The revision increases when
 	// either the topics or the rules change, and SetDelayRules changes only the rules.
 	if _, registers := c.(state.SetDelayRules); !registers && m.state.DelayRevision() != revision {
-		m.notifyDelayedTopicsChanged()
+		m.delayedTopicsChanged.Broadcast()
 	}
 	out := outcome{record: r, err: err}
 	if m.observe != nil {
@@ -77,14 +80,6 @@ func (m *stateMachine) haltOnDecodeError(what string, cause error) {
 		Err:   cause,
 	}
 	close(m.broken)
-}
-
-// notifyDelayedTopicsChanged wakes the goroutines that watch the delayed topics, and replaces
-// the channel that they wait on. m.mu must be held. Otherwise a watcher could read the old topics,
-// then wait on the new channel, and so miss the change.
-func (m *stateMachine) notifyDelayedTopicsChanged() {
-	close(m.delayedTopicsChanged)
-	m.delayedTopicsChanged = make(chan struct{})
 }
 
 // Snapshot implements raft.FSM. It fails if the state machine has halted at an undecodable entry,
@@ -119,7 +114,7 @@ func (m *stateMachine) Restore(from io.ReadCloser) error {
 		return fmt.Errorf("restoring snapshot: %w", err)
 	}
 	m.state = s
-	m.notifyDelayedTopicsChanged() // a spurious wakeup is harmless
+	m.delayedTopicsChanged.Broadcast() // a spurious wakeup is harmless
 	return nil
 }
 
@@ -145,7 +140,7 @@ func (m *stateMachine) failure() error {
 func (m *stateMachine) delayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return slices.Clone(m.state.DelayedTopics()), m.delayedTopicsChanged
+	return slices.Clone(m.state.DelayedTopics()), m.delayedTopicsChanged.Next()
 }
 
 // delayRulesOfMember returns the delay rules (topic glob and delay) that a member has

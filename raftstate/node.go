@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // Node is one member of the cluster. Its methods may be called from any goroutine, and at any time.
@@ -28,7 +30,7 @@ type Node struct {
 	mux     *mux                // like storage, but nil for a node without an address
 	raft    *raft.Raft          // set once Raft has started
 	term    *leadershipTerm     // set while this node leads
-	changed chan struct{}       // closed, and replaced, when phase or term changes
+	changed wait.Signal         // of phase or term; used under mu
 	held    map[string]struct{} // pipelines with a HoldLease call in progress
 	waiting error               // why the node cannot participate yet, or nil
 
@@ -71,7 +73,6 @@ func New(cfg Config) (*Node, error) {
 		cfg:       cfg.withDefaults(),
 		machine:   newStateMachine(),
 		processID: rand.Text(),
-		changed:   make(chan struct{}),
 		held:      map[string]struct{}{},
 
 		admitted:      make(chan struct{}),
@@ -141,7 +142,7 @@ func (n *Node) replaceLeadershipTerm(t *leadershipTerm, cause error) {
 		close(n.term.ended)
 	}
 	n.term = t
-	n.notifyStateChanged()
+	n.changed.Broadcast()
 }
 
 // advanceLifecyclePhase is a compare-and-swap of the node's phase. It reports whether the node was
@@ -153,14 +154,8 @@ func (n *Node) advanceLifecyclePhase(expected, next phase) bool {
 		return false
 	}
 	n.phase = next
-	n.notifyStateChanged()
+	n.changed.Broadcast()
 	return true
-}
-
-// notifyStateChanged wakes the goroutines that wait for a change of phase or term. n.mu is held.
-func (n *Node) notifyStateChanged() {
-	close(n.changed)
-	n.changed = make(chan struct{})
 }
 
 // memberID returns this node's ID in the Raft configuration: the node ID plus the ID of its data

@@ -86,10 +86,8 @@ func (n *Node) startRaft(ctx context.Context, s *storage, w *mux, disc *discover
 	var first raft.Configuration
 	if empty {
 		first, err = disc.joinOrBootstrap(ctx)
-		select {
-		case <-ctx.Done():
-			return nil, nil, nil
-		default:
+		if ctx.Err() != nil {
+			return nil, nil, nil //nolint:nilerr // the node is stopping
 		}
 		if err != nil {
 			return nil, nil, err
@@ -120,7 +118,7 @@ func (n *Node) openRaft(s *storage, rc *raft.Config, transport raft.Transport, f
 			return nil, cmp.Or(s.log.firstWriteError(), err)
 		}
 	}
-	s.log.markRaftStarted()
+	s.log.running.Store(true)
 	var r *raft.Raft
 	err := s.convertPanicToError(func() (err error) {
 		r, err = raft.NewRaft(rc, n.machine, s.log, s.log, s.snaps, transport)

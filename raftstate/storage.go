@@ -134,14 +134,11 @@ func (s *storage) checkRaftLogIsComplete() error {
 }
 
 func (s *storage) wasClusterFormed() (bool, error) {
-	_, err := s.log.Get([]byte(keyFormed))
-	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		return false, nil
-	}
+	formed, err := s.getString(keyFormed)
 	if err != nil {
 		return false, fmt.Errorf("checking whether the cluster was formed: %w", err)
 	}
-	return true, nil
+	return formed != "", nil
 }
 
 // bootstrap writes the initial configuration of a new cluster to an empty directory.
