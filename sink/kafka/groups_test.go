@@ -114,12 +114,14 @@ func commit(t *testing.T, cfg kafka.Config, group, topic string, offset ck.Offse
 		if end == 0 {
 			continue
 		}
-		for { // on a new broker, the first group creates __consumer_offsets, and the coordinator then loads it
+		// On a new broker, the first group creates __consumer_offsets. The broker names itself as the
+		// coordinator before it has become one, and then loads the topic.
+		for {
 			_, err := c.CommitOffsets([]ck.TopicPartition{{Topic: &topic, Partition: partition, Offset: offset}})
 			if err == nil {
 				return
 			}
-			if !rdkafka.IsCode(err, ck.ErrCoordinatorLoadInProgress) {
+			if !rdkafka.IsCode(err, ck.ErrCoordinatorNotAvailable, ck.ErrNotCoordinator, ck.ErrCoordinatorLoadInProgress) {
 				t.Fatal(err)
 			}
 		}
