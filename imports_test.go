@@ -110,7 +110,7 @@ func mayImport() map[string][]string {
 		"internal/datapath/schema": {".", "internal/lib/redial", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
 
 		// The client for librdkafka.
-		"internal/kafka/rdkafka": {".", kafka},
+		"internal/kafka/rdkafka": {".", "internal/lib/wait", kafka},
 
 		// Injects errors into librdkafka, for tests.
 		"internal/kafka/rdkafka/rdkafkatest": {"internal/kafka/rdkafka", kafka},
@@ -162,7 +162,7 @@ func mayImport() map[string][]string {
 		"delayer": {".", "sink", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/histogram", "internal/lib/wait", kafka},
 
 		// The library for consumers: no Raft, no database driver.
-		"consumer":              {".", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/bisect", "internal/lib/visibility", "internal/lib/gtid", "internal/lib/human", "internal/lib/wait", kafka, "golang.org/x/text"},
+		"consumer":              {".", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/bisect", "internal/lib/visibility", "internal/lib/gtid", "internal/lib/human", "internal/lib/slicesx", "internal/lib/wait", kafka, "golang.org/x/text"},
 		"consumer/metrics":      {"consumer", "github.com/prometheus"},
 		"consumer/consumertest": {".", "consumer", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/group/grouptest", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/wait"},
 

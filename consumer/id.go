@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -77,6 +78,9 @@ func decodeColumn(into reflect.Value, c column) error {
 		return fmt.Errorf("column %s is null", c.name)
 	}
 	if err := parseColumnValue(into, c.raw); err != nil {
+		if e, ok := errors.AsType[*strconv.NumError](err); ok {
+			err = e.Err // without the function's name and the input
+		}
 		return fmt.Errorf("column %s is %.200s, which is not a valid %s: %w", c.name, c.raw, into.Type(), err)
 	}
 	return nil
@@ -96,42 +100,29 @@ func parseColumnValue(into reflect.Value, raw json.RawMessage) error {
 		into.SetString(s)
 		return nil
 	case reflect.Bool:
-		return parseBoolColumn(into, s, quoted)
+		if quoted || s != "true" && s != "false" {
+			return errors.New("expected true or false")
+		}
+		into.SetBool(s == "true")
+		return nil
 	case reflect.Float32, reflect.Float64:
 		f, err := strconv.ParseFloat(s, into.Type().Bits())
 		if err == nil && f != f {
 			err = errors.New("NaN cannot be an id")
 		}
 		into.SetFloat(f)
-		return unwrapStrconvError(err)
+		return err
 	case reflect.Array:
 		return parseHexColumn(into, s)
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		n, err := strconv.ParseUint(s, 10, into.Type().Bits()) // `bigint: string` adds quotes
 		into.SetUint(n)
-		return unwrapStrconvError(err)
+		return err
 	default:
 		n, err := strconv.ParseInt(s, 10, into.Type().Bits())
 		into.SetInt(n)
-		return unwrapStrconvError(err)
+		return err
 	}
-}
-
-// unwrapStrconvError strips the function name and input from a strconv error. decodeColumn's error
-// already quotes the input.
-func unwrapStrconvError(err error) error {
-	if e, ok := errors.AsType[*strconv.NumError](err); ok {
-		return e.Err
-	}
-	return err
-}
-
-func parseBoolColumn(into reflect.Value, s string, quoted bool) error {
-	if quoted || s != "true" && s != "false" {
-		return errors.New("expected true or false")
-	}
-	into.SetBool(s == "true")
-	return nil
 }
 
 // parseHexColumn parses hexadecimal digits; a UUID may have dashes.
@@ -266,9 +257,7 @@ func (p *idDecoder) decodeFromPayload(into reflect.Value, key, payload []byte) e
 			// This column cannot be parsed as the id's type. Keep looking, because several columns
 			// may equal the message key. In {"shop_id":12,"code":"12"} both columns equal the key
 			// 12, but only "code" fits a string id.
-			if unfit == nil {
-				unfit = err
-			}
+			unfit = cmp.Or(unfit, err)
 		}
 		if unfit != nil {
 			return unfit
@@ -277,18 +266,13 @@ func (p *idDecoder) decodeFromPayload(into reflect.Value, key, payload []byte) e
 			"if the key has several columns, use a struct as the id type", payload, key)
 	}
 	for _, f := range p.fields {
-		found := false
-		for _, c := range columns {
-			if c.name == f.column {
-				found = true
-				if err := decodeColumn(into.Field(f.at), c); err != nil {
-					return err
-				}
-			}
-		}
-		if !found {
+		i := slices.IndexFunc(columns, func(c column) bool { return c.name == f.column })
+		if i < 0 {
 			return fmt.Errorf("the payload %.200q has no column %s, which the id type %s needs: "+
 				"name the column in the field's json tag, or add the column to the table rule's payload setting", payload, f.column, p.of)
+		}
+		if err := decodeColumn(into.Field(f.at), columns[i]); err != nil {
+			return err
 		}
 	}
 	return nil

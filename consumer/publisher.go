@@ -176,21 +176,29 @@ func (p Publisher) fetchStatus(ctx context.Context, node string) (s nodeStatus, 
 // position.
 func positionReached(position, pos string) (bool, error) {
 	kind, at, _ := strings.Cut(position, ":")
-	var compare func(at, pos string) (passed, ok bool)
+	var passed, ok bool
 	var example string
 	switch kind {
 	case "mysql":
-		compare, example = hasReachedMySQLGTIDSet, "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"
+		ours, err := gtid.ParseSet(at)
+		theirs, err2 := gtid.ParseSet(pos)
+		passed, ok, example = ours.Contains(theirs), err == nil && err2 == nil && !theirs.Empty(), "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"
 	case "mariadb":
-		compare, example = hasReachedMariaDBGTID, "0-1-100"
-	case "file":
+		ours, err := gtid.ParseMariaPosition(at)
+		theirs, err2 := gtid.ParseMariaPosition(pos)
+		passed, ok, example = ours.Reached(theirs), err == nil && err2 == nil && !theirs.Empty(), "0-1-100"
+	case "file": // both are the end of a transaction on the same server
 		_, at, _ = strings.Cut(at, ":") // the server's id comes first
-		compare, example = hasReachedBinlogOffset, "binlog.000003:157"
+		base, ours, valid := parseBinlogPosition(at)
+		other, theirs, fits := parseBinlogPosition(pos)
+		passed, ok, example = slices.Compare(ours[:], theirs[:]) >= 0, valid && fits && base == other, "binlog.000003:157"
 	default: // system:timeline:LSN
-		at = position[strings.LastIndexByte(position, ':')+1:]
-		compare, example = hasReachedLSN, "0/16B3748"
+		ours, valid := parseLSN(position[strings.LastIndexByte(position, ':')+1:])
+		theirs, fits := parseLSN(pos)
+		// Ours is the end of a transaction and theirs the start of a commit record, so equal LSNs
+		// mean that pos is not reached yet.
+		passed, ok, example = ours > theirs, valid && fits, "0/16B3748"
 	}
-	passed, ok := compare(at, pos)
 	if !ok {
 		return false, fmt.Errorf("consumer: position %q cannot be compared with the pipeline's position %q: expected a value such as %s",
 			pos, position, example)
@@ -198,29 +206,11 @@ func positionReached(position, pos string) (bool, error) {
 	return passed, nil
 }
 
-// hasReachedLSN reports whether current is past target. current is the end of a transaction and
-// target is the start of a commit record, so equal LSNs mean that target is not reached yet.
-func hasReachedLSN(current, target string) (reached, ok bool) {
-	ours, ok := parseLSN(current)
-	theirs, fits := parseLSN(target)
-	return ours > theirs, ok && fits
-}
-
 func parseLSN(text string) (uint64, bool) {
 	high, low, _ := strings.Cut(text, "/")
 	h, err := strconv.ParseUint(high, 16, 32)
 	l, err2 := strconv.ParseUint(low, 16, 32)
 	return h<<32 | l, err == nil && err2 == nil
-}
-
-// hasReachedBinlogOffset reports whether current is at or after target. Both are the end of a
-// transaction on the same server, such as "binlog.000003:157". ok is false if the two cannot be
-// compared.
-func hasReachedBinlogOffset(current, target string) (reached, ok bool) {
-	base, ours, ok := parseBinlogPosition(current)
-	other, theirs, fits := parseBinlogPosition(target)
-	order := cmp.Or(cmp.Compare(ours[0], theirs[0]), cmp.Compare(ours[1], theirs[1]))
-	return order >= 0, ok && fits && base == other
 }
 
 func parseBinlogPosition(text string) (base string, position [2]uint64, ok bool) {
@@ -232,20 +222,4 @@ func parseBinlogPosition(text string) (base string, position [2]uint64, ok bool)
 	number, err := strconv.ParseUint(text[dot+1:colon], 10, 32)
 	offset, err2 := strconv.ParseUint(text[colon+1:], 10, 64)
 	return text[:dot], [2]uint64{number, offset}, err == nil && err2 == nil
-}
-
-// hasReachedMariaDBGTID reports whether the MariaDB GTID position current is at or after target. ok
-// is false if either is invalid.
-func hasReachedMariaDBGTID(current, target string) (reached, ok bool) {
-	ours, err := gtid.ParseMariaPosition(current)
-	theirs, err2 := gtid.ParseMariaPosition(target)
-	return ours.Reached(theirs), err == nil && err2 == nil && !theirs.Empty()
-}
-
-// hasReachedMySQLGTIDSet reports whether the MySQL GTID set current contains all of target. ok is
-// false if either is invalid.
-func hasReachedMySQLGTIDSet(current, target string) (reached, ok bool) {
-	ours, err := gtid.ParseSet(current)
-	theirs, err2 := gtid.ParseSet(target)
-	return ours.Contains(theirs), err == nil && err2 == nil && !theirs.Empty()
 }

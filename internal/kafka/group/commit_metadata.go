@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 )
@@ -12,10 +13,7 @@ const metadataVersion = "1"
 // FormatMetadata formats the metadata that is committed with an offset: the topic ID, followed by
 // numbers that the caller defines.
 func FormatMetadata(id string, numbers ...int64) string {
-	if id == "" {
-		id = "-"
-	}
-	words := []string{metadataVersion, id}
+	words := []string{metadataVersion, cmp.Or(id, "-")}
 	for _, n := range numbers {
 		words = append(words, strconv.FormatInt(n, 10))
 	}
@@ -41,10 +39,7 @@ func ParseMetadata(text string, numbers ...*int64) (id string, ok bool) {
 	for i, n := range parsed {
 		*numbers[i] = n
 	}
-	if words[1] == "-" { // an id may begin with "-"
-		return "", true
-	}
-	return words[1], true
+	return topicIDFromMetadata(text), true
 }
 
 // TopicRecreated reports whether two IDs of a topic differ, which means that the topic was deleted
@@ -54,7 +49,7 @@ func TopicRecreated(oldID, newID string) bool { return oldID != newID && oldID !
 // topicIDFromMetadata returns the topic ID in commit metadata, or "" if there is none.
 func topicIDFromMetadata(metadata string) string {
 	words := strings.Fields(metadata)
-	if len(words) < 2 || words[0] != metadataVersion || words[1] == "-" {
+	if len(words) < 2 || words[0] != metadataVersion || words[1] == "-" { // an id may begin with "-"
 		return ""
 	}
 	return words[1]

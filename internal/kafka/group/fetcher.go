@@ -17,13 +17,8 @@ const maxConsumersPerFetcher = 25
 // fetcher is a librdkafka consumer that fetches the partitions of several StandaloneConsumers. It
 // never joins a group.
 type fetcher struct {
-	client *Kafka
-
-	// Guarded by fetcherSet.mu.
-	consumers []*StandaloneConsumer
-	// topics holds the topics of the consumers. Two consumers of a topic need separate clients,
-	// because a client reads a partition at only one offset.
-	topics map[string]bool
+	client    *Kafka
+	consumers []*StandaloneConsumer // guarded by fetcherSet.mu
 }
 
 // fetcherSet holds the fetchers of a Pool. The zero value is ready.
@@ -33,12 +28,16 @@ type fetcherSet struct {
 }
 
 // acquire finds or creates a fetcher for a consumer, and adds the consumer to it. It skips fetchers
-// that are full or read one of the consumer's topics. A new fetcher takes this consumer's settings.
+// that are full or read one of the consumer's topics, because a client reads a partition at only one
+// offset. A new fetcher takes this consumer's settings.
 func (s *fetcherSet) acquire(user *StandaloneConsumer, log *slog.Logger) (*fetcher, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	sharesTopic := func(other *StandaloneConsumer) bool {
+		return slices.ContainsFunc(user.topics, func(topic string) bool { return slices.Contains(other.topics, topic) })
+	}
 	i := slices.IndexFunc(s.open, func(f *fetcher) bool {
-		return len(f.consumers) < maxConsumersPerFetcher && !slices.ContainsFunc(user.topics, func(topic string) bool { return f.topics[topic] })
+		return len(f.consumers) < maxConsumersPerFetcher && !slices.ContainsFunc(f.consumers, sharesTopic)
 	})
 	if i < 0 {
 		admin := user.admin
@@ -46,15 +45,12 @@ func (s *fetcherSet) acquire(user *StandaloneConsumer, log *slog.Logger) (*fetch
 		if err != nil {
 			return nil, err
 		}
-		f := &fetcher{client: client, topics: map[string]bool{}}
+		f := &fetcher{client: client}
 		i, s.open = len(s.open), append(s.open, f)
 		go s.runPollLoop(f)
 	}
 	f := s.open[i]
 	f.consumers = append(f.consumers, user)
-	for _, topic := range user.topics {
-		f.topics[topic] = true
-	}
 	return f, nil
 }
 

@@ -3,7 +3,6 @@ package group
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -152,18 +151,7 @@ func (a *PoolAdmin) Committed(ctx context.Context, positions []rdkafka.Position,
 		committed, err = admin.CommittedWithMetadata(ctx, a.group)
 		return err
 	})
-	// Some brokers return ErrGroupIDNotFound for a group without commits.
-	if err != nil && !rdkafka.IsCode(err, ck.ErrGroupIDNotFound) {
-		return nil, err
-	}
-	found := slices.Clone(positions)
-	for i := range found {
-		found[i].Offset, found[i].Metadata = -1, ""
-		if at, ok := committed[found[i].Key()]; ok {
-			found[i] = at
-		}
-	}
-	return found, nil
+	return rdkafka.CommittedAmong(positions, committed, err)
 }
 
 // Commit commits offsets for the group. It fails if the group has members.

@@ -116,6 +116,15 @@ func (c *Consumer) Subscribe(topics []string) error {
 	return errorFromCode(C.rd_kafka_subscribe(c.handle, list))
 }
 
+// Rejoin leaves the group and joins it again, which makes it rebalance. A new client would not do
+// that for a static member: the coordinator gives it the old assignment (KAFKA-12759).
+func (c *Consumer) Rejoin(topics []string) error {
+	if err := errorFromCode(C.rd_kafka_unsubscribe(c.handle)); err != nil {
+		return err
+	}
+	return c.Subscribe(topics)
+}
+
 // Poll waits up to limit for the next event, or until Interrupt is called. It returns an Assigned,
 // Revoked, Committed, Statistics, ck.Error or ck.LogEvent; nil if there was none.
 func (c *Consumer) Poll(limit time.Duration) any {
@@ -156,11 +165,9 @@ type Statistics string
 func (c *Consumer) Assign(positions []Position) ([]*Partition, error) {
 	partitions := make([]*Partition, 0, len(positions))
 	for _, p := range positions {
-		name := C.CString(p.Topic)
 		// Open the queue before assigning, or librdkafka puts the records in the shared consumer
 		// queue.
-		queue := C.ks_open(c.handle, name, C.int32_t(p.Partition))
-		C.free(unsafe.Pointer(name))
+		queue := C.ks_open(c.handle, cString(p.Topic), C.int32_t(p.Partition))
 		if queue == nil {
 			closeAll(partitions)
 			return nil, fmt.Errorf("opening the queue of partition %d of topic %s: the queue does not exist", p.Partition, p.Topic)
@@ -246,10 +253,8 @@ func (c *Consumer) SetFetchWaitAndBackoff(wait, backoff time.Duration) error {
 // FetchedEndOffset returns a partition's end offset as of the last fetch, or -1 if it was never
 // fetched. It sends no request.
 func (c *Consumer) FetchedEndOffset(topic string, partition int32) int64 {
-	name := C.CString(topic)
-	defer C.free(unsafe.Pointer(name))
 	var low, high C.int64_t
-	if C.rd_kafka_get_watermark_offsets(c.handle, name, C.int32_t(partition), &low, &high) != 0 {
+	if C.rd_kafka_get_watermark_offsets(c.handle, cString(topic), C.int32_t(partition), &low, &high) != 0 {
 		return -1
 	}
 	return max(-1, int64(high))
@@ -271,30 +276,14 @@ func (c *Consumer) MemberID() string {
 // latest, and is safe for concurrent use.
 func (c *Consumer) Committed(ctx context.Context, positions []Position, limit time.Duration) ([]Position, error) {
 	list := toPartitionList(positions)
-	var found []Position
-	answered := make(chan error, 1)
-	c.calls.Go(func() { // in a goroutine, because the call cannot be cancelled
+	return callAsync(ctx, c, func() ([]Position, error) {
 		defer C.rd_kafka_topic_partition_list_destroy(list)
-		code := C.rd_kafka_committed(c.handle, list, C.int(limit.Milliseconds()))
-		err := errorFromCode(code)
-		switch {
-		case err == nil:
-			found, err = committedPositions(list)
-		// Some brokers return ErrGroupIDNotFound for a group without commits.
-		case ck.ErrorCode(code) == ck.ErrGroupIDNotFound:
-			found, err = slices.Clone(positions), nil
-			for i := range found {
-				found[i].Offset, found[i].Metadata = -1, ""
-			}
+		err := errorFromCode(C.rd_kafka_committed(c.handle, list, C.int(limit.Milliseconds())))
+		if err != nil {
+			return CommittedAmong(positions, nil, err)
 		}
-		answered <- err
+		return committedPositions(list)
 	})
-	select {
-	case err := <-answered:
-		return found, err
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	}
 }
 
 // reconnectInterval is how often forceConnect requests metadata.
@@ -310,12 +299,7 @@ func (c *Consumer) forceConnect() {
 		return
 	}
 	c.nextConnect = now.Add(reconnectInterval)
-	c.calls.Go(func() { // in a goroutine, because the call blocks
-		var found *C.struct_rd_kafka_metadata
-		if C.rd_kafka_metadata(c.handle, 0, nil, &found, C.int(reconnectInterval.Milliseconds())) == 0 {
-			C.rd_kafka_metadata_destroy(found)
-		}
-	})
+	c.calls.Go(func() { _, _ = c.brokerIDs(reconnectInterval) }) // in a goroutine, because it blocks
 }
 
 // committedPositions returns the committed offsets in a list, or the first partition error.
@@ -339,21 +323,15 @@ func errorFromCommitEvent(event *C.rd_kafka_event_t) error {
 	if code != 0 || list == nil {
 		return errorFromCode(code)
 	}
-	for i := range partitionListElements(list) {
-		if err := errorFromCode(partitionListElements(list)[i].err); err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err := committedPositions(list)
+	return err
 }
 
 // toPartitionList converts positions to a librdkafka list, which the caller must destroy.
 func toPartitionList(positions []Position) *C.rd_kafka_topic_partition_list_t {
 	list := C.rd_kafka_topic_partition_list_new(C.int(len(positions)))
 	for _, p := range positions {
-		name := C.CString(p.Topic)
-		element := C.rd_kafka_topic_partition_list_add(list, name, C.int32_t(p.Partition))
-		C.free(unsafe.Pointer(name))
+		element := C.rd_kafka_topic_partition_list_add(list, cString(p.Topic), C.int32_t(p.Partition))
 		element.offset = C.int64_t(p.Offset)
 		if p.Metadata != "" {
 			element.metadata = C.CBytes([]byte(p.Metadata)) // destroying the list frees it

@@ -145,9 +145,7 @@ func (a *GroupAdmin) Committed(ctx context.Context, group string) (map[Partition
 func (a *GroupAdmin) CommittedWithMetadata(ctx context.Context, group string) (map[PartitionKey]Position, error) {
 	return askCoordinator(ctx, a, group, adminRequest[map[PartitionKey]Position]{
 		send: func(options *C.rd_kafka_AdminOptions_t, queue *C.rd_kafka_queue_t) {
-			name := C.CString(group)
-			defer C.free(unsafe.Pointer(name))
-			request := C.rd_kafka_ListConsumerGroupOffsets_new(name, nil)
+			request := C.rd_kafka_ListConsumerGroupOffsets_new(cString(group), nil)
 			defer C.rd_kafka_ListConsumerGroupOffsets_destroy(request)
 			C.rd_kafka_ListConsumerGroupOffsets(a.client.handle, &request, 1, options, queue)
 		},
@@ -183,10 +181,9 @@ func (a *GroupAdmin) Commit(ctx context.Context, group string, positions []Posit
 	for part := range slices.Chunk(positions, partitionsPerCommit) {
 		_, err := askCoordinator(ctx, a, group, adminRequest[struct{}]{
 			send: func(options *C.rd_kafka_AdminOptions_t, queue *C.rd_kafka_queue_t) {
-				name, list := C.CString(group), toPartitionList(part)
-				defer C.free(unsafe.Pointer(name))
+				list := toPartitionList(part)
 				defer C.rd_kafka_topic_partition_list_destroy(list)
-				request := C.rd_kafka_AlterConsumerGroupOffsets_new(name, list)
+				request := C.rd_kafka_AlterConsumerGroupOffsets_new(cString(group), list)
 				defer C.rd_kafka_AlterConsumerGroupOffsets_destroy(request)
 				C.rd_kafka_AlterConsumerGroupOffsets(a.client.handle, &request, 1, options, queue)
 			},
@@ -217,7 +214,7 @@ func parseCommitResult(result *C.rd_kafka_event_t) (struct{}, error) {
 func (a *GroupAdmin) Describe(ctx context.Context, group string) (GroupDescription, error) {
 	return askCoordinator(ctx, a, group, adminRequest[GroupDescription]{
 		send: func(options *C.rd_kafka_AdminOptions_t, queue *C.rd_kafka_queue_t) {
-			name := C.CString(group)
+			name := C.CString(group) // C cannot be given the address of a Go pointer
 			defer C.free(unsafe.Pointer(name))
 			C.rd_kafka_DescribeConsumerGroups(a.client.handle, &name, 1, options, queue)
 		},
@@ -251,9 +248,7 @@ func parseGroupDescription(result *C.rd_kafka_event_t) (GroupDescription, error)
 func (a *GroupAdmin) Delete(ctx context.Context, group string) error {
 	_, err := askCoordinator(ctx, a, group, adminRequest[struct{}]{
 		send: func(options *C.rd_kafka_AdminOptions_t, queue *C.rd_kafka_queue_t) {
-			name := C.CString(group)
-			defer C.free(unsafe.Pointer(name))
-			request := C.rd_kafka_DeleteGroup_new(name)
+			request := C.rd_kafka_DeleteGroup_new(cString(group))
 			defer C.rd_kafka_DeleteGroup_destroy(request)
 			C.rd_kafka_DeleteGroups(a.client.handle, &request, 1, options, queue)
 		},

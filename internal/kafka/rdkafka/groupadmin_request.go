@@ -11,6 +11,8 @@ import (
 	"unsafe"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // coordinatorTimeout is the timeout of a request that goes to the cached coordinator or the cached
@@ -23,29 +25,42 @@ func (a *GroupAdmin) fetchBrokerIDs(ctx context.Context) ([]int32, error) {
 		return nil, err
 	}
 	a.discardEvents()
-	answered := make(chan adminResult[[]int32], 1)
-	a.client.calls.Go(func() { // in a goroutine, because the call cannot be cancelled
-		var metadata *C.struct_rd_kafka_metadata
-		var r adminResult[[]int32]
-		if r.err = errorFromCode(C.rd_kafka_metadata(a.client.handle, 0, nil, &metadata, C.int(timeUntilDeadline(ctx).Milliseconds()))); r.err == nil {
-			for _, b := range unsafe.Slice(metadata.brokers, metadata.broker_cnt) {
-				r.value = append(r.value, int32(b.id))
-			}
-			C.rd_kafka_metadata_destroy(metadata)
-			if len(r.value) == 0 { // from a broker that has just started
-				r.err = ck.NewError(ck.ErrBrokerNotAvailable, "the cluster lists no brokers", false)
-			}
-		}
-		answered <- r
+	return callAsync(ctx, a.client, func() ([]int32, error) {
+		ids, err := a.client.brokerIDs(timeUntilDeadline(ctx))
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.lastBrokers = ids
+		return ids, err
+	})
+}
+
+func (c *Consumer) brokerIDs(limit time.Duration) (ids []int32, _ error) {
+	var metadata *C.struct_rd_kafka_metadata
+	if err := errorFromCode(C.rd_kafka_metadata(c.handle, 0, nil, &metadata, C.int(limit.Milliseconds()))); err != nil {
+		return nil, err
+	}
+	defer C.rd_kafka_metadata_destroy(metadata)
+	for _, b := range unsafe.Slice(metadata.brokers, metadata.broker_cnt) {
+		ids = append(ids, int32(b.id))
+	}
+	if len(ids) == 0 { // from a broker that has just started
+		return nil, ck.NewError(ck.ErrBrokerNotAvailable, "the cluster lists no brokers", false)
+	}
+	return ids, nil
+}
+
+// callAsync returns the result of a call that cannot be canceled, or abandons it when ctx ends.
+func callAsync[T any](ctx context.Context, c *Consumer, call func() (T, error)) (none T, _ error) {
+	answered := make(chan adminResult[T], 1)
+	c.calls.Go(func() {
+		value, err := call()
+		answered <- adminResult[T]{value: value, err: err}
 	})
 	select {
 	case r := <-answered:
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		a.lastBrokers = r.value
 		return r.value, r.err
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return none, context.Cause(ctx)
 	}
 }
 
@@ -95,13 +110,8 @@ func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, req
 		if brokers, err = a.fetchBrokerIDs(ctx); err == nil {
 			ask(ctx, brokers)
 		}
-		if isConclusiveResponse(err) {
+		if isConclusiveResponse(err) || !wait.For(ctx, pause) {
 			return value, err
-		}
-		select {
-		case <-ctx.Done():
-			return value, err
-		case <-time.After(pause):
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package rdkafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // responseTimeout limits each call of Offsets and GroupAdmin.
@@ -57,6 +60,20 @@ type EndOffsetsReader interface {
 // CommittedOffsetsReader fetches the committed offsets of a group, as Consumer.Committed does.
 type CommittedOffsetsReader interface {
 	Committed(ctx context.Context, positions []Position, limit time.Duration) ([]Position, error)
+}
+
+// CommittedAmong picks positions from a group's offsets, or from the error of the request for them.
+// The offset is -1 for a partition without a commit.
+func CommittedAmong(positions []Position, committed map[PartitionKey]Position, err error) ([]Position, error) {
+	// Some brokers return ErrGroupIDNotFound for a group without commits.
+	if err != nil && !IsCode(err, ck.ErrGroupIDNotFound) {
+		return nil, err
+	}
+	found := make([]Position, len(positions))
+	for i, p := range positions {
+		found[i] = cmp.Or(committed[p.Key()], Position{Topic: p.Topic, Partition: p.Partition, Offset: -1})
+	}
+	return found, nil
 }
 
 // Offsets fetches partitions and their offsets from the brokers. Each call takes at most
@@ -243,13 +260,8 @@ func (o *Offsets) List(ctx context.Context, partitions []PartitionOffsets, spec 
 	for pause := 50 * time.Millisecond; ; pause *= 2 {
 		found, err := o.listWithoutRetry(ctx, partitions, spec)
 		changing := IsCode(err, ck.ErrNotLeaderForPartition, ck.ErrUnknownLeaderEpoch, ck.ErrFencedLeaderEpoch, ck.ErrOffsetNotAvailable)
-		if !changing || pause > time.Second {
+		if !changing || pause > time.Second || !wait.For(ctx, pause) {
 			return found, err
-		}
-		select {
-		case <-ctx.Done():
-			return nil, err
-		case <-time.After(pause):
 		}
 	}
 }

@@ -1,6 +1,5 @@
 package rdkafka
 
-// #include <stdlib.h>
 // #include "bulk.h"
 import "C"
 
@@ -79,9 +78,7 @@ func (p *Producer) Topic(name string) (*Topic, error) {
 			return t, nil
 		}
 	}
-	cName := C.CString(name)
-	defer C.free(unsafe.Pointer(cName))
-	handle := C.ks_topic_new(p.handle, cName)
+	handle := C.ks_topic_new(p.handle, cString(name))
 	if handle == nil { // librdkafka checks only the name
 		return nil, ck.NewError(ck.ErrInvalidArg, fmt.Sprintf("%q is not a valid topic name", name), false)
 	}

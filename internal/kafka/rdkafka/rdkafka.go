@@ -14,7 +14,6 @@
 // them. A librdkafka event is owned by the Poll call that dequeued it.
 package rdkafka
 
-// #include <stdlib.h>
 // #include "bulk.h"
 import "C"
 
@@ -31,6 +30,9 @@ import (
 
 // errorTextSize is the buffer size for librdkafka's error messages. Longer ones are truncated.
 const errorTextSize = 512
+
+// cString returns s in Go memory, for a call that keeps no pointer to its argument.
+func cString(s string) *C.char { return (*C.char)(unsafe.Pointer(unsafe.StringData(s + "\x00"))) }
 
 // client is an instance of librdkafka.
 type client struct {
@@ -62,14 +64,12 @@ func (c *client) restoreBootstrapBrokers() {
 	}
 	c.calls.Go(func() {
 		defer c.addingBrokers.Store(false)
-		brokers := C.CString(c.brokers)
-		defer C.free(unsafe.Pointer(brokers))
 		tick := time.NewTicker(time.Second)
 		defer tick.Stop()
 		for range addBrokersTries {
 			select {
 			case <-tick.C:
-				C.rd_kafka_brokers_add(c.handle, brokers)
+				C.rd_kafka_brokers_add(c.handle, cString(c.brokers))
 			case <-c.closing:
 				return
 			}
@@ -104,8 +104,7 @@ func newClientHandle(kind C.rd_kafka_type_t, properties map[string]string, event
 		C.ks_discard_on_close(conf)
 	}
 
-	text := (*C.char)(C.malloc(errorTextSize))
-	defer C.free(unsafe.Pointer(text))
+	text := &new([errorTextSize]C.char)[0]
 	handle := C.rd_kafka_new(kind, conf, text, errorTextSize)
 	if handle == nil {
 		C.rd_kafka_conf_destroy(conf) // on success, the client owns conf
@@ -115,12 +114,8 @@ func newClientHandle(kind C.rd_kafka_type_t, properties map[string]string, event
 }
 
 func setProperty(conf *C.rd_kafka_conf_t, name, value string) error {
-	cName, cValue := C.CString(name), C.CString(value)
-	defer C.free(unsafe.Pointer(cName))
-	defer C.free(unsafe.Pointer(cValue))
-	text := (*C.char)(C.malloc(errorTextSize))
-	defer C.free(unsafe.Pointer(text))
-	if C.rd_kafka_conf_set(conf, cName, cValue, text, errorTextSize) != 0 {
+	text := &new([errorTextSize]C.char)[0]
+	if C.rd_kafka_conf_set(conf, cString(name), cString(value), text, errorTextSize) != 0 {
 		return ck.NewError(ck.ErrInvalidArg, C.GoString(text), false)
 	}
 	return nil
@@ -128,8 +123,7 @@ func setProperty(conf *C.rd_kafka_conf_t, name, value string) error {
 
 // FatalError returns the error that made the client unusable, or nil.
 func (c *client) FatalError() error {
-	text := (*C.char)(C.malloc(errorTextSize))
-	defer C.free(unsafe.Pointer(text))
+	text := &new([errorTextSize]C.char)[0]
 	if code := C.rd_kafka_fatal_error(c.handle, text, errorTextSize); code != 0 {
 		return ck.NewError(ck.ErrorCode(code), C.GoString(text), true)
 	}

@@ -1,6 +1,5 @@
 package rdkafka
 
-// #include <stdlib.h>
 // #include "librdkafka.h"
 import "C"
 
@@ -12,9 +11,10 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unsafe"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // TokenFunc returns a token for SASL/OAUTHBEARER, and the time at which the token expires.
@@ -78,8 +78,7 @@ type tokenRenewer struct {
 }
 
 func (r *tokenRenewer) run(ctx context.Context) {
-	retry := minTokenPause
-	for {
+	for retry := minTokenPause; ctx.Err() == nil; {
 		expires, err := r.renew(ctx)
 		pause := max(time.Until(expires)/2, minTokenPause)
 		if err != nil {
@@ -87,11 +86,7 @@ func (r *tokenRenewer) run(ctx context.Context) {
 		} else {
 			retry = minTokenPause
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
-		}
+		wait.For(ctx, pause)
 	}
 }
 
@@ -147,10 +142,7 @@ func (c *client) shutDown() {
 type tokenHandle struct{ handle *C.rd_kafka_t }
 
 func (h tokenHandle) SetOAuthBearerToken(token ck.OAuthBearerToken) error {
-	value, principal, text := C.CString(token.TokenValue), C.CString(token.Principal), (*C.char)(C.malloc(errorTextSize))
-	defer C.free(unsafe.Pointer(value))
-	defer C.free(unsafe.Pointer(principal))
-	defer C.free(unsafe.Pointer(text))
+	value, principal, text := cString(token.TokenValue), cString(token.Principal), &new([errorTextSize]C.char)[0]
 	code := C.rd_kafka_oauthbearer_set_token(h.handle, value, C.int64_t(token.Expiration.UnixMilli()), principal, nil, 0, text, errorTextSize)
 	if code != 0 {
 		return ck.NewError(ck.ErrorCode(code), C.GoString(text), false)
@@ -159,9 +151,7 @@ func (h tokenHandle) SetOAuthBearerToken(token ck.OAuthBearerToken) error {
 }
 
 func (h tokenHandle) SetOAuthBearerTokenFailure(reason string) error {
-	text := C.CString(reason)
-	defer C.free(unsafe.Pointer(text))
-	return errorFromCode(C.rd_kafka_oauthbearer_set_token_failure(h.handle, text))
+	return errorFromCode(C.rd_kafka_oauthbearer_set_token_failure(h.handle, cString(reason)))
 }
 
 // Admin is confluent-kafka-go's admin client with token renewal. Use GroupAdmin for requests about
