@@ -158,6 +158,23 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
+// prepare sets the defaults, and validates a config for real brokers. validate does not require
+// Brokers, because consumertest needs none.
+func (c *Config) prepare() error {
+	*c = c.withDefaults()
+	if len(c.Brokers) == 0 {
+		return errors.Join(c.validate(), errors.New(`consumer: Brokers is empty: set it to broker addresses such as "kafka1:9092"`))
+	}
+	return c.validate()
+}
+
+// missingTopics returns those of c.Topics that have no partition in found.
+func (c Config) missingTopics(found []group.Partition) []string {
+	return slices.DeleteFunc(slices.Clone(c.Topics), func(topic string) bool {
+		return slices.ContainsFunc(found, func(p group.Partition) bool { return p.Topic == topic })
+	})
+}
+
 // reservedProperties returns the librdkafka properties that this package's guarantees depend on,
 // and that Config.Kafka must not set. The map's values name the Config field that controls each
 // property, or are "" if no field does.

@@ -20,7 +20,9 @@ package consumer
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -75,22 +77,16 @@ type Consumer struct {
 	// These fields belong to Run's goroutine, and are kept when it rejoins the consumer group.
 	lastKnown map[rdkafka.PartitionKey]rdkafka.Position // see group.Assignment
 	lastRead  map[rdkafka.PartitionKey]lastRead         // progress in released partitions
-	// Topics that did not exist when Run first joined the group.
-	missing map[string]bool
-	running *runningHandlers
-	ends    map[string]*topicEnd // by topic; empty without Config.Overtake
+	// Topics that did not exist when Run first joined the group; nil before that.
+	missing []string
 }
 
 // New validates cfg and returns a consumer. Call Run to start it.
 func New(cfg Config) (*Consumer, error) {
-	cfg = cfg.withDefaults()
-	if err := cfg.validate(); err != nil {
+	if err := cfg.prepare(); err != nil {
 		return nil, err
 	}
-	if len(cfg.Brokers) == 0 {
-		return nil, errors.New(`consumer: Brokers is empty: set it to broker addresses such as "kafka1:9092"`)
-	}
-	return newWithBroker(cfg, &kafkaBroker{cfg}), nil
+	return NewOn(cfg, &kafkaBroker{cfg})
 }
 
 // NewOn is New with a broker other than Kafka, for package consumertest and the tests of this
@@ -100,14 +96,10 @@ func NewOn(cfg Config, b broker.Broker) (*Consumer, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	return newWithBroker(cfg, b), nil
-}
-
-func newWithBroker(cfg Config, b broker.Broker) *Consumer {
 	return &Consumer{
-		cfg: cfg, broker: b, log: cfg.Logger.With("consumer", cfg.Name), status: newStatus(), gate: newGate(&cfg),
-		pollInterval: pollInterval, lastKnown: map[rdkafka.PartitionKey]rdkafka.Position{}, lastRead: map[rdkafka.PartitionKey]lastRead{}, running: newRunningHandlers(),
-	}
+		cfg: cfg, broker: b, log: cfg.Logger.With("consumer", cfg.Name), status: new(status), gate: newGate(&cfg),
+		pollInterval: pollInterval, lastKnown: map[rdkafka.PartitionKey]rdkafka.Position{}, lastRead: map[rdkafka.PartitionKey]lastRead{},
+	}, nil
 }
 
 // How long Run waits before it joins the group again after a transient error.
@@ -121,7 +113,7 @@ const (
 // Config.Drain to finish, and their offsets are committed. If h has a method Validate() error, Run
 // calls it first and returns its error. While one Run is active, another returns ErrRunning at
 // once.
-func (c *Consumer) Run(ctx context.Context, h Handler) error {
+func (c *Consumer) Run(ctx context.Context, h Handler) (err error) {
 	if h == nil {
 		return errors.New("consumer: the handler passed to Run is nil")
 	}
@@ -129,46 +121,96 @@ func (c *Consumer) Run(ctx context.Context, h Handler) error {
 		return ErrRunning
 	}
 	defer c.active.Store(false)
+	c.status.update(func(s *status) { s.ended = nil })
+	defer func() {
+		if ctx.Err() == nil {
+			c.status.update(func(s *status) { s.ended = err })
+		}
+	}()
 	if _, ok := h.(Tables); ok && c.cfg.LoadOffset != nil {
 		return errTablesWithLoadOffset
 	}
 	if err := validateHandler(h); err != nil {
 		return err
 	}
-	c.missing, c.running, c.ends = nil, newRunningHandlers(), map[string]*topicEnd{}
+	c.missing = nil
+	r := newRun(c, h)
 	var tails sync.WaitGroup
 	defer tails.Wait()
 	tailing, stop := context.WithCancel(ctx)
 	defer stop()
+	for topic, end := range r.ends {
+		tails.Go(func() { c.followTopicEnd(tailing, topic, end) })
+	}
+	err = r.consumeAndRejoinOnError(context.WithValue(ctx, runKey{}, r))
+	return errors.Join(err, r.stopTracking())
+}
+
+// run is the state of one call of Run. It is kept when the consumer rejoins the group, because a
+// handler may still be running then. A reassigned partition must wait for its previous handler.
+type run struct {
+	*Consumer
+
+	handler     Handler
+	ends        map[string]*topicEnd                // by topic; empty without Config.Overtake
+	workerExits chan *partition                     // partitions whose workers have exited
+	returned    chan struct{}                       // closed when nothing receives from workerExits any more
+	lingering   map[rdkafka.PartitionKey]*partition // revoked, but their handlers still run
+
+	// Sync is a value without state, so it finds these in its context. The keys are tables.
+	witnesses     sync.Map // see rowLoader
+	warnedOfStale sync.Map // see warnAboutStaleRows
+}
+
+type runKey struct{}
+
+func newRun(c *Consumer, h Handler) *run {
+	r := &run{
+		Consumer: c, handler: h, ends: map[string]*topicEnd{},
+		workerExits: make(chan *partition, 16), returned: make(chan struct{}), lingering: map[rdkafka.PartitionKey]*partition{},
+	}
 	for _, topic := range c.cfg.Topics {
-		if end := new(topicEnd); c.cfg.Overtake {
-			c.ends[topic] = end
-			tails.Go(func() { c.followTopicEnd(tailing, topic, end) })
+		if c.cfg.Overtake {
+			r.ends[topic] = new(topicEnd)
 		}
 	}
-	ctx = context.WithValue(ctx, witnessesKey{}, new(sync.Map))
-	ctx = context.WithValue(ctx, staleRowWarnerKey{}, &staleRowWarner{log: c.log})
-	err := c.consumeAndRejoinOnError(ctx, h)
-	return errors.Join(err, c.running.stopTracking())
+	return r
+}
+
+// stopTracking stops tracking the handlers, and returns ErrDrain if a handler is still running.
+func (r *run) stopTracking() error {
+	for len(r.workerExits) > 0 {
+		delete(r.lingering, (<-r.workerExits).PartitionKey)
+	}
+	close(r.returned)
+	if len(r.lingering) == 0 {
+		return nil
+	}
+	var still []string
+	for at := range r.lingering {
+		still = append(still, fmt.Sprintf("partition %d of topic %s", at.Number, at.Topic))
+	}
+	slices.Sort(still)
+	return fmt.Errorf("%w: %v", ErrDrain, still)
 }
 
 // consumeAndRejoinOnError keeps rejoining the group until ctx ends or a permanent error occurs.
-func (c *Consumer) consumeAndRejoinOnError(ctx context.Context, h Handler) error {
+func (r *run) consumeAndRejoinOnError(ctx context.Context) error {
 	for n := 1; ; n++ {
 		began := time.Now()
-		err := c.joinGroupAndConsume(ctx, h)
+		err := r.joinGroupAndConsume(ctx)
 		switch {
 		case errors.Is(err, group.ErrTooManyPartitions):
 			n = 0
 			continue
-		case ctx.Err() != nil || !isTransient(err) && !c.isCertRenewalError(err):
+		case ctx.Err() != nil || !isTransient(err) && !r.isCertRenewalError(err):
 			return err
 		}
 		if time.Since(began) > rejoinMax {
 			n = 1
 		}
-		c.status.setError(c.cfg.explainKafkaError(err))
-		c.log.WarnContext(ctx, "rejoining the consumer group", "err", c.cfg.explainKafkaError(err))
+		r.status.setError(r.cfg.explainKafkaError(err))
+		r.log.WarnContext(ctx, "rejoining the consumer group", "err", r.cfg.explainKafkaError(err))
 		if !wait.For(ctx, group.Backoff(n, rejoinMin, rejoinMax)) {
 			return context.Cause(ctx)
 		}
@@ -184,28 +226,26 @@ func (c *Consumer) isCertRenewalError(err error) bool {
 }
 
 // joinGroupAndConsume joins the group, reads until the membership ends, and leaves the group.
-func (c *Consumer) joinGroupAndConsume(ctx context.Context, h Handler) error {
-	files := rdkafka.HashCredentialFiles(c.cfg.Kafka)
+func (r *run) joinGroupAndConsume(ctx context.Context) error {
+	files := rdkafka.HashCredentialFiles(r.cfg.Kafka)
 	var letters broker.Sender
-	if c.cfg.DeadLetters != "" {
+	if r.cfg.DeadLetters != "" {
 		var err error
-		if letters, err = c.broker.OpenSender(ctx, c.cfg.DeadLetters); err != nil {
-			return c.cfg.explainKafkaError(err)
+		if letters, err = r.broker.OpenSender(ctx, r.cfg.DeadLetters); err != nil {
+			return r.cfg.explainKafkaError(err)
 		}
 		defer letters.Close()
 	}
-	joined, missing, err := c.broker.Join(ctx)
+	joined, missing, err := r.broker.Join(ctx)
 	if err != nil {
-		return c.cfg.explainKafkaError(err)
+		return r.cfg.explainKafkaError(err)
 	}
-	if c.missing == nil {
-		c.missing = map[string]bool{}
-		for _, topic := range missing {
-			c.missing[topic] = true
-		}
+	if r.missing == nil {
+		r.missing = append([]string{}, missing...)
 	}
-	m := newGroupMember(c, joined, h)
+	m := newGroupMember(r, joined)
 	m.files, m.worker.deadLetterSender = files, letters
+	m.showMissingTopics(missing)
 	defer m.leaveGroup(ctx)
-	return m.run(ctx)
+	return m.consume(ctx)
 }

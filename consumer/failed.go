@@ -139,9 +139,9 @@ func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error
 	if sending := w.deadLetterSender.Send(ctx, letters); sending != nil {
 		return fmt.Errorf("sending %d messages to the dead-letter topic %s: %w; the messages had failed with: %w", len(letters), w.cfg.DeadLetters, sending, err)
 	}
-	w.cfg.Logger.ErrorContext(ctx, "failed messages were sent to the dead-letter topic", "consumer", w.cfg.Name, "dead_letters", w.cfg.DeadLetters,
+	w.log.ErrorContext(ctx, "failed messages were sent to the dead-letter topic", "dead_letters", w.cfg.DeadLetters,
 		"count", len(letters), "err", err)
-	w.status.addDeadLetters(len(letters))
+	w.status.update(func(s *status) { s.totals.Buried += int64(len(letters)) })
 	b.undecodable = nil
 	b.pending = slices.DeleteFunc(b.pending, func(m kafkasync.Message) bool { return b.failuresByOffset[m.Offset].times > w.cfg.Retries })
 	if len(b.pending) == 0 {

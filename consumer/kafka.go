@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strconv"
 	"sync"
 
@@ -48,11 +47,7 @@ func (k *kafkaBroker) Join(ctx context.Context) (joined group.Client, missing []
 		rdkafka.CloseWithTimeout(admin.Close)
 		return nil, nil, k.diagnoseTimeout(ctx, err)
 	}
-	for _, topic := range k.cfg.Topics {
-		if !slices.ContainsFunc(found, func(p rdkafka.PartitionOffsets) bool { return p.Topic == topic }) {
-			missing = append(missing, topic)
-		}
-	}
+	missing = k.cfg.missingTopics(found)
 	if pool := k.cfg.pool; pool.IsStandalone() {
 		settings := k.cfg.consumerSettings(max(1, len(found)))
 		standalone, err := pool.Admin(k.cfg.Brokers, k.cfg.Name, settings).OpenStandaloneConsumer(ctx, k.cfg.Topics, found, k.cfg.Logger)
@@ -65,7 +60,7 @@ func (k *kafkaBroker) Join(ctx context.Context) (joined group.Client, missing []
 	if err != nil {
 		return nil, nil, err
 	}
-	member.KeepLeaderless = true // keep reading the other partitions
+	member.KeepLeaderless, member.KeepFetching = true, true // keep reading the other partitions
 	return member, missing, nil
 }
 
@@ -181,7 +176,6 @@ type producer struct {
 	*ck.Producer
 
 	files      rdkafka.CredentialFiles // certificate files as of the producer's creation
-	drained    chan struct{}           // closed after the last event
 	stopTokens func()
 }
 
@@ -214,13 +208,11 @@ func (c Config) newProducer() (*producer, error) {
 	if err != nil {
 		return nil, c.badPropertiesFault(err)
 	}
-	p := &producer{Producer: opened, files: files, drained: make(chan struct{}), stopTokens: rdkafka.RenewTokens(opened, c.Token)}
 	go func() {
-		defer close(p.drained)
-		for range p.Events() {
+		for range opened.Events() { // until Close
 		}
 	}()
-	return p, nil
+	return &producer{Producer: opened, files: files, stopTokens: rdkafka.RenewTokens(opened, c.Token)}, nil
 }
 
 // checkTopicExists returns an error if the topic does not exist: this package creates no topics.
@@ -323,8 +315,5 @@ func (s *kafkaSender) Close() {
 
 func (p *producer) close() {
 	p.stopTokens()
-	rdkafka.CloseWithTimeout(func() {
-		p.Close()
-		<-p.drained
-	})
+	rdkafka.CloseWithTimeout(p.Close)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -54,15 +55,10 @@ const (
 // fetchGroupOffsets returns the group's offsets for every partition of c.Topics, including
 // leaderless ones, and the client that fetched them. The caller closes the client.
 func (c Config) fetchGroupOffsets(ctx context.Context) (*offsetClient, []rdkafka.PartitionOffsets, error) {
-	c = c.withDefaults()
-	if err := errors.Join(c.validate(), c.requireBrokers()); err != nil {
-		return nil, nil, err
-	}
 	o, err := c.newOffsetClient()
 	if err != nil {
 		return nil, nil, err
 	}
-	o.KeepLeaderless = true
 	asking, cancel := context.WithTimeout(ctx, groupOffsetsTimeout)
 	defer cancel()
 	found, err := o.fetchOffsets(asking, c.Topics)
@@ -72,8 +68,10 @@ func (c Config) fetchGroupOffsets(ctx context.Context) (*offsetClient, []rdkafka
 		}
 	}
 	if err != nil {
-		if asking.Err() != nil {
-			err = o.diagnoseTimeout(ctx, err)
+		if asking.Err() != nil && o.client != nil {
+			err = pollBrieflyForAuthError(ctx, o.client, err)
+		} else if asking.Err() != nil {
+			err = (&kafkaBroker{o.cfg}).diagnoseTimeout(ctx, err)
 		}
 		o.Close()
 		return nil, nil, c.explainKafkaError(err)
@@ -92,25 +90,19 @@ func leaderlessError(found []rdkafka.PartitionOffsets) error {
 	if len(names) == 0 {
 		return nil
 	}
-	if more := len(names) - 3; more > 0 {
-		names = append(names[:3], fmt.Sprintf("%d more", more))
-	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "Kafka has no leader for " + strings.Join(names, ", ") + ", so the partition offsets cannot be fetched",
+		Class: kafkasync.Wait, What: "Kafka has no leader for " + human.AbridgedList(names, 3) + ", so the partition offsets cannot be fetched",
 		Fix: "start the brokers that host these partitions",
 	}
 }
 
 func toPartitionLags(found []rdkafka.PartitionOffsets) []PartitionLag {
-	all := make([]PartitionLag, 0, len(found))
-	for i := range found {
-		p := &found[i]
-		one := PartitionLag{Topic: p.Topic, Partition: p.Number, Begin: p.Begin, End: p.End, Done: p.Committed}
+	all := slicesx.Map(found, func(p rdkafka.PartitionOffsets) PartitionLag {
 		if p.Leaderless {
-			one.Begin, one.End = -1, -1
+			p.Begin, p.End = -1, -1
 		}
-		all = append(all, one)
-	}
+		return PartitionLag{Topic: p.Topic, Partition: p.Number, Begin: p.Begin, End: p.End, Done: p.Committed}
+	})
 	slices.SortFunc(all, func(a, b PartitionLag) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
@@ -154,26 +146,17 @@ func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 // offsetsForReset returns the offsets to commit in order to reset the partitions to the given
 // Start: the earliest message, the latest message, or a point in time.
 func (o *offsetClient) offsetsForReset(ctx context.Context, found []rdkafka.PartitionOffsets, to Start, now time.Time) ([]rdkafka.Position, error) {
-	counts := map[string]int64{}
-	for i := range found {
-		counts[found[i].Topic]++
-	}
-	positions := make([]rdkafka.Position, len(found))
-	for i := range found {
-		p := &found[i]
-		n := offsetCommitMetadata{id: p.ID, count: counts[p.Topic]}
-		at := p.Begin
-		switch {
-		case to.latest:
-			at, n.from = p.End, now.UnixMilli()
-		case !to.at.IsZero():
+	counts, positions := countPartitions(found), make([]rdkafka.Position, len(found))
+	for i, p := range found {
+		p.Committed = -1 // as for a new group
+		b := chooseStartPoint(&p, nil, counts[p.Topic], to, now)
+		if !b.since.IsZero() {
 			var err error
-			if at, err = o.OffsetAtTime(ctx, p.Topic, p.Number, to.at); err != nil {
+			if b.offset, err = o.OffsetAtTime(ctx, p.Topic, p.Number, b.since); err != nil {
 				return nil, err
 			}
-			n.from = max(1, to.at.UnixMilli())
 		}
-		positions[i] = rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: at, Metadata: n.String()}
+		positions[i] = rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: b.offset, Metadata: b.meta.String()}
 	}
 	return positions, nil
 }
@@ -189,16 +172,11 @@ const barrierPollInterval = 100 * time.Millisecond
 // A transaction's messages reach Kafka a moment after its commit, so a Barrier right after the
 // commit may miss them. To wait for a specific change, use BarrierAt.
 func Barrier(ctx context.Context, cfg Config) error {
-	cfg = cfg.withDefaults()
-	if err := errors.Join(cfg.validate(), cfg.requireBrokers()); err != nil {
-		return err
-	}
 	o, err := cfg.newOffsetClient()
 	if err != nil {
 		return err
 	}
 	defer o.Close()
-	o.KeepLeaderless = true // so that the error can name leaderless partitions
 	goal, err := o.fetchOffsets(ctx, cfg.Topics)
 	for err == nil && leaderlessError(goal) != nil { // their end offsets are unknown
 		if !wait.For(ctx, barrierPollInterval) {
@@ -213,26 +191,17 @@ func Barrier(ctx context.Context, cfg Config) error {
 		return fmt.Errorf("consumer: none of the topics %s exists", strings.Join(cfg.Topics, ", "))
 	}
 	for {
-		behind := partitionsBehind(goal)
+		behind := describePartitionsBehind(goal)
 		if len(behind) == 0 {
 			return nil
 		}
 		if !wait.For(ctx, barrierPollInterval) {
-			return fmt.Errorf("consumer %s has not caught up to %s: %w", cfg.Name, describePartitions(behind), errors.Join(context.Cause(ctx), err))
+			return fmt.Errorf("consumer %s has not caught up to %s: %w", cfg.Name, human.AbridgedList(behind, 3), errors.Join(context.Cause(ctx), err))
 		}
 		if err = o.FetchCommittedOffsets(ctx, goal); err != nil && !rdkafka.IsTransient(err) && ctx.Err() == nil {
 			return cfg.explainKafkaError(err)
 		}
 	}
-}
-
-// requireBrokers returns an error if Brokers is empty. Config.validate does not check that, because
-// consumertest needs no brokers.
-func (c Config) requireBrokers() error {
-	if len(c.Brokers) == 0 {
-		return errors.New(`consumer: Brokers is empty: set it to broker addresses such as "kafka1:9092"`)
-	}
-	return nil
 }
 
 // offsetClient reads and sets a group's offsets without joining the group.
@@ -243,16 +212,21 @@ type offsetClient struct {
 	client *group.Kafka // nil with a pool
 }
 
-// newOffsetClient returns a client for the offsets of the group c.Name.
+// newOffsetClient returns a client for the offsets of the group c.Name. It returns leaderless
+// partitions too, so that errors can name them.
 func (c Config) newOffsetClient() (*offsetClient, error) {
+	if err := c.prepare(); err != nil {
+		return nil, err
+	}
 	if c.pool != nil {
 		admin := c.pooledAdminClient()
-		return &offsetClient{Offsets: &rdkafka.Offsets{Admin: admin, Consumer: admin}, cfg: c}, nil
+		return &offsetClient{Offsets: &rdkafka.Offsets{Admin: admin, Consumer: admin, KeepLeaderless: true}, cfg: c}, nil
 	}
 	client, err := c.openNonMemberClient()
 	if err != nil {
 		return nil, err
 	}
+	client.KeepLeaderless = true
 	return &offsetClient{Offsets: client.Offsets, cfg: c, client: client}, nil
 }
 
@@ -279,14 +253,6 @@ func (o *offsetClient) commit(ctx context.Context, positions []rdkafka.Position)
 		return o.cfg.pooledAdminClient().Commit(ctx, positions)
 	}
 	return o.client.Commit(positions, true)
-}
-
-// diagnoseTimeout returns the brokers' authentication or TLS error, or err if they report none.
-func (o *offsetClient) diagnoseTimeout(ctx context.Context, err error) error {
-	if o.client == nil {
-		return (&kafkaBroker{o.cfg}).diagnoseTimeout(ctx, err)
-	}
-	return pollBrieflyForAuthError(ctx, o.client, err)
 }
 
 // authTimeout is how long to wait for the brokers to report an authentication failure.
@@ -317,26 +283,16 @@ func (o *offsetClient) fetchOffsets(ctx context.Context, topics []string) ([]rdk
 	}
 }
 
-// partitionsBehind returns the partitions whose committed offset has not reached their End.
-func partitionsBehind(partitions []rdkafka.PartitionOffsets) (behind []rdkafka.PartitionOffsets) {
+// describePartitionsBehind describes each partition whose committed offset has not reached its End.
+func describePartitionsBehind(partitions []rdkafka.PartitionOffsets) (behind []string) {
 	for i := range partitions {
 		p := &partitions[i]
 		n, _ := parseCommitMeta(p.Note)
 		// If the topic was recreated, the committed offset refers to the old topic, so none of the
 		// new topic's messages have been handled.
 		if p.Begin < p.End && (p.Committed < p.End || group.TopicRecreated(n.id, p.ID)) {
-			behind = append(behind, *p)
+			behind = append(behind, fmt.Sprintf("offset %d of partition %d of %s (the consumer is at %d)", p.End, p.Number, p.Topic, max(p.Committed, p.Begin)))
 		}
 	}
 	return behind
-}
-
-// describePartitions lists the first few partitions, for an error.
-func describePartitions(partitions []rdkafka.PartitionOffsets) string {
-	var all []string
-	for i := range partitions {
-		p := &partitions[i]
-		all = append(all, fmt.Sprintf("offset %d of partition %d of %s (the consumer is at %d)", p.End, p.Number, p.Topic, max(p.Committed, p.Begin)))
-	}
-	return human.AbridgedList(all, 3)
 }

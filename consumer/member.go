@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -29,45 +29,38 @@ const (
 // idle partitions for records, and commits. Each partition with records gets a worker goroutine,
 // which calls the handler.
 type groupMember struct {
-	cfg    *Config
-	log    *slog.Logger
-	status *status
-	group  group.Client
-	files  rdkafka.CredentialFiles // certificate files as of the client's creation
-
+	*run
 	*group.Assignment[*partition]
-	*runningHandlers
+
+	group group.Client
+	files rdkafka.CredentialFiles // certificate files as of the client's creation
 
 	worker      *worker
 	working     sync.WaitGroup // the workers
 	wakeMu      sync.Mutex
 	groupClosed bool // group.InterruptPoll must not be called any more
 
-	idleWait time.Duration // how long Poll may wait while a partition is idle
+	noResume   bool      // partitions stay stopped while others drain
+	rejoinedAt time.Time // when an unowned partition last made this member rejoin
 
-	buffers *sync.Pool // of *rdkafka.Records, for nextBatch
-
-	pollInterval time.Duration
-	polls        chan offsetPoll                   // the results of pollOffsetsPeriodically
-	lastRead     map[rdkafka.PartitionKey]lastRead // see Consumer
-	missing      map[string]bool                   // see Consumer
+	buffers *sync.Pool      // of *rdkafka.Records, for nextBatch
+	polls   chan offsetPoll // the results of pollOffsetsPeriodically
 	// warned holds, for each kind of Fault, when reportKafkaError last logged a warning.
 	warned map[string]time.Time
 }
 
-func newGroupMember(c *Consumer, joined group.Client, h Handler) *groupMember {
-	m := &groupMember{
-		cfg: &c.cfg, log: c.log, status: c.status, group: joined, runningHandlers: c.running,
-		pollInterval: c.pollInterval, polls: make(chan offsetPoll, 1), lastRead: c.lastRead, missing: c.missing, warned: map[string]time.Time{},
-	}
-	if m.buffers = new(sync.Pool); c.cfg.pool != nil {
-		m.buffers = &c.cfg.pool.Buffers
+func newGroupMember(r *run, joined group.Client) *groupMember {
+	m := &groupMember{run: r, group: joined, polls: make(chan offsetPoll, 1), warned: map[string]time.Time{}}
+	if m.buffers = new(sync.Pool); r.cfg.pool != nil {
+		m.buffers = &r.cfg.pool.Buffers
 	}
 	m.Assignment = group.NewAssignment(joined, group.AssignmentConfig[*partition]{
-		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stopWorker, Drop: m.dropPartition, Divide: m.divideMemoryAmongPartitions,
-		Explain: m.explainMembershipError, Show: c.status.setError, Grace: c.cfg.Drain, Every: commitEvery, Surveys: 3,
-	}, c.lastKnown, c.log)
-	m.worker = &worker{cfg: m.cfg, client: joined, handler: h, status: c.status, gate: c.gate, ends: c.ends, exits: m.workerExits, runReturned: m.runReturned, wake: m.interruptPoll}
+		Begin: m.chooseStartOffsets, Open: m.openPartition, Stop: (*partition).stopWorker, Resume: m.resumePartition,
+		Done: func(all []*partition) []rdkafka.Position { return slicesx.Map(all, (*partition).offsetToCommit) },
+		Drop: m.dropPartition, Divide: m.assignmentChanged,
+		Explain: m.explainMembershipError, Show: r.status.setError, Grace: r.cfg.Drain, Every: commitEvery, Surveys: 3,
+	}, r.lastKnown, r.log)
+	m.worker = &worker{run: r, client: joined, wake: m.interruptPoll}
 	return m
 }
 
@@ -80,20 +73,10 @@ func (m *groupMember) interruptPoll() {
 	}
 }
 
-// recordWaker is a group.Client whose Poll can return when records arrive.
-type recordWaker interface {
-	WakeOnRecords(interval time.Duration) error
-}
-
-var _ recordWaker = (*group.Kafka)(nil)
-
-// run joins the group and calls runEventLoopIteration until ctx ends or an error occurs.
-func (m *groupMember) run(ctx context.Context) error {
-	m.idleWait = checkInterval
-	// If the client cannot wake Poll when records arrive, idle partitions are checked every
-	// checkInterval instead.
-	if w, ok := m.group.(recordWaker); ok && w.WakeOnRecords(checkInterval) == nil {
-		m.idleWait = idleEvery
+// consume joins the group and calls runEventLoopIteration until ctx ends or an error occurs.
+func (m *groupMember) consume(ctx context.Context) error {
+	if err := m.group.WakeOnRecords(checkInterval); err != nil {
+		return &rejoinError{err}
 	}
 	if err := m.group.Subscribe(m.cfg.Topics); err != nil {
 		return fmt.Errorf("subscribing to topics: %w", m.cfg.explainKafkaError(err))
@@ -119,8 +102,11 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	if err := m.handlePendingEvents(ctx); err != nil {
 		return err
 	}
-	limit, err := m.startWorkers(ctx)
+	limit, gone, err := m.startWorkers(ctx)
 	if err != nil {
+		return err
+	}
+	if err := m.RestartPartitions(ctx, gone); err != nil {
 		return err
 	}
 	if err := m.Commit(false); err != nil {
@@ -143,7 +129,7 @@ func (m *groupMember) handlePendingEvents(ctx context.Context) error {
 				return err
 			}
 		case s := <-m.polls:
-			if err := m.applyOffsetPoll(s); err != nil {
+			if err := m.applyOffsetPoll(ctx, s); err != nil {
 				return err
 			}
 		default:
@@ -158,7 +144,9 @@ func (m *groupMember) handleWorkerExit(ctx context.Context, p *partition) error 
 	p.cancel(nil)
 	if m.lingering[p.PartitionKey] == p {
 		delete(m.lingering, p.PartitionKey)
-		m.status.markPartitionNotStuck(p.PartitionKey)
+		if next := m.Partitions[p.PartitionKey]; next != nil {
+			next.blocked.Store(false)
+		}
 		return nil
 	}
 	if p.gap == nil {
@@ -167,13 +155,12 @@ func (m *groupMember) handleWorkerExit(ctx context.Context, p *partition) error 
 	return m.handleOnGapResult(ctx, p)
 }
 
-// startWorkers starts a worker for each idle partition that has records, and restarts the
-// partitions whose offset is no longer valid. It returns how long Poll may wait.
-func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration, _ error) {
-	limit := wait.ClockAlignedPause(idleEvery)
-	var gone []rdkafka.Position
+// startWorkers starts a worker for each idle partition that has records. It returns how long Poll
+// may wait, and the partitions whose offset is no longer valid.
+func (m *groupMember) startWorkers(ctx context.Context) (limit time.Duration, gone []rdkafka.Position, _ error) {
+	limit = wait.ClockAlignedPause(idleEvery)
 	for at, p := range m.Partitions {
-		if p.busy || p.stopping || m.lingering[at] != nil {
+		if p.busy || isClosed(p.stop) || m.lingering[at] != nil {
 			limit = min(limit, commitEvery)
 			continue
 		}
@@ -182,16 +169,18 @@ func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration,
 			m.callOnGapAsync(ctx, p)
 			continue
 		}
-		b := p.nextBatch()
+		b := p.unfinished
+		if p.unfinished = nil; b == nil {
+			b = p.nextBatch()
+		}
 		m.updateFetchErrorStatus(ctx, p, b != nil)
 		if b == nil {
-			limit = min(limit, m.idleWait)
 			switch err := p.readingStoppedError(); {
 			case err == nil:
 			case rdkafka.IsOutOfRange(err), errors.Is(err, errRecreated), errors.Is(err, errOffsetMoved):
 				gone = append(gone, rdkafka.Position{Topic: p.Topic, Partition: p.Number})
 			default:
-				return 0, fmt.Errorf("reading partition %d of topic %s: %w", p.Number, p.Topic, m.cfg.explainKafkaError(err))
+				return 0, nil, fmt.Errorf("reading partition %d of topic %s: %w", p.Number, p.Topic, m.cfg.explainKafkaError(err))
 			}
 			continue
 		}
@@ -200,7 +189,7 @@ func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration,
 		p.busy, p.cancel, limit = true, cancel, min(limit, commitEvery)
 		m.working.Go(func() { m.worker.processBatches(handling, p, b) })
 	}
-	return limit, m.RestartPartitions(ctx, gone)
+	return limit, gone, nil
 }
 
 // fetchErrorTTL is how long a partition must go without a fetch error to count as healthy again.
@@ -215,13 +204,13 @@ func (m *groupMember) updateFetchErrorStatus(ctx context.Context, p *partition, 
 	case err != nil && !gotRecords:
 		p.fetchErrs, p.fetchErrAt = p.fetchErrs+1, time.Now()
 		err = fmt.Errorf("reading partition %d of topic %s: %w", p.Number, p.Topic, m.cfg.explainKafkaError(err))
-		m.status.recordFailure(p, p.fetchErrs, err)
+		p.recordFailure(p.fetchErrs, err)
 		if p.fetchErrs == 1 {
 			m.log.WarnContext(ctx, "fetching records from a partition failed; retrying", "topic", p.Topic, "partition", p.Number, "err", err)
 		}
 	case p.fetchErrs > 0 && (gotRecords || time.Since(p.fetchErrAt) > fetchErrorTTL):
 		p.fetchErrs = 0
-		m.status.clearFailure(p)
+		p.failing.Store(nil)
 	}
 }
 
@@ -263,16 +252,7 @@ func (m *groupMember) reportKafkaError(ctx context.Context, kafkaErr error) erro
 // openPartition starts reading a partition.
 func (m *groupMember) openPartition(p *partition, feed group.PartitionReader) {
 	p.reader = feed // it has no worker yet
-	m.status.trackAssignedPartition(p, m.lingering[p.PartitionKey] != nil)
-}
-
-// offsetsToCommit returns the offsets to commit. It is the callback group.AssignmentConfig.Done.
-func (m *groupMember) offsetsToCommit(partitions []*partition) []rdkafka.Position {
-	positions := make([]rdkafka.Position, len(partitions))
-	for i, p := range partitions {
-		positions[i] = p.offsetToCommit()
-	}
-	return positions
+	p.blocked.Store(m.lingering[p.PartitionKey] != nil)
 }
 
 // dropPartition forgets a partition and closes its reader. A handler that is still running has its
@@ -287,63 +267,16 @@ func (m *groupMember) dropPartition(p *partition) {
 	if p.gap == nil { // with a gap, nothing was read
 		m.lastRead[p.PartitionKey] = p.lastReadPosition()
 	}
-	m.status.removePartition(p)
 }
 
-// divideMemoryAmongPartitions splits Config.Memory among the partitions. An eighth is for the bytes
-// of batches, an eighth for per-message overhead (messageOverheadBytes), and the rest for
-// prefetched records.
-func (m *groupMember) divideMemoryAmongPartitions() {
+// assignmentChanged shows the partitions in the status, and splits Config.Memory among them. An
+// eighth is for the bytes of batches, an eighth for per-message overhead (messageOverheadBytes),
+// and the rest for prefetched records.
+func (m *groupMember) assignmentChanged() {
+	m.status.setAssignment(!m.Lost, maps.Clone(m.Partitions))
 	share := max(m.cfg.Memory/8/max(1, len(m.Partitions)), minBatchBytes)
 	for _, p := range m.Partitions {
 		p.setBatchLimits(min(m.cfg.BatchSize, max(1, share/messageOverheadBytes)), min(share, maxBatchBytes))
-	}
-}
-
-// leaveGroup waits up to Config.Drain for the handlers, commits the offsets and leaves the group.
-func (m *groupMember) leaveGroup(ctx context.Context) {
-	partitions := slices.Collect(maps.Values(m.Partitions))
-	for _, p := range partitions {
-		p.stopWorker()
-	}
-	m.awaitHandlers(ctx, slices.AppendSeq(partitions, maps.Values(m.lingering)))
-	m.Leave(ctx)
-	m.wakeMu.Lock()
-	m.groupClosed = true
-	m.wakeMu.Unlock()
-	m.group.Close()
-	if len(m.lingering) == 0 {
-		m.working.Wait()
-	}
-}
-
-// awaitHandlers waits up to Config.Drain for the partitions' handlers to return. It keeps polling,
-// so that the process stays in the group.
-func (m *groupMember) awaitHandlers(ctx context.Context, partitions []*partition) {
-	for until := time.Now().Add(m.cfg.Drain); time.Now().Before(until); {
-		if !slices.ContainsFunc(partitions, func(p *partition) bool { return p.busy }) {
-			return
-		}
-		event, err := m.group.Poll(min(time.Until(until)+time.Millisecond, commitEvery))
-		if err != nil {
-			m.log.InfoContext(ctx, "the consumer lost its group membership while handlers were running", "err", err)
-			return
-		}
-		if e, ok := event.(rdkafka.Revoked); ok && e.Lost {
-			for _, p := range partitions {
-				if p.busy {
-					p.cancel(ErrRevoked)
-				}
-			}
-		}
-		for more := true; more; {
-			select {
-			case p := <-m.workerExits:
-				_ = m.handleWorkerExit(ctx, p) // a gap that OnGap rejected is detected again later
-			default:
-				more = false
-			}
-		}
 	}
 }
 
@@ -356,40 +289,4 @@ func (r *rejoinError) Unwrap() error { return r.error }
 // isTransient reports whether an error goes away by itself or after rejoining the group.
 func isTransient(err error) bool {
 	return !errors.As(err, new(*onGapError)) && (errors.As(err, new(*rejoinError)) || rdkafka.IsTransient(err))
-}
-
-// runningHandlers tracks the handler calls that are in progress during one call of Run. It is kept
-// when the consumer rejoins the group, because a handler may still be running then. A reassigned
-// partition must wait for its previous handler.
-type runningHandlers struct {
-	workerExits chan *partition // partitions whose workers have exited
-	// This channel is closed when Run returns, so that a worker that exits later does not block.
-	runReturned chan struct{}
-	lingering   map[rdkafka.PartitionKey]*partition // revoked, but their handlers still run
-}
-
-func newRunningHandlers() *runningHandlers {
-	return &runningHandlers{workerExits: make(chan *partition, 16), runReturned: make(chan struct{}), lingering: map[rdkafka.PartitionKey]*partition{}}
-}
-
-// stopTracking stops tracking the handlers, and returns ErrDrain if a handler is still running.
-func (h *runningHandlers) stopTracking() error {
-	for more := true; more; {
-		select {
-		case p := <-h.workerExits:
-			delete(h.lingering, p.PartitionKey)
-		default:
-			more = false
-		}
-	}
-	close(h.runReturned)
-	if len(h.lingering) == 0 {
-		return nil
-	}
-	var still []string
-	for at := range h.lingering {
-		still = append(still, fmt.Sprintf("partition %d of topic %s", at.Number, at.Topic))
-	}
-	slices.Sort(still)
-	return fmt.Errorf("%w: %v", ErrDrain, still)
 }

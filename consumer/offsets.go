@@ -131,8 +131,8 @@ func (w *worker) handleBatchWithCheckpoint(ctx context.Context, p *partition, b 
 		return err
 	} else if err != nil {
 		if stored, failed := w.cfg.loadOffset(ctx, p.PartitionKey); failed == nil && stored != p.stored {
-			w.cfg.Logger.InfoContext(ctx, "Config.LoadOffset returned a different offset than expected: resuming at the returned offset",
-				"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number,
+			w.log.InfoContext(ctx, "Config.LoadOffset returned a different offset than expected: resuming at the returned offset",
+				"topic", p.Topic, "partition", p.Number,
 				"expected", p.stored.Offset, "stored", stored.Offset, "err", err)
 			return errOffsetMoved
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
@@ -67,8 +66,8 @@ func (w *worker) startOvertaking(ctx context.Context, p *partition, b overtake.B
 		}
 		defer release()
 		if err = w.handleEarly(ctx, p, take()); err != nil {
-			w.cfg.Logger.DebugContext(ctx, "messages could not be handled ahead of the backlog; they are handled in order instead",
-				"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number, "err", err)
+			w.log.DebugContext(ctx, "messages could not be handled ahead of the backlog; they are handled in order instead",
+				"topic", p.Topic, "partition", p.Number, "err", err)
 		}
 		return err
 	}
@@ -93,8 +92,5 @@ func (w *worker) handleEarly(ctx context.Context, p *partition, messages []kafka
 	}
 	early := batch{pending: messages}
 	early.deduplicateByRow(new(group.NewMessageIndexByRow()))
-	p.earlyStartedAt.Store(new(time.Now()))
-	defer p.earlyStartedAt.Store(nil)
-	defer w.status.countCall(time.Now())
-	return w.handler.Handle(ctx, early.pending)
+	return w.callHandler(ctx, p, &p.earlyStartedAt, early.pending)
 }

@@ -29,17 +29,20 @@ type partition struct {
 	skipDeduplication bool         // batches are not deduplicated
 	awaitsCommits     bool         // Config.Primary is set
 	stored            StoredOffset // as last loaded or stored; only the worker uses it
+	unfinished        *batch       // left by a worker that was stopped; the next one begins with it
 
 	done             atomic.Int64              // all messages before this offset are done
+	knownEnd         atomic.Int64              // the highest end offset seen, for Status
 	handlerStartedAt atomic.Pointer[time.Time] // start of the running handler call; nil if none
 	earlyStartedAt   atomic.Pointer[time.Time] // the same for an early call
+	failing          atomic.Pointer[failing]   // nil unless the batch or fetching fails
+	blocked          atomic.Bool               // by a handler call of an earlier assignment
 
 	end int64 // end offset as of the last offset poll; 0 if unknown
 
-	busy     bool                    // it has a worker
-	cancel   context.CancelCauseFunc // of the handler's context, while it has a worker
-	stop     chan struct{}           // closed to stop the worker after the current handler call
-	stopping bool                    // stop is closed
+	busy   bool                    // it has a worker
+	cancel context.CancelCauseFunc // of the handler's context, while it has a worker
+	stop   chan struct{}           // closed to stop the worker after the current handler call
 
 	gap           *Gap      // blocks reading until Config.OnGap accepts it
 	gapErr        error     // OnGap's result; set before the send to worker.exits
@@ -126,6 +129,8 @@ func (p *partition) readLocked(b *batch) int64 {
 
 func (p *partition) markDone(offset int64) { p.done.Store(max(p.done.Load(), offset)) }
 
+func (p *partition) seeEnd(offset int64) { p.knownEnd.Store(max(p.knownEnd.Load(), offset)) }
+
 // takeFetchError returns and clears the latest fetch error. librdkafka retries by itself.
 func (p *partition) takeFetchError() error {
 	p.mu.Lock()
@@ -162,8 +167,7 @@ func (p *partition) setBatchLimits(maxRecords, size int) {
 // stopWorker makes the worker exit after the current handler call, and reports whether a worker is
 // running.
 func (p *partition) stopWorker() (busy bool) {
-	if !p.stopping {
-		p.stopping = true
+	if !isClosed(p.stop) {
 		close(p.stop)
 	}
 	return p.busy

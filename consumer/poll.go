@@ -3,7 +3,6 @@ package consumer
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
@@ -26,6 +25,7 @@ const pollsPerRecommit = 6
 type offsetPoll struct {
 	began      time.Time
 	partitions []group.Partition
+	unowned    []rdkafka.PartitionKey
 	recommit   bool  // see pollsPerRecommit
 	lost       error // why the client must be replaced; if set, partitions is empty
 }
@@ -38,6 +38,7 @@ var errRecreated = errors.New("the topic was deleted and created again")
 // results to the member's goroutine.
 func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 	var contact group.LostBrokerDetector
+	var owners ownerWatch
 	for n := 1; wait.For(ctx, wait.ClockAlignedPause(m.pollInterval)); n++ {
 		s := offsetPoll{began: time.Now(), recommit: m.cfg.pool.IsStandalone() && n%pollsPerRecommit == 0}
 		var err error
@@ -49,6 +50,7 @@ func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 		if err != nil && s.lost == nil {
 			continue // the member's own requests will report an outage
 		}
+		owners, s.unowned = m.findUnowned(ctx, owners, s.partitions)
 		select {
 		case m.polls <- s:
 			m.interruptPoll()
@@ -59,7 +61,7 @@ func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 
 // applyOffsetPoll compares the assigned partitions with the result of an offset poll. It
 // returns an error if a partition is stalled.
-func (m *groupMember) applyOffsetPoll(s offsetPoll) error {
+func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 	if s.lost != nil {
 		return &rejoinError{s.lost}
 	}
@@ -90,13 +92,14 @@ func (m *groupMember) applyOffsetPoll(s offsetPoll) error {
 			p.end = 0
 			continue
 		}
-		reads := !p.busy && !p.stopping && p.gap == nil && m.lingering[p.PartitionKey] == nil && p.fetchErrs == 0
+		reads := !p.busy && !isClosed(p.stop) && p.gap == nil && m.lingering[p.PartitionKey] == nil && p.fetchErrs == 0
 		if err := m.CheckPartitionNotStalled(rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: p.done.Load()}, p.end, reads); err != nil {
 			return &rejoinError{err}
 		}
 		p.end = f.End
+		p.seeEnd(f.End)
 	}
-	return nil
+	return m.checkAllAreRead(ctx, s)
 }
 
 // pollShowsErrorIsResolved reports whether the successful offset poll s proves that err, the
@@ -106,9 +109,7 @@ func (m *groupMember) pollShowsErrorIsResolved(s offsetPoll, err error) bool {
 		return false // the pending requests clear the error once they succeed
 	}
 	if rdkafka.IsTopicMissing(err) {
-		return !slices.ContainsFunc(m.cfg.Topics, func(topic string) bool {
-			return !slices.ContainsFunc(s.partitions, func(f group.Partition) bool { return f.Topic == topic })
-		})
+		return len(m.cfg.missingTopics(s.partitions)) == 0
 	}
 	// Successfully fetching offsets does not prove that an authorization error is resolved:
 	// fetching offsets needs only the Describe ACL, whereas consuming needs Read.

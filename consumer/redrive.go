@@ -2,8 +2,8 @@ package consumer
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -57,27 +57,13 @@ func DeadLetters(ctx context.Context, cfg Config, topic string, visit func(*Dead
 	for i := range found {
 		positions[i] = rdkafka.Position{Topic: topic, Partition: found[i].Number, Offset: found[i].Begin}
 	}
-	skipped, err = o.readAllDeadLetters(ctx, positions, visit)
-	if err != nil {
-		return skipped, cfg.explainKafkaError(err)
-	}
-	return skipped, nil
-}
-
-// readAllDeadLetters reads each partition to its end, in turn.
-func (o *offsetClient) readAllDeadLetters(ctx context.Context, positions []rdkafka.Position, each func(*DeadLetter) error) (others int, err error) {
 	partitions, err := o.client.Consumer.Assign(positions)
-	if err != nil {
-		return 0, err
+	for i := 0; err == nil && i < len(partitions); i++ {
+		var others int
+		others, err = o.readDeadLettersInPartition(ctx, positions[i], partitions[i], visit)
+		skipped += others
 	}
-	for i, p := range partitions {
-		n, err := o.readDeadLettersInPartition(ctx, positions[i], p, each)
-		others += n
-		if err != nil {
-			return others, err
-		}
-	}
-	return others, nil
+	return skipped, cfg.explainKafkaError(err)
 }
 
 func (o *offsetClient) readDeadLettersInPartition(ctx context.Context, position rdkafka.Position, p *rdkafka.Partition, each func(*DeadLetter) error) (others int, err error) {
@@ -149,15 +135,11 @@ func decodeDeadLetter(partition int32, records *rdkafka.Records, i int) (*DeadLe
 // Redrive connects with cfg.Brokers, cfg.Kafka and cfg.Token.
 func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 	byTopic := map[string][]broker.Record{}
-	var topics []string
 	for i := range letters {
 		l := &letters[i]
-		if _, known := byTopic[l.Topic]; !known {
-			topics = append(topics, l.Topic)
-		}
 		byTopic[l.Topic] = append(byTopic[l.Topic], broker.Record{Key: l.Key, Value: l.Value, Headers: l.Headers})
 	}
-	for _, topic := range topics {
+	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
 		if err := cfg.resendDeadLettersTo(ctx, topic, byTopic[topic]); err != nil {
 			return fmt.Errorf("sending %d messages back to topic %s: %w", len(byTopic[topic]), topic, err)
 		}
@@ -170,8 +152,7 @@ const redriveBatchSize = 1000
 
 func (c Config) resendDeadLettersTo(ctx context.Context, topic string, letters []broker.Record) error {
 	c.Name, c.Topics = "kafkasync-dead-letters", []string{topic}
-	c = c.withDefaults()
-	if err := errors.Join(c.validate(), c.requireBrokers()); err != nil {
+	if err := c.prepare(); err != nil {
 		return err
 	}
 	sender, err := (&kafkaBroker{c}).OpenSender(ctx, topic)

@@ -29,8 +29,8 @@ func TestCertRenewal_ReplacesClientThatUsesOldCertificate(t *testing.T) {
 	cert := filepath.Join(t.TempDir(), "cert.pem")
 	writeFile(t, cert, "old")
 	m := &groupMember{
-		cfg: &Config{Kafka: map[string]string{"security.protocol": "SSL"}}, log: slog.New(slog.DiscardHandler), status: newStatus(), warned: map[string]time.Time{},
-		files: rdkafka.HashCredentialFiles(map[string]string{"ssl.certificate.location": cert}),
+		run:    &run{Consumer: &Consumer{cfg: Config{Kafka: map[string]string{"security.protocol": "SSL"}}, log: slog.New(slog.DiscardHandler), status: new(status)}},
+		warned: map[string]time.Time{}, files: rdkafka.HashCredentialFiles(map[string]string{"ssl.certificate.location": cert}),
 	}
 	refused := ck.NewError(ck.ErrTransport, "Receive failed: SSL routines::tlsv13 alert certificate expired", false)
 	if err := m.reportKafkaError(t.Context(), refused); err != nil {
@@ -90,7 +90,7 @@ func TestCertRenewal_MismatchedCertAndKeyDoNotStopConsumer(t *testing.T) {
 	if err == nil || c.isCertRenewalError(err) {
 		t.Errorf("at the start: got %v, want an error that ends Run", err)
 	}
-	c.missing = map[string]bool{} // it has joined before
+	c.missing = []string{} // it has joined before
 	if !c.isCertRenewalError(err) {
 		t.Errorf("later: %v ends Run", err)
 	}

@@ -62,6 +62,14 @@ func commitMetadataByTopic(found []group.Partition) map[string]offsetCommitMetad
 	return known
 }
 
+func countPartitions(all []group.Partition) (byTopic map[string]int64) {
+	byTopic = map[string]int64{}
+	for i := range all {
+		byTopic[all[i].Topic]++
+	}
+	return byTopic
+}
+
 // chooseStartPoint decides where to start reading a partition. Normally that is the
 // committed offset. If the group has never read the topic, Config.Start decides. A partition that
 // was added to the topic later is read from its oldest message. metadataByTopic comes from
@@ -176,10 +184,7 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 	if err := group.CheckPartitionGrowth(m.group, len(m.Partitions)+len(found)); err != nil {
 		return nil, nil, err
 	}
-	known, counts := commitMetadataByTopic(all), map[string]int64{}
-	for i := range all {
-		counts[all[i].Topic]++
-	}
+	known, counts := commitMetadataByTopic(all), countPartitions(all)
 	for _, f := range found {
 		f, stored, err := m.applyStoredOffset(ctx, f)
 		if err != nil {
@@ -191,7 +196,7 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 			b.since = last.timestampToRereadFrom(f)
 		}
 		// The topic did not exist when Run started, so all of its messages are new.
-		if f.Committed < 0 && m.cfg.Start.latest && m.missing[f.Topic] {
+		if f.Committed < 0 && m.cfg.Start.latest && slices.Contains(m.missing, f.Topic) {
 			b.offset, b.since, b.meta.from = f.Begin, time.Time{}, 0
 		}
 		if err := m.applyGapPolicy(ctx, f, all, &b); err != nil {

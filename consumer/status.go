@@ -2,9 +2,12 @@ package consumer
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
@@ -21,7 +24,11 @@ type Status struct {
 	// Calls is how many handler calls have returned, and CallTime how long they took together.
 	Calls    int64
 	CallTime time.Duration
-	// Err is an error that does not belong to a partition, such as Kafka being unreachable, or nil.
+	// Joined is true while Run is active, and the group has given this process its share of the
+	// partitions. The share may be empty.
+	Joined bool
+	// Err is an error of the whole consumer, or nil: Kafka is unreachable, a topic does not exist,
+	// a partition has no owner, or Run has failed.
 	Err error
 }
 
@@ -30,6 +37,8 @@ type PartitionStatus struct {
 	Topic     string
 	Partition int32
 	Done      int64 // all messages before this offset are done
+	// Lag is how many messages follow Done. The end of the partition may be up to 10 s old.
+	Lag int64
 	// Failing is the current batch's last error, Attempts is how often the batch has failed, and
 	// Since is when it first failed. They are zero if it has not failed. While fetching fails, they
 	// describe the fetch errors.
@@ -44,31 +53,65 @@ type PartitionStatus struct {
 // Status returns the current state. Any goroutine may call it at any time.
 func (c *Consumer) Status() Status { return c.status.snapshot() }
 
-type status struct {
-	handled atomic.Int64
-
-	mu          sync.Mutex
-	partitions  map[*partition]*PartitionStatus
-	deadLetters int64
-	calls       int64
-	callTime    time.Duration
-	err         error
-	errAt       time.Time // when err was set
+// HealthHandler returns a health check for an HTTP server. It answers 200 while messages can flow,
+// and otherwise 503 with the reason: Status has an Err, the consumer has not joined its group, or a
+// partition has been stuck or failing for a minute.
+//
+// Use it for alerts or readiness. A restart cures few of these causes, so it makes a poor liveness
+// probe.
+func (c *Consumer) HealthHandler() http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if err := c.Status().problem(); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		_, _ = io.WriteString(w, "ok\n") // fails only if the client has disconnected
+	})
 }
 
-func newStatus() *status { return &status{partitions: map[*partition]*PartitionStatus{}} }
+func (s Status) problem() error {
+	switch {
+	case s.Err != nil:
+		return s.Err
+	case !s.Joined:
+		return errors.New("the consumer is not a member of its group")
+	}
+	for i := range s.Partitions {
+		switch p := &s.Partitions[i]; {
+		case p.Stuck:
+			return fmt.Errorf("the handler of partition %d of topic %s is stuck", p.Partition, p.Topic)
+		case p.Failing != nil && time.Since(p.Since) >= stuckAfter:
+			return fmt.Errorf("partition %d of topic %s keeps failing: %w", p.Partition, p.Topic, p.Failing)
+		}
+	}
+	return nil
+}
+
+type status struct {
+	mu         sync.Mutex
+	totals     Status                              // without Partitions; Err is the last error of Kafka
+	errAt      time.Time                           // when totals.Err was set
+	partitions map[rdkafka.PartitionKey]*partition // replaced, never modified
+	ended      error                               // why Run has failed
+	// unread says why partitions of unreadTopic are not read. Unlike totals.Err, it outlasts commits.
+	unread      error
+	unreadTopic string
+}
+
+// update changes or reads fields under the lock.
+func (s *status) update(change func(*status)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change(s)
+}
 
 func (s *status) snapshot() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := Status{Buried: s.deadLetters, Handled: s.handled.Load(), Calls: s.calls, CallTime: s.callTime, Err: s.err}
-	for p, one := range s.partitions {
-		one := *one
-		one.Done = p.done.Load()
-		for _, called := range []*time.Time{p.handlerStartedAt.Load(), p.earlyStartedAt.Load()} {
-			one.Stuck = one.Stuck || called != nil && time.Since(*called) >= stuckAfter
-		}
-		all.Partitions = append(all.Partitions, one)
+	all := s.totals
+	all.Err = cmp.Or(s.ended, all.Err, s.unread)
+	for _, p := range s.partitions {
+		all.Partitions = append(all.Partitions, p.status())
 	}
 	slices.SortFunc(all.Partitions, func(a, b PartitionStatus) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
@@ -79,7 +122,7 @@ func (s *status) snapshot() Status {
 func (s *status) setError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.err, s.errAt = rdkafka.MoreInformativeError(s.err, err), time.Now()
+	s.totals.Err, s.errAt = rdkafka.MoreInformativeError(s.totals.Err, err), time.Now()
 }
 
 // errorIfOlderThan returns the error shown in Status, or nil if that error was set after t.
@@ -89,62 +132,37 @@ func (s *status) errorIfOlderThan(t time.Time) error {
 	if s.errAt.After(t) {
 		return nil
 	}
-	return s.err
+	return s.totals.Err
 }
 
-func (s *status) trackAssignedPartition(p *partition, oldHandlerRunning bool) {
+func (s *status) setAssignment(joined bool, partitions map[rdkafka.PartitionKey]*partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.partitions[p] = &PartitionStatus{Topic: p.Topic, Partition: p.Number, Stuck: oldHandlerRunning}
-}
-
-func (s *status) removePartition(p *partition) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.partitions, p)
-}
-
-// markPartitionNotStuck clears a partition's Stuck flag, once the handler call left over from the
-// partition's previous assignment has returned.
-func (s *status) markPartitionNotStuck(at rdkafka.PartitionKey) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for p, one := range s.partitions {
-		if p.PartitionKey == at {
-			one.Stuck = false
+	for at := range partitions {
+		if at.Topic == s.unreadTopic && s.partitions[at] == nil {
+			s.unread = nil
 		}
 	}
+	s.totals.Joined, s.partitions = joined, partitions
 }
 
-func (s *status) recordFailure(of *partition, attempts int, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	p := s.partitions[of]
-	if p == nil {
-		return // the partition was revoked meanwhile
+// failing holds the fields of PartitionStatus that describe a failure.
+type failing struct {
+	err      error
+	attempts int
+	since    time.Time
+}
+
+func (p *partition) recordFailure(attempts int, err error) {
+	first := cmp.Or(p.failing.Load(), &failing{since: time.Now()})
+	p.failing.Store(&failing{err, attempts, first.since})
+}
+
+func (p *partition) status() PartitionStatus {
+	f, done := cmp.Or(p.failing.Load(), &failing{}), p.done.Load()
+	isStuck := func(called *time.Time) bool { return called != nil && time.Since(*called) >= stuckAfter }
+	return PartitionStatus{
+		Topic: p.Topic, Partition: p.Number, Done: done, Lag: max(0, p.knownEnd.Load()-done), Failing: f.err, Attempts: f.attempts, Since: f.since,
+		Stuck: p.blocked.Load() || isStuck(p.handlerStartedAt.Load()) || isStuck(p.earlyStartedAt.Load()),
 	}
-	if p.Attempts == 0 {
-		p.Since = time.Now()
-	}
-	p.Failing, p.Attempts = err, attempts
-}
-
-func (s *status) clearFailure(of *partition) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if p := s.partitions[of]; p != nil && p.Attempts > 0 {
-		p.Failing, p.Attempts, p.Since = nil, 0, time.Time{}
-	}
-}
-
-func (s *status) addDeadLetters(n int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.deadLetters += int64(n)
-}
-
-func (s *status) countCall(began time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.calls, s.callTime = s.calls+1, s.callTime+time.Since(began)
 }

@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 	"time"
+
+	"golang.org/x/text/collate"
+	"golang.org/x/text/language"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/bisect"
@@ -219,12 +220,12 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *changedRows[K], ids []K) (
 	if len(others) == 0 {
 		return all, nil
 	}
-	same, asked := newIDCollator[K](), map[K][]K{}
+	order, asked := collate.New(language.Und, collate.Loose), map[K][]K{}
 	for _, id := range ids {
-		asked[same.collationKey(id)] = append(asked[same.collationKey(id)], id)
+		asked[collationKey(order, id)] = append(asked[collationKey(order, id)], id)
 	}
 	for _, other := range others {
-		spelled := asked[same.collationKey(other)]
+		spelled := asked[collationKey(order, other)]
 		for _, id := range spelled {
 			if _, ok := all[id]; !ok && !rows.stale && rows.newest[id].Op != kafkasync.Deleted {
 				all[id] = loaded[other]
@@ -307,23 +308,15 @@ func (s Sync[K, Row]) syncChangedAndStaleRows(ctx context.Context, rows *changed
 	return errors.Join(err, s.reloadRowsOlderThanBackfill(ctx, *rows.sweep))
 }
 
-// staleRowWarner logs a warning, once per table, if a backfill ends and the optional callback
+// warnAboutStaleRows logs a warning, once per table, if a backfill ends and the optional callback
 // Sync.Stale is nil. Without that callback, rows whose delete message was missed stay in the store.
-// Sync has no logger, so Consumer.Run puts this value into the context.
-type staleRowWarner struct {
-	log    *slog.Logger
-	tables sync.Map // tables already warned about
-}
-
-type staleRowWarnerKey struct{}
-
 func warnAboutStaleRows(ctx context.Context, table string) {
-	u, ok := ctx.Value(staleRowWarnerKey{}).(*staleRowWarner)
+	r, ok := ctx.Value(runKey{}).(*run)
 	if !ok { // Sync was not called by a Consumer
 		return
 	}
-	if _, warned := u.tables.LoadOrStore(table, true); !warned {
-		u.log.WarnContext(ctx, "stale rows cannot be removed after a backfill, because Sync.Stale is not set. "+
+	if _, warned := r.warnedOfStale.LoadOrStore(table, true); !warned {
+		r.log.WarnContext(ctx, "stale rows cannot be removed after a backfill, because Sync.Stale is not set. "+
 			"Rows whose delete message was missed stay in the consumer's copy. Set Sync.Stale, or rebuild the copy from scratch", "table", table)
 	}
 }

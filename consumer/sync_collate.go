@@ -5,21 +5,13 @@ import (
 	"strings"
 
 	"golang.org/x/text/collate"
-	"golang.org/x/text/language"
 )
 
-// idCollator detects ids that a database may treat as equal. Many collations ignore case, accents
-// and trailing spaces.
-type idCollator[K comparable] struct{ order *collate.Collator }
-
-func newIDCollator[K comparable]() idCollator[K] {
-	return idCollator[K]{collate.New(language.Und, collate.Loose)}
-}
-
-// collationKey returns id with each string replaced by its collation key.
-func (s idCollator[K]) collationKey(id K) K {
+// collationKey returns id with each string replaced by its collation key, which is equal for ids
+// that a database may treat as equal. Many collations ignore case, accents and trailing spaces.
+func collationKey[K comparable](order *collate.Collator, id K) K {
 	for _, text := range stringFields(&id) {
-		text.SetString(string(s.order.KeyFromString(&collate.Buffer{}, strings.TrimRight(text.String(), " "))))
+		text.SetString(string(order.KeyFromString(&collate.Buffer{}, strings.TrimRight(text.String(), " "))))
 	}
 	return id
 }

@@ -1,6 +1,7 @@
 package consumer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -20,17 +21,13 @@ const (
 	maxBlindLoads = 32
 )
 
-// witnessesKey is the context key of a *sync.Map from each table to the ids of rows that Load has
-// returned lately. Sync is a value without state, so Consumer.Run provides the map.
-type witnessesKey struct{}
-
 // rowLoader calls Load, and narrows a failure down to its rows. See Sync.Isolate.
 //
 // Only a witness tells a bad row from an outage: a row that Load has returned before, and still
 // returns. An empty result proves nothing, because Load may fail on every row that exists.
 type rowLoader[K comparable, Row any] struct {
 	sync      Sync[K, Row]
-	witnesses *sync.Map
+	witnesses *sync.Map // by table, the ids of rows that Load has returned lately
 }
 
 // loadRows returns the rows that Load finds. With Isolate, it adds the bad ones to rows.failed.
@@ -38,10 +35,8 @@ func (s Sync[K, Row]) loadRows(ctx context.Context, rows *changedRows[K], ids []
 	if !s.Isolate {
 		return s.Load(ctx, ids)
 	}
-	l := rowLoader[K, Row]{sync: s}
-	if l.witnesses, _ = ctx.Value(witnessesKey{}).(*sync.Map); l.witnesses == nil {
-		l.witnesses = new(sync.Map)
-	}
+	r, _ := ctx.Value(runKey{}).(*run) // nil if Sync was not called by a Consumer
+	l := rowLoader[K, Row]{s, &cmp.Or(r, new(run)).witnesses}
 	all, blind := make(map[K]Row, len(ids)), 0
 	var unproven error // of a row that failed while nothing showed that Load works
 	var proven bool

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"math/bits"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -15,14 +16,9 @@ import (
 
 // worker passes batches to the handler. The goroutines of all partitions share one worker.
 type worker struct {
-	cfg              *Config
+	*run
+
 	client           group.Client
-	handler          Handler
-	status           *status
-	gate             *gate
-	ends             map[string]*topicEnd // see Consumer
-	exits            chan<- *partition
-	runReturned      <-chan struct{} // closed when nothing receives from exits any more
 	wake             func()
 	deadLetterSender broker.Sender // nil: there is no dead-letter topic
 }
@@ -32,6 +28,9 @@ type worker struct {
 func (w *worker) processBatches(ctx context.Context, p *partition, b *batch) {
 	for ; b != nil; b = p.nextBatch() {
 		if !w.retryUntilDone(ctx, p, b) {
+			if isClosed(p.stop) {
+				p.unfinished = b
+			}
 			break
 		}
 	}
@@ -41,9 +40,9 @@ func (w *worker) processBatches(ctx context.Context, p *partition, b *batch) {
 // notifyExit tells the member that a partition's worker has exited.
 func (w *worker) notifyExit(p *partition) {
 	select {
-	case w.exits <- p:
+	case w.workerExits <- p:
 		w.wake()
-	case <-w.runReturned:
+	case <-w.returned:
 	}
 }
 
@@ -54,7 +53,7 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 	for n := 1; ; n++ {
 		before := len(b.pending)
 		err := w.attemptBatch(ctx, p, b)
-		w.status.handled.Add(int64(before - len(b.pending)))
+		w.status.update(func(s *status) { s.totals.Handled += int64(before - len(b.pending)) })
 		if errors.Is(err, group.ErrStopped) {
 			return false
 		}
@@ -67,18 +66,18 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 		}
 		p.markDone(b.firstUnfinishedOffset())
 		if err == nil {
-			w.status.clearFailure(p)
+			p.failing.Store(nil)
 			return true
 		}
 		wait := group.Backoff(n, w.cfg.RetryMin, w.cfg.RetryMax)
-		w.status.recordFailure(p, n, err)
+		p.recordFailure(n, err)
 		level := slog.LevelDebug
 		// Warn only on attempts 1, 2, 4, 8 and so on, because an unavailable target fails every
 		// partition repeatedly.
 		if bits.OnesCount(uint(n)) == 1 {
 			level = slog.LevelWarn
 		}
-		w.cfg.Logger.Log(ctx, level, "handling messages failed", "consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number,
+		w.log.Log(ctx, level, "handling messages failed", "topic", p.Topic, "partition", p.Number,
 			"offset", p.done.Load(), "attempt", n, "again_in", wait.String(), "err", err)
 		select {
 		case <-p.stop:
@@ -114,6 +113,7 @@ func (w *worker) attemptBatch(ctx context.Context, p *partition, b *batch) error
 // may overtake it. Afterwards, only the changes of other rows may.
 func (w *worker) handleInOrder(ctx context.Context, p *partition, b *batch) error {
 	behind := (&backlog{p: p, b: b, client: w.client}).Lag()
+	p.seeEnd(b.next + behind)
 	ahead := overtake.Batch{Partition: p.Number, Offset: p.done.Load(), Lag: behind + int64(len(b.pending)), Began: time.Now()}
 	stop := w.startOvertaking(ctx, p, ahead, nil)
 	release, err := w.gate.enter(ctx, p.stop, b.commits, ahead.Lag <= overtake.Few)
@@ -123,33 +123,32 @@ func (w *worker) handleInOrder(ctx context.Context, p *partition, b *batch) erro
 	b.commits = nil
 	defer w.startOvertaking(ctx, p, ahead, b.pending)()
 	defer release()
-	return w.callHandler(ctx, p, b.pending)
+	return w.callHandler(ctx, p, &p.handlerStartedAt, b.pending)
 }
 
 // stuckAfter is how long a handler call may run before the log and the status report it.
 const stuckAfter = time.Minute
 
-// callHandler calls the handler, and warns if the call takes longer than stuckAfter.
-func (w *worker) callHandler(ctx context.Context, p *partition, messages []kafkasync.Message) error {
-	p.handlerStartedAt.Store(new(time.Now()))
-	defer p.handlerStartedAt.Store(nil)
+// callHandler calls the handler, keeps the start of the call in startedAt, and warns if the call
+// takes longer than stuckAfter.
+func (w *worker) callHandler(ctx context.Context, p *partition, startedAt *atomic.Pointer[time.Time], messages []kafkasync.Message) error {
+	began := time.Now()
+	startedAt.Store(&began)
+	defer startedAt.Store(nil)
 	offset := p.done.Load()
 	if len(messages) > 0 {
 		offset = messages[0].Offset
 	}
 	warning := time.AfterFunc(stuckAfter, func() {
-		if since := p.handlerStartedAt.Load(); since == nil || time.Since(*since) < stuckAfter {
+		if since := startedAt.Load(); since == nil || time.Since(*since) < stuckAfter {
 			return // see backlog.MarkDone
 		}
-		w.cfg.Logger.WarnContext(ctx, "a long-running handler call is blocking its partition: set timeouts on the handler's network requests",
-			"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number, "offset", offset, "after", stuckAfter.String())
+		w.log.WarnContext(ctx, "a long-running handler call is blocking its partition: set timeouts on the handler's network requests",
+			"topic", p.Topic, "partition", p.Number, "offset", offset, "after", stuckAfter.String())
 	})
 	defer warning.Stop()
-	defer w.status.countCall(time.Now())
-	return w.handler.Handle(ctx, cloneMessages(messages))
-}
-
-// cloneMessages copies the slice, because the handler may sort or modify its batch.
-func cloneMessages(messages []kafkasync.Message) []kafkasync.Message {
-	return append([]kafkasync.Message{}, messages...)
+	defer w.status.update(func(s *status) {
+		s.totals.Calls, s.totals.CallTime = s.totals.Calls+1, s.totals.CallTime+time.Since(began)
+	})
+	return w.handler.Handle(ctx, append([]kafkasync.Message{}, messages...)) // it may sort or modify its batch
 }

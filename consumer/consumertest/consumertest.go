@@ -40,15 +40,10 @@ func Run(t *testing.T, cfg consumer.Config, h consumer.Handler, script func(k *K
 			cfg.Name = "test"
 		}
 		k := newKafka(t, cfg)
-		k.start(h)
+		k.startConsumerOnBroker(k.broker, h)
 		script(k)
 		k.Stop()
 	})
-}
-
-func (k *Kafka) start(h consumer.Handler) {
-	k.t.Helper()
-	k.startConsumerOnBroker(k.broker, h)
 }
 
 func (k *Kafka) startConsumerOnBroker(b broker.Broker, h consumer.Handler) {
@@ -135,7 +130,7 @@ func (k *Kafka) Restart() {
 	k.t.Helper()
 	k.Stop()
 	k.stopped = false
-	k.start(k.handler)
+	k.startConsumerOnBroker(k.broker, k.handler)
 }
 
 // Status returns the consumer's status.

@@ -136,7 +136,11 @@ func (k *Kafka) Committed(topic string, partition int32) int64 {
 
 // FailCommits makes all offset commits fail with err, as they do while a broker restarts.
 // FailCommits(nil) ends the failures.
-func (k *Kafka) FailCommits(err error) { k.broker.failCommits(err) }
+func (k *Kafka) FailCommits(err error) {
+	k.broker.mu.Lock()
+	defer k.broker.mu.Unlock()
+	k.broker.commitErr = err
+}
 
 // DeleteBefore deletes the records before an offset, as a topic's retention does.
 func (k *Kafka) DeleteBefore(topic string, partition int32, offset int64) {
@@ -146,7 +150,11 @@ func (k *Kafka) DeleteBefore(topic string, partition int32, offset int64) {
 
 // FailDeadLetters makes the dead-letter topic reject messages with err. FailDeadLetters(nil) ends
 // the failures.
-func (k *Kafka) FailDeadLetters(err error) { k.broker.failDeadLetters(err) }
+func (k *Kafka) FailDeadLetters(err error) {
+	k.broker.mu.Lock()
+	defer k.broker.mu.Unlock()
+	k.broker.lettersErr = err
+}
 
 // DeadLetter is a record of the dead-letter topic.
 type DeadLetter struct {
@@ -156,8 +164,10 @@ type DeadLetter struct {
 
 // DeadLetters returns the records of the dead-letter topic, in order.
 func (k *Kafka) DeadLetters() []DeadLetter {
+	k.broker.mu.Lock()
+	defer k.broker.mu.Unlock()
 	var all []DeadLetter
-	for _, l := range k.broker.sentDeadLetters() {
+	for _, l := range k.broker.letters {
 		one := DeadLetter{Key: l.Key, Value: l.Value, Headers: map[string]string{}}
 		for _, h := range l.Headers {
 			one.Headers[h.Key] = string(h.Value)

@@ -107,24 +107,6 @@ func (m *inMemoryBroker) injectCommitError(point string) error {
 	return m.commitErr
 }
 
-func (m *inMemoryBroker) failCommits(err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.commitErr = err
-}
-
-func (m *inMemoryBroker) failDeadLetters(err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.lettersErr = err
-}
-
-func (m *inMemoryBroker) sentDeadLetters() []broker.Record {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return slices.Clone(m.letters)
-}
-
 // OpenSender implements broker.Broker.
 func (m *inMemoryBroker) OpenSender(context.Context, string) (broker.Sender, error) { return m, nil }
 

@@ -59,7 +59,7 @@ func TestConsumer_ResumesAtOldestMessageIfTopicIsRecreatedOrTruncated(t *testing
 			k.Stop()
 			k.broker.TruncateLog("products", 1, 1)
 			k.stopped = false
-			k.start(k.handler)
+			k.startConsumerOnBroker(k.broker, k.handler)
 		}, 6},
 	}
 	for name, tt := range tests {

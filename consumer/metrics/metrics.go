@@ -15,24 +15,27 @@ import (
 type collector struct {
 	status func() consumer.Status
 
-	up, deadLetters, done, failing, attempts, stuck *prometheus.Desc
+	up, deadLetters, messages, calls, done, lag, failing, attempts, stuck *prometheus.Desc
 }
 
 // Of returns a collector for c. Register it once:
 //
 //	registry.MustRegister(metrics.Of("indexer", c))
 //
-// The name argument becomes the label "consumer", and should be Config.Name. The collector exports
-// no lag metric, because a process knows only its own partitions. To monitor lag, use consumer.Lag
-// or an exporter for consumer groups.
+// The name argument becomes the label "consumer", and should be Config.Name. A process reports the
+// lag of only its own partitions. To see the lag of a group without processes, use consumer.Lag or
+// an exporter for consumer groups.
 func Of(name string, c *consumer.Consumer) prometheus.Collector {
 	describe := func(what, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("kafkasync_consumer_"+what, help, labels, prometheus.Labels{"consumer": name})
 	}
 	return &collector{
 		status:      c.Status,
-		up:          describe("up", "0 while an error affects the whole consumer, such as Kafka being unreachable; otherwise 1."),
+		up:          describe("up", "0 while the consumer is not in its group, or an error affects the whole consumer, such as Kafka being unreachable; otherwise 1."),
 		deadLetters: describe("dead_letters_total", "Messages that this process has sent to the dead-letter topic."),
+		messages:    describe("messages_total", "Messages that the handler has finished, without duplicates and early calls."),
+		calls:       describe("handler_seconds", "How long the calls of the handler took."),
+		lag:         describe("lag_messages", "Messages of a partition that are not done yet.", "topic", "partition"),
 		done:        describe("done_offset", "The offset up to which the consumer has handled all messages of a partition (exclusive).", "topic", "partition"),
 		failing: describe("failing_seconds", "How long a partition has been blocked by a batch that keeps failing; 0 if no batch is failing.",
 			"topic", "partition"),
@@ -44,7 +47,7 @@ func Of(name string, c *consumer.Consumer) prometheus.Collector {
 
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.up, c.deadLetters, c.done, c.failing, c.attempts, c.stuck} {
+	for _, d := range []*prometheus.Desc{c.up, c.deadLetters, c.messages, c.calls, c.done, c.lag, c.failing, c.attempts, c.stuck} {
 		to <- d
 	}
 }
@@ -52,7 +55,9 @@ func (c *collector) Describe(to chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(to chan<- prometheus.Metric) {
 	s := c.status()
-	to <- prometheus.MustNewConstMetric(c.up, prometheus.GaugeValue, boolToFloat(s.Err == nil))
+	to <- prometheus.MustNewConstMetric(c.up, prometheus.GaugeValue, boolToFloat(s.Joined && s.Err == nil))
+	to <- prometheus.MustNewConstMetric(c.messages, prometheus.CounterValue, float64(s.Handled))
+	to <- prometheus.MustNewConstSummary(c.calls, uint64(s.Calls), s.CallTime.Seconds(), nil)
 	to <- prometheus.MustNewConstMetric(c.deadLetters, prometheus.CounterValue, float64(s.Buried))
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
@@ -60,6 +65,7 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 			to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, p.Topic, strconv.Itoa(int(p.Partition)))
 		}
 		gauge(c.done, float64(p.Done))
+		gauge(c.lag, float64(p.Lag))
 		failing := 0.0
 		if p.Failing != nil {
 			failing = time.Since(p.Since).Seconds()

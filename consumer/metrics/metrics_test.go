@@ -70,7 +70,7 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 					labels[l.GetName()] = l.GetValue()
 				}
 				if family.GetName() == "kafkasync_consumer_"+what && labels["partition"] == partition && labels["consumer"] == "indexer" {
-					return m.GetGauge().GetValue() + m.GetCounter().GetValue()
+					return m.GetGauge().GetValue() + m.GetCounter().GetValue() + m.GetSummary().GetSampleSum()
 				}
 			}
 		}
@@ -89,6 +89,8 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 		{"up", "", 1},
 		{"dead_letters_total", "", 0},
 		{"done_offset", "0", 3},
+		{"lag_messages", "0", 0},
+		{"lag_messages", "1", 1},
 		{"done_offset", "1", 0},
 		{"failing_seconds", "0", 0},
 		{"failing_attempts", "0", 0},
@@ -101,5 +103,12 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 	}
 	if got := value("failing_seconds", "1"); got <= 0 {
 		t.Errorf("got a failure of %v seconds, want some", got)
+	}
+	if messages, took := value("messages_total", ""), value("handler_seconds", ""); messages < 1 || took <= 0 {
+		t.Errorf("got %v messages in %v seconds, want some of each", messages, took)
+	}
+	cancel()
+	if ended <- <-ended; value("up", "") != 0 {
+		t.Error("up is not 0 after Run has returned")
 	}
 }

@@ -27,6 +27,8 @@ type AssignmentConfig[P any] struct {
 	// Stop tells a partition to start no new work. It reports whether the partition is still busy
 	// with a handler call or with unacknowledged messages.
 	Stop func(p P) (busy bool)
+	// Resume undoes Stop for a partition that is not busy. It may be nil. See Drain.
+	Resume func(p P)
 	// Drop closes a partition's reader, before the partition is unassigned.
 	Drop func(p P)
 	// Divide is called after the set of assigned partitions has changed, so that the caller can
@@ -95,10 +97,10 @@ type pendingAssign struct {
 
 // pendingRevoke holds partitions that are released once they are idle, or at the deadline.
 type pendingRevoke[P any] struct {
-	positions  []rdkafka.Position
-	partitions []P // the revoked partitions that are being read
-	deadline   time.Time
-	lost       bool // another member may already own the partitions
+	*Drain[P] // of the revoked partitions that are being read
+
+	positions []rdkafka.Position
+	lost      bool // another member may already own the partitions
 }
 
 // NewAssignment returns an empty assignment. lastOffsets holds the offsets known to this process's
@@ -129,7 +131,7 @@ func (a *Assignment[P]) PollGroup(ctx context.Context, limit time.Duration) (non
 		a.Lost = a.Lost || e.Lost
 		a.pendingRevoke = a.beginRevoke(e.Places, e.Lost)
 	case rdkafka.Committed:
-		return nil, a.handleCommitResult(e.Err)
+		return nil, a.HandleCommitResult(e.Err)
 	case error:
 		return e, nil
 	default:
@@ -137,6 +139,9 @@ func (a *Assignment[P]) PollGroup(ctx context.Context, limit time.Duration) (non
 	}
 	return nil, a.applyPendingRebalance(ctx)
 }
+
+// IsRebalancing reports whether partitions are waiting to be started or released.
+func (a *Assignment[P]) IsRebalancing() bool { return a.pendingAssign != nil || a.pendingRevoke != nil }
 
 // addPendingPartitions queues newly assigned partitions to be started. It resets the backoff, so
 // that the next attempt is immediate. Partitions that are already queued stay queued, because the
@@ -161,7 +166,7 @@ func withoutPartitions(positions, others []rdkafka.Position) []rdkafka.Position 
 
 // beginRevoke prepares the revocation of some partitions. The others keep running.
 func (a *Assignment[P]) beginRevoke(positions []rdkafka.Position, lost bool) *pendingRevoke[P] {
-	g := &pendingRevoke[P]{positions: positions, lost: lost, deadline: time.Now().Add(a.work.Grace)}
+	g := &pendingRevoke[P]{Drain: a.NewDrain(nil), positions: positions, lost: lost}
 	for _, at := range positions {
 		if p, ok := a.Partitions[at.Key()]; ok {
 			g.partitions = append(g.partitions, p)
@@ -174,11 +179,7 @@ func (a *Assignment[P]) beginRevoke(positions []rdkafka.Position, lost bool) *pe
 // possible.
 func (a *Assignment[P]) applyPendingRebalance(ctx context.Context) error {
 	if g := a.pendingRevoke; g != nil {
-		busy := false
-		for _, p := range g.partitions {
-			busy = a.work.Stop(p) || busy
-		}
-		if busy && !g.lost && time.Now().Before(g.deadline) {
+		if g.Continue() && !g.lost {
 			return nil
 		}
 		a.pendingRevoke = nil

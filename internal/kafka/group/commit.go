@@ -30,12 +30,12 @@ func (a *Assignment[P]) Commit(includeUnchanged bool) error {
 	}
 	positions := a.offsetsToCommit(slices.Collect(maps.Values(a.Partitions)), includeUnchanged || a.commitAll)
 	if a.commitAll = false; len(positions) == 0 {
-		a.nothingToCommit = a.pendingAssign == nil && a.pendingRevoke == nil
+		a.nothingToCommit = !a.IsRebalancing()
 		return nil
 	}
 	a.Committing, a.sentAt = true, now
 	if err := a.member.Commit(positions, false); err != nil {
-		return a.handleCommitResult(err)
+		return a.HandleCommitResult(err)
 	}
 	return nil
 }
@@ -63,9 +63,9 @@ func (a *Assignment[P]) offsetsToCommit(partitions []P, all bool) []rdkafka.Posi
 	})
 }
 
-// handleCommitResult handles the result of a commit. It returns nil for errors that a later commit
+// HandleCommitResult handles the result of a commit. It returns nil for errors that a later commit
 // or a rebalance resolves.
-func (a *Assignment[P]) handleCommitResult(err error) error {
+func (a *Assignment[P]) HandleCommitResult(err error) error {
 	a.Committing = false
 	switch {
 	case err == nil:

@@ -95,10 +95,14 @@ type Offsets interface {
 	OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (int64, error)
 }
 
-// Client is a Member that can also diagnose stalled partitions.
+// Client is a Member that can also diagnose and mend stalled partitions.
 type Client interface {
 	Member
 	PartitionOwnership
+	// WakeOnRecords makes Poll return when records arrive, at most once per interval.
+	WakeOnRecords(interval time.Duration) error
+	// Rejoin subscribes again, and makes the group rebalance.
+	Rejoin(topics []string) error
 	// AllowSlowTieredStorageReads raises the fetch wait for some minutes, so that brokers have time
 	// to read from tiered storage.
 	AllowSlowTieredStorageReads()

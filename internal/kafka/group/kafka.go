@@ -84,6 +84,10 @@ type Kafka struct {
 	*rdkafka.Consumer
 	*rdkafka.Offsets
 
+	// KeepFetching keeps the partitions readable during a slow rebalance. See detour.
+	KeepFetching bool
+
+	detour             detour
 	admin              Admin
 	token              rdkafka.TokenFunc
 	log                *slog.Logger
@@ -116,7 +120,7 @@ func Join(admin Admin, brokers []string, group string, size int, s Settings, log
 	return &Kafka{
 		Consumer: consumer, Offsets: offsets, log: log, name: group, expectedPartitions: size,
 		admin: admin, token: s.Token, properties: properties, fetchWait: newFetchWaitTuner(time.Duration(ms)*time.Millisecond, chosen),
-		backoff: time.Duration(backoff) * time.Millisecond,
+		backoff: time.Duration(backoff) * time.Millisecond, detour: detour{readers: map[rdkafka.PartitionKey]*kafkaPartitionReader{}},
 	}, nil
 }
 
@@ -131,6 +135,7 @@ func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 			return nil, err
 		}
 	}
+	k.driveDetour()
 	switch e := k.Consumer.Poll(limit).(type) {
 	case ck.Error:
 		if e.IsFatal() {
@@ -139,12 +144,15 @@ func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 		return e, nil
 	case ck.LogEvent:
 		k.log.Debug("librdkafka log message", "text", e.Message)
-		return nil, nil //nolint:nilnil // no event
-	case rdkafka.Assigned, rdkafka.Revoked, rdkafka.Committed:
+	case rdkafka.Assigned, rdkafka.Revoked:
+		if revoked, _ := e.(rdkafka.Revoked); k.KeepFetching && !revoked.Lost {
+			k.detour.due = time.Now().Add(slowAfter)
+		}
 		return e, nil
-	default:
-		return nil, nil //nolint:nilnil // as above
+	case rdkafka.Committed:
+		return e, nil
 	}
+	return nil, nil //nolint:nilnil // no event
 }
 
 // AllowSlowTieredStorageReads implements Client.
@@ -175,54 +183,9 @@ func (k *Kafka) InterruptPoll() { k.Interrupt() }
 
 // Close implements Member.
 func (k *Kafka) Close() {
+	k.detour.end(nil)
 	rdkafka.CloseWithTimeout(func() {
 		k.admin.Close()
 		k.Consumer.Close()
 	})
-}
-
-// Assign implements PartitionAssigner.
-func (k *Kafka) Assign(positions []rdkafka.Position) ([]PartitionReader, error) {
-	partitions, err := k.Consumer.Assign(positions)
-	if err != nil {
-		return nil, err
-	}
-	return k.newPartitionReaders(partitions), nil
-}
-
-func (k *Kafka) newPartitionReaders(partitions []*rdkafka.Partition) []PartitionReader {
-	feeds := make([]PartitionReader, len(partitions))
-	for i, p := range partitions {
-		feeds[i] = &kafkaPartitionReader{Partition: p, fetchWait: k.fetchWait}
-	}
-	return feeds
-}
-
-// kafkaPartitionReader implements PartitionReader with librdkafka.
-type kafkaPartitionReader struct {
-	*rdkafka.Partition
-
-	fetchWait *fetchWaitTuner
-	record    Record // reused, so that its headers are allocated only once
-}
-
-// TakeFetchedRecords implements PartitionReader.
-func (f *kafkaPartitionReader) TakeFetchedRecords(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error {
-	if err := f.ReadFetchedRecords(buffer, maxRecords, size); err != nil {
-		return err
-	}
-	r, taken := &f.record, 0
-	for i := range buffer.Len() {
-		r.Offset, r.Key, r.Value, r.Headers = buffer.Offset(i), buffer.Key(i), buffer.Value(i), r.Headers[:0]
-		r.Written, r.Appended = buffer.Timestamp(i)
-		for name, value := range buffer.Headers(i) {
-			r.Headers = append(r.Headers, Header{name, value})
-		}
-		taken += recordWeight + len(r.Value)
-		each(r)
-	}
-	if taken > 0 {
-		f.fetchWait.bytesRead.Add(int64(taken))
-	}
-	return nil
 }

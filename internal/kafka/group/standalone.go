@@ -91,6 +91,9 @@ func (s *StandaloneConsumer) reportError(err, fatal error) {
 // topics.
 func (s *StandaloneConsumer) Subscribe([]string) error { return nil }
 
+// Rejoin implements Client. It does nothing, because FetchOffsets assigns every partition.
+func (s *StandaloneConsumer) Rejoin([]string) error { return nil }
+
 // Poll implements Subscriber. It also returns when records arrive.
 func (s *StandaloneConsumer) Poll(limit time.Duration) (event any, err error) {
 	if event, err = s.nextEvent(); event != nil || err != nil {
@@ -123,21 +126,13 @@ func (s *StandaloneConsumer) ExpectedPartitionCount() int { return s.expectedPar
 
 // Assign implements PartitionAssigner.
 func (s *StandaloneConsumer) Assign(positions []rdkafka.Position) ([]PartitionReader, error) {
-	client := s.fetcher.client
-	partitions, err := client.Consumer.Assign(positions)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range partitions {
-		s.waiter.Watch(p)
-	}
-	s.InterruptPoll() // for records that arrived before Watch
-	return client.newPartitionReaders(partitions), nil
+	defer s.InterruptPoll() // for records that arrived before Watch
+	return s.fetcher.client.openReaders(positions, func(f *kafkaPartitionReader) { s.waiter.Watch(f.Partition) })
 }
 
 // Unassign implements PartitionAssigner.
 func (s *StandaloneConsumer) Unassign(positions []rdkafka.Position) error {
-	return s.fetcher.client.Unassign(positions)
+	return s.fetcher.client.Consumer.Unassign(positions)
 }
 
 // Commit implements PartitionAssigner.

@@ -101,6 +101,13 @@ func (g *Group) ReclaimFromOtherProcess(partition rdkafka.PartitionKey) {
 	}
 }
 
+// Orphan undoes AssignToOtherProcess without a rebalance, which leaves the partition unowned.
+func (g *Group) Orphan(partition rdkafka.PartitionKey) {
+	g.k.mu.Lock()
+	defer g.k.mu.Unlock()
+	delete(g.external, partition)
+}
+
 // Broadcast sends an event, such as a broker error, to all members.
 func (g *Group) Broadcast(event any) {
 	g.k.mu.Lock()

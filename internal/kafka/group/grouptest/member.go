@@ -142,6 +142,9 @@ func (x *Member) Subscribe(topics []string) error {
 	})
 }
 
+// Rejoin makes the group rebalance.
+func (x *Member) Rejoin(topics []string) error { return x.Subscribe(topics) }
+
 // joinGroup adds x to the group if necessary, and rebalances. k.mu is held.
 func (x *Member) joinGroup() {
 	if !x.joined {

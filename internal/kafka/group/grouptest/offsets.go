@@ -87,7 +87,7 @@ func (x *Member) ExcludePartitionsOfOthers(_ context.Context, positions []rdkafk
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
 	for _, p := range positions {
-		if owner := x.group.owner[p.Key()]; owner == nil || owner == x {
+		if owner := x.group.owner[p.Key()]; owner == nil && !x.group.external[p.Key()] || owner == x {
 			kept = append(kept, p)
 		}
 	}

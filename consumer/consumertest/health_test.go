@@ -1,0 +1,130 @@
+package consumertest
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+// wantHealth checks the health check's answer: "ok", or part of a reason.
+func (k *Kafka) wantHealth(want string) {
+	k.t.Helper()
+	answer := httptest.NewRecorder()
+	k.consumer.HealthHandler().ServeHTTP(answer, nil)
+	if got := answer.Body.String(); !strings.Contains(got, want) || (answer.Code == http.StatusOK) != (want == "ok") {
+		k.t.Errorf("got %d %q, want %q", answer.Code, got, want)
+	}
+}
+
+// byKey is a handler that takes as long as a message's key says, or fails if it is no duration.
+type byKey struct{ handled atomic.Int64 }
+
+func (h *byKey) Handle(ctx context.Context, batch []kafkasync.Message) error {
+	for i := range batch {
+		d, err := time.ParseDuration(string(batch[i].Key))
+		if err != nil {
+			return err
+		}
+		if !wait.For(ctx, d) {
+			return context.Cause(ctx)
+		}
+		h.handled.Add(1)
+	}
+	return nil
+}
+
+// taking returns a message for byKey, in partition 1.
+func taking(topic, duration string) kafkasync.Message {
+	m := Change(topic, "t", duration)
+	m.Partition = 1
+	return m
+}
+
+func TestHealth_IsGoodOnlyWhileMessagesCanFlow(t *testing.T) {
+	Run(t, consumer.Config{Topics: []string{"a", "b"}}, new(byKey), func(k *Kafka) {
+		k.wantHealth("ok")
+		k.broker.DeleteTopic("b")
+		k.Pass(time.Minute)
+		k.Publish(taking("a", "0s")) // a commit must not clear the error
+		k.Pass(time.Second)
+		k.wantHealth("there is no topic b")
+		k.broker.CreateTopic("b", Partitions, false)
+		k.Pass(time.Minute)
+		k.wantHealth("ok")
+		k.Publish(taking("a", "2m"), taking("b", "1ms"))
+		k.Pass(90 * time.Second)
+		k.wantHealth("stuck")
+		k.Publish(taking("b", "no duration"))
+		k.Pass(50 * time.Second)
+		k.wantHealth("ok")
+		k.Pass(20 * time.Second)
+		k.wantHealth("keeps failing")
+		if s := k.Status(); s.Handled != 3 || s.CallTime != 2*time.Minute+time.Millisecond || s.Partitions[3].Lag != 1 {
+			t.Errorf("got %+v, want three messages in two minutes, and one that waits", s)
+		}
+		k.Stop()
+		k.wantHealth("not a member")
+	})
+}
+
+func TestStatus_KeepsErrorOfRun(t *testing.T) {
+	Run(t, consumer.Config{Topics: []string{"a"}}, new(byKey), func(k *Kafka) {
+		refused := errors.New("refused")
+		k.FailCommits(refused)
+		k.Publish(taking("a", "0s"))
+		k.Pass(time.Minute)
+		if err := k.WantError(); !errors.Is(err, refused) || !errors.Is(k.Status().Err, refused) {
+			t.Errorf("got %v from Run and %v in the status, want the commit's error in both", err, k.Status().Err)
+		}
+	})
+}
+
+func TestUnownedPartition_MakesGroupRebalance(t *testing.T) {
+	Run(t, consumer.Config{Topics: []string{"a"}}, new(byKey), func(k *Kafka) {
+		k.Revoke("a", 1)
+		k.Pass(time.Second)
+		k.Publish(taking("a", "0s"))
+		k.Pass(3 * time.Minute) // its owner makes no progress
+		k.wantHealth("ok")
+		k.broker.group().Orphan(rdkafka.KeyOf("a", 1))
+		k.Pass(40 * time.Second) // its owner may still be draining it
+		k.WantCommitted("a", 1, 0)
+		k.Pass(30 * time.Second)
+		k.WantCommitted("a", 1, 1)
+		k.wantHealth("ok")
+	})
+}
+
+func TestShutdown_SlowBatchHoldsUpOnlyItsPartition(t *testing.T) {
+	for slow, overruns := range map[time.Duration]bool{20 * time.Second: false, time.Hour: true} {
+		h := new(byKey)
+		Run(t, consumer.Config{Topics: []string{"a", "b", "c"}, Concurrency: 2}, h, func(k *Kafka) {
+			k.Publish(taking("a", slow.String()), taking("b", "500ms"))
+			k.Publish(taking("c", "0s")) // waits for a slot when the shutdown begins
+			began := time.Now()
+			k.cancel()
+			k.Pass(5 * time.Second)
+			k.Publish(taking("a", "0s"), taking("b", "0s"))
+			k.Pass(time.Second)
+			k.WantCommitted("b", 1, 2)
+			k.WantCommitted("c", 1, 1)
+			err := k.cancelAndWait()
+			if took := time.Since(began); errors.Is(err, consumer.ErrDrain) != overruns || (took-min(slow, 30*time.Second)).Abs() > 100*time.Millisecond {
+				t.Errorf("a batch of %s: got %v after %s", slow, err, took)
+			}
+			if !overruns {
+				k.WantCommitted("a", 1, 1)
+			}
+		})
+	}
+}
