@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -85,12 +86,16 @@ func TestExamples_StayInSyncWithSourceTable(t *testing.T) {
 	w.awaitConsumed(t, "searchindex", "python", "node", "ruby", "cache")
 
 	w.checkSearch(t, searchindex, "umbrella")
+	w.eventually(t, func() string {
+		_, body, err := get(t.Context(), "http://"+searchindex.Addr()+"/categories?q=rain")
+		return problem(err, strings.Count(string(body), `"`) == 2, "got the categories %s, want one", body)
+	})
 	w.terminate(t, searchindex) // the test compares the index that it leaves on disk
 	want := w.table(t)
 	if len(want) < 1000 {
 		t.Errorf("the table has %d rows, want enough to compare", len(want))
 	}
-	if wrong := differences(w.documents(t), indexed(t, index)); wrong != "" {
+	if wrong := differences(w.documents(t), indexed(t, filepath.Join(index, "products"))); wrong != "" {
 		t.Errorf("searchindex: %s", wrong)
 	}
 	for _, f := range sqliteExamples {

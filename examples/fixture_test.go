@@ -78,6 +78,7 @@ func (w *fixture) writeConfig(t *testing.T, dir string, port int) string {
 	t.Helper()
 	path := filepath.Join(dir, "kafkasync.yaml")
 	rules := strings.Replace(string(block(t, "yaml")), "- match: public.products\n", fmt.Sprintf("- {match: public.products, topic: %s, delay: %s}\n", w.topic, delay), 1)
+	rules = strings.Replace(rules, "- match: public.categories\n", "- match: public.categories\n        topic: "+w.topic+"-categories\n", 1)
 	text := fmt.Sprintf(`
 name: examples
 data_dir: %s
@@ -134,7 +135,7 @@ func (w *fixture) run(t *testing.T, name string, ports int, line func(dir string
 func (w *fixture) example(t *testing.T, name string, ports int, store string, line ...string) *devstack.Program {
 	t.Helper()
 	return w.run(t, name, ports, func(_ string, ports []int) []string {
-		env := []string{"env", "DATABASE_URL=" + w.url, "KAFKA_BROKERS=" + w.brokers, "TOPIC=" + w.topic, "GROUP=" + name, "STORE=" + store}
+		env := []string{"env", "DATABASE_URL=" + w.url, "KAFKA_BROKERS=" + w.brokers, "TOPIC=" + w.topic, "CATEGORIES_TOPIC=" + w.topic + "-categories", "GROUP=" + name, "STORE=" + store}
 		for _, port := range ports {
 			env = append(env, fmt.Sprintf("LISTEN=127.0.0.1:%d", port))
 		}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -131,10 +133,7 @@ func (x *index) write(ctx context.Context, docs map[string]document) error {
 
 // versions returns the stored versions of the documents, by id.
 func (x *index) versions(ctx context.Context, docs map[string]document) (map[string]float64, error) {
-	ids := make([]string, 0, len(docs))
-	for id := range docs {
-		ids = append(ids, id)
-	}
+	ids := slices.Collect(maps.Keys(docs))
 	request := bleve.NewSearchRequestOptions(bleve.NewDocIDQuery(ids), len(ids), 0, false)
 	request.Fields = []string{"version"}
 	found, err := x.bleve.SearchInContext(ctx, request)
