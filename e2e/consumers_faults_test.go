@@ -19,6 +19,7 @@ func (f *consumerChaos) faults() []func(*consumerPool) {
 		func(*consumerPool) { f.freezeHolding(false) },
 		func(*consumerPool) { f.freezeHolding(true) },
 		func(*consumerPool) { f.truncate() },
+		func(*consumerPool) { f.bulk() },
 		func(*consumerPool) { f.killNode() },
 		func(*consumerPool) { f.restartKafka() },
 	}
@@ -81,6 +82,17 @@ func (f *consumerChaos) truncate() {
 	}
 	execute(f.t, f.url, sql)
 	f.insert()
+}
+
+// bulk gives every partition a backlog with a truncate in its middle, which the load's edits may
+// overtake.
+func (f *consumerChaos) bulk() {
+	f.t.Helper()
+	f.stats.note("a bulk change, a TRUNCATE and another bulk change")
+	const insert = "INSERT INTO items (owner, name) SELECT -1, 'cup' FROM generate_series(1, 6000)"
+	execute(f.t, f.url, insert)
+	f.truncate()
+	execute(f.t, f.url, insert, "DELETE FROM items WHERE owner = -1")
 }
 
 func (f *consumerChaos) killNode() {

@@ -31,7 +31,8 @@ type consumerPool struct {
 type consumerProcess struct {
 	process
 
-	written int // number of held batches that it has written after a freeze
+	instance string
+	written  int // number of held batches that it has written after a freeze
 }
 
 func newConsumerPool(t testing.TB, e consumerSpec) *consumerPool {
@@ -54,13 +55,17 @@ func (c *consumerPool) grow(n int) {
 		c.t.Fatal(err)
 	}
 	for range n {
-		encoded, err := json.Marshal(c.consumerSpec)
+		spec := c.consumerSpec
+		for i := 0; spec.Instance == "" || c.isAlive(spec.Instance); i++ { // as a StatefulSet does
+			spec.Instance = fmt.Sprint("pod-", i)
+		}
+		encoded, err := json.Marshal(spec)
 		if err != nil {
 			c.t.Fatal(err)
 		}
 		cmd := exec.CommandContext(context.WithoutCancel(c.t.Context()), self)
 		cmd.Env = append(os.Environ(), childConsumerVariable+"="+string(encoded))
-		h := &consumerProcess{process: launch(c.t, "a consumer of "+c.Name, cmd)}
+		h := &consumerProcess{process: launch(c.t, "a consumer of "+c.Name, cmd), instance: spec.Instance}
 		c.running, c.all = append(c.running, h), append(c.all, h)
 	}
 	for _, h := range c.running[len(c.running)-n:] {
@@ -69,6 +74,10 @@ func (c *consumerPool) grow(n int) {
 			return contains("the log of a consumer", h.Log(), "ready for signals")
 		})
 	}
+}
+
+func (c *consumerPool) isAlive(instance string) bool {
+	return slices.ContainsFunc(c.all, func(h *consumerProcess) bool { return h.instance == instance && h.alive() })
 }
 
 // untrack removes a process from the running ones.

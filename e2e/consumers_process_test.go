@@ -17,6 +17,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // childConsumerVariable makes the test binary run as a consumer. Its value is a consumerSpec in
@@ -30,6 +31,8 @@ type consumerSpec struct {
 	Store                string // index or cache
 	Address              string // of the store
 	Deaf                 bool   // ignores delay messages
+	Options              bool   // uses Concurrency, Overtake, Primary, Tables and Isolate
+	Instance             string // of a static member
 	// Fresh is the maximum age of loaded rows when they are written. In a store without versions,
 	// older rows could land after the delay message that would repair them.
 	Fresh time.Duration
@@ -90,13 +93,18 @@ func runChildConsumer(text string) error {
 	if f.Store == "cache" {
 		f.store = &redisCache{redis: &redisClient{address: f.Address}, name: f.Name, load: f.load}
 	}
-	c, err := consumer.New(f.config())
+	cfg, handler := f.config(), consumer.Handler(consumer.HandlerFunc(f.handle))
+	if f.Options {
+		cfg.Instance, cfg.Concurrency, cfg.Overtake, cfg.Primary = f.Instance, 2, true, f.ask
+		handler = consumer.Tables{"public.items": handler}
+	}
+	c, err := consumer.New(cfg)
 	if err != nil {
 		return err
 	}
 	go f.reportPartitions(ctx, c)
 	say("ready for signals")
-	if err := c.Run(ctx, consumer.HandlerFunc(f.handle)); ctx.Err() == nil || !errors.Is(err, context.Canceled) {
+	if err := c.Run(ctx, handler); ctx.Err() == nil || !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("the consumer ended: %w", err)
 	}
 	return nil
@@ -132,6 +140,9 @@ func (f *childConsumer) handle(ctx context.Context, batch []kafkasync.Message) e
 	if f.Deaf {
 		batch = slices.DeleteFunc(batch, func(m kafkasync.Message) bool { return m.Delayed > 0 })
 	}
+	if f.Options { // a slow handler gives edits a backlog to overtake
+		wait.For(ctx, time.Duration(len(batch))*time.Millisecond)
+	}
 	var loaded time.Time
 	return consumer.Sync[int64, string]{
 		Table: "public.items",
@@ -154,7 +165,13 @@ func (f *childConsumer) handle(ctx context.Context, batch []kafkasync.Message) e
 			return f.write(ctx, loaded, all)
 		},
 		Truncate: f.store.truncate,
+		Isolate:  f.Options,
 	}.Handle(ctx, batch)
+}
+
+func (f *childConsumer) ask(ctx context.Context, query string) (yes bool, err error) {
+	err = f.primary.use(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, query).Scan(&yes) })
+	return yes, err
 }
 
 // load reads rows from the primary.

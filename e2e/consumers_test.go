@@ -51,12 +51,17 @@ const (
 )
 
 // The test injects a fixed set of faults. `make chaos-consumers` runs it longer, with random
-// faults.
+// faults. Half of the time, the consumers are static members with all options.
 func TestConsumers_CopiesEqualSourceTableDespiteFaults(t *testing.T) {
 	tier.Set(t, tier.Soak)
+	t.Run("defaults", func(t *testing.T) { runConsumerChaos(t, false) })
+	t.Run("options", func(t *testing.T) { runConsumerChaos(t, true) })
+}
+
+func runConsumerChaos(t *testing.T, options bool) {
 	minutes := envInt(t, consumersMinutes, 0)
 	if minutes == 0 {
-		newConsumerChaos(t, devtest.Kafka(t), 12*time.Second).fixedSet()
+		newConsumerChaos(t, devtest.Kafka(t), 12*time.Second, options).fixedSet()
 		return
 	}
 	devtest.InstallComponents(t, devstack.ComponentKafka)
@@ -65,10 +70,10 @@ func TestConsumers_CopiesEqualSourceTableDespiteFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { noError(t, kafka.Close()) })
-	newConsumerChaos(t, kafka, 20*time.Second).runRandom(minutes)
+	newConsumerChaos(t, kafka, 20*time.Second, options).runRandom((minutes + 1) / 2)
 }
 
-func newConsumerChaos(t testing.TB, kafka *devstack.Kafka, delay time.Duration) *consumerChaos {
+func newConsumerChaos(t testing.TB, kafka *devstack.Kafka, delay time.Duration, options bool) *consumerChaos {
 	t.Helper()
 	seed := testSeed(t)
 	f := &consumerChaos{
@@ -87,6 +92,7 @@ func newConsumerChaos(t testing.TB, kafka *devstack.Kafka, delay time.Duration) 
 	for i, e := range []consumerSpec{{Name: "index", Store: "index", Address: devtest.Database(t)}, {Name: "cache", Store: "cache", Address: redis}, {Name: "deaf", Store: "cache", Address: redis, Deaf: true}} {
 		e.Name = f.topic + "-" + e.Name
 		e.Brokers, e.Topic, e.Primary, e.Fresh = kafka.Brokers(), f.topic, f.url, delay-delay/5
+		e.Options = i != noDelayPool && options
 		f.pools = append(f.pools, newConsumerPool(t, e))
 		f.pools[i].grow(2)
 	}
@@ -230,6 +236,7 @@ func (f *consumerChaos) fixedSet() {
 	}
 	f.awaitConsumed()
 	f.truncate()
+	f.bulk()
 	for _, c := range f.pools {
 		f.shrink(c)
 	}
