@@ -78,7 +78,7 @@ func mayImport() map[string][]string {
 
 		// Traces a changed row to the documents that it affects, and the SQL parser for that.
 		"source/sqltree": nil,
-		"source/trace":   {".", "source", "source/documents", "source/sqltree"},
+		"source/trace":   {"internal/lib/slicesx", ".", "source", "source/documents", "source/sqltree"},
 
 		// Detects a dead TCP peer.
 		"source/peer": nil,
@@ -93,8 +93,8 @@ func mayImport() map[string][]string {
 		"internal/store/record": {".", "source"},
 
 		// The data path, independent of the database and of Kafka.
-		"internal/datapath/route":    {".", "source", "internal/lib/glob"},
-		"internal/datapath/pipeline": {".", "source", "sink", "internal/datapath/route", "internal/lib/histogram", "internal/lib/wait"},
+		"internal/datapath/route":    {"internal/lib/slicesx", ".", "source", "internal/lib/glob"},
+		"internal/datapath/pipeline": {"internal/lib/slicesx", ".", "source", "sink", "internal/datapath/route", "internal/lib/histogram", "internal/lib/wait"},
 		"internal/datapath/backfill": {".", "internal/lib/pace", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait"},
 
 		// Propagates changes in the tables of a store's query to the affected documents.
@@ -107,7 +107,7 @@ func mayImport() map[string][]string {
 		"internal/control/web":           {".", "internal/control/api", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
 
 		// Schema-encoded values, and the schema registry client.
-		"internal/datapath/schema": {".", "internal/lib/redial", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
+		"internal/datapath/schema": {"internal/lib/slicesx", ".", "internal/lib/redial", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
 
 		// The client for librdkafka.
 		"internal/kafka/rdkafka": {".", "internal/lib/wait", kafka},
@@ -116,7 +116,7 @@ func mayImport() map[string][]string {
 		"internal/kafka/rdkafka/rdkafkatest": {"internal/kafka/rdkafka", kafka},
 
 		// Reads a topic without a consumer group.
-		"internal/kafka/tail": {".", "internal/kafka/rdkafka", kafka},
+		"internal/kafka/tail": {"internal/lib/wait", ".", "internal/kafka/rdkafka", kafka},
 
 		// Lets edits pass a backlog, for stores and the library.
 		"internal/kafka/overtake": {".", "internal/kafka/tail", "internal/lib/pace", "internal/lib/wait", "github.com/cespare/xxhash/v2"},
@@ -131,7 +131,7 @@ func mayImport() map[string][]string {
 		"internal/kafka/group/grouptest": {".", "internal/kafka/group", "internal/kafka/rdkafka", kafka},
 
 		// Sets of GTIDs, the positions of MySQL and MariaDB.
-		"internal/lib/gtid": nil,
+		"internal/lib/gtid": {"internal/lib/slicesx"},
 
 		// Histograms, for status and metrics.
 		"internal/lib/histogram": nil,
@@ -144,12 +144,12 @@ func mayImport() map[string][]string {
 		"raftstate/state":          {".", "source", "raftstate/internal/codec"},
 
 		// Decodes the Postgres logical replication messages.
-		"source/postgres/pgoutput": {".", "source", "source/scratch", pgx, "github.com/jackc/pglogrepl"},
+		"source/postgres/pgoutput": {"internal/lib/slicesx", ".", "source", "source/scratch", pgx, "github.com/jackc/pglogrepl"},
 
 		// Decodes the binlog of MySQL and MariaDB: events, statements, rows.
-		"source/mysql/events": {"source/scratch", gomysql, "github.com/klauspost/compress/zstd", "golang.org/x/sys/unix"},
-		"source/mysql/ddl":    {"source"},
-		"source/mysql/rows":   {"source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
+		"source/mysql/events": {"internal/lib/wait", "source/scratch", gomysql, "github.com/klauspost/compress/zstd", "golang.org/x/sys/unix"},
+		"source/mysql/ddl":    {"internal/lib/slicesx", "source"},
+		"source/mysql/rows":   {"internal/lib/slicesx", "source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one external system each. They never import each other.
 		"source/postgres": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
@@ -186,7 +186,7 @@ func mayImport() map[string][]string {
 		"internal/store/targets": {"internal/lib/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
 
 		// The test suites that every adapter must pass.
-		"source/sourcetest": {".", "source"},
+		"source/sourcetest": {"internal/lib/wait", "internal/lib/slicesx", ".", "source"},
 		"sink/sinktest":     {".", "sink"},
 
 		// An in-memory network, for tests in simulated time.
@@ -214,7 +214,7 @@ func mayImport() map[string][]string {
 		"internal/control/delays":              {".", "delayer", "raftstate", "internal/control/api", "internal/lib/wait"},
 		"internal/control/database":            {".", "internal/lib/slicesx", "config", "source", "source/mysql", "source/postgres", "internal/datapath/backfill", "internal/datapath/route", "internal/datapath/schema"},
 		"internal/control/status":              {".", "source", "sink/kafka", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
-		"internal/control/admin":               {".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "internal/control/database", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
+		"internal/control/admin":               {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "internal/control/database", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 		"internal/store/leader":                {".", "internal/lib/redial", "config", "consumer", "source", "sink/kafka", "internal/kafka/group", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
@@ -223,7 +223,7 @@ func mayImport() map[string][]string {
 		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/wait"},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
-		"internal/control/setup":           {".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web"},
+		"internal/control/setup":           {"internal/lib/slicesx", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web"},
 		"internal/dev/devstack":            {"internal/lib/wait", pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka},
 		"internal/dev/devstack/devaws":     {pgx, embedded},
@@ -231,7 +231,7 @@ func mayImport() map[string][]string {
 		"internal/dev/devstack/devembed":   nil,
 		"internal/dev/devstack/servers":    {"internal/dev/devstack"},
 		"internal/dev/demo":                {".", "internal/lib/human", "internal/dev/devstack", "internal/kafka/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
-		"cmd/kafkasync":                    append(everyone, "internal/control/node", "internal/kafka/embedded", "internal/control/reload", "internal/control/setup", "internal/store/targets", "internal/store/worker", "internal/dev/demo", "internal/dev/devstack", "internal/kafka/tail", "internal/kafka/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
+		"cmd/kafkasync":                    append(everyone, "internal/lib/slicesx", "internal/control/node", "internal/kafka/embedded", "internal/control/reload", "internal/control/setup", "internal/store/targets", "internal/store/worker", "internal/dev/demo", "internal/dev/devstack", "internal/kafka/tail", "internal/kafka/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                           nil,
 		"bench":                            {".", "consumer", "internal/lib/wait", "internal/control/api", "internal/lib/human", "internal/dev/devstack", "internal/dev/devstack/devembed", "internal/kafka/tail", pgx, gomysql, kafka, embedded},
 		"internal/control/admin/admintest": {".", "config", "source", "source/sourcetest", "sink", "sink/sinktest", "raftstate", "internal/control/admin", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/dev/devstack/devtest", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/store/leader", "internal/control/supervisor"},
