@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -212,13 +213,8 @@ func parseResetPosition(to string) (consumer.Start, error) {
 	return consumer.At(at), nil
 }
 
-func topicsOf(all []consumer.PartitionLag) (topics []string) {
-	for _, p := range all {
-		if !slices.Contains(topics, p.Topic) {
-			topics = append(topics, p.Topic)
-		}
-	}
-	return topics
+func topicsOf(all []consumer.PartitionLag) []string {
+	return slicesx.Distinct(slicesx.Map(all, func(p consumer.PartitionLag) string { return p.Topic }))
 }
 
 func isLeaderless(p consumer.PartitionLag) bool { return p.End < 0 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // nodeClientFlags holds the flags that select the node for a command.
@@ -177,10 +178,7 @@ func newParentCmd(use, short, long, example string, members ...*cobra.Command) *
 	cmd := &cobra.Command{
 		Use: use, Short: short, Long: long, Example: example,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var names []string
-			for _, member := range members {
-				names = append(names, member.Name())
-			}
+			names := slicesx.Map(members, (*cobra.Command).Name)
 			if len(args) > 0 {
 				return usageErrorf("unknown command %q for %q: the subcommands are %s", args[0], cmd.CommandPath(), strings.Join(names, ", "))
 			}

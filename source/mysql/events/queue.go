@@ -4,6 +4,8 @@ import (
 	"errors"
 	"math/bits"
 	"sync"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // ErrClosed is returned by calls that were waiting when the stream was closed.
@@ -76,7 +78,7 @@ func (q *Queue) push(e Event) {
 		q.events, q.head = q.events[:left], 0
 	}
 	q.events = append(q.events, e)
-	signalNonBlocking(q.Filled)
+	wait.Notify(q.Filled)
 }
 
 // Pop returns the next event and frees the previous one, which must no longer be used. ok is false
@@ -88,7 +90,7 @@ func (q *Queue) Pop() (e Event, ok bool, err error) {
 		q.bytes -= n
 		q.recycle(q.taken.Raw)
 		q.taken = Event{}
-		signalNonBlocking(q.room)
+		wait.Notify(q.room)
 	}
 	if q.head == len(q.events) {
 		return Event{}, false, q.err
@@ -136,7 +138,7 @@ func (q *Queue) End(err error) {
 	if q.err == nil {
 		q.err = err
 	}
-	signalNonBlocking(q.Filled)
+	wait.Notify(q.Filled)
 }
 
 // Close ends the queue with ErrClosed, and wakes a producer that is waiting for room. It must be
@@ -154,11 +156,4 @@ func (q *Queue) Free() {
 		q.events[i].overflow.free()
 	}
 	q.events, q.head = nil, 0
-}
-
-func signalNonBlocking(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default: // already signaled
-	}
 }
