@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -28,11 +29,8 @@ type Finding struct {
 
 // Check checks this machine and every server in the config.
 func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
-	var findings []Finding
 	machine, answers := checkDataDirAndAddresses(ctx, cfg)
-	for _, f := range machine {
-		findings = append(findings, Finding{Finding: f})
-	}
+	findings := inPipeline("", machine)
 	running := &api.Status{}
 	if answers {
 		// If the status cannot be fetched, the checkpoint check reports the error.
@@ -52,12 +50,8 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		if answers {
 			opts.Checkpoint = checkpointFetcher(cfg.HTTP, p.Name)
 		}
-		for _, f := range correctSlotFinding(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
-			findings = append(findings, Finding{f, p.Name})
-		}
-		for _, f := range database.CheckSchemas(ctx, cfg, p, router, seen.tables) {
-			findings = append(findings, Finding{f, p.Name})
-		}
+		findings = append(findings, inPipeline(p.Name, correctSlotFinding(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others))...)
+		findings = append(findings, inPipeline(p.Name, database.CheckSchemas(ctx, cfg, p, router, seen.tables))...)
 		findings = append(findings, gapFindings(running, p.Name)...)
 		found, err := router.Topics(seen.tables)
 		for _, problem := range splitErrors(err) {
@@ -65,10 +59,12 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		}
 		wanted.add(p.Name, found)
 	}
-	for _, f := range append(wanted.sharedTopicWarnings(), checkKafka(ctx, cfg, wanted.all)...) {
-		findings = append(findings, Finding{Finding: f})
-	}
-	return slices.Concat(findings, checkStores(ctx, cfg, running), storeLagFindings(running)), nil
+	ofKafka := inPipeline("", append(wanted.sharedTopicWarnings(), checkKafka(ctx, cfg, wanted.all)...))
+	return slices.Concat(findings, ofKafka, checkStores(ctx, cfg, running), storeLagFindings(running)), nil
+}
+
+func inPipeline(pipeline string, found []kafkasync.Finding) []Finding {
+	return slicesx.Map(found, func(f kafkasync.Finding) Finding { return Finding{f, pipeline} })
 }
 
 // checkKafka checks the brokers and topics. It does not contact the embedded broker, which has no

@@ -173,14 +173,11 @@ func checkRaftAddress(ctx context.Context, cfg *config.Config, runs bool) kafkas
 	if err == nil {
 		err = listener.Close()
 	}
-	ok := func(what string) kafkasync.Finding {
-		return kafkasync.Finding{ID: "C06", Severity: kafkasync.SeverityOK, What: what}
-	}
 	switch {
 	case err == nil:
-		return ok(fmt.Sprintf("the Raft address %s of node %s is free", cfg.RaftListen, cfg.NodeID))
+		return okFinding("C06", fmt.Sprintf("the Raft address %s of node %s is free", cfg.RaftListen, cfg.NodeID))
 	case runs && errors.Is(err, syscall.EADDRINUSE):
-		return ok(fmt.Sprintf("node %s listens for its peers at %s", cfg.NodeID, cfg.RaftListen))
+		return okFinding("C06", fmt.Sprintf("node %s listens for its peers at %s", cfg.NodeID, cfg.RaftListen))
 	default:
 		return kafkasync.Finding{
 			ID: "C06", Severity: kafkasync.SeverityError, What: fmt.Sprintf("node %s cannot listen for its peers at %s: %v", cfg.NodeID, cfg.RaftListen, err),
@@ -234,12 +231,7 @@ func verifyNodeCertificate(files config.ClusterTLS) error {
 func checkPeers(ctx context.Context, cfg *config.Config) []kafkasync.Finding {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	var others []config.Node
-	for _, n := range cfg.Cluster.Nodes {
-		if n.ID != cfg.NodeID {
-			others = append(others, n)
-		}
-	}
+	others := otherNodes(cfg)
 	findings := make([]kafkasync.Finding, len(others))
 	var group sync.WaitGroup
 	for i, n := range others {
@@ -247,6 +239,10 @@ func checkPeers(ctx context.Context, cfg *config.Config) []kafkasync.Finding {
 	}
 	group.Wait()
 	return findings
+}
+
+func otherNodes(cfg *config.Config) []config.Node {
+	return slices.DeleteFunc(slices.Clone(cfg.Cluster.Nodes), func(n config.Node) bool { return n.ID == cfg.NodeID })
 }
 
 func checkPeer(ctx context.Context, n config.Node) kafkasync.Finding {

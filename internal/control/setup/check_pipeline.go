@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -91,12 +92,7 @@ func unknownSlotFinding(p config.Pipeline, dataDir string, others func() (*api.S
 // fetchStatusFromPeers fetches the cluster status from the other configured nodes. It returns an
 // empty status if no other node is configured.
 func fetchStatusFromPeers(ctx context.Context, cfg *config.Config) (*api.Status, error) {
-	var addresses []string
-	for _, n := range cfg.Cluster.Nodes {
-		if n.ID != cfg.NodeID {
-			addresses = append(addresses, n.HTTP)
-		}
-	}
+	addresses := slicesx.Map(otherNodes(cfg), func(n config.Node) string { return n.HTTP })
 	if len(addresses) == 0 {
 		return &api.Status{}, nil
 	}

@@ -52,11 +52,7 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 			found = append(found, f)
 		}
 	}
-	all := make([]Finding, len(found))
-	for i, f := range found {
-		all[i].Finding = f
-	}
-	return all
+	return inPipeline("", found)
 }
 
 // storeLagFindings reports, for each table that a running store reads, how long a change

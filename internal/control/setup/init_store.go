@@ -245,11 +245,8 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 	}
 	cfg.Stores = append(slices.Clone(cfg.Stores), config.Store{Pipeline: p.Name, Table: s.Table, Query: s.Query})
 	ofSource := checkSource(ctx, &cfg, p, &recordingRouter{Router: router}, database.CheckOptions{})
-	var all []Finding
-	for _, f := range append(found, slices.DeleteFunc(ofSource, func(f kafkasync.Finding) bool { return f.SQL == "" })...) {
-		all = append(all, Finding{Finding: f})
-	}
-	return errorsAndWarnings(all), nil
+	found = append(found, slices.DeleteFunc(ofSource, func(f kafkasync.Finding) bool { return f.SQL == "" })...)
+	return errorsAndWarnings(inPipeline("", found)), nil
 }
 
 // overrideExcludingRule changes p so that the table is published, if a rule excludes it. Later
@@ -273,10 +270,7 @@ func overrideExcludingRule(p *config.Pipeline, table string) string {
 // choosePipeline returns the pipeline in an existing config file to which a new store belongs. It
 // also qualifies the store's table with a schema, and gives the store a name that is still unused.
 func (i *Init) choosePipeline(cfg *config.Config, s *draftStore) (config.Pipeline, error) {
-	var names []string
-	for _, p := range cfg.Pipelines {
-		names = append(names, p.Name)
-	}
+	names := database.PipelineNames(cfg)
 	at := slices.Index(names, cmp.Or(i.Pipeline, names[0]))
 	if at < 0 || i.Pipeline == "" && len(names) > 1 {
 		return config.Pipeline{}, usageErrorf("cannot tell which pipeline in %s the store belongs to: use --pipeline %s",

@@ -102,16 +102,13 @@ func readCommand(w http.ResponseWriter, r *http.Request, command any) error {
 }
 
 func httpStatusOf(err error) int {
-	var refused *api.Refusal
-	var fault *kafkasync.Fault
-	switch {
-	case errors.As(err, &refused):
+	if refused, ok := errors.AsType[*api.Refusal](err); ok {
 		return refused.Code
-	case errors.As(err, &fault):
-		return http.StatusConflict // the database does not allow it
-	default:
-		return http.StatusInternalServerError
 	}
+	if errors.As(err, new(*kafkasync.Fault)) {
+		return http.StatusConflict // the database does not allow it
+	}
+	return http.StatusInternalServerError
 }
 
 // errorResponseOf converts an error to the JSON response body. A Fault's risk and fix get separate
