@@ -161,9 +161,5 @@ func (a *topicAdmin) formatCreateTopicCommand(name string) string {
 
 // formatSettings returns the settings as name=value, sorted by name.
 func formatSettings(settings map[string]string) []string {
-	var list []string
-	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		list = append(list, name+"="+settings[name])
-	}
-	return list
+	return slicesx.Map(slices.Sorted(maps.Keys(settings)), func(name string) string { return name + "=" + settings[name] })
 }

@@ -172,9 +172,8 @@ func (a *topicAdmin) missingTopicFault(name string, err error) error {
 // only adds the topic's name.
 func (a *topicAdmin) explainTopicError(name string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
-	var known *kafkasync.Fault
-	var e ck.Error
-	if errors.As(err, &known) || !errors.As(err, &e) {
+	e, ok := errors.AsType[ck.Error](err)
+	if !ok || errors.As(err, new(*kafkasync.Fault)) {
 		return err
 	}
 	switch e.Code() {

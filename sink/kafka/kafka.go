@@ -85,15 +85,11 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "the Kafka settings are invalid", Fix: "correct the settings under kafka in the config file", Err: err}
 	}
-	if opts.Logger == nil {
-		opts.Logger = slog.New(slog.DiscardHandler)
-	}
 	if opts.Notify == nil {
 		opts.Notify = func(error) {}
 	}
-	if opts.Health == nil {
-		opts.Health = &Health{}
-	}
+	opts.Logger = cmp.Or(opts.Logger, slog.New(slog.DiscardHandler))
+	opts.Health = cmp.Or(opts.Health, &Health{})
 	opts.InFlight = cmp.Or(opts.InFlight, DefaultInFlight)
 	files := rdkafka.HashCredentialFiles(cfg.Properties)
 	producer, err := rdkafka.NewProducer(cfg.producerProperties(opts.InFlight))

@@ -230,25 +230,13 @@ func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error
 
 // isTransient reports whether the same request may succeed later.
 func isTransient(err error) bool {
-	var wait transientError
-	if errors.As(err, &wait) || errors.Is(err, context.DeadlineExceeded) {
-		return true
-	}
-	var e ck.Error
-	if !errors.As(err, &e) {
-		return false
-	}
-	switch e.Code() {
-	case ck.ErrTransport, ck.ErrResolve, ck.ErrAllBrokersDown, ck.ErrTimedOut, ck.ErrTimedOutQueue,
+	return errors.As(err, new(transientError)) || errors.Is(err, context.DeadlineExceeded) || rdkafka.IsCode(err,
+		ck.ErrTransport, ck.ErrResolve, ck.ErrAllBrokersDown, ck.ErrTimedOut, ck.ErrTimedOutQueue,
 		ck.ErrAuthentication, ck.ErrSsl, // retriable: a broker's settings may be changing
 		ck.ErrRequestTimedOut, ck.ErrLeaderNotAvailable, ck.ErrNotController, ck.ErrNetworkException,
 		ck.ErrBrokerNotAvailable, ck.ErrCoordinatorNotAvailable, ck.ErrThrottlingQuotaExceeded,
 		// The errors of a leader change.
-		ck.ErrNotLeaderForPartition, ck.ErrUnknownLeaderEpoch, ck.ErrFencedLeaderEpoch, ck.ErrOffsetNotAvailable:
-		return true
-	default:
-		return false
-	}
+		ck.ErrNotLeaderForPartition, ck.ErrUnknownLeaderEpoch, ck.ErrFencedLeaderEpoch, ck.ErrOffsetNotAvailable)
 }
 
 func isUnknownTopic(err error) bool {
