@@ -128,10 +128,8 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context) {
 
 // awaitWork waits until it is time for the next poll, or until a backfill can begin.
 func (s *schedule) awaitWork(ctx context.Context) {
-	timer := time.NewTimer(wait.ClockAlignedPause(pollInterval))
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(wait.ClockAlignedPause(pollInterval)):
 	case <-s.Wake:
 	case <-ctx.Done():
 	}

@@ -162,8 +162,7 @@ var errSlow = errors.New("the query is too slow")
 
 // isPageTimeout reports whether reading a page timed out.
 func isPageTimeout(err error) bool {
-	var readErr readError
-	return errors.As(err, &readErr) && errors.Is(err, context.DeadlineExceeded) && !kafkasync.Unreachable(err)
+	return errors.As(err, new(readError)) && errors.Is(err, context.DeadlineExceeded) && !kafkasync.Unreachable(err)
 }
 
 // handlePageTimeout handles a timeout while reading a page. The next attempt uses the minimum page

@@ -107,8 +107,7 @@ func (b *activeBackfill) shouldUseIndexScan() bool {
 // isCausedByWhereClause reports whether a read failed because of the WHERE condition of a touch
 // backfill. It tests whether the table can be read without the condition.
 func (w *worker) isCausedByWhereClause(ctx context.Context, bf *Backfill, err error) bool {
-	var readErr readError
-	if !bf.isTouchWithWhereClause() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
+	if !bf.isTouchWithWhereClause() || !errors.As(err, new(readError)) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
 		return false
 	}
 	_, err = w.copier.estimateRowCount(ctx, bf.Table)

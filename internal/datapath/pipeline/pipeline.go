@@ -23,6 +23,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
@@ -220,10 +221,9 @@ func (p *Pipeline) ensureStartPosition(ctx context.Context, lease Lease) (source
 // backfill publishes the rows that exist at the initial position.
 func markTablesForInitialBackfill(ctx context.Context, lease Lease, head source.Position) error {
 	covered := lease.CapturedTables()
-	gaps := make([]source.Gap, len(covered))
-	for i, c := range covered {
-		gaps[i] = source.Gap{Table: c.Table, To: head, Cause: source.CauseInitialSnapshot}
-	}
+	gaps := slicesx.Map(covered, func(c source.Coverage) source.Gap {
+		return source.Gap{Table: c.Table, To: head, Cause: source.CauseInitialSnapshot}
+	})
 	if len(gaps) == 0 {
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
@@ -159,11 +160,7 @@ func (m *topicMonitor) checkPeriodically(ctx context.Context, every time.Duratio
 // Kafka has lost messages, it records missed changes for the topic's tables. It saves the current
 // IDs and offsets only after that, so that a crash in between cannot hide the loss.
 func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Duration) error {
-	var covered []string
-	for _, c := range m.lease.CapturedTables() {
-		covered = append(covered, c.Table)
-	}
-	tables := m.tablesByTopic(covered)
+	tables := m.tablesByTopic(slicesx.Map(m.lease.CapturedTables(), func(c source.Coverage) string { return c.Table }))
 	// Update the expected end offsets before querying Kafka, not after. Otherwise they could
 	// include newer messages than Kafka's response, and an intact topic would look truncated.
 	m.recordAckedEndOffsets(m.sink)
@@ -261,10 +258,7 @@ func (m *topicMonitor) recordAckedEndOffsets(producer sink.Sink) {
 
 // saveTopicIDsAndOffsets stores the expected state of the topics, and the topic of each table.
 func (m *topicMonitor) saveTopicIDsAndOffsets(ctx context.Context) error {
-	entries := make([]string, 0, len(m.known))
-	for _, name := range slices.Sorted(maps.Keys(m.known)) {
-		entries = append(entries, formatTopic(m.known[name]))
-	}
+	entries := slicesx.Map(slices.Sorted(maps.Keys(m.known)), func(name string) string { return formatTopic(m.known[name]) })
 	routes := m.topicsByTable()
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		entries = append(entries, routePrefix+routes[table]+" "+table)
@@ -326,10 +320,7 @@ func mergeTopicState(was, is sink.Topic) sink.Topic {
 
 // formatTopic returns the stored form of a topic: name, ID and end offsets, separated by spaces.
 func formatTopic(t sink.Topic) string {
-	ends := make([]string, len(t.Ends))
-	for p, end := range t.Ends {
-		ends[p] = strconv.FormatInt(end, 10)
-	}
+	ends := slicesx.Map(t.Ends, func(end int64) string { return strconv.FormatInt(end, 10) })
 	return t.Name + " " + t.ID + " " + strings.Join(ends, ",")
 }
 

@@ -16,10 +16,7 @@ func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {
 	if rule == nil || len(rule.Ignore) == 0 {
 		return nil
 	}
-	needed := slices.Concat(r.Key(table, primaryKey), primaryKey)
-	for _, c := range rule.Payload {
-		needed = append(needed, c.Source)
-	}
+	needed := slices.Concat(r.Key(table, primaryKey), primaryKey, sourcesOf(rule.Payload))
 	for i := range rule.Touches {
 		needed = slices.Concat(needed, rule.Touches[i].joinColumnsOfChangedRow(), rule.Touches[i].Changed)
 	}

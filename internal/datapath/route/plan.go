@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -86,9 +87,7 @@ func (r *Router) reserveTopicAndBuildLayout(table *source.Table) (*tableMessageL
 func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic string, key []string, payload []Column) *tableMessageLayout {
 	p := &tableMessageLayout{router: r, rule: rule, table: table, isTouchTarget: r.isTouchTarget(table.Name)}
 	p.messageTemplate = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}
-	for _, name := range key {
-		p.key = append(p.key, slices.Index(table.Columns, name))
-	}
+	p.key = p.columnIndexes(key)
 	if rule.KeyFormat != "" {
 		p.keyTexts = r.keyTemplateLiterals(table.Name, rule)
 	}
@@ -102,6 +101,10 @@ func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic strin
 	}
 	p.truncatePayload = p.appendTruncatePayload(nil)
 	return p
+}
+
+func (p *tableMessageLayout) columnIndexes(names []string) []int {
+	return slicesx.Map(names, func(name string) int { return slices.Index(p.table.Columns, name) })
 }
 
 // appendTruncatePayload appends the JSON value of the message that announces a TRUNCATE, such as

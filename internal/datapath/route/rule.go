@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -43,6 +44,10 @@ type Rule struct {
 type Column struct {
 	Name   string // in the payload
 	Source string // in the table
+}
+
+func sourcesOf(columns []Column) []string {
+	return slicesx.Map(columns, func(c Column) string { return c.Source })
 }
 
 // Truncate says whether a TRUNCATE of a table is published.
@@ -114,9 +119,7 @@ func (r *rule) chooseKeyAndPayload(table string, columns, primaryKey []string) (
 		if len(names) == 0 {
 			names = key
 		}
-		for _, name := range names {
-			payload = append(payload, Column{Name: name, Source: name})
-		}
+		payload = slicesx.Map(names, func(name string) Column { return Column{Name: name, Source: name} })
 	}
 	return key, payload, r.checkColumnsExist(table, columns, key, payload)
 }
@@ -124,23 +127,11 @@ func (r *rule) chooseKeyAndPayload(table string, columns, primaryKey []string) (
 // requiredColumns returns the distinct columns that the rule needs, given the chosen key and
 // payload.
 func (r *rule) requiredColumns(key []string, payload []Column) []string {
-	var all []string
-	need := func(names ...string) {
-		for _, name := range names {
-			if !slices.Contains(all, name) {
-				all = append(all, name)
-			}
-		}
-	}
-	for _, c := range payload {
-		need(c.Source)
-	}
-	need(key...)
+	all := append(sourcesOf(payload), key...)
 	for i := range r.Touches {
-		need(r.Touches[i].joinColumnsOfChangedRow()...)
-		need(r.Touches[i].Changed...)
+		all = slices.Concat(all, r.Touches[i].joinColumnsOfChangedRow(), r.Touches[i].Changed)
 	}
-	return all
+	return slicesx.Distinct(all)
 }
 
 // checkColumnsExist returns a fault if the table lacks a column that the rule needs.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -180,9 +181,7 @@ func (w *UpdateMessageBuilder) AppendUpdateForKey(dst []kafkasync.Message, buf *
 func keyAndPayloadColumns(key []string, payload []Column) []string {
 	columns := slices.Clone(key)
 	for _, c := range payload {
-		if !slices.Contains(columns, c.Source) {
-			columns = append(columns, c.Source)
-		}
+		columns = slicesx.AppendNew(columns, c.Source)
 	}
 	return columns
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -243,17 +244,9 @@ func expandTemplate(template, pipeline, schema, table string) string {
 	return strings.NewReplacer("{pipeline}", pipeline, "{schema}", schema, "{table}", table).Replace(template)
 }
 
+var topicCharacters = regexp.MustCompile(`^[a-zA-Z0-9._-]+$`)
+
 // IsValidTopicName reports whether Kafka accepts a topic name.
 func IsValidTopicName(name string) bool {
-	if name == "" || len(name) > 249 || name == "." || name == ".." {
-		return false
-	}
-	for i := range len(name) {
-		switch c := name[i]; {
-		case c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z', c >= '0' && c <= '9', c == '.', c == '_', c == '-':
-		default:
-			return false
-		}
-	}
-	return true
+	return len(name) <= 249 && name != "." && name != ".." && topicCharacters.MatchString(name)
 }

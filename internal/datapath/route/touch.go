@@ -37,10 +37,7 @@ var columnPlaceholder = regexp.MustCompile(`\$[\pL_][\pL\pN_]*`)
 // joinColumnsOfChangedRow returns the columns of the changed row whose values select the rows
 // to republish, such as a foreign key to the parent row.
 func (t *TouchRule) joinColumnsOfChangedRow() []string {
-	var names []string
-	for _, c := range t.Columns {
-		names = append(names, c.Source)
-	}
+	names := sourcesOf(t.Columns)
 	for _, name := range columnPlaceholder.FindAllString(t.Where, -1) {
 		names = append(names, name[1:])
 	}
@@ -274,10 +271,7 @@ func (r *Router) whyParentNeedsQuery(t *TouchRule, child, parent source.Descript
 	if err != nil {
 		return "", "" // 'kafkasync check' reports this error as finding T03
 	}
-	for _, c := range payload {
-		key = append(slices.Clip(key), c.Source)
-	}
-	for _, name := range key {
+	for _, name := range slices.Concat(key, sourcesOf(payload)) {
 		at := slices.IndexFunc(t.Columns, func(c Column) bool { return c.Name == name })
 		if at < 0 {
 			return fmt.Sprintf("the touches setting provides no value for column %s, which every message of %s must contain",

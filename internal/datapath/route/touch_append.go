@@ -175,12 +175,7 @@ func (p *tableMessageLayout) buildTouchPlan(described *map[string]source.Descrip
 		given := &p.rule.Touches[i]
 		t := touchRulePlan{table: given.Table, hasCustomWhere: given.Where != ""}
 		t.where = newWhereTemplate(given, p.table.Columns, tables[p.table.Name].Padded, tables[given.Table].Forms, p.router.enc.MySQL)
-		for _, name := range given.joinColumnsOfChangedRow() {
-			t.columns = append(t.columns, slices.Index(p.table.Columns, name))
-		}
-		for _, name := range given.Changed {
-			t.changed = append(t.changed, slices.Index(p.table.Columns, name))
-		}
+		t.columns, t.changed = p.columnIndexes(given.joinColumnsOfChangedRow()), p.columnIndexes(given.Changed)
 		if touched := p.router.findRule(given.Table); touched != nil {
 			t.chained = len(touched.Touches) > 0
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -118,11 +119,7 @@ func (s *Schema) nextVersionAfter(latest *Schema) *Schema {
 }
 
 func (s *Schema) fieldNames() []string {
-	names := make([]string, len(s.fields))
-	for i, f := range s.fields {
-		names[i] = f.name
-	}
-	return names
+	return slicesx.Map(s.fields, func(f field) string { return f.name })
 }
 
 // upsertField appends a field, or updates the type of the field with that name.

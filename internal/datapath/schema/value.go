@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -53,13 +54,8 @@ func (s *Schema) Writer(p *route.PayloadLayout, id int) *Writer {
 	if !p.Format.Bare {
 		w.header = binary.BigEndian.AppendUint32([]byte{0}, uint32(id))
 	}
-	for _, f := range s.fields {
-		w.slots = append(w.slots, fieldMapping{field: f, column: -1})
-	}
-	names := make([]string, len(p.Names))
-	for i, column := range p.Names {
-		names[i] = s.fieldName(column)
-	}
+	w.slots = slicesx.Map(s.fields, func(f field) fieldMapping { return fieldMapping{field: f, column: -1} })
+	names := slicesx.Map(p.Names, s.fieldName)
 	for i, column := range p.Names {
 		if at := s.fieldIndexForColumn(names[i], names); at >= 0 {
 			one := &w.slots[at]
