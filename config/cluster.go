@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"regexp"
@@ -68,10 +69,7 @@ func (r *reader) readCluster(o *yamlMapping, c *Config) {
 	if !ok {
 		return
 	}
-	entries, ok := r.readList(f, fix)
-	if !ok {
-		return
-	}
+	entries, _ := r.readList(f, fix)
 	seen := map[string]string{}
 	for _, entry := range entries {
 		c.Cluster.Nodes = append(c.Cluster.Nodes, r.readNode(entry, len(entries) > 1, seen))
@@ -116,10 +114,7 @@ func (r *reader) readNode(f field, multiNode bool, seen map[string]string) Node 
 		if !ok {
 			continue
 		}
-		*a.to = address
-		if *a.on == "" {
-			*a.on = address
-		}
+		*a.to, *a.on = address, cmp.Or(*a.on, address)
 		t, _ := n.readString(a.key)
 		r.checkUnique(t, "address", joinKeyPath(f.path, a.key), seen)
 		if multiNode && !isDialable(address) {

@@ -175,11 +175,9 @@ func (c *Config) UseNode(id string) error {
 	if id == "" {
 		return nil
 	}
-	for _, n := range listed {
-		if n.ID == id {
-			c.applyNodeSettings(n)
-			return nil
-		}
+	if n := slicesx.Find(listed, func(n Node) bool { return n.ID == id }); n != nil {
+		c.applyNodeSettings(*n)
+		return nil
 	}
 	if len(listed) > 0 {
 		return fmt.Errorf("choosing node %q: the config file lists only %s under cluster.nodes", id, c.nodeNames())

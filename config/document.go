@@ -104,13 +104,11 @@ func (r *reader) reportSyntaxError(err error) {
 		case at != nil && strings.Contains(r.redacted.line(at.Position.Line), "{{"):
 			what = "invalid YAML: the line contains an unrendered {{ }} template placeholder"
 			fix = "render the template first, or write ${NAME} for an environment variable"
-		case message == "undefined alias name", message == "undefined anchor value", strings.HasPrefix(message, "invalid header option"):
-			what = "invalid YAML: unquoted text cannot start with this character"
-			fix = "put the text in quotes"
 		case strings.Contains(message, "'\t'"), strings.HasPrefix(message, "tab character"):
 			what = "invalid YAML: there is a tab where only spaces are allowed"
 			fix = "indent with spaces"
-		case strings.HasSuffix(message, "is a reserved character"), strings.Contains(message, "cannot start any token"):
+		case strings.HasSuffix(message, "is a reserved character"), strings.Contains(message, "cannot start any token"),
+			message == "undefined alias name", message == "undefined anchor value", strings.HasPrefix(message, "invalid header option"):
 			what = "invalid YAML: unquoted text cannot start with this character"
 			fix = "put the text in quotes"
 		case strings.HasPrefix(message, "value is not allowed in this context") && r.redacted.isPrecededByQuoteChar(at):

@@ -24,12 +24,7 @@ func (r *reader) readLoadLimits(p *yamlMapping, c *Pipeline) {
 			r.reportConflict(f.key, f.path+" needs a read replica", "set read_url in the pipeline's source")
 		}
 	}
-	if n, ok := p.readPositiveInt("store_connections", false); ok {
-		if c.StoreConnections = n; n < 2 || n > 64 {
-			t, _ := p.readString("store_connections")
-			p.reportInvalidValue("store_connections", t, "write a whole number from 2 to 64")
-		}
-	}
+	c.StoreConnections = p.readNumberInRange("store_connections", 2, 64)
 	if f, ok := p.get("throttle"); ok {
 		t := r.readMapping(f, "replica_lag", "query")
 		c.Throttle.ReplicaLag, _ = t.readDuration("replica_lag", 2*time.Second, time.Hour, "write a duration from 2s to 1h, such as 5s")

@@ -59,9 +59,7 @@ func (r *reader) reportProblem(at *token.Token, what, fix string) {
 		line, column = max(at.Position.Line, 1), max(at.Position.Column, 1)
 	}
 	p := Problem{r.file, line, column, r.redacted.excerptAt(line, column), what, fix}
-	if !slices.Contains(r.problems, p) { // an alias is read once for each use
-		r.problems = append(r.problems, p)
-	}
+	r.problems = slicesx.AppendNew(r.problems, p) // an alias is read once for each use
 }
 
 // reportConflict adds a problem about values that contradict each other. It does nothing if
@@ -112,10 +110,8 @@ func (v *redactedFile) unredact(line, column int, text string) {
 	if line < 1 || line > len(v.lines) || column < 1 || len(v.lines[line-1]) < column-1+len(runes) {
 		return
 	}
-	for i, want := range runes {
-		if v.lines[line-1][column-1+i] != want {
-			return
-		}
+	if !slices.Equal(v.lines[line-1][column-1:][:len(runes)], runes) {
+		return
 	}
 	for i := range runes {
 		v.state[line-1][column-1+i] = shown

@@ -19,10 +19,14 @@ func (r *reader) readRegistry(o *yamlMapping, c *schema.Config) {
 		return
 	}
 	e := r.readMapping(f, "url", "username", "password", "token", "ca")
-	r.requireURLScheme(e, "https://registry:8081", "http://", "https://")
+	const urlFix = "write the address, such as url: https://registry:8081"
+	e.requireKey("url", urlFix)
 	e.readStrings(map[string]*string{"url": &c.URL, "username": &c.Username, "password": &c.Password, "token": &c.Token, "ca": &c.CA})
 	c.URL = strings.TrimRight(c.URL, "/")
 	if t, ok := e.readString("url"); ok {
+		if !strings.HasPrefix(t.value, "http://") && !strings.HasPrefix(t.value, "https://") {
+			r.reportProblem(t.at, "registry.url must start with http:// or https://", urlFix)
+		}
 		if u, err := url.Parse(t.value); err != nil || strings.ContainsAny(t.value, "@?#") || u.Scheme != "" && u.Opaque == "" && u.Host == "" {
 			r.reportProblem(t.at, "registry.url must include a host, and must not include credentials or parameters",
 				"write the registry's address, such as https://registry:8081, "+
@@ -154,15 +158,5 @@ func (r *reader) rejectStoresWithKeyFormat(o *yamlMapping, c *Config) {
 	// Like other errors in the stores section, these do not keep the node from starting.
 	if found := slices.Clone(r.problems[before:]); len(found) > 0 {
 		c.Stores, c.StoresProblem, r.problems = nil, found, r.problems[:before]
-	}
-}
-
-// requireURLScheme reports a problem unless the `url` key is set and starts with the scheme plain
-// or secure.
-func (r *reader) requireURLScheme(e *yamlMapping, example, plain, secure string) {
-	fix := "write the address, such as url: " + example
-	e.requireKey("url", fix)
-	if t, ok := e.readString("url"); ok && !strings.HasPrefix(t.value, plain) && !strings.HasPrefix(t.value, secure) {
-		r.reportProblem(t.at, fmt.Sprintf("%s.url must start with %s or %s", e.path, plain, secure), fix)
 	}
 }

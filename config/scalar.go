@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -146,12 +147,7 @@ func (o *yamlMapping) readBool(key string) (value, ok bool) {
 // readOneOfTwoValues reads a key that has two allowed values, defaultValue and alternative. It
 // returns true for alternative. Any other value is reported as a config error.
 func (o *yamlMapping) readOneOfTwoValues(key, defaultValue, alternative string) bool {
-	t, ok := o.readString(key)
-	word := strings.ToLower(t.value)
-	if ok && word != defaultValue && word != alternative {
-		o.reportInvalidValue(key, t, fmt.Sprintf("write %s or %s", defaultValue, alternative))
-	}
-	return ok && word == alternative
+	return o.readEnum(key, defaultValue, alternative) == alternative
 }
 
 // readDuration reads a duration, which must be a whole number of milliseconds in the range
@@ -300,9 +296,5 @@ func readSecret(path string) (string, error) {
 
 // unwrapPathError strips the path from an os error, because the caller's message has the path.
 func unwrapPathError(err error) error {
-	var wrapped interface{ Unwrap() error }
-	if errors.As(err, &wrapped) {
-		return wrapped.Unwrap()
-	}
-	return err
+	return cmp.Or(errors.Unwrap(err), err)
 }

@@ -1,16 +1,18 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/goccy/go-yaml/ast"
-
 	"github.com/goccy/go-yaml/token"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
@@ -186,10 +188,7 @@ func parsePercentage(text string) float64 {
 
 // readStorePipelineName returns the name of the pipeline that publishes the store's table.
 func (r *reader) readStorePipelineName(s *yamlMapping, c *Config) string {
-	var names []string
-	for _, p := range c.Pipelines {
-		names = append(names, p.Name)
-	}
+	names := slicesx.Map(c.Pipelines, func(p Pipeline) string { return p.Name })
 	t, ok := s.readString("pipeline")
 	switch {
 	case !ok && len(names) == 1:
@@ -270,12 +269,7 @@ func (r *reader) readStoreTargetSetting(o *yamlMapping, key targets.Key, into *t
 			into.Set(key.Name, r.readColumnNames(f, key.Fix)...)
 		}
 	case targets.Number:
-		n, _ := o.readPositiveInt(key.Name, false)
-		if key.Max > 0 && n > key.Max {
-			t, _ := o.readString(key.Name)
-			o.reportInvalidValue(key.Name, t, fmt.Sprintf("write a whole number from 1 to %d", key.Max))
-		}
-		into.Set(key.Name, strconv.Itoa(n))
+		into.Set(key.Name, strconv.Itoa(o.readNumberInRange(key.Name, 1, cmp.Or(key.Max, math.MaxInt32))))
 	case targets.Text, targets.Secret, targets.File:
 		f, _ := o.get(key.Name)
 		if _, isList := f.node.(*ast.SequenceNode); isList && key.ListFix != "" {

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -58,10 +59,7 @@ func (r *reader) checkSharedTopics(routes *allPipelineRules) {
 		if one.rule.Skip || one.rule.Unpublished || !known {
 			continue
 		}
-		at := one.topic.at
-		if at == nil {
-			at = one.match.at
-		}
+		at := cmp.Or(one.topic.at, one.match.at)
 		if _, _, literal := route.ParseTablePattern(one.rule.Match); one.rule.Tombstones && !literal {
 			r.reportConflict(at, fmt.Sprintf("%s sends tombstones to %s, but several tables may share that topic", one.path, one.quotedTopic()),
 				"use topic: \"{table}\", or write a separate rule for each table, each with its own topic")

@@ -155,16 +155,8 @@ func urlHoldsNoSecret(s string) bool {
 func (r *reader) readPostgres(f field, pipeline scalarValue) postgres.Config {
 	p := r.readMapping(f, "url", "read_url", "password", "slot", "publication", awsRegionKey)
 	c := postgres.Config{Slot: "kafkasync_" + pipeline.value, Publication: "kafkasync_" + pipeline.value}
-	p.requireKey("url", postgresURLHint)
-	t, given := p.readString("url")
 	var db databaseURL
-	if given {
-		var fault string
-		c.URL = t.value
-		if db, fault = parsePostgresURL(t.value); fault != "" {
-			r.reportProblem(t.at, "the URL "+fault, postgresURLHint)
-		}
-	}
+	c.URL, db = p.readDatabaseURL(postgresURLHint, parsePostgresURL)
 	c.Password = p.readPassword(db)
 	c.AWSRegion = p.readRDSRegion(db, c.Password)
 	c.ReadURL, c.ReadPassword = p.readReplicaURL(db, c.Password, c.AWSRegion, postgresURLHint, parsePostgresURL)
@@ -181,6 +173,16 @@ func (r *reader) readPostgres(f field, pipeline scalarValue) postgres.Config {
 		}
 	}
 	return c
+}
+
+func (o *yamlMapping) readDatabaseURL(formatHint string, parse func(string) (databaseURL, string)) (string, databaseURL) {
+	o.requireKey("url", formatHint)
+	t, ok := o.readString("url")
+	db, fault := parse(t.value)
+	if ok && fault != "" {
+		o.r.reportProblem(t.at, "the URL "+fault, formatHint)
+	}
+	return t.value, db
 }
 
 // readPassword reads a source's `password` setting. It reports an error if the URL has a password
@@ -281,15 +283,8 @@ type mysqlServerIDRange struct {
 func (r *reader) readMySQL(f field, cluster string, c *Pipeline, taken *usedReplicationIDs) {
 	m := r.readMapping(f, "url", "read_url", "password", "server_id", awsRegionKey)
 	c.MySQL = mysql.Config{Flavour: f.key.Value, ServerID: derivedServerID(cluster, c.Name)}
-	m.requireKey("url", mysqlURLHint)
 	var db databaseURL
-	if t, ok := m.readString("url"); ok {
-		c.MySQL.URL = t.value
-		var fault string
-		if db, fault = parseMySQLURL(t.value); fault != "" {
-			r.reportProblem(t.at, "the URL "+fault, mysqlURLHint)
-		}
-	}
+	c.MySQL.URL, db = m.readDatabaseURL(mysqlURLHint, parseMySQLURL)
 	c.MySQL.Password = m.readPassword(db)
 	c.MySQL.AWSRegion = m.readRDSRegion(db, c.MySQL.Password)
 	c.MySQL.ReadURL, c.MySQL.ReadPassword = m.readReplicaURL(db, c.MySQL.Password, c.MySQL.AWSRegion, mysqlURLHint, parseMySQLURL)
