@@ -2,6 +2,7 @@ package delayer
 
 import (
 	"fmt"
+	"slices"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
@@ -33,19 +34,11 @@ func (c Config) explainKafkaError(err error) error {
 
 // leaderlessFault returns a Fault if any of the partitions has no leader, else nil.
 func (c Config) leaderlessFault(partitions []group.Partition) error {
-	var first *group.Partition
-	count := 0
-	for i := range partitions {
-		if !partitions[i].Leaderless {
-			continue
-		}
-		if count++; first == nil {
-			first = &partitions[i]
-		}
-	}
-	if first == nil {
+	leaderless := slices.DeleteFunc(slices.Clone(partitions), func(p group.Partition) bool { return !p.Leaderless })
+	if len(leaderless) == 0 {
 		return nil
 	}
+	count, first := len(leaderless), leaderless[0]
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka has no leader for %d partition(s), including partition %d of topic %s", count, first.Number, first.Topic),
 		Risk: "the delay messages of these partitions are late; other partitions are not affected",

@@ -2,6 +2,7 @@ package delayer
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -49,11 +50,7 @@ func (s *offsetPoller) run(ctx context.Context) {
 func (s *offsetPoller) pollOffsets(ctx context.Context) {
 	known, _ := s.cfg.Pairs()
 	pairs := topicsWithDelay(known, s.cfg.Delay)
-	topics := make([]string, 0, len(pairs))
-	for topic := range pairs {
-		topics = append(topics, topic)
-	}
-	slices.Sort(topics)
+	topics := slices.Sorted(maps.Keys(pairs))
 	partitions, err := s.offsets.FetchOffsets(ctx, topics)
 	if err != nil {
 		if ctx.Err() == nil {
@@ -95,11 +92,7 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 	unclaimed := s.findStalledPartitions(ctx, partitions)
 	s.ends = ends
 	s.status.setPollResult(backlogs, s.cfg.leaderlessFault(partitions))
-	select {
-	case s.results <- offsetPoll{partitions: partitions, unclaimed: unclaimed}:
-		s.wake()
-	default: // the member has not received the last result; it gets the next one
-	}
+	s.send(offsetPoll{partitions: partitions, unclaimed: unclaimed})
 }
 
 // hasMessageToResend reports whether the commit metadata shows that the partition's owner has a
@@ -115,19 +108,19 @@ func hasMessageToResend(p group.Partition) bool {
 // although a separate admin client still reaches them.
 func (s *offsetPoller) stopMemberIfClientUnusable(ctx context.Context, err error) {
 	if renewed := s.files.CheckUnchanged(s.cfg.explainKafkaError(err)); renewed != nil {
-		s.stopMember(renewed)
+		s.send(offsetPoll{stopErr: renewed})
 		return
 	}
 	if lost := s.lostBrokers.Check(ctx, s.offsets, err); lost != nil {
-		s.stopMember(lost)
+		s.send(offsetPoll{stopErr: lost})
 	}
 }
 
-func (s *offsetPoller) stopMember(why error) {
+func (s *offsetPoller) send(result offsetPoll) {
 	select {
-	case s.results <- offsetPoll{stopErr: why}:
+	case s.results <- result:
 		s.wake()
-	default: // the member has not received the last result; the next poll fails too
+	default: // the member has not received the last result; it gets the next one, and an error recurs
 	}
 }
 

@@ -85,14 +85,12 @@ func (m *groupMember) resizeMessageBuffers() {
 // partitions.
 func (m *groupMember) leaveGroup(ctx context.Context) {
 	if m.inFlight && slices.ContainsFunc(m.order, func(p *partition) bool { return p.inFlight }) {
-		timer := time.NewTimer(revokeGrace)
-		defer timer.Stop()
 		select {
 		case b, ok := <-m.acked:
 			if ok { // otherwise publishing failed
 				m.handleBatchAck(b)
 			}
-		case <-timer.C:
+		case <-time.After(revokeGrace):
 			m.log.InfoContext(ctx, "partitions were revoked before Kafka acknowledged the delay messages in flight; "+
 				"these messages will be sent again", "after", revokeGrace)
 		}
@@ -114,12 +112,10 @@ const (
 func (m *groupMember) isMembershipConfirmed() bool { return time.Since(m.Confirmed) < confirmationTTL }
 
 func (m *groupMember) hasDueMessage(now clockReading) bool {
-	for _, p := range m.order {
-		if at, left := p.nextDueTime(m.delay, now); at != 0 && left == 0 && p.canPublishNow() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(m.order, func(p *partition) bool {
+		at, left := p.nextDueTime(m.delay, now)
+		return at != 0 && left == 0 && p.canPublishNow()
+	})
 }
 
 // checkMembershipOrScheduleCommit reports whether group membership is confirmed. If it is not, the

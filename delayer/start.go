@@ -167,7 +167,7 @@ func (s *startPoint) setOffsetFromTime(offsetAtTime int64) {
 // chooseStartOffsets decides where each partition is read from. It is the callback
 // group.AssignmentConfig.Begin.
 func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
-	report := newOffsetResetReport()
+	report := offsetResetReport{}
 	for _, f := range found {
 		p, err := m.initPartition(ctx, f, report)
 		if err != nil {
@@ -182,7 +182,7 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 // initPartition chooses the start offset of a partition, and returns the partition's initial state.
 // If reading cannot resume at the committed offset, it adds the numbers of lost and reread records
 // to report, for the log.
-func (m *groupMember) initPartition(ctx context.Context, f *group.Partition, report *offsetResetReport) (*partition, error) {
+func (m *groupMember) initPartition(ctx context.Context, f *group.Partition, report offsetResetReport) (*partition, error) {
 	n, hasMeta := parseCommitMeta(f.Note)
 	s := chooseStartOffset(*f, m.pairs[f.Topic], n.truncated || m.outOfRange[f.Key()])
 	if s.cause == expired {
@@ -207,9 +207,7 @@ func (m *groupMember) initPartition(ctx context.Context, f *group.Partition, rep
 
 // offsetResetReport collects the partitions that do not resume at their committed offsets, in order
 // to log one line per topic and cause instead of one per partition.
-type offsetResetReport struct {
-	topics map[reportKey]*reportTotals
-}
+type offsetResetReport map[reportKey]*reportTotals
 
 type reportKey struct {
 	topic string
@@ -222,31 +220,27 @@ type reportTotals struct {
 	reread     int64 // records read again, which may already have been resent
 }
 
-func newOffsetResetReport() *offsetResetReport {
-	return &offsetResetReport{topics: map[reportKey]*reportTotals{}}
-}
-
-func (r *offsetResetReport) add(f *group.Partition, s startPoint) {
+func (r offsetResetReport) add(f *group.Partition, s startPoint) {
 	if s.cause == resumed {
 		return
 	}
 	key := reportKey{f.Topic, s.cause}
-	if r.topics[key] == nil {
-		r.topics[key] = &reportTotals{}
+	if r[key] == nil {
+		r[key] = &reportTotals{}
 	}
-	r.topics[key].partitions++
-	r.topics[key].lost += s.lost
-	r.topics[key].reread += f.End - s.offset
+	r[key].partitions++
+	r[key].lost += s.lost
+	r[key].reread += f.End - s.offset
 }
 
 // log writes one warning per topic and cause. It also adds the number of lost messages to the
 // delayer's status counters.
-func (r *offsetResetReport) log(ctx context.Context, m *groupMember) {
-	order := slices.SortedFunc(maps.Keys(r.topics), func(a, b reportKey) int {
+func (r offsetResetReport) log(ctx context.Context, m *groupMember) {
+	order := slices.SortedFunc(maps.Keys(r), func(a, b reportKey) int {
 		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.cause, b.cause))
 	})
 	for _, key := range order {
-		s := r.topics[key]
+		s := r[key]
 		if s.lost > 0 {
 			m.status.countLostMessages(key.topic, s.lost)
 		}

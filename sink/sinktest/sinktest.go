@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -101,10 +102,8 @@ func testKeepsOrderPerKey(t *testing.T, h Harness) {
 		msgs[i].Key = fmt.Append(nil, i%keys)
 	}
 	// Publish in several calls, because the order must hold across calls as well as within one.
-	for len(msgs) > 0 {
-		n := min(len(msgs), 130)
-		mustPublish(t, s, msgs[:n])
-		msgs = msgs[n:]
+	for some := range slices.Chunk(msgs, 130) {
+		mustPublish(t, s, some)
 	}
 	closeSink(t, s)
 	last, home := make(map[string]int64), make(map[string]int32)

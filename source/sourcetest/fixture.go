@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -72,8 +73,6 @@ func (w *fixture) openStream(t *testing.T, from source.Position) *streamReader {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	again := time.NewTicker(20 * time.Millisecond)
-	defer again.Stop()
 	w.memory = w.memory.AfterPipelineRestart()
 	for {
 		stream, err := w.db.Source(t).Open(ctx, from, w.memory)
@@ -86,9 +85,7 @@ func (w *fixture) openStream(t *testing.T, from source.Position) *streamReader {
 		if kafkasync.ClassOf(err) != kafkasync.Wait {
 			t.Fatalf("Open(%q): %v", from, err)
 		}
-		select {
-		case <-again.C:
-		case <-ctx.Done():
+		if !wait.For(ctx, 20*time.Millisecond) {
 			t.Fatalf("Open(%q) after %v: %v", from, timeout, err)
 		}
 	}

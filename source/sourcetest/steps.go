@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // The suite's tables. No SQL database reserves these names. The table Others is not captured.
@@ -89,18 +91,11 @@ func (s Step) SQL() string {
 }
 
 func (s Step) bulkInsertSQL() string {
-	text := []byte("INSERT INTO items (id, name) VALUES ")
-	for i := range s.Count {
-		if i > 0 {
-			text = append(text, ',')
-		}
-		text = append(text, '(')
-		text = strconv.AppendInt(text, s.Row.Key[0]+int64(i), 10)
-		text = append(text, ",'"...)
-		text = append(text, s.Row.Text...)
-		text = append(text, "')"...)
+	rows := make([]string, s.Count)
+	for i := range rows {
+		rows[i] = fmt.Sprintf("(%d,'%s')", s.Row.Key[0]+int64(i), s.Row.Text)
 	}
-	return string(text)
+	return "INSERT INTO items (id, name) VALUES " + strings.Join(rows, ",")
 }
 
 func keyColumnsOf(table string) []string {
@@ -120,11 +115,7 @@ func textColumnName(table string) string {
 func columnsOf(table string) []string { return append(keyColumnsOf(table), textColumnName(table)) }
 
 func keyStrings(key []int64) []string {
-	var all []string
-	for _, k := range key {
-		all = append(all, strconv.FormatInt(k, 10))
-	}
-	return all
+	return slicesx.Map(key, func(k int64) string { return strconv.FormatInt(k, 10) })
 }
 
 func keyEqualsSQL(table string, key []int64, separator string) string {
