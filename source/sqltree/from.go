@@ -66,7 +66,7 @@ func (p *parser) parseJoins() *From {
 		j.Right = p.parseTableFactor()
 		switch {
 		case p.accept("on"):
-			j.On = p.parseOnCondition()
+			j.On = p.takeUntil(func(n int) bool { return p.joinBeginsAt(n) || p.rest[n].Is("on", "using") })
 		case p.accept("using"):
 			j.Using = p.parseColumnList()
 		case j.Kind == Inner || j.Natural:
@@ -86,17 +86,6 @@ func (p *parser) joinBeginsAt(n int) bool {
 	t := p.peek(n)
 	return t.Is("join", "natural") || p.MySQL && t.Is("straight_join") ||
 		(t.Is("left", "right", "inner", "cross") || !p.MySQL && t.Is("full")) && p.peek(n+1).Is("join", "outer")
-}
-
-// parseOnCondition consumes the tokens after ON.
-func (p *parser) parseOnCondition() []Token {
-	n := 0
-	for n < len(p.rest) && !p.joinBeginsAt(n) && !p.rest[n].Is("on", "using") {
-		n++
-	}
-	tokens := p.rest[:n]
-	p.rest = p.rest[n:]
-	return tokens
 }
 
 func (p *parser) parseTableFactor() *From {

@@ -260,9 +260,11 @@ func (p *parser) parseSelect() *Select {
 }
 
 // takeClauseTokens consumes the tokens up to the keyword of the next clause.
-func (p *parser) takeClauseTokens() []Token {
+func (p *parser) takeClauseTokens() []Token { return p.takeUntil(p.clauseBeginsAt) }
+
+func (p *parser) takeUntil(endsAt func(n int) bool) []Token {
 	n := 0
-	for n < len(p.rest) && !p.clauseBeginsAt(n) {
+	for n < len(p.rest) && !endsAt(n) {
 		n++
 	}
 	tokens := p.rest[:n]

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -186,9 +187,7 @@ func (a *analysis) warnOfUnsafeIDsFilters() (warnings []source.Advice) {
 						What: "the /*ids*/ filter on " + it.alias + " can change the query's result: a document also depends on rows of " +
 							it.relation.Name + " that the filter excludes",
 					}
-					if !slices.Contains(warnings, warning) {
-						warnings = append(warnings, warning)
-					}
+					warnings = slicesx.AppendNew(warnings, warning)
 				}
 			}
 		}

@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -47,9 +48,7 @@ type cte struct {
 }
 
 func (b *binder) markUnsupported(err error) {
-	if b.unsupported == nil {
-		b.unsupported = err
-	}
+	b.unsupported = cmp.Or(b.unsupported, err)
 }
 
 func (b *binder) failed() bool { return b.unsupported != nil || b.err != nil }

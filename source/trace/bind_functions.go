@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -140,7 +141,5 @@ func isRelativeTime(literal string) bool {
 }
 
 func (b *binder) markQueryVolatile(reason string) {
-	if !slices.Contains(b.volatile, reason) {
-		b.volatile = append(b.volatile, reason)
-	}
+	b.volatile = slicesx.AppendNew(b.volatile, reason)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
@@ -40,11 +41,7 @@ func (a *analysis) underlyingLoggedColumns(it *fromItem, column int) []int {
 	if e == nil {
 		return []int{column}
 	}
-	var inputs []int
-	for _, r := range e.columnRefs() {
-		inputs = append(inputs, r.column)
-	}
-	return inputs
+	return slicesx.Map(e.columnRefs(), func(r columnRef) int { return r.column })
 }
 
 // columnsRead returns the columns that the query reads from the table of a FROM item.

@@ -2,6 +2,8 @@ package trace
 
 import (
 	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // placement is a FROM item's position in the join order, with the conditions chosen for it. The
@@ -128,11 +130,8 @@ func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope
 	bp.planConditionSubqueries(bp.conditions, v)
 }
 
-func newTerms(exprs []expr, subqueriesPlanned bool) (terms []*term) {
-	for _, e := range exprs {
-		terms = append(terms, &term{e, subqueriesPlanned || !e.hasSubquery()})
-	}
-	return terms
+func newTerms(exprs []expr, subqueriesPlanned bool) []*term {
+	return slicesx.Map(exprs, func(e expr) *term { return &term{e, subqueriesPlanned || !e.hasSubquery()} })
 }
 
 // rejectsNull reports whether a condition filters out the rows of NULLs that an outer join produces

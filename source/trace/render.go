@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
@@ -94,9 +95,7 @@ func (p *sqlPrinter) printChangedRowColumn(column int) string {
 	if e := p.generated(it, column); e != nil {
 		return "((" + p.printExpr(e) + ")::" + it.relation.Columns[column].Type + ")"
 	}
-	if !slices.Contains(p.inputs, column) {
-		p.inputs = append(p.inputs, column)
-	}
+	p.inputs = slicesx.AppendNew(p.inputs, column)
 	return itemAlias(it) + "." + numberedName("c", slices.Index(p.inputs, column))
 }
 
@@ -182,11 +181,7 @@ func (p *sqlPrinter) printConjunction(terms []expr) string {
 	if len(terms) == 0 {
 		return "TRUE"
 	}
-	parts := make([]string, len(terms))
-	for i, term := range terms {
-		parts[i] = "(" + p.printExpr(term) + ")"
-	}
-	return strings.Join(parts, " AND ")
+	return "(" + strings.Join(slicesx.Map(terms, p.printExpr), ") AND (") + ")"
 }
 
 func tableReferenceSQL(it *fromItem) string {
