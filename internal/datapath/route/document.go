@@ -21,7 +21,7 @@ func AppendDocument(dst []byte, fields []source.Field, enc Encoding, booleans []
 		if i > 0 {
 			out = append(out, ',')
 		}
-		out = append(appendJSONString(out, f.Name), ':')
+		out = append(source.AppendJSONString(out, f.Name), ':')
 		at := len(out)
 		var problem string
 		if out, problem = appendDocumentField(out, f, enc); problem != "" {

@@ -43,7 +43,7 @@ func appendJSON(dst []byte, v *source.Value, enc Encoding) (out []byte, problem 
 		if !utf8.Valid(v.Bytes) {
 			return dst, notUTF8
 		}
-		return appendJSONString(dst, v.Bytes), ""
+		return source.AppendJSONString(dst, v.Bytes), ""
 	case source.Binary:
 		return append(appendBinary(append(dst, '"'), v.Bytes, enc), '"'), ""
 	default:
@@ -65,39 +65,6 @@ func appendBinary(dst, raw []byte, enc Encoding) []byte {
 		return base64.StdEncoding.AppendEncode(dst, raw)
 	}
 	return hex.AppendEncode(dst, raw)
-}
-
-// appendJSONString appends a JSON string and escapes only what JSON requires, so that a payload is
-// byte-identical to one that was encoded in another language.
-func appendJSONString[S []byte | string](dst []byte, s S) []byte {
-	const digits = "0123456789abcdef"
-	dst = append(dst, '"')
-	from := 0 // the first byte that has not been copied yet
-	for i := range len(s) {
-		c := s[i]
-		if c >= ' ' && c != '"' && c != '\\' {
-			continue
-		}
-		dst = append(dst, s[from:i]...)
-		from = i + 1
-		switch c {
-		case '"', '\\':
-			dst = append(dst, '\\', c)
-		case '\n':
-			dst = append(dst, '\\', 'n')
-		case '\r':
-			dst = append(dst, '\\', 'r')
-		case '\t':
-			dst = append(dst, '\\', 't')
-		case '\b':
-			dst = append(dst, '\\', 'b')
-		case '\f':
-			dst = append(dst, '\\', 'f')
-		default:
-			dst = append(dst, '\\', 'u', '0', '0', digits[c>>4], digits[c&15])
-		}
-	}
-	return append(append(dst, s[from:]...), '"')
 }
 
 // isInteger reports whether b is a JSON number without fraction and exponent.

@@ -93,7 +93,7 @@ func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic strin
 	}
 	p.identity = slices.Clone(p.key)
 	for _, c := range payload {
-		f := field{name: append(appendJSONString(nil, c.Name), ':'), column: slices.Index(table.Columns, c.Source)}
+		f := field{name: append(source.AppendJSONString(nil, c.Name), ':'), column: slices.Index(table.Columns, c.Source)}
 		p.payload = append(p.payload, f)
 		if slices.Contains(table.PrimaryKey, c.Source) && !slices.Contains(p.identity, f.column) {
 			p.identity = append(p.identity, f.column)

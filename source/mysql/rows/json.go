@@ -82,7 +82,7 @@ func (d *jsonPrinter) printValue(kind byte, data []byte, depth int) error {
 		if err != nil {
 			return err
 		}
-		d.printString(text)
+		d.bytes = source.AppendJSONString(d.bytes, text)
 		return nil
 	case jsonOpaque:
 		if len(data) == 0 {
@@ -188,7 +188,7 @@ func (d *jsonPrinter) printKey(data, entry []byte, size int) error {
 	if err := d.consumeByteBudget(size + 2 + int(n)); err != nil {
 		return err
 	}
-	d.printString(data[at : at+n])
+	d.bytes = source.AppendJSONString(d.bytes, data[at:at+n])
 	d.bytes = append(d.bytes, ": "...)
 	return nil
 }

@@ -8,34 +8,6 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 )
 
-// printString prints a UTF-8 string as a JSON string.
-func (d *jsonPrinter) printString(text []byte) {
-	const hexDigits = "0123456789abcdef"
-	d.bytes = append(d.bytes, '"')
-	for _, c := range text {
-		switch {
-		case c == '"' || c == '\\':
-			d.bytes = append(d.bytes, '\\', c)
-		case c >= 0x20:
-			d.bytes = append(d.bytes, c)
-		case c == '\b':
-			d.bytes = append(d.bytes, `\b`...)
-		case c == '\t':
-			d.bytes = append(d.bytes, `\t`...)
-		case c == '\n':
-			d.bytes = append(d.bytes, `\n`...)
-		case c == '\f':
-			d.bytes = append(d.bytes, `\f`...)
-		case c == '\r':
-			d.bytes = append(d.bytes, `\r`...)
-		default:
-			d.bytes = append(d.bytes, `\u00`...)
-			d.bytes = append(d.bytes, hexDigits[c>>4], hexDigits[c&15])
-		}
-	}
-	d.bytes = append(d.bytes, '"')
-}
-
 // printDouble prints a number so that it cannot be mistaken for an integer (MySQL source, my_gcvt),
 // using the shortest digits that round-trip. It uses scientific notation if the exponent is below
 // -15, or if the number is whole and the exponent is at least 15.
