@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"errors"
 	"math/bits"
 	"sync"
@@ -45,16 +46,14 @@ const (
 
 // reserve waits until there is room for an event of that size, which push then adds.
 func (q *Queue) reserve(size int) error {
-	for {
-		if q.tryReserve(size) {
-			return nil
-		}
+	for !q.tryReserve(size) {
 		select {
 		case <-q.room:
 		case <-q.closed:
 			return ErrClosed
 		}
 	}
+	return nil
 }
 
 func (q *Queue) tryReserve(size int) bool {
@@ -135,9 +134,7 @@ func (q *Queue) alloc(size int) []byte {
 func (q *Queue) End(err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.err == nil {
-		q.err = err
-	}
+	q.err = cmp.Or(q.err, err)
 	wait.Notify(q.Filled)
 }
 

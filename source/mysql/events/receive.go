@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/go-mysql-org/go-mysql/client"
@@ -21,10 +22,7 @@ func (q *Queue) receive(conn *client.Conn, spoolDir string, onEvent func(replica
 	checksums := false
 	for {
 		if err := conn.ReadPacketTo(&p); err != nil {
-			if p.err != nil {
-				return p.err
-			}
-			return err
+			return cmp.Or(p.err, err)
 		}
 		switch {
 		case len(p.status) == 0:

@@ -42,11 +42,6 @@ func textDecoder(charset string) (decoder, error) {
 		"MODIFY ... CHARACTER SET utf8mb4", charset)
 }
 
-func isKnownCharset(charset string) bool {
-	_, err := textDecoder(charset)
-	return err == nil
-}
-
 // ToUTF8 converts text from a charset to UTF-8. If that fails, it returns the text unchanged.
 func ToUTF8(text []byte, charset string) string {
 	decode, err := textDecoder(charset)

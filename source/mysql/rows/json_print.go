@@ -1,6 +1,7 @@
 package rows
 
 import (
+	"bytes"
 	"encoding/base64"
 	"math"
 	"strconv"
@@ -14,15 +15,8 @@ import (
 func (d *jsonPrinter) printDouble(f float64) {
 	const farthest = 15
 	var buf [32]byte
-	digits := strconv.AppendFloat(buf[:0], f, 'e', -1, 64)
-	exponent := 0
-	for i, c := range digits {
-		if c == 'e' {
-			exponent, _ = strconv.Atoi(string(digits[i+1:]))
-			digits = digits[:i]
-			break
-		}
-	}
+	digits, power, _ := bytes.Cut(strconv.AppendFloat(buf[:0], f, 'e', -1, 64), []byte("e"))
+	exponent, _ := strconv.Atoi(string(power))
 	whole := f == math.Trunc(f)
 	if f == 0 || exponent >= -farthest && (exponent < farthest || !whole) {
 		d.bytes = strconv.AppendFloat(d.bytes, f, 'f', -1, 64)

@@ -3,6 +3,7 @@ package rows
 import (
 	"encoding/hex"
 	"fmt"
+	"net/netip"
 	"strconv"
 
 	"github.com/kafkasync/kafkasync/source"
@@ -50,12 +51,7 @@ func (a *arena) appendUUID(u [16]byte) {
 }
 
 func (a *arena) appendIPv4(whole []byte) {
-	for i, b := range whole {
-		if i > 0 {
-			a.bytes = append(a.bytes, '.')
-		}
-		a.bytes = strconv.AppendUint(a.bytes, uint64(b), 10)
-	}
+	a.bytes = netip.AddrFrom4([4]byte(whole)).AppendTo(a.bytes)
 }
 
 // appendIPv6 prints an address as MariaDB does: even a single zero group is compressed, and

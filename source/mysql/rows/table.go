@@ -8,6 +8,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 	"github.com/go-mysql-org/go-mysql/replication"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
@@ -27,14 +28,8 @@ type TableInfo struct {
 
 // Definition returns the names of all columns and of the primary key columns.
 func (t *TableInfo) Definition() source.Definition {
-	d := source.Definition{Columns: make([]string, len(t.Columns)), PrimaryKey: make([]string, len(t.PrimaryKey))}
-	for i := range t.Columns {
-		d.Columns[i] = t.Columns[i].Name
-	}
-	for i, at := range t.PrimaryKey {
-		d.PrimaryKey[i] = d.Columns[at]
-	}
-	return d
+	names := slicesx.Map(t.Columns, func(c ColumnInfo) string { return c.Name })
+	return source.Definition{Columns: names, PrimaryKey: slicesx.Map(t.PrimaryKey, func(at int) string { return names[at] })}
 }
 
 // ColumnInfo describes a column of a TableInfo.
@@ -223,14 +218,11 @@ func collationAt(defaultAndOverrides, perColumn []uint64, n int) uint64 {
 // among all ENUM and SET columns, and lists[listIndex] holds its undecoded labels.
 func enumOrSetInfo(m *replication.TableMapEvent, n int, lists [][][]byte, listIndex int) (charset string, elements []string, err error) {
 	charset = CharsetOf(collationAt(m.EnumSetDefaultCharset, m.EnumSetColumnCharset, n))
-	if listIndex >= len(lists) || !isKnownCharset(charset) {
+	convert, _ := textDecoder(charset)
+	if listIndex >= len(lists) || convert == nil {
 		// The labels are unknown. That is an error only if the column has to be decoded, and
 		// enumOrSetLabels reports it then.
 		return charset, nil, nil
-	}
-	convert, err := textDecoder(charset)
-	if err != nil {
-		return "", nil, err
 	}
 	if charset == charsetBinary {
 		convert = decodeUTF8 // labels are text, even with the binary charset

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"unicode/utf8"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -64,11 +65,7 @@ func enumOrSetLabels(info *ColumnInfo, width, maxElements int) ([][]byte, error)
 		}
 		return nil, errors.New("the column's ENUM or SET values are unknown")
 	}
-	elements := make([][]byte, len(info.Elements))
-	for i, e := range info.Elements {
-		elements[i] = []byte(e)
-	}
-	return elements, nil
+	return slicesx.Map(info.Elements, func(e string) []byte { return []byte(e) }), nil
 }
 
 // decodeUTF8 decodes text that is already UTF-8. It replaces invalid bytes, such as unpaired

@@ -190,11 +190,8 @@ func (a *arena) appendTwoDigits(n int) {
 // appendTrimmedFraction writes microseconds without trailing zeros.
 func (a *arena) appendTrimmedFraction(micros int) {
 	digits := 6
-	for ; digits > 0 && micros%10 == 0; digits-- {
-		micros /= 10
-	}
-	for unit := digits; unit < 6; unit++ {
-		micros *= 10
+	for rest := micros; digits > 0 && rest%10 == 0; rest /= 10 {
+		digits--
 	}
 	a.appendFraction(micros, digits)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -135,10 +136,7 @@ func (d *Decoder) isStillSkipped(rel *relation) bool {
 // decode, and builds rel.table with these columns.
 func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name string) error {
 	m := &rel.message
-	columns := make([]string, len(m.columns))
-	for i, c := range m.columns {
-		columns[i] = c.name
-	}
+	columns := slicesx.Map(m.columns, func(c column) string { return c.name })
 	primary, unknown := d.primaryKey(ctx, m)
 	var failed error // error of the catalog query
 	wanted, primary, err := source.ChooseColumnsToDecode(d.Selector, name, source.Definition{Columns: columns, PrimaryKey: primary}, func() (source.Definition, error) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pglogrepl"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -64,11 +65,7 @@ func (d *Decoder) checkNoRolledBackSavepoints(ctx context.Context, t *transactio
 	if d.Transactions == nil || len(t.savepoints) == 0 {
 		return nil
 	}
-	ids := make([]uint32, len(t.savepoints))
-	for i, s := range t.savepoints {
-		ids[i] = s.id
-	}
-	rolledBack, err := d.Transactions.AnyRolledBack(ctx, ids)
+	rolledBack, err := d.Transactions.AnyRolledBack(ctx, slicesx.Map(t.savepoints, func(s savepoint) uint32 { return s.id }))
 	if err == nil && rolledBack {
 		err = errors.New("the server has not reported which of the transaction's savepoints were rolled back")
 	}

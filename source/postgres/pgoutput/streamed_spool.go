@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/kafkasync/kafkasync/source/scratch"
 )
@@ -123,10 +124,7 @@ func (s *spool) readBlock() ([]byte, error) {
 		s.memoryBytes -= cap(b.data)
 		return b.data, nil
 	}
-	if cap(s.buf) < b.size {
-		s.buf = make([]byte, b.size)
-	}
-	s.buf = s.buf[:b.size]
+	s.buf = slices.Grow(s.buf[:0], b.size)[:b.size]
 	_, err := s.file.ReadAt(s.buf, b.fileOffset)
 	return s.buf, err
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -90,20 +91,17 @@ func KindOf(oid uint32) source.Kind {
 
 // codecOf returns the codec of a built-in type.
 func codecOf(oid uint32) codec {
-	return findCodec(func(t *builtin) bool { return t.oid == oid })
+	return findCodec(func(t builtin) bool { return t.oid == oid })
 }
 
 // codecByTypeName returns the codec of a type of schema pg_catalog.
 func codecByTypeName(name string) codec {
-	return findCodec(func(t *builtin) bool { return t.name == name })
+	return findCodec(func(t builtin) bool { return t.name == name })
 }
 
-func findCodec(is func(*builtin) bool) codec {
-	all := builtinTypes()
-	for i := range all {
-		if is(&all[i]) {
-			return all[i].codec
-		}
+func findCodec(is func(builtin) bool) codec {
+	if t := slicesx.Find(builtinTypes(), is); t != nil {
+		return t.codec
 	}
 	return fallbackCodec()
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"time"
 
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -11,9 +12,6 @@ import (
 const (
 	microsPerSecond = 1_000_000
 	microsPerDay    = 86_400 * microsPerSecond
-	// Days from 0000-03-01 to 2000-01-01. In years that begin in March, the leap day is the last
-	// day.
-	marchToEpoch = 730_425
 )
 
 // decodeDate decodes days since 2000-01-01.
@@ -120,24 +118,9 @@ func timestampValue(b *source.Batch, wire []byte, bcZoneSuffix, isoZoneSuffix st
 }
 
 // appendDate appends a Gregorian date as year, month and day, and reports whether the year is
-// before Christ. The calculation starts each year in March, so that a leap day is the year's last
-// day.
+// before Christ.
 func appendDate(dst []byte, days int64) (out []byte, bc bool) {
-	const perEra = 146_097 // days of 400 years
-	days += marchToEpoch
-	era := days / perEra
-	day := days - era*perEra
-	if day < 0 {
-		era, day = era-1, day+perEra
-	}
-	year := (day - day/1460 + day/36524 - day/146096) / 365
-	day -= 365*year + year/4 - year/100
-	month := (5*day + 2) / 153 // 0 is March
-	day -= (153*month+2)/5 - 1
-	year += 400 * era
-	if month += 3; month > 12 {
-		month, year = month-12, year+1
-	}
+	year, month, day := time.Unix(Epoch/microsPerSecond+days*86_400, 0).UTC().Date()
 	if bc = year <= 0; bc {
 		year = 1 - year
 	}
