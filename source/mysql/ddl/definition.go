@@ -241,6 +241,5 @@ func (p *parser) parseColumnName() string {
 // nextTokenStartsAColumn reports whether ADD or DROP applies to a column, rather than a key, a
 // partition or the like.
 func (p *parser) nextTokenStartsAColumn() bool {
-	others := []string{"PRIMARY", "CONSTRAINT", "INDEX", "KEY", "UNIQUE", "FULLTEXT", "SPATIAL", "FOREIGN", "CHECK", "PARTITION", "PERIOD", "SYSTEM"}
-	return !slices.ContainsFunc(others, p.peekKeyword)
+	return !p.peekKeyword("PRIMARY", "CONSTRAINT", "INDEX", "KEY", "UNIQUE", "FULLTEXT", "SPATIAL", "FOREIGN", "CHECK", "PARTITION", "PERIOD", "SYSTEM")
 }

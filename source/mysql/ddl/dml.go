@@ -1,9 +1,9 @@
 package ddl
 
 import (
-	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -23,7 +23,7 @@ func (p *parser) parseDML() *Edit {
 	for p.acceptPunct("(") {
 	}
 	if p.accept("WITH") { // skip common table expressions, which are not tables
-		for len(p.rest) > 0 && !p.peekKeyword("SELECT") && !p.peekKeyword("INSERT") && !p.peekKeyword("REPLACE") && !p.peekKeyword("UPDATE") && !p.peekKeyword("DELETE") {
+		for len(p.rest) > 0 && !p.peekKeyword("SELECT", "INSERT", "REPLACE", "UPDATE", "DELETE") {
 			p.skipTokenOrParenGroup()
 		}
 	}
@@ -68,25 +68,16 @@ func (p *parser) parseUpdateTargets(e *Edit) {
 		return
 	}
 	for {
-		var names []string
-		for name, ok := p.parseIdentifier(); ok; name, ok = p.parseIdentifier() {
-			names = append(names, name)
-			if !p.acceptPunct(".") {
-				break
-			}
-		}
-		owners := used
+		names, owners := p.parseDottedName(), used
 		if len(names) > 1 && len(used) > 1 {
 			if owner, ok := p.resolveTableRef(used, names[:len(names)-1]); ok {
 				owners = []tableRef{owner}
 			}
 		}
 		for _, owner := range owners {
-			if !slices.Contains(e.Tables, owner.table) {
-				e.Tables = append(e.Tables, owner.table)
-			}
+			e.Tables = slicesx.AppendNew(e.Tables, owner.table)
 		}
-		for len(p.rest) > 0 && !p.peekPunct(",") && !p.peekKeyword("WHERE") && !p.peekKeyword("ORDER") && !p.peekKeyword("RETURNING") {
+		for len(p.rest) > 0 && !p.peekPunct(",") && !p.peekKeyword("WHERE", "ORDER", "RETURNING") {
 			p.skipTokenOrParenGroup()
 		}
 		if !p.acceptPunct(",") {
@@ -101,13 +92,7 @@ func (p *parser) parseDeleteTargets(e *Edit) {
 	before := !p.accept("FROM")
 	var names [][]string
 	for {
-		var name []string
-		for part, ok := p.parseIdentifier(); ok; part, ok = p.parseIdentifier() {
-			name = append(name, part)
-			if !p.acceptPunct(".") {
-				break
-			}
-		}
+		name := p.parseDottedName()
 		p.acceptPunct("*")
 		if len(name) == 0 {
 			e.Unclear = true
@@ -134,6 +119,15 @@ func (p *parser) parseDeleteTargets(e *Edit) {
 	}
 }
 
+func (p *parser) parseDottedName() (parts []string) {
+	for part, ok := p.parseIdentifier(); ok; part, ok = p.parseIdentifier() {
+		if parts = append(parts, part); !p.acceptPunct(".") {
+			break
+		}
+	}
+	return parts
+}
+
 // resolveTableRef finds the table reference for an alias or a table name, which may be qualified.
 func (p *parser) resolveTableRef(used []tableRef, name []string) (tableRef, bool) {
 	for _, u := range used {
@@ -155,7 +149,7 @@ func (p *parser) parseTableRefs() []tableRef {
 		p.accept("LATERAL")
 		switch {
 		case p.peekPunct("("):
-			if inner := (&parser{rest: p.rest[1:]}); inner.peekKeyword("SELECT") || inner.peekKeyword("WITH") || inner.peekKeyword("VALUES") || inner.peekKeyword("TABLE") {
+			if inner := (&parser{rest: p.rest[1:]}); inner.peekKeyword("SELECT", "WITH", "VALUES", "TABLE") {
 				p.skipTokenOrParenGroup()
 				break
 			}
@@ -195,7 +189,7 @@ func (p *parser) parseAlias() string {
 
 // skipToNextTable skips join conditions and hints, and reports whether another table follows.
 func (p *parser) skipToNextTable() bool {
-	for len(p.rest) > 0 && !p.peekKeyword("SET") && !p.peekKeyword("WHERE") && !p.peekKeyword("ORDER") && !p.peekKeyword("LIMIT") {
+	for len(p.rest) > 0 && !p.peekKeyword("SET", "WHERE", "ORDER", "LIMIT") {
 		if p.acceptPunct(",") || p.accept("JOIN") || p.accept("STRAIGHT_JOIN") {
 			return true
 		}

@@ -24,12 +24,10 @@ func precedesObjectName(word string) bool {
 // containsWord reports whether a space-separated list contains word, ignoring case.
 func containsWord(words, word string) bool {
 	word = strings.ToUpper(word)
-	for len(words) > 0 {
-		next, rest, _ := strings.Cut(words, " ")
+	for next := range strings.SplitSeq(words, " ") {
 		if next == word {
 			return true
 		}
-		words = rest
 	}
 	return false
 }

@@ -9,6 +9,7 @@
 package ddl
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/kafkasync/kafkasync/source"
@@ -132,22 +133,16 @@ func (p *parser) skipMariaDBStatementPrefixes() {
 func (p *parser) isAdminStatement() bool {
 	if p.peekKeyword("ANALYZE") {
 		ahead := &parser{rest: p.rest[1:]}
-		return ahead.peekKeyword("TABLE") || ahead.peekKeyword("TABLES") || ahead.peekKeyword("LOCAL") || ahead.peekKeyword("NO_WRITE_TO_BINLOG")
+		return ahead.peekKeyword("TABLE", "TABLES", "LOCAL", "NO_WRITE_TO_BINLOG")
 	}
-	for _, w := range [...]string{
-		"FLUSH", "GRANT", "REVOKE", "SET", "OPTIMIZE", "CHECK", "CHECKSUM", "INSTALL", "UNINSTALL", "RESET", "PURGE", "KILL", "USE", "SHOW",
-		"LOCK", "UNLOCK", "CACHE", "CHANGE", "START", "STOP", "BACKUP", "SHUTDOWN", "RESTART",
-	} {
-		if p.peekKeyword(w) {
-			return true
-		}
-	}
-	return false
+	return p.peekKeyword("FLUSH", "GRANT", "REVOKE", "SET", "OPTIMIZE", "CHECK", "CHECKSUM", "INSTALL", "UNINSTALL", "RESET", "PURGE", "KILL", "USE", "SHOW",
+		"LOCK", "UNLOCK", "CACHE", "CHANGE", "START", "STOP", "BACKUP", "SHUTDOWN", "RESTART")
 }
 
-// peekKeyword reports whether the next token is this keyword.
-func (p *parser) peekKeyword(word string) bool {
-	return len(p.rest) > 0 && p.rest[0].kind == wordToken && strings.EqualFold(p.rest[0].text, word)
+// peekKeyword reports whether the next token is one of these keywords.
+func (p *parser) peekKeyword(words ...string) bool {
+	return len(p.rest) > 0 && p.rest[0].kind == wordToken &&
+		slices.ContainsFunc(words, func(word string) bool { return strings.EqualFold(p.rest[0].text, word) })
 }
 
 // accept consumes the given sequence of keywords if it comes next, and reports whether it did.
@@ -166,10 +161,8 @@ func (p *parser) accept(words ...string) bool {
 
 // skipKeywords skips the next tokens as long as they are among these keywords.
 func (p *parser) skipKeywords(words ...string) {
-	for i := 0; i < len(words); i++ {
-		if p.accept(words[i]) {
-			i = -1
-		}
+	for p.peekKeyword(words...) {
+		p.rest = p.rest[1:]
 	}
 }
 
