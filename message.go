@@ -80,54 +80,33 @@ type Header struct {
 // slices. The headers that all messages of a transaction share come first, then "seq", then Extra.
 // The headers point into buf, so the caller must not reuse buf while they are in use.
 func (m *Message) AppendHeaders(dst []Header, buf []byte) ([]Header, []byte) {
-	add := func(key string, from int) {
+	add := func(key string, extended []byte) { // buf with the header's value appended
 		// The slice has no spare capacity, so that an append to it cannot overwrite the next value.
-		dst = append(dst, Header{key, buf[from:len(buf):len(buf)]})
+		dst = append(dst, Header{key, extended[len(buf):len(extended):len(extended)]})
+		buf = extended
 	}
-	at := len(buf)
-	buf = append(buf, byte(m.Op))
-	add("op", at)
-	at = len(buf)
-	buf = append(buf, m.Pipeline...)
-	add("pipeline", at)
-	at = len(buf)
-	buf = append(buf, m.Table...)
-	add("table", at)
-	at = len(buf)
-	buf = strconv.AppendInt(buf, m.Committed.UnixMilli(), 10)
-	add("ts", at)
+	add("op", append(buf, byte(m.Op)))
+	add("pipeline", append(buf, m.Pipeline...))
+	add("table", append(buf, m.Table...))
+	add("ts", strconv.AppendInt(buf, m.Committed.UnixMilli(), 10))
 	if m.Pos != "" {
-		at = len(buf)
-		buf = append(buf, m.Pos...)
-		add("pos", at)
+		add("pos", append(buf, m.Pos...))
 	}
 	if m.Xid != 0 {
-		at = len(buf)
-		buf = strconv.AppendUint(buf, uint64(m.Xid), 10)
-		add("xid", at)
+		add("xid", strconv.AppendUint(buf, uint64(m.Xid), 10))
 	}
 	if m.Delayed != 0 {
-		at = len(buf)
-		buf = strconv.AppendInt(buf, m.Delayed.Milliseconds(), 10)
-		add("delayed", at)
+		add("delayed", strconv.AppendInt(buf, m.Delayed.Milliseconds(), 10))
 	} else if m.Delay != 0 {
-		at = len(buf)
-		buf = strconv.AppendInt(buf, m.Delay.Milliseconds(), 10)
-		add("delay", at)
+		add("delay", strconv.AppendInt(buf, m.Delay.Milliseconds(), 10))
 	}
 	if m.For != "" {
-		at = len(buf)
-		buf = append(buf, m.For...)
-		add("for", at)
+		add("for", append(buf, m.For...))
 	}
 	if m.Sweep != 0 {
-		at = len(buf)
-		buf = strconv.AppendInt(buf, m.Sweep, 10)
-		add("sweep", at)
+		add("sweep", strconv.AppendInt(buf, m.Sweep, 10))
 	}
-	at = len(buf)
-	buf = strconv.AppendInt(buf, m.Seq, 10)
-	add("seq", at)
+	add("seq", strconv.AppendInt(buf, m.Seq, 10))
 	return append(dst, m.Extra...), buf
 }
 
