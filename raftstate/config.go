@@ -142,9 +142,7 @@ func (c Config) validatePeers() (problems []error) {
 func (c Config) withDefaults() Config {
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, DefaultElectionTimeout)
 	c.SnapshotThreshold = cmp.Or(c.SnapshotThreshold, defaultSnapshotThreshold)
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Listen = cmp.Or(c.Listen, c.Address)
 	if c.Dial == nil {
 		c.Dial = dialTCP

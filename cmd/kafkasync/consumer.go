@@ -233,11 +233,9 @@ type partitionLagJSON struct {
 
 func (g *consumerGroupFlags) printLag(cmd *cobra.Command, all []consumer.PartitionLag) error {
 	if g.asJSON {
-		lines := make([]partitionLagJSON, 0, len(all))
-		for _, p := range all {
-			lines = append(lines, partitionLagJSON{p.Topic, p.Partition, p.Begin, p.Done, p.End, p.Behind()})
-		}
-		return writeJSON(cmd.OutOrStdout(), lines)
+		return writeJSON(cmd.OutOrStdout(), slicesx.Map(all, func(p consumer.PartitionLag) partitionLagJSON {
+			return partitionLagJSON{p.Topic, p.Partition, p.Begin, p.Done, p.End, p.Behind()}
+		}))
 	}
 	rows := [][]string{{"TOPIC", "PARTITION", "DONE", "END", "BEHIND"}}
 	var sum int64

@@ -146,10 +146,7 @@ func (c *checker) checkCheckpoint(ctx context.Context, server *session, end posi
 		return end
 	}
 	at, err := c.source.parseCheckpoint(checkpoint)
-	if err == nil {
-		err = c.resumeErr
-	}
-	if err == nil {
+	if err = cmp.Or(err, c.resumeErr); err == nil {
 		err = c.source.verifyResume(ctx, server, at)
 	}
 	var behind *behindError

@@ -336,12 +336,10 @@ func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bo
 	if !s.decoder.tx.open || !s.source.mariaDB() {
 		return false
 	}
-	timer := time.NewTimer(time.Until(began.Add(maxTransactionWait)))
-	defer timer.Stop()
 	select {
 	case <-s.dump.queue.Filled:
 		return true
-	case <-timer.C:
+	case <-time.After(time.Until(began.Add(maxTransactionWait))):
 	case <-ctx.Done():
 	}
 	return false

@@ -117,9 +117,7 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 func (s *stream) awaitInput(ctx context.Context, busy <-chan struct{}, until time.Time) error {
 	var late <-chan time.Time
 	if !until.IsZero() {
-		timer := time.NewTimer(time.Until(until))
-		defer timer.Stop()
-		late = timer.C
+		late = time.After(time.Until(until))
 	}
 	select {
 	case <-s.dump.queue.Filled:

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -44,10 +45,7 @@ func (c *checker) checkTableRules(ctx context.Context, conn *pgx.Conn) {
 // checkTables checks that each captured table can be published without breaking the application's
 // UPDATE and DELETE statements.
 func (c *checker) checkTables() {
-	p := c.pub
-	if p == nil {
-		p = &publication{Name: c.source.cfg.Publication}
-	}
+	p := cmp.Or(c.pub, &publication{Name: c.source.cfg.Publication})
 	for i := range c.captured {
 		t := &c.captured[i]
 		for _, found := range append(c.source.tableProblems(p, t), c.source.checkPublicationFilters(p, t)...) {

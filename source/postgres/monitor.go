@@ -254,8 +254,7 @@ func (w *watchdog) run(ctx context.Context) {
 // serverResponded reports whether the server responded to a new connection, even with an error. A
 // standby that responds instead of the primary does not count.
 func serverResponded(err error) bool {
-	var refusal *pgconn.PgError
-	return err == nil || errors.As(err, &refusal)
+	return err == nil || errors.As(err, new(*pgconn.PgError))
 }
 
 // unreachableFault returns the Fault for a server that has been silent for the given duration, and
@@ -318,8 +317,7 @@ func (s *Source) CheckReachable(ctx context.Context) error {
 		splitTimeoutAmongHosts(to, time.Until(until))
 	}
 	err := ping(ctx, to)
-	var known *kafkasync.Fault
-	if serverResponded(err) || errors.As(err, &known) {
+	if serverResponded(err) || errors.As(err, new(*kafkasync.Fault)) {
 		return err
 	}
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not respond", Unreachable: true, Err: oneLineError{err}}

@@ -50,9 +50,7 @@ func (s *Source) uncapturableTables(p *publication, before []string, found []tab
 // every other table to the reason. It does not check whether two tables need the same Kafka topic.
 // p is nil if there is no publication yet.
 func (s *Source) filterPublishableTables(p *publication, found []table) (fit []table, why map[string]error) {
-	if p == nil {
-		p = &publication{Name: s.cfg.Publication}
-	}
+	p = cmp.Or(p, &publication{Name: s.cfg.Publication})
 	why = map[string]error{}
 	for i := range found {
 		t := &found[i]

@@ -4,6 +4,7 @@
 package scratch
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"syscall"
@@ -28,9 +29,6 @@ func File(dir, name string) (*os.File, error) {
 // HasRoom reports whether size bytes fit on the file system of dir without using the reserved
 // space.
 func HasRoom(dir string, size int) bool {
-	if dir == "" {
-		dir = os.TempDir()
-	}
 	var disk syscall.Statfs_t
-	return syscall.Statfs(dir, &disk) == nil && disk.Bavail*uint64(disk.Bsize) >= uint64(size)+Reserved
+	return syscall.Statfs(cmp.Or(dir, os.TempDir()), &disk) == nil && disk.Bavail*uint64(disk.Bsize) >= uint64(size)+Reserved
 }

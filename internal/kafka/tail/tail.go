@@ -16,6 +16,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // pollTimeout limits each poll, and thus how long Run takes to notice that ctx has ended.
@@ -131,12 +132,7 @@ func fetchWatermarks(ctx context.Context, consumer *ck.Consumer, topic string, p
 	defer cancel()
 	for {
 		low, high, err = consumer.QueryWatermarkOffsets(topic, partition, int(metadataTimeout.Milliseconds()))
-		if !rdkafka.IsCode(err, ck.ErrNotLeaderForPartition, ck.ErrLeaderNotAvailable) {
-			return low, high, err
-		}
-		select {
-		case <-time.After(pollTimeout):
-		case <-ctx.Done():
+		if !rdkafka.IsCode(err, ck.ErrNotLeaderForPartition, ck.ErrLeaderNotAvailable) || !wait.For(ctx, pollTimeout) {
 			return low, high, err
 		}
 	}
@@ -156,7 +152,9 @@ func pollRecords(ctx context.Context, consumer *ck.Consumer, opts Options, fn fu
 		case ck.Error:
 			// librdkafka looks for the coordinator of its group.id even if it joins no group.
 			harmless := opts.Group == "" && e.Code() == ck.ErrGroupAuthorizationFailed
-			if e.IsFatal() || isPermanentError(e.Code()) && !harmless {
+			permanent := rdkafka.IsCode(e, ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic, ck.ErrTopicAuthorizationFailed, ck.ErrGroupAuthorizationFailed,
+				ck.ErrAuthentication, ck.ErrAllBrokersDown)
+			if e.IsFatal() || permanent && !harmless {
 				return fmt.Errorf("reading topic %s: %w", opts.Topic, e)
 			}
 		}
@@ -196,14 +194,4 @@ func decode(record *ck.Message) (kafkasync.Message, error) {
 		}
 	}
 	return m, nil
-}
-
-func isPermanentError(code ck.ErrorCode) bool {
-	switch code {
-	case ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic, ck.ErrTopicAuthorizationFailed, ck.ErrGroupAuthorizationFailed,
-		ck.ErrAuthentication, ck.ErrAllBrokersDown:
-		return true
-	default:
-		return false
-	}
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // MariaID is the GTID of one MariaDB transaction. Sequence counts the transactions of the domain.
@@ -57,11 +59,7 @@ func parseMariaIDs(text string) (ids []MariaID, err error) {
 
 func formatMariaIDs(ids []MariaID) string {
 	slices.SortFunc(ids, MariaID.compare)
-	texts := make([]string, len(ids))
-	for i, id := range ids {
-		texts[i] = id.String()
-	}
-	return strings.Join(texts, ",")
+	return strings.Join(slicesx.Map(ids, MariaID.String), ",")
 }
 
 // MariaPosition is a position in MariaDB's binlog: the newest transaction of each domain, as in

@@ -1,6 +1,7 @@
 package pgoutput
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -69,9 +70,7 @@ type relationMessage struct {
 
 func parseRelation(r *reader) relationMessage {
 	m := relationMessage{oid: r.uint32(), schema: r.cString(), name: r.cString(), identity: r.byte()}
-	if m.schema == "" {
-		m.schema = "pg_catalog" // the protocol's short form
-	}
+	m.schema = cmp.Or(m.schema, "pg_catalog") // "" is the protocol's short form
 	n := int(r.uint16())
 	for range n {
 		flags, name, typeOID := r.byte(), r.cString(), r.uint32()
