@@ -166,24 +166,27 @@ func mayImport() map[string][]string {
 		"consumer/metrics":      {"consumer", "github.com/prometheus"},
 		"consumer/consumertest": {".", "consumer", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/group/grouptest", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/wait"},
 
+		// The contract between a store and its targets.
+		"internal/store/target": {".", "internal/lib/human", "internal/store/record", "github.com/cespare/xxhash/v2"},
+
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route"},
-		"internal/store":            {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/human", "source", "internal/kafka/group", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/kafka/overtake", "internal/lib/bisect", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
-		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/chunk", "internal/lib/slicesx", "internal/lib/human", "internal/lib/wait", "internal/store", "internal/store/record"},
-		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store"},
+		"internal/store":            {".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/overtake", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/bisect", "internal/lib/pace", "internal/lib/redial", "internal/lib/wait", "internal/store/record", "internal/store/target", "source", "github.com/cespare/xxhash/v2"},
+		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/chunk", "internal/lib/slicesx", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
+		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target"},
 
 		// The other targets of a store, and the test suite that all must pass.
-		"internal/store/redis":     {".", "internal/lib/redial", "internal/store", "github.com/redis/go-redis/v9"},
-		"internal/store/redstream": {".", "internal/store", "internal/store/redis", "github.com/redis/go-redis/v9"},
-		"internal/store/webhook":   {".", "internal/lib/redial", "internal/store"},
-		"internal/store/pgtable":   {".", "internal/lib/redial", "internal/lib/slicesx", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store", "internal/store/record", "github.com/cespare/xxhash/v2", pgx},
-		"internal/store/storetest": {"internal/store"},
+		"internal/store/redis":     {".", "internal/lib/redial", "internal/store/target", "github.com/redis/go-redis/v9"},
+		"internal/store/redstream": {".", "internal/store/target", "internal/store/redis", "github.com/redis/go-redis/v9"},
+		"internal/store/webhook":   {".", "internal/lib/redial", "internal/store/target"},
+		"internal/store/pgtable":   {".", "internal/lib/redial", "internal/lib/slicesx", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store/target", "github.com/cespare/xxhash/v2", pgx},
+		"internal/store/storetest": {"internal/store/target"},
 
 		// Copies the tables of the sources' type tests into Postgres targets.
-		"internal/store/pgtable/pgtabletest": {".", "source", "internal/datapath/route", "internal/store", "internal/store/pgtable", pgx},
+		"internal/store/pgtable/pgtabletest": {".", "source", "internal/datapath/route", "internal/store/target", "internal/store/pgtable", pgx},
 
 		// The table of all targets.
-		"internal/store/targets": {"internal/lib/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
+		"internal/store/targets": {"internal/lib/awsiam", "source", "internal/store/target", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
 
 		// The test suites that every adapter must pass.
 		"source/sourcetest": {"internal/lib/wait", "internal/lib/slicesx", ".", "source"},
@@ -220,10 +223,10 @@ func mayImport() map[string][]string {
 		// The configuration, the node that connects all parts, and the programs.
 		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml"},
 		"internal/control/node":            append(everyone, "internal/lib/slicesx", "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/datapath/dependency", "internal/control/status", "internal/store/leader", "internal/control/supervisor", "github.com/prometheus"),
-		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/wait"},
+		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/wait"},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
-		"internal/control/setup":           {"internal/lib/slicesx", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web"},
+		"internal/control/setup":           {"internal/lib/slicesx", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web"},
 		"internal/dev/devstack":            {"internal/lib/wait", pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka},
 		"internal/dev/devstack/devaws":     {pgx, embedded},

@@ -29,12 +29,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 	"github.com/kafkasync/kafkasync/internal/store/redstream"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/webhook"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
@@ -122,7 +122,7 @@ type poolLink struct {
 	old, next string
 	promote   func() // makes next usable
 	use       func(context.Context) error
-	target    store.Target // if the client is one
+	dest      target.Target // if the client is one
 }
 
 func newPoolLink(t *testing.T, old, next string) *poolLink {
@@ -167,15 +167,15 @@ func (l *poolLink) move() {
 }
 
 // writeTo makes the link use a store's target.
-func (l *poolLink) writeTo(target store.Target, err error) link {
+func (l *poolLink) writeTo(dest target.Target, err error) link {
 	must(l.t, err)
-	l.target = target
-	l.t.Cleanup(func() { noError(l.t, target.Writer.(io.Closer).Close()) })
+	l.dest = dest
+	l.t.Cleanup(func() { noError(l.t, dest.Writer.(io.Closer).Close()) })
 	l.use = func(ctx context.Context) error {
-		if target.Marker == nil {
-			return target.Writer.TryWrite(ctx, store.Document{})
+		if dest.Marker == nil {
+			return dest.Writer.TryWrite(ctx, target.Document{})
 		}
-		return target.Marker.Create(ctx, time.Now().UTC().Format("20060102-150405.000000"), store.Owner{})
+		return dest.Marker.Create(ctx, time.Now().UTC().Format("20060102-150405.000000"), target.Owner{})
 	}
 	return l
 }
@@ -221,7 +221,7 @@ func newCountLink(t *testing.T) link {
 	l.use = func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, followLimit)
 		defer cancel()
-		_, err := l.target.Reader.Count(ctx, "")
+		_, err := l.dest.Reader.Count(ctx, "")
 		must(t, ctx.Err())
 		return err
 	}
@@ -283,11 +283,11 @@ func newSearchLink(t *testing.T) link {
 
 func newEmbeddingLink(t *testing.T) link {
 	l := newHTTPLink(t, (&devembed.Provider{Dimensions: embedDimensions}).ServeHTTP, "")
-	embedder, err := embedding.New(store.Target{Reader: new(opensearch.Index)},
+	embedder, err := embedding.New(target.Target{Reader: new(opensearch.Index)},
 		[]embedding.Config{{From: "text", To: "embedding", URL: "http://" + l.address + "/v1", Model: "small"}})
 	must(t, err)
 	l.use = func(ctx context.Context) error {
-		return embedder.EmbedTrialDocument(ctx, &store.Document{ID: "1", Body: []byte(`{"text":"teapot"}`)})
+		return embedder.EmbedTrialDocument(ctx, &target.Document{ID: "1", Body: []byte(`{"text":"teapot"}`)})
 	}
 	return l
 }

@@ -15,19 +15,19 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/webhook"
 )
 
-// railsReader is a store.Reader for the table in which the Rails application keeps its documents.
+// railsReader is a target.Reader for the table in which the Rails application keeps its documents.
 type railsReader struct{ db *pgxpool.Pool }
 
 func (r railsReader) DocumentHashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
 	rows, _ := r.db.Query(ctx, "SELECT id, document::text FROM product_documents WHERE document IS NOT NULL AND id = ANY($1)", ids)
 	hashes := map[string]uint64{}
 	var id, body string
-	_, err := pgx.ForEachRow(rows, []any{&id, &body}, func() error { hashes[id] = store.Hash([]byte(body)); return nil })
+	_, err := pgx.ForEachRow(rows, []any{&id, &body}, func() error { hashes[id] = target.Hash([]byte(body)); return nil })
 	return hashes, err
 }
 
@@ -59,37 +59,37 @@ func TestRails_PassesWebhookConformanceSuite(t *testing.T) {
 			"puma", "-b", fmt.Sprintf("tcp://127.0.0.1:%d", ports[0]), absolute(t, "testdata/rails/config.ru"),
 		}
 	}, answers("/"))
-	open := func(t *testing.T, token string) store.Target {
+	open := func(t *testing.T, token string) target.Target {
 		w.exec(t, "TRUNCATE product_documents")
-		target, err := webhook.New(webhook.Config{URL: "http://" + rails.Addr() + "/kafkasync/products", Token: token}, "rails")
+		dest, err := webhook.New(webhook.Config{URL: "http://" + rails.Addr() + "/kafkasync/products", Token: token}, "rails")
 		if err != nil {
 			t.Fatal(err)
 		}
-		target.Reader = railsReader{w.primary}
-		return target
+		dest.Reader = railsReader{w.primary}
+		return dest
 	}
 
-	storetest.Run(t, func(t *testing.T) store.Target { return open(t, "secret") })
+	storetest.Run(t, func(t *testing.T) target.Target { return open(t, "secret") })
 
 	t.Run("it refuses a wrong token, and a document that is not valid", func(t *testing.T) {
-		docs := []store.Document{{ID: "1", Version: 2, Body: []byte(`{"price":-1}`)}, {ID: "it's ?", Version: 2, Body: []byte(`{"price":1}`)}}
+		docs := []target.Document{{ID: "1", Version: 2, Body: []byte(`{"price":-1}`)}, {ID: "it's ?", Version: 2, Body: []byte(`{"price":1}`)}}
 		if _, err := open(t, "wrong").Writer.Write(t.Context(), "fill", docs); err == nil || !strings.Contains(err.Error(), "correct the store's token") {
 			t.Errorf("got %v, want that the token is wrong", err)
 		}
-		target := open(t, "secret")
-		refused, err := target.Writer.Write(t.Context(), "fill", docs)
+		dest := open(t, "secret")
+		refused, err := dest.Writer.Write(t.Context(), "fill", docs)
 		if err != nil || len(refused) != 1 || !strings.Contains(fmt.Sprint(refused["1"]), "The price is negative") {
 			t.Errorf("got %v and %v, want the first document refused with its reason", refused, err)
 		}
-		if n, err := target.Reader.Count(t.Context(), "fill"); n != 1 {
+		if n, err := dest.Reader.Count(t.Context(), "fill"); n != 1 {
 			t.Errorf("got %d documents (%v), want the other one", n, err)
 		}
 	})
 
 	t.Run("it forgets old deletes", func(t *testing.T) {
-		target := open(t, "secret")
+		dest := open(t, "secret")
 		w.exec(t, "INSERT INTO product_documents VALUES ('old', NULL, 2, now() - interval '1 day'), ('recent', NULL, 2, now())")
-		err := target.Writer.DeleteBelowVersion(t.Context(), "fill", 4)
+		err := dest.Writer.DeleteBelowVersion(t.Context(), "fill", 4)
 		var left string
 		if err == nil {
 			err = w.primary.QueryRow(t.Context(), "SELECT string_agg(id, ' ') FROM product_documents").Scan(&left)

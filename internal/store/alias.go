@@ -6,21 +6,8 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
-
-// AliasConflictError is a Switcher's error if another index holds an alias that a generation
-// should have. The other fields are those of record.AliasConflict.
-type AliasConflictError struct {
-	*kafkasync.Fault
-
-	Effect    string
-	Displaced bool
-	// Resolve moves the alias atomically. Only Switcher.Watch sets it.
-	Resolve func(ctx context.Context) error
-}
-
-// Unwrap returns the Fault.
-func (e AliasConflictError) Unwrap() error { return e.Fault }
 
 // checkAlias detects that applications no longer see the live generation, such as after
 // its alias was deleted or moved. It takes an alias from another index once an operator consents.
@@ -34,7 +21,7 @@ func (m *monitor) checkAlias(ctx context.Context, answer *record.Answer, known *
 		next = answer.Record.Next.Name
 	}
 	err := m.gen.target.Switch.Watch(ctx, m.gen.name, next)
-	conflict, found := errors.AsType[AliasConflictError](err)
+	conflict, found := errors.AsType[target.AliasConflictError](err)
 	// During a reindex, Resolve could take the alias from the next generation, which may go live
 	// between the two calls.
 	if found && next == "" && known.AdoptAlias == conflict.Effect {

@@ -6,11 +6,12 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // contestedAlias is a Switcher whose alias the index named holder has, if any.
 type contestedAlias struct {
-	Switcher
+	target.Switcher
 
 	holder    string
 	displaced bool
@@ -20,7 +21,7 @@ func (a *contestedAlias) Watch(context.Context, string, string) error {
 	if a.holder == "" {
 		return nil
 	}
-	return AliasConflictError{
+	return target.AliasConflictError{
 		Fault: &kafkasync.Fault{What: "held"}, Effect: a.holder, Displaced: a.displaced,
 		Resolve: func(context.Context) error { a.holder = ""; return nil },
 	}

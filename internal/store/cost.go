@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -110,14 +111,14 @@ func (m *meter) embedding(ctx context.Context) (_ context.Context, done func()) 
 
 // ForEmbedder returns the target for an Embedder, whose writes then count as time in the target
 // rather than as a wait for the provider.
-func (t Target) ForEmbedder() Target {
+func ForEmbedder(t target.Target) target.Target {
 	t.Writer = embedderWriter{t.Writer}
 	return t
 }
 
-type embedderWriter struct{ Writer }
+type embedderWriter struct{ target.Writer }
 
-func (w embedderWriter) Write(ctx context.Context, generation string, docs []Document) (map[string]error, error) {
+func (w embedderWriter) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
 	if m, ok := ctx.Value(meterKey{}).(*meter); ok {
 		m.addWaiters(record.OnProvider, -1)
 		defer m.addWaiters(record.OnProvider, 1)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -122,7 +123,7 @@ func (gen *generation) repairExplained(ctx context.Context, found *record.Explan
 // explainQuery runs the query for one ID. It takes no writer slot, because a stalled target may
 // hold them all.
 func (gen *generation) explainQuery(ctx context.Context, id string) (record.Explanation, error) {
-	found, docs := record.Explanation{ID: id, Reason: record.ReasonUncompared}, []Document{{ID: id}}
+	found, docs := record.Explanation{ID: id, Reason: record.ReasonUncompared}, []target.Document{{ID: id}}
 	if gen.def.Queue {
 		return found, errors.New("the store forwards row ids, so it has no documents")
 	}
@@ -189,9 +190,9 @@ func (gen *generation) compareStored(ctx context.Context, found *record.Explanat
 	if err != nil {
 		return false, err
 	}
-	pair := comparison{want: stateOfLoadedDocument(&Document{Body: found.Query}, nil), got: states[found.ID]}
+	pair := comparison{want: stateOfLoadedDocument(&target.Document{Body: found.Query}, nil), got: states[found.ID]}
 	found.Compared, found.Differs, edited = true, pair.want != pair.got, pair.changedByOtherProgram()
-	getter, ok := gen.target.Reader.(Getter)
+	getter, ok := gen.target.Reader.(target.Getter)
 	if !ok {
 		return edited, nil
 	}

@@ -5,33 +5,15 @@ import (
 	"context"
 	"errors"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
-
-// FitChecker is a Writer whose schema the user manages, so that a migration of the source or the
-// target can make the two diverge.
-type FitChecker interface {
-	// CheckFit compares the target with the query in the config file. It changes nothing.
-	CheckFit(ctx context.Context) (Fit, error)
-}
-
-// Fit is the result of a FitChecker. Both fields are nil if all is well.
-type Fit struct {
-	// Mismatch says why writes fail or change values. Writer.TryWrite fails for the same reason.
-	Mismatch *kafkasync.Fault
-	// Hazard says how the target can harm the application, although writes work.
-	Hazard *kafkasync.Fault
-}
-
-// ErrQueryColumns marks an error of a target that the query or the source database has caused.
-var ErrQueryColumns = errors.New("reading the columns of the query")
 
 // recheckTarget notices the migrations of either side that affect a FitChecker. It requests a pass
 // if the target has changed, and keeps the Fit for the status report.
 func (a *analyzer) recheckTarget(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	s := a.gen.store
-	checker, ok := a.gen.target.Writer.(FitChecker)
+	checker, ok := a.gen.target.Writer.(target.FitChecker)
 	if !ok || a.gen.def.Hash != s.cfg.Definition.Hash { // probeTarget checks a changed query
 		return nil
 	}
@@ -42,22 +24,22 @@ func (a *analyzer) recheckTarget(ctx context.Context, answer *record.Answer, kno
 		return err
 	}
 	s.fit.Store(&fit)
-	if fit.Mismatch != nil && !errors.Is(watchErr, ErrDataLost) { // it explains the other errors
+	if fit.Mismatch != nil && !errors.Is(watchErr, target.ErrDataLost) { // it explains the other errors
 		return nil
 	}
 	return watchErr
 }
 
 // currentFit returns the latest result of recheckTarget, which only the process in charge renews.
-func (s *Store) currentFit() Fit {
+func (s *Store) currentFit() target.Fit {
 	if !s.answer.Load().InCharge {
-		return Fit{}
+		return target.Fit{}
 	}
-	return *cmp.Or(s.fit.Load(), &Fit{})
+	return *cmp.Or(s.fit.Load(), &target.Fit{})
 }
 
-// addTo adds f to a status report. Any other error stays, because it is more recent.
-func (f Fit) addTo(r *record.Report) {
+// addFit adds f to a status report. Any other error stays, because it is more recent.
+func addFit(r *record.Report, f target.Fit) {
 	r.Mismatch, r.LastError = f.Mismatch, cmp.Or(r.LastError, f.Mismatch)
 	if f.Hazard != nil {
 		r.Warnings = append(r.Warnings, *f.Hazard)

@@ -8,21 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
-
-// Queue is a target that receives messages instead of documents, such as a Redis stream. The
-// application reads the queue and loads the rows itself, so the store runs no query.
-//
-// The target's Writer appends one entry per message, in order, even for a deleted row. Document.ID
-// is the message's key, and Document.Body is its value. A truncate of the table arrives as a call
-// of Writer.DeleteBelowVersion. Requests to remove stale documents after a backfill are not
-// forwarded.
-type Queue interface {
-	// Trim deletes the queue entries that all of the application's readers have read, and returns
-	// warnings about those readers. Every process calls Trim every second. It may return
-	// ErrDataLost if the queue's data was deleted.
-	Trim(ctx context.Context, generation string) ([]kafkasync.Fault, error)
-}
 
 // forwarded counts the entries that the attempts at a batch have appended.
 type forwarded int
@@ -33,7 +20,7 @@ func (forwarded) Release() {}
 // such as a Redis stream, without loading their rows. A retry continues at the failed request.
 func (h *handler) forwardMessagesToQueueTarget(ctx context.Context, batch []kafkasync.Message) error {
 	h.inFlight.Store(batch[0].Partition, h.gen.store.newUnfinished(&batch[0]))
-	docs, truncate := make([]Document, 0, len(batch)), int64(0)
+	docs, truncate := make([]target.Document, 0, len(batch)), int64(0)
 	for i := range batch {
 		switch m := &batch[i]; {
 		case m.Table != h.gen.def.Table || m.Pipeline != h.gen.def.Pipeline:
@@ -41,7 +28,7 @@ func (h *handler) forwardMessagesToQueueTarget(ctx context.Context, batch []kafk
 		case m.Op == kafkasync.Truncated:
 			truncate = max(truncate, consumer.Version(m))
 		case m.Value != nil: // skips tombstones, which follow their delete messages
-			docs = append(docs, Document{ID: string(m.Key), Version: consumer.Version(m), Body: m.Value})
+			docs = append(docs, target.Document{ID: string(m.Key), Version: consumer.Version(m), Body: m.Value})
 		}
 	}
 	cursor := group.CursorOf(ctx)

@@ -10,18 +10,19 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // recordingQueue is a Queue that records its calls.
 type recordingQueue struct {
-	Writer
-	Queue
+	target.Writer
+	target.Queue
 
 	got       []string
 	maxLength int // 0: unlimited
 }
 
-func (q *recordingQueue) Write(_ context.Context, _ string, docs []Document) (map[string]error, error) {
+func (q *recordingQueue) Write(_ context.Context, _ string, docs []target.Document) (map[string]error, error) {
 	if q.maxLength > 0 && len(q.got)+len(docs) > q.maxLength {
 		return nil, errors.New("the stream is full")
 	}
@@ -38,7 +39,7 @@ func (q *recordingQueue) DeleteBelowVersion(_ context.Context, _ string, version
 
 func TestHandleMessages_ForwardsToQueueTargetWithoutQueryingDatabase(t *testing.T) {
 	s, q := newWriteFixture(nil), &recordingQueue{}
-	s.generation.target, s.generation.loader.documents = Target{Writer: q, Queue: q}, nil
+	s.generation.target, s.generation.loader.documents = target.Target{Writer: q, Queue: q}, nil
 	with := func(key string, op kafkasync.Op, value string) kafkasync.Message {
 		m := message(key, op, 5)
 		m.Value = []byte(value)
@@ -58,7 +59,7 @@ func TestHandleMessages_ForwardsToQueueTargetWithoutQueryingDatabase(t *testing.
 
 func TestHandleMessages_RetryAppendsNoQueueEntryTwice(t *testing.T) {
 	s, q := newWriteFixture(nil), &recordingQueue{maxLength: maxKeys}
-	s.generation.target = Target{Writer: q, Queue: q}
+	s.generation.target = target.Target{Writer: q, Queue: q}
 	batch, want := make([]kafkasync.Message, maxKeys+10), make([]string, maxKeys+10)
 	for i := range batch {
 		batch[i], want[i] = message(key(i), kafkasync.Updated, 5), key(i)+"={}"

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -26,7 +27,7 @@ type generation struct {
 	store  *Store
 	name   string
 	def    record.Definition
-	target Target
+	target target.Target
 	cancel context.CancelFunc
 
 	loader   *loader

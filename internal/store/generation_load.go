@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // retryInterval is how often rejected documents are retried, in case the mapping was fixed.
@@ -164,7 +165,7 @@ func (f *filler) checkSwitchIsSafe(ctx context.Context, next, former *record.Gen
 	had, err := f.gen.target.Reader.Count(ctx, former.Name)
 	name, has := f.gen.store.cfg.Name, f.gen.documentCount.Load()
 	switch {
-	case err != nil && !errors.Is(err, ErrDataLost):
+	case err != nil && !errors.Is(err, target.ErrDataLost):
 		return err
 	case record.HoldSwitch.Withholds(had, has):
 		return record.NewDeleteGuardError(name, fmt.Sprintf("the new index has only %d documents instead of %d", has, had))

@@ -6,15 +6,16 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // reindexOnDataLoss requests a reindex if err says that the target has lost data (ErrDataLost). Any
 // other error is returned unchanged.
 func (gen *generation) reindexOnDataLoss(ctx context.Context, err error) error {
-	if !errors.Is(err, ErrDataLost) {
+	if !errors.Is(err, target.ErrDataLost) {
 		return err
 	}
-	return gen.requestReindex(ctx, ErrDataLost.Error())
+	return gen.requestReindex(ctx, target.ErrDataLost.Error())
 }
 
 // requestReindex asks the leader to replace this generation with a new one.
@@ -25,7 +26,7 @@ func (gen *generation) requestReindex(ctx context.Context, why string) error {
 	if known.Name == "" || known.Outdated != "" {
 		return nil
 	}
-	if why == ErrDataLost.Error() {
+	if why == target.ErrDataLost.Error() {
 		event.Presence, _ = gen.survey(ctx, known) // the loss must be recorded anyway
 	}
 	if event.Presence == record.OnSome {
@@ -41,7 +42,7 @@ func (gen *generation) survey(ctx context.Context, known *record.Generation) (se
 	for n := 0; n < redial.Attempts && gen.target.Marker != nil; n++ {
 		found := record.OnAll
 		err := gen.target.Marker.CheckAndRaiseDataLossCounter(redial.Fresh(ctx), gen.name, known.Mark, known.Mark)
-		if errors.Is(err, ErrDataLost) {
+		if errors.Is(err, target.ErrDataLost) {
 			found = record.OnNone
 		} else if err != nil {
 			return seen, err
@@ -58,7 +59,7 @@ func (gen *generation) survey(ctx context.Context, known *record.Generation) (se
 // delayed: see record.Generation.EarliestReindexTime. Only one process reports: each remembers its
 // own writes, so two may disagree about one server, which would look like two servers.
 func (gen *generation) surveyWhileLost(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if !answer.InCharge || known != answer.Record.NewestGeneration() || known.Outdated != ErrDataLost.Error() {
+	if !answer.InCharge || known != answer.Record.NewestGeneration() || known.Outdated != target.ErrDataLost.Error() {
 		return nil
 	}
 	seen, err := gen.survey(ctx, known)
@@ -73,7 +74,7 @@ func (gen *generation) surveyWhileLost(ctx context.Context, answer *record.Answe
 func (gen *generation) requireOnAllServers(ctx context.Context, known *record.Generation) error {
 	seen, err := gen.survey(ctx, known)
 	if seen == record.OnSome || seen == record.OnNone {
-		return ErrDataLost
+		return target.ErrDataLost
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 const (
@@ -89,7 +90,7 @@ func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answ
 		return nil
 	}
 	n, err := gen.target.Reader.Count(ctx, gen.name)
-	if err == nil || errors.Is(err, ErrDataLost) {
+	if err == nil || errors.Is(err, target.ErrDataLost) {
 		gen.documentCount.Store(n)
 		gen.counts.ChargeSince(began, time.Since(began))
 	}

@@ -11,13 +11,14 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // fakeSearchEngine adds a Switch, a Mapper and a ListCursorCloser to a passFixture.
 type fakeSearchEngine struct {
 	*passFixture
-	Switcher
+	target.Switcher
 
 	watched []string
 	ended   []string
@@ -26,7 +27,7 @@ type fakeSearchEngine struct {
 
 func newFakeSearchEngine(t *testing.T, rows int) *fakeSearchEngine {
 	e := &fakeSearchEngine{passFixture: newPassFixture(t, rows)}
-	e.generation.target = Target{Writer: e, Reader: e, Switch: e, Mapper: e}
+	e.generation.target = target.Target{Writer: e, Reader: e, Switch: e, Mapper: e}
 	e.generation.reader.Reader = e.generation.target.Reader
 	e.generation.store.generations[e.generation.name] = e.generation
 	return e

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -205,13 +206,13 @@ func (h *handler) writeAlone(ctx context.Context, w *work, docs []*pendingDoc) e
 
 // loadAndWrite returns how many of the first documents are done. The caller holds a writer slot.
 func (h *handler) loadAndWrite(ctx context.Context, from *loader, pending []*pendingDoc) (done int, _ error) {
-	docs := make([]Document, len(pending))
+	docs := make([]target.Document, len(pending))
 	for i, d := range pending {
-		docs[i] = Document{ID: d.id, Version: d.version}
+		docs[i] = target.Document{ID: d.id, Version: d.version}
 	}
 	ctx, elapsed := source.WithStopwatch(ctx)
 	var began time.Duration
-	err := from.loadHoldingSemaphore(ctx, docs, func(loaded []Document, rejected map[string]error) error {
+	err := from.loadHoldingSemaphore(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
 		h.chargeRepeats(pending[done:done+len(loaded)], elapsed()-began)
 		err := h.gen.writeLoadedDocuments(ctx, loaded, rejected)
 		if began = elapsed(); err == nil {

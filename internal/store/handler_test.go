@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // consumerFixture is a passFixture whose handler gets its messages from a consumer, in partition 1.
@@ -28,11 +29,11 @@ type consumerFixture struct {
 	messages int64
 
 	respondMu sync.Mutex
-	respond   func([]Document) error // decides whether a request succeeds
+	respond   func([]target.Document) error // decides whether a request succeeds
 }
 
 func withConsumer(t *testing.T, rows int, test func(*consumerFixture)) {
-	r := &consumerFixture{respond: func([]Document) error { return nil }}
+	r := &consumerFixture{respond: func([]target.Document) error { return nil }}
 	cfg := consumer.Config{Topics: []string{"t"}, BatchSize: 200, RetryMax: 5 * time.Second, Logger: slog.New(slog.DiscardHandler)}
 	handle := func(ctx context.Context, batch []kafkasync.Message) error {
 		return r.generation.handler.Handle(ctx, batch)
@@ -45,7 +46,7 @@ func withConsumer(t *testing.T, rows int, test func(*consumerFixture)) {
 	})
 }
 
-func (r *consumerFixture) Write(ctx context.Context, generation string, docs []Document) (map[string]error, error) {
+func (r *consumerFixture) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
 	r.respondMu.Lock()
 	respond := r.respond
 	r.respondMu.Unlock()
@@ -55,7 +56,7 @@ func (r *consumerFixture) Write(ctx context.Context, generation string, docs []D
 	return r.passFixture.Write(ctx, generation, docs)
 }
 
-func (r *consumerFixture) respondWith(respond func([]Document) error) {
+func (r *consumerFixture) respondWith(respond func([]target.Document) error) {
 	r.respondMu.Lock()
 	defer r.respondMu.Unlock()
 	r.respond = respond
@@ -96,7 +97,7 @@ func (r *consumerFixture) wantCurrent() {
 	}
 }
 
-func hasDocument(docs []Document, i int) bool { return slices.Contains(idsOf(docs), key(i)) }
+func hasDocument(docs []target.Document, i int) bool { return slices.Contains(idsOf(docs), key(i)) }
 
 func TestBacklog_WritesEachDocumentOnceAndAwaitsAllCommits(t *testing.T) {
 	withConsumer(t, 12500, func(r *consumerFixture) {
@@ -135,7 +136,7 @@ func TestRateLimit_KeepsRequestsLargeAndHonorsRetryAfter(t *testing.T) {
 	for _, every := range []time.Duration{time.Second, time.Minute} {
 		withConsumer(t, 5000, func(r *consumerFixture) {
 			var accepted, refused time.Time
-			r.respondWith(func([]Document) error {
+			r.respondWith(func([]target.Document) error {
 				if time.Since(refused) < every {
 					t.Errorf("got a request %s after a Retry-After of %s", time.Since(refused), every)
 				}
@@ -144,7 +145,7 @@ func TestRateLimit_KeepsRequestsLargeAndHonorsRetryAfter(t *testing.T) {
 					return nil
 				}
 				refused = time.Now()
-				return WithHTTPStatus(errors.New("429"), http.StatusTooManyRequests, http.Header{"Retry-After": {fmt.Sprint(every.Seconds())}})
+				return target.WithHTTPStatus(errors.New("429"), http.StatusTooManyRequests, http.Header{"Retry-After": {fmt.Sprint(every.Seconds())}})
 			})
 			r.update(0, 1, "edit")
 			r.update(1, 3, "edit")
@@ -159,7 +160,7 @@ func TestRateLimit_KeepsRequestsLargeAndHonorsRetryAfter(t *testing.T) {
 
 func TestFailingDocument_IsNamedAndHoldsUpNoOther(t *testing.T) {
 	withConsumer(t, 3000, func(r *consumerFixture) {
-		r.respondWith(func(docs []Document) error {
+		r.respondWith(func(docs []target.Document) error {
 			if hasDocument(docs, 442) {
 				return errors.New("500")
 			}
@@ -179,7 +180,7 @@ func TestFailingDocument_IsNamedAndHoldsUpNoOther(t *testing.T) {
 		if got := r.generation.cachedRaftState().Refused; len(got) != 1 || got[0].ID != key(442) || r.generation.limiter.size.Get() < maxKeys/2 {
 			t.Errorf("got %v and requests of %d, want the document rejected, and large requests", got, r.generation.limiter.size.Get())
 		}
-		r.respondWith(func([]Document) error { return nil })
+		r.respondWith(func([]target.Document) error { return nil })
 		err := r.run(context.Background(), (&filler{gen: r.generation}).retryRejectedDocuments)
 		if r.wantCurrent(); err != nil || len(r.generation.cachedRaftState().Refused) > 0 {
 			t.Errorf("got %v and %v after the cause has ended", err, r.generation.cachedRaftState().Refused)
@@ -188,11 +189,11 @@ func TestFailingDocument_IsNamedAndHoldsUpNoOther(t *testing.T) {
 }
 
 func TestOutage_RejectsNothing(t *testing.T) {
-	for name, respond := range map[string]func([]Document) error{
-		"all requests fail": func([]Document) error { return errors.New("500") },
-		"a shard is down": func(docs []Document) error {
+	for name, respond := range map[string]func([]target.Document) error{
+		"all requests fail": func([]target.Document) error { return errors.New("500") },
+		"a shard is down": func(docs []target.Document) error {
 			if hasDocument(docs, 0) {
-				return WithHTTPStatus(errors.New("503"), http.StatusServiceUnavailable, nil)
+				return target.WithHTTPStatus(errors.New("503"), http.StatusServiceUnavailable, nil)
 			}
 			return nil
 		},
@@ -203,10 +204,10 @@ func TestOutage_RejectsNothing(t *testing.T) {
 				for i := range 10 {
 					r.update(i, i+1, "new")
 					r.kafka.Pass(20 * time.Second)
-					_ = r.generation.write(context.Background(), []Document{{ID: key(9), Version: 2}}) // another partition
+					_ = r.generation.write(context.Background(), []target.Document{{ID: key(9), Version: 2}}) // another partition
 				}
 				r.kafka.WantCommitted("t", 1, 0)
-				r.respondWith(func([]Document) error { return nil })
+				r.respondWith(func([]target.Document) error { return nil })
 				r.kafka.Pass(10 * time.Second)
 				r.wantCurrent()
 			})
@@ -216,7 +217,7 @@ func TestOutage_RejectsNothing(t *testing.T) {
 
 func TestLockedRow_DelaysNoEdit(t *testing.T) {
 	withConsumer(t, 20, func(r *consumerFixture) {
-		r.respondWith(func(docs []Document) error {
+		r.respondWith(func(docs []target.Document) error {
 			if hasDocument(docs, 0) && wait.For(context.Background(), 10*time.Second) {
 				return errors.New("lock timeout")
 			}
@@ -241,7 +242,7 @@ func TestMemory_IsSharedAmongHangingWrites(t *testing.T) {
 		var hang func(depth int) error
 		hang = func(depth int) error {
 			ids, _, _ := r.Keys(t.Context(), "", maxKeys)
-			return r.generation.loader.loadHoldingSemaphore(t.Context(), newDocumentsWithVersion(ids, 4), func(docs []Document, _ map[string]error) error {
+			return r.generation.loader.loadHoldingSemaphore(t.Context(), newDocumentsWithVersion(ids, 4), func(docs []target.Document, _ map[string]error) error {
 				if held += len(docs) * len(docs[0].Body); depth == writes {
 					return errTargetBusy
 				}

@@ -6,17 +6,19 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // redShard holds every fourth document. No search works while it is down.
 type redShard struct{ *passFixture }
 
-func (redShard) ListHashes(context.Context, string, []string) ([]Stored, error) {
+func (redShard) ListHashes(context.Context, string, []string) ([]target.Stored, error) {
 	return nil, errors.New("a partial result")
 }
 
-func (redShard) respond(docs []Document) error {
-	down := &UnavailableError{}
+func (redShard) respond(docs []target.Document) error {
+	down := &target.UnavailableError{}
 	for _, d := range docs {
 		if n, _ := strconv.Atoi(d.ID); n%4 == 0 {
 			down.Add(d.ID, errors.New("the shard is not active"))
@@ -47,7 +49,7 @@ func TestUnavailableShard_DelaysOnlyItsOwnDocuments(t *testing.T) {
 		if got, size := r.generation.cachedRaftState().Refused, r.generation.limiter.size.Get(); len(got) > 0 || size < maxKeys {
 			t.Errorf("got the rejections %v and requests of %d, want none, and large requests", got, size)
 		}
-		r.respondWith(func([]Document) error { return nil })
+		r.respondWith(func([]target.Document) error { return nil })
 		wantStale(0)
 		r.wantCurrent()
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -92,7 +93,7 @@ func (h *handover) probe(ctx context.Context) error {
 	cfg := &h.store.cfg
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	server, err := "the target", cfg.Target.Writer.TryWrite(ctx, Document{})
+	server, err := "the target", cfg.Target.Writer.TryWrite(ctx, target.Document{})
 	if d := &cfg.Definition; err == nil && !d.Queue {
 		server = "the database"
 		_, _, err = cfg.Documents(source.Query{Table: d.Table, SQL: d.Query}).Keys(ctx, "", 1)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // Sizes.
@@ -14,9 +15,7 @@ const (
 	// document may exceed maxBytes.
 	maxKeys, maxBytes = 1000, 4 << 20
 	// maxWriters is how many such writes a store runs at once, besides one small write.
-	maxWriters = 4
-	// Writers is the number of connections to a target with which an edit waits for no bulk write.
-	Writers = maxWriters + 1
+	maxWriters = target.Writers - 1
 	// A transaction or batch is small, and likely a user's edit, if it has at most maxSmall
 	// documents in a partition. It is combined with others, overtakes, and uses the primary.
 	maxSmall = pace.Small
@@ -45,8 +44,6 @@ const (
 const (
 	// slowRequest is the duration of a write request from which the next ones get no larger.
 	slowRequest = 7 * time.Second
-	// minOverloadPause and maxOverloadPause bound the pause that Retry-After asks for.
-	minOverloadPause, maxOverloadPause = time.Second, 5 * time.Minute
 	// overloadWindow is how long a response says something about the target's capacity. For so long
 	// after a pause, the target gets one request at a time.
 	overloadWindow = 10 * time.Second

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/bisect"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -52,7 +53,7 @@ func (l *loader) from(documents source.Documents) *loader {
 // loadDocumentsFromDB loads docs in parts, and calls use for each part. A body is nil if the query
 // does not return the document. rejected holds the errors of documents that could not be built. The
 // bodies are valid only during the call.
-func (l *loader) loadDocumentsFromDB(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
+func (l *loader) loadDocumentsFromDB(ctx context.Context, docs []target.Document, use func(loaded []target.Document, rejected map[string]error) error) error {
 	if len(docs) == 0 {
 		return nil
 	}
@@ -66,7 +67,7 @@ func (l *loader) loadDocumentsFromDB(ctx context.Context, docs []Document, use f
 
 // loadHoldingSemaphore is like loadDocumentsFromDB, for a caller that already holds a slot of
 // the writer semaphore.
-func (l *loader) loadHoldingSemaphore(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
+func (l *loader) loadHoldingSemaphore(ctx context.Context, docs []target.Document, use func(loaded []target.Document, rejected map[string]error) error) error {
 	if err := l.store.whyQueryMustNotRun(l.def.Query); err != nil {
 		return err
 	}
@@ -83,7 +84,7 @@ func (l *loader) loadHoldingSemaphore(ctx context.Context, docs []Document, use 
 
 // loadPart loads and uses the first documents of part, as many as the process has memory for. It
 // returns how many are done, and adapts maxDocs.
-func (l *loader) loadPart(ctx context.Context, part []Document, maxDocs *int64, use func([]Document, map[string]error) error) (done int, _ error) {
+func (l *loader) loadPart(ctx context.Context, part []target.Document, maxDocs *int64, use func([]target.Document, map[string]error) error) (done int, _ error) {
 	memory := &l.store.cfg.Memory.documents
 	limit, began := memory.take(), time.Now()
 	part = part[:min(len(part), max(1, limit*3/4/max(1, int(l.docBytes.Load()))))]
@@ -121,7 +122,7 @@ func (l *loader) loadPart(ctx context.Context, part []Document, maxDocs *int64, 
 // rejected document is loaded alone, because its query may time out again. In a shared statement,
 // that would fail the other documents too, and repeated timeouts would be blamed on the whole
 // query.
-func nextChunkToLoad(docs []Document, maxDocs int, rejectedBefore map[string]string) []Document {
+func nextChunkToLoad(docs []target.Document, maxDocs int, rejectedBefore map[string]string) []target.Document {
 	docs = docs[:min(len(docs), maxDocs)]
 	for i := range docs {
 		if _, rejected := rejectedBefore[docs[i].ID]; rejected {
@@ -145,11 +146,11 @@ func rejectionReasons(known *record.Generation) map[string]string {
 var errBatchTooLarge = errors.New("the batch of documents is too large to load in one query")
 
 // loadDocumentBodies sets the bodies of docs, and returns their size.
-func (l *loader) loadDocumentBodies(ctx context.Context, docs []Document, limit int) (rejected map[string]error, size int, err error) {
+func (l *loader) loadDocumentBodies(ctx context.Context, docs []target.Document, limit int) (rejected map[string]error, size int, err error) {
 	rejected = map[string]error{}
 	defer l.store.meter.waitFor(record.OnDatabase)()
 	var scratch []byte
-	set := func(d *Document, fields []source.Field, why error) error {
+	set := func(d *target.Document, fields []source.Field, why error) error {
 		if why == nil {
 			fields, why = route.DocumentFields(fields, l.def.Document)
 		}
@@ -168,9 +169,9 @@ func (l *loader) loadDocumentBodies(ctx context.Context, docs []Document, limit 
 		return nil
 	}
 	// A panic would crash this process, and then every process that receives the same messages.
-	err = bisect.Run(docs, func(part []Document) error {
+	err = bisect.Run(docs, func(part []target.Document) error {
 		return l.documents.Load(ctx, idsOf(part), func(i int, fields []source.Field, why error) error { return set(&part[i], fields, why) })
-	}, bisect.IsPanic, func(d Document, err error) {
+	}, bisect.IsPanic, func(d target.Document, err error) {
 		bug, _ := errors.AsType[*bisect.PanicError](err)
 		rejected[d.ID] = fmt.Errorf("kafkasync cannot process the document because of a bug: %v", bug.Value)
 	})

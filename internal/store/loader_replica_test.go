@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 func TestReplicaLoads_UsePrimaryForWhatReplicaLacks(t *testing.T) {
@@ -27,7 +29,7 @@ func TestReplicaLoads_UsePrimaryForWhatReplicaLacks(t *testing.T) {
 			for i, name := range []string{"new", "newer"} { // each batch needs a fresh position
 				r.setRows(0, test.rows, name)
 				docs := newDocumentsWithVersion(slices.Sorted(maps.Keys(r.rows)), int64(10+2*i))
-				err := gen.loaderFor(t.Context(), len(docs)).loadDocumentsFromDB(t.Context(), docs, func(loaded []Document, rejected map[string]error) error {
+				err := gen.loaderFor(t.Context(), len(docs)).loadDocumentsFromDB(t.Context(), docs, func(loaded []target.Document, rejected map[string]error) error {
 					return gen.writeLoadedDocuments(t.Context(), loaded, rejected)
 				})
 				if err != nil {

@@ -3,11 +3,11 @@ package store
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // A target has one owner, so that a staging installation with a copy of production's config file
@@ -25,31 +25,31 @@ func (s *Store) isEphemeral() bool { return s.answer.Load().Ephemeral }
 
 // ownerIdentity returns the label with which this store marks its generations as its own. The label
 // is zero if the leader runs an earlier release, which sends no installation ID.
-func (s *Store) ownerIdentity(answer *record.Answer) Owner {
+func (s *Store) ownerIdentity(answer *record.Answer) target.Owner {
 	if answer.Installation == "" {
-		return Owner{}
+		return target.Owner{}
 	}
-	return Owner{Installation: answer.Installation, Store: s.cfg.Name, Ephemeral: answer.Ephemeral}
+	return target.Owner{Installation: answer.Installation, Store: s.cfg.Name, Ephemeral: answer.Ephemeral}
 }
 
 // generationsOfOtherStores returns the generations in the target that are not
 // this store's. A generation without an owner counts as this store's if the store's Raft state
 // lists it.
-func (s *Store) generationsOfOtherStores(ctx context.Context, answer *record.Answer) ([]Ownership, error) {
+func (s *Store) generationsOfOtherStores(ctx context.Context, answer *record.Answer) ([]target.Ownership, error) {
 	own, known := s.ownerIdentity(answer), &answer.Record
-	if s.cfg.Target.Owners == nil || own == (Owner{}) {
+	if s.cfg.Target.Owners == nil || own == (target.Owner{}) {
 		return nil, nil
 	}
 	claims, err := s.cfg.Target.Owners.ListOwners(ctx)
 	// Keep only the generations that conflict with this store. Once the target has a live
 	// generation, ignore other stores' generations that are not live. Otherwise, after a takeover
 	// with 'store adopt', the previous owner's leftover generation would block every reindex.
-	established := known.Served != nil || slices.ContainsFunc(claims, func(c Ownership) bool { return c.Served })
-	return slices.DeleteFunc(claims, func(c Ownership) bool {
+	established := known.Served != nil || slices.ContainsFunc(claims, func(c target.Ownership) bool { return c.Served })
+	return slices.DeleteFunc(claims, func(c target.Ownership) bool {
 		if c.Generation == "" { // rows without metadata; ours if the store has a live generation
 			return known.Served != nil
 		}
-		if c.Owner == (Owner{}) {
+		if c.Owner == (target.Owner{}) {
 			return !c.Served || known.Generation(c.Generation) != nil || slices.Contains(known.Retired, c.Generation)
 		}
 		return c.Owner == own || !c.Served && established && !c.Owner.Ephemeral
@@ -58,7 +58,7 @@ func (s *Store) generationsOfOtherStores(ctx context.Context, answer *record.Ans
 
 // checkTakeoverAllowed returns an error unless the store may replace all the given generations,
 // which belong to other stores.
-func (s *Store) checkTakeoverAllowed(answer *record.Answer, foreign []Ownership) error {
+func (s *Store) checkTakeoverAllowed(answer *record.Answer, foreign []target.Ownership) error {
 	for _, c := range foreign {
 		sibling := c.Owner.Installation == answer.Installation
 		renamed := sibling && !slices.Contains(s.loaded.Load().siblings, c.Owner.Store)
@@ -67,35 +67,6 @@ func (s *Store) checkTakeoverAllowed(answer *record.Answer, foreign []Ownership)
 		}
 	}
 	return nil
-}
-
-// OwnershipConflictFault returns the error for a store whose target already belongs to c.Owner.
-// `place` names the target, and `to` is the store that wanted to write to it.
-func (c Ownership) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
-	whose := fmt.Sprintf("store %s of another kafkasync installation", c.Owner.Store)
-	switch c.Owner.Installation {
-	case "":
-		whose = "another store or kafkasync installation"
-	case to.Installation:
-		whose = "store " + c.Owner.Store
-	}
-	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait,
-		What:  fmt.Sprintf("the target (%s) belongs to %s (fill %s), so this store does not write to the target", place, whose, c.Generation),
-		Risk:  "applications get the other owner's documents",
-		Fix: "give the store its own index, table, prefix or stream in the config file\n" +
-			"only if this store should replace the other owner, as after losing data_dir: kafkasync store adopt " + to.Store,
-	}
-	if c.Generation == "" {
-		fault.What = fmt.Sprintf("the target (%s) has rows that kafkasync has not written, so this store does not write to the target", place)
-		fault.Risk = "the store would overwrite or delete all of these rows"
-		fault.Fix = "empty the table, or set the store's postgres.table to another table\n" +
-			"only if the store should replace these rows: kafkasync store adopt " + to.Store
-	} else if to.Ephemeral {
-		fault.Fix = "an ephemeral run never replaces a normal run's documents: give the store its own index or prefix; " +
-			"or delete the other owner's indexes or keys, and restart"
-	}
-	return fault
 }
 
 // createIfTargetIsOurs creates the new generation, unless the target belongs to
@@ -118,9 +89,9 @@ func (f *filler) createIfTargetIsOurs(ctx context.Context, answer *record.Answer
 		// This store is taking over a target that is reindexed in place. The target's current
 		// generation is newer than gen (the names are start times), so the target would refuse
 		// gen's writes. Return ErrDataLost, which makes the leader start a new generation.
-		return ErrDataLost
+		return target.ErrDataLost
 	}
-	f.removeEphemeralGenerations(ctx, slices.DeleteFunc(foreign, func(c Ownership) bool { return c.Served }))
+	f.removeEphemeralGenerations(ctx, slices.DeleteFunc(foreign, func(c target.Ownership) bool { return c.Served }))
 	return f.gen.target.Marker.Create(ctx, f.gen.name, f.gen.store.ownerIdentity(answer))
 }
 
@@ -131,12 +102,12 @@ func (f *filler) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Ans
 	if err != nil {
 		return err
 	}
-	foreign = slices.DeleteFunc(foreign, func(c Ownership) bool { return !c.Served })
+	foreign = slices.DeleteFunc(foreign, func(c target.Ownership) bool { return !c.Served })
 	if err := f.gen.store.checkTakeoverAllowed(answer, foreign); err != nil {
 		return err
 	}
 	if err := f.gen.target.Switch.MakeLive(ctx, f.gen.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
-		if conflict, ok := errors.AsType[AliasConflictError](err); ok {
+		if conflict, ok := errors.AsType[target.AliasConflictError](err); ok {
 			return record.NeedsApprovalError{Fault: conflict.Fault}
 		}
 		return err
@@ -147,7 +118,7 @@ func (f *filler) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Ans
 
 // removeEphemeralGenerations deletes those of the given generations that a 'run --ephemeral' has
 // left behind. Such a run keeps no Raft state, so nothing else would ever delete them.
-func (f *filler) removeEphemeralGenerations(ctx context.Context, indexes []Ownership) {
+func (f *filler) removeEphemeralGenerations(ctx context.Context, indexes []target.Ownership) {
 	for _, c := range indexes {
 		if !c.Owner.Ephemeral || f.gen.target.Switch == nil {
 			continue
@@ -163,7 +134,7 @@ func (f *filler) removeEphemeralGenerations(ctx context.Context, indexes []Owner
 // because a process of an earlier release may have erased the owner meanwhile.
 func (m *monitor) claimIfUnowned(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	owner := m.gen.store.ownerIdentity(answer)
-	if !answer.InCharge || m.gen.target.Owners == nil || owner == (Owner{}) || known.Stage == record.Planned {
+	if !answer.InCharge || m.gen.target.Owners == nil || owner == (target.Owner{}) || known.Stage == record.Planned {
 		m.ownerRecorded = false
 		return nil
 	}
@@ -180,7 +151,7 @@ func (m *monitor) claimIfUnowned(ctx context.Context, answer *record.Answer, kno
 func (s *Store) removeOwnGeneration(ctx context.Context, answer *record.Answer, generation string) error {
 	if owners := s.cfg.Target.Owners; owners != nil {
 		claims, err := owners.ListOwners(ctx)
-		if err != nil || slices.ContainsFunc(claims, func(c Ownership) bool {
+		if err != nil || slices.ContainsFunc(claims, func(c target.Ownership) bool {
 			return c.Generation == generation && c.Owner.IsKnownToDifferFrom(s.ownerIdentity(answer))
 		}) {
 			return err

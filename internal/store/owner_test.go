@@ -7,23 +7,24 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // claimedTarget has fixed claims, and records which generations are created, served and removed.
 type claimedTarget struct {
-	DataLossDetector
-	Switcher
-	OwnerRegistry
+	target.DataLossDetector
+	target.Switcher
+	target.OwnerRegistry
 
-	claims []Ownership
+	claims []target.Ownership
 	did    []string
 }
 
-func (c *claimedTarget) ListOwners(context.Context) ([]Ownership, error) {
+func (c *claimedTarget) ListOwners(context.Context) ([]target.Ownership, error) {
 	return slices.Clone(c.claims), nil
 }
 
-func (c *claimedTarget) Create(_ context.Context, generation string, _ Owner) error {
+func (c *claimedTarget) Create(_ context.Context, generation string, _ target.Owner) error {
 	c.did = append(c.did, "create "+generation)
 	return nil
 }
@@ -35,71 +36,71 @@ func (c *claimedTarget) Remove(_ context.Context, generation string) error {
 
 // plannedGeneration returns generation 5 of the store search, whose config file also has the store
 // archive.
-func plannedGeneration(claims ...Ownership) (*generation, *claimedTarget, *record.Answer) {
+func plannedGeneration(claims ...target.Ownership) (*generation, *claimedTarget, *record.Answer) {
 	c := &claimedTarget{claims: claims}
-	s := New(Config{Name: "search", Siblings: []string{"search", "archive"}, Target: Target{Marker: c, Switch: c, Owners: c}})
+	s := New(Config{Name: "search", Siblings: []string{"search", "archive"}, Target: target.Target{Marker: c, Switch: c, Owners: c}})
 	answer := &record.Answer{Installation: "ours", Record: record.Record{Next: &record.Generation{Name: "5"}, Retired: []string{"4"}}}
 	return &generation{store: s, name: "5", target: s.cfg.Target}, c, answer
 }
 
 func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
-	other, ephemeral := Owner{Installation: "theirs", Store: "search"}, Owner{Installation: "theirs", Ephemeral: true}
+	other, ephemeral := target.Owner{Installation: "theirs", Store: "search"}, target.Owner{Installation: "theirs", Ephemeral: true}
 	created := []string{"create 5"}
 	for name, c := range map[string]struct {
-		claim  Ownership
+		claim  target.Ownership
 		answer func(*record.Answer)
 		want   []string // nil: the store waits
 	}{
-		"dropped and added again":   {claim: Ownership{"1", Owner{Installation: "ours", Store: "search"}, true}, want: created},
-		"renamed":                   {claim: Ownership{"1", Owner{Installation: "ours", Store: "old"}, true}, want: created},
-		"another store of the file": {claim: Ownership{"1", Owner{Installation: "ours", Store: "archive"}, true}},
-		"unmarked, in the record":   {claim: Ownership{"4", Owner{}, true}, want: created},
-		"unmarked, unknown":         {claim: Ownership{"1", Owner{}, true}},
-		"another installation":      {claim: Ownership{"1", other, true}},
-		"its initial load":          {claim: Ownership{"1", other, false}},
-		"adopted":                   {Ownership{"1", other, true}, func(a *record.Answer) { a.TakeOver = true }, created},
-		"rebuilt, not adopted":      {Ownership{"1", other, true}, func(a *record.Answer) { a.Record.Next.Adopt = true }, nil},
-		"left behind by a takeover": {Ownership{"1", other, false}, func(a *record.Answer) { a.Record.Served = &record.Generation{} }, created},
-		"under an old leader":       {Ownership{"1", other, true}, func(a *record.Answer) { a.Installation = "" }, created},
-		"an ephemeral run":          {claim: Ownership{"1", ephemeral, true}, want: created},
-		"a killed ephemeral run":    {claim: Ownership{"1", ephemeral, false}, want: []string{"remove 1", "create 5"}},
+		"dropped and added again":   {claim: target.Ownership{Generation: "1", Owner: target.Owner{Installation: "ours", Store: "search"}, Served: true}, want: created},
+		"renamed":                   {claim: target.Ownership{Generation: "1", Owner: target.Owner{Installation: "ours", Store: "old"}, Served: true}, want: created},
+		"another store of the file": {claim: target.Ownership{Generation: "1", Owner: target.Owner{Installation: "ours", Store: "archive"}, Served: true}},
+		"unmarked, in the record":   {claim: target.Ownership{Generation: "4", Owner: target.Owner{}, Served: true}, want: created},
+		"unmarked, unknown":         {claim: target.Ownership{Generation: "1", Owner: target.Owner{}, Served: true}},
+		"another installation":      {claim: target.Ownership{Generation: "1", Owner: other, Served: true}},
+		"its initial load":          {claim: target.Ownership{Generation: "1", Owner: other}},
+		"adopted":                   {target.Ownership{Generation: "1", Owner: other, Served: true}, func(a *record.Answer) { a.TakeOver = true }, created},
+		"rebuilt, not adopted":      {target.Ownership{Generation: "1", Owner: other, Served: true}, func(a *record.Answer) { a.Record.Next.Adopt = true }, nil},
+		"left behind by a takeover": {target.Ownership{Generation: "1", Owner: other}, func(a *record.Answer) { a.Record.Served = &record.Generation{} }, created},
+		"under an old leader":       {target.Ownership{Generation: "1", Owner: other, Served: true}, func(a *record.Answer) { a.Installation = "" }, created},
+		"an ephemeral run":          {claim: target.Ownership{Generation: "1", Owner: ephemeral, Served: true}, want: created},
+		"a killed ephemeral run":    {claim: target.Ownership{Generation: "1", Owner: ephemeral}, want: []string{"remove 1", "create 5"}},
 	} {
-		gen, target, answer := plannedGeneration(c.claim)
+		gen, dest, answer := plannedGeneration(c.claim)
 		if c.answer != nil {
 			c.answer(answer)
 		}
 		err := (&filler{gen: gen}).createIfTargetIsOurs(t.Context(), answer)
-		if _, waits := errors.AsType[ownershipConflictError](err); waits != (c.want == nil) || !slices.Equal(target.did, c.want) {
-			t.Errorf("%s: got %v and %q, want %q", name, err, target.did, c.want)
+		if _, waits := errors.AsType[ownershipConflictError](err); waits != (c.want == nil) || !slices.Equal(dest.did, c.want) {
+			t.Errorf("%s: got %v and %q, want %q", name, err, dest.did, c.want)
 		}
 	}
 }
 
 func TestCreateIndex_OwnerConflictPersistsAfterTargetIsEmptied(t *testing.T) {
-	gen, target, answer := plannedGeneration(Ownership{"1", Owner{Installation: "theirs"}, true})
+	gen, dest, answer := plannedGeneration(target.Ownership{Generation: "1", Owner: target.Owner{Installation: "theirs"}, Served: true})
 	fill := &filler{gen: gen}
 	first := fill.createIfTargetIsOurs(t.Context(), answer)
-	target.claims = nil
+	dest.claims = nil
 	if err := fill.createIfTargetIsOurs(t.Context(), answer); first == nil || err == nil {
 		t.Errorf("got %v and %v, want the store to wait both times", first, err)
 	}
 }
 
 func TestCreateIndex_TakingOverNewerIndexForcesReindex(t *testing.T) {
-	gen, _, answer := plannedGeneration(Ownership{"6", Owner{Installation: "theirs"}, true})
+	gen, _, answer := plannedGeneration(target.Ownership{Generation: "6", Owner: target.Owner{Installation: "theirs"}, Served: true})
 	gen.def.InPlace, answer.TakeOver = true, true
-	if err := (&filler{gen: gen}).createIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrDataLost) {
+	if err := (&filler{gen: gen}).createIfTargetIsOurs(t.Context(), answer); !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("got %v, want ErrDataLost", err)
 	}
 }
 
 func TestReindex_LeavesIndexOfAnotherOwnerAlone(t *testing.T) {
-	gen, target, answer := plannedGeneration(Ownership{"4", Owner{Installation: "theirs"}, true})
+	gen, dest, answer := plannedGeneration(target.Ownership{Generation: "4", Owner: target.Owner{Installation: "theirs"}, Served: true})
 	if _, waits := errors.AsType[ownershipConflictError]((&filler{gen: gen}).moveAliasIfTargetIsOurs(t.Context(), answer)); !waits {
 		t.Error("got the alias moved, want the store to wait")
 	}
 	err := errors.Join(gen.store.removeOwnGeneration(t.Context(), answer, "4"), gen.store.removeOwnGeneration(t.Context(), answer, "3"))
-	if err != nil || !slices.Equal(target.did, []string{"remove 3"}) {
-		t.Errorf("got %v and %q, want only the store's own index removed", err, target.did)
+	if err != nil || !slices.Equal(dest.did, []string{"remove 3"}) {
+		t.Errorf("got %v and %q, want only the store's own index removed", err, dest.did)
 	}
 }

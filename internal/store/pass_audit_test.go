@@ -3,18 +3,20 @@ package store
 import (
 	"testing"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 func TestPass_SupersedesVerificationOnlyIfNoDifferenceRemains(t *testing.T) {
 	for name, c := range map[string]struct {
-		doc  Document
+		doc  target.Document
 		want int64
 	}{
-		"a stale document":           {Document{ID: key(0), Version: 2, Body: body("stale")}, 0},
-		"an extra document":          {Document{ID: "extra", Version: 2, Body: body("stale")}, 0},
-		"another program's edit":     {Document{ID: key(0), Version: 3, Body: []byte(foreignBody)}, 1},
-		"another program's document": {Document{ID: "extra", Version: 3, Body: []byte(foreignBody)}, 1},
-		"a repair without effect":    {Document{ID: key(0), Version: 1 << 50, Body: body("stale")}, 1},
+		"a stale document":           {target.Document{ID: key(0), Version: 2, Body: body("stale")}, 0},
+		"an extra document":          {target.Document{ID: "extra", Version: 2, Body: body("stale")}, 0},
+		"another program's edit":     {target.Document{ID: key(0), Version: 3, Body: []byte(foreignBody)}, 1},
+		"another program's document": {target.Document{ID: "extra", Version: 3, Body: []byte(foreignBody)}, 1},
+		"a repair without effect":    {target.Document{ID: key(0), Version: 1 << 50, Body: body("stale")}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // getBatchSize is how many whole documents are read from the target at once.
@@ -85,7 +86,7 @@ func (p *reconciliation) staleDocumentsAreExpected() bool {
 // a missed change.
 func (p *reconciliation) readVersions(ctx context.Context, documents map[string]comparison) (map[string]int64, error) {
 	versions := map[string]int64{}
-	return versions, p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d Document) {
+	return versions, p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d target.Document) {
 		if versions[d.ID] = d.Version; d.Body == nil {
 			if delete(documents, d.ID); p.generation.target.Watcher == nil {
 				delete(p.suspects, d.ID)
@@ -94,8 +95,8 @@ func (p *reconciliation) readVersions(ctx context.Context, documents map[string]
 	})
 }
 
-func (p *reconciliation) readDocuments(ctx context.Context, ids []string, each func(Document)) error {
-	getter, ok := p.generation.target.Reader.(Getter)
+func (p *reconciliation) readDocuments(ctx context.Context, ids []string, each func(target.Document)) error {
+	getter, ok := p.generation.target.Reader.(target.Getter)
 	if !ok {
 		return nil
 	}
@@ -116,10 +117,10 @@ func (p *reconciliation) readDocuments(ctx context.Context, ids []string, each f
 // names of the fields that differ.
 func (p *reconciliation) findDifferingFields(ctx context.Context, ids []string) (fields []string, err error) {
 	stored := map[string][]byte{}
-	if err := p.readDocuments(ctx, ids, func(d Document) { stored[d.ID] = d.Body }); err != nil {
+	if err := p.readDocuments(ctx, ids, func(d target.Document) { stored[d.ID] = d.Body }); err != nil {
 		return nil, err
 	}
-	err = p.generation.loader.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, _ map[string]error) error {
+	err = p.generation.loader.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []target.Document, _ map[string]error) error {
 		for _, d := range loaded {
 			fields = append(fields, differingFields(stored[d.ID], d.Body)...)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -132,7 +133,7 @@ func TestBackgroundReconcile_IgnoresWritesByOtherPrograms(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		r.setRows(5, 6, "random")
 		for _, id := range []string{key(0), "added"} {
-			r.docs[id] = Document{ID: id, Version: 3, Body: []byte(foreignBody)}
+			r.docs[id] = target.Document{ID: id, Version: 3, Body: []byte(foreignBody)}
 		}
 		r.awaitNextPass()
 		if got := fmt.Sprintf("%s%s", r.docs[key(0)].Body, r.docs["added"].Body); got != foreignBody+foreignBody || r.record.Served.Drift.Documents != 0 {
@@ -143,9 +144,9 @@ func TestBackgroundReconcile_IgnoresWritesByOtherPrograms(t *testing.T) {
 
 func TestBackgroundReconcile_SilentlyRevertsManualEditsOfTargetTable(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
-		r.generation.target.Watcher = struct{ Watcher }{} // a pass does not call it
+		r.generation.target.Watcher = struct{ target.Watcher }{} // a pass does not call it
 		for _, id := range []string{key(0), "added"} {
-			r.docs[id] = Document{ID: id, Version: 3, Body: []byte(foreignBody)}
+			r.docs[id] = target.Document{ID: id, Version: 3, Body: []byte(foreignBody)}
 		}
 		r.awaitNextPass()
 		if got := fmt.Sprintf("%s%s", r.docs[key(0)].Body, r.docs["added"].Body); got != string(body("old")) || r.record.Served.Drift.Documents != 0 {
@@ -156,7 +157,7 @@ func TestBackgroundReconcile_SilentlyRevertsManualEditsOfTargetTable(t *testing.
 
 func TestBackgroundReconcile_ReportsDocumentThatCannotBeRepaired(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
-		r.docs[key(0)] = Document{ID: key(0), Version: 1 << 50, Body: body("from the future")}
+		r.docs[key(0)] = target.Document{ID: key(0), Version: 1 << 50, Body: body("from the future")}
 		r.awaitNextPass()
 		if gen := r.record.Served; gen.Drift.Unrepaired != 1 || !gen.DriftedRecently(time.Now()) || gen.RepairedStaleDocsRecently(time.Now()) {
 			t.Errorf("got %+v, want an alarm, and no extra passes", gen.Drift)
@@ -218,7 +219,7 @@ func TestBackgroundReconcile_RetryClearsErrorOfEarlierAttempt(t *testing.T) {
 
 // distantReader is a target whose reads take a round trip for 250 hashes, and some work for each.
 type distantReader struct {
-	Reader
+	target.Reader
 
 	roundTrip time.Duration
 }

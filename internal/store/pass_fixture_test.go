@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -29,7 +30,7 @@ type passFixture struct {
 	mu sync.Mutex
 	// The row "hidden" has no document, and the document of "random" differs on every load.
 	rows    map[string]string
-	docs    map[string]Document // a delete leaves its version
+	docs    map[string]target.Document // a delete leaves its version
 	record  record.Record
 	seq     int64
 	loads   int // of single rows
@@ -46,9 +47,9 @@ type passFixture struct {
 
 // newPassFixture returns a fixture whose target equals its n rows.
 func newPassFixture(t *testing.T, n int) *passFixture {
-	r := &passFixture{t: t, rows: map[string]string{}, docs: map[string]Document{}, seq: 100, afterLoad: func() {}, barrier: func() {}}
+	r := &passFixture{t: t, rows: map[string]string{}, docs: map[string]target.Document{}, seq: 100, afterLoad: func() {}, barrier: func() {}}
 	for i := range n {
-		r.rows[key(i)], r.docs[key(i)] = "old", Document{ID: key(i), Version: 2, Body: body("old")}
+		r.rows[key(i)], r.docs[key(i)] = "old", target.Document{ID: key(i), Version: 2, Body: body("old")}
 	}
 	r.record.StartReindexIfNeeded(record.Definition{Pipeline: "shop", Table: "public.t"}, time.Now())
 	r.record.ApplyStoreEvent(&record.Event{Generation: r.record.Next.Name, Served: true}, time.Now())
@@ -66,7 +67,7 @@ func body(row string) []byte { return fmt.Appendf(nil, `{"id":"x","name":%q}`, r
 func (r *passFixture) restart() {
 	s := New(Config{
 		Definition: r.record.Served.Definition, Documents: func(source.Query) source.Documents { return r },
-		Target: Target{Writer: r, Reader: r}, Report: r.report, Budgets: NewBudgets(Limits{BackgroundShare: r.backgroundShare}),
+		Target: target.Target{Writer: r, Reader: r}, Report: r.report, Budgets: NewBudgets(Limits{BackgroundShare: r.backgroundShare}),
 		CatchUp: func(context.Context) error { return r.catchUp() }, Logger: slog.New(slog.DiscardHandler),
 	})
 	s.queryErr, s.cfg.Client.Barrier = nil, func(context.Context, consumer.Config) error { r.barrier(); return nil }
@@ -175,7 +176,7 @@ func pageOf(ids []string, after string, pageSize int) (page []string, next strin
 	return ids, ""
 }
 
-func (r *passFixture) Write(_ context.Context, _ string, docs []Document) (map[string]error, error) {
+func (r *passFixture) Write(_ context.Context, _ string, docs []target.Document) (map[string]error, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, d := range docs {
@@ -187,17 +188,17 @@ func (r *passFixture) Write(_ context.Context, _ string, docs []Document) (map[s
 }
 
 func (r *passFixture) DeleteBelowVersion(context.Context, string, int64) error { return nil }
-func (r *passFixture) TryWrite(context.Context, Document) error                { return nil }
+func (r *passFixture) TryWrite(context.Context, target.Document) error         { return nil }
 
-func (r *passFixture) DocumentVersions(_ context.Context, _ string, ids []string) (map[string]Stored, error) {
+func (r *passFixture) DocumentVersions(_ context.Context, _ string, ids []string) (map[string]target.Stored, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	stored := map[string]Stored{}
+	stored := map[string]target.Stored{}
 	for _, id := range ids {
 		if d := r.docs[id]; d.Body != nil {
-			stored[id] = Stored{Version: d.Version, Hash: Hash(d.Body)}
+			stored[id] = target.Stored{Version: d.Version, Hash: target.Hash(d.Body)}
 			if string(d.Body) == foreignBody {
-				stored[id] = Stored{Version: d.Version}
+				stored[id] = target.Stored{Version: d.Version}
 			}
 		}
 	}
@@ -213,7 +214,7 @@ func (r *passFixture) DocumentHashes(ctx context.Context, generation string, ids
 	return hashes, err
 }
 
-func (r *passFixture) Get(_ context.Context, _ string, ids []string) (docs []Document, _ error) {
+func (r *passFixture) Get(_ context.Context, _ string, ids []string) (docs []target.Document, _ error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, id := range ids {

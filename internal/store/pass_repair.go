@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // recheckAndRepairMismatches reloads the documents that seemed to differ, and writes those that
@@ -77,15 +79,15 @@ func (p *reconciliation) recountDocumentsInTarget(ctx context.Context) error {
 // document may also differ from its first load, in the table scan. Then either its row has changed
 // or the query is nondeterministic. repairChangingDocuments tells the two cases apart with a third
 // load.
-func (p *reconciliation) repair(ctx context.Context, docs []Document) error {
-	var changed []Document // their bodies are kept only up to maxBytes
+func (p *reconciliation) repair(ctx context.Context, docs []target.Document) error {
+	var changed []target.Document // their bodies are kept only up to maxBytes
 	size := 0
-	err := p.generation.loader.loadDocumentsFromDB(ctx, docs, func(loaded []Document, rejected map[string]error) error {
+	err := p.generation.loader.loadDocumentsFromDB(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
 		stored, err := p.generation.reader.readDocumentStates(ctx, idsOf(loaded))
 		if err != nil {
 			return err
 		}
-		var differing []Document
+		var differing []target.Document
 		for _, d := range loaded {
 			switch want := stateOfLoadedDocument(&d, rejected); {
 			case want == stored[d.ID]: // a message has updated it meanwhile
@@ -111,14 +113,14 @@ func (p *reconciliation) repair(ctx context.Context, docs []Document) error {
 // that differed between their first two loads, in the table scan and in repair. If a document
 // differs yet again, it is nondeterministic, as with now(). Such a document is written only if
 // ReconciliationRun.Rewrite is set.
-func (p *reconciliation) repairChangingDocuments(ctx context.Context, changed []Document) error {
+func (p *reconciliation) repairChangingDocuments(ctx context.Context, changed []target.Document) error {
 	bodies, stored := make(map[string][]byte, len(changed)), make(map[string]documentState, len(changed))
 	for i := range changed {
 		d := &changed[i]
 		bodies[d.ID], stored[d.ID], d.Body = d.Body, documentState{exists: true}, nil
 	}
-	return p.generation.loader.loadDocumentsFromDB(ctx, changed, func(loaded []Document, rejected map[string]error) error {
-		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool {
+	return p.generation.loader.loadDocumentsFromDB(ctx, changed, func(loaded []target.Document, rejected map[string]error) error {
+		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d target.Document) bool {
 			if want := stateOfLoadedDocument(&d, rejected); want == p.suspects[d.ID].want || !want.exists || rejected[d.ID] != nil {
 				return false
 			}
@@ -133,8 +135,8 @@ func (p *reconciliation) repairChangingDocuments(ctx context.Context, changed []
 
 // writeWithinDeleteLimit writes repaired documents to the target. If their deletes would
 // exceed the delete guard, it skips the deletes and counts them in progress.Held.
-func (p *reconciliation) writeWithinDeleteLimit(ctx context.Context, docs []Document, rejected map[string]error, stored map[string]documentState) error {
-	isDelete := func(d Document) bool { return d.Body == nil && rejected[d.ID] == nil }
+func (p *reconciliation) writeWithinDeleteLimit(ctx context.Context, docs []target.Document, rejected map[string]error, stored map[string]documentState) error {
+	isDelete := func(d target.Document) bool { return d.Body == nil && rejected[d.ID] == nil }
 	var deletes, inserts int64
 	for _, d := range docs {
 		if isDelete(d) {

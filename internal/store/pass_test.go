@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -47,14 +48,14 @@ func (r *passFixture) verify(repair bool) record.Counts {
 // by ID.
 type lister struct {
 	*passFixture
-	refreshed map[string]Document // if not nil, the documents at the last refresh
+	refreshed map[string]target.Document // if not nil, the documents at the last refresh
 	detailed  int
 }
 
 // newLister gives a fixture n rows with distinct documents, like real documents.
 func newLister(r *passFixture, n int) *lister {
 	for i := range n {
-		r.rows[key(i)], r.docs[key(i)] = key(i), Document{ID: key(i), Version: 2, Body: body(key(i))}
+		r.rows[key(i)], r.docs[key(i)] = key(i), target.Document{ID: key(i), Version: 2, Body: body(key(i))}
 	}
 	l := &lister{passFixture: r}
 	r.generation.target.Reader = l
@@ -62,7 +63,7 @@ func newLister(r *passFixture, n int) *lister {
 	return l
 }
 
-func (l *lister) ListHashes(ctx context.Context, generation string, ids []string) ([]Stored, error) {
+func (l *lister) ListHashes(ctx context.Context, generation string, ids []string) ([]target.Stored, error) {
 	searchable := l.passFixture
 	if l.refreshed != nil {
 		searchable = &passFixture{docs: l.refreshed}
@@ -76,21 +77,21 @@ func (l *lister) DocumentHashes(ctx context.Context, generation string, ids []st
 	return l.passFixture.DocumentHashes(ctx, generation, ids)
 }
 
-func (l *lister) DocumentVersions(ctx context.Context, generation string, ids []string) (map[string]Stored, error) {
+func (l *lister) DocumentVersions(ctx context.Context, generation string, ids []string) (map[string]target.Stored, error) {
 	l.detailed += len(ids)
 	return l.passFixture.DocumentVersions(ctx, generation, ids)
 }
 
 func TestReconcile_FetchesDocumentFromTargetOnlyIfItsHashDiffers(t *testing.T) {
 	withPassFixture(t, 0, func(t *testing.T, r *passFixture) {
-		target := newLister(r, 5*maxKeys)
+		dest := newLister(r, 5*maxKeys)
 		r.setRows(10, 11, "changed")
 		r.setRows(2*maxKeys, 2*maxKeys+1, "hidden")
 		delete(r.docs, key(4*maxKeys))
 		r.record.Served.RequestReconciliation("a test", source.Commit{})
 		want := record.PassProgress{Walked: true, Checked: 5*maxKeys - 1, Written: 2, Deleted: 1}
-		if got := r.reconcile(); got.PassProgress != want || r.countDifferences() != 0 || target.detailed > 10 {
-			t.Errorf("got %+v, %d differences and %d reads by ID, want %+v, none and a few", got, r.countDifferences(), target.detailed, want)
+		if got := r.reconcile(); got.PassProgress != want || r.countDifferences() != 0 || dest.detailed > 10 {
+			t.Errorf("got %+v, %d differences and %d reads by ID, want %+v, none and a few", got, r.countDifferences(), dest.detailed, want)
 		}
 	})
 }
@@ -300,7 +301,7 @@ func TestVerify_LoadsEachRowOnce(t *testing.T) {
 func TestReconcile_WaitsForPendingWritesBeforeComparingTargetWithDatabase(t *testing.T) {
 	withPassFixture(t, 1, func(t *testing.T, r *passFixture) {
 		r.record.Served.RequestReconciliation("an untraced table has changed back", source.Commit{})
-		land := sync.OnceFunc(func() { r.docs[key(0)] = Document{ID: key(0), Version: 4, Body: body("loaded in between")} })
+		land := sync.OnceFunc(func() { r.docs[key(0)] = target.Document{ID: key(0), Version: 4, Body: body("loaded in between")} })
 		r.barrier = land
 		r.reconcile()
 		if land(); r.countDifferences() != 0 {

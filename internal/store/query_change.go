@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -90,7 +91,7 @@ func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.Generation, tableRows int64) (tooFew, err error) {
 	had, reader := tableRows, s.cfg.Target.Reader
 	if reader != nil {
-		if had, err = reader.Count(ctx, former.Name); err != nil && !errors.Is(err, ErrDataLost) {
+		if had, err = reader.Count(ctx, former.Name); err != nil && !errors.Is(err, target.ErrDataLost) {
 			return nil, err
 		}
 	}

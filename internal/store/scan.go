@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // scan compares all documents in a target with the store's query, for 'store verify' or for
@@ -273,7 +275,7 @@ func (r *targetReader) listIDsBelowVersion(ctx context.Context, below int64, eac
 			return err
 		}
 		if err := each(ids); err != nil || next == "" {
-			if reader, ok := r.Reader.(ListCursorCloser); ok && next != "" {
+			if reader, ok := r.Reader.(target.ListCursorCloser); ok && next != "" {
 				reader.CloseListCursor(ctx, next)
 			}
 			return err

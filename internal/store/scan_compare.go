@@ -4,6 +4,8 @@ import (
 	"context"
 	"maps"
 	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // comparison holds two states of one document: as the query returns it, and as the target has it.
@@ -21,12 +23,12 @@ type documentState struct {
 // Hash), so such a document never matches the target's copy.
 const rejectedHash = 2
 
-func stateOfLoadedDocument(d *Document, rejected map[string]error) documentState {
+func stateOfLoadedDocument(d *target.Document, rejected map[string]error) documentState {
 	switch {
 	case rejected[d.ID] != nil:
 		return documentState{exists: true, hash: rejectedHash}
 	case d.Body != nil:
-		return documentState{exists: true, hash: Hash(d.Body)}
+		return documentState{exists: true, hash: target.Hash(d.Body)}
 	}
 	return documentState{}
 }
@@ -35,7 +37,7 @@ func stateOfLoadedDocument(d *Document, rejected map[string]error) documentState
 // only the field want is set.
 func (l *loader) loadExpectedHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
-	return pairs, l.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
+	return pairs, l.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []target.Document, rejected map[string]error) error {
 		for i := range loaded {
 			pairs[loaded[i].ID] = comparison{want: stateOfLoadedDocument(&loaded[i], rejected)}
 		}
@@ -45,8 +47,8 @@ func (l *loader) loadExpectedHashes(ctx context.Context, ids []string) (map[stri
 
 // targetReader reads one generation from the target, in the cheapest way that the target supports.
 type targetReader struct {
-	Reader // nil for a write-only target
-	name   string
+	target.Reader // nil for a write-only target
+	name          string
 }
 
 // readTargetHashes reads each document's hash from the target, and stores it in the document's
@@ -86,9 +88,9 @@ func (r *targetReader) readTargetHashes(ctx context.Context, pairs map[string]co
 //
 // The target returns hashes without IDs. A hash identifies its document, because the body contains
 // the key. If two documents have the same hash nevertheless, both are omitted.
-func (r *targetReader) findDocsWithMatchingHash(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
-	equal := make(map[string]Stored, len(want))
-	lister, ok := r.Reader.(HashLister)
+func (r *targetReader) findDocsWithMatchingHash(ctx context.Context, want map[string]uint64) (map[string]target.Stored, error) {
+	equal := make(map[string]target.Stored, len(want))
+	lister, ok := r.Reader.(target.HashLister)
 	if !ok {
 		return equal, nil
 	}
@@ -113,7 +115,7 @@ func (r *targetReader) findDocsWithMatchingHash(ctx context.Context, want map[st
 // acknowledged, even before an index refresh.
 func (gen *generation) compareQueryWithTarget(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
-	return pairs, gen.loader.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
+	return pairs, gen.loader.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []target.Document, rejected map[string]error) error {
 		stored, err := gen.reader.readDocumentStates(ctx, idsOf(loaded))
 		for i := range loaded {
 			pairs[loaded[i].ID] = comparison{want: stateOfLoadedDocument(&loaded[i], rejected), got: stored[loaded[i].ID]}
@@ -126,7 +128,7 @@ func (gen *generation) compareQueryWithTarget(ctx context.Context, ids []string)
 // write.
 func (r *targetReader) readDocumentStates(ctx context.Context, ids []string) (map[string]documentState, error) {
 	states := make(map[string]documentState, len(ids))
-	if reader, ok := r.Reader.(VersionReader); ok {
+	if reader, ok := r.Reader.(target.VersionReader); ok {
 		versions, err := reader.DocumentVersions(ctx, r.name, ids)
 		for id, one := range versions {
 			states[id] = documentState{exists: true, hash: one.Hash}
@@ -142,13 +144,13 @@ func (r *targetReader) readDocumentStates(ctx context.Context, ids []string) (ma
 
 // makeWritesSearchable refreshes the index, if the target has such an operation.
 func (r *targetReader) makeWritesSearchable(ctx context.Context) error {
-	if target, ok := r.Reader.(Refresher); ok {
-		return target.Refresh(ctx, r.name)
+	if index, ok := r.Reader.(target.Refresher); ok {
+		return index.Refresh(ctx, r.name)
 	}
 	return nil
 }
 
-func idsOf(docs []Document) []string {
+func idsOf(docs []target.Document) []string {
 	ids := make([]string, len(docs))
 	for i := range docs {
 		ids[i] = docs[i].ID

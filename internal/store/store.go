@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -36,7 +37,7 @@ type Config struct {
 	// Columns returns the columns of a query's result.
 	Columns  func(context.Context, source.Query) ([]source.ResultColumn, error)
 	Encoding route.Encoding
-	Target   Target
+	Target   target.Target
 	// PassShare is the fraction of one database connection's time, up to 1, that may be spent on
 	// comparing the target with the query (reconciliation). 0 means record.DefaultReconcileShare.
 	PassShare    float64
@@ -86,7 +87,7 @@ type Store struct {
 	analyzed    atomic.Int64                  // see record.Report.Analyzed
 	reported    atomic.Pointer[record.Report] // the status in the last successful report
 	analysisDue atomic.Int64                  // the next refreshDependencies, in Unix nanoseconds
-	fit         atomic.Pointer[Fit]           // see recheckTarget
+	fit         atomic.Pointer[target.Fit]    // see recheckTarget
 	reach       atomic.Pointer[record.Reach]  // see handover
 	leaderClock source.Clock
 	wakeTasks   wait.Signal // wakes the tasks that run afterReport
@@ -256,7 +257,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 		var queryError *source.QueryError
 		switch {
 		case err == nil:
-		case errors.Is(err, ErrDataLost) || errors.Is(err, errNotAnalyzed):
+		case errors.Is(err, target.ErrDataLost) || errors.Is(err, errNotAnalyzed):
 			// Skip this error: the leader or checkQuery reports it in more detail.
 		case errors.As(err, &queryError) && s.generations[name].def.Query != s.cfg.Definition.Query:
 			// The config file already has a new query, so the user has nothing to fix.
@@ -286,7 +287,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 		doing, fault := kafkasync.FaultOf(lastError)
 		r.LastError = &kafkasync.Fault{What: truncateText(doing+fault.Summary(), maxErrorBytes), Risk: fault.Risk, Fix: fault.Fix}
 	}
-	s.currentFit().addTo(r)
+	addFit(r, s.currentFit())
 }
 
 // maxErrorBytes limits the length of a reported error.
@@ -361,7 +362,7 @@ func (s *Store) consumerConfig(gen *record.Generation) consumer.Config {
 
 // probeTarget checks that the target is reachable and can store documents.
 func (s *Store) probeTarget(ctx context.Context) error {
-	err := s.cfg.Target.Writer.TryWrite(ctx, Document{})
+	err := s.cfg.Target.Writer.TryWrite(ctx, target.Document{})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.targetOK = err == nil

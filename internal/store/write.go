@@ -10,38 +10,39 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // maxReasonBytes limits the length of a stored rejection reason, in bytes.
 const maxReasonBytes = 300
 
-func newDocumentsWithVersion(ids []string, version int64) []Document {
-	docs := make([]Document, len(ids))
+func newDocumentsWithVersion(ids []string, version int64) []target.Document {
+	docs := make([]target.Document, len(ids))
 	for i, id := range ids {
-		docs[i] = Document{ID: id, Version: version}
+		docs[i] = target.Document{ID: id, Version: version}
 	}
 	return docs
 }
 
 // write loads and writes documents, and deletes those that the query does not return. A rejected
 // document is recorded in Raft, and does not block the others.
-func (gen *generation) write(ctx context.Context, docs []Document) error {
-	return gen.loader.loadDocumentsFromDB(ctx, docs, func(loaded []Document, rejected map[string]error) error {
+func (gen *generation) write(ctx context.Context, docs []target.Document) error {
+	return gen.loader.loadDocumentsFromDB(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
 		return gen.writeLoadedDocuments(ctx, loaded, rejected)
 	})
 }
 
 // writeLoadedDocuments writes the documents that loaded successfully, and adds those that the
 // target rejects to rejected.
-func (gen *generation) writeLoadedDocuments(ctx context.Context, loaded []Document, rejected map[string]error) error {
+func (gen *generation) writeLoadedDocuments(ctx context.Context, loaded []target.Document, rejected map[string]error) error {
 	toWrite := loaded
 	if len(rejected) > 0 {
-		toWrite = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return rejected[d.ID] != nil })
+		toWrite = slices.DeleteFunc(slices.Clone(loaded), func(d target.Document) bool { return rejected[d.ID] != nil })
 	}
 	done := gen.store.meter.waitFor(record.OnTarget)
 	toWrite = gen.reader.dropRedundantWrites(ctx, toWrite)
 	done()
-	indexOf := func(d Document) int { return slices.Index(idsOf(loaded), d.ID) }
+	indexOf := func(d target.Document) int { return slices.Index(idsOf(loaded), d.ID) }
 	for began := time.Now().Round(0); len(toWrite) > 0; { // the wall clock, as in the loader
 		n, err := 0, errSlowTarget
 		if time.Since(began) <= maxLoadToWriteDelay/2 {
@@ -60,7 +61,7 @@ func (gen *generation) writeLoadedDocuments(ctx context.Context, loaded []Docume
 }
 
 // writeRequest writes the first n documents, and adds those that the target rejects to rejected.
-func (gen *generation) writeRequest(ctx context.Context, docs []Document, rejected map[string]error) (n int, _ error) {
+func (gen *generation) writeRequest(ctx context.Context, docs []target.Document, rejected map[string]error) (n int, _ error) {
 	n, rejectedByTarget, err := gen.limiter.writeNext(ctx, docs, gen.writeToTarget)
 	if n == 1 && mayBeCausedByDocument(ctx, err) {
 		return n, gen.blame(docs[0].ID, err, rejected)
@@ -75,7 +76,7 @@ func (gen *generation) writeRequest(ctx context.Context, docs []Document, reject
 
 // writeToTarget writes loaded documents to the target. If the generation has vector fields, it
 // computes the embeddings first.
-func (gen *generation) writeToTarget(ctx context.Context, docs []Document) (refused map[string]error, err error) {
+func (gen *generation) writeToTarget(ctx context.Context, docs []target.Document) (refused map[string]error, err error) {
 	if embeds := gen.vectors.embeddingSettings(); len(embeds) > 0 {
 		ctx, done := gen.store.meter.embedding(ctx)
 		defer done()
@@ -100,7 +101,7 @@ var errSlowTarget = errors.New("the target is slow, so the remaining documents a
 
 // reportRejections tells the leader which documents are newly rejected, and which are no longer
 // rejected.
-func (gen *generation) reportRejections(ctx context.Context, docs []Document, rejected map[string]error) error {
+func (gen *generation) reportRejections(ctx context.Context, docs []target.Document, rejected map[string]error) error {
 	known := gen.cachedRaftState()
 	if len(rejected) == 0 && len(known.Refused) == 0 {
 		return nil

@@ -3,11 +3,13 @@ package store
 import (
 	"context"
 	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // hasDelayMessage reports whether d's version comes from a delay message: the second copy
 // of a change, sent minutes later. Such versions are odd (see consumer.Version).
-func hasDelayMessage(d *Document) bool { return d.Version%2 == 1 }
+func hasDelayMessage(d *target.Document) bool { return d.Version%2 == 1 }
 
 // isRedundantWrite reports whether the write for a delay message (the second copy of a
 // message, sent minutes later) can be skipped. The target must have the same content, and at least
@@ -15,8 +17,8 @@ func hasDelayMessage(d *Document) bool { return d.Version%2 == 1 }
 //
 // Equal content alone is not enough. If a row changes from A to B and back to A, a slow process may
 // still be about to write B. The target ignores that write only if it has stored a higher version.
-func isRedundantWrite(d *Document, stored Stored) bool {
-	return stored.Version >= d.Version-1 && stored.Hash == Hash(d.Body)
+func isRedundantWrite(d *target.Document, stored target.Stored) bool {
+	return stored.Version >= d.Version-1 && stored.Hash == target.Hash(d.Body)
 }
 
 // dropRedundantWrites removes from docs the delay messages that would change nothing in the
@@ -27,15 +29,15 @@ func isRedundantWrite(d *Document, stored Stored) bool {
 // write. That adds no risk: the same write could also arrive right after the check.
 //
 // A lookup only saves writes, so the documents are written if it fails, as while a shard is down.
-func (r *targetReader) dropRedundantWrites(ctx context.Context, docs []Document) []Document {
-	reader, ok := r.Reader.(VersionReader)
+func (r *targetReader) dropRedundantWrites(ctx context.Context, docs []target.Document) []target.Document {
+	reader, ok := r.Reader.(target.VersionReader)
 	if !ok {
 		return docs
 	}
 	candidates := map[string]uint64{}
 	for i := range docs {
 		if d := &docs[i]; hasDelayMessage(d) && d.Body != nil {
-			candidates[d.ID] = Hash(d.Body)
+			candidates[d.ID] = target.Hash(d.Body)
 		}
 	}
 	if len(candidates) == 0 {
@@ -45,7 +47,7 @@ func (r *targetReader) dropRedundantWrites(ctx context.Context, docs []Document)
 	if err != nil {
 		return docs
 	}
-	docs = slices.DeleteFunc(slices.Clone(docs), func(d Document) bool { return isRedundantWrite(&d, stored[d.ID]) })
+	docs = slices.DeleteFunc(slices.Clone(docs), func(d target.Document) bool { return isRedundantWrite(&d, stored[d.ID]) })
 	var unrefreshed []string
 	for i := range docs {
 		if _, candidate := candidates[docs[i].ID]; candidate {
@@ -53,5 +55,5 @@ func (r *targetReader) dropRedundantWrites(ctx context.Context, docs []Document)
 		}
 	}
 	stored, _ = reader.DocumentVersions(ctx, r.name, unrefreshed)
-	return slices.DeleteFunc(docs, func(d Document) bool { return isRedundantWrite(&d, stored[d.ID]) })
+	return slices.DeleteFunc(docs, func(d target.Document) bool { return isRedundantWrite(&d, stored[d.ID]) })
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/patch"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 func (r *passFixture) handle(batch ...kafkasync.Message) {
@@ -41,14 +42,14 @@ func TestDelayMessage_SkipsWriteIfDocumentIsUpToDate(t *testing.T) {
 
 func TestDelayMessage_FetchesDocumentByIDIfSearchMissesIt(t *testing.T) {
 	r := newPassFixture(t, 0)
-	target := newLister(r, 4)
+	dest := newLister(r, 4)
 	batch := []kafkasync.Message{message(key(0), 'u', 10), message(key(1), 'u', 11), message(key(2), 'u', 12), message(key(3), 'u', 13)}
 	r.handle(batch[:2]...)
-	target.refreshed = maps.Clone(r.docs)
+	dest.refreshed = maps.Clone(r.docs)
 	r.handle(batch[2]) // the consumer merges the last message into its delay message
 	r.handle(asDelayMessage(batch[0]), asDelayMessage(batch[1]), asDelayMessage(batch[2]), asDelayMessage(batch[3]))
-	if version := r.docs[key(3)].Version; r.writes != 4 || target.detailed != 2 || version != 27 {
-		t.Errorf("got %d writes, %d reads by ID and the version %d, want 4, 2 and 27", r.writes, target.detailed, version)
+	if version := r.docs[key(3)].Version; r.writes != 4 || dest.detailed != 2 || version != 27 {
+		t.Errorf("got %d writes, %d reads by ID and the version %d, want 4, 2 and 27", r.writes, dest.detailed, version)
 	}
 }
 
@@ -61,7 +62,7 @@ func TestDelayMessage_BlocksLateStaleWrite(t *testing.T) {
 			clear(r.docs)
 		}
 		r.handle(asDelayMessage(message(key(0), 'u', 15)))
-		if _, err := r.Write(t.Context(), "", []Document{{ID: key(0), Version: 20, Body: body("in between")}}); err != nil || r.countDifferences() != 0 {
+		if _, err := r.Write(t.Context(), "", []target.Document{{ID: key(0), Version: 20, Body: body("in between")}}); err != nil || r.countDifferences() != 0 {
 			t.Errorf("%s: got %v and %s, want that the late write is refused", name, err, r.docs[key(0)].Body)
 		}
 	}

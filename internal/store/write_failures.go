@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 const (
@@ -36,12 +37,12 @@ type failure struct {
 }
 
 func mayBeCausedByDocument(ctx context.Context, err error) bool {
-	return err != nil && ctx.Err() == nil && !isOverload(err) && !errors.Is(err, ErrDataLost) && unavailableIDs(err) == nil
+	return err != nil && ctx.Err() == nil && !isOverload(err) && !errors.Is(err, target.ErrDataLost) && unavailableIDs(err) == nil
 }
 
 // unavailableIDs returns the documents of an UnavailableError, or nil.
 func unavailableIDs(err error) map[string]bool {
-	if down, ok := errors.AsType[*UnavailableError](err); ok {
+	if down, ok := errors.AsType[*target.UnavailableError](err); ok {
 		return down.IDs
 	}
 	return nil
@@ -53,14 +54,14 @@ func (f *failures) has(id string) bool {
 	return f.byID[id].times > 0
 }
 
-func (f *failures) recordSuccess(docs []Document, rejected map[string]error) {
+func (f *failures) recordSuccess(docs []target.Document, rejected map[string]error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range docs {
 		delete(f.byID, docs[i].ID)
 	}
 	// A full target still accepts deletes, and a receiver may skip a delay message as outdated.
-	if slices.ContainsFunc(docs, func(d Document) bool { return d.Body != nil && !hasDelayMessage(&d) && rejected[d.ID] == nil }) {
+	if slices.ContainsFunc(docs, func(d target.Document) bool { return d.Body != nil && !hasDelayMessage(&d) && rejected[d.ID] == nil }) {
 		f.stored++
 	}
 }

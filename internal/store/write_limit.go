@@ -4,46 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"net/http"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
-// overloadError means that the target asks for fewer or smaller requests.
-type overloadError struct {
-	error
-
-	pause time.Duration
-}
-
-func (e overloadError) Unwrap() error { return e.error }
-
-func isOverload(err error) bool { return errors.As(err, new(overloadError)) }
-
-// WithHTTPStatus returns err, the error for a response. If the status is 429 or 503, the result
-// makes the store pause its writes. header may be nil.
-func WithHTTPStatus(err error, status int, header http.Header) error {
-	if err == nil || status != http.StatusTooManyRequests && status != http.StatusServiceUnavailable {
-		return err
-	}
-	return overloadError{err, max(RetryAfter(header, maxOverloadPause), minOverloadPause)}
-}
-
-// RetryAfter returns the delay that a response asks for, up to limit.
-func RetryAfter(header http.Header, limit time.Duration) time.Duration {
-	value := header.Get("Retry-After")
-	if at, err := http.ParseTime(value); err == nil {
-		return min(time.Until(at), limit)
-	}
-	if seconds, err := strconv.ParseFloat(value, 64); err == nil && seconds > 0 {
-		return time.Duration(min(seconds, limit.Seconds()) * float64(time.Second))
-	}
-	return 0
-}
+func isOverload(err error) bool { return errors.As(err, new(target.OverloadError)) }
 
 // writeLimiter adapts a store's write requests to what the target can take. Smaller requests make a
 // limit on their rate worse, so a failure halves the size only if the size may be its cause.
@@ -62,11 +31,11 @@ func newWriteLimiter() *writeLimiter {
 	return &writeLimiter{turn: make(chan struct{}, 1), size: pace.NewSize(maxKeys)}
 }
 
-type writeFunc func(context.Context, []Document) (rejected map[string]error, err error)
+type writeFunc func(context.Context, []target.Document) (rejected map[string]error, err error)
 
 // writeNext sends the first n documents in one request. It retries only once, after a short pause
 // for an overload. Otherwise the caller loads the documents again, because they may be stale.
-func (l *writeLimiter) writeNext(ctx context.Context, docs []Document, send writeFunc) (n int, rejected map[string]error, err error) {
+func (l *writeLimiter) writeNext(ctx context.Context, docs []target.Document, send writeFunc) (n int, rejected map[string]error, err error) {
 	queued, cancel := context.WithTimeoutCause(ctx, maxLoadToWriteDelay/2, errTargetBusy)
 	defer cancel()
 	if resumeAt, _ := l.pause(); time.Since(resumeAt) >= overloadWindow {
@@ -98,7 +67,7 @@ func (l *writeLimiter) writeNext(ctx context.Context, docs []Document, send writ
 var errTargetBusy = errors.New("the target is overloaded, so it gets one request at a time, and has not finished the earlier requests")
 
 // send sends one request, and learns from its result.
-func (l *writeLimiter) send(ctx context.Context, docs []Document, send writeFunc) (n int, rejected map[string]error, err error) {
+func (l *writeLimiter) send(ctx context.Context, docs []target.Document, send writeFunc) (n int, rejected map[string]error, err error) {
 	n, began := min(len(docs), l.size.Get()), time.Now()
 	rejected, err = send(ctx, docs[:n])
 	l.mu.Lock()
@@ -109,9 +78,9 @@ func (l *writeLimiter) send(ctx context.Context, docs []Document, send writeFunc
 	if began.Sub(l.acceptedAt) > overloadWindow {
 		l.accepted = 0
 	}
-	switch overload, overloaded := errors.AsType[overloadError](err); {
+	switch overload, overloaded := errors.AsType[target.OverloadError](err); {
 	case overloaded:
-		l.overload, l.resumeAt = err, time.Now().Add(max(overload.pause, time.Until(l.resumeAt)))
+		l.overload, l.resumeAt = err, time.Now().Add(max(overload.Pause, time.Until(l.resumeAt)))
 	case err == nil && time.Since(began) < slowRequest:
 		if l.size.Grow(n); n >= l.accepted {
 			l.accepted, l.acceptedAt = n, time.Now()

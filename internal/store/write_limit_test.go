@@ -11,11 +11,12 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 func writeAll(t *testing.T, l *writeLimiter, docs int, send writeFunc) error {
 	for docs > 0 {
-		n, _, err := l.writeNext(t.Context(), make([]Document, docs), send)
+		n, _, err := l.writeNext(t.Context(), make([]target.Document, docs), send)
 		if err != nil {
 			return err
 		}
@@ -31,10 +32,10 @@ func TestWriteLimiter_AdaptsToOverloadedTarget(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var running, failures atomic.Int64
-				l, send := newWriteLimiter(), func(ctx context.Context, docs []Document) (map[string]error, error) {
+				l, send := newWriteLimiter(), func(ctx context.Context, docs []target.Document) (map[string]error, error) {
 					defer running.Add(-1)
 					if int(running.Add(1)) > limit.requests || len(docs) > limit.docs {
-						return nil, WithHTTPStatus(errors.New("429"), http.StatusTooManyRequests, nil)
+						return nil, target.WithHTTPStatus(errors.New("429"), http.StatusTooManyRequests, nil)
 					}
 					wait.For(ctx, time.Millisecond)
 					return map[string]error{}, nil
@@ -63,7 +64,7 @@ func TestWriteLimiter_AdaptsToOverloadedTarget(t *testing.T) {
 
 func TestWriteLimiter_RecoversAfterOutage(t *testing.T) {
 	l, requests, down := newWriteLimiter(), 0, errors.New("connection refused")
-	send := func(context.Context, []Document) (map[string]error, error) { requests++; return nil, down }
+	send := func(context.Context, []target.Document) (map[string]error, error) { requests++; return nil, down }
 	for range 50 {
 		if err := writeAll(t, l, maxKeys, send); !errors.Is(err, down) {
 			t.Fatalf("got %v, want the target's error", err)
@@ -82,7 +83,7 @@ func TestWriteLimiter_AdaptsToSlowTarget(t *testing.T) {
 		l, perDocument, timeouts, largest := newWriteLimiter(), 400*time.Millisecond, 0, 0
 		write := func(batches int) {
 			for range batches {
-				_ = writeAll(t, l, maxKeys, func(ctx context.Context, docs []Document) (map[string]error, error) {
+				_ = writeAll(t, l, maxKeys, func(ctx context.Context, docs []target.Document) (map[string]error, error) {
 					takes := time.Duration(len(docs)) * perDocument
 					if wait.For(ctx, min(takes, timeout)); takes > timeout {
 						timeouts++
@@ -106,7 +107,7 @@ func TestWriteLimiter_AdaptsToSlowTarget(t *testing.T) {
 // slowWriter takes a second for each document.
 type slowWriter struct{ *writeFixture }
 
-func (s slowWriter) Write(ctx context.Context, generation string, docs []Document) (map[string]error, error) {
+func (s slowWriter) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
 	wait.For(ctx, time.Duration(len(docs))*time.Second)
 	s.rows[key(99)] = "new"
 	return s.writeFixture.Write(ctx, generation, docs)

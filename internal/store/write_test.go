@@ -20,6 +20,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -27,7 +28,7 @@ import (
 // Load and Write.
 type writeFixture struct {
 	rows       map[string]string
-	docs       map[string]Document
+	docs       map[string]target.Document
 	record     record.Record
 	generation *generation
 	awaited    []source.Commit
@@ -38,11 +39,11 @@ type writeFixture struct {
 }
 
 func newWriteFixture(rows map[string]string) *writeFixture {
-	s := &writeFixture{rows: rows, docs: map[string]Document{}}
+	s := &writeFixture{rows: rows, docs: map[string]target.Document{}}
 	d := record.Definition{Pipeline: "shop", Table: "public.t"}
 	s.record.StartReindexIfNeeded(d, time.Now())
 	store := New(Config{
-		Definition: d, Documents: func(source.Query) source.Documents { return s }, Target: Target{Writer: s}, Logger: slog.New(slog.DiscardHandler),
+		Definition: d, Documents: func(source.Query) source.Documents { return s }, Target: target.Target{Writer: s}, Logger: slog.New(slog.DiscardHandler),
 		Report: func(_ context.Context, r *record.Report) (record.Answer, error) {
 			if r.Event != nil && s.leaderErr == nil {
 				s.record.ApplyStoreEvent(r.Event, time.Now())
@@ -102,7 +103,7 @@ func (s *writeFixture) Keys(context.Context, string, int) ([]string, string, err
 	return nil, "", nil
 }
 
-func (s *writeFixture) Write(_ context.Context, _ string, docs []Document) (map[string]error, error) {
+func (s *writeFixture) Write(_ context.Context, _ string, docs []target.Document) (map[string]error, error) {
 	if s.failing != nil {
 		return nil, s.failing
 	}
@@ -123,11 +124,11 @@ func (s *writeFixture) Write(_ context.Context, _ string, docs []Document) (map[
 }
 
 func (s *writeFixture) DeleteBelowVersion(_ context.Context, _ string, version int64) error {
-	maps.DeleteFunc(s.docs, func(_ string, d Document) bool { return d.Version < version })
+	maps.DeleteFunc(s.docs, func(_ string, d target.Document) bool { return d.Version < version })
 	return nil
 }
 
-func (s *writeFixture) TryWrite(context.Context, Document) error { return nil }
+func (s *writeFixture) TryWrite(context.Context, target.Document) error { return nil }
 
 func (s *writeFixture) handle(t *testing.T, batch ...kafkasync.Message) {
 	t.Helper()
@@ -153,7 +154,7 @@ func message(key string, op kafkasync.Op, seq int64) kafkasync.Message {
 
 func TestHandleMessages_WritesCurrentRowRegardlessOfMessageOp(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one", `["a",2]`: "two", "8": "eight", "9": "nine"})
-	s.docs["5"] = Document{ID: "5", Version: 2, Body: []byte("{}")}
+	s.docs["5"] = target.Document{ID: "5", Version: 2, Body: []byte("{}")}
 	delayed, otherTable, otherPipeline := message("1", 'd', 10), message("8", 'u', 15), message("9", 'u', 16)
 	delayed.Delayed, otherTable.Table, otherPipeline.Pipeline = time.Minute, "public.other", "other"
 	s.handle(t, delayed, message("1", 'u', 9), message(`["a",2]`, 'c', 11), message("5", 'u', 14), otherTable, otherPipeline)
@@ -162,7 +163,7 @@ func TestHandleMessages_WritesCurrentRowRegardlessOfMessageOp(t *testing.T) {
 
 func TestHandleMessages_TruncateKeepsRowsWrittenAfterIt(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "again", "3": "new"})
-	s.docs["9"] = Document{ID: "9", Version: 2, Body: []byte("{}")}
+	s.docs["9"] = target.Document{ID: "9", Version: 2, Body: []byte("{}")}
 	s.handle(t, message("1", 'u', 10), message("2", 'u', 11), message("", 't', 12), message("1", 'c', 13), message("3", 'c', 14))
 	s.requireDocuments(t, `1={"name":"again"}@26 3={"name":"new"}@28`)
 }
@@ -179,7 +180,7 @@ func TestHandleMessages_WaitsOnceForEachTransactionToBecomeVisible(t *testing.T)
 
 func TestHandleMessages_RecordsRejectedDocumentAndContinues(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one", "2": "twice", "3": "ugly", "4": "panic", "5": "five"})
-	s.docs["2"] = Document{ID: "2", Version: 2, Body: []byte("{}")}
+	s.docs["2"] = target.Document{ID: "2", Version: 2, Body: []byte("{}")}
 	var batch []kafkasync.Message
 	for id := range 5 {
 		batch = append(batch, message(strconv.Itoa(id+1), 'u', 10))
@@ -271,7 +272,7 @@ func TestSweep_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 	var batch []kafkasync.Message
 	for n := range record.MaxListedRejections + 1 {
 		id := strconv.Itoa(n)
-		s.rows[id], s.docs[id] = "twice", Document{ID: id, Version: 2, Body: []byte("{}")}
+		s.rows[id], s.docs[id] = "twice", target.Document{ID: id, Version: 2, Body: []byte("{}")}
 		batch = append(batch, message(id, 'r', 10))
 	}
 	s.handle(t, batch...)
@@ -319,7 +320,7 @@ func TestRun_PausesWritesWhileLeaderIsUnreachable(t *testing.T) {
 
 func TestHandleMessages_RequestsReindexAfterDataLoss(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one"})
-	s.failing = fmt.Errorf("writing: %w", ErrDataLost)
+	s.failing = fmt.Errorf("writing: %w", target.ErrDataLost)
 	if err := s.generation.handler.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
 		t.Errorf("got %v and %+v, want an error and an outdated fill", err, s.record.Next)
 	}

@@ -9,72 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
-
-// VectorState says whether the vectors of a document were computed from its current texts.
-type VectorState uint8
-
-// The states of a document's vectors.
-const (
-	VectorsCurrent VectorState = iota
-	VectorsPending             // a vector is missing or outdated until the provider is available
-	VectorsRefused             // the provider has refused a text, so its vector is missing
-)
-
-// ContentHashForTarget returns the hash that a target stores for the document. The hash excludes
-// the vectors, so that comparisons need no embedding provider.
-//
-// If the provider has rejected the document's text, the result is deliberately a different hash.
-// The document then never matches the query, just like any other rejected document.
-func (d *Document) ContentHashForTarget() uint64 {
-	if d.VectorState == VectorsRefused {
-		return Hash(d.Body) ^ 2
-	}
-	return Hash(d.Body)
-}
-
-// VectorReader is a Reader whose Writer stores Document.Vectors and Document.VectorState.
-type VectorReader interface {
-	// Vectors returns the stored vectors of the listed documents in the given fields, by document
-	// ID. It sees every acknowledged write, even before an index refresh. It omits invalid and edited
-	// vectors, and returns those of chunks one by one, in order.
-	Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]Vector, error)
-	// ListDocsAwaitingEmbedding returns up to limit IDs of documents whose vectors are missing or
-	// outdated (VectorsPending), and their total number. It may miss writes since the last index
-	// refresh. It may also list a document that no longer exists, until the store writes a delete
-	// for that ID.
-	ListDocsAwaitingEmbedding(ctx context.Context, generation string, limit int) (ids []string, total int64, err error)
-}
-
-// Leader lets an Embedder read and change the store's Raft state, through the cluster's leader.
-type Leader interface {
-	// CachedState returns the store's state as last received from the leader. The caller must not
-	// modify it.
-	CachedState() *record.Answer
-	// Send applies a change to the store's Raft state. When it returns, the change is committed,
-	// and the locally cached state includes the change.
-	Send(ctx context.Context, e record.Event) error
-}
-
-// Embedder is the step between loading and writing that adds vectors to documents.
-type Embedder interface {
-	// EmbedAndWrite adds vectors to documents, and passes the documents to the target's Writer. If
-	// the embedding provider fails, it returns no error, and writes the documents with the state
-	// VectorsPending.
-	EmbedAndWrite(ctx context.Context, leader Leader, generation string, embeds []record.Embed, docs []Document) (refused map[string]error, err error)
-	// AddCost adds to cost what EmbedAndWrite would send to the provider for one field.
-	AddCost(ctx context.Context, cost *EmbedCost, known *record.Record, generation string, e record.Embed, docs []Document) error
-	// CheckProvidersAndSaveUsage is called every few seconds. It records in Raft how many model
-	// tokens were used, and tests whether an embedding API that has failed works again. It returns
-	// why an API is unavailable, or nil.
-	CheckProvidersAndSaveUsage(ctx context.Context, leader Leader) error
-	// CanEmbedNow reports whether an embedding provider is available right now for each of the
-	// given vector fields.
-	CanEmbedNow(leader Leader, embeds []record.Embed) bool
-	// Counts returns usage totals since the Embedder was created, such as the number of tokens
-	// spent and of texts embedded.
-	Counts() record.EmbedCounts
-}
 
 // storeLeader gives an Embedder access to the store's Raft state, through the Store's connection to
 // the cluster's leader.
@@ -131,7 +67,7 @@ func (v *vectorizer) checkEmbeddingProviders(ctx context.Context, answer *record
 // listDocsAwaitingEmbedding returns the IDs of up to limit documents whose embeddings are not
 // computed yet. It stores the total number of such documents in v.pendingVectors.
 func (v *vectorizer) listDocsAwaitingEmbedding(ctx context.Context, limit int) ([]string, error) {
-	reader, ok := v.gen.target.Reader.(VectorReader)
+	reader, ok := v.gen.target.Reader.(target.VectorReader)
 	if !ok || len(v.embeddingSettings()) == 0 {
 		return nil, nil
 	}

@@ -5,24 +5,25 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // pendingVectors is a target and Embedder in which a document is pending until it is rewritten.
 type pendingVectors struct {
 	*passFixture
-	Embedder
-	VectorReader
+	target.Embedder
+	target.VectorReader
 }
 
-func (pendingVectors) CanEmbedNow(Leader, []record.Embed) bool { return true }
+func (pendingVectors) CanEmbedNow(target.Leader, []record.Embed) bool { return true }
 
-func (p pendingVectors) EmbedAndWrite(ctx context.Context, _ Leader, generation string, _ []record.Embed, docs []Document) (map[string]error, error) {
+func (p pendingVectors) EmbedAndWrite(ctx context.Context, _ target.Leader, generation string, _ []record.Embed, docs []target.Document) (map[string]error, error) {
 	return p.Write(ctx, generation, docs)
 }
 
 func (p pendingVectors) ListDocsAwaitingEmbedding(_ context.Context, _ string, limit int) (ids []string, total int64, _ error) {
 	for i := range len(p.docs) {
-		if p.docs[key(i)].VectorState == VectorsPending {
+		if p.docs[key(i)].VectorState == target.VectorsPending {
 			ids = append(ids, key(i))
 		}
 	}
@@ -33,15 +34,15 @@ func TestPendingVectors_AwaitBacklogOnlyForNewVersion(t *testing.T) {
 	withPassFixture(t, 5000, func(t *testing.T, r *passFixture) {
 		r.nextReport()
 		for id := range r.docs {
-			r.docs[id] = Document{ID: id, Version: 2, VectorState: VectorsPending}
+			r.docs[id] = target.Document{ID: id, Version: 2, VectorState: target.VectorsPending}
 		}
-		waits, gen, target := 0, r.generation, pendingVectors{passFixture: r}
+		waits, gen, dest := 0, r.generation, pendingVectors{passFixture: r}
 		r.barrier = func() {
 			if waits++; waits == 1 { // a change after the reservation
-				r.docs[key(4999)] = Document{Version: 2*r.seq + 1, VectorState: VectorsPending}
+				r.docs[key(4999)] = target.Document{Version: 2*r.seq + 1, VectorState: target.VectorsPending}
 			}
 		}
-		gen.target.Reader, gen.target.Embedder, gen.store.cfg.Definition.Embeds = target, target, []record.Embed{{}}
+		gen.target.Reader, gen.target.Embedder, gen.store.cfg.Definition.Embeds = dest, dest, []record.Embed{{}}
 		gen.vectors.pendingVectors.Store(5000)
 		if err := gen.vectors.embedPendingDocuments(t.Context(), nil, &record.Generation{Stage: record.Sent}); err != nil || waits != 2 || r.countDifferences() > 0 {
 			t.Errorf("got %v, %d waits and %d pending documents, want all done after 2", err, waits, r.countDifferences())

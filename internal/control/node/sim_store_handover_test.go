@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -97,19 +97,19 @@ func (d linkedDocuments) Keys(ctx context.Context, after string, limit int) ([]s
 }
 
 type linkedWriter struct {
-	store.Writer
+	target.Writer
 
 	link *link
 }
 
-func (w linkedWriter) Write(ctx context.Context, generation string, docs []store.Document) (map[string]error, error) {
+func (w linkedWriter) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
 	if err := w.link.roundTrip(ctx); err != nil {
 		return nil, err
 	}
 	return w.Writer.Write(ctx, generation, docs)
 }
 
-func (w linkedWriter) TryWrite(ctx context.Context, doc store.Document) error {
+func (w linkedWriter) TryWrite(ctx context.Context, doc target.Document) error {
 	if err := w.link.roundTrip(ctx); err != nil {
 		return err
 	}

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // targetKind is a target in the config file. Its address is never used.
@@ -46,8 +46,8 @@ type simTarget struct {
 }
 
 type simIndex struct {
-	docs      map[string]store.Document // a delete leaves its version
-	refreshed map[string]store.Document // docs at the last refresh
+	docs      map[string]target.Document // a delete leaves its version
+	refreshed map[string]target.Document // docs at the last refresh
 }
 
 func newSimTarget(kind targetKind) *simTarget {
@@ -57,7 +57,7 @@ func newSimTarget(kind targetKind) *simTarget {
 }
 
 func TestSimulatedTarget_PassesConformanceSuite(t *testing.T) {
-	storetest.Run(t, func(*testing.T) store.Target { return newSimTarget(index).connect(func() error { return nil }) })
+	storetest.Run(t, func(*testing.T) target.Target { return newSimTarget(index).connect(func() error { return nil }) })
 }
 
 // wipe deletes everything.
@@ -66,7 +66,7 @@ func (t *simTarget) wipe() {
 	defer t.mu.Unlock()
 	t.indexes, t.marks, t.served = map[string]*simIndex{}, map[string]int64{}, ""
 	if t.kind != index {
-		t.indexes[""] = &simIndex{docs: map[string]store.Document{}}
+		t.indexes[""] = &simIndex{docs: map[string]target.Document{}}
 	}
 }
 
@@ -101,10 +101,10 @@ func (t *simTarget) edit(id string, body []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	docs := t.indexes[t.served].docs
-	docs[id] = store.Document{ID: id, Version: docs[id].Version, Body: body}
+	docs[id] = target.Document{ID: id, Version: docs[id].Version, Body: body}
 }
 
-func bodiesOf(docs map[string]store.Document) map[string]string {
+func bodiesOf(docs map[string]target.Document) map[string]string {
 	bodies := map[string]string{}
 	for id, d := range docs {
 		if d.Body != nil {
@@ -115,15 +115,15 @@ func bodiesOf(docs map[string]store.Document) map[string]string {
 }
 
 // connect returns the target for a process. alive returns an error once the process is killed.
-func (t *simTarget) connect(alive func() error) store.Target {
+func (t *simTarget) connect(alive func() error) target.Target {
 	c := &targetClient{t, alive}
 	switch t.kind {
 	case index:
-		return store.Target{Writer: c, Marker: c, Reader: c, Switch: c}
+		return target.Target{Writer: c, Marker: c, Reader: c, Switch: c}
 	case cache:
-		return store.Target{Writer: c, Marker: c, Reader: c}
+		return target.Target{Writer: c, Marker: c, Reader: c}
 	}
-	return store.Target{Writer: c}
+	return target.Target{Writer: c}
 }
 
 type targetClient struct {
@@ -152,18 +152,18 @@ func (c *targetClient) in(generation string, do func(*simIndex)) error {
 	}
 	return c.request(func() error {
 		if c.indexes[generation] == nil {
-			return store.ErrDataLost
+			return target.ErrDataLost
 		}
 		do(c.indexes[generation])
 		return nil
 	})
 }
 
-func (c *targetClient) TryWrite(context.Context, store.Document) error {
+func (c *targetClient) TryWrite(context.Context, target.Document) error {
 	return c.request(func() error { return nil })
 }
 
-func (c *targetClient) Write(ctx context.Context, generation string, docs []store.Document) (refused map[string]error, err error) {
+func (c *targetClient) Write(ctx context.Context, generation string, docs []target.Document) (refused map[string]error, err error) {
 	if !wait.For(ctx, c.latency) {
 		return nil, context.Cause(ctx)
 	}
@@ -178,15 +178,15 @@ func (c *targetClient) Write(ctx context.Context, generation string, docs []stor
 
 func (c *targetClient) DeleteBelowVersion(_ context.Context, generation string, version int64) error {
 	return c.in(generation, func(p *simIndex) {
-		maps.DeleteFunc(p.docs, func(_ string, d store.Document) bool { return d.Version < version })
+		maps.DeleteFunc(p.docs, func(_ string, d target.Document) bool { return d.Version < version })
 	})
 }
 
-func (c *targetClient) Create(_ context.Context, generation string, _ store.Owner) error {
+func (c *targetClient) Create(_ context.Context, generation string, _ target.Owner) error {
 	return c.request(func() error {
 		if _, exists := c.marks[generation]; !exists {
 			if c.marks[generation] = 0; c.kind == index {
-				c.indexes[generation] = &simIndex{docs: map[string]store.Document{}}
+				c.indexes[generation] = &simIndex{docs: map[string]target.Document{}}
 			}
 		}
 		return nil
@@ -198,11 +198,11 @@ func (c *targetClient) CheckAndRaiseDataLossCounter(_ context.Context, generatio
 		(*before)()
 	}
 	if misses := c.missesWrites.Load(); misses != nil && (*misses)(c, generation) {
-		return store.ErrDataLost
+		return target.ErrDataLost
 	}
 	return c.request(func() error {
 		if mark, exists := c.marks[generation]; !exists || mark < least {
-			return store.ErrDataLost
+			return target.ErrDataLost
 		}
 		c.marks[generation] = max(c.marks[generation], next)
 		return nil
@@ -214,7 +214,7 @@ func (c *targetClient) DocumentHashes(_ context.Context, generation string, ids 
 	return hashes, c.in(generation, func(p *simIndex) {
 		for _, id := range ids {
 			if body := p.docs[id].Body; body != nil {
-				hashes[id] = store.Hash(body)
+				hashes[id] = target.Hash(body)
 			}
 		}
 	})

@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -21,7 +21,7 @@ import (
 // checkEmbeddings checks a store's embedding settings, with one request to each provider. It adds
 // the returned vectors to sampleDoc. A later check writes sampleDoc to the store's target, and so
 // also tests whether the target accepts the vectors' dimensions.
-func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store, sampleDoc *store.Document) (found []kafkasync.Finding) {
+func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store, sampleDoc *target.Document) (found []kafkasync.Finding) {
 	step, ok := one.Target.Embedder.(*embedding.Embedder)
 	if !ok {
 		return nil
@@ -84,18 +84,18 @@ func textsToEmbed(ctx context.Context, step *embedding.Embedder, e embedding.Con
 
 // checkVectorsAreReusable warns if a target is already loaded, but the config file would embed most
 // texts again.
-func checkVectorsAreReusable(ctx context.Context, target store.Target, e embedding.Config, keys []string, bodies [][]byte, rows int64) []kafkasync.Finding {
-	claims, _ := target.Owners.ListOwners(ctx) // the target check (S03) reports this error
-	at := slices.IndexFunc(claims, func(c store.Ownership) bool { return c.Served && c.Generation != "" })
+func checkVectorsAreReusable(ctx context.Context, dest target.Target, e embedding.Config, keys []string, bodies [][]byte, rows int64) []kafkasync.Finding {
+	claims, _ := dest.Owners.ListOwners(ctx) // the target check (S03) reports this error
+	at := slices.IndexFunc(claims, func(c target.Ownership) bool { return c.Served && c.Generation != "" })
 	if at < 0 {
 		return nil
 	}
-	docs := make([]store.Document, len(keys))
+	docs := make([]target.Document, len(keys))
 	for i, key := range keys {
-		docs[i] = store.Document{ID: key, Body: bodies[i]}
+		docs[i] = target.Document{ID: key, Body: bodies[i]}
 	}
-	var cost store.EmbedCost
-	err := target.Embedder.AddCost(ctx, &cost, &record.Record{}, claims[at].Generation, e.ReplicatedSettings(), docs)
+	var cost target.EmbedCost
+	err := dest.Embedder.AddCost(ctx, &cost, &record.Record{}, claims[at].Generation, e.ReplicatedSettings(), docs)
 	if w := cost.Warning(e.To, len(keys), rows); err == nil && w != nil {
 		return []kafkasync.Finding{{ID: "S32", Severity: kafkasync.SeverityWarning, What: w.What, Why: w.Risk, Fix: w.Fix}}
 	}

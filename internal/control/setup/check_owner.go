@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
@@ -23,7 +23,7 @@ func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *wor
 		return nil
 	}
 	claims, _ := one.Target.Owners.ListOwners(ctx) // the target check (S03) reports this error
-	at := slices.IndexFunc(claims, func(c store.Ownership) bool { return c.Served && !c.Owner.Ephemeral })
+	at := slices.IndexFunc(claims, func(c target.Ownership) bool { return c.Served && !c.Owner.Ephemeral })
 	if at < 0 {
 		return nil
 	}
@@ -35,7 +35,7 @@ func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *wor
 	if !isNew && !waits {
 		return nil
 	}
-	f := kafkasync.FindingOf("S03", claims[at].OwnershipConflictFault(one.Definition.Place, store.Owner{Store: one.Name}))
+	f := kafkasync.FindingOf("S03", claims[at].OwnershipConflictFault(one.Definition.Place, target.Owner{Store: one.Name}))
 	f.Severity = kafkasync.SeverityWarning
 	return []kafkasync.Finding{f}
 }

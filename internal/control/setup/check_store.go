@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/query"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -77,14 +77,14 @@ func storeLagFindings(running *api.Status) (found []Finding) {
 // checkStore checks a store's query and its target. It tests the target even if the query is
 // invalid or absent.
 func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (found []kafkasync.Finding) {
-	var trial store.Document
+	var trial target.Document
 	if !one.Definition.Queue {
 		found, trial = checkQuery(ctx, one)
 	}
 	found = append(found, checkEmbeddings(ctx, cfg, one, &trial)...)
 	found = append(found, checkTargetHazards(ctx, one)...)
 	switch err := one.Target.Writer.TryWrite(ctx, trial); {
-	case errors.Is(err, store.ErrQueryColumns) && slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }):
+	case errors.Is(err, target.ErrQueryColumns) && slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }):
 		return found // checkQuery has reported the cause
 	case err != nil:
 		return append(found, kafkasync.FindingOf("S03", err))
@@ -96,7 +96,7 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 
 // checkTargetHazards warns if the target of a running store can harm the application.
 func checkTargetHazards(ctx context.Context, one *worker.Store) []kafkasync.Finding {
-	checker, ok := one.Target.Writer.(store.FitChecker)
+	checker, ok := one.Target.Writer.(target.FitChecker)
 	if !ok {
 		return nil
 	}
@@ -111,7 +111,7 @@ func checkTargetHazards(ctx context.Context, one *worker.Store) []kafkasync.Find
 
 // checkQuery checks a store's query. If the query is valid and safe to run, it also loads sample
 // documents. The result `trial` is one of them, to be used for a test write to the target.
-func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial store.Document) {
+func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial target.Document) {
 	if err := one.ValidateQuery(ctx); err != nil {
 		found = append(found, findingForQueryError(err, one.QueryAt))
 		found = append(found, diagnoseDeniedQuery(err, one.Router, source.Query{Table: one.Table, SQL: one.Query})...)
@@ -199,16 +199,16 @@ func checkQueryDependencies(ctx context.Context, one *worker.Store) []kafkasync.
 // few documents three times, and warns if a document changes on both the second and the third load.
 // A single change is tolerated, because a concurrent update could have caused it. The function also
 // returns the largest document, for a test write to the target.
-func checkSampleDocumentsAreStable(ctx context.Context, one *worker.Store) (kafkasync.Finding, store.Document) {
+func checkSampleDocumentsAreStable(ctx context.Context, one *worker.Store) (kafkasync.Finding, target.Document) {
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
 	var loads [3][][]byte
 	for i := 0; i < len(loads) && err == nil; i++ {
 		loads[i], err = loadSampleDocuments(ctx, one, keys)
 	}
 	if err != nil {
-		return kafkasync.FindingOf("S04", err), store.Document{}
+		return kafkasync.FindingOf("S04", err), target.Document{}
 	}
-	f, trial := kafkasync.Finding{ID: "S04"}, store.Document{Version: 1}
+	f, trial := kafkasync.Finding{ID: "S04"}, target.Document{Version: 1}
 	documents := 0
 	for i, body := range loads[0] {
 		if body != nil {

@@ -5,8 +5,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
@@ -65,9 +65,9 @@ func (e *draftEmbed) embeddingConfigs() []embedding.Config {
 
 // embedSampleDocument calls a store's embedding providers, and returns a test document that
 // contains only the resulting vectors. The document is empty if a provider fails.
-func embedSampleDocument(ctx context.Context, one *worker.Store) (doc store.Document) {
+func embedSampleDocument(ctx context.Context, one *worker.Store) (doc target.Document) {
 	if step, ok := one.Target.Embedder.(*embedding.Embedder); ok && step.EmbedTrialDocument(ctx, &doc) != nil {
-		return store.Document{}
+		return target.Document{}
 	}
 	return doc
 }

@@ -13,8 +13,8 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 var smallChunks = record.Chunk{Size: 64, Max: DefaultMaxChunks}
@@ -31,7 +31,7 @@ func paragraphs(name string, n int) string {
 func (f *fixture) wantChunkVectors(id int, prefix string) {
 	f.t.Helper()
 	for _, c := range f.stored(id).Vectors[0].Chunks {
-		f.wantVector(store.Document{Vectors: []store.Vector{c.Vector}}, prefix+c.Text)
+		f.wantVector(target.Document{Vectors: []target.Vector{c.Vector}}, prefix+c.Text)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestChunks_FollowPrefixArraysAndLimit(t *testing.T) {
 			`" ` + tea + `\n\nand cups"`: "1:" + tea + ";23:and cups;", `["a", null, " ", 7]`: "0:a;0:7;",
 			`["b", "c", "d", "e"]`: "0:b;0:c;0:d;", `"[1]"`: "0:[1];", "null": "", "[]": "",
 		} {
-			f.write(store.Document{ID: "1", Body: []byte(`{"title": "A title that is too long", "text": ` + value + `}`)})
+			f.write(target.Document{ID: "1", Body: []byte(`{"title": "A title that is too long", "text": ` + value + `}`)})
 			var got strings.Builder
 			for _, c := range f.stored(1).Vectors[0].Chunks {
 				fmt.Fprintf(&got, "%d:%s;", c.Start, c.Text)

@@ -21,7 +21,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 const (
@@ -52,7 +52,7 @@ func newClient(cfg Config) (*client, error) {
 	if err != nil || base.Host == "" { // err repeats the URL, which may contain a password
 		return nil, errors.New("the url under embed is invalid: expected an address such as https://api.openai.com/v1")
 	}
-	trusted, err := store.ClientTLSConfig(cfg.CA)
+	trusted, err := target.ClientTLSConfig(cfg.CA)
 	if err != nil {
 		return nil, err
 	}
@@ -179,7 +179,7 @@ func (c *client) post(ctx context.Context, texts []string) ([]byte, error) {
 		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("reading the response: %w", err))
 	}
 	if response.StatusCode != http.StatusOK {
-		return nil, &statusError{response.StatusCode, c.errorMessage(response.StatusCode, body), store.RetryAfter(response.Header, maxRetryAfter)}
+		return nil, &statusError{response.StatusCode, c.errorMessage(response.StatusCode, body), target.RetryAfter(response.Header, maxRetryAfter)}
 	}
 	return body, nil
 }

@@ -1,7 +1,7 @@
 // Package embedding adds vectors to the documents of a store, between loading and writing. It
 // speaks OpenAI's /embeddings protocol.
 //
-// Each vector is stored with a hash of its model and text (store.Vector.Source). A text is sent to
+// Each vector is stored with a hash of its model and text (target.Vector.Source). A text is sent to
 // the provider only if no vector with that hash is found in the memory cache, in the stored copy of
 // the document or, during a reindex, in the live index's copy.
 //

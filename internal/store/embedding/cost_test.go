@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // Halving finds a size of at least half the limit.
@@ -97,7 +97,7 @@ func TestAddCost_WarnsOnlyIfVectorsCannotBeReused(t *testing.T) {
 			f.write(docs...)
 			change(&f.cfg)
 			f.reindex()
-			var cost store.EmbedCost
+			var cost target.EmbedCost
 			err := f.step.AddCost(t.Context(), &cost, &f.record, f.record.Next.Name, f.cfg.ReplicatedSettings(), docs)
 			if got := fmt.Sprint(cost.Warning("v", 100, 5000)); err != nil || !strings.Contains(got, want) {
 				t.Errorf("got %s and %v, want %s", got, err, want)

@@ -14,8 +14,8 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 const (
@@ -25,8 +25,8 @@ const (
 
 // fixture is a step with an in-memory target, leader and connection to the provider.
 type fixture struct {
-	store.Reader // only VectorReader is used
-	store.Writer // only Write and TryWrite are used
+	target.Reader // only VectorReader is used
+	target.Writer // only Write and TryWrite are used
 
 	t        *testing.T
 	cfg      Config
@@ -39,7 +39,7 @@ type fixture struct {
 	mu          sync.Mutex
 	record      record.Record
 	processes   int
-	generations map[string]map[string]store.Document
+	generations map[string]map[string]target.Document
 	writeErr    error
 	rejection   error // of every document with a vector
 	largestRead int   // vectors
@@ -48,7 +48,7 @@ type fixture struct {
 
 func newFixture(t *testing.T, cfg Config) *fixture {
 	cfg.From, cfg.To, cfg.URL, cfg.APIKey, cfg.Model = "text", "embedding", "http://provider/v1", apiKey, "small"
-	f := &fixture{t: t, cfg: cfg, provider: &devembed.Provider{Dimensions: dimensions, APIKey: apiKey}, generations: map[string]map[string]store.Document{}}
+	f := &fixture{t: t, cfg: cfg, provider: &devembed.Provider{Dimensions: dimensions, APIKey: apiKey}, generations: map[string]map[string]target.Document{}}
 	f.latency = func(int) time.Duration { return 0 }
 	f.record.StartReindexIfNeeded(record.Definition{Embeds: []record.Embed{cfg.ReplicatedSettings()}}, time.Now())
 	f.restart()
@@ -58,7 +58,7 @@ func newFixture(t *testing.T, cfg Config) *fixture {
 // restart replaces the process, and keeps the target and the record.
 func (f *fixture) restart() {
 	var err error
-	if f.step, err = New(store.Target{Writer: f, Reader: f}, []Config{f.cfg}); err != nil {
+	if f.step, err = New(target.Target{Writer: f, Reader: f}, []Config{f.cfg}); err != nil {
 		f.t.Fatal(err)
 	}
 	f.step.providers[0].client.http.Transport = f
@@ -111,14 +111,14 @@ func (f *fixture) Send(_ context.Context, e record.Event) error {
 	return nil
 }
 
-func (f *fixture) Write(_ context.Context, generation string, docs []store.Document) (map[string]error, error) {
+func (f *fixture) Write(_ context.Context, generation string, docs []target.Document) (map[string]error, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.writeErr != nil {
 		return nil, f.writeErr
 	}
 	if f.generations[generation] == nil {
-		f.generations[generation] = map[string]store.Document{}
+		f.generations[generation] = map[string]target.Document{}
 	}
 	size, refused := 0, map[string]error{}
 	for _, d := range docs {
@@ -132,17 +132,17 @@ func (f *fixture) Write(_ context.Context, generation string, docs []store.Docum
 	return refused, nil
 }
 
-func (f *fixture) TryWrite(context.Context, store.Document) error { return f.rejection }
+func (f *fixture) TryWrite(context.Context, target.Document) error { return f.rejection }
 
 // vectorsOf returns the vectors of a document and of its chunks.
-func vectorsOf(d store.Document) (all []store.Vector) {
+func vectorsOf(d target.Document) (all []target.Vector) {
 	for _, v := range d.Vectors {
 		all = append(all, v)
 		for _, c := range v.Chunks {
-			all = append(all, store.Vector{Field: v.Field, Values: c.Values, Source: c.Source})
+			all = append(all, target.Vector{Field: v.Field, Values: c.Values, Source: c.Source})
 		}
 	}
-	return slices.DeleteFunc(all, func(v store.Vector) bool { return v.Values == nil })
+	return slices.DeleteFunc(all, func(v target.Vector) bool { return v.Values == nil })
 }
 
 func (f *fixture) CountChunks(_ context.Context, generation string, ids []string) (map[string]int, error) {
@@ -155,12 +155,12 @@ func (f *fixture) CountChunks(_ context.Context, generation string, ids []string
 	return counts, nil
 }
 
-func (f *fixture) Vectors(_ context.Context, generation string, ids, fields []string) (map[string][]store.Vector, error) {
+func (f *fixture) Vectors(_ context.Context, generation string, ids, fields []string) (map[string][]target.Vector, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	found, n := map[string][]store.Vector{}, 0
+	found, n := map[string][]target.Vector{}, 0
 	for _, id := range ids {
-		found[id] = slices.DeleteFunc(vectorsOf(f.generations[generation][id]), func(v store.Vector) bool { return !slices.Contains(fields, v.Field) })
+		found[id] = slices.DeleteFunc(vectorsOf(f.generations[generation][id]), func(v target.Vector) bool { return !slices.Contains(fields, v.Field) })
 		n += len(found[id])
 	}
 	f.largestRead = max(f.largestRead, n)
@@ -171,27 +171,27 @@ func (f *fixture) ListDocsAwaitingEmbedding(_ context.Context, generation string
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, d := range f.generations[generation] {
-		if d.VectorState == store.VectorsPending {
+		if d.VectorState == target.VectorsPending {
 			ids = append(ids, id)
 		}
 	}
 	return ids, int64(len(ids)), nil
 }
 
-func document(id int, text string, price int) store.Document {
+func document(id int, text string, price int) target.Document {
 	body, _ := json.Marshal(map[string]any{"id": id, "text": text, "price": price})
-	return store.Document{ID: strconv.Itoa(id), Version: 2, Body: body}
+	return target.Document{ID: strconv.Itoa(id), Version: 2, Body: body}
 }
 
 // documents returns n documents whose texts have 10 tokens.
-func documents(n int, name string, price int) (docs []store.Document) {
+func documents(n int, name string, price int) (docs []target.Document) {
 	for id := range n {
 		docs = append(docs, document(id, fmt.Sprintf("%-30s%10d", name, id), price))
 	}
 	return docs
 }
 
-func (f *fixture) writeTo(generation *record.Generation, docs ...store.Document) map[string]error {
+func (f *fixture) writeTo(generation *record.Generation, docs ...target.Document) map[string]error {
 	f.t.Helper()
 	refused, err := f.step.EmbedAndWrite(f.t.Context(), f, generation.Name, generation.Definition.Embeds, docs)
 	if err != nil {
@@ -200,12 +200,12 @@ func (f *fixture) writeTo(generation *record.Generation, docs ...store.Document)
 	return refused
 }
 
-func (f *fixture) write(docs ...store.Document) map[string]error {
+func (f *fixture) write(docs ...target.Document) map[string]error {
 	f.t.Helper()
 	return f.writeTo(f.CachedState().Record.NewestGeneration(), docs...)
 }
 
-func (f *fixture) stored(id int) store.Document {
+func (f *fixture) stored(id int) target.Document {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.generations[f.record.NewestGeneration().Name][strconv.Itoa(id)]
@@ -217,7 +217,7 @@ func (f *fixture) countPending() int {
 }
 
 // embedAllPending does what a store does until no vector is pending.
-func (f *fixture) embedAllPending(docs []store.Document) {
+func (f *fixture) embedAllPending(docs []target.Document) {
 	f.t.Helper()
 	for began := time.Now(); f.countPending() > 0; wait.For(f.t.Context(), 5*time.Second) {
 		if time.Since(began) > 48*time.Hour {
@@ -230,7 +230,7 @@ func (f *fixture) embedAllPending(docs []store.Document) {
 }
 
 // wantVector checks that a document has the configured model's vector of a text.
-func (f *fixture) wantVector(d store.Document, text string) {
+func (f *fixture) wantVector(d target.Document, text string) {
 	f.t.Helper()
 	var got []float32
 	if err := json.Unmarshal(d.Vectors[0].Values, &got); err != nil || !slices.Equal(got, devembed.FakeEmbedding(f.cfg.Model, text, f.provider.Dimensions)) {
@@ -239,7 +239,7 @@ func (f *fixture) wantVector(d store.Document, text string) {
 }
 
 // wantCurrentVectors checks that the target has the documents with the vectors of their texts.
-func (f *fixture) wantCurrentVectors(docs ...store.Document) {
+func (f *fixture) wantCurrentVectors(docs ...target.Document) {
 	f.t.Helper()
 	for _, d := range docs {
 		var row struct {
@@ -248,7 +248,7 @@ func (f *fixture) wantCurrentVectors(docs ...store.Document) {
 		}
 		_ = json.Unmarshal(d.Body, &row)
 		got := f.stored(row.ID)
-		if got.VectorState != store.VectorsCurrent || got.ContentHashForTarget() != store.Hash(d.Body) {
+		if got.VectorState != target.VectorsCurrent || got.ContentHashForTarget() != target.Hash(d.Body) {
 			f.t.Fatalf("got %s in the state %d, want %s with a current vector", got.Body, got.VectorState, d.Body)
 		}
 		f.wantVector(got, row.Text)

@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 const (
@@ -44,12 +44,12 @@ type rateLimiter struct {
 
 // tokenRateForThisProcess returns this process's share of the `tokens_per_minute` limit, or 0 if
 // there is no limit.
-func (l *rateLimiter) tokenRateForThisProcess(leader store.Leader) float64 {
+func (l *rateLimiter) tokenRateForThisProcess(leader target.Leader) float64 {
 	return float64(l.cfg.TokensPerMinute) / float64(max(leader.CachedState().Processes, 1))
 }
 
 // tokenLimitPerRequest returns how many tokens one request may have.
-func (l *rateLimiter) tokenLimitPerRequest(leader store.Leader) int64 {
+func (l *rateLimiter) tokenLimitPerRequest(leader target.Leader) int64 {
 	tokens := int64(maxRequestTokens)
 	for _, limit := range []float64{l.tokenRateForThisProcess(leader), float64(l.cfg.TokensPerDay)} {
 		if limit > 0 {
@@ -61,7 +61,7 @@ func (l *rateLimiter) tokenLimitPerRequest(leader store.Leader) int64 {
 
 // awaitRateLimit waits until the rate limit allows a request, and counts its tokens as used. It
 // returns false if the provider is unavailable, or if the wait would pass the deadline.
-func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader store.Leader, tokens int64, isSmallWrite bool, deadline time.Time) bool {
+func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader target.Leader, tokens int64, isSmallWrite bool, deadline time.Time) bool {
 	var burst time.Duration
 	if isSmallWrite {
 		burst = smallWriteHeadStart
@@ -87,20 +87,20 @@ func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader store.Leader, t
 
 // adjustTokenUsage adds tokens to the usage, to correct the estimate made before a request; tokens
 // may be negative.
-func (l *rateLimiter) adjustTokenUsage(leader store.Leader, tokens int64) {
+func (l *rateLimiter) adjustTokenUsage(leader target.Leader, tokens int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.adjustTokenUsageLocked(leader, tokens)
 }
 
-func (l *rateLimiter) adjustTokenUsageLocked(leader store.Leader, tokens int64) {
+func (l *rateLimiter) adjustTokenUsageLocked(leader target.Leader, tokens int64) {
 	l.unreported += tokens
 	l.tokens.Charge(pace.AtRate(int(tokens), l.tokenRateForThisProcess(leader)/time.Minute.Seconds()))
 }
 
 // reportSpentTokens stores the spent tokens in Raft, so that the daily limit covers all processes
 // and survives a restart.
-func (l *rateLimiter) reportSpentTokens(ctx context.Context, leader store.Leader) error {
+func (l *rateLimiter) reportSpentTokens(ctx context.Context, leader target.Leader) error {
 	l.mu.Lock()
 	tokens := l.unreported
 	l.mu.Unlock()
@@ -117,13 +117,13 @@ func (l *rateLimiter) reportSpentTokens(ctx context.Context, leader store.Leader
 }
 
 // whyCannotEmbed returns why no text can be embedded now, or nil.
-func (l *rateLimiter) whyCannotEmbed(leader store.Leader) error {
+func (l *rateLimiter) whyCannotEmbed(leader target.Leader) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.whyCannotEmbedLocked(leader)
 }
 
-func (l *rateLimiter) whyCannotEmbedLocked(leader store.Leader) error {
+func (l *rateLimiter) whyCannotEmbedLocked(leader target.Leader) error {
 	answer, spent := leader.CachedState(), l.unreported
 	if state := &answer.Record.Embedding; state.Day == record.FormatUTCDate(answer.Now) {
 		spent += state.Spent[l.cfg.To]

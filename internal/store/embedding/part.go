@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // part is a subset of the documents of one write. The vectors of a part are held in memory at the
@@ -18,7 +18,7 @@ import (
 type part struct {
 	*plan
 
-	docs    []store.Document
+	docs    []target.Document
 	size    int // estimated bytes of the vectors
 	refused map[string]error
 
@@ -30,7 +30,7 @@ type wantedVector struct {
 	doc    int // index into part.docs
 	embed  int // index into plan.embeds and Document.Vectors
 	text   *text
-	vector *store.Vector
+	vector *target.Vector
 }
 
 func (w wantedVector) setValues(values []byte) {
@@ -38,19 +38,19 @@ func (w wantedVector) setValues(values []byte) {
 }
 
 // add adds a document, with the texts of each of its vector fields.
-func (p *part) add(doc store.Document, texts [][]*text) {
+func (p *part) add(doc target.Document, texts [][]*text) {
 	if doc.Body != nil {
-		doc.Vectors = make([]store.Vector, len(p.embeds))
+		doc.Vectors = make([]target.Vector, len(p.embeds))
 	}
 	for n := range doc.Vectors {
 		field := &doc.Vectors[n]
 		if field.Field = p.embeds[n].To; p.embeds[n].Chunk.Size > 0 {
-			field.Chunks = make([]store.Chunk, len(texts[n]))
+			field.Chunks = make([]target.Chunk, len(texts[n]))
 		}
 		for i, t := range texts[n] {
 			vector := field
 			if field.Chunks != nil {
-				field.Chunks[i] = store.Chunk{Start: t.start, Text: t.passage}
+				field.Chunks[i] = target.Chunk{Start: t.start, Text: t.passage}
 				vector = &field.Chunks[i].Vector
 			}
 			p.wanted = append(p.wanted, wantedVector{len(p.docs), n, t, vector})
@@ -111,7 +111,7 @@ func (p *part) reuseVectors(ctx context.Context) error {
 			ids = append(ids, p.docs[w.doc].ID)
 		}
 		stored, err := p.embedder.reader.Vectors(ctx, generation, slices.Compact(ids), p.fields)
-		if err != nil && (generation == p.generation || !errors.Is(err, store.ErrDataLost)) {
+		if err != nil && (generation == p.generation || !errors.Is(err, target.ErrDataLost)) {
 			return fmt.Errorf("reading the stored vectors: %w", err)
 		}
 		p.reuseStoredVectors(stored)
@@ -122,7 +122,7 @@ func (p *part) reuseVectors(ctx context.Context) error {
 
 // reuseStoredVectors reuses each vector whose model and text are unchanged, wherever the text has
 // moved.
-func (p *part) reuseStoredVectors(stored map[string][]store.Vector) {
+func (p *part) reuseStoredVectors(stored map[string][]target.Vector) {
 	bySource := map[string][]byte{}
 	for _, vectors := range stored {
 		for _, v := range vectors {
@@ -140,7 +140,7 @@ func (p *part) reuseStoredVectors(stored map[string][]store.Vector) {
 
 // keepPreviousVectors gives a document's changed texts, in order, the vectors of the texts that
 // they replace. Searches then still find the document until the new vectors are computed.
-func (p *part) keepPreviousVectors(stored map[string][]store.Vector) {
+func (p *part) keepPreviousVectors(stored map[string][]target.Vector) {
 	type use struct {
 		doc, embed int
 		source     string
@@ -149,7 +149,7 @@ func (p *part) keepPreviousVectors(stored map[string][]store.Vector) {
 	for _, w := range p.wanted {
 		used[use{w.doc, w.embed, w.vector.Source}] = true
 	}
-	var rest []store.Vector
+	var rest []target.Vector
 	for i, w := range p.missing {
 		if i == 0 || p.missing[i-1].doc != w.doc || p.missing[i-1].embed != w.embed {
 			rest = stored[p.docs[w.doc].ID]
@@ -190,10 +190,10 @@ func (p *part) embedField(ctx context.Context, c writeContext, embed int, maySpe
 				p.embedder.counts.reused.Add(1)
 			}
 		case result.refusal != nil:
-			*w.vector = store.Vector{Field: w.vector.Field}
-			doc.VectorState, p.refused[doc.ID] = store.VectorsRefused, result.refusal
+			*w.vector = target.Vector{Field: w.vector.Field}
+			doc.VectorState, p.refused[doc.ID] = target.VectorsRefused, result.refusal
 		default:
-			doc.VectorState = max(doc.VectorState, store.VectorsPending)
+			doc.VectorState = max(doc.VectorState, target.VectorsPending)
 		}
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // plan is what the parts of one write have in common.
@@ -41,7 +41,7 @@ func (s *Embedder) newPlan(known *record.Record, generation string, embeds []rec
 
 // forEachPart divides docs into parts that fit into one request and into maxPartBytes. A larger
 // document is a part by itself.
-func (p *plan) forEachPart(ctx context.Context, docs []store.Document, do func(*part) error) error {
+func (p *plan) forEachPart(ctx context.Context, docs []target.Document, do func(*part) error) error {
 	stored, err := p.countStoredChunks(ctx, docs)
 	if err != nil || len(docs) == 0 {
 		return err
@@ -74,16 +74,16 @@ func (p *plan) forEachPart(ctx context.Context, docs []store.Document, do func(*
 
 // countStoredChunks returns how many chunks the search for reusable vectors may read for each
 // document. A text that is short now may have been long before.
-func (p *plan) countStoredChunks(ctx context.Context, docs []store.Document) (map[string]int, error) {
+func (p *plan) countStoredChunks(ctx context.Context, docs []target.Document) (map[string]int, error) {
 	most := map[string]int{}
-	counter, ok := p.embedder.reader.(store.ChunkCounter)
+	counter, ok := p.embedder.reader.(target.ChunkCounter)
 	if !ok || !p.hasChunks {
 		return most, nil
 	}
-	ids := slicesx.Map(docs, func(d store.Document) string { return d.ID })
+	ids := slicesx.Map(docs, func(d target.Document) string { return d.ID })
 	for _, generation := range p.sources {
 		counts, err := counter.CountChunks(ctx, generation, ids)
-		if err != nil && !errors.Is(err, store.ErrDataLost) { // the write reports the loss
+		if err != nil && !errors.Is(err, target.ErrDataLost) { // the write reports the loss
 			return nil, fmt.Errorf("counting the stored chunks: %w", err)
 		}
 		for id, n := range counts {
@@ -93,8 +93,8 @@ func (p *plan) countStoredChunks(ctx context.Context, docs []store.Document) (ma
 	return most, nil
 }
 
-// AddCost implements store.Embedder.
-func (s *Embedder) AddCost(ctx context.Context, cost *store.EmbedCost, known *record.Record, generation string, e record.Embed, docs []store.Document) error {
+// AddCost implements target.Embedder.
+func (s *Embedder) AddCost(ctx context.Context, cost *target.EmbedCost, known *record.Record, generation string, e record.Embed, docs []target.Document) error {
 	return s.newPlan(known, generation, []record.Embed{e}).forEachPart(ctx, docs, func(p *part) error {
 		err := p.reuseVectors(ctx)
 		cost.Texts, cost.Missing = cost.Texts+len(p.wanted), cost.Missing+len(p.missing)

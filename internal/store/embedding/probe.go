@@ -6,8 +6,8 @@ import (
 	"errors"
 	"math"
 
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // Probe is the first text of every request. Its vector identifies the model that answered. The
@@ -56,7 +56,7 @@ func isSameModel(a, b []byte) bool {
 
 // checkModelUnchanged detects a replaced model: it compares the vector of the fixed Probe text with
 // the first such vector that any process has recorded. Only a request with texts records one.
-func (p *provider) checkModelUnchanged(ctx context.Context, leader store.Leader, vector []float32, hasTexts bool) error {
+func (p *provider) checkModelUnchanged(ctx context.Context, leader target.Leader, vector []float32, hasTexts bool) error {
 	seen := fingerprint(vector)
 	first := p.firstProbe.Load()
 	if first == nil {

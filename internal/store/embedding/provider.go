@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // maxAttempts is how many times a single text must fail with status 500, while the known-good Probe
@@ -64,7 +64,7 @@ func (p *provider) maxBatchSize() int {
 
 // writeContext holds the state that is common to all requests of one EmbedAndWrite call.
 type writeContext struct {
-	leader       store.Leader
+	leader       target.Leader
 	isSmallWrite bool      // the write is small, and has priority over large writes
 	deadline     time.Time // no request starts later
 }
@@ -163,7 +163,7 @@ func (p *provider) sendWithinLimits(ctx context.Context, c writeContext, texts [
 
 // send makes one request. estimate is the number of tokens that the caller has already counted
 // against the limits.
-func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text, estimate int64) error {
+func (p *provider) send(ctx context.Context, leader target.Leader, texts []*text, estimate int64) error {
 	input := append(make([]string, 0, len(texts)+1), Probe)
 	for _, t := range texts {
 		input = append(input, t.content)
@@ -199,7 +199,7 @@ func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text,
 // checkAvailability returns why the provider is unavailable, or nil. During an outage, it
 // periodically sends a test request with the Probe text, and a success ends the outage. It also
 // saves the token usage in Raft.
-func (p *provider) checkAvailability(ctx context.Context, leader store.Leader) error {
+func (p *provider) checkAvailability(ctx context.Context, leader target.Leader) error {
 	if p.limits.isOutageProbeDue() {
 		if err := p.send(ctx, leader, nil, 0); err != nil {
 			p.recordOutage(err)

@@ -12,8 +12,8 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 const (
@@ -33,10 +33,10 @@ const (
 )
 
 // Embedder computes the vector embeddings of documents, and writes the documents to a target. It
-// implements store.Embedder.
+// implements target.Embedder.
 type Embedder struct {
-	writer    store.Writer
-	reader    store.VectorReader
+	writer    target.Writer
+	reader    target.VectorReader
 	providers []*provider
 	cache     cache
 	counts    counts
@@ -53,12 +53,12 @@ type counts struct{ tokens, embedded, reused, cut atomic.Uint64 }
 
 // New returns an embedder that writes to target, with one vector field for each of configs. It
 // connects to nothing.
-func New(target store.Target, configs []Config) (*Embedder, error) {
-	reader, ok := target.Reader.(store.VectorReader)
+func New(dest target.Target, configs []Config) (*Embedder, error) {
+	reader, ok := dest.Reader.(target.VectorReader)
 	if !ok {
 		return nil, errors.New("the target cannot store vectors and read them back")
 	}
-	s := &Embedder{writer: target.Writer, reader: reader}
+	s := &Embedder{writer: dest.Writer, reader: reader}
 	concurrency := 0
 	for _, cfg := range configs {
 		p, err := newProvider(cfg, &s.counts)
@@ -83,16 +83,16 @@ func (s *Embedder) providerForField(e record.Embed) (found *provider) {
 	return found
 }
 
-// CanEmbedNow implements store.Embedder.
-func (s *Embedder) CanEmbedNow(leader store.Leader, embeds []record.Embed) bool {
+// CanEmbedNow implements target.Embedder.
+func (s *Embedder) CanEmbedNow(leader target.Leader, embeds []record.Embed) bool {
 	return s.trials.failedWithin(trialPause) == nil && !slices.ContainsFunc(embeds, func(e record.Embed) bool {
 		p := s.providerForField(e)
 		return p == nil || p.limits.whyCannotEmbed(leader) != nil
 	})
 }
 
-// CheckProvidersAndSaveUsage implements store.Embedder.
-func (s *Embedder) CheckProvidersAndSaveUsage(ctx context.Context, leader store.Leader) (err error) {
+// CheckProvidersAndSaveUsage implements target.Embedder.
+func (s *Embedder) CheckProvidersAndSaveUsage(ctx context.Context, leader target.Leader) (err error) {
 	if !s.maintaining.CompareAndSwap(false, true) { // the task of a replaced generation is still running
 		return nil
 	}
@@ -103,16 +103,16 @@ func (s *Embedder) CheckProvidersAndSaveUsage(ctx context.Context, leader store.
 	return cmp.Or(err, s.trials.failedWithin(trialErrorAge))
 }
 
-// Counts implements store.Embedder.
+// Counts implements target.Embedder.
 func (s *Embedder) Counts() record.EmbedCounts {
 	c := &s.counts
 	return record.EmbedCounts{Tokens: c.tokens.Load(), Embedded: c.embedded.Load(), Reused: c.reused.Load(), Cut: c.cut.Load()}
 }
 
-// EmbedAndWrite implements store.Embedder. It splits docs into parts, embeds the parts
+// EmbedAndWrite implements target.Embedder. It splits docs into parts, embeds the parts
 // concurrently, and writes each part as soon as its vectors are ready. After an error, the parts
 // in progress still complete, because the provider has already billed their texts.
-func (s *Embedder) EmbedAndWrite(ctx context.Context, leader store.Leader, generation string, embeds []record.Embed, docs []store.Document) (map[string]error, error) {
+func (s *Embedder) EmbedAndWrite(ctx context.Context, leader target.Leader, generation string, embeds []record.Embed, docs []target.Document) (map[string]error, error) {
 	began := time.Now()
 	c := writeContext{leader: leader, isSmallWrite: len(docs) <= pace.Small, deadline: began.Add(requestWindow)}
 	var (

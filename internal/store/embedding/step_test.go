@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 func withFixture(t *testing.T, cfg Config, test func(*testing.T, *fixture)) {
@@ -64,7 +64,7 @@ func TestWrite_CutsLongTextsAndSkipsEmptyOnes(t *testing.T) {
 	withFixture(t, Config{MaxBytes: 16}, func(t *testing.T, f *fixture) {
 		f.write(document(0, "was here", 1))
 		f.write(document(0, " ", 1), document(1, "茶茶茶茶茶茶", 1), document(2, "茶茶茶茶茶杯", 1),
-			store.Document{ID: "3", Body: []byte(`{"text":null}`)}, store.Document{ID: "4", Body: []byte(`{"text":["a", 1]}`)})
+			target.Document{ID: "3", Body: []byte(`{"text":null}`)}, target.Document{ID: "4", Body: []byte(`{"text":["a", 1]}`)})
 		f.wantEmbeddedCount("equal, empty and other texts", 3)
 		f.wantVector(f.stored(1), "茶茶茶茶茶")
 		f.wantVector(f.stored(2), "茶茶茶茶茶")
@@ -84,7 +84,7 @@ func TestWrite_TextRejectedByProviderDoesNotBlockOtherTexts(t *testing.T) {
 		if len(refused) != 1 || !strings.Contains(fmt.Sprint(refused["37"]), "cannot process the input") || f.step.CheckProvidersAndSaveUsage(t.Context(), f) != nil {
 			t.Errorf("got the refusals %v, want one for document 37, and no outage", refused)
 		}
-		if got.Vectors[0].Values != nil || string(got.Body) != string(docs[37].Body) || got.ContentHashForTarget() == store.Hash(got.Body) {
+		if got.Vectors[0].Values != nil || string(got.Body) != string(docs[37].Body) || got.ContentHashForTarget() == target.Hash(got.Body) {
 			t.Errorf("got %+v, want the new price, no vector, and a hash that differs", got)
 		}
 		f.wantCurrentVectors(slices.Delete(docs, 37, 38)...)
@@ -113,7 +113,7 @@ func TestWrite_StoresDocumentsWithoutNewVectorsDuringProviderOutage(t *testing.T
 
 				f.provider.ReadAndResetRequestCounts()
 				began, docs = time.Now(), documents(400, "mug", 3)
-				f.write(docs[7], store.Document{ID: "400", Version: 4})
+				f.write(docs[7], target.Document{ID: "400", Version: 4})
 				if _, requests := f.provider.ReadAndResetRequestCounts(); requests > 0 || time.Since(began) > 0 || string(f.stored(7).Body) != string(docs[7].Body) || f.stored(400).Version != 4 {
 					t.Errorf("got %d requests and %s after %s, want the price and the delete at once", requests, f.stored(7).Body, time.Since(began))
 				}
@@ -142,7 +142,7 @@ func TestWrite_HonorsRetryAfter(t *testing.T) {
 		for value, want := range map[string]time.Duration{
 			"1.5": 1500 * time.Millisecond, "1e99": time.Hour, "NaN": 0, "": 0, time.Now().Add(time.Minute).UTC().Format(http.TimeFormat): time.Minute,
 		} {
-			if got := store.RetryAfter(http.Header{"Retry-After": {value}}, maxRetryAfter); got != want {
+			if got := target.RetryAfter(http.Header{"Retry-After": {value}}, maxRetryAfter); got != want {
 				t.Errorf("%q: got %s, want %s", value, got, want)
 			}
 		}
@@ -205,7 +205,7 @@ func TestWrite_NeverMixesVectorsOfDifferentModels(t *testing.T) {
 		f.write(document(1, "cup", 1), document(2, "pot", 1))
 		f.cfg.Model = "large"
 		served := f.reindex()
-		docs := []store.Document{document(1, "mug", 2), document(2, "pot", 2)}
+		docs := []target.Document{document(1, "mug", 2), document(2, "pot", 2)}
 		f.write(docs...)
 		f.wantCurrentVectors(docs...)
 		f.writeTo(served, docs...)
@@ -256,7 +256,7 @@ func TestEmbedTrialDocument_ExplainsFailuresWithoutSecrets(t *testing.T) {
 		withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 			change(f)
 			f.restart()
-			err := f.step.EmbedTrialDocument(t.Context(), &store.Document{})
+			err := f.step.EmbedTrialDocument(t.Context(), &target.Document{})
 			if got := fmt.Sprintf("%v %+v %#v", err, f.cfg, f.cfg); !strings.Contains(got, want) || strings.Contains(got, apiKey) {
 				t.Errorf("got %s, want %q and no key", got, want)
 			}

@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/kafkasync/kafkasync/internal/lib/chunk"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // text is one input for the embedding provider, with its outcome: values holds the computed vector,
@@ -21,7 +21,7 @@ type text struct {
 	wasCut          bool
 
 	passage string // of a chunk: content without the prefix
-	start   int    // see store.Chunk
+	start   int    // see target.Chunk
 
 	values  []byte
 	refusal error
@@ -61,7 +61,7 @@ func asText(value json.RawMessage) (s string) {
 // sectionsOf returns the elements of an array, or else the value itself.
 func (s *Embedder) sectionsOf(ctx context.Context, column string, value json.RawMessage) (sections []json.RawMessage, err error) {
 	array := value
-	if parser, ok := s.reader.(store.ArrayParser); ok {
+	if parser, ok := s.reader.(target.ArrayParser); ok {
 		if array, err = parser.ParseArray(ctx, column, asText(value)); err != nil {
 			return nil, err
 		}

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 const (
@@ -68,7 +68,7 @@ func (p *part) passesTrial(ctx context.Context, c writeContext) bool {
 	if needed := p.needsTrial(known); !needed || t.failedWithin(trialPause) != nil {
 		return !needed
 	}
-	var vectors []store.Vector
+	var vectors []target.Vector
 	for _, e := range p.embeds {
 		if provider := p.embedder.providerForField(e); provider != nil {
 			values := provider.embedProbe(ctx, c)
@@ -90,7 +90,7 @@ func (p *part) passesTrial(ctx context.Context, c writeContext) bool {
 	return err == nil
 }
 
-func (p *part) tryWrite(ctx context.Context, vectors []store.Vector) (err error) {
+func (p *part) tryWrite(ctx context.Context, vectors []target.Vector) (err error) {
 	candidates := slices.CompactFunc(slices.Clone(p.missing), func(a, b wantedVector) bool { return a.doc == b.doc })
 	for _, w := range candidates[:min(len(candidates), trialDocuments)] {
 		doc := p.docs[w.doc]
@@ -125,10 +125,10 @@ func (p *provider) embedProbe(ctx context.Context, c writeContext) []byte {
 	return encodeVector(*p.lastProbe.Load())
 }
 
-func trialVector(e record.Embed, content string, values []byte) store.Vector {
-	v := store.Vector{Field: e.To, Values: values, Source: hashOfModelAndText(e, content)}
+func trialVector(e record.Embed, content string, values []byte) target.Vector {
+	v := target.Vector{Field: e.To, Values: values, Source: hashOfModelAndText(e, content)}
 	if e.Chunk.Size > 0 {
-		return store.Vector{Field: e.To, Chunks: []store.Chunk{{Vector: v, Text: content}}}
+		return target.Vector{Field: e.To, Chunks: []target.Chunk{{Vector: v, Text: content}}}
 	}
 	return v
 }
@@ -136,7 +136,7 @@ func trialVector(e record.Embed, content string, values []byte) store.Vector {
 // EmbedTrialDocument adds vectors to one document, with one request to each provider, so that
 // 'kafkasync check' and 'kafkasync init' can test the settings. It embeds only the first chunk. If
 // the document has no text, it gets the vector of the fixed text Probe instead.
-func (s *Embedder) EmbedTrialDocument(ctx context.Context, doc *store.Document) error {
+func (s *Embedder) EmbedTrialDocument(ctx context.Context, doc *target.Document) error {
 	for _, p := range s.providers {
 		e, input := p.client.cfg.ReplicatedSettings(), []string{Probe}
 		texts, err := s.extractTexts(ctx, doc.Body, []record.Embed{e})

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // aliases holds the definitions (filter, routing, is_write_index) of aliases by name.
@@ -101,13 +101,13 @@ func (x *Index) postponeTemplateAliases(ctx context.Context, generation string) 
 // indexesBehindAlias returns the indexes that the store's alias resolves to.
 func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 	all, err := x.describeIndexes(ctx, x.alias)
-	if errors.Is(err, store.ErrDataLost) {
+	if errors.Is(err, target.ErrDataLost) {
 		return nil, nil
 	}
 	return all, err
 }
 
-// MakeLive implements store.Switcher. It points the store's alias at the new index. The other
+// MakeLive implements target.Switcher. It points the store's alias at the new index. The other
 // aliases of the previous index move in the same atomic request. MakeLive refuses to replace an
 // index that is newer, or that kafkasync did not create, unless the adopt argument is true.
 // Even then it takes no alias from a third index: that consent may be about a trial's size.
@@ -161,7 +161,7 @@ func (x *Index) checkAliasMoveAllowed(previous *indexInfo, generation string) er
 		what = fmt.Sprintf(complete+"the alias %s points to %s, which kafkasync did not create", x.alias, previous.name)
 		effect = " (the existing index is kept)"
 	}
-	return store.AliasConflictError{Fault: &kafkasync.Fault{
+	return target.AliasConflictError{Fault: &kafkasync.Fault{
 		Class: kafkasync.Wait, What: what,
 		Fix: "to switch to the new index: kafkasync store adopt " + x.store + effect + "; or change the store's index setting " +
 			"in the config file",
@@ -202,7 +202,7 @@ func (x *Index) actionsToAddAliases(index *indexInfo, extraAliases aliases) (act
 	return actions
 }
 
-// Watch implements store.Switcher. It checks that the live index still has its aliases, and
+// Watch implements target.Switcher. It checks that the live index still has its aliases, and
 // restores deleted ones. If the store's alias points to some other index, Watch returns an error
 // and changes nothing, because an operator may have moved the alias on purpose, as a rollback.
 func (x *Index) Watch(ctx context.Context, generation, next string) error {
@@ -244,7 +244,7 @@ func (x *Index) Watch(ctx context.Context, generation, next string) error {
 	return x.withheldError(own, held)
 }
 
-// Remove implements store.Switcher. It refuses to delete the live index.
+// Remove implements target.Switcher. It refuses to delete the live index.
 func (x *Index) Remove(ctx context.Context, generation string) error {
 	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {

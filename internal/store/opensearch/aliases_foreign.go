@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // Settings that were saved from an application's index list the application's alias. If the store's
@@ -27,7 +27,7 @@ func (x *Index) withholdAliases(ctx context.Context, wanted aliases, served []*i
 			continue
 		}
 		holders, err := x.describeIndexes(ctx, name)
-		if err != nil && !errors.Is(err, store.ErrDataLost) {
+		if err != nil && !errors.Is(err, target.ErrDataLost) {
 			return nil, fmt.Errorf("looking up the alias %s: %w", name, err)
 		}
 		for _, holder := range holders {
@@ -48,7 +48,7 @@ func (i *indexInfo) storeAlias() string {
 }
 
 // aliasConflict describes held names, and what 'store adopt' would do about them.
-func (x *Index) aliasConflict(own string, held []heldAlias) store.AliasConflictError {
+func (x *Index) aliasConflict(own string, held []heldAlias) target.AliasConflictError {
 	var facts, effects []string
 	for _, h := range held {
 		fact := fmt.Sprintf("the alias %s points to the index %s", h.name, h.index)
@@ -59,7 +59,7 @@ func (x *Index) aliasConflict(own string, held []heldAlias) store.AliasConflictE
 		facts, effects = append(facts, fact), append(effects, effect)
 	}
 	effect := strings.Join(effects, "; ")
-	return store.AliasConflictError{Effect: effect, Fault: &kafkasync.Fault{
+	return target.AliasConflictError{Effect: effect, Fault: &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  strings.Join(facts, ", and ") + ", but the store writes to the index " + own,
 		Risk:  "searches of " + held[0].name + " do not return the store's documents",

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // requireAliases checks the aliases of a generation's index, without the store's name and without
@@ -35,7 +35,7 @@ func TestSwitchToNewIndex_MovesAllAliases(t *testing.T) {
 	e.createGeneration(t, "1")
 	e.requireAliases(t, "1")
 	must(t, e.MakeLive(t.Context(), "1", false))
-	must(t, e.Create(t.Context(), "1", store.Owner{})) // by a process that was frozen
+	must(t, e.Create(t.Context(), "1", target.Owner{})) // by a process that was frozen
 	e.rawRequest(t, "PUT", "ALIAS-1/_alias/ALIAS_manual", `{"filter": {"ids": {"values": ["2"]}}}`)
 	e.rawRequest(t, "PUT", "ALIAS_other", `{"aliases": {"ALIAS_file": {}}}`)
 	e.rawRequest(t, "PUT", "ALIAS_other/_doc/1?refresh=true", `{}`)
@@ -87,7 +87,7 @@ func (e indexFixture) resolveConflict(t *testing.T, generation string, displaced
 	t.Helper()
 	err := e.Watch(t.Context(), generation, "")
 	requireContains(t, err, "kafkasync store adopt search", effect)
-	conflict, ok := errors.AsType[store.AliasConflictError](err)
+	conflict, ok := errors.AsType[target.AliasConflictError](err)
 	if !ok || conflict.Displaced != displaced {
 		t.Fatalf("got %#v, want a conflict with Displaced = %t", err, displaced)
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -62,7 +62,7 @@ type client struct {
 }
 
 func newClient(cfg Config) (*client, error) {
-	trusted, err := store.ClientTLSConfig(cfg.CA)
+	trusted, err := target.ClientTLSConfig(cfg.CA)
 	if err != nil {
 		return nil, err
 	}
@@ -88,14 +88,14 @@ func newClient(cfg Config) (*client, error) {
 }
 
 // send sends a request, and decodes the response into result unless result is nil. body is nil,
-// JSON as bytes, or a value to encode. The error for a missing index is store.ErrDataLost.
+// JSON as bytes, or a value to encode. The error for a missing index is target.ErrDataLost.
 //
 // Until a restarting cluster has loaded its state, it reports every index as missing
 // (elastic/elasticsearch issue 67497). A count fails with status 503 then, so it confirms the loss.
 func (c *client) send(ctx context.Context, method, path string, body, result any) error {
 	err := c.sendOnce(ctx, method, path, body, result)
 	index, _, _ := strings.Cut(path[1:], "/")
-	if !errors.Is(err, store.ErrDataLost) || strings.HasPrefix(index, "_") {
+	if !errors.Is(err, target.ErrDataLost) || strings.HasPrefix(index, "_") {
 		return err
 	}
 	if err := c.sendOnce(ctx, http.MethodGet, "/"+index+"/_count", nil, nil); err != nil && !isRefusal(err) {

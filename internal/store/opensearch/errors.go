@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // Error types of the engine.
@@ -125,7 +125,7 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: f, Fix: c.suggestFix(f)}
 	switch {
 	case f.cause.Type == indexNotFound:
-		return store.ErrDataLost
+		return target.ErrDataLost
 	case f.status == http.StatusUnauthorized:
 		fault.What = "the search engine rejects the credentials"
 	case f.status < http.StatusBadRequest:
@@ -135,11 +135,11 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 			fault.Fix += fmt.Sprintf("; this redirect leads to %s://%s", to.Scheme, to.Host)
 		}
 	case f.isOverload():
-		return store.WithHTTPStatus(fault, http.StatusTooManyRequests, response.Header)
+		return target.WithHTTPStatus(fault, http.StatusTooManyRequests, response.Header)
 	case fault.Fix == "":
 		return fmt.Errorf("%s: %w", doing, f)
 	}
-	return store.WithHTTPStatus(fault, f.status, response.Header)
+	return target.WithHTTPStatus(fault, f.status, response.Header)
 }
 
 // indexBlock matches the reason of an error caused by an index.blocks setting, and captures the

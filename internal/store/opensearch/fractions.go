@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -138,10 +138,10 @@ func (x *Index) probeDynamicMapping(ctx context.Context, fields map[string]numbe
 	}
 	generation := "trial-" + strings.ToLower(rand.Text()[:8])
 	defer func() { err = errors.Join(err, x.deleteIndex(context.WithoutCancel(ctx), generation)) }()
-	if err := x.Create(ctx, generation, store.Owner{}); err != nil {
+	if err := x.Create(ctx, generation, target.Owner{}); err != nil {
 		return nil, err
 	}
-	if _, err := x.Write(ctx, generation, []store.Document{{ID: "1", Version: 1, Body: body}}); err != nil {
+	if _, err := x.Write(ctx, generation, []target.Document{{ID: "1", Version: 1, Body: body}}); err != nil {
 		return nil, err
 	}
 	return x.fetchIndexInfo(ctx, generation)

@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // Index is a store's search index. It consists of the alias that applications search, and one
@@ -48,8 +48,8 @@ func New(cfg Config, name string) (*Index, error) {
 }
 
 // Target returns the index as the target of a store.
-func (x *Index) Target() store.Target {
-	return store.Target{Writer: x, Marker: x, Owners: x, Reader: x, Switch: x, Mapper: x}
+func (x *Index) Target() target.Target {
+	return target.Target{Writer: x, Marker: x, Owners: x, Reader: x, Switch: x, Mapper: x}
 }
 
 // indexName returns the name of the index that one initial load or reindex builds, such as
@@ -79,10 +79,10 @@ type meta struct {
 	Mark int64 `json:"mark"`
 }
 
-// Create implements store.DataLossDetector. It creates the index for an initial load or reindex
+// Create implements target.DataLossDetector. It creates the index for an initial load or reindex
 // from the settings file, and records the owner in the index's _meta. Until the index goes live, it
 // has only its write alias.
-func (x *Index) Create(ctx context.Context, generation string, owner store.Owner) error {
+func (x *Index) Create(ctx context.Context, generation string, owner target.Owner) error {
 	columns, err := x.columns(ctx)
 	if err != nil {
 		return err
@@ -198,14 +198,14 @@ func (x *Index) describeIndexes(ctx context.Context, name string) ([]*indexInfo,
 	return all, nil
 }
 
-// fetchIndexInfo returns the index of a generation, or store.ErrDataLost.
+// fetchIndexInfo returns the index of a generation, or target.ErrDataLost.
 func (x *Index) fetchIndexInfo(ctx context.Context, generation string) (*indexInfo, error) {
 	all, err := x.describeIndexes(ctx, x.indexName(generation))
 	if err != nil {
 		return nil, err
 	}
 	if len(all) != 1 || all[0].name != x.indexName(generation) {
-		return nil, store.ErrDataLost
+		return nil, target.ErrDataLost
 	}
 	return all[0], nil
 }
@@ -221,9 +221,9 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 	return x.client.send(ctx, http.MethodPut, indexPath(index.name, "/_mapping"), map[string]any{"_meta": all}, nil)
 }
 
-// CheckAndRaiseDataLossCounter implements store.DataLossDetector with a counter in the index's
+// CheckAndRaiseDataLossCounter implements target.DataLossDetector with a counter in the index's
 // _meta. If the counter is below least, the index was restored from a backup, and the error is
-// store.ErrDataLost, as it is for a lost shard. Otherwise the counter is raised to next.
+// target.ErrDataLost, as it is for a lost shard. Otherwise the counter is raised to next.
 func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()
@@ -233,12 +233,12 @@ func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation str
 	}
 	var ours meta
 	if json.Unmarshal(index.Mappings.Meta["kafkasync"], &ours) != nil || ours.Mark < least {
-		return store.ErrDataLost
+		return target.ErrDataLost
 	}
 	// A copy on another cluster can have the latest counter, and still lack the writes that went to
 	// the old cluster after the address had moved.
 	if first, _ := x.uuids.LoadOrStore(generation, index.Settings.Index.UUID); first != index.Settings.Index.UUID {
-		return store.ErrDataLost
+		return target.ErrDataLost
 	}
 	shards, err := x.checkShards(ctx, index)
 	if err != nil || ours.Mark >= next {
@@ -250,14 +250,14 @@ func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation str
 
 func (x *Index) deleteIndex(ctx context.Context, generation string) error {
 	err := x.client.send(ctx, http.MethodDelete, indexPath(x.indexName(generation), ""), nil, nil)
-	if errors.Is(err, store.ErrDataLost) {
+	if errors.Is(err, target.ErrDataLost) {
 		return nil
 	}
 	return err
 }
 
-// TryWrite implements store.Writer, using a temporary index.
-func (x *Index) TryWrite(ctx context.Context, doc store.Document) (err error) {
+// TryWrite implements target.Writer, using a temporary index.
+func (x *Index) TryWrite(ctx context.Context, doc target.Document) (err error) {
 	if u, err := url.Parse(x.client.cfg.URL); err == nil && strings.Contains(strings.ToLower(u.Hostname()), ".aoss.amazonaws.") {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: u.Hostname() + " is Amazon OpenSearch Serverless, which has neither the scroll nor the refresh API",
@@ -269,10 +269,10 @@ func (x *Index) TryWrite(ctx context.Context, doc store.Document) (err error) {
 	}
 	generation := "trial-" + strings.ToLower(rand.Text()[:8])
 	defer func() { err = errors.Join(err, x.deleteIndex(context.WithoutCancel(ctx), generation)) }()
-	if err := x.Create(ctx, generation, store.Owner{}); err != nil {
+	if err := x.Create(ctx, generation, target.Owner{}); err != nil {
 		return err
 	}
-	rejections, err := x.Write(ctx, generation, []store.Document{doc})
+	rejections, err := x.Write(ctx, generation, []target.Document{doc})
 	if why := rejections[doc.ID]; why != nil {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the search engine rejects the document " + doc.ID, Err: why,

@@ -18,9 +18,9 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 func TestMain(m *testing.M) { devtest.Main(m) }
@@ -84,13 +84,13 @@ func (e indexFixture) rawRequest(t *testing.T, method, path, body string) string
 // createGeneration creates a generation with one document, whose ID is the name of the generation.
 func (e indexFixture) createGeneration(t *testing.T, name string) {
 	t.Helper()
-	must(t, e.Create(t.Context(), name, store.Owner{}))
-	refused, err := e.Write(t.Context(), name, []store.Document{doc(name)})
+	must(t, e.Create(t.Context(), name, target.Owner{}))
+	refused, err := e.Write(t.Context(), name, []target.Document{doc(name)})
 	must(t, errors.Join(err, refused[name]))
 }
 
-func doc(id string) store.Document {
-	return store.Document{ID: id, Version: 10, Body: []byte(`{"name":"teapot"}`)}
+func doc(id string) target.Document {
+	return target.Document{ID: id, Version: 10, Body: []byte(`{"name":"teapot"}`)}
 }
 
 // requireHits checks which documents a search of the alias finds.
@@ -125,7 +125,7 @@ func (e indexFixture) applyFix(t *testing.T, err error) {
 
 func TestIndex_PassesStoreConformanceSuite(t *testing.T) {
 	tier.Set(t, tier.Smoke)
-	storetest.Run(t, func(t *testing.T) store.Target {
+	storetest.Run(t, func(t *testing.T) target.Target {
 		// The suite's documents have fields of any type, which the engine must not guess.
 		return open(t, `{"mappings": {"dynamic": false}}`).Target()
 	})
@@ -133,9 +133,9 @@ func TestIndex_PassesStoreConformanceSuite(t *testing.T) {
 
 func TestWrite_RejectedDocumentDoesNotBlockOthers(t *testing.T) {
 	e := open(t, "\ufeff"+`{"mappings": {"properties": {"price": {"type": "integer"}}}}`)
-	must(t, e.Create(t.Context(), "1", store.Owner{}))
-	cheap, long := store.Document{ID: "2", Version: 2, Body: []byte(`{"price":"cheap"}`)}, strings.Repeat("x", 600)
-	refused, err := e.Write(t.Context(), "1", []store.Document{doc("1"), cheap, doc(long), doc(""), doc("3"), {ID: long + "y", Version: 2}})
+	must(t, e.Create(t.Context(), "1", target.Owner{}))
+	cheap, long := target.Document{ID: "2", Version: 2, Body: []byte(`{"price":"cheap"}`)}, strings.Repeat("x", 600)
+	refused, err := e.Write(t.Context(), "1", []target.Document{doc("1"), cheap, doc(long), doc(""), doc("3"), {ID: long + "y", Version: 2}})
 	must(t, err)
 	requireContains(t, refused["2"], "price", "cheap")
 	requireContains(t, refused[long], "600 bytes")
@@ -189,23 +189,23 @@ func TestSwitchToNewIndex_ReplacesOtherProgramsIndexOnlyWithConsent(t *testing.T
 func TestContentHash_IsZeroForDocumentsWrittenByOtherPrograms(t *testing.T) {
 	e := open(t, `{"mappings": {"_meta": {"owner": "shop"}}}`)
 	e.createGeneration(t, "1")
-	_, err := e.Write(t.Context(), "1", []store.Document{doc("edited")})
+	_, err := e.Write(t.Context(), "1", []target.Document{doc("edited")})
 	must(t, err)
 	e.rawRequest(t, "POST", "ALIAS-1/_update/edited", `{"doc": {"name": "kettle"}}`)
 	e.rawRequest(t, "PUT", "ALIAS-1/_doc/added", `{"name": "cup"}`)
 	ids := []string{"1", "edited", "added", "absent", ""}
 	stored, err := e.DocumentVersions(t.Context(), "1", ids) // before any refresh
-	if want := fmt.Sprint(map[string]store.Stored{"1": {Version: 10, Hash: store.Hash(doc("1").Body)}, "edited": {Version: 11}, "added": {Version: 1}}); err != nil || fmt.Sprint(stored) != want {
+	if want := fmt.Sprint(map[string]target.Stored{"1": {Version: 10, Hash: target.Hash(doc("1").Body)}, "edited": {Version: 11}, "added": {Version: 1}}); err != nil || fmt.Sprint(stored) != want {
 		t.Errorf("got %v and %v, want %s", stored, err, want)
 	}
 	must(t, e.Refresh(t.Context(), "1"))
 	got, err := e.DocumentHashes(t.Context(), "1", ids)
-	if want := fmt.Sprint(map[string]uint64{"1": store.Hash(doc("1").Body), "edited": 0, "added": 0}); err != nil || fmt.Sprint(got) != want {
+	if want := fmt.Sprint(map[string]uint64{"1": target.Hash(doc("1").Body), "edited": 0, "added": 0}); err != nil || fmt.Sprint(got) != want {
 		t.Errorf("got %v and %v, want %s", got, err, want)
 	}
 	list, err := e.ListHashes(t.Context(), "1", ids)
-	if slices.SortFunc(list, func(a, b store.Stored) int { return int(a.Version - b.Version) }); err != nil ||
-		!slices.Equal(list, []store.Stored{stored["added"], stored["1"], stored["edited"]}) {
+	if slices.SortFunc(list, func(a, b target.Stored) int { return int(a.Version - b.Version) }); err != nil ||
+		!slices.Equal(list, []target.Stored{stored["added"], stored["1"], stored["edited"]}) {
 		t.Errorf("got %v and %v, want the same versions and hashes without their IDs", list, err)
 	}
 	if ids, _, err := e.List(t.Context(), "1", 5, ""); err != nil || !slices.Equal(ids, []string{"added"}) {
@@ -231,11 +231,11 @@ func TestDocumentContentHashes_CanBeReadFromOldOrCustomizedIndexes(t *testing.T)
 		}
 		e.createGeneration(t, "1")
 		must(t, e.MakeLive(t.Context(), "1", false))
-		if got, err := e.DocumentHashes(t.Context(), "1", []string{"1", "2"}); err != nil || len(got) != 1 || got["1"] != store.Hash(doc("1").Body) {
+		if got, err := e.DocumentHashes(t.Context(), "1", []string{"1", "2"}); err != nil || len(got) != 1 || got["1"] != target.Hash(doc("1").Body) {
 			t.Errorf("an index %s: got %v and %v, want one hash", name, got, err)
 		}
 		if got, err := e.ListHashes(t.Context(), "1", []string{"1", "2"}); err != nil ||
-			len(got) > 0 && !slices.Equal(got, []store.Stored{{Version: 10, Hash: store.Hash(doc("1").Body)}}) {
+			len(got) > 0 && !slices.Equal(got, []target.Stored{{Version: 10, Hash: target.Hash(doc("1").Body)}}) {
 			t.Errorf("an index %s: got %v and %v, want one hash, or no list", name, got, err)
 		}
 	}
@@ -251,8 +251,8 @@ func TestWrite_ToBlockedIndexFailsWholeBatchInsteadOfSingleDocuments(t *testing.
 		e := open(t, "")
 		e.createGeneration(t, "1")
 		e.rawRequest(t, block[0], block[1], block[2])
-		refused, err := e.Write(t.Context(), "1", []store.Document{doc("2"), {ID: "1", Version: 11}})
-		if err == nil || errors.Is(err, store.ErrDataLost) || len(refused) > 0 {
+		refused, err := e.Write(t.Context(), "1", []target.Document{doc("2"), {ID: "1", Version: 11}})
+		if err == nil || errors.Is(err, target.ErrDataLost) || len(refused) > 0 {
 			t.Errorf("%s: got %v and the refusals %v, want an error after which the store waits", name, err, refused)
 		}
 		if name == "a full disk" {
@@ -265,13 +265,13 @@ func TestWrite_ToBlockedIndexFailsWholeBatchInsteadOfSingleDocuments(t *testing.
 }
 
 func TestWrite_DoesNotRecreateDeletedIndex(t *testing.T) {
-	gone := store.Document{ID: "1", Version: 11}
-	for name, docs := range map[string][]store.Document{"a document": {doc("2")}, "a delete": {gone}, "both": {gone, doc("2")}} {
+	gone := target.Document{ID: "1", Version: 11}
+	for name, docs := range map[string][]target.Document{"a document": {doc("2")}, "a delete": {gone}, "both": {gone, doc("2")}} {
 		e := open(t, "")
 		e.createGeneration(t, "1")
 		e.rawRequest(t, "DELETE", "ALIAS-1", "")
-		if _, err := e.Write(t.Context(), "1", docs); !errors.Is(err, store.ErrDataLost) {
-			t.Errorf("%s: got %v, want %v", name, err, store.ErrDataLost)
+		if _, err := e.Write(t.Context(), "1", docs); !errors.Is(err, target.ErrDataLost) {
+			t.Errorf("%s: got %v, want %v", name, err, target.ErrDataLost)
 		}
 		if left := e.rawRequest(t, "GET", "_cat/indices/ALIAS-*", ""); left != "" {
 			t.Errorf("%s: got the index %s, want none", name, left)
@@ -280,7 +280,7 @@ func TestWrite_DoesNotRecreateDeletedIndex(t *testing.T) {
 }
 
 func TestSettings_ExplainsInvalidFile(t *testing.T) {
-	requireContains(t, open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`).Create(t.Context(), "1", store.Owner{}), "money", "settings file")
+	requireContains(t, open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`).Create(t.Context(), "1", target.Owner{}), "money", "settings file")
 	path := filepath.Join(t.TempDir(), "settings.json")
 	for _, text := range []string{"", "[]", "null", `{"a": 1,}`, "{} {}"} {
 		must(t, os.WriteFile(path, []byte(text), 0o600))
@@ -318,8 +318,8 @@ func TestClient_AuthenticatesOverTLSAndSplitsOversizedRequests(t *testing.T) {
 	defer server.Close()
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
-	docs := slices.Repeat([]store.Document{doc("1")}, 20)
-	docs[7] = store.Document{ID: "large", Version: 2, Body: fmt.Appendf(nil, `{"text":"%1000s"}`, "")}
+	docs := slices.Repeat([]target.Document{doc("1")}, 20)
+	docs[7] = target.Document{ID: "large", Version: 2, Body: fmt.Appendf(nil, `{"text":"%1000s"}`, "")}
 	write := func(cfg opensearch.Config) (map[string]error, error) {
 		cfg.URL, cfg.Index = server.URL, "products"
 		return newIndex(t, cfg, "").Write(context.Background(), "1", docs)

@@ -101,7 +101,7 @@ func InitialIndexSettingsJSON(columns []source.ResultColumn, vectors ...VectorFi
 	return "{\n  \"settings\": " + settings + ",\n  \"mappings\": {\n    \"properties\": {" + strings.Join(lines, ",") + "\n    }\n  }\n}\n"
 }
 
-// CheckMapping implements store.MappingChecker. It looks at the index that searches use, if
+// CheckMapping implements target.MappingChecker. It looks at the index that searches use, if
 // kafkasync has created that index.
 func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 	served, err := x.indexesBehindAlias(ctx)

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -36,10 +36,10 @@ func (e indexFixture) withTypedColumns(t *testing.T, settings string) indexFixtu
 // are numbered from 0.
 func (e indexFixture) createAndServe(t *testing.T, generation string, bodies ...string) map[string]error {
 	t.Helper()
-	must(t, e.Create(t.Context(), generation, store.Owner{}))
-	var docs []store.Document
+	must(t, e.Create(t.Context(), generation, target.Owner{}))
+	var docs []target.Document
 	for i, body := range bodies {
-		docs = append(docs, store.Document{ID: strconv.Itoa(i), Version: 2, Body: []byte(body)})
+		docs = append(docs, target.Document{ID: strconv.Itoa(i), Version: 2, Body: []byte(body)})
 	}
 	refused, err := e.Write(t.Context(), generation, docs)
 	must(t, errors.Join(err, e.MakeLive(t.Context(), generation, false)))

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 func TestDataLossCheck_NoticesCopyOnAnotherCluster(t *testing.T) {
@@ -18,7 +18,7 @@ func TestDataLossCheck_NoticesCopyOnAnotherCluster(t *testing.T) {
 	})
 	name = x.indexName(generation)
 	for _, uuid = range []string{"first", "first", "copy"} {
-		if err := x.CheckAndRaiseDataLossCounter(t.Context(), generation, 7, 7); errors.Is(err, store.ErrDataLost) != (uuid == "copy") {
+		if err := x.CheckAndRaiseDataLossCounter(t.Context(), generation, 7, 7); errors.Is(err, target.ErrDataLost) != (uuid == "copy") {
 			t.Errorf("got %v for the index %q, want data loss only for the copy", err, uuid)
 		}
 	}

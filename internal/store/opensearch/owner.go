@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // ownerKey is the key in an index's _meta that says which installation and store own the index. The
@@ -20,14 +20,14 @@ const ownerKey = "kafkasync_owner"
 // alias, such as products-archive.
 var indexTimestampPattern = regexp.MustCompile(`^\d{8}-\d{6}$`)
 
-func (i *indexInfo) owner() (owner store.Owner) {
+func (i *indexInfo) owner() (owner target.Owner) {
 	_ = json.Unmarshal(i.Mappings.Meta[ownerKey], &owner) // an index of an earlier release has none
 	return owner
 }
 
-// ListOwners implements store.OwnerRegistry. It lists the indexes that any kafkasync
+// ListOwners implements target.OwnerRegistry. It lists the indexes that any kafkasync
 // installation has created for this alias, each with its owner.
-func (x *Index) ListOwners(ctx context.Context) ([]store.Ownership, error) {
+func (x *Index) ListOwners(ctx context.Context) ([]target.Ownership, error) {
 	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return nil, err
@@ -36,10 +36,10 @@ func (x *Index) ListOwners(ctx context.Context) ([]store.Ownership, error) {
 	if err != nil {
 		return nil, err
 	}
-	var claims []store.Ownership
+	var claims []target.Ownership
 	for i, index := range slices.Concat(served, named) {
-		c := store.Ownership{Generation: strings.TrimPrefix(index.name, x.indexName("")), Owner: index.owner(), Served: i < len(served)}
-		listed := slices.ContainsFunc(claims, func(other store.Ownership) bool { return other.Generation == c.Generation })
+		c := target.Ownership{Generation: strings.TrimPrefix(index.name, x.indexName("")), Owner: index.owner(), Served: i < len(served)}
+		listed := slices.ContainsFunc(claims, func(other target.Ownership) bool { return other.Generation == c.Generation })
 		if index.isCreatedByKafkasync() && !listed && (c.Served || indexTimestampPattern.MatchString(c.Generation)) {
 			claims = append(claims, c)
 		}
@@ -47,12 +47,12 @@ func (x *Index) ListOwners(ctx context.Context) ([]store.Ownership, error) {
 	return claims, nil
 }
 
-// SetOwnerIfUnset implements store.OwnerRegistry.
-func (x *Index) SetOwnerIfUnset(ctx context.Context, generation string, owner store.Owner) error {
+// SetOwnerIfUnset implements target.OwnerRegistry.
+func (x *Index) SetOwnerIfUnset(ctx context.Context, generation string, owner target.Owner) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()
 	index, err := x.fetchIndexInfo(ctx, generation)
-	if err != nil || index.owner() != (store.Owner{}) {
+	if err != nil || index.owner() != (target.Owner{}) {
 		return err
 	}
 	return x.putMeta(ctx, index, ownerKey, owner)
@@ -60,11 +60,11 @@ func (x *Index) SetOwnerIfUnset(ctx context.Context, generation string, owner st
 
 // requireOwner checks that an existing index was not created by another store or installation. That
 // can happen because an index is named after the second in which its load began. The error is then
-// store.ErrDataLost, which makes the store start a reindex under a new name.
-func (x *Index) requireOwner(ctx context.Context, generation string, owner store.Owner) error {
+// target.ErrDataLost, which makes the store start a reindex under a new name.
+func (x *Index) requireOwner(ctx context.Context, generation string, owner target.Owner) error {
 	index, err := x.fetchIndexInfo(ctx, generation)
 	if err == nil && index.owner().IsKnownToDifferFrom(owner) {
-		return store.ErrDataLost
+		return target.ErrDataLost
 	}
 	return err
 }

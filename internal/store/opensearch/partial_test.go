@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 func TestReads_RejectPartialResults(t *testing.T) {
@@ -66,7 +66,7 @@ func TestWrite_RetriesDocumentsOneByOneIfEmbeddingModelFailsBulkRequest(t *testi
 		}
 		return http.StatusOK, `{"errors":true,"items":[` + strings.Join(items, ",") + `]}`
 	})
-	refused, err := x.Write(t.Context(), "1", []store.Document{
+	refused, err := x.Write(t.Context(), "1", []target.Document{
 		{ID: "sound", Version: 2, Body: []byte("{}")}, {ID: "long", Version: 2, Body: []byte("{}")},
 	})
 	if err != nil || len(refused) != 1 || !errorMatches(refused["long"], "remote service") {

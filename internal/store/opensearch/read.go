@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 	clearTimeout = 2 * time.Second
 )
 
-// Refresh implements store.Refresher.
+// Refresh implements target.Refresher.
 func (x *Index) Refresh(ctx context.Context, generation string) error {
 	return x.client.send(ctx, http.MethodPost, indexPath(x.indexName(generation), "/_refresh"), nil, nil)
 }
@@ -88,11 +88,11 @@ type hit struct {
 	} `json:"fields"`
 }
 
-func (h *hit) versionAndHash() store.Stored {
+func (h *hit) versionAndHash() target.Stored {
 	return parseVersionAndHash(h.Version, h.Fields.V[0], h.Fields.H[0])
 }
 
-// List implements store.Reader. It uses a scroll, the only way to page through a whole index that
+// List implements target.Reader. It uses a scroll, the only way to page through a whole index that
 // both engines support.
 func (x *Index) List(ctx context.Context, generation string, belowVersion int64, pageToken string) (ids []string, next string, err error) {
 	result := searchResult{Scroll: pageToken}
@@ -128,7 +128,7 @@ func (x *Index) openScroll(ctx context.Context, generation string, belowVersion 
 	return x.search(ctx, generation, "/_search?allow_partial_search_results=false&scroll="+scrollKeepAlive, body, result)
 }
 
-// CloseListCursor implements store.ListCursorCloser. It clears the scroll that List has opened.
+// CloseListCursor implements target.ListCursorCloser. It clears the scroll that List has opened.
 // Scrolls must not be left to expire, because an engine node allows only 500 open scrolls for all
 // its clients.
 func (x *Index) CloseListCursor(ctx context.Context, next string) {
@@ -141,7 +141,7 @@ func (x *Index) CloseListCursor(ctx context.Context, next string) {
 	_ = x.client.send(ctx, http.MethodDelete, "/_search/scroll", map[string]string{"scroll_id": next}, nil)
 }
 
-// DocumentHashes implements store.Reader. It reads doc values, which is much cheaper than reading
+// DocumentHashes implements target.Reader. It reads doc values, which is much cheaper than reading
 // _source, and therefore sees only refreshed writes.
 func (x *Index) DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
 	found, ok, err := x.searchDocValues(ctx, generation, ids, map[string]any{"_source": false})
@@ -159,11 +159,11 @@ func (x *Index) DocumentHashes(ctx context.Context, generation string, ids []str
 	return hashes, err
 }
 
-// ListHashes implements store.HashLister. It does not fetch _id. That is a stored field, and
+// ListHashes implements target.HashLister. It does not fetch _id. That is a stored field, and
 // reading it costs the engine twice as much as the rest of the request.
-func (x *Index) ListHashes(ctx context.Context, generation string, ids []string) ([]store.Stored, error) {
+func (x *Index) ListHashes(ctx context.Context, generation string, ids []string) ([]target.Stored, error) {
 	found, _, err := x.searchDocValues(ctx, generation, ids, map[string]any{"stored_fields": "_none_"})
-	stored := make([]store.Stored, len(found))
+	stored := make([]target.Stored, len(found))
 	for i := range found {
 		stored[i] = found[i].versionAndHash()
 	}
@@ -195,8 +195,8 @@ func (x *Index) hasDocValues(ctx context.Context, generation string) (bool, erro
 // ownVersion and hash inside each document that it writes. If the engine's _version differs from
 // ownVersion, another program has changed the document since, so the hash is outdated and 0 is
 // returned for it.
-func parseVersionAndHash(engineVersion, ownVersion int64, hash string) store.Stored {
-	stored := store.Stored{Version: engineVersion}
+func parseVersionAndHash(engineVersion, ownVersion int64, hash string) target.Stored {
+	stored := target.Stored{Version: engineVersion}
 	if ownVersion == engineVersion {
 		stored.Hash, _ = strconv.ParseUint(hash, hashBase, 64) // 0 if kafkasync did not write it
 	}
@@ -230,9 +230,9 @@ func (x *Index) searchDocValues(ctx context.Context, generation string, ids []st
 	return result.Hits.Hits, true, nil
 }
 
-// DocumentVersions implements store.VersionReader.
-func (x *Index) DocumentVersions(ctx context.Context, generation string, ids []string) (map[string]store.Stored, error) {
-	stored := make(map[string]store.Stored, len(ids))
+// DocumentVersions implements target.VersionReader.
+func (x *Index) DocumentVersions(ctx context.Context, generation string, ids []string) (map[string]target.Stored, error) {
+	stored := make(map[string]target.Stored, len(ids))
 	return stored, x.multiGet(ctx, generation, ids, "?_source_includes=kafkasync", func(id string, version int64, source json.RawMessage) {
 		var fields struct {
 			Kafkasync struct {
@@ -263,11 +263,11 @@ func (x *Index) multiGet(ctx context.Context, generation string, ids []string, q
 	if err := x.client.send(ctx, http.MethodPost, indexPath(x.indexName(generation), "/_mget"+query), map[string]any{"ids": ids}, &answer); err != nil {
 		return err
 	}
-	var unavailable store.UnavailableError
+	var unavailable target.UnavailableError
 	for _, doc := range answer.Docs {
 		switch {
 		case doc.Error.Type == indexNotFound:
-			return store.ErrDataLost
+			return target.ErrDataLost
 		case doc.Error.Type != "":
 			err := fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexName(generation), doc.Error.text())
 			if !doc.Error.isShardUnavailable() {
@@ -281,15 +281,15 @@ func (x *Index) multiGet(ctx context.Context, generation string, ids []string, q
 	return unavailable.OrNil()
 }
 
-// Count implements store.Reader. It omits the documents written since the engine's last refresh.
+// Count implements target.Reader. It omits the documents written since the engine's last refresh.
 func (x *Index) Count(ctx context.Context, generation string) (int64, error) {
 	var result searchResult
 	err := x.search(ctx, generation, "/_count?filter_path=count,_shards", nil, &result)
 	return result.Count, err
 }
 
-// Get implements store.Getter.
-func (x *Index) Get(ctx context.Context, generation string, ids []string) (docs []store.Document, err error) {
+// Get implements target.Getter.
+func (x *Index) Get(ctx context.Context, generation string, ids []string) (docs []target.Document, err error) {
 	query := ""
 	if fields := x.client.cfg.Vectors; len(fields) > 0 { // chunks can take many megabytes
 		query = "?_source_excludes=" + strings.Join(fields, ",")
@@ -298,7 +298,7 @@ func (x *Index) Get(ctx context.Context, generation string, ids []string) (docs 
 		if source == nil { // the mapping disables _source
 			source = json.RawMessage("{}")
 		}
-		docs = append(docs, store.Document{ID: id, Version: version, Body: source})
+		docs = append(docs, target.Document{ID: id, Version: version, Body: source})
 	})
 	return docs, err
 }

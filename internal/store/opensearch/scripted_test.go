@@ -14,7 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // scriptedEngine simulates engines and failures that the test server cannot. It receives each
@@ -85,7 +85,7 @@ func TestBulk_ClassifiesItemErrors(t *testing.T) {
 			}
 			return http.StatusOK, `{"errors":true,"items":[{` + c.item + `}]}`
 		})
-		refused, err := x.Write(t.Context(), "1", []store.Document{{ID: "7", Version: 2}})
+		refused, err := x.Write(t.Context(), "1", []target.Document{{ID: "7", Version: 2}})
 		if !errorMatches(err, c.err) || !errorMatches(refused["7"], c.refused) {
 			t.Errorf("%s: got %v and the refusals %v, want %q and %q", name, err, refused, c.err, c.refused)
 		}
@@ -98,7 +98,7 @@ func TestWrite_TimeoutIsNoOutage(t *testing.T) {
 			_, err := newScriptedIndex(t, anyURL, func(ctx context.Context, _ string) (int, string) {
 				wait.For(ctx, proxyTimeout)
 				return http.StatusGatewayTimeout, ""
-			}).Write(t.Context(), "1", []store.Document{{ID: "1", Version: 2, Body: []byte("{}")}})
+			}).Write(t.Context(), "1", []target.Document{{ID: "1", Version: 2, Body: []byte("{}")}})
 			if err == nil || kafkasync.Unreachable(err) || !strings.Contains(strings.ToLower(err.Error()), "timeout") {
 				t.Errorf("got %v, want a timeout of a reachable engine", err)
 			}
@@ -113,7 +113,7 @@ func TestClient_DoesNotFollowRedirects(t *testing.T) {
 			return http.StatusNotFound, `{"error":{"type":"index_not_found_exception"}}`
 		}
 		return http.StatusMovedPermanently, ""
-	}).Create(t.Context(), "1", store.Owner{})
+	}).Create(t.Context(), "1", target.Owner{})
 	if requests != 1 || !errorMatches(err, "leads to https://search.example") || strings.Contains(err.Error(), "secret") {
 		t.Errorf("got %v after %d requests, want the new host after one", err, requests)
 	}
@@ -127,7 +127,7 @@ func TestCreate_OmitsGCDeletesOnElasticServerless(t *testing.T) {
 		}
 		created = created || strings.HasPrefix(request, "PUT /p-1 ")
 		return http.StatusOK, `{"p-1":{}}`
-	}).Create(t.Context(), "1", store.Owner{})
+	}).Create(t.Context(), "1", target.Owner{})
 	if err != nil || !created {
 		t.Errorf("got %v, want the index created", err)
 	}
@@ -137,7 +137,7 @@ func TestTryWrite_FailsForOpenSearchServerlessBeforeSendingAnyRequest(t *testing
 	err := newScriptedIndex(t, "https://abc.eu-west-1.aoss.amazonaws.com", func(context.Context, string) (int, string) {
 		t.Error("got a request, want none")
 		return http.StatusForbidden, ""
-	}).TryWrite(t.Context(), store.Document{})
+	}).TryWrite(t.Context(), target.Document{})
 	if !errorMatches(err, "OpenSearch Serverless") {
 		t.Errorf("got %v, want that Serverless does not work", err)
 	}
@@ -146,19 +146,19 @@ func TestTryWrite_FailsForOpenSearchServerlessBeforeSendingAnyRequest(t *testing
 func TestWrite_TakesThrottledRequestForOverload(t *testing.T) {
 	_, err := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) {
 		return http.StatusForbidden, "403 Request throttled due to too many requests"
-	}).Write(t.Context(), "1", []store.Document{{ID: "1"}})
+	}).Write(t.Context(), "1", []target.Document{{ID: "1"}})
 	if !errorMatches(err, "403 Request throttled") || !errorMatches(err, "overloaded") {
 		t.Errorf("got %v, want an overload", err)
 	}
 }
 
 func TestWrite_BlamesVectorsForOversizedDocument(t *testing.T) {
-	doc := store.Document{ID: "1", Body: []byte("{}"), Vectors: []store.Vector{{Field: "v", Values: []byte("[" + strings.Repeat("0.5,", 1000) + "1]")}}}
+	doc := target.Document{ID: "1", Body: []byte("{}"), Vectors: []target.Vector{{Field: "v", Values: []byte("[" + strings.Repeat("0.5,", 1000) + "1]")}}}
 	size := 0
 	rejected, err := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
 		size = len(request) - strings.Index(request, "{")
 		return http.StatusRequestEntityTooLarge, ""
-	}).Write(t.Context(), "1", []store.Document{doc})
+	}).Write(t.Context(), "1", []target.Document{doc})
 	if err != nil || !errorMatches(rejected["1"], fmt.Sprint(size, " bytes")) || !errorMatches(rejected["1"], "chunk.max") {
 		t.Errorf("got %v and %v, want a rejection that names %d bytes and chunk.max", err, rejected, size)
 	}
@@ -174,7 +174,7 @@ func TestCreate_SuggestsFixForPermissionAndDataStreamErrors(t *testing.T) {
 	} {
 		err := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) {
 			return c.status, `{"error":{"reason":"` + c.reason + `"}}`
-		}).Create(t.Context(), "1", store.Owner{})
+		}).Create(t.Context(), "1", target.Owner{})
 		if !errorMatches(err, fix) {
 			t.Errorf("got %v, want %q", err, fix)
 		}

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // shardsKey is the key in an index's _meta that holds its shardHistories. Earlier releases
@@ -25,7 +25,7 @@ type shardHistories struct {
 	History map[string]string `json:"history"` // by the number of the shard
 }
 
-// checkShards returns store.ErrDataLost if a shard has another history than _meta records.
+// checkShards returns target.ErrDataLost if a shard has another history than _meta records.
 // Otherwise it returns the recorded histories, with those of the shards that are new to it.
 func (x *Index) checkShards(ctx context.Context, index *indexInfo) (shardHistories, error) {
 	var known shardHistories
@@ -35,7 +35,7 @@ func (x *Index) checkShards(ctx context.Context, index *indexInfo) (shardHistori
 	now, err := x.readHistories(ctx, index.name)
 	for shard, history := range now {
 		if was := known.History[shard]; was != "" && was != history {
-			return known, store.ErrDataLost
+			return known, target.ErrDataLost
 		}
 	}
 	if len(now) < len(known.History) && len(now) > 0 {

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // shardedEngine holds the index p-1, whose shards have the given histories; "" if unassigned.
@@ -47,13 +47,13 @@ func TestDataLossCheck_NoticesLostShard(t *testing.T) {
 	}{
 		"nothing happens":       {change: func(*shardedEngine) {}},
 		"a shard is unassigned": {change: func(e *shardedEngine) { e.histories[1] = "" }},
-		"a shard is empty":      {func(e *shardedEngine) { e.histories[1] = "new" }, store.ErrDataLost.Error()},
+		"a shard is empty":      {func(e *shardedEngine) { e.histories[1] = "new" }, target.ErrDataLost.Error()},
 		"the index was copied":  {change: func(e *shardedEngine) { e.uuid, e.histories = "copy", []string{"c", "d"} }},
 		"stats are not offered": {change: func(e *shardedEngine) { e.statsStatus = http.StatusGone }},
 		"stats fail":            {func(e *shardedEngine) { e.statsStatus = http.StatusBadGateway }, "502"},
 	} {
 		e := &shardedEngine{uuid: "first", meta: `{"_meta":{"kafkasync":{"mark":0}}}`, histories: []string{"a", "b"}, statsStatus: http.StatusOK}
-		if err := newScriptedIndex(t, anyURL, e.respond).Create(t.Context(), "1", store.Owner{}); err != nil {
+		if err := newScriptedIndex(t, anyURL, e.respond).Create(t.Context(), "1", target.Owner{}); err != nil {
 			t.Fatal(err)
 		}
 		c.change(e)
@@ -73,7 +73,7 @@ func TestDataLossCheck_RecordsShardsOfOlderIndexOnlyWithCounter(t *testing.T) {
 	}
 	for n, history := range []string{"b", "", "new"} {
 		e.histories[1] = history
-		if err := x.CheckAndRaiseDataLossCounter(t.Context(), "1", int64(7+n), int64(8+n)); errors.Is(err, store.ErrDataLost) != (history == "new") {
+		if err := x.CheckAndRaiseDataLossCounter(t.Context(), "1", int64(7+n), int64(8+n)); errors.Is(err, target.ErrDataLost) != (history == "new") {
 			t.Errorf("got %v for the history %q, want data loss only for a new one", err, history)
 		}
 	}
@@ -84,7 +84,7 @@ func TestMissingIndex_IsNoLossWhileClusterStarts(t *testing.T) {
 		missing  = `{"error":{"type":"index_not_found_exception"}}`
 		starting = `{"error":{"type":"cluster_block_exception","reason":"blocked by: [SERVICE_UNAVAILABLE/1/state not recovered / initialized];"}}`
 	)
-	for state, want := range map[string]string{"starting": "the search cluster is starting", "just started": "", "emptied": store.ErrDataLost.Error()} {
+	for state, want := range map[string]string{"starting": "the search cluster is starting", "just started": "", "emptied": target.ErrDataLost.Error()} {
 		requests := 0
 		x := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
 			requests++
@@ -113,13 +113,13 @@ func TestUnavailableShard_NamesItsDocumentsAndShortensTimeout(t *testing.T) {
 		})
 		wantOnlySecond := func(err error) {
 			t.Helper()
-			if down, ok := errors.AsType[*store.UnavailableError](err); !ok || !maps.Equal(down.IDs, map[string]bool{"2": true}) {
+			if down, ok := errors.AsType[*target.UnavailableError](err); !ok || !maps.Equal(down.IDs, map[string]bool{"2": true}) {
 				t.Errorf("got %v, want only the document 2 unavailable", err)
 			}
 		}
 		for i, pause := range []time.Duration{0, time.Second, time.Minute} {
 			wait.For(t.Context(), pause)
-			_, err := x.Write(t.Context(), "1", []store.Document{{ID: "1", Version: 2}, {ID: "2", Version: 2}})
+			_, err := x.Write(t.Context(), "1", []target.Document{{ID: "1", Version: 2}, {ID: "2", Version: 2}})
 			if wantOnlySecond(err); strings.Contains(last, "timeout=100ms") != (i == 1) {
 				t.Errorf("got %s after %s, want a short timeout only right after a failure", last, pause)
 			}

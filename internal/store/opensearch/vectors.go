@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // metadataMapping returns the mapping of each document's "kafkasync" object. "v" repeats _version,
@@ -26,20 +26,20 @@ func (x *Index) metadataMapping() json.RawMessage {
 // appendEmbeddingMetadata appends two keys to a document's "kafkasync" metadata object. "e" holds
 // the hashes of the texts that the vectors were computed from. "p" is true if some vectors still
 // have to be computed.
-func appendEmbeddingMetadata(body []byte, doc *store.Document) []byte {
+func appendEmbeddingMetadata(body []byte, doc *target.Document) []byte {
 	if len(doc.Vectors) > 0 {
 		body = doc.AppendEmbeddedTextHashes(append(body, `,"e":`...))
 	}
-	if doc.VectorState == store.VectorsPending {
+	if doc.VectorState == target.VectorsPending {
 		body = append(body, `,"p":true`...)
 	}
 	return body
 }
 
-// Vectors implements store.VectorReader. It requests the vector fields by name, because
+// Vectors implements target.VectorReader. It requests the vector fields by name, because
 // Elasticsearch 9.2 otherwise omits them from _source.
-func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]store.Vector, error) {
-	vectors := make(map[string][]store.Vector, len(ids))
+func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]target.Vector, error) {
+	vectors := make(map[string][]target.Vector, len(ids))
 	included := []string{"kafkasync"}
 	for _, field := range fields {
 		included = append(included, field, field+".vector")
@@ -47,7 +47,7 @@ func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []st
 	query := "?_source_includes=" + url.QueryEscape(strings.Join(included, ","))
 	return vectors, x.multiGet(ctx, generation, ids, query, func(id string, _ int64, source json.RawMessage) {
 		var values map[string]json.RawMessage
-		var own struct{ E store.VectorHashes }
+		var own struct{ E target.VectorHashes }
 		if json.Unmarshal(source, &values) != nil || json.Unmarshal(values["kafkasync"], &own) != nil {
 			return
 		}
@@ -62,7 +62,7 @@ func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []st
 }
 
 // chunkVectors returns the reusable vectors of a nested field.
-func chunkVectors(field string, value []byte) (vectors []store.Vector) {
+func chunkVectors(field string, value []byte) (vectors []target.Vector) {
 	if len(value) > 0 && value[0] == '{' { // a synthetic _source unwraps a single object
 		value = slices.Concat([]byte("["), value, []byte("]"))
 	}
@@ -72,19 +72,19 @@ func chunkVectors(field string, value []byte) (vectors []store.Vector) {
 	}
 	_ = json.Unmarshal(value, &chunks) // any other value has nothing to reuse
 	for _, c := range chunks {
-		if v, ok := store.ChunkVector(field, c.Vector, c.Hash); ok {
+		if v, ok := target.ChunkVector(field, c.Vector, c.Hash); ok {
 			vectors = append(vectors, v)
 		}
 	}
 	return vectors
 }
 
-// CountChunks implements store.ChunkCounter.
+// CountChunks implements target.ChunkCounter.
 func (x *Index) CountChunks(ctx context.Context, generation string, ids []string) (map[string]int, error) {
 	counts := make(map[string]int, len(ids))
 	return counts, x.multiGet(ctx, generation, ids, "?_source_includes=kafkasync", func(id string, _ int64, source json.RawMessage) {
 		var doc struct {
-			Kafkasync struct{ E store.VectorHashes }
+			Kafkasync struct{ E target.VectorHashes }
 		}
 		if json.Unmarshal(source, &doc) == nil {
 			counts[id] = doc.Kafkasync.E.CountChunks()
@@ -92,7 +92,7 @@ func (x *Index) CountChunks(ctx context.Context, generation string, ids []string
 	})
 }
 
-// ListDocsAwaitingEmbedding implements store.VectorReader. It searches for the documents whose
+// ListDocsAwaitingEmbedding implements target.VectorReader. It searches for the documents whose
 // vectors still have to be computed.
 func (x *Index) ListDocsAwaitingEmbedding(ctx context.Context, generation string, limit int) (ids []string, total int64, err error) {
 	var result searchResult
@@ -107,7 +107,7 @@ func (x *Index) ListDocsAwaitingEmbedding(ctx context.Context, generation string
 }
 
 // checkVectorsCanBeReadBack checks that the vectors of a written document can be read back.
-func (x *Index) checkVectorsCanBeReadBack(ctx context.Context, generation string, doc *store.Document) error {
+func (x *Index) checkVectorsCanBeReadBack(ctx context.Context, generation string, doc *target.Document) error {
 	for _, v := range doc.Vectors {
 		// Before a refresh, the engine answers from its translog. Afterwards OpenSearch may return
 		// a placeholder instead of the vector (opensearch-project/k-NN issue 3333).

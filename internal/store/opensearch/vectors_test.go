@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 func openWithVectors(t *testing.T, settings string) indexFixture {
@@ -45,7 +45,7 @@ func TestVectors_AreKeptInTheDocument(t *testing.T) {
 func TestTryWrite_FailsIfVectorsCannotBeReadBack(t *testing.T) {
 	e := openWithVectors(t, `{"mappings": {"_source": {"excludes": ["embedding"]}}}`)
 	doc := storetest.SampleDocument("1", 1)
-	doc.Vectors = []store.Vector{{Field: storetest.VectorField, Values: []byte("[0.5]"), Source: "a"}}
+	doc.Vectors = []target.Vector{{Field: storetest.VectorField, Values: []byte("[0.5]"), Source: "a"}}
 	requireContains(t, e.TryWrite(t.Context(), doc), "does not return the stored vector")
 }
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // maxIDBytes is the search engine's limit on the length of a document ID. A longer ID, or an empty
@@ -21,14 +21,14 @@ const maxIDBytes = 512
 
 func isValidID(id string) bool { return id != "" && len(id) <= maxIDBytes }
 
-// Write implements store.Writer.
-func (x *Index) Write(ctx context.Context, generation string, docs []store.Document) (map[string]error, error) {
+// Write implements target.Writer.
+func (x *Index) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
 	rejections := map[string]error{}
 	return rejections, x.writeBulk(ctx, generation, docs, rejections)
 }
 
 // writeBulk sends one bulk request, and splits it if the engine rejects it as too large.
-func (x *Index) writeBulk(ctx context.Context, generation string, docs []store.Document, rejections map[string]error) error {
+func (x *Index) writeBulk(ctx context.Context, generation string, docs []target.Document, rejections map[string]error) error {
 	const overhead = 160 // bytes per document, besides its ID and its body
 	size := 0
 	for i := range docs {
@@ -67,7 +67,7 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []store.D
 	return x.writeBulk(ctx, generation, docs[len(docs)/2:], rejections)
 }
 
-func tooLargeError(doc *store.Document, requestBytes int) error {
+func tooLargeError(doc *target.Document, requestBytes int) error {
 	advice := ""
 	if len(doc.Vectors) > 0 && requestBytes > 2*len(doc.Body) {
 		advice = "; most of it is vectors, so lower chunk.max or dimensions"
@@ -82,7 +82,7 @@ type modelError struct{ error }
 
 // retryModelRejectionsOneByOne resends, one per request, the documents that a remote model has
 // rejected in a bulk request.
-func (x *Index) retryModelRejectionsOneByOne(ctx context.Context, generation string, docs []store.Document, rejections map[string]error) error {
+func (x *Index) retryModelRejectionsOneByOne(ctx context.Context, generation string, docs []target.Document, rejections map[string]error) error {
 	for i := range docs {
 		if _, ok := errors.AsType[modelError](rejections[docs[i].ID]); !ok {
 			continue
@@ -97,7 +97,7 @@ func (x *Index) retryModelRejectionsOneByOne(ctx context.Context, generation str
 
 // appendDocument appends a document to a bulk request: an action line and, unless the action is a
 // delete, a source line.
-func appendDocument(body []byte, doc *store.Document) []byte {
+func appendDocument(body []byte, doc *target.Document) []byte {
 	do := `{"index":{"_id":`
 	if doc.Body == nil {
 		do = `{"delete":{"_id":`
@@ -146,7 +146,7 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 		return fmt.Errorf("writing documents: the response is not from OpenSearch or Elasticsearch: %.100q", answer)
 	}
 	var failed error
-	var unavailable store.UnavailableError
+	var unavailable target.UnavailableError
 	for _, actions := range all.Items {
 		for _, item := range actions {
 			// Detect that someone has deleted the index, and with it the alias. A delete action
@@ -156,7 +156,7 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 			// Check only successful items, because Elasticsearch also names the alias as the index
 			// of every failed item.
 			if item.Index == alias && item.Error.Type == "" {
-				return cmp.Or(x.client.send(ctx, http.MethodDelete, indexPath(alias, ""), nil, nil), store.ErrDataLost)
+				return cmp.Or(x.client.send(ctx, http.MethodDelete, indexPath(alias, ""), nil, nil), target.ErrDataLost)
 			}
 			switch rejected := item.isDocumentRejected(); {
 			case rejected && item.Error.hasType("status_exception"):
@@ -167,7 +167,7 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 				unavailable.Add(item.ID, x.itemError(generation, &item))
 				x.outage.note()
 			case failed == nil:
-				failed = store.WithHTTPStatus(x.itemError(generation, &item), item.Status, nil)
+				failed = target.WithHTTPStatus(x.itemError(generation, &item), item.Status, nil)
 			}
 		}
 	}
@@ -192,7 +192,7 @@ func (x *Index) itemError(generation string, item *bulkItem) error {
 	case "", "version_conflict_engine_exception":
 		return nil
 	case indexNotFound:
-		return store.ErrDataLost
+		return target.ErrDataLost
 	}
 	f := &engineError{item.Status, item.Error}
 	return &kafkasync.Fault{
@@ -202,7 +202,7 @@ func (x *Index) itemError(generation string, item *bulkItem) error {
 	}
 }
 
-// DeleteBelowVersion implements store.Writer. It deletes all documents whose version is lower than
+// DeleteBelowVersion implements target.Writer. It deletes all documents whose version is lower than
 // the given version. The deletes use that version as their external version, so that a delayed
 // older write cannot bring a document back.
 func (x *Index) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
@@ -211,9 +211,9 @@ func (x *Index) DeleteBelowVersion(ctx context.Context, generation string, versi
 		if err != nil {
 			return err
 		}
-		docs := make([]store.Document, len(ids))
+		docs := make([]target.Document, len(ids))
 		for i, id := range ids {
-			docs[i] = store.Document{ID: id, Version: version}
+			docs[i] = target.Document{ID: id, Version: version}
 		}
 		if _, err := x.Write(ctx, generation, docs); err != nil || next == "" {
 			x.CloseListCursor(ctx, next)

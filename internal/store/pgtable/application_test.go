@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 const createProducts = "CREATE TABLE products (id int PRIMARY KEY, name text);"
@@ -60,13 +60,13 @@ func (d database) openProducts(nameType string) products {
 
 func (p products) load() {
 	p.Helper()
-	must(p.T, p.Marker.Create(p.Context(), generation, store.Owner{}))
+	must(p.T, p.Marker.Create(p.Context(), generation, target.Owner{}))
 	p.write(product("1", 1, "1"))
 }
 
-func (p products) fit() store.Fit {
+func (p products) fit() target.Fit {
 	p.Helper()
-	fit, err := p.Writer.(store.FitChecker).CheckFit(p.Context())
+	fit, err := p.Writer.(target.FitChecker).CheckFit(p.Context())
 	must(p.T, err)
 	return fit
 }
@@ -153,7 +153,7 @@ func TestAdvice_KeepsIndexesAndRows(t *testing.T) {
 		p.load()
 		app.requireResult(indexes, before)
 		app.requireResult("SELECT string_agg(concat(id, ' ', name), ', ' ORDER BY id) FROM products", "1 1, 7 7")
-		if fit := p.fit(); fit != (store.Fit{}) {
+		if fit := p.fit(); fit != (target.Fit{}) {
 			t.Errorf("got %+v, want no problem", fit)
 		}
 	}
@@ -177,7 +177,7 @@ func TestAdvice_CoversChangedRoleAndRestore(t *testing.T) {
 	app.run(dump, "pg_restore", "--no-owner", "--no-privileges")
 	app.applyFix(second.Target, "belongs to role "+app.role())
 	second.write(product("3", 1, "pan"))
-	must(t, second.Marker.Create(t.Context(), generation+"1", store.Owner{}))
+	must(t, second.Marker.Create(t.Context(), generation+"1", target.Owner{}))
 	app.requireResult(allProducts, "1 1, 2 pot, 3 pan")
 }
 
@@ -215,7 +215,7 @@ func TestStateTables_WaitForSubscribers(t *testing.T) {
 	replica.exec(createProducts + fmt.Sprintf("CREATE SUBSCRIPTION %s CONNECTION '%s' PUBLICATION warehouse WITH (create_slot = false, copy_data = false)", slot, admin.url))
 	defer replica.exec("DROP SUBSCRIPTION " + slot)
 
-	err := p.Marker.Create(t.Context(), generation, store.Owner{})
+	err := p.Marker.Create(t.Context(), generation, target.Owner{})
 	if err == nil {
 		t.Fatal("got no error, want to wait for the subscriber")
 	}
@@ -233,7 +233,7 @@ func TestStateTables_WaitForSubscribers(t *testing.T) {
 func TestCheckFit_OnlyWarnsLoadedStoreOfHazard(t *testing.T) {
 	p := newProducts(t, createProducts+"CREATE TABLE parents (id int PRIMARY KEY)", "integer")
 	p.exec("ALTER TABLE products ADD FOREIGN KEY (id) REFERENCES parents")
-	must(t, p.Marker.Create(t.Context(), generation+"1", store.Owner{}))
+	must(t, p.Marker.Create(t.Context(), generation+"1", target.Owner{}))
 	if fit := p.fit(); fit.Mismatch != nil || fit.Hazard == nil || !strings.Contains(fit.Hazard.Fix, "DROP CONSTRAINT products_id_fkey") {
 		t.Errorf("got %+v, want only a warning about the foreign key", fit)
 	}

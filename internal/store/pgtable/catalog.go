@@ -49,7 +49,7 @@ const columnsSQL = `WITH RECURSIVE target AS (
 	ORDER BY a.attnum`
 
 // readColumns returns the table's columns; none if the table does not exist.
-func (t *target) readColumns(ctx context.Context, conn *session) ([]column, error) {
+func (t *tableTarget) readColumns(ctx context.Context, conn *session) ([]column, error) {
 	rows := conn.Query(ctx, columnsSQL, t.schema, t.name)
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[column])
 }
@@ -78,7 +78,7 @@ type columnLayout struct {
 	function, functionSQL string
 }
 
-func (t *target) newColumnLayout(generation generationRow, table []column) *columnLayout {
+func (t *tableTarget) newColumnLayout(generation generationRow, table []column) *columnLayout {
 	l := &columnLayout{generation: generation, key: primaryKey(table), table: table}
 	for _, c := range l.key {
 		l.kinds = append(l.kinds, pgoutput.KindOf(c.OID))
@@ -95,13 +95,13 @@ func (t *target) newColumnLayout(generation generationRow, table []column) *colu
 
 // reloadLayout reads the target table's columns from the catalog, and the list of columns that the
 // store writes from kafkasync's own metadata table. It caches and returns the resulting layout.
-func (t *target) reloadLayout(ctx context.Context) (*columnLayout, error) {
+func (t *tableTarget) reloadLayout(ctx context.Context) (*columnLayout, error) {
 	return t.reloadLayoutAfter(ctx, func(context.Context, *session) error { return nil })
 }
 
 // reloadLayoutAfter first calls write on the same connection. The next connection may lead to
 // another server, which would seem to have lost the write.
-func (t *target) reloadLayoutAfter(ctx context.Context, write func(context.Context, *session) error) (l *columnLayout, err error) {
+func (t *tableTarget) reloadLayoutAfter(ctx context.Context, write func(context.Context, *session) error) (l *columnLayout, err error) {
 	var table []column
 	var generation generationRow
 	err = t.withConn(ctx, func(ctx context.Context, conn *session) (err error) {
@@ -129,7 +129,7 @@ func (t *target) reloadLayoutAfter(ctx context.Context, write func(context.Conte
 // cachedLayout returns the cached columns and SQL statements for the target table, and loads them
 // on first use. The periodic check for data loss (CheckAndRaiseDataLossCounter) reloads them every
 // few seconds.
-func (t *target) cachedLayout(ctx context.Context) (*columnLayout, error) {
+func (t *tableTarget) cachedLayout(ctx context.Context) (*columnLayout, error) {
 	if l := t.layout.Load(); l != nil {
 		return l, nil
 	}

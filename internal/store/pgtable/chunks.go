@@ -23,7 +23,7 @@ const (
 	maxNameBytes      = 63
 )
 
-func (t *target) chunkTable(field string) string {
+func (t *tableTarget) chunkTable(field string) string {
 	return pgx.Identifier{t.schema, t.name + "_" + field}.Sanitize()
 }
 
@@ -50,7 +50,7 @@ const replaceChunksTemplate = `WITH d AS MATERIALIZED (SELECT d.*, json_array_le
 
 // replaceChunksSQL returns a statement for each chunk table, which replaces the chunks of the
 // documents that match filter. The parameters are those of batchAsRowsSQL.
-func (t *target) replaceChunksSQL(l *columnLayout, firstParam int, filter string) (statements []string) {
+func (t *tableTarget) replaceChunksSQL(l *columnLayout, firstParam int, filter string) (statements []string) {
 	for _, field := range l.generation.chunkFields() {
 		arguments := fmt.Sprintf("unnest($%d::text[]), unnest($%d::bigint[]), unnest($%d::bigint[]), json_to_recordset($%d::json) AS (%s json), %s",
 			firstParam, firstParam+1, firstParam+2, firstParam+3, quoteName(field), l.unnestKeysSQL(firstParam+4))
@@ -64,14 +64,14 @@ func (t *target) replaceChunksSQL(l *columnLayout, firstParam int, filter string
 
 // writeChunksSQL returns the last statements of writeBody. The call has locked the documents'
 // versions by then, so a document was written if the stored version is its own.
-func (t *target) writeChunksSQL(l *columnLayout) string {
+func (t *tableTarget) writeChunksSQL(l *columnLayout) string {
 	return strings.Join(t.replaceChunksSQL(l, 2, fmt.Sprintf("d.version >= f.floor AND d.version = (SELECT s.version FROM %s s WHERE s.key = %s)",
 		t.versionsTable(), l.keyAsTextSQL(documentColumnSQL))), "")
 }
 
 // chunksIntactSQL returns the conditions for readSQL that a document's chunks have the digest in
-// its store.VectorHashes.
-func (t *target) chunksIntactSQL(l *columnLayout) string {
+// its target.VectorHashes.
+func (t *tableTarget) chunksIntactSQL(l *columnLayout) string {
 	var all strings.Builder
 	for _, field := range l.generation.chunkFields() {
 		fmt.Fprintf(&all, ` AND s.sources::json ->> %s IS NOT DISTINCT FROM (SELECT left(encode(sha256(convert_to(
@@ -83,8 +83,8 @@ func (t *target) chunksIntactSQL(l *columnLayout) string {
 
 // checkChunkTable checks the table for the chunks of one vector column like the documents' table,
 // whose layout l is nil if it does not exist.
-func (t *target) checkChunkTable(ctx context.Context, conn *session, all *schemaProblems, l *columnLayout, query []source.ResultColumn, vector source.ResultColumn) error {
-	child := &target{cfg: Config{Vectors: []string{vector.Name}}, schema: t.schema, name: t.name + "_" + vector.Name, table: t.chunkTable(vector.Name), prefix: t.prefix}
+func (t *tableTarget) checkChunkTable(ctx context.Context, conn *session, all *schemaProblems, l *columnLayout, query []source.ResultColumn, vector source.ResultColumn) error {
+	child := &tableTarget{cfg: Config{Vectors: []string{vector.Name}}, schema: t.schema, name: t.name + "_" + vector.Name, table: t.chunkTable(vector.Name), prefix: t.prefix}
 	a, err := child.readPrivileges(ctx, conn)
 	if err != nil {
 		return err
@@ -136,9 +136,9 @@ func chunkColumns(l *columnLayout, query []source.ResultColumn, vector source.Re
 	}...)
 }
 
-// ParseArray implements store.ArrayParser. The column's type decides, because a text may look like
+// ParseArray implements target.ArrayParser. The column's type decides, because a text may look like
 // an array.
-func (t *target) ParseArray(ctx context.Context, name, value string) (json.RawMessage, error) {
+func (t *tableTarget) ParseArray(ctx context.Context, name, value string) (json.RawMessage, error) {
 	if start := strings.TrimSpace(value); !strings.HasPrefix(start, "{") && !strings.HasPrefix(start, "[") {
 		return nil, nil
 	}

@@ -28,7 +28,7 @@ const constraintsSQL = `SELECT CASE WHEN contype = 'f' THEN 'f' WHEN condeferrab
 		SELECT attname::text FROM pg_attribute WHERE attrelid = $1 AND attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])))
 	ORDER BY 1, 2`
 
-func (t *target) findConflictingConstraints(ctx context.Context, conn *session, p *schemaProblems, oid uint32, table []column, query []source.ResultColumn) error {
+func (t *tableTarget) findConflictingConstraints(ctx context.Context, conn *session, p *schemaProblems, oid uint32, table []column, query []source.ResultColumn) error {
 	queryKey, key, note := keyColumnList(query), []string{}, ""
 	for _, q := range query {
 		if q.KeyOrder == 0 {

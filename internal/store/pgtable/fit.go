@@ -10,19 +10,18 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
-	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// TryWrite implements store.Writer. It fails until the table fits the configured query, so the
+// TryWrite implements target.Writer. It fails until the table fits the configured query, so the
 // previous query stays in use until the user has altered the table.
-func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
+func (t *tableTarget) TryWrite(ctx context.Context, doc target.Document) error {
 	l, err := t.checkSchema(ctx, doc.Vectors...)
 	if err != nil || doc.Body == nil {
 		return t.wrapWithRemedy("checking", err)
 	}
-	args, err := t.batchArgs(l, []store.Document{doc})
+	args, err := t.batchArgs(l, []target.Document{doc})
 	if err == nil {
 		err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
 			var b pgx.Batch
@@ -41,8 +40,8 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 	return t.wrapWithRemedy("writing the sample document "+doc.ID+" to", err)
 }
 
-// CheckFit implements store.FitChecker.
-func (t *target) CheckFit(ctx context.Context) (store.Fit, error) {
+// CheckFit implements target.FitChecker.
+func (t *tableTarget) CheckFit(ctx context.Context) (target.Fit, error) {
 	_, fit, err := t.inspect(ctx, nil)
 	for _, fault := range []*kafkasync.Fault{fit.Mismatch, fit.Hazard} {
 		if fault != nil {
@@ -56,11 +55,11 @@ func (t *target) CheckFit(ctx context.Context) (store.Fit, error) {
 // written. If the table does not fit the query in the config file either, the error includes the
 // SQL that fixes the table. Otherwise the documents come from an older query, and the error says to
 // wait for the reindex.
-func (t *target) schemaMismatchError(ctx context.Context, what string) error {
+func (t *tableTarget) schemaMismatchError(ctx context.Context, what string) error {
 	if _, err := t.checkSchema(ctx); err != nil {
 		return err
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: record.FixReindexing}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: target.FixReindexing}
 }
 
 // schemaProblems collects what is wrong with the table, and the statements that fix it.
@@ -93,7 +92,7 @@ func (p *schemaProblems) fault(database string) *kafkasync.Fault {
 
 // checkSchema checks that the table and the role's privileges suit the configured query, and
 // returns the column layout. If they do not, it returns a Fault with the SQL that fixes them.
-func (t *target) checkSchema(ctx context.Context, sample ...store.Vector) (*columnLayout, error) {
+func (t *tableTarget) checkSchema(ctx context.Context, sample ...target.Vector) (*columnLayout, error) {
 	l, fit, err := t.inspect(ctx, sample)
 	if err == nil && fit.Mismatch != nil {
 		return nil, fit.Mismatch
@@ -103,10 +102,10 @@ func (t *target) checkSchema(ctx context.Context, sample ...store.Vector) (*colu
 
 // inspect compares the target's database with what the configured query needs. A hazard counts as a
 // mismatch until the first load, so that it blocks a new store but not a running one.
-func (t *target) inspect(ctx context.Context, sample []store.Vector) (l *columnLayout, fit store.Fit, err error) {
+func (t *tableTarget) inspect(ctx context.Context, sample []target.Vector) (l *columnLayout, fit target.Fit, err error) {
 	query, err := t.cfg.Columns(ctx)
 	if err != nil {
-		return nil, fit, fmt.Errorf("%w: %w", store.ErrQueryColumns, err)
+		return nil, fit, fmt.Errorf("%w: %w", target.ErrQueryColumns, err)
 	}
 	t.query.Store(new(query))
 	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
@@ -146,7 +145,7 @@ func (t *target) inspect(ctx context.Context, sample []store.Vector) (l *columnL
 			err = t.checkState(ctx, conn, hazards, a)
 		}
 		t.suggestCreateExtension(&p)
-		fit = store.Fit{Mismatch: p.fault(a.Database), Hazard: warnings.fault(a.Database)}
+		fit = target.Fit{Mismatch: p.fault(a.Database), Hazard: warnings.fault(a.Database)}
 		return err
 	})
 	return l, fit, err
@@ -192,7 +191,7 @@ func keyColumnList(query []source.ResultColumn) string {
 	return joinFormatted(key, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) })
 }
 
-func (t *target) suggestCreateTable(p *schemaProblems, a rolePrivileges, query []source.ResultColumn) {
+func (t *tableTarget) suggestCreateTable(p *schemaProblems, a rolePrivileges, query []source.ResultColumn) {
 	if !a.HasSchema {
 		p.sql = append(p.sql, "CREATE SCHEMA IF NOT EXISTS "+quoteName(t.schema)+";")
 	}
@@ -202,7 +201,7 @@ func (t *target) suggestCreateTable(p *schemaProblems, a rolePrivileges, query [
 
 // checkTableFitsQuery compares an existing table with the query, and returns the layout for the
 // query.
-func (t *target) checkTableFitsQuery(ctx context.Context, conn *session, p *schemaProblems, a rolePrivileges, query []source.ResultColumn) (*columnLayout, error) {
+func (t *tableTarget) checkTableFitsQuery(ctx context.Context, conn *session, p *schemaProblems, a rolePrivileges, query []source.ResultColumn) (*columnLayout, error) {
 	table, err := t.readColumns(ctx, conn)
 	if err != nil {
 		return nil, err
@@ -233,7 +232,7 @@ func (t *target) checkTableFitsQuery(ctx context.Context, conn *session, p *sche
 }
 
 // checkColumn checks that the store can write values of sqlType to column c.
-func (t *target) checkColumn(p *schemaProblems, a rolePrivileges, c column, sqlType string) {
+func (t *tableTarget) checkColumn(p *schemaProblems, a rolePrivileges, c column, sqlType string) {
 	alter, name := "ALTER TABLE "+t.table, quoteName(c.Name)
 	switch what := "column " + name + " is generated, but the query returns the column"; c.Generated {
 	case "a":

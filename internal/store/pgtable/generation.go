@@ -11,14 +11,14 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // generationRow is the only row of the state table NAME_fill. It describes the latest initial
 // load or reindex of the target table.
 type generationRow struct {
 	Name    string // "" if there is no row
-	Owner   store.Owner
+	Owner   target.Owner
 	Mark    int64
 	Columns []string // the fields of the documents
 	// Identity is the result of tableFingerprint at the last call of Create or Watch.
@@ -27,7 +27,7 @@ type generationRow struct {
 
 // readGenerationRow returns the state of the latest initial load or reindex. The result is
 // zero if there was none, or a state table is missing.
-func (t *target) readGenerationRow(ctx context.Context, conn *session) (generation generationRow, err error) {
+func (t *tableTarget) readGenerationRow(ctx context.Context, conn *session) (generation generationRow, err error) {
 	var owner []byte
 	err = conn.QueryRow(ctx, "SELECT name, owner, mark, columns, identity FROM "+t.generationTableName()+" WHERE to_regclass($1) IS NOT NULL",
 		t.versionsTable()).Scan(&generation.Name, &owner, &generation.Mark, &generation.Columns, &generation.Identity)
@@ -38,8 +38,8 @@ func (t *target) readGenerationRow(ctx context.Context, conn *session) (generati
 	return generation, err
 }
 
-func encodeOwnerAsJSON(owner store.Owner) string {
-	if owner == (store.Owner{}) {
+func encodeOwnerAsJSON(owner target.Owner) string {
+	if owner == (target.Owner{}) {
 		return ""
 	}
 	text, _ := json.Marshal(owner) // never fails for strings and booleans
@@ -49,7 +49,7 @@ func encodeOwnerAsJSON(owner store.Owner) string {
 // requireCurrentGeneration returns an error unless the caller's generation is the one stored in the
 // database. Generation names sort by start time. If the stored one is older, the database has lost
 // data; if it is newer, the caller is outdated.
-func (t *target) requireCurrentGeneration(callerLoad, storedLoad string) error {
+func (t *tableTarget) requireCurrentGeneration(callerLoad, storedLoad string) error {
 	switch {
 	case storedLoad == callerLoad:
 		return nil
@@ -64,14 +64,14 @@ func (t *target) requireCurrentGeneration(callerLoad, storedLoad string) error {
 	}
 }
 
-func (t *target) dataLostError() error {
-	return fmt.Errorf("checking %s: %w", t.generationTableName(), store.ErrDataLost)
+func (t *tableTarget) dataLostError() error {
+	return fmt.Errorf("checking %s: %w", t.generationTableName(), target.ErrDataLost)
 }
 
-// Create implements store.DataLossDetector. It records the start of an initial load or reindex in
+// Create implements target.DataLossDetector. It records the start of an initial load or reindex in
 // kafkasync's metadata tables, and creates those if necessary. The target table keeps its rows, but
 // writes for any earlier load are rejected from now on.
-func (t *target) Create(ctx context.Context, generation string, owner store.Owner) error {
+func (t *tableTarget) Create(ctx context.Context, generation string, owner target.Owner) error {
 	const doing = "starting a reindex in"
 	l, err := t.checkSchema(ctx)
 	if err != nil {
@@ -99,13 +99,13 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 	return t.wrapWithRemedy(doing, err)
 }
 
-// CheckAndRaiseDataLossCounter implements store.DataLossDetector. It checks a counter in the
+// CheckAndRaiseDataLossCounter implements target.DataLossDetector. It checks a counter in the
 // metadata table that only ever grows. If the counter is below minValue, the database was restored
-// from a backup, and the error is store.ErrDataLost. Otherwise the counter is raised to newValue.
+// from a backup, and the error is target.ErrDataLost. Otherwise the counter is raised to newValue.
 //
 // Raising the counter also removes the tombstones of rows that were deleted over an hour ago. A
 // tombstone only has to stop a delayed older write, and no write arrives an hour late.
-func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, minValue, newValue int64) error {
+func (t *tableTarget) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, minValue, newValue int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
 		err = t.requireCurrentGeneration(generation, l.generation.Name)
@@ -122,15 +122,15 @@ func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation st
 	return t.wrapWithRemedy("checking for lost writes in", err)
 }
 
-func (t *target) exec(ctx context.Context, sql string, args ...any) error {
+func (t *tableTarget) exec(ctx context.Context, sql string, args ...any) error {
 	return t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		return conn.Exec(ctx, sql, args...)
 	})
 }
 
-// ListOwners implements store.OwnerRegistry. It returns which store and installation own the
-// target table. A table that has rows but no kafkasync metadata counts as another program's.
-func (t *target) ListOwners(ctx context.Context) (claims []store.Ownership, err error) {
+// ListOwners implements target.OwnerRegistry. It returns which store and installation own the
+// tableTarget table. A table that has rows but no kafkasync metadata counts as another program's.
+func (t *tableTarget) ListOwners(ctx context.Context) (claims []target.Ownership, err error) {
 	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		// Check for rows first, and read the metadata second. In the other order, an initial load
 		// could start in between: its rows would be seen without its metadata, and be mistaken for
@@ -141,16 +141,16 @@ func (t *target) ListOwners(ctx context.Context) (claims []store.Ownership, err 
 		}
 		generation, err := t.readGenerationRow(ctx, conn)
 		if generation.Name != "" || hasRows {
-			claims = []store.Ownership{{Generation: generation.Name, Owner: generation.Owner, Served: true}}
+			claims = []target.Ownership{{Generation: generation.Name, Owner: generation.Owner, Served: true}}
 		}
 		return err
 	})
 	return claims, t.wrapWithRemedy("reading the owner of", err)
 }
 
-// SetOwnerIfUnset implements store.OwnerRegistry. It records the table's owner, unless one is
+// SetOwnerIfUnset implements target.OwnerRegistry. It records the table's owner, unless one is
 // recorded already.
-func (t *target) SetOwnerIfUnset(ctx context.Context, generation string, owner store.Owner) error {
+func (t *tableTarget) SetOwnerIfUnset(ctx context.Context, generation string, owner target.Owner) error {
 	err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET owner = $2 WHERE name = $1 AND owner = ''", generation, encodeOwnerAsJSON(owner))
 	if sqlState(err) == undefinedTable { // CheckAndRaiseDataLossCounter reports the loss
 		return nil
@@ -164,7 +164,7 @@ func (t *target) SetOwnerIfUnset(ctx context.Context, generation string, owner s
 // recovery, which can lose writes too recent for CheckAndRaiseDataLossCounter to notice.
 //
 // A second hash, after a space, covers the columns' numbers, which reveal a replaced column.
-func (t *target) tableFingerprint(ctx context.Context, conn *session, l *columnLayout) (string, error) {
+func (t *tableTarget) tableFingerprint(ctx context.Context, conn *session, l *columnLayout) (string, error) {
 	const numbersSQL = "ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = to_regclass($1::text) AND attname = ANY ($2::text[]) ORDER BY attname)::text"
 	var files, numbers string
 	err := conn.QueryRow(ctx, `SELECT concat(pg_postmaster_start_time(), pg_relation_filenode($1::text), ' ', pg_relation_filenode($3::text),
@@ -180,9 +180,9 @@ func (t *target) tableFingerprint(ctx context.Context, conn *session, l *columnL
 	return shortHash(files+types) + " " + shortHash(numbers), err
 }
 
-// Watch implements store.Watcher. It requests a full comparison of the table with the query if,
+// Watch implements target.Watcher. It requests a full comparison of the table with the query if,
 // since the last call, the table was truncated, altered or restored, or its server has restarted.
-func (t *target) Watch(ctx context.Context, generation string, requestPass func(why string) error) error {
+func (t *tableTarget) Watch(ctx context.Context, generation string, requestPass func(why string) error) error {
 	const doing = "checking for a TRUNCATE of"
 	l, err := t.reloadLayout(ctx)
 	// Ignore a generation mismatch, which CheckAndRaiseDataLossCounter reports.
@@ -220,7 +220,7 @@ func (t *target) Watch(ctx context.Context, generation string, requestPass func(
 // store writes. Such a field appears when the query uses SELECT * and the source table gains a
 // column. Watch then notices the changed columns, and requests a reconciliation that fills the new
 // column in the other rows.
-func (t *target) registerNewDocumentFields(ctx context.Context, l *columnLayout, generation string, body []byte) (*columnLayout, error) {
+func (t *tableTarget) registerNewDocumentFields(ctx context.Context, l *columnLayout, generation string, body []byte) (*columnLayout, error) {
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(body, &fields) // the server rejects a malformed document
 	for name := range fields {

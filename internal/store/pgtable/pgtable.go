@@ -28,7 +28,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
@@ -61,9 +61,9 @@ const (
 // because a pooler may give the backend to the application next.
 type session = postgres.Session
 
-// target reads and writes a store's documents in a Postgres table. It implements the interfaces in
-// store.Target.
-type target struct {
+// tableTarget reads and writes a store's documents in a Postgres table. It implements the interfaces in
+// target.Target.
+type tableTarget struct {
 	cfg       Config
 	connector *postgres.Connector
 	slots     chan struct{} // semaphore for the connections in use
@@ -87,15 +87,15 @@ type target struct {
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the
 // connections.
-func New(cfg Config, storeName string) (store.Target, error) {
-	t := &target{cfg: cfg, slots: make(chan struct{}, connections)}
+func New(cfg Config, storeName string) (target.Target, error) {
+	t := &tableTarget{cfg: cfg, slots: make(chan struct{}, connections)}
 	var ok bool
 	if t.schema, t.name, ok = source.ParseName(cfg.Table); !ok {
-		return store.Target{}, errors.New("the table of the postgres target is invalid: expected SCHEMA.TABLE")
+		return target.Target{}, errors.New("the table of the postgres target is invalid: expected SCHEMA.TABLE")
 	}
 	for _, field := range cfg.Chunks {
 		if name := t.name + "_" + field; len(name) > maxNameBytes {
-			return store.Target{}, fmt.Errorf("the name of the chunk table %s is longer than %d bytes: shorten to under embed", name, maxNameBytes)
+			return target.Target{}, fmt.Errorf("the name of the chunk table %s is longer than %d bytes: shorten to under embed", name, maxNameBytes)
 		}
 	}
 	t.table = pgx.Identifier{t.schema, t.name}.Sanitize()
@@ -111,27 +111,27 @@ func New(cfg Config, storeName string) (store.Target, error) {
 			"max_parallel_workers_per_gather":     "0",
 		})
 	if err != nil {
-		return store.Target{}, fmt.Errorf("setting up the postgres target: %w", err)
+		return target.Target{}, fmt.Errorf("setting up the postgres target: %w", err)
 	}
-	return store.Target{Writer: t, Marker: t, Owners: t, Reader: t, Watcher: t}, nil
+	return target.Target{Writer: t, Marker: t, Owners: t, Reader: t, Watcher: t}, nil
 }
 
 // Close closes the idle connections.
-func (t *target) Close() error {
+func (t *tableTarget) Close() error {
 	t.idle.Clear()
 	return nil
 }
 
-func (t *target) generationTableName() string { return t.prefix + "_fill" }
-func (t *target) versionsTable() string       { return t.prefix + "_versions" }
+func (t *tableTarget) generationTableName() string { return t.prefix + "_fill" }
+func (t *tableTarget) versionsTable() string       { return t.prefix + "_versions" }
 
 // withConn calls do with a connection. do must be idempotent, because it is called again if the
 // server has closed an idle connection.
-func (t *target) withConn(ctx context.Context, do func(context.Context, *session) error) error {
+func (t *tableTarget) withConn(ctx context.Context, do func(context.Context, *session) error) error {
 	return t.withConnTimeout(ctx, timeout, do)
 }
 
-func (t *target) withConnTimeout(ctx context.Context, limit time.Duration, do func(context.Context, *session) error) (err error) {
+func (t *tableTarget) withConnTimeout(ctx context.Context, limit time.Duration, do func(context.Context, *session) error) (err error) {
 	select {
 	case t.slots <- struct{}{}:
 	case <-ctx.Done():
@@ -162,7 +162,7 @@ func (t *target) withConnTimeout(ctx context.Context, limit time.Duration, do fu
 
 // openWritable opens a session, unless the server is read-only. A standby or a former primary lacks
 // the latest writes, which would look like data loss and cause a reindex.
-func (t *target) openWritable(ctx context.Context) (*session, error) {
+func (t *tableTarget) openWritable(ctx context.Context) (*session, error) {
 	conn, err := t.connector.Open(ctx)
 	if err != nil {
 		return nil, err
@@ -196,7 +196,7 @@ const (
 )
 
 // wrapWithRemedy wraps an error with the operation and a suggested remedy. It returns nil for nil.
-func (t *target) wrapWithRemedy(doing string, err error) error {
+func (t *tableTarget) wrapWithRemedy(doing string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -65,16 +65,16 @@ func (d database) requireResult(sql, want string) {
 }
 
 // applyFix requires TryWrite to fail with the text what, and runs the SQL of its fix.
-func (d database) applyFix(target store.Target, what string) {
+func (d database) applyFix(dest target.Target, what string) {
 	d.Helper()
-	err := target.Writer.TryWrite(d.Context(), store.Document{})
+	err := dest.Writer.TryWrite(d.Context(), target.Document{})
 	if err == nil || !strings.Contains(err.Error(), what) {
 		d.Fatalf("got %v, want an error with %q", err, what)
 	}
 	_, fault := kafkasync.FaultOf(err)
 	_, sql, _ := strings.Cut(fault.Fix, "\n")
 	d.exec(sql)
-	must(d.T, target.Writer.TryWrite(d.Context(), store.Document{}))
+	must(d.T, dest.Writer.TryWrite(d.Context(), target.Document{}))
 }
 
 // columns returns a Config.Columns for pairs of a name and a type. The first keys columns are the
@@ -89,29 +89,29 @@ func columns(keys int, pairs ...string) func(context.Context) ([]source.ResultCo
 	return func(context.Context) ([]source.ResultColumn, error) { return all, nil }
 }
 
-func open(t *testing.T, cfg pgtable.Config) store.Target {
+func open(t *testing.T, cfg pgtable.Config) target.Target {
 	t.Helper()
 	if cfg.Keys == nil {
 		router, err := route.New("shop", nil, route.Encoding{})
 		must(t, err)
 		cfg.Keys = router
 	}
-	target, err := pgtable.New(cfg, "search")
+	dest, err := pgtable.New(cfg, "search")
 	must(t, err)
-	t.Cleanup(func() { must(t, target.Writer.(io.Closer).Close()) })
-	return target
+	t.Cleanup(func() { must(t, dest.Writer.(io.Closer).Close()) })
+	return dest
 }
 
 func TestTarget_PassesStoreSuite(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	db, n := newDatabase(t), ""
-	storetest.Run(t, func(t *testing.T) store.Target {
+	storetest.Run(t, func(t *testing.T) target.Target {
 		n += "x"
-		target := open(t, pgtable.Config{
+		dest := open(t, pgtable.Config{
 			URL: db.url, Table: "search." + n,
 			Columns: columns(1, "id", "text", "name", "text", "skus", "json", "price", "numeric", "maker", "jsonb", "gone", "text"),
 		})
-		database{t, db.url, db.conn}.applyFix(target, "the table does not exist")
-		return target
+		database{t, db.url, db.conn}.applyFix(dest, "the table does not exist")
+		return dest
 	})
 }

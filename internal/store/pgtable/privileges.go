@@ -38,7 +38,7 @@ const accessSQL = `SELECT current_user::text, current_database()::text, coalesce
 	FROM (SELECT) one LEFT JOIN pg_namespace n ON n.nspname = $1
 	LEFT JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = $2 LEFT JOIN pg_namespace s ON s.nspname = $3`
 
-func (t *target) readPrivileges(ctx context.Context, conn *session) (rolePrivileges, error) {
+func (t *tableTarget) readPrivileges(ctx context.Context, conn *session) (rolePrivileges, error) {
 	a, err := pgx.CollectOneRow(conn.Query(ctx, accessSQL, t.schema, t.name, route.StateSchema, t.stateTableNames()), pgx.RowToStructByPos[rolePrivileges])
 	if err != nil || !a.HasState {
 		return a, err
@@ -82,7 +82,7 @@ const grantsSQL = `SELECT format('GRANT USAGE ON SCHEMA %I TO %I;', nspname, cur
 	FROM pg_proc WHERE pronamespace = to_regnamespace($4) AND starts_with($4 || '.' || proname, $6) AND NOT has_function_privilege(oid, 'EXECUTE')
 	ORDER BY 1`
 
-func (t *target) checkPrivileges(ctx context.Context, conn *session, p *schemaProblems, a rolePrivileges, query []source.ResultColumn) error {
+func (t *tableTarget) checkPrivileges(ctx context.Context, conn *session, p *schemaProblems, a rolePrivileges, query []source.ResultColumn) error {
 	role, before := quoteName(a.Role), len(p.sql)
 	if !a.Usage {
 		p.sql = append(p.sql, fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s;", quoteName(t.schema), role))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
@@ -27,7 +27,7 @@ const (
 
 // storedRow is what the table and the versions table hold for one ID.
 type storedRow struct {
-	store.Stored
+	target.Stored
 
 	exists bool      // the table has the row
 	values []*string // of layout.values, if requested
@@ -43,12 +43,12 @@ const readSQL = `SELECT d.n, coalesce(s.version, 0), CASE WHEN s.digest = t.dige
 
 // readRows calls visit for every ID that has a row in the target table or an entry in the side
 // table of versions. After a retry, visit may be called twice for the same ID.
-func (t *target) readRows(ctx context.Context, ids []string, withValues bool, visit func(id string, l *columnLayout, row storedRow)) error {
+func (t *tableTarget) readRows(ctx context.Context, ids []string, withValues bool, visit func(id string, l *columnLayout, row storedRow)) error {
 	l, err := t.cachedLayout(ctx)
 	if err != nil {
 		return t.wrapWithRemedy("reading", err)
 	}
-	return t.wrapWithRemedy("reading", t.runIsolatingBadRows(ctx, l, newDeletes(ids, 0), func(l *columnLayout, docs []store.Document) error {
+	return t.wrapWithRemedy("reading", t.runIsolatingBadRows(ctx, l, newDeletes(ids, 0), func(l *columnLayout, docs []target.Document) error {
 		keys, err := t.keyArgs(l, docs)
 		if err != nil {
 			return err
@@ -69,7 +69,7 @@ func (t *target) readRows(ctx context.Context, ids []string, withValues bool, vi
 			})
 			return err
 		})
-	}, func(store.Document, error) {})) // ignore an invalid key: no row can have it
+	}, func(target.Document, error) {})) // ignore an invalid key: no row can have it
 }
 
 // columnAsTextSQL returns an SQL expression that formats a column the way Postgres prints it.
@@ -79,9 +79,9 @@ func columnAsTextSQL(i int, c column) string {
 	return fmt.Sprintf("CASE WHEN num_nulls(%s) = 0 THEN concat(%[1]s) END", tableColumnSQL(i, c))
 }
 
-// DocumentVersions implements store.VersionReader.
-func (t *target) DocumentVersions(ctx context.Context, _ string, ids []string) (map[string]store.Stored, error) {
-	all := make(map[string]store.Stored, len(ids))
+// DocumentVersions implements target.VersionReader.
+func (t *tableTarget) DocumentVersions(ctx context.Context, _ string, ids []string) (map[string]target.Stored, error) {
+	all := make(map[string]target.Stored, len(ids))
 	return all, t.readRows(ctx, ids, false, func(id string, _ *columnLayout, row storedRow) {
 		if row.exists {
 			all[id] = row.Stored
@@ -89,8 +89,8 @@ func (t *target) DocumentVersions(ctx context.Context, _ string, ids []string) (
 	})
 }
 
-// DocumentHashes implements store.Reader.
-func (t *target) DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
+// DocumentHashes implements target.Reader.
+func (t *tableTarget) DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
 	all, err := t.DocumentVersions(ctx, generation, ids)
 	hashes := make(map[string]uint64, len(all))
 	for id, one := range all {
@@ -99,10 +99,10 @@ func (t *target) DocumentHashes(ctx context.Context, generation string, ids []st
 	return hashes, err
 }
 
-// Get implements store.Getter. The bodies lack the key columns.
-func (t *target) Get(ctx context.Context, _ string, ids []string) (docs []store.Document, err error) {
+// Get implements target.Getter. The bodies lack the key columns.
+func (t *tableTarget) Get(ctx context.Context, _ string, ids []string) (docs []target.Document, err error) {
 	err = t.readRows(ctx, ids, true, func(id string, l *columnLayout, row storedRow) {
-		doc := store.Document{ID: id, Version: row.Version}
+		doc := target.Document{ID: id, Version: row.Version}
 		if row.exists {
 			fields := make([]source.Field, len(row.values))
 			for i, text := range row.values {
@@ -124,9 +124,9 @@ const listSQL = `SELECT CASE WHEN s.hash IS NOT NULL THEN coalesce(s.id, s.key) 
 const blocksSQL = `SELECT max(pg_relation_size(relid)) / current_setting('block_size')::int
 	FROM (SELECT relid FROM pg_partition_tree($1::text) UNION ALL SELECT $1::text::regclass) tables`
 
-// List implements store.Reader. It includes the rows that another program has inserted. It reads
+// List implements target.Reader. It includes the rows that another program has inserted. It reads
 // the table in block order, which is sequential and needs no ordering operators for the key.
-func (t *target) List(ctx context.Context, _ string, belowVersion int64, pageToken string) (ids []string, next string, err error) {
+func (t *tableTarget) List(ctx context.Context, _ string, belowVersion int64, pageToken string) (ids []string, next string, err error) {
 	const doing = "listing the rows of"
 	from, err := strconv.ParseInt(cmp.Or(pageToken, "0"), 10, 64)
 	if err != nil {
@@ -173,7 +173,7 @@ const summarySQL = `SELECT CASE WHEN EXISTS (SELECT FROM %[1]s WHERE version < $
 // allRowsReach reports whether the store has written every row with at least the given version, as
 // is usual after a load. Scanning both tables is much cheaper than looking up each row's version.
 // The result is false if the scans take too long.
-func (t *target) allRowsReach(ctx context.Context, conn *session, l *columnLayout, version int64) (all bool, err error) {
+func (t *tableTarget) allRowsReach(ctx context.Context, conn *session, l *columnLayout, version int64) (all bool, err error) {
 	var b pgx.Batch
 	b.Queue("SELECT set_config('statement_timeout', '10s', true)")
 	b.Queue(fmt.Sprintf(summarySQL, t.versionsTable(), l.keyAsTextSQL(tableColumnSQL), t.table), version).
@@ -186,7 +186,7 @@ func (t *target) allRowsReach(ctx context.Context, conn *session, l *columnLayou
 
 // documentIDOfKey returns the document ID of a row. key holds the values of the row's key columns
 // in Postgres's text format.
-func (t *target) documentIDOfKey(l *columnLayout, key []string) (_ string, err error) {
+func (t *tableTarget) documentIDOfKey(l *columnLayout, key []string) (_ string, err error) {
 	var buffer source.Batch
 	values := make([]source.Value, len(key))
 	for i, text := range key {
@@ -198,8 +198,8 @@ func (t *target) documentIDOfKey(l *columnLayout, key []string) (_ string, err e
 	return string(id), err
 }
 
-// Count implements store.Reader.
-func (t *target) Count(ctx context.Context, _ string) (n int64, err error) {
+// Count implements target.Reader.
+func (t *tableTarget) Count(ctx context.Context, _ string) (n int64, err error) {
 	count := "SELECT count(*) FROM " + t.table
 	busy := func(ctx context.Context) (bool, error) { return t.isRunning(ctx, count) }
 	err = t.withConnTimeout(ctx, countTimeout, func(ctx context.Context, conn *session) error {
@@ -216,7 +216,7 @@ func (t *target) Count(ctx context.Context, _ string) (n int64, err error) {
 
 // isRunning asks over a new connection whether the server may be running a statement. It goes by
 // the text, because behind a pooler a session has no backend of its own.
-func (t *target) isRunning(ctx context.Context, statement string) (running bool, err error) {
+func (t *tableTarget) isRunning(ctx context.Context, statement string) (running bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := t.openWritable(ctx)

@@ -15,7 +15,7 @@ func TestIsRunning_FindsStatementOfAnotherSession(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	table, statement := opened.Reader.(*target), "SELECT pg_sleep(20) -- "+devtest.Topic(t)
+	table, statement := opened.Reader.(*tableTarget), "SELECT pg_sleep(20) -- "+devtest.Topic(t)
 	running := func() bool {
 		is, err := table.isRunning(t.Context(), statement)
 		if err != nil {

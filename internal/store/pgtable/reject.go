@@ -10,13 +10,13 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // columnFinder explains the rejected rows of a batch. Postgres names a violated constraint, but not
 // the column that cannot hold a value.
 type columnFinder struct {
-	t *target
+	t *tableTarget
 	// columns begins with the last column found, because the rows of a batch tend to fail alike. If
 	// it is nil, the target's current columns are used.
 	columns []column
@@ -27,7 +27,7 @@ type columnFinder struct {
 const valueSQL = `SELECT $1::text::%s IS NULL FROM json_to_record(json_build_object('v', $1::text)) AS r (v %s)`
 
 // reason returns the server's message without its severity and SQLSTATE, and with the column.
-func (f *columnFinder) reason(ctx context.Context, d *store.Document, err error) error {
+func (f *columnFinder) reason(ctx context.Context, d *target.Document, err error) error {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok {
 		return err

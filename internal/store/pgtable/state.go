@@ -23,12 +23,12 @@ CREATE INDEX ON %[2]s (deleted) WHERE deleted IS NOT NULL`
 const schemaLockID = 0x6b61666b6173796e
 
 // stateTableNames returns the names of the state tables, without their schema.
-func (t *target) stateTableNames() []string {
+func (t *tableTarget) stateTableNames() []string {
 	const schema = len(route.StateSchema + ".")
 	return []string{t.generationTableName()[schema:], t.versionsTable()[schema:]}
 }
 
-func (t *target) stateTables() string { return t.generationTableName() + ", " + t.versionsTable() }
+func (t *tableTarget) stateTables() string { return t.generationTableName() + ", " + t.versionsTable() }
 
 // execDDL runs statements in one transaction, which holds schemaLockID.
 func execDDL(ctx context.Context, conn *session, statements ...string) error {
@@ -43,7 +43,7 @@ func execDDL(ctx context.Context, conn *session, statements ...string) error {
 // createStateTables creates the schema kafkasync and the metadata tables NAME_fill and
 // NAME_versions if they are missing. It also drops the role's SQL write functions for the target,
 // which may be for other columns. Write creates the function that it needs.
-func (t *target) createStateTables(ctx context.Context, conn *session) error {
+func (t *tableTarget) createStateTables(ctx context.Context, conn *session) error {
 	// CREATE SCHEMA IF NOT EXISTS would need a privilege on the database even if the schema exists.
 	block := fmt.Sprintf(`DECLARE old regprocedure; BEGIN
 		IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = '%s') THEN CREATE SCHEMA %[1]s; END IF;
@@ -87,11 +87,11 @@ const dumpGrantsSQL = `WITH target AS (SELECT c.* FROM pg_class c JOIN pg_namesp
 	GROUP BY r.name HAVING bool_or(has_table_privilege(r.oid, c.oid, 'SELECT') IS NOT TRUE)
 	ORDER BY 1, 2 DESC`
 
-func (t *target) missingDumpGrants(ctx context.Context, conn *session) ([]dumpGrant, error) {
+func (t *tableTarget) missingDumpGrants(ctx context.Context, conn *session) ([]dumpGrant, error) {
 	return pgx.CollectRows(conn.Query(ctx, dumpGrantsSQL, t.schema, t.name, route.StateSchema, t.stateTableNames()), pgx.RowToStructByPos[dumpGrant])
 }
 
-func (t *target) dumpGrantSQL(g dumpGrant) string {
+func (t *tableTarget) dumpGrantSQL(g dumpGrant) string {
 	if g.OnSchema {
 		return "GRANT USAGE ON SCHEMA " + route.StateSchema + " TO " + g.Role
 	}
@@ -100,7 +100,7 @@ func (t *target) dumpGrantSQL(g dumpGrant) string {
 
 // shareState runs the statements, and grants the missing dumpGrants that the role can grant. Both
 // share a transaction, so that no dump sees a new table without its grant.
-func (t *target) shareState(ctx context.Context, conn *session, statements ...string) error {
+func (t *tableTarget) shareState(ctx context.Context, conn *session, statements ...string) error {
 	grants, err := t.missingDumpGrants(ctx, conn)
 	for _, g := range grants {
 		if g.Grantable {
@@ -128,7 +128,7 @@ const publicationsSQL = `SELECT ARRAY(SELECT pubname::text FROM pg_publication p
 //
 // A subscription stops at the first change to a table that the subscriber lacks. The store cannot
 // see the subscribers, so the user confirms that they are ready by creating the tables here too.
-func (t *target) checkState(ctx context.Context, conn *session, p *schemaProblems, a rolePrivileges) error {
+func (t *tableTarget) checkState(ctx context.Context, conn *session, p *schemaProblems, a rolePrivileges) error {
 	var publications []string
 	if !a.HasState {
 		if err := conn.QueryRow(ctx, publicationsSQL, route.StateSchema).Scan(&publications); err != nil {

@@ -14,14 +14,14 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // products is a target with one generation.
 type products struct {
 	database
-	store.Target
+	target.Target
 }
 
 const allProducts = "SELECT string_agg(id || ' ' || name, ', ' ORDER BY id) FROM products"
@@ -31,19 +31,19 @@ func newProducts(t *testing.T, schema, keyType string) products {
 	t.Helper()
 	db := newDatabase(t)
 	db.exec(schema)
-	target := open(t, pgtable.Config{URL: db.url, Table: "public.products", Columns: columns(1, "id", keyType, "name", "text")})
-	must(t, target.Marker.Create(t.Context(), generation, store.Owner{}))
-	return products{db, target}
+	dest := open(t, pgtable.Config{URL: db.url, Table: "public.products", Columns: columns(1, "id", keyType, "name", "text")})
+	must(t, dest.Marker.Create(t.Context(), generation, target.Owner{}))
+	return products{db, dest}
 }
 
-func product(id string, version int64, name string) store.Document {
+func product(id string, version int64, name string) target.Document {
 	if name == "" {
-		return store.Document{ID: id, Version: version}
+		return target.Document{ID: id, Version: version}
 	}
-	return store.Document{ID: id, Version: version, Body: fmt.Appendf(nil, `{"id":%q,"name":%q}`, id, name)}
+	return target.Document{ID: id, Version: version, Body: fmt.Appendf(nil, `{"id":%q,"name":%q}`, id, name)}
 }
 
-func (p products) write(docs ...store.Document) {
+func (p products) write(docs ...target.Document) {
 	p.Helper()
 	if rejected, err := p.Writer.Write(p.Context(), generation, docs); err != nil || len(rejected) > 0 {
 		p.Fatalf("got %v and the rejections %v, want neither", err, rejected)
@@ -73,14 +73,14 @@ func TestWrite_LeavesUnchangedRowsAndOtherColumnsAlone(t *testing.T) {
 	p.write(product("1", 2, "cup"), product("2", 2, "pan"))
 	p.requireResult(location, before)
 	p.requireResult("SELECT p FROM products p WHERE id = 2", "(mine,2,pan,PAN)")
-	if hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1"}); err != nil || hashes["1"] != store.Hash(product("1", 2, "cup").Body) {
+	if hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1"}); err != nil || hashes["1"] != target.Hash(product("1", 2, "cup").Body) {
 		t.Errorf("got %v and %v, want that the user's column does not affect the hash", hashes, err)
 	}
 }
 
 func TestWrite_RejectsOnlyBadRows(t *testing.T) {
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name varchar(5) CHECK (name <> 'bad'))", "integer")
-	rejected, err := p.Writer.Write(t.Context(), generation, []store.Document{
+	rejected, err := p.Writer.Write(t.Context(), generation, []target.Document{
 		product("1", 1, "cup"), product("2", 1, "too long"), product("3", 1, "bad"), product("4", 1, "pot"),
 		product("5000000000", 1, "big"), product("6000000000", 1, ""),
 		{ID: "7", Version: 1, Body: []byte(`{"name":"\u0000"}`)},
@@ -112,7 +112,7 @@ func TestWrite_RacingWritersLeaveHighestVersions(t *testing.T) {
 	for round := range rounds {
 		var group sync.WaitGroup
 		for version := range int64(writers) {
-			var docs []store.Document
+			var docs []target.Document
 			for _, n := range rand.Perm(size) {
 				docs = append(docs, product(strconv.Itoa(round*size+n), version+1, []string{fmt.Sprint("v", version), ""}[(n+int(version)+1)%2]))
 			}
@@ -137,8 +137,8 @@ func TestWrite_DeleteMatchesKeyExactlyInCaseInsensitiveColumn(t *testing.T) {
 func TestWrite_PicksUpColumnAddedToQuery(t *testing.T) {
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	p.write(product("1", 1, "cup"))
-	wider := store.Document{ID: "2", Version: 1, Body: []byte(`{"id":"2","name":"pot","price":"1.50"}`)}
-	if _, err := p.Writer.Write(t.Context(), generation, []store.Document{wider}); err == nil || !strings.Contains(err.Error(), `no column "price"`) {
+	wider := target.Document{ID: "2", Version: 1, Body: []byte(`{"id":"2","name":"pot","price":"1.50"}`)}
+	if _, err := p.Writer.Write(t.Context(), generation, []target.Document{wider}); err == nil || !strings.Contains(err.Error(), `no column "price"`) {
 		t.Fatalf("got %v, want an error about the column", err)
 	}
 	p.exec("ALTER TABLE products ADD price numeric")
@@ -161,16 +161,16 @@ func TestWatch_NoticesReplacedColumn(t *testing.T) {
 
 func TestTryWrite_NamesPartitionKeyOutsideQueryKey(t *testing.T) {
 	db := newDatabase(t)
-	target := open(t, pgtable.Config{URL: db.url, Table: "public.t", Columns: columns(1, "id", "integer", "day", "date")})
+	dest := open(t, pgtable.Config{URL: db.url, Table: "public.t", Columns: columns(1, "id", "integer", "day", "date")})
 	const create = "DROP TABLE IF EXISTS t; CREATE TABLE t (id int, day date) PARTITION BY "
 	for _, by := range []string{"RANGE (day)", "LIST ((id % 2))", "RANGE (id); CREATE TABLE rest PARTITION OF t DEFAULT PARTITION BY RANGE (day)"} {
 		db.exec(create + by)
-		if got := fmt.Sprint(target.Writer.TryWrite(t.Context(), store.Document{})); !strings.Contains(got, "is partitioned by") || strings.Contains(got, "ALTER") {
+		if got := fmt.Sprint(dest.Writer.TryWrite(t.Context(), target.Document{})); !strings.Contains(got, "is partitioned by") || strings.Contains(got, "ALTER") {
 			t.Errorf("%s: got %s, want the partition key, and no SQL", by, got)
 		}
 	}
 	db.exec(create + "RANGE (id)")
-	db.applyFix(target, "the primary key must be")
+	db.applyFix(dest, "the primary key must be")
 }
 
 func TestReader_DetectsRowsEditedByHand(t *testing.T) {
@@ -181,13 +181,13 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	p.write(kept, product("2", 5, "pot"), product("3", 5, "pan"))
 	p.exec("UPDATE products SET name = 'edited' WHERE id = 2; DELETE FROM products WHERE id = 3; INSERT INTO products VALUES (4, 'added')")
 	hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1", "2", "3", "4"})
-	if want := map[string]uint64{"1": store.Hash(kept.Body), "2": 0, "4": 0}; err != nil || !maps.Equal(hashes, want) {
+	if want := map[string]uint64{"1": target.Hash(kept.Body), "2": 0, "4": 0}; err != nil || !maps.Equal(hashes, want) {
 		t.Errorf("got %v and %v, want %v", hashes, err, want)
 	}
 	if ids, _, err := p.Reader.List(t.Context(), generation, 5, ""); err != nil || !slices.Equal(ids, []string{"4"}) {
 		t.Errorf("got %q and %v, want the added row", ids, err)
 	}
-	if docs, err := p.Reader.(store.Getter).Get(t.Context(), generation, []string{"3"}); err != nil || len(docs) != 1 || docs[0].Body != nil {
+	if docs, err := p.Reader.(target.Getter).Get(t.Context(), generation, []string{"3"}); err != nil || len(docs) != 1 || docs[0].Body != nil {
 		t.Errorf("got %v and %v, want the deleted row without a body", docs, err)
 	}
 	p.write(product("2", 5, "pot"), product("3", 5, "pan"), product("4", 5, ""))
@@ -205,10 +205,10 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	p.requirePassRequested(true, "a new table")
 
 	p.exec("DROP SCHEMA kafkasync CASCADE; INSERT INTO products VALUES (1, 'restored')")
-	if _, err := p.Writer.Write(t.Context(), generation, []store.Document{kept}); !errors.Is(err, store.ErrDataLost) {
+	if _, err := p.Writer.Write(t.Context(), generation, []target.Document{kept}); !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("without the state: got %v, want ErrDataLost", err)
 	}
-	if claims, err := p.Owners.ListOwners(t.Context()); err != nil || !slices.Equal(claims, []store.Ownership{{Served: true}}) {
+	if claims, err := p.Owners.ListOwners(t.Context()); err != nil || !slices.Equal(claims, []target.Ownership{{Served: true}}) {
 		t.Errorf("got %v and %v, want the claim of another program", claims, err)
 	}
 }
@@ -251,14 +251,14 @@ func TestTryWrite_PrintsSQLThatFixesTableSchema(t *testing.T) {
 		"CREATE TABLE t (" + fitting + ", PRIMARY KEY (a, b)); CREATE TABLE r (a int, b text, FOREIGN KEY (a, b) REFERENCES t)": "foreign key",
 	} {
 		db.exec("DROP TABLE IF EXISTS t, r; " + schema + "; CREATE UNIQUE INDEX harmless ON t (b, a)")
-		target := open(t, pgtable.Config{URL: db.url, Table: "public.t", Columns: columns(2, "a", "integer", "b", "text", "price", "numeric(10,2)")})
-		db.applyFix(target, what)
+		dest := open(t, pgtable.Config{URL: db.url, Table: "public.t", Columns: columns(2, "a", "integer", "b", "text", "price", "numeric(10,2)")})
+		db.applyFix(dest, what)
 	}
 	db.exec("DROP TABLE t; CREATE DOMAIN code AS varchar(3); CREATE TABLE t (a bigint PRIMARY KEY, b code, c numeric, d boolean, e uuid, f text)")
 	must(t, open(t, pgtable.Config{
 		URL: db.url, Table: "public.t",
 		Columns: columns(1, "a", "integer", "b", "text", "c", "numeric(10,2)", "d", "smallint", "e", "text", "f", "public.absent[]"),
-	}).Writer.TryWrite(t.Context(), store.Document{}))
+	}).Writer.TryWrite(t.Context(), target.Document{}))
 }
 
 // The role has only the printed grants. Its search_path begins with a schema whose functions and
@@ -281,8 +281,8 @@ func TestTarget_QuotesNamesAndIgnoresSearchPath(t *testing.T) {
 		Columns: columns(2, odd, "text", "gone", "bytea", "f", "text", "t", "text", "d", "text", "floor", "text"),
 	})}
 	db.applyFix(p.Target, "the table does not exist")
-	must(t, p.Marker.Create(t.Context(), generation, store.Owner{}))
-	doc := store.Document{ID: fmt.Sprintf(`[%q,"00ff"]`, odd), Version: 1, Body: fmt.Appendf(nil, `{%q:%[1]q,"f":%[1]q}`, odd)}
+	must(t, p.Marker.Create(t.Context(), generation, target.Owner{}))
+	doc := target.Document{ID: fmt.Sprintf(`[%q,"00ff"]`, odd), Version: 1, Body: fmt.Appendf(nil, `{%q:%[1]q,"f":%[1]q}`, odd)}
 	p.write(doc)
 	table := `"a.b"."` + strings.ReplaceAll(odd, `"`, `""`) + `"`
 	db.requireResult("SELECT f || gone::text FROM "+table, odd+`\x00ff`)
@@ -302,7 +302,7 @@ func TestWrite_LargeBatchRespectsExistingKeys(t *testing.T) {
 	p := newProducts(t, createProducts+"INSERT INTO products VALUES (250, 'foreign'), (360, 'foreign')", "integer")
 	p.write(product("50", 9, "newer"), product("150", 9, ""))
 	for batch := range 4 {
-		var docs []store.Document
+		var docs []target.Document
 		for n := range 100 {
 			docs = append(docs, product(strconv.Itoa(100*batch+n), 5, "loaded"))
 		}
@@ -315,7 +315,7 @@ func TestWrite_LargeBatchRespectsExistingKeys(t *testing.T) {
 
 func TestList_SkipsTableOnlyIfAllRowsAreCurrent(t *testing.T) {
 	p := newProducts(t, createProducts, "integer")
-	var docs []store.Document
+	var docs []target.Document
 	for n := range 300 {
 		docs = append(docs, product(strconv.Itoa(n), 5, strings.Repeat("x", 1000)))
 	}
@@ -338,11 +338,11 @@ func TestReader_DetectsRoundedValues(t *testing.T) {
 	} {
 		p := newDatabase(t).openProducts(sqlType)
 		p.applyFix(p.Target, "the table does not exist")
-		must(t, p.Marker.Create(t.Context(), generation, store.Owner{}))
+		must(t, p.Marker.Create(t.Context(), generation, target.Owner{}))
 		exact := product("1", 1, values[0])
 		p.write(exact, product("2", 1, values[1]))
 		hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1", "2"})
-		if want := map[string]uint64{"1": store.Hash(exact.Body), "2": 0}; err != nil || !maps.Equal(hashes, want) {
+		if want := map[string]uint64{"1": target.Hash(exact.Body), "2": 0}; err != nil || !maps.Equal(hashes, want) {
 			t.Errorf("%s: got %v and %v, want %v", sqlType, hashes, err, want)
 		}
 	}
@@ -351,7 +351,7 @@ func TestReader_DetectsRoundedValues(t *testing.T) {
 func TestWrite_ReportsFailedCommit(t *testing.T) {
 	p := newProducts(t, createProducts+`CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''at commit''; END';
 		CREATE CONSTRAINT TRIGGER late AFTER INSERT ON products INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fail()`, "integer")
-	if rejected, err := p.Writer.Write(t.Context(), generation, []store.Document{product("1", 1, "cup")}); err != nil || fmt.Sprint(rejected["1"]) != "at commit" {
+	if rejected, err := p.Writer.Write(t.Context(), generation, []target.Document{product("1", 1, "cup")}); err != nil || fmt.Sprint(rejected["1"]) != "at commit" {
 		t.Errorf("got %v and %v, want the trigger's rejection", rejected, err)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -22,7 +22,7 @@ const (
 )
 
 // bodyWithVectors returns a document's body with a field for each vector column.
-func bodyWithVectors(d *store.Document) []byte {
+func bodyWithVectors(d *target.Document) []byte {
 	if len(d.Vectors) == 0 {
 		return d.Body
 	}
@@ -42,7 +42,7 @@ func bodyWithVectors(d *store.Document) []byte {
 
 // appendDocument appends the JSON that is passed to the SQL function that writes a batch (see
 // writeBody): the document's fields, its vectors and chunks, and the vectors' metadata.
-func appendDocument(body []byte, d *store.Document) []byte {
+func appendDocument(body []byte, d *target.Document) []byte {
 	if body = append(body, bodyWithVectors(d)...); len(d.Vectors) == 0 {
 		return body
 	}
@@ -53,7 +53,7 @@ func appendDocument(body []byte, d *store.Document) []byte {
 		}
 	}
 	body = d.AppendEmbeddedTextHashes(append(body, ","+sourcesField+":"...))
-	if d.VectorState == store.VectorsPending {
+	if d.VectorState == target.VectorsPending {
 		body = append(body, ","+pendingField+":true"...)
 	}
 	return append(body, '}')
@@ -61,10 +61,10 @@ func appendDocument(body []byte, d *store.Document) []byte {
 
 // vectorColumns returns the vector columns that the table and the chunk tables need. Their
 // dimensions are known only if sample, which may be nil, has vectors.
-func (t *target) vectorColumns(ctx context.Context, conn *session, sample []store.Vector) (own, chunked []source.ResultColumn, err error) {
+func (t *tableTarget) vectorColumns(ctx context.Context, conn *session, sample []target.Vector) (own, chunked []source.ResultColumn, err error) {
 	for _, name := range t.cfg.Vectors {
 		c := source.ResultColumn{Name: name, SQLType: "vector"}
-		if at := slices.IndexFunc(sample, func(v store.Vector) bool { return v.Field == name }); at >= 0 {
+		if at := slices.IndexFunc(sample, func(v target.Vector) bool { return v.Field == name }); at >= 0 {
 			if c.SQLType, err = indexableType(ctx, conn, sample[at].Dimensions()); err != nil {
 				return nil, nil, err
 			}
@@ -91,7 +91,7 @@ func indexableType(ctx context.Context, conn *session, dimensions int) (sqlType 
 
 // canStoreVector reports whether c is the column for one of the store's embeddings, and can store
 // vectors of type sqlType.
-func (t *target) canStoreVector(c column, sqlType string) bool {
+func (t *tableTarget) canStoreVector(c column, sqlType string) bool {
 	sqlType = strings.Replace(sqlType, "halfvec", "vector", 1)
 	have := strings.Replace(schemaPrefix.ReplaceAllString(c.Type, ""), "halfvec", "vector", 1)
 	return slices.Contains(t.cfg.Vectors, c.Name) && (have == sqlType || have == "vector" || sqlType == "vector" && strings.HasPrefix(have, "vector("))
@@ -99,15 +99,15 @@ func (t *target) canStoreVector(c column, sqlType string) bool {
 
 // suggestCreateExtension prepends CREATE EXTENSION to the suggested statements if any of them uses
 // pgvector's type.
-func (t *target) suggestCreateExtension(p *schemaProblems) {
+func (t *tableTarget) suggestCreateExtension(p *schemaProblems) {
 	if len(t.cfg.Vectors) > 0 && slices.ContainsFunc(p.sql, func(sql string) bool { return strings.Contains(sql, " vector") || strings.Contains(sql, " halfvec") }) {
 		p.sql = slices.Insert(p.sql, 0, "CREATE EXTENSION IF NOT EXISTS vector;")
 	}
 }
 
-// ListDocsAwaitingEmbedding implements store.VectorReader. It returns the IDs of up to limit rows
+// ListDocsAwaitingEmbedding implements target.VectorReader. It returns the IDs of up to limit rows
 // whose embedding vectors still have to be computed, and the total number of such rows.
-func (t *target) ListDocsAwaitingEmbedding(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
+func (t *tableTarget) ListDocsAwaitingEmbedding(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
 	sql := fmt.Sprintf("SELECT ARRAY(SELECT coalesce(id, key) FROM %s WHERE pending LIMIT $1), count(*) FROM %[1]s WHERE pending", t.versionsTable())
 	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		return conn.QueryRow(ctx, sql, limit).Scan(&ids, &total)

@@ -8,13 +8,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
-// Vectors implements store.VectorReader. It ignores the digest of the row, which also changes with
+// Vectors implements target.VectorReader. It ignores the digest of the row, which also changes with
 // the other columns.
-func (t *target) Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]store.Vector, error) {
-	vectors := make(map[string][]store.Vector, len(ids))
+func (t *tableTarget) Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]target.Vector, error) {
+	vectors := make(map[string][]target.Vector, len(ids))
 	for _, field := range fields {
 		var chunked bool
 		err := t.lookUp(ctx, generation, ids, func(l *columnLayout) string {
@@ -26,10 +26,10 @@ func (t *target) Vectors(ctx context.Context, generation string, ids, fields []s
 			}
 			return fmt.Sprintf("SELECT (%s), t.%s::text FROM %s t WHERE %s", t.sourcesSQL(l), quoteName(field), t.table, l.joinOnKeySQL())
 		}, func(id string, hashes, values []byte) {
-			var v store.Vector
+			var v target.Vector
 			var ok bool
 			if chunked {
-				v, ok = store.ChunkVector(field, values, string(hashes))
+				v, ok = target.ChunkVector(field, values, string(hashes))
 			} else {
 				v, ok = decodeHashes(hashes).Vector(field, values)
 			}
@@ -44,26 +44,26 @@ func (t *target) Vectors(ctx context.Context, generation string, ids, fields []s
 	return vectors, nil
 }
 
-// CountChunks implements store.ChunkCounter.
-func (t *target) CountChunks(ctx context.Context, generation string, ids []string) (map[string]int, error) {
+// CountChunks implements target.ChunkCounter.
+func (t *tableTarget) CountChunks(ctx context.Context, generation string, ids []string) (map[string]int, error) {
 	counts := make(map[string]int, len(ids))
 	err := t.lookUp(ctx, generation, ids, func(l *columnLayout) string { return "SELECT (" + t.sourcesSQL(l) + "), NULL::text" },
 		func(id string, hashes, _ []byte) { counts[id] = decodeHashes(hashes).CountChunks() })
 	return counts, t.wrapWithRemedy("reading", err)
 }
 
-func (t *target) sourcesSQL(l *columnLayout) string {
+func (t *tableTarget) sourcesSQL(l *columnLayout) string {
 	return "SELECT s.sources FROM " + t.versionsTable() + " s WHERE s.key = " + l.keyAsTextSQL(documentColumnSQL)
 }
 
-func decodeHashes(text []byte) (hashes store.VectorHashes) {
+func decodeHashes(text []byte) (hashes target.VectorHashes) {
 	_ = json.Unmarshal(text, &hashes) // NULL has none
 	return hashes
 }
 
 // lookUp runs a subquery with two text columns for the key d of each ID, unless the subquery is "".
 // After a retry, visit may be called twice for a row.
-func (t *target) lookUp(ctx context.Context, generation string, ids []string, subquery func(*columnLayout) string, visit func(id string, hashes, values []byte)) error {
+func (t *tableTarget) lookUp(ctx context.Context, generation string, ids []string, subquery func(*columnLayout) string, visit func(id string, hashes, values []byte)) error {
 	l, err := t.cachedLayout(ctx)
 	if err == nil && l.generation.Name != generation {
 		l, err = t.reloadLayout(ctx)
@@ -71,7 +71,7 @@ func (t *target) lookUp(ctx context.Context, generation string, ids []string, su
 	if err != nil {
 		return err
 	}
-	return t.runIsolatingBadRows(ctx, l, newDeletes(ids, 0), func(l *columnLayout, docs []store.Document) error {
+	return t.runIsolatingBadRows(ctx, l, newDeletes(ids, 0), func(l *columnLayout, docs []target.Document) error {
 		keys, err := t.keyArgs(l, docs)
 		sql := subquery(l)
 		if err != nil || sql == "" {
@@ -87,5 +87,5 @@ func (t *target) lookUp(ctx context.Context, generation string, ids []string, su
 			})
 			return err
 		})
-	}, func(store.Document, error) {}) // ignore an invalid key: no row can have it
+	}, func(target.Document, error) {}) // ignore an invalid key: no row can have it
 }

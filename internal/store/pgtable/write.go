@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -85,7 +85,7 @@ var roundingType = regexp.MustCompile(`^(numeric|time|timestamp|interval)[( ]`)
 // buildWriteFunction returns the name and the CREATE FUNCTION statement of the PL/pgSQL function
 // that writes a batch to the columns in l. The name contains a hash of the body, so processes with
 // different columns or releases never replace each other's function.
-func (t *target) buildWriteFunction(l *columnLayout) (name, definition string) {
+func (t *tableTarget) buildWriteFunction(l *columnLayout) (name, definition string) {
 	keyAt := func(index string) string {
 		return "(" + joinFormatted(l.key, func(i int, _ column) string { return fmt.Sprintf("$%d[%s]", 6+i, index) }) + ")"
 	}
@@ -127,13 +127,13 @@ func columnNameSQL(_ int, c column) string { return quoteName(c.Name) }
 
 // insertSQL returns the statement that inserts documents into the target table. It reads them from
 // a CTE named d, which the caller must define.
-func (t *target) insertSQL(l *columnLayout, filter string) string {
+func (t *tableTarget) insertSQL(l *columnLayout, filter string) string {
 	return fmt.Sprintf("INSERT INTO %s AS t (%s) SELECT %s FROM d %s", t.table, joinFormatted(l.columns, columnNameSQL),
 		joinFormatted(l.columns, func(i int, _ column) string { return fmt.Sprint("d.c", i) }), filter)
 }
 
 // upsertSQL is like insertSQL, but also updates the existing rows that differ.
-func (t *target) upsertSQL(l *columnLayout, filter string) string {
+func (t *tableTarget) upsertSQL(l *columnLayout, filter string) string {
 	excluded := func(_ int, c column) string { return "excluded." + quoteName(c.Name) }
 	return fmt.Sprintf("%s ON CONFLICT (%s) DO UPDATE SET (%s) = ROW(%s) WHERE %s <> %s", t.insertSQL(l, filter),
 		joinFormatted(l.key, columnNameSQL), joinFormatted(l.columns, columnNameSQL), joinFormatted(l.columns, excluded),
@@ -144,7 +144,7 @@ func (t *target) upsertSQL(l *columnLayout, filter string) string {
 type badKeyError struct{ error }
 
 // keyArgs returns one array for each key column, with the values in Postgres's text format.
-func (t *target) keyArgs(l *columnLayout, docs []store.Document) ([]any, error) {
+func (t *tableTarget) keyArgs(l *columnLayout, docs []target.Document) ([]any, error) {
 	arrays := make([][]string, len(l.key))
 	// Parse every key column except binary ones as plain text, and let Postgres validate the
 	// values. Postgres accepts more input formats than ParseKey does.
@@ -175,7 +175,7 @@ func (t *target) keyArgs(l *columnLayout, docs []store.Document) ([]any, error) 
 }
 
 // batchArgs returns the IDs, versions, hashes, bodies and keys of documents. A delete has no hash.
-func (t *target) batchArgs(l *columnLayout, docs []store.Document) ([]any, error) {
+func (t *tableTarget) batchArgs(l *columnLayout, docs []target.Document) ([]any, error) {
 	ids, versions, hashes := make([]string, len(docs)), make([]int64, len(docs)), make([]*int64, len(docs))
 	size := len("]")
 	for i := range docs {
@@ -201,21 +201,21 @@ func (t *target) batchArgs(l *columnLayout, docs []store.Document) ([]any, error
 	return append([]any{ids, versions, hashes, append(bodies, ']')}, keys...), err
 }
 
-// Write implements store.Writer.
-func (t *target) Write(ctx context.Context, generation string, docs []store.Document) (map[string]error, error) {
+// Write implements target.Writer.
+func (t *tableTarget) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
 	l, err := t.cachedLayout(ctx)
 	if err == nil && l.generation.Name != generation { // a new generation has other columns
 		l, err = t.reloadLayout(ctx)
 	}
-	if at := slices.IndexFunc(docs, func(d store.Document) bool { return d.Body != nil }); err == nil && at >= 0 {
+	if at := slices.IndexFunc(docs, func(d target.Document) bool { return d.Body != nil }); err == nil && at >= 0 {
 		l, err = t.registerNewDocumentFields(ctx, l, generation, bodyWithVectors(&docs[at]))
 	}
 	rejected, blame := map[string]error{}, columnFinder{t: t}
 	if err == nil {
-		err = t.runIsolatingBadRows(ctx, l, docs, func(l *columnLayout, docs []store.Document) error {
+		err = t.runIsolatingBadRows(ctx, l, docs, func(l *columnLayout, docs []target.Document) error {
 			return t.callWriteFunction(ctx, l, generation, docs)
 		},
-			func(d store.Document, why error) {
+			func(d target.Document, why error) {
 				if d.Body != nil || !isBadValueError(why) { // deleting an invalid key is a no-op
 					rejected[d.ID] = blame.reason(ctx, &d, why)
 				}
@@ -225,7 +225,7 @@ func (t *target) Write(ctx context.Context, generation string, docs []store.Docu
 }
 
 // callWriteFunction writes documents in one transaction.
-func (t *target) callWriteFunction(ctx context.Context, l *columnLayout, generation string, docs []store.Document) error {
+func (t *tableTarget) callWriteFunction(ctx context.Context, l *columnLayout, generation string, docs []target.Document) error {
 	args, err := t.batchArgs(l, docs)
 	if err != nil {
 		return err
@@ -250,8 +250,8 @@ func (t *target) callWriteFunction(ctx context.Context, l *columnLayout, generat
 // runIsolatingBadRows passes the documents to runStatement. One bad value fails the whole SQL
 // statement. In that case runIsolatingBadRows splits the batch in halves recursively, and passes
 // each document that fails on its own to the reject callback.
-func (t *target) runIsolatingBadRows(ctx context.Context, l *columnLayout, docs []store.Document, runStatement func(*columnLayout, []store.Document) error,
-	reject func(store.Document, error),
+func (t *tableTarget) runIsolatingBadRows(ctx context.Context, l *columnLayout, docs []target.Document, runStatement func(*columnLayout, []target.Document) error,
+	reject func(target.Document, error),
 ) error {
 	if len(docs) == 0 {
 		return nil
@@ -263,8 +263,8 @@ func (t *target) runIsolatingBadRows(ctx context.Context, l *columnLayout, docs 
 	if l, err = t.reloadLayout(ctx); err != nil { // the table may have been altered
 		return err
 	}
-	var bisect func(docs []store.Document) error
-	bisect = func(docs []store.Document) error {
+	var bisect func(docs []target.Document) error
+	bisect = func(docs []target.Document) error {
 		switch err, half := runStatement(l, docs), len(docs)/2; {
 		case half > 0 && (isBadRowError(err) || sqlState(err) == canceled):
 			if err := bisect(docs[:half]); err != nil {
@@ -299,10 +299,10 @@ func isBadRowError(err error) bool {
 	})
 }
 
-// DeleteBelowVersion implements store.Writer. Before it scans the table, it raises the floor, the
+// DeleteBelowVersion implements target.Writer. Before it scans the table, it raises the floor, the
 // lowest version that may be written. Otherwise a delayed older write could insert a row into the
 // part of the table that was already scanned.
-func (t *target) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
+func (t *tableTarget) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
 		err = t.requireCurrentGeneration(generation, l.generation.Name)
@@ -329,6 +329,6 @@ func (t *target) DeleteBelowVersion(ctx context.Context, generation string, vers
 	}
 }
 
-func newDeletes(ids []string, version int64) []store.Document {
-	return slicesx.Map(ids, func(id string) store.Document { return store.Document{ID: id, Version: version} })
+func newDeletes(ids []string, version int64) []target.Document {
+	return slicesx.Map(ids, func(id string) target.Document { return target.Document{ID: id, Version: version} })
 }

@@ -124,7 +124,7 @@ type Generation struct {
 	Presence   Presence  `json:"presence,omitempty"`
 	Alternated time.Time `json:"alternated,omitzero"`
 
-	// Mark is the data loss counter (see store.DataLossDetector) that the target last confirmed,
+	// Mark is the data loss counter (see target.DataLossDetector) that the target last confirmed,
 	// and Marked is the time of that confirmation. A target with a lower counter has lost writes.
 	Mark   int64     `json:"mark,omitempty"`
 	Marked time.Time `json:"marked,omitzero"`

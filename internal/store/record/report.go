@@ -52,7 +52,7 @@ type Report struct {
 	Foreign bool `json:"foreign,omitempty"`
 	// LastError is the error that blocks the process, or nil.
 	LastError *kafkasync.Fault `json:"trouble,omitempty"`
-	// Mismatch is set while the target table does not fit the query: see store.Fit.
+	// Mismatch is set while the target table does not fit the query: see target.Fit.
 	Mismatch *kafkasync.Fault `json:"mismatch,omitempty"`
 	// Warnings describe problems that do not block the process, such as database changes that the
 	// store cannot detect.

@@ -8,8 +8,8 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // commandHook is a hook that wraps each command, to make Redis behave like a compatible server.
@@ -27,13 +27,13 @@ func (a commandHook) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
 	}
 }
 
-func targetWithHook(t *testing.T, hook commandHook) store.Target {
+func targetWithHook(t *testing.T, hook commandHook) target.Target {
 	t.Helper()
 	made, err := New(Config{URL: devtest.Redis(t).URL(), Prefix: devtest.Topic(t) + ":"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	made.Writer.(*target).client.AddHook(hook)
+	made.Writer.(*keyspace).client.AddHook(hook)
 	return made
 }
 
@@ -47,7 +47,7 @@ local function checked(call) return function(command, key, ...)
 end end
 local redis = {call = checked(redis.call), pcall = checked(redis.pcall)}
 `
-	storetest.Run(t, func(t *testing.T) store.Target {
+	storetest.Run(t, func(t *testing.T) target.Target {
 		return targetWithHook(t, func(cmd goredis.Cmder, run func() error) error {
 			if args := cmd.Args(); cmd.Name() == "eval" {
 				args[1] = strict + args[1].(string)
@@ -66,10 +66,10 @@ func TestPreflightCheck_FailsIfDragonflyOrUpstashIsConfiguredToEvictKeys(t *test
 			}
 			return run()
 		})
-		if err := made.Writer.TryWrite(t.Context(), store.Document{}); (err != nil) != evicts || evicts && !strings.Contains(err.Error(), policy) {
+		if err := made.Writer.TryWrite(t.Context(), target.Document{}); (err != nil) != evicts || evicts && !strings.Contains(err.Error(), policy) {
 			t.Errorf("%q: got %v, want an error that names the policy: %t", policy, err, evicts)
 		}
-		if err := made.Writer.(*target).Close(); err != nil {
+		if err := made.Writer.(*keyspace).Close(); err != nil {
 			t.Error(err)
 		}
 	}

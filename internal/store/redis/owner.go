@@ -5,18 +5,18 @@ import (
 	"encoding/json"
 	"strings"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // The field "owner" of the store's metadata hash says which installation and store started the
-// latest generation. It holds the generation's name, a space, and the store.Owner as JSON. An
+// latest generation. It holds the generation's name, a space, and the target.Owner as JSON. An
 // earlier release starts a generation without updating the field, so the owner is ignored if the
 // name is not the current generation's.
 
 // FormatOwnerField returns the value that records in Redis which installation and store started a
 // load: the load's name (generation), a space, and owner as JSON. It returns "" if owner is zero.
-func FormatOwnerField(generation string, owner store.Owner) string {
-	if owner == (store.Owner{}) {
+func FormatOwnerField(generation string, owner target.Owner) string {
+	if owner == (target.Owner{}) {
 		return ""
 	}
 	text, _ := json.Marshal(owner) // never fails for strings and booleans
@@ -42,35 +42,37 @@ local fill, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if fill == ARGV[1] and (owner or ''):sub(1, #fill) ~= fill then redis.call('HSET', KEYS[1], 'owner', ARGV[2]) end
 return 0`
 
-// ownerRegistry implements store.OwnerRegistry: it reads and sets which installation and store own
+// ownerRegistry implements target.OwnerRegistry: it reads and sets which installation and store own
 // the data, in the Redis hash at key.
 type ownerRegistry struct {
-	target *target
-	key    string
+	keyspace *keyspace
+	key      string
 }
 
-// OwnerRegistry returns a store.OwnerRegistry that records which kafkasync cluster and store own
+// OwnerRegistry returns a target.OwnerRegistry that records which kafkasync cluster and store own
 // the data, so that two stores do not overwrite each other. key is the Redis hash with the target's
 // metadata.
-func (s *Server) OwnerRegistry(key string) store.OwnerRegistry { return ownerRegistry{s.target, key} }
+func (s *Server) OwnerRegistry(key string) target.OwnerRegistry {
+	return ownerRegistry{s.keyspace, key}
+}
 
-// ListOwners implements store.OwnerRegistry.
-func (o ownerRegistry) ListOwners(ctx context.Context) ([]store.Ownership, error) {
-	fields, err := o.target.client.HMGet(ctx, o.key, "name", "owner").Result()
+// ListOwners implements target.OwnerRegistry.
+func (o ownerRegistry) ListOwners(ctx context.Context) ([]target.Ownership, error) {
+	fields, err := o.keyspace.client.HMGet(ctx, o.key, "name", "owner").Result()
 	if err != nil || fields[0] == nil {
-		return nil, o.target.wrapWithRemedy("reading the owner of the keys in", err)
+		return nil, o.keyspace.wrapWithRemedy("reading the owner of the keys in", err)
 	}
-	claim := store.Ownership{Served: true}
+	claim := target.Ownership{Served: true}
 	claim.Generation, _ = fields[0].(string)
 	field, _ := fields[1].(string)
 	if text, ok := strings.CutPrefix(field, claim.Generation+" "); ok {
 		_ = json.Unmarshal([]byte(text), &claim.Owner) // a corrupt value counts as no owner
 	}
-	return []store.Ownership{claim}, nil
+	return []target.Ownership{claim}, nil
 }
 
-// SetOwnerIfUnset implements store.OwnerRegistry.
-func (o ownerRegistry) SetOwnerIfUnset(ctx context.Context, generation string, owner store.Owner) error {
-	err := o.target.client.Eval(ctx, claimScript, []string{o.key}, generation, FormatOwnerField(generation, owner)).Err()
-	return o.target.wrapWithRemedy("recording the owner of the keys in", err)
+// SetOwnerIfUnset implements target.OwnerRegistry.
+func (o ownerRegistry) SetOwnerIfUnset(ctx context.Context, generation string, owner target.Owner) error {
+	err := o.keyspace.client.Eval(ctx, claimScript, []string{o.key}, generation, FormatOwnerField(generation, owner)).Err()
+	return o.keyspace.wrapWithRemedy("recording the owner of the keys in", err)
 }

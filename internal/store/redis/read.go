@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 const (
@@ -17,10 +17,10 @@ const (
 	scanCount = 1000
 )
 
-// DocumentHashes implements store.Reader. It hashes the stored value itself, so a document that
+// DocumentHashes implements target.Reader. It hashes the stored value itself, so a document that
 // another program has changed gets a different hash, not 0 as in other targets. The hash is 0 only
 // for a key that the store did not write.
-func (t *target) DocumentHashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
+func (t *keyspace) DocumentHashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
 	hashes := make(map[string]uint64, len(ids))
 	return hashes, t.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {
 		switch {
@@ -37,7 +37,7 @@ func (t *target) DocumentHashes(ctx context.Context, _ string, ids []string) (ma
 // readValuesAndScores reads the body and the version of each document, and passes them to the
 // callback. The version is the ID's score in the sorted set of versions. The body or the score is
 // nil if Redis does not have it.
-func (t *target) readValuesAndScores(ctx context.Context, ids []string, callback func(id string, body []byte, score any)) error {
+func (t *keyspace) readValuesAndScores(ctx context.Context, ids []string, callback func(id string, body []byte, score any)) error {
 	for some := range slices.Chunk(ids, readBatchSize) {
 		keys, members := make([]string, len(some)), []any{"ZMSCORE", t.versionsKey()}
 		for i, id := range some {
@@ -65,10 +65,10 @@ func (t *target) readValuesAndScores(ctx context.Context, ids []string, callback
 	return nil
 }
 
-// List implements store.Reader. It lists only what the store has written: other keys with the same
+// List implements target.Reader. It lists only what the store has written: other keys with the same
 // prefix may belong to another program, and a repair would delete them. It uses ZSCAN, because
 // paging by score cannot resume among many documents of one version.
-func (t *target) List(ctx context.Context, _ string, belowVersion int64, pageToken string) (ids []string, next string, err error) {
+func (t *keyspace) List(ctx context.Context, _ string, belowVersion int64, pageToken string) (ids []string, next string, err error) {
 	cursor, err := strconv.ParseUint(cmp.Or(pageToken, "0"), 10, 64)
 	if err != nil {
 		return nil, "", fmt.Errorf("listing the documents in Redis: %w", err)
@@ -92,20 +92,20 @@ func (t *target) List(ctx context.Context, _ string, belowVersion int64, pageTok
 	return ids, next, nil
 }
 
-// Count implements store.Reader.
-func (t *target) Count(ctx context.Context, _ string) (int64, error) {
+// Count implements target.Reader.
+func (t *keyspace) Count(ctx context.Context, _ string) (int64, error) {
 	n, err := t.client.ZCard(ctx, t.versionsKey()).Result()
 	return n, t.wrapWithRemedy("counting the documents in", err)
 }
 
-// Get implements store.Getter. If the sorted set has a document's version but the document's key is
+// Get implements target.Getter. If the sorted set has a document's version but the document's key is
 // missing, another program has deleted the key.
-func (t *target) Get(ctx context.Context, _ string, ids []string) (docs []store.Document, err error) {
+func (t *keyspace) Get(ctx context.Context, _ string, ids []string) (docs []target.Document, err error) {
 	err = t.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {
 		text, _ := score.(string)
 		number, err := strconv.ParseFloat(text, 64)
 		if body != nil || err == nil {
-			docs = append(docs, store.Document{ID: id, Version: int64(number) + 1<<53, Body: body})
+			docs = append(docs, target.Document{ID: id, Version: int64(number) + 1<<53, Body: body})
 		}
 	})
 	return docs, err

@@ -33,7 +33,7 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // Config holds the settings under stores[].redis in the configuration file.
@@ -50,7 +50,7 @@ const (
 	metadataKeyPrefix = "kafkasync:"
 	// connections is the pool size per store and process. Redis runs one script at a time, so more
 	// would not be faster.
-	connections = store.Writers
+	connections = target.Writers
 	// timeout bounds sending a command, and waiting for its reply.
 	timeout = 10 * time.Second
 )
@@ -58,9 +58,9 @@ const (
 // disableLogging stops the library from printing errors that it also returns.
 var disableLogging = sync.OnceFunc(logging.Disable) //nolint:gochecknoglobals // a global logger
 
-// target reads and writes a store's documents in Redis. It implements the interfaces in
-// store.Target.
-type target struct {
+// keyspace reads and writes a store's documents in Redis. It implements the interfaces in
+// target.Target.
+type keyspace struct {
 	client *goredis.Client
 	prefix string
 
@@ -69,17 +69,17 @@ type target struct {
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the
 // connections.
-func New(cfg Config) (store.Target, error) {
+func New(cfg Config) (target.Target, error) {
 	if cfg.Prefix == "" {
-		return store.Target{}, errors.New(`the redis target has no prefix: set a key prefix, such as "products:"`)
+		return target.Target{}, errors.New(`the redis target has no prefix: set a key prefix, such as "products:"`)
 	}
 	options, err := clientOptions(cfg)
 	if err != nil {
-		return store.Target{}, err
+		return target.Target{}, err
 	}
 	disableLogging()
-	t := &target{client: newClient(options), prefix: cfg.Prefix}
-	return store.Target{Writer: t, Marker: t, Owners: ownerRegistry{t, t.metadataHashKey()}, Reader: t, ReadBatchSize: readBatchSize}, nil
+	t := &keyspace{client: newClient(options), prefix: cfg.Prefix}
+	return target.Target{Writer: t, Marker: t, Owners: ownerRegistry{t, t.metadataHashKey()}, Reader: t, ReadBatchSize: readBatchSize}, nil
 }
 
 func clientOptions(cfg Config) (*goredis.Options, error) {
@@ -94,7 +94,7 @@ func clientOptions(cfg Config) (*goredis.Options, error) {
 	}
 	switch {
 	case options.TLSConfig != nil:
-		if options.TLSConfig, err = store.ClientTLSConfig(cfg.CA); err != nil {
+		if options.TLSConfig, err = target.ClientTLSConfig(cfg.CA); err != nil {
 			return nil, err
 		}
 		options.TLSConfig.ServerName = u.Hostname()
@@ -111,19 +111,19 @@ func clientOptions(cfg Config) (*goredis.Options, error) {
 }
 
 // Close closes the connections.
-func (t *target) Close() error {
+func (t *keyspace) Close() error {
 	if err := t.client.Close(); err != nil {
 		return fmt.Errorf("closing the connections to Redis: %w", err)
 	}
 	return nil
 }
 
-func (t *target) metadataHashKey() string { return t.prefix + metadataKeyPrefix + "fill" }
-func (t *target) versionsKey() string     { return t.prefix + metadataKeyPrefix + "versions" }
+func (t *keyspace) metadataHashKey() string { return t.prefix + metadataKeyPrefix + "fill" }
+func (t *keyspace) versionsKey() string     { return t.prefix + metadataKeyPrefix + "versions" }
 
-// TryWrite implements store.Writer. Redis accepts any document, so it checks the key, the
+// TryWrite implements target.Writer. Redis accepts any document, so it checks the key, the
 // privileges, and that Redis does not evict documents.
-func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
+func (t *keyspace) TryWrite(ctx context.Context, doc target.Document) error {
 	if err := checkIDNotReserved(doc.ID); err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func checkIDNotReserved(id string) error {
 
 // wrapWithRemedy wraps a client error with the operation and a suggested remedy for the operator.
 // It returns nil for nil.
-func (t *target) wrapWithRemedy(doing string, err error) error {
+func (t *keyspace) wrapWithRemedy(doing string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -179,7 +179,7 @@ func (t *target) wrapWithRemedy(doing string, err error) error {
 	return fault
 }
 
-func (t *target) clusterModeError(err error) error {
+func (t *keyspace) clusterModeError(err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, Err: err,
 		What: fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot update a document and its version key atomically", t.client.Options().Addr),

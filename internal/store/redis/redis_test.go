@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 func TestMain(m *testing.M) { devtest.Main(m) }
@@ -30,22 +30,22 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func open(t *testing.T, cfg redis.Config) store.Target {
+func open(t *testing.T, cfg redis.Config) target.Target {
 	t.Helper()
-	target, err := redis.New(cfg)
+	dest, err := redis.New(cfg)
 	must(t, err)
-	t.Cleanup(func() { must(t, target.Writer.(io.Closer).Close()) })
-	return target
+	t.Cleanup(func() { must(t, dest.Writer.(io.Closer).Close()) })
+	return dest
 }
 
 // newFilledTarget returns a target with the prefix p: and one generation, its own server, and an
 // application's client.
-func newFilledTarget(t *testing.T) (store.Target, *devstack.Redis, *goredis.Client) {
+func newFilledTarget(t *testing.T) (target.Target, *devstack.Redis, *goredis.Client) {
 	t.Helper()
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
-	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
-	must(t, target.Marker.Create(t.Context(), generation, store.Owner{}))
-	return target, server, clientOf(t, server)
+	dest := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
+	must(t, dest.Marker.Create(t.Context(), generation, target.Owner{}))
+	return dest, server, clientOf(t, server)
 }
 
 func clientOf(t *testing.T, server *devstack.Redis) *goredis.Client {
@@ -54,12 +54,12 @@ func clientOf(t *testing.T, server *devstack.Redis) *goredis.Client {
 	return client
 }
 
-func doc(id string, version int64) store.Document {
-	return store.Document{ID: id, Version: version, Body: []byte(`{"price":9.90}`)}
+func doc(id string, version int64) target.Document {
+	return target.Document{ID: id, Version: version, Body: []byte(`{"price":9.90}`)}
 }
 
-func write(t *testing.T, target store.Target, docs ...store.Document) error {
-	_, err := target.Writer.Write(t.Context(), generation, docs)
+func write(t *testing.T, dest target.Target, docs ...target.Document) error {
+	_, err := dest.Writer.Write(t.Context(), generation, docs)
 	return err
 }
 
@@ -73,17 +73,17 @@ func requireFix(t *testing.T, err error, fix string) {
 
 func TestTarget_Conformance(t *testing.T) {
 	tier.Set(t, tier.Smoke)
-	storetest.Run(t, func(t *testing.T) store.Target {
-		target, err := redis.New(redis.Config{URL: devtest.Redis(t).URL(), Prefix: devtest.Topic(t) + ":"})
+	storetest.Run(t, func(t *testing.T) target.Target {
+		dest, err := redis.New(redis.Config{URL: devtest.Redis(t).URL(), Prefix: devtest.Topic(t) + ":"})
 		must(t, err)
-		return target
+		return dest
 	})
 }
 
 func TestWrite_StoresDocumentsAsPlainJSONWithoutTTL(t *testing.T) {
-	target, _, client := newFilledTarget(t)
-	must(t, write(t, target, doc("1", 2), store.Document{ID: "2", Version: 2}))
-	must(t, target.Writer.TryWrite(t.Context(), doc("3", 2)))
+	dest, _, client := newFilledTarget(t)
+	must(t, write(t, dest, doc("1", 2), target.Document{ID: "2", Version: 2}))
+	must(t, dest.Writer.TryWrite(t.Context(), doc("3", 2)))
 	if got := client.Get(t.Context(), "p:1").Val(); got != `{"price":9.90}` {
 		t.Errorf("got %q, want the document as it was written", got)
 	}
@@ -100,153 +100,153 @@ func TestWrite_StoresDocumentsAsPlainJSONWithoutTTL(t *testing.T) {
 }
 
 func TestDeleteBelowVersion_BlocksLateOlderWrites(t *testing.T) {
-	target, _, client := newFilledTarget(t)
-	must(t, write(t, target, doc("1", 2)))
-	must(t, target.Writer.DeleteBelowVersion(t.Context(), generation, 10))
-	must(t, target.Writer.DeleteBelowVersion(t.Context(), generation, 5))
-	must(t, write(t, target, doc("1", 9), doc("2", 9), doc("3", 10)))
+	dest, _, client := newFilledTarget(t)
+	must(t, write(t, dest, doc("1", 2)))
+	must(t, dest.Writer.DeleteBelowVersion(t.Context(), generation, 10))
+	must(t, dest.Writer.DeleteBelowVersion(t.Context(), generation, 5))
+	must(t, write(t, dest, doc("1", 9), doc("2", 9), doc("3", 10)))
 	if got := client.Keys(t.Context(), "p:?").Val(); !slices.Equal(got, []string{"p:3"}) {
 		t.Errorf("got %q, want only p:3", got)
 	}
 }
 
 func TestWrite_RejectsReservedID(t *testing.T) {
-	target, _, _ := newFilledTarget(t)
-	refused, err := target.Writer.Write(t.Context(), generation, []store.Document{doc("1", 2), doc("kafkasync:versions", 2), {ID: "kafkasync:fill", Version: 2}, doc("2", 2)})
+	dest, _, _ := newFilledTarget(t)
+	refused, err := dest.Writer.Write(t.Context(), generation, []target.Document{doc("1", 2), doc("kafkasync:versions", 2), {ID: "kafkasync:fill", Version: 2}, doc("2", 2)})
 	if err != nil || len(refused) != 1 || refused["kafkasync:versions"] == nil {
 		t.Errorf("got %v and %v, want one document refused", refused, err)
 	}
-	must(t, write(t, target, doc("3", 2)))
-	if got, err := target.Reader.Count(t.Context(), generation); got != 3 {
+	must(t, write(t, dest, doc("3", 2)))
+	if got, err := dest.Reader.Count(t.Context(), generation); got != 3 {
 		t.Errorf("got %d documents (%v), want 3", got, err)
 	}
 }
 
 func TestReader_DetectsEditsByOtherPrograms(t *testing.T) {
-	target, _, client := newFilledTarget(t)
-	must(t, write(t, target, doc("changed", 2), doc("deleted", 2)))
+	dest, _, client := newFilledTarget(t)
+	must(t, write(t, dest, doc("changed", 2), doc("deleted", 2)))
 	must(t, client.MSet(t.Context(), "p:changed", "{}", "p:foreign", doc("", 0).Body).Err())
 	must(t, client.Del(t.Context(), "p:deleted").Err())
-	got, err := target.Reader.DocumentHashes(t.Context(), generation, []string{"changed", "deleted", "foreign"})
-	if foreign, exists := got["foreign"]; err != nil || len(got) != 2 || got["changed"] != store.Hash([]byte("{}")) || !exists || foreign != 0 {
+	got, err := dest.Reader.DocumentHashes(t.Context(), generation, []string{"changed", "deleted", "foreign"})
+	if foreign, exists := got["foreign"]; err != nil || len(got) != 2 || got["changed"] != target.Hash([]byte("{}")) || !exists || foreign != 0 {
 		t.Errorf("got %v and %v, want the hash of what is there now, and 0 for the foreign key", got, err)
 	}
-	must(t, target.Writer.DeleteBelowVersion(t.Context(), generation, 10))
+	must(t, dest.Writer.DeleteBelowVersion(t.Context(), generation, 10))
 	if got := client.Keys(t.Context(), "p:[^k]*").Val(); !slices.Equal(got, []string{"p:foreign"}) {
 		t.Errorf("got %q, want only the foreign key", got)
 	}
 }
 
 func TestDataLossCheck_DetectsSnapshotRestoreOrFlushAll(t *testing.T) {
-	target, server, client := newFilledTarget(t)
+	dest, server, client := newFilledTarget(t)
 	ctx := t.Context()
-	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 1))
+	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 1))
 	must(t, client.Save(ctx).Err())
-	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 1, 2))
+	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 1, 2))
 	must(t, server.Kill())
-	if err := write(t, target, doc("1", 2)); err == nil || errors.Is(err, store.ErrDataLost) {
+	if err := write(t, dest, doc("1", 2)); err == nil || errors.Is(err, target.ErrDataLost) {
 		t.Fatalf("while it is away: got %v, want an error that is no loss", err)
 	}
 	must(t, server.Start(ctx))
-	if err := target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 2, 3); !errors.Is(err, store.ErrDataLost) {
+	if err := dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 2, 3); !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("restored: got %v, want ErrDataLost", err)
 	}
-	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 1, 2))
+	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 1, 2))
 
 	must(t, client.FlushAll(ctx).Err())
-	for _, err := range []error{write(t, target, doc("1", 2)), target.Writer.DeleteBelowVersion(ctx, generation, 2), target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 1)} {
-		if !errors.Is(err, store.ErrDataLost) {
+	for _, err := range []error{write(t, dest, doc("1", 2)), dest.Writer.DeleteBelowVersion(ctx, generation, 2), dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 1)} {
+		if !errors.Is(err, target.ErrDataLost) {
 			t.Errorf("flushed: got %v, want ErrDataLost", err)
 		}
 	}
 }
 
 func TestDataLossCheck_DetectsSingleWriteLostInRedisCrash(t *testing.T) {
-	target, server, client := newFilledTarget(t)
+	dest, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	restart := func() {
 		must(t, server.Kill())
 		must(t, server.Start(ctx))
 	}
-	must(t, write(t, target, doc("1", 2)))
+	must(t, write(t, dest, doc("1", 2)))
 	must(t, client.Save(ctx).Err())
 	restart()
-	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0))
-	must(t, write(t, target, doc("2", 2)))
+	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0))
+	must(t, write(t, dest, doc("2", 2)))
 	restart()
-	for _, err := range []error{target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0), write(t, target, doc("3", 2))} {
-		if !errors.Is(err, store.ErrDataLost) {
+	for _, err := range []error{dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0), write(t, dest, doc("3", 2))} {
+		if !errors.Is(err, target.ErrDataLost) {
 			t.Errorf("got %v, want ErrDataLost", err)
 		}
 	}
-	must(t, target.Marker.Create(ctx, generation+"0", store.Owner{}))
-	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation+"0", 0, 0))
+	must(t, dest.Marker.Create(ctx, generation+"0", target.Owner{}))
+	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation+"0", 0, 0))
 }
 
 func TestPreflightCheck_ReportsUnusableServer(t *testing.T) {
-	target, server, client := newFilledTarget(t)
+	dest, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	try := func(settings ...any) error {
 		must(t, client.Do(ctx, append([]any{"CONFIG", "SET"}, settings...)...).Err())
-		return target.Writer.TryWrite(ctx, store.Document{})
+		return dest.Writer.TryWrite(ctx, target.Document{})
 	}
 	must(t, try("maxmemory-policy", "allkeys-lru")) // without maxmemory, nothing is evicted
 	requireFix(t, try("maxmemory", "1gb"), "run CONFIG SET maxmemory-policy noeviction")
 	must(t, try("maxmemory-policy", "volatile-lru"))
 
-	must(t, write(t, target, doc("1", 2)))
+	must(t, write(t, dest, doc("1", 2)))
 	requireFix(t, try("maxmemory", "1"), "raise maxmemory")
-	requireFix(t, write(t, target, doc("2", 2)), "raise maxmemory")
-	must(t, target.Writer.DeleteBelowVersion(ctx, generation, 3))
+	requireFix(t, write(t, dest, doc("2", 2)), "raise maxmemory")
+	must(t, dest.Writer.DeleteBelowVersion(ctx, generation, 3))
 	must(t, try("maxmemory", "0"))
 
 	host, port, _ := strings.Cut(devtest.Redis(t).Addr(), ":")
 	must(t, client.Do(ctx, "REPLICAOF", host, port).Err())
-	requireFix(t, target.Writer.TryWrite(ctx, store.Document{}), "set the store's url to the address of the primary")
+	requireFix(t, dest.Writer.TryWrite(ctx, target.Document{}), "set the store's url to the address of the primary")
 
 	must(t, server.Kill())
-	if err := open(t, redis.Config{URL: server.URL(), Prefix: "p:"}).Writer.TryWrite(ctx, store.Document{}); !kafkasync.Unreachable(err) {
+	if err := open(t, redis.Config{URL: server.URL(), Prefix: "p:"}).Writer.TryWrite(ctx, target.Document{}); !kafkasync.Unreachable(err) {
 		t.Errorf("got %v, want that it cannot be reached", err)
 	}
 }
 
 func TestDataLossCheck_NoticesEviction(t *testing.T) {
-	target, _, client := newFilledTarget(t)
+	dest, _, client := newFilledTarget(t)
 	ctx := t.Context()
 	const fix, next = "run CONFIG SET maxmemory-policy noeviction", generation + "0"
 	set := func(limit, policy string) {
 		must(t, client.Do(ctx, "CONFIG", "SET", "maxmemory-policy", policy, "maxmemory", limit).Err())
 	}
 	set("1gb", "allkeys-lru")
-	requireFix(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0), fix)
+	requireFix(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0), fix)
 
 	// Evict a chosen key, because the loss of the store's metadata would be noticed anyway.
 	must(t, client.Do(ctx, "SET", "other", "x", "EX", 600).Err())
 	set("1", "volatile-lru")
 	set("1gb", "volatile-lru")
-	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0))
+	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0))
 	set("1gb", "allkeys-lru")
-	requireFix(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0), fix)
-	requireFix(t, target.Marker.Create(ctx, next, store.Owner{}), fix)
-	must(t, write(t, target, doc("1", 2)))
+	requireFix(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0), fix)
+	requireFix(t, dest.Marker.Create(ctx, next, target.Owner{}), fix)
+	must(t, write(t, dest, doc("1", 2)))
 
 	set("1gb", "noeviction")
-	target = open(t, redis.Config{URL: "redis://" + client.Options().Addr, Prefix: "p:"}) // a restart
-	if err := target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0); !errors.Is(err, store.ErrDataLost) {
+	dest = open(t, redis.Config{URL: "redis://" + client.Options().Addr, Prefix: "p:"}) // a restart
+	if err := dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0); !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("got %v, want ErrDataLost", err)
 	}
-	must(t, target.Marker.Create(ctx, next, store.Owner{}))
-	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, next, 0, 0))
+	must(t, dest.Marker.Create(ctx, next, target.Owner{}))
+	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, next, 0, 0))
 
 	// After a switchover, the replicated field holds the count of another server.
 	must(t, client.HSet(ctx, "p:kafkasync:fill", "evictions", next+" other 0").Err())
-	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, next, 0, 0))
+	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, next, 0, 0))
 
 	// The policy changes, and changes back, while the store is stopped.
 	must(t, client.Do(ctx, "SET", "other", "x", "EX", 600).Err())
 	set("1", "volatile-lru")
 	set("1gb", "noeviction")
-	if err := target.Marker.CheckAndRaiseDataLossCounter(ctx, next, 0, 0); !errors.Is(err, store.ErrDataLost) {
+	if err := dest.Marker.CheckAndRaiseDataLossCounter(ctx, next, 0, 0); !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("got %v after evictions between two checks, want ErrDataLost", err)
 	}
 }
@@ -254,18 +254,18 @@ func TestDataLossCheck_NoticesEviction(t *testing.T) {
 func TestTryWrite_RejectsSentinel(t *testing.T) {
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Sentinel: true})
 	for database, fix := range map[string]string{"/0": "set the store's url to an address that always leads to the primary", "/3": "if this is a Sentinel"} {
-		target := open(t, redis.Config{URL: "redis://" + server.Addr() + database, Prefix: "p:"})
-		requireFix(t, target.Writer.TryWrite(t.Context(), store.Document{}), fix)
+		dest := open(t, redis.Config{URL: "redis://" + server.Addr() + database, Prefix: "p:"})
+		requireFix(t, dest.Writer.TryWrite(t.Context(), target.Document{}), fix)
 	}
 }
 
 func TestTryWrite_RejectsRedisCluster(t *testing.T) {
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Cluster: true})
-	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
-	requireFix(t, target.Writer.TryWrite(t.Context(), store.Document{}), "use a Redis server without cluster mode")
-	requireFix(t, target.Marker.Create(t.Context(), generation, store.Owner{}), "use a Redis server without cluster mode")
+	dest := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
+	requireFix(t, dest.Writer.TryWrite(t.Context(), target.Document{}), "use a Redis server without cluster mode")
+	requireFix(t, dest.Marker.Create(t.Context(), generation, target.Owner{}), "use a Redis server without cluster mode")
 	withDatabase := open(t, redis.Config{URL: "redis://" + server.Addr() + "/3", Prefix: "p:"})
-	requireFix(t, withDatabase.Writer.TryWrite(t.Context(), store.Document{}), "use a Redis server without cluster mode")
+	requireFix(t, withDatabase.Writer.TryWrite(t.Context(), target.Document{}), "use a Redis server without cluster mode")
 }
 
 func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
@@ -273,7 +273,7 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 	client := clientOf(t, server)
 	must(t, client.Do(t.Context(), "ACL", "SETUSER", "sync", "on", ">secret", "+select", "+info", "+eval", "~p:*").Err())
 	cfg := redis.Config{URL: "redis://sync@" + server.Addr() + "/3", Password: "secret", Prefix: "p:"}
-	err := open(t, cfg).Writer.TryWrite(t.Context(), store.Document{})
+	err := open(t, cfg).Writer.TryWrite(t.Context(), target.Document{})
 	requireFix(t, err, "ACL SETUSER sync")
 	_, fault := kafkasync.FaultOf(err)
 	var command []any
@@ -288,11 +288,11 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 			t.Errorf("%v: got %v, want NOPERM", command, err)
 		}
 	}
-	storetest.Run(t, func(t *testing.T) store.Target {
+	storetest.Run(t, func(t *testing.T) target.Target {
 		must(t, client.FlushAll(t.Context()).Err())
-		target, err := redis.New(cfg)
+		dest, err := redis.New(cfg)
 		must(t, err)
-		return target
+		return dest
 	})
 }
 
@@ -307,7 +307,7 @@ func TestConnect_ExplainsWrongPasswordOrUnknownCA(t *testing.T) {
 		{"an unknown authority", server.URL(), "secret", "", "set the store's ca to"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			err := open(t, redis.Config{URL: test.url, Password: test.password, Prefix: "p:", CA: test.ca}).Writer.TryWrite(t.Context(), store.Document{})
+			err := open(t, redis.Config{URL: test.url, Password: test.password, Prefix: "p:", CA: test.ca}).Writer.TryWrite(t.Context(), target.Document{})
 			if test.fix == "" {
 				must(t, err)
 			} else if requireFix(t, err, test.fix); strings.Contains(err.Error(), "secret") {

@@ -10,7 +10,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // The Lua scripts below are sent in full with EVAL on each call. A script is small compared to a
@@ -158,7 +158,7 @@ func (w *writeCounter) recordCount(generation string, count int64) int64 {
 }
 
 // runScript runs a script that begins with generationPrelude, and returns its integer result.
-func (t *target) runScript(ctx context.Context, doing, script, generation string, keys []string, args ...any) (int64, error) {
+func (t *keyspace) runScript(ctx context.Context, doing, script, generation string, keys []string, args ...any) (int64, error) {
 	keys = append([]string{t.metadataHashKey(), t.versionsKey()}, keys...)
 	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{generation}, args, []any{t.writeCounter.recordCount(generation, 0)})...).Result()
 	if err != nil {
@@ -182,13 +182,13 @@ func (t *target) runScript(ctx context.Context, doing, script, generation string
 	return 0, t.dataLostError()
 }
 
-func (t *target) dataLostError() error {
-	return fmt.Errorf("checking the keys %s* in Redis at %s: %w", t.prefix, t.client.Options().Addr, store.ErrDataLost)
+func (t *keyspace) dataLostError() error {
+	return fmt.Errorf("checking the keys %s* in Redis at %s: %w", t.prefix, t.client.Options().Addr, target.ErrDataLost)
 }
 
-// Create implements store.DataLossDetector. It starts a new generation (initial load or reindex).
+// Create implements target.DataLossDetector. It starts a new generation (initial load or reindex).
 // The existing documents stay, but writes for the previous generation are rejected from now on.
-func (t *target) Create(ctx context.Context, generation string, owner store.Owner) error {
+func (t *keyspace) Create(ctx context.Context, generation string, owner target.Owner) error {
 	if _, err := t.checkSettings(ctx); err != nil {
 		return err
 	}
@@ -196,10 +196,10 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 	return err
 }
 
-// CheckAndRaiseDataLossCounter implements store.DataLossDetector with a counter in the metadata
+// CheckAndRaiseDataLossCounter implements target.DataLossDetector with a counter in the metadata
 // hash. If the counter is missing or below least, Redis was flushed or restored from a snapshot,
-// and the error is store.ErrDataLost. Otherwise the counter is raised to next.
-func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
+// and the error is target.ErrDataLost. Otherwise the counter is raised to next.
+func (t *keyspace) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	found, err := t.runScript(ctx, "checking for lost writes in", lossCounterScript, generation, nil, least, next)
 	switch {
 	case err != nil:
@@ -210,8 +210,8 @@ func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation st
 	return t.checkEviction(ctx, generation)
 }
 
-// Write implements store.Writer.
-func (t *target) Write(ctx context.Context, generation string, docs []store.Document) (map[string]error, error) {
+// Write implements target.Writer.
+func (t *keyspace) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
 	rejected := map[string]error{}
 	for len(docs) > 0 {
 		var keys []string
@@ -222,7 +222,7 @@ func (t *target) Write(ctx context.Context, generation string, docs []store.Docu
 			if err := checkIDNotReserved(doc.ID); err == nil {
 				keys = append(keys, t.prefix+doc.ID, t.prefix+metadataKeyPrefix+"deleted:"+doc.ID)
 				value, state := encodeValue(&doc), byte('-')
-				if doc.VectorState == store.VectorsPending {
+				if doc.VectorState == target.VectorsPending {
 					state = 'p'
 				}
 				args, states = append(args, doc.ID, versionToScore(doc.Version), value), append(states, state)
@@ -240,9 +240,9 @@ func (t *target) Write(ctx context.Context, generation string, docs []store.Docu
 	return rejected, nil
 }
 
-// DeleteBelowVersion implements store.Writer. It deletes, in batches, all documents whose version
+// DeleteBelowVersion implements target.Writer. It deletes, in batches, all documents whose version
 // is lower than the given version. Afterwards Redis ignores writes with such a version.
-func (t *target) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
+func (t *keyspace) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
 	const doing = "deleting stale documents from"
 	older := goredis.ZRangeArgs{Key: t.versionsKey(), ByScore: true, Start: "-inf", Stop: fmt.Sprint("(", versionToScore(version)), Count: maxDocuments}
 	for {

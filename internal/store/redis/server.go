@@ -5,7 +5,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // Server is a handle to a Redis server, for other packages that write to Redis, such as redstream.
@@ -13,7 +13,7 @@ import (
 type Server struct {
 	*goredis.Client
 
-	target *target
+	keyspace *keyspace
 }
 
 // NewServer returns a Server without connecting. All keys that the caller uses must begin with
@@ -23,23 +23,23 @@ func NewServer(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := made.Writer.(*target)
+	t := made.Writer.(*keyspace)
 	return &Server{t.client, t}, nil
 }
 
 // CheckUsable returns an error if Redis is unreachable, rejects writes, or may evict keys.
 func (s *Server) CheckUsable(ctx context.Context) error {
-	return s.target.TryWrite(ctx, store.Document{})
+	return s.keyspace.TryWrite(ctx, target.Document{})
 }
 
 // CheckSettings is CheckUsable without the test write.
 func (s *Server) CheckSettings(ctx context.Context) error {
-	_, err := s.target.checkSettings(ctx)
+	_, err := s.keyspace.checkSettings(ctx)
 	return err
 }
 
 // WrapWithRemedy wraps a client error with a suggested remedy for the operator. doing is the
 // operation, and precedes "Redis at HOST" in the message. WrapWithRemedy returns nil for nil.
 func (s *Server) WrapWithRemedy(doing string, err error) error {
-	return s.target.wrapWithRemedy(doing, err)
+	return s.keyspace.wrapWithRemedy(doing, err)
 }

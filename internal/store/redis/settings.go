@@ -21,7 +21,7 @@ type evictions struct {
 }
 
 // checkSettings returns an error if the server cannot keep documents.
-func (t *target) checkSettings(ctx context.Context) (evictions, error) {
+func (t *keyspace) checkSettings(ctx context.Context) (evictions, error) {
 	info, err := t.client.InfoMap(ctx).Result()
 	e := evictions{count: info["Stats"]["evicted_keys"], policy: info["Memory"]["maxmemory_policy"], run: info["Server"]["run_id"]}
 	e.unsafe = policyEvictsKeysWithoutTTL(e.policy) && info["Memory"]["maxmemory"] != "0"
@@ -61,7 +61,7 @@ return lost and 1 or 0`
 
 // checkEviction is checkSettings for a running store. Evictions count as data loss only once the
 // policy is corrected: the reindex would wait for that, and the remaining keys would go stale.
-func (t *target) checkEviction(ctx context.Context, generation string) error {
+func (t *keyspace) checkEviction(ctx context.Context, generation string) error {
 	e, unusable := t.checkSettings(ctx)
 	if unusable != nil && !e.unsafe {
 		return unusable

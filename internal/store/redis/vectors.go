@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // A document with embedding vectors is stored as one JSON object. The fields from the query come
@@ -23,17 +23,17 @@ const (
 	refusedKey = `,"refused":true`
 )
 
-func (t *target) pendingVectorsKey() string { return t.prefix + metadataKeyPrefix + "pending" }
+func (t *keyspace) pendingVectorsKey() string { return t.prefix + metadataKeyPrefix + "pending" }
 
 // encodeValue returns what is stored for a document.
-func encodeValue(doc *store.Document) []byte {
+func encodeValue(doc *target.Document) []byte {
 	if len(doc.Vectors) == 0 || doc.Body == nil {
 		return doc.Body
 	}
 	length := len(doc.Body) - len("}")
 	value := doc.AppendVectors(append(slices.Clip(doc.Body[:length]), ','))
 	value = doc.AppendEmbeddedTextHashes(append(value, `"kafkasync":{"e":`...))
-	if doc.VectorState == store.VectorsRefused {
+	if doc.VectorState == target.VectorsRefused {
 		value = append(value, refusedKey...)
 	}
 	return append(strconv.AppendInt(append(value, lengthKey...), int64(length), 10), "}}"...)
@@ -42,31 +42,31 @@ func encodeValue(doc *store.Document) []byte {
 // decodeValue is the inverse of encodeValue: it splits a stored value into the query's document and
 // the rest. vectors is the rest as unparsed JSON, such as {"embedding":[0.5],"kafkasync":{...}}. It
 // is nil if the value has no vectors.
-func decodeValue(value []byte) (doc store.Document, vectors []byte) {
+func decodeValue(value []byte) (doc target.Document, vectors []byte) {
 	digits := bytes.TrimSuffix(value, []byte("}}"))
 	rest := bytes.TrimRight(digits, "0123456789")
 	head, marked := bytes.CutSuffix(rest, []byte(lengthKey))
 	if !marked {
-		return store.Document{Body: value}, nil
+		return target.Document{Body: value}, nil
 	}
 	length, err := strconv.Atoi(string(digits[len(rest):]))
 	if err != nil || length >= len(head) || value[length] != ',' || !bytes.Contains(head[length:], []byte(`"kafkasync":{"e":`)) {
-		return store.Document{Body: value}, nil
+		return target.Document{Body: value}, nil
 	}
 	doc.Body = append(slices.Clip(value[:length]), '}')
 	if bytes.HasSuffix(head, []byte(refusedKey)) {
-		doc.VectorState = store.VectorsRefused
+		doc.VectorState = target.VectorsRefused
 	}
 	return doc, append([]byte("{"), value[length+1:]...)
 }
 
-// Vectors implements store.VectorReader.
-func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (map[string][]store.Vector, error) {
-	vectors := make(map[string][]store.Vector, len(ids))
+// Vectors implements target.VectorReader.
+func (t *keyspace) Vectors(ctx context.Context, _ string, ids, fields []string) (map[string][]target.Vector, error) {
+	vectors := make(map[string][]target.Vector, len(ids))
 	return vectors, t.readValuesAndScores(ctx, ids, func(id string, value []byte, _ any) {
 		var values map[string]json.RawMessage
 		var own struct {
-			E store.VectorHashes `json:"e"`
+			E target.VectorHashes `json:"e"`
 		}
 		if _, object := decodeValue(value); json.Unmarshal(object, &values) != nil || json.Unmarshal(values["kafkasync"], &own) != nil {
 			return
@@ -79,10 +79,10 @@ func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (m
 	})
 }
 
-// ListDocsAwaitingEmbedding implements store.VectorReader. It returns the IDs of up to limit random
+// ListDocsAwaitingEmbedding implements target.VectorReader. It returns the IDs of up to limit random
 // documents whose embedding vectors still have to be computed, and the total number of such
 // documents.
-func (t *target) ListDocsAwaitingEmbedding(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
+func (t *keyspace) ListDocsAwaitingEmbedding(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
 	total, err = t.client.SCard(ctx, t.pendingVectorsKey()).Result()
 	if err == nil && total > 0 && limit > 0 {
 		ids, err = t.client.SRandMemberN(ctx, t.pendingVectorsKey(), int64(limit)).Result()

@@ -24,8 +24,8 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // Config holds the settings under stores[].redstream in the configuration file.
@@ -46,7 +46,7 @@ const MaxShards = 1024
 const defaultMaxLength = 1_000_000
 
 // streams appends a table's messages to Redis streams. It implements the interfaces in
-// store.Target.
+// target.Target.
 type streams struct {
 	cfg     Config
 	server  *redis.Server
@@ -65,9 +65,9 @@ type streams struct {
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the
 // connections.
-func New(cfg Config) (store.Target, error) {
+func New(cfg Config) (target.Target, error) {
 	if cfg.Stream == "" || len(cfg.Consumers) == 0 || cfg.Shards < 0 || cfg.Shards > MaxShards {
-		return store.Target{}, fmt.Errorf("the redstream target must set stream and consumers, and may have at most %d shards", MaxShards)
+		return target.Target{}, fmt.Errorf("the redstream target must set stream and consumers, and may have at most %d shards", MaxShards)
 	}
 	cfg.MaxLength = cmp.Or(cfg.MaxLength, defaultMaxLength)
 	s := &streams{cfg: cfg, prefix: "redstream:", process: "writes:" + rand.Text()[:10], scriptLock: make(chan struct{}, 1)}
@@ -81,9 +81,9 @@ func New(cfg Config) (store.Target, error) {
 	}
 	var err error
 	if s.server, err = redis.NewServer(redis.Config{URL: cfg.URL, Password: cfg.Password, CA: cfg.CA, Prefix: s.prefix}); err != nil {
-		return store.Target{}, err
+		return target.Target{}, err
 	}
-	return store.Target{Writer: s, Marker: s, Owners: s.server.OwnerRegistry(s.keys[0]), Queue: s}, nil
+	return target.Target{Writer: s, Marker: s, Owners: s.server.OwnerRegistry(s.keys[0]), Queue: s}, nil
 }
 
 // streamNames returns the names of the streams, by shard.
@@ -113,9 +113,9 @@ func (s *streams) truncateWarningKey() string {
 	return s.prefix + "kafkasync:truncated:" + s.cfg.Stream
 }
 
-// TryWrite implements store.Writer. Redis accepts any entry, so it only checks that the server is
+// TryWrite implements target.Writer. Redis accepts any entry, so it only checks that the server is
 // usable.
-func (s *streams) TryWrite(ctx context.Context, _ store.Document) error {
+func (s *streams) TryWrite(ctx context.Context, _ target.Document) error {
 	return s.server.CheckUsable(ctx)
 }
 

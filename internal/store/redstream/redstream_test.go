@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/redstream"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // The keys and the entries in these tests are those that the Consumer of redstream 0.6.1 reads and
@@ -37,7 +37,7 @@ func must(t *testing.T, err error) {
 
 // streamFixture is a target with one generation, its own server, and an application's client.
 type streamFixture struct {
-	store.Target
+	target.Target
 
 	t      *testing.T
 	cfg    redstream.Config
@@ -54,7 +54,7 @@ func newStreamFixture(t *testing.T, cfg redstream.Config) *streamFixture {
 	s.client = goredis.NewClient(&goredis.Options{Addr: s.server.Addr(), Protocol: 2, ReadTimeout: time.Minute})
 	t.Cleanup(func() { must(t, s.client.Close()) })
 	s = s.otherProcess()
-	must(t, s.Marker.Create(t.Context(), generation, store.Owner{}))
+	must(t, s.Marker.Create(t.Context(), generation, target.Owner{}))
 	return s
 }
 
@@ -74,9 +74,9 @@ func (s *streamFixture) runCommand(command ...any) {
 }
 
 func (s *streamFixture) write(ids ...string) error {
-	var docs []store.Document
+	var docs []target.Document
 	for _, id := range ids {
-		docs = append(docs, store.Document{ID: id, Version: 2, Body: []byte(`{"id":` + id + `}`)})
+		docs = append(docs, target.Document{ID: id, Version: 2, Body: []byte(`{"id":` + id + `}`)})
 	}
 	_, err := s.Writer.Write(s.t.Context(), generation, docs)
 	return err
@@ -128,7 +128,7 @@ func requireContains(t *testing.T, got any, parts ...string) {
 
 func requireErrLost(t *testing.T, err error) {
 	t.Helper()
-	if !errors.Is(err, store.ErrDataLost) {
+	if !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("got %v, want the loss to be noticed", err)
 	}
 }
@@ -136,7 +136,7 @@ func requireErrLost(t *testing.T, err error) {
 func TestWrite_EntryHasOnlyPayloadField(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{})
 	s.requireEntries(products)
-	must(t, s.Writer.TryWrite(t.Context(), store.Document{}))
+	must(t, s.Writer.TryWrite(t.Context(), target.Document{}))
 	must(t, s.write("7", "3", "7"))
 	s.requireEntries(products, "7", "3", "7")
 }
@@ -216,11 +216,11 @@ func TestRedisCrash_LossOfSingleStreamEntryIsDetected(t *testing.T) {
 	requireErrLost(t, err)
 	requireErrLost(t, s.write("5"))
 
-	must(t, other.Marker.Create(t.Context(), newer, store.Owner{}))
-	_, err = s.Writer.Write(t.Context(), newer, []store.Document{{ID: "6", Body: []byte(`{"id":6}`)}})
+	must(t, other.Marker.Create(t.Context(), newer, target.Owner{}))
+	_, err = s.Writer.Write(t.Context(), newer, []target.Document{{ID: "6", Body: []byte(`{"id":6}`)}})
 	must(t, err)
 	requireContains(t, s.write("7"), "belongs to a newer reindex (fill "+newer)
-	requireContains(t, s.Marker.Create(t.Context(), generation, store.Owner{}), "belongs to a newer reindex (fill "+newer)
+	requireContains(t, s.Marker.Create(t.Context(), generation, target.Owner{}), "belongs to a newer reindex (fill "+newer)
 	s.requireEntries(products, "1", "3", "4", "6")
 }
 
@@ -234,12 +234,12 @@ func TestRedisDataLoss_IsDetectedByNewlyStartedProcess(t *testing.T) {
 			s := newStreamFixture(t, redstream.Config{Shards: 2})
 			s.runCommand("SAVE")
 			must(t, s.Marker.CheckAndRaiseDataLossCounter(t.Context(), generation, 0, 1))
-			must(t, s.Marker.Create(t.Context(), generation, store.Owner{})) // a repeat changes nothing
+			must(t, s.Marker.Create(t.Context(), generation, target.Owner{})) // a repeat changes nothing
 			must(t, s.Marker.CheckAndRaiseDataLossCounter(t.Context(), generation, 1, 1))
 			lose(s)
 			s = s.otherProcess()
 			requireErrLost(t, s.Marker.CheckAndRaiseDataLossCounter(t.Context(), generation, 1, 1))
-			must(t, s.Marker.Create(t.Context(), newer, store.Owner{}))
+			must(t, s.Marker.Create(t.Context(), newer, target.Owner{}))
 			must(t, s.Marker.CheckAndRaiseDataLossCounter(t.Context(), newer, 0, 1))
 		})
 	}
@@ -263,13 +263,13 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 	s.runCommand("ACL", "SETUSER", "sync", "on", ">secret", "+info")
 	s.cfg.URL, s.cfg.Password, s.cfg.Namespace = strings.Replace(s.cfg.URL, "//", "//sync@", 1), "secret", "app"
 	s = s.otherProcess()
-	_, fault := kafkasync.FaultOf(s.Writer.TryWrite(t.Context(), store.Document{}))
+	_, fault := kafkasync.FaultOf(s.Writer.TryWrite(t.Context(), target.Document{}))
 	var command []any
 	for word := range strings.FieldsSeq(fault.Fix) {
 		command = append(command, word)
 	}
 	s.runCommand(command...)
-	must(t, errors.Join(s.Writer.TryWrite(t.Context(), store.Document{}), s.Marker.Create(t.Context(), generation, store.Owner{}), s.write("1"), s.Writer.DeleteBelowVersion(t.Context(), generation, 9)))
+	must(t, errors.Join(s.Writer.TryWrite(t.Context(), target.Document{}), s.Marker.Create(t.Context(), generation, target.Owner{}), s.write("1"), s.Writer.DeleteBelowVersion(t.Context(), generation, 9)))
 	s.runCommand("MSET", "app:redstream:offset:products:indexer", "1-1", "app:redstream:offset:products:cacher", "1-1")
 	s.trim()
 	s.requireEntries("app:"+products, "1")

@@ -93,7 +93,7 @@ func (s *streams) streamFullError(ctx context.Context, shard int) error {
 	}
 }
 
-// Trim implements store.Queue. It deletes the stream entries that all consumers have processed, and
+// Trim implements target.Queue. It deletes the stream entries that all consumers have processed, and
 // returns warnings for the status, such as about a lagging consumer. A consumer without an offset
 // has processed nothing, so all entries are kept for that consumer.
 func (s *streams) Trim(ctx context.Context, generation string) ([]kafkasync.Fault, error) {

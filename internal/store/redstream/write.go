@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // All scripts take the same leading parameters:
@@ -108,18 +108,18 @@ func (s *streams) runScript(ctx context.Context, doing, script, generation strin
 				"give each store its own stream or namespace, and run 'kafkasync store rebuild'",
 		}
 	}
-	return 0, fmt.Errorf("checking %s: %w", where, store.ErrDataLost)
+	return 0, fmt.Errorf("checking %s: %w", where, target.ErrDataLost)
 }
 
-// Create implements store.DataLossDetector. It records the start of an initial load or reindex, and
+// Create implements target.DataLossDetector. It records the start of an initial load or reindex, and
 // creates missing streams. Existing entries stay, but appends for any earlier load are rejected
 // from now on.
-func (s *streams) Create(ctx context.Context, generation string, owner store.Owner) error {
+func (s *streams) Create(ctx context.Context, generation string, owner target.Owner) error {
 	_, err := s.runScript(ctx, "creating the streams in", createScript, generation, redis.FormatOwnerField(generation, owner))
 	return err
 }
 
-// CheckAndRaiseDataLossCounter implements store.DataLossDetector. It returns store.ErrDataLost if
+// CheckAndRaiseDataLossCounter implements target.DataLossDetector. It returns target.ErrDataLost if
 // Redis has lost data: see lossCounterScript.
 func (s *streams) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	if _, err := s.runScript(ctx, "checking for lost writes in", lossCounterScript, generation, least, next); err != nil {
@@ -128,8 +128,8 @@ func (s *streams) CheckAndRaiseDataLossCounter(ctx context.Context, generation s
 	return s.server.CheckSettings(ctx)
 }
 
-// Write implements store.Writer for a store.Queue. It appends all entries or none.
-func (s *streams) Write(ctx context.Context, generation string, docs []store.Document) (map[string]error, error) {
+// Write implements target.Writer for a target.Queue. It appends all entries or none.
+func (s *streams) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
 	args := append(make([]any, 0, 1+2*len(docs)), s.cfg.MaxLength)
 	for i := range docs {
 		args = append(args, s.shardOf(docs[i].ID), docs[i].Body)
@@ -145,7 +145,7 @@ func (s *streams) Write(ctx context.Context, generation string, docs []store.Doc
 // warnings that consumers may have missed deletes last equally long.
 const truncateWarningFor = 24 * time.Hour
 
-// DeleteBelowVersion implements store.Writer. For a stream, it is called when the source table was
+// DeleteBelowVersion implements target.Writer. For a stream, it is called when the source table was
 // truncated. No stream entry can tell the consumers to delete everything, so the method only sets a
 // flag in Redis. While the flag exists, the store's status shows a warning (see Trim).
 func (s *streams) DeleteBelowVersion(ctx context.Context, _ string, _ int64) error {

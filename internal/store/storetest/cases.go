@@ -9,14 +9,14 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 func testHighestVersionWins(t *testing.T, gen generation) {
 	gen.requireDocuments(t)
 	gen.writeDocuments(t)
 	gen.writeDocuments(t, doc("1", 2), doc("2", 2), doc("3", 2))
-	again := store.Document{ID: "3", Version: baseVersion + 2, Body: []byte(`{"name":"loaded again"}`)}
+	again := target.Document{ID: "3", Version: baseVersion + 2, Body: []byte(`{"name":"loaded again"}`)}
 	gen.writeDocuments(t, doc("1", 1), doc("2", 3), again)
 	gen.requireDocuments(t, doc("1", 2), doc("2", 3), again)
 }
@@ -43,7 +43,7 @@ func testLargeVersionsAreNotRounded(t *testing.T, gen generation) {
 }
 
 func testUnusualIDsAndBodiesRoundTrip(t *testing.T, gen generation) {
-	docs := []store.Document{
+	docs := []target.Document{
 		{ID: "empty", Version: baseVersion, Body: []byte(`{}`)},
 		{ID: "nested", Version: baseVersion, Body: []byte(`{"name":"<ü> \"&\" \\ \n","skus":["a","b"],"price":9.5,"maker":{"id":9007199254740993},"gone":null}`)},
 		{ID: "large", Version: baseVersion, Body: fmt.Appendf(nil, `{"name":"%s"}`, strings.Repeat("many words ", 200_000))},
@@ -56,7 +56,7 @@ func testUnusualIDsAndBodiesRoundTrip(t *testing.T, gen generation) {
 }
 
 func testDeleteBelowVersionKeepsNewer(t *testing.T, gen generation) {
-	var all, kept []store.Document
+	var all, kept []target.Document
 	for n := range 2400 { // more than a page or a batch of any target
 		all = append(all, doc(strconv.Itoa(n), int64(n%4)))
 		if n%4 >= 2 {
@@ -78,7 +78,7 @@ func testListMissesNoIDDuringRewrites(t *testing.T, gen generation) {
 	if gen.Reader == nil {
 		return
 	}
-	var all []store.Document
+	var all []target.Document
 	var want []string
 	for n := range 2400 {
 		all = append(all, doc(strconv.Itoa(n), int64(n%3)))
@@ -88,9 +88,9 @@ func testListMissesNoIDDuringRewrites(t *testing.T, gen generation) {
 	}
 	gen.writeDocuments(t, all...)
 	got := gen.listIDsBelowVersion(t, baseVersion+2, func(ids []string) {
-		var docs []store.Document
+		var docs []target.Document
 		for i, id := range ids {
-			docs = append(docs, []store.Document{doc(id, 2), deletion(id, 2)}[i%2])
+			docs = append(docs, []target.Document{doc(id, 2), deletion(id, 2)}[i%2])
 		}
 		gen.writeDocuments(t, docs...)
 	})
@@ -112,7 +112,7 @@ func testNewestOfConcurrentWritesWins(t *testing.T, gen generation) {
 				if v%2 == 1 {
 					second.Body = nil
 				}
-				if rejected, err := gen.Writer.Write(t.Context(), gen.name, []store.Document{doc("written last", v), second}); err != nil || len(rejected) > 0 {
+				if rejected, err := gen.Writer.Write(t.Context(), gen.name, []target.Document{doc("written last", v), second}); err != nil || len(rejected) > 0 {
 					t.Errorf("got the error %v and the refusals %v, want none", err, rejected)
 				}
 			}
@@ -124,7 +124,7 @@ func testNewestOfConcurrentWritesWins(t *testing.T, gen generation) {
 
 func testTryWriteLeavesNoData(t *testing.T, gen generation) {
 	gen.writeDocuments(t, doc("1", 1))
-	for _, d := range []store.Document{{}, doc("1", 5), doc("2", 5)} {
+	for _, d := range []target.Document{{}, doc("1", 5), doc("2", 5)} {
 		must(t, gen.Writer.TryWrite(t.Context(), d))
 	}
 	gen.requireDocuments(t, doc("1", 1))
@@ -171,9 +171,9 @@ func testOldWritesDoNotReachNewGeneration(t *testing.T, old generation) {
 	// A process with the old config file keeps writing to the old generation. In a target that is
 	// reindexed in place, those writes may fail. But they must not fail with ErrDataLost (data
 	// loss), which would trigger yet another reindex.
-	_, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 5), doc("3", 5)})
-	err = errors.Join(err, old.Writer.DeleteBelowVersion(t.Context(), old.name, baseVersion+4), old.Marker.Create(t.Context(), old.name, store.Owner{}), old.Marker.CheckAndRaiseDataLossCounter(t.Context(), old.name, 7, 8))
-	if errors.Is(err, store.ErrDataLost) || err != nil && gen.Switch != nil {
+	_, err := old.Writer.Write(t.Context(), old.name, []target.Document{doc("1", 5), doc("3", 5)})
+	err = errors.Join(err, old.Writer.DeleteBelowVersion(t.Context(), old.name, baseVersion+4), old.Marker.Create(t.Context(), old.name, target.Owner{}), old.Marker.CheckAndRaiseDataLossCounter(t.Context(), old.name, 7, 8))
+	if errors.Is(err, target.ErrDataLost) || err != nil && gen.Switch != nil {
 		t.Fatalf("the former fill got %v", err)
 	}
 	gen.requireDocuments(t, doc("1", 2))
@@ -189,7 +189,7 @@ func testOldWritesDoNotReachNewGeneration(t *testing.T, old generation) {
 	for range 2 {
 		must(t, gen.Switch.Remove(t.Context(), old.name))
 	}
-	if _, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 6)}); !errors.Is(err, store.ErrDataLost) {
+	if _, err := old.Writer.Write(t.Context(), old.name, []target.Document{doc("1", 6)}); !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("a write to a removed fill: got %v, want ErrDataLost", err)
 	}
 	old.requireDataLossError(t, 0, "a removed fill")

@@ -5,17 +5,17 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // requireOwner checks the name and the owner of the generation that
 // applications read.
-func (gen generation) requireOwner(t *testing.T, name string, owner store.Owner) {
+func (gen generation) requireOwner(t *testing.T, name string, owner target.Owner) {
 	t.Helper()
 	claims, err := gen.Owners.ListOwners(t.Context())
 	must(t, err)
-	served := slices.DeleteFunc(claims, func(c store.Ownership) bool { return !c.Served })
-	if want := (store.Ownership{Generation: name, Owner: owner, Served: true}); len(served) != 1 || served[0] != want {
+	served := slices.DeleteFunc(claims, func(c target.Ownership) bool { return !c.Served })
+	if want := (target.Ownership{Generation: name, Owner: owner, Served: true}); len(served) != 1 || served[0] != want {
 		t.Fatalf("got the served claims %+v, want %+v", served, want)
 	}
 }
@@ -33,15 +33,15 @@ func testFirstStoreToClaimGenerationKeepsIt(t *testing.T, gen generation) {
 	if gen.Owners == nil {
 		return
 	}
-	first, second := store.Owner{Installation: "1", Store: "search"}, store.Owner{Installation: "2", Store: "search"}
+	first, second := target.Owner{Installation: "1", Store: "search"}, target.Owner{Installation: "2", Store: "search"}
 	gen.pointAliasAt(t, gen.name)
-	gen.requireOwner(t, gen.name, store.Owner{})
+	gen.requireOwner(t, gen.name, target.Owner{})
 	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 0, 7))
 	must(t, gen.Owners.SetOwnerIfUnset(t.Context(), gen.name, first))
 	must(t, gen.Owners.SetOwnerIfUnset(t.Context(), gen.name, second))
 	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 7, 8))
 	must(t, gen.Marker.Create(t.Context(), gen.name, first))
-	if err := gen.Marker.Create(t.Context(), gen.name, second); !errors.Is(err, store.ErrDataLost) {
+	if err := gen.Marker.Create(t.Context(), gen.name, second); !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("creating a fill whose name another owner uses: got %v, want ErrDataLost", err)
 	}
 	gen.requireOwner(t, gen.name, first)
@@ -53,17 +53,17 @@ func testNewGenerationDoesNotInheritOwnerLabel(t *testing.T, gen generation) {
 		return
 	}
 	const newest = "20261123-090000"
-	owner := store.Owner{Installation: "1", Store: "search", Ephemeral: true}
+	owner := target.Owner{Installation: "1", Store: "search", Ephemeral: true}
 	must(t, gen.Marker.Create(t.Context(), newer, owner))
 	claims, err := gen.Owners.ListOwners(t.Context())
-	if want := (store.Ownership{Generation: newer, Owner: owner, Served: gen.Switch == nil}); err != nil || !slices.Contains(claims, want) {
+	if want := (target.Ownership{Generation: newer, Owner: owner, Served: gen.Switch == nil}); err != nil || !slices.Contains(claims, want) {
 		t.Fatalf("got %+v and %v, want %+v among the claims", claims, err, want)
 	}
 	gen.pointAliasAt(t, newer)
 	gen.requireOwner(t, newer, owner)
 	createGeneration(t, gen.Target, newest) // as an earlier release does
 	gen.pointAliasAt(t, newest)
-	gen.requireOwner(t, newest, store.Owner{})
+	gen.requireOwner(t, newest, target.Owner{})
 	must(t, gen.Owners.SetOwnerIfUnset(t.Context(), newest, owner))
 	gen.requireOwner(t, newest, owner)
 }

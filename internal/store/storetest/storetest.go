@@ -1,4 +1,4 @@
-// Package storetest is the test suite that every store.Target must pass.
+// Package storetest is the test suite that every target.Target must pass.
 package storetest
 
 import (
@@ -11,7 +11,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // The names of two generations. As with real names, the newer one sorts higher.
@@ -24,10 +24,10 @@ const (
 // that rounds them must fail.
 const baseVersion = 3_590_516_201_743_730
 
-// Run runs the conformance tests for an implementation of store.Target. open must return an empty
+// Run runs the conformance tests for an implementation of target.Target. open must return an empty
 // target that no other test uses. If an optional field of the Target, such as Marker, is nil, its
 // tests are skipped. Without a Reader, the written documents are not checked.
-func Run(t *testing.T, open func(t *testing.T) store.Target) {
+func Run(t *testing.T, open func(t *testing.T) target.Target) {
 	t.Helper()
 	for _, test := range []struct {
 		name string
@@ -47,27 +47,27 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 		{"a new fill does not inherit the owner", testNewGenerationDoesNotInheritOwnerLabel},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			target := open(t)
-			if closer, ok := target.Writer.(io.Closer); ok {
+			dest := open(t)
+			if closer, ok := dest.Writer.(io.Closer); ok {
 				t.Cleanup(func() { must(t, closer.Close()) })
 			}
-			test.run(t, createGeneration(t, target, older))
+			test.run(t, createGeneration(t, dest, older))
 		})
 	}
 }
 
 // generation is one generation in the target under test.
 type generation struct {
-	store.Target
+	target.Target
 	name string
 }
 
-func createGeneration(t *testing.T, target store.Target, name string) generation {
+func createGeneration(t *testing.T, dest target.Target, name string) generation {
 	t.Helper()
-	if target.Marker != nil {
-		must(t, target.Marker.Create(t.Context(), name, store.Owner{}))
+	if dest.Marker != nil {
+		must(t, dest.Marker.Create(t.Context(), name, target.Owner{}))
 	}
-	return generation{target, name}
+	return generation{dest, name}
 }
 
 func must(t *testing.T, err error) {
@@ -78,15 +78,15 @@ func must(t *testing.T, err error) {
 }
 
 // doc returns a document whose body contains its version.
-func doc(id string, version int64) store.Document {
-	return store.Document{ID: id, Version: baseVersion + version, Body: fmt.Appendf(nil, `{"name":"version %d"}`, version)}
+func doc(id string, version int64) target.Document {
+	return target.Document{ID: id, Version: baseVersion + version, Body: fmt.Appendf(nil, `{"name":"version %d"}`, version)}
 }
 
-func deletion(id string, version int64) store.Document {
-	return store.Document{ID: id, Version: baseVersion + version}
+func deletion(id string, version int64) target.Document {
+	return target.Document{ID: id, Version: baseVersion + version}
 }
 
-func (gen generation) writeDocuments(t *testing.T, docs ...store.Document) {
+func (gen generation) writeDocuments(t *testing.T, docs ...target.Document) {
 	t.Helper()
 	if rejected, err := gen.Writer.Write(t.Context(), gen.name, docs); err != nil || len(rejected) > 0 {
 		t.Fatalf("writing %d documents: got the error %v and the refusals %v, want none", len(docs), err, rejected)
@@ -95,14 +95,14 @@ func (gen generation) writeDocuments(t *testing.T, docs ...store.Document) {
 
 // requireDocuments checks with all methods of the Reader that the target has these documents, and
 // no others.
-func (gen generation) requireDocuments(t *testing.T, docs ...store.Document) {
+func (gen generation) requireDocuments(t *testing.T, docs ...target.Document) {
 	t.Helper()
 	if gen.Reader == nil {
 		return
 	}
 	want := map[string]uint64{}
 	for _, d := range docs {
-		want[d.ID] = store.Hash(d.Body)
+		want[d.ID] = target.Hash(d.Body)
 	}
 	ids := slices.Sorted(maps.Keys(want))
 	if got := gen.listIDsBelowVersion(t, math.MaxInt64, func([]string) {}); !slices.Equal(got, ids) {
@@ -125,7 +125,7 @@ func (gen generation) requireDocuments(t *testing.T, docs ...store.Document) {
 	if len(got) != len(want) {
 		t.Fatalf("got %d hashes, want %d: none of a document that does not exist", len(got), len(want))
 	}
-	if getter, ok := gen.Reader.(store.Getter); ok && len(docs) > 0 {
+	if getter, ok := gen.Reader.(target.Getter); ok && len(docs) > 0 {
 		d := docs[0]
 		got, err := getter.Get(t.Context(), gen.name, []string{"never written", d.ID})
 		if err != nil || len(got) != 1 || got[0].Version != d.Version || !bytes.HasPrefix(got[0].Body, d.Body[:len(d.Body)-1]) {
@@ -151,11 +151,11 @@ func (gen generation) listIDsBelowVersion(t *testing.T, below int64, onPage func
 	}
 }
 
-// requireDataLossError checks the target's data loss counter (see store.DataLossDetector) against
+// requireDataLossError checks the target's data loss counter (see target.DataLossDetector) against
 // the minimum wantMark. It fails the test unless that check returns ErrDataLost.
 func (gen generation) requireDataLossError(t *testing.T, wantMark int64, why string) {
 	t.Helper()
-	if err := gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, wantMark, wantMark+1); !errors.Is(err, store.ErrDataLost) {
+	if err := gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, wantMark, wantMark+1); !errors.Is(err, target.ErrDataLost) {
 		t.Fatalf("%s: got %v, want ErrDataLost", why, err)
 	}
 }

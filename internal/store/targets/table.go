@@ -9,11 +9,11 @@ import (
 	"unicode"
 
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 	"github.com/kafkasync/kafkasync/internal/store/redstream"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/webhook"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -65,8 +65,8 @@ func searchEngineTargetKind(name string) Kind {
 		Template: `index: {{yaml (or .Index .Name)}}
 {{if .Settings}}settings: {{yaml .Settings}}{{else}}# settings: {{.Name}}.json{{end}}   # mappings and analyzers; a change starts a reindex
 separator: _   # the indexes are named ALIAS_TIME, as search libraries expect`,
-		Settings: func(ctx context.Context, target store.Target, columns []source.ResultColumn, vectors []Vector) (string, error) {
-			return initialIndexSettings(ctx, target, opensearch.Engine{Elasticsearch: name == "elasticsearch"}, columns, vectors)
+		Settings: func(ctx context.Context, dest target.Target, columns []source.ResultColumn, vectors []Vector) (string, error) {
+			return initialIndexSettings(ctx, dest, opensearch.Engine{Elasticsearch: name == "elasticsearch"}, columns, vectors)
 		},
 		Rename:      opensearch.AvoidDataStreamName,
 		Destination: "as the index {{or .Index .Name}}",
@@ -91,8 +91,8 @@ separator: _   # the indexes are named ALIAS_TIME, as search libraries expect`,
 }
 
 // initialIndexSettings returns a settings file whose vectors the server can index.
-func initialIndexSettings(ctx context.Context, target store.Target, engine opensearch.Engine, columns []source.ResultColumn, vectors []Vector) (string, error) {
-	if index, ok := target.Writer.(*opensearch.Index); ok && len(vectors) > 0 {
+func initialIndexSettings(ctx context.Context, dest target.Target, engine opensearch.Engine, columns []source.ResultColumn, vectors []Vector) (string, error) {
+	if index, ok := dest.Writer.(*opensearch.Index); ok && len(vectors) > 0 {
 		engine = index.DetectEngine(ctx, engine)
 	}
 	fields := make([]opensearch.VectorField, len(vectors))
@@ -146,12 +146,12 @@ func postgresTargetKind() Kind {
 		Template:    "table: " + StarterSchema + ".{{.Name}}",
 		Destination: "as the rows of the table " + StarterSchema + ".{{.Name}}",
 		Open: func(c Config, storeName string) (Opened, error) {
-			target, err := pgtable.New(pgtable.Config{
+			dest, err := pgtable.New(pgtable.Config{
 				URL: c.TextSetting("url"), Password: c.TextSetting("password"), AWSRegion: c.TextSetting("aws_iam_region"), Table: c.TextSetting("table"),
 				Columns: c.Columns, Keys: c.Keys, Vectors: c.Vectors, Chunks: c.Chunks,
 			}, storeName)
 			schema, table, _ := source.ParseName(c.TextSetting("table"))
-			return Opened{Target: target, Place: "table " + source.FullName(schema, table)}, err
+			return Opened{Target: dest, Place: "table " + source.FullName(schema, table)}, err
 		},
 	}
 }
@@ -180,8 +180,8 @@ func redisTargetKind() Kind {
 		Template:    `prefix: "{{.Name}}:"`,
 		Destination: "under the keys {{.Name}}:ID",
 		Open: func(c Config, _ string) (Opened, error) {
-			target, err := redis.New(redis.Config{URL: c.TextSetting("url"), Prefix: c.TextSetting("prefix"), Password: c.TextSetting("password"), CA: c.TextSetting("ca")})
-			return Opened{Target: target, Place: "redis " + c.TextSetting("prefix")}, err
+			dest, err := redis.New(redis.Config{URL: c.TextSetting("url"), Prefix: c.TextSetting("prefix"), Password: c.TextSetting("password"), CA: c.TextSetting("ca")})
+			return Opened{Target: dest, Place: "redis " + c.TextSetting("prefix")}, err
 		},
 	}
 }
@@ -213,9 +213,9 @@ consumers: [indexer]   # your Redstream::Consumer names; a stream entry is delet
 				URL: c.TextSetting("url"), Password: c.TextSetting("password"), CA: c.TextSetting("ca"), Namespace: c.TextSetting("namespace"), Stream: c.TextSetting("stream"),
 				Shards: c.NumberSetting("shards"), Consumers: c.ListSetting("consumers"), MaxLength: c.NumberSetting("max_length"),
 			}
-			target, err := redstream.New(cfg)
+			dest, err := redstream.New(cfg)
 			place := "redstream " + strings.TrimPrefix(cfg.Namespace+":redstream:stream:", ":") + cfg.Stream
-			return Opened{Target: target, Place: place, Settings: strconv.Itoa(cfg.Shards)}, err
+			return Opened{Target: dest, Place: place, Settings: strconv.Itoa(cfg.Shards)}, err
 		},
 	}
 }
@@ -227,8 +227,8 @@ func httpTargetKind() Kind {
 		Keys:        []Key{urlConfigKey("https://shop/documents", "http://", "https://", oneHTTPAddress), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
 		Destination: "at your receiver",
 		Open: func(c Config, storeName string) (Opened, error) {
-			target, err := webhook.New(webhook.Config{URL: c.TextSetting("url"), Token: c.TextSetting("token"), CA: c.TextSetting("ca")}, storeName)
-			return Opened{Target: target, Place: "http"}, err
+			dest, err := webhook.New(webhook.Config{URL: c.TextSetting("url"), Token: c.TextSetting("token"), CA: c.TextSetting("ca")}, storeName)
+			return Opened{Target: dest, Place: "http"}, err
 		},
 	}
 }

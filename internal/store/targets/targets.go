@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -24,7 +24,7 @@ type Kind struct {
 	Purpose, LocalURL string
 	// IDsOnly is set if the target receives messages instead of documents. Its store has no query.
 	IDsOnly bool
-	// Vectors is set if the target can store vector embeddings: its Reader is a store.VectorReader.
+	// Vectors is set if the target can store vector embeddings: its Reader is a target.VectorReader.
 	// The `embed` setting requires that.
 	Vectors bool
 	// Chunks is set if the target can also store a vector for each chunk of a text.
@@ -44,7 +44,7 @@ type Kind struct {
 	Destination string
 	// Settings returns the text of the settings file that `kafkasync init` writes. It is nil if the
 	// target has no such file.
-	Settings func(ctx context.Context, target store.Target, columns []source.ResultColumn, vectors []Vector) (string, error)
+	Settings func(ctx context.Context, dest target.Target, columns []source.ResultColumn, vectors []Vector) (string, error)
 	// Rename turns a store name that `kafkasync init` has derived from a table name into a name
 	// that the target accepts. It is nil if the target accepts any name.
 	Rename func(name string) string
@@ -89,7 +89,7 @@ type Key struct {
 // Opened is a target that is ready to use, together with a description of its configuration. If
 // Place or Settings differs from the store's previous run, the store is reindexed.
 type Opened struct {
-	Target store.Target
+	Target target.Target
 	// Place says where on the server the documents are kept, such as "index products". Settings
 	// holds the target's other settings that affect the documents. Both strings are hashed to
 	// detect a changed configuration, so a release that formats either one differently would

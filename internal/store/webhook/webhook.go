@@ -18,7 +18,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // Config holds the settings under stores[].http in the configuration file.
@@ -31,7 +31,7 @@ type Config struct {
 const (
 	// connections is how many requests a process sends concurrently. It is low because each request
 	// occupies a thread of the receiving web application, which may have only a few.
-	connections = store.Writers
+	connections = target.Writers
 	// timeout limits the duration of a request, including reading the response. Waiting for a free
 	// connection slot does not count.
 	timeout = 30 * time.Second
@@ -40,7 +40,7 @@ const (
 	maxResponseBytes = 4 << 20
 )
 
-// receiver is the client for the application's HTTP endpoint. It implements store.Writer.
+// receiver is the client for the application's HTTP endpoint. It implements target.Writer.
 type receiver struct {
 	cfg    Config
 	store  string
@@ -51,26 +51,26 @@ type receiver struct {
 
 // New returns the target without connecting. name is the store's name, which every request carries.
 // The Writer is an io.Closer, which closes the connections.
-func New(cfg Config, name string) (store.Target, error) {
+func New(cfg Config, name string) (target.Target, error) {
 	u, err := url.Parse(cfg.URL)
 	switch {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
-		return store.Target{}, errors.New("the url of the http target is invalid: expected http://HOST/PATH or https://HOST/PATH")
+		return target.Target{}, errors.New("the url of the http target is invalid: expected http://HOST/PATH or https://HOST/PATH")
 	case cfg.CA != "" && u.Scheme != "https":
-		return store.Target{}, errors.New("the http target sets ca, but its url does not use TLS: use https://")
+		return target.Target{}, errors.New("the http target sets ca, but its url does not use TLS: use https://")
 	case strings.ContainsFunc(cfg.Token, unicode.IsControl):
-		return store.Target{}, errors.New("the token of the http target contains a line break or another control character, " +
+		return target.Target{}, errors.New("the token of the http target contains a line break or another control character, " +
 			"which is not allowed in an HTTP header")
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxIdleConnsPerHost = connections
-	if transport.TLSClientConfig, err = store.ClientTLSConfig(cfg.CA); err != nil {
-		return store.Target{}, err
+	if transport.TLSClientConfig, err = target.ClientTLSConfig(cfg.CA); err != nil {
+		return target.Target{}, err
 	}
 	// A redirect would turn the POST into a GET, whose response would look like a success.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	client := &http.Client{Transport: redial.NewTransport(transport), Timeout: timeout, CheckRedirect: noRedirect}
-	return store.Target{Writer: &receiver{cfg, name, u.Host, client, make(chan struct{}, connections)}}, nil
+	return target.Target{Writer: &receiver{cfg, name, u.Host, client, make(chan struct{}, connections)}}, nil
 }
 
 // Close closes the connections.
@@ -117,7 +117,7 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 		return nil, fmt.Errorf("%s: %w", doing, err)
 	}
 	if response.StatusCode/100 != 2 {
-		return nil, fmt.Errorf("%s: %w", doing, store.WithHTTPStatus(statusError(response.StatusCode, responseBody), response.StatusCode, response.Header))
+		return nil, fmt.Errorf("%s: %w", doing, target.WithHTTPStatus(statusError(response.StatusCode, responseBody), response.StatusCode, response.Header))
 	}
 	var parsed struct {
 		Refused rejections `json:"refused"`

@@ -18,8 +18,8 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/webhook"
 )
 
@@ -32,15 +32,15 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func open(t *testing.T, cfg webhook.Config) store.Target {
+func open(t *testing.T, cfg webhook.Config) target.Target {
 	t.Helper()
-	target, err := webhook.New(cfg, "search")
+	dest, err := webhook.New(cfg, "search")
 	must(t, err)
-	return target
+	return dest
 }
 
 // targetFor returns a target whose requests go to a handler.
-func targetFor(t *testing.T, handler http.HandlerFunc) store.Target {
+func targetFor(t *testing.T, handler http.HandlerFunc) target.Target {
 	t.Helper()
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
@@ -53,7 +53,7 @@ type entry struct {
 	Document json.RawMessage
 }
 
-// memoryReceiver is a receiver as the manual describes it. It is also a store.Reader, so that the
+// memoryReceiver is a receiver as the manual describes it. It is also a target.Reader, so that the
 // suite can see what has arrived.
 type memoryReceiver struct {
 	mu      sync.Mutex
@@ -87,7 +87,7 @@ func (m *memoryReceiver) hashes() map[string]uint64 {
 	all := map[string]uint64{}
 	for id, e := range m.entries {
 		if string(e.Document) != "null" {
-			all[id] = store.Hash(e.Document)
+			all[id] = target.Hash(e.Document)
 		}
 	}
 	return all
@@ -109,16 +109,16 @@ func (m *memoryReceiver) Count(context.Context, string) (int64, error) {
 }
 
 func TestTarget_Conformance(t *testing.T) {
-	storetest.Run(t, func(t *testing.T) store.Target {
+	storetest.Run(t, func(t *testing.T) target.Target {
 		m := &memoryReceiver{entries: map[string]entry{}}
 		t.Cleanup(func() {
 			if m.largest > 500 {
 				t.Errorf("got %d documents in a request, want 500 at most", m.largest)
 			}
 		})
-		target := targetFor(t, m.ServeHTTP)
-		target.Reader = m
-		return target
+		dest := targetFor(t, m.ServeHTTP)
+		dest.Reader = m
+		return dest
 	})
 }
 
@@ -130,26 +130,26 @@ func TestRequests_MatchExamplesInDocs(t *testing.T) {
 		want = append(want, "POST application/json Bearer secret "+strings.Join(strings.Fields(string(block[1])), ""))
 	}
 	requests := make(chan string, 4)
-	target := targetFor(t, func(_ http.ResponseWriter, r *http.Request) {
+	dest := targetFor(t, func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		requests <- strings.Join([]string{r.Method, r.Header.Get("Content-Type"), r.Header.Get("Authorization"), strings.TrimSpace(string(body))}, " ")
 	})
-	teapot := store.Document{ID: "42", Version: 3590516402000000, Body: []byte(`{"id":42,"name":"teapot","price":9.90}`)}
-	_, err = target.Writer.Write(t.Context(), generation, []store.Document{teapot, {ID: "43", Version: 3590516402000002}})
+	teapot := target.Document{ID: "42", Version: 3590516402000000, Body: []byte(`{"id":42,"name":"teapot","price":9.90}`)}
+	_, err = dest.Writer.Write(t.Context(), generation, []target.Document{teapot, {ID: "43", Version: 3590516402000002}})
 	must(t, err)
-	must(t, target.Writer.DeleteBelowVersion(t.Context(), generation, 3590516201743730))
-	must(t, target.Writer.TryWrite(t.Context(), teapot))
+	must(t, dest.Writer.DeleteBelowVersion(t.Context(), generation, 3590516201743730))
+	must(t, dest.Writer.TryWrite(t.Context(), teapot))
 	if got := []string{<-requests, <-requests, <-requests}; !slices.Equal(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	must(t, target.Writer.TryWrite(t.Context(), store.Document{}))
+	must(t, dest.Writer.TryWrite(t.Context(), target.Document{}))
 	if got := <-requests; !strings.HasSuffix(got, `{"store":"search","try":[]}`) {
 		t.Errorf("got %s, want an empty try", got)
 	}
 }
 
-func doc(id string, size int) store.Document {
-	return store.Document{ID: id, Version: 2, Body: fmt.Appendf(nil, `{"name":"%s"}`, strings.Repeat("x", size))}
+func doc(id string, size int) target.Document {
+	return target.Document{ID: id, Version: 2, Body: fmt.Appendf(nil, `{"name":"%s"}`, strings.Repeat("x", size))}
 }
 
 func TestWrite_MapsHTTPResponseToSuccessRejectionOrError(t *testing.T) {
@@ -173,7 +173,7 @@ func TestWrite_MapsHTTPResponseToSuccessRejectionOrError(t *testing.T) {
 		{500, "no such table", "", "500 Internal Server Error: no such table"},
 	} {
 		t.Run(fmt.Sprint(test.status, test.body), func(t *testing.T) {
-			target := targetFor(t, func(w http.ResponseWriter, r *http.Request) {
+			dest := targetFor(t, func(w http.ResponseWriter, r *http.Request) {
 				if r.Method == http.MethodPost { // a GET after a redirect succeeds
 					w.Header().Set("Location", "/login")
 					w.WriteHeader(test.status)
@@ -183,14 +183,14 @@ func TestWrite_MapsHTTPResponseToSuccessRejectionOrError(t *testing.T) {
 			says := func(err error, want string) bool {
 				return err == nil && want == "" || err != nil && want != "" && strings.Contains(err.Error(), want) && !strings.Contains(err.Error(), "secret")
 			}
-			rejected, err := target.Writer.Write(t.Context(), generation, []store.Document{doc("1", 1), doc("2", 1)})
+			rejected, err := dest.Writer.Write(t.Context(), generation, []target.Document{doc("1", 1), doc("2", 1)})
 			if !says(err, test.err) || !says(rejected["1"], test.rejected) || rejected["2"] != nil {
 				t.Errorf("got the error %v and the refusals %v, want %q and %q", err, rejected, test.err, test.rejected)
 			}
-			if err := target.Writer.TryWrite(t.Context(), doc("1", 1)); !says(err, test.err+test.rejected) {
+			if err := dest.Writer.TryWrite(t.Context(), doc("1", 1)); !says(err, test.err+test.rejected) {
 				t.Errorf("a try: got %v, want %q", err, test.err+test.rejected)
 			}
-			if err := target.Writer.DeleteBelowVersion(t.Context(), generation, 2); (err == nil) != (test.err+test.rejected == "") {
+			if err := dest.Writer.DeleteBelowVersion(t.Context(), generation, 2); (err == nil) != (test.err+test.rejected == "") {
 				t.Errorf("deleting older documents: got %v, want an error unless the answer is a plain success", err)
 			}
 		})
@@ -199,14 +199,14 @@ func TestWrite_MapsHTTPResponseToSuccessRejectionOrError(t *testing.T) {
 
 func TestWrite_RejectsOnlyUndeliverableDocuments(t *testing.T) {
 	m := &memoryReceiver{entries: map[string]entry{}}
-	target := targetFor(t, func(w http.ResponseWriter, r *http.Request) {
+	dest := targetFor(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength > 1000 {
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 			return
 		}
 		m.ServeHTTP(w, r)
 	})
-	rejected, err := target.Writer.Write(t.Context(), generation, []store.Document{doc("1", 600), doc("large", 2000), doc("2", 600), doc("\xff", 1), doc("3", 600)})
+	rejected, err := dest.Writer.Write(t.Context(), generation, []target.Document{doc("1", 600), doc("large", 2000), doc("2", 600), doc("\xff", 1), doc("3", 600)})
 	if err != nil || len(rejected) != 2 || !strings.Contains(fmt.Sprint(rejected["large"]), "2011 bytes") || rejected["\xff"] == nil {
 		t.Errorf("got %v and %v, want the large document and the one without UTF-8 refused", rejected, err)
 	}
@@ -217,7 +217,7 @@ func TestWrite_RejectsOnlyUndeliverableDocuments(t *testing.T) {
 
 func TestWrite_SplitsLargeBatches(t *testing.T) {
 	m := &memoryReceiver{entries: map[string]entry{}}
-	_, err := targetFor(t, m.ServeHTTP).Writer.Write(t.Context(), generation, []store.Document{doc("1", 400_000), doc("2", 400_000), doc("3", 400_000)})
+	_, err := targetFor(t, m.ServeHTTP).Writer.Write(t.Context(), generation, []target.Document{doc("1", 400_000), doc("2", 400_000), doc("3", 400_000)})
 	if err != nil || len(m.hashes()) != 3 {
 		t.Errorf("got %d documents and %v, want 3", len(m.hashes()), err)
 	}
@@ -229,7 +229,7 @@ func TestPost_ExplainsUnknownCAAndUnreachableEndpoint(t *testing.T) {
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
 	try := func(ca string) error {
-		return open(t, webhook.Config{URL: server.URL + "/?key=secret", CA: ca}).Writer.TryWrite(t.Context(), store.Document{})
+		return open(t, webhook.Config{URL: server.URL + "/?key=secret", CA: ca}).Writer.TryWrite(t.Context(), target.Document{})
 	}
 	must(t, try(ca))
 	if err := try(""); err == nil || !strings.Contains(err.Error(), "with the CA certificate") {

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // The limits of a request. Only a single document may exceed maxBytes. nginx accepts 1 MB by
@@ -40,15 +40,15 @@ type entry struct {
 func (e entry) size() int { return len(e.ID) + len(e.Document) + 50 }
 
 // documentToEntry converts a document, or returns an error if JSON cannot carry it unchanged.
-func documentToEntry(doc store.Document) (entry, error) {
+func documentToEntry(doc target.Document) (entry, error) {
 	if !utf8.ValidString(doc.ID) {
 		return entry{}, errors.New("the document's id is not valid UTF-8, so the id cannot be sent as JSON")
 	}
 	return entry{doc.ID, doc.Version, doc.Body}, nil
 }
 
-// Write implements store.Writer.
-func (r *receiver) Write(ctx context.Context, generation string, docs []store.Document) (map[string]error, error) {
+// Write implements target.Writer.
+func (r *receiver) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
 	rejected := map[string]error{}
 	var entries []entry
 	for _, doc := range docs {
@@ -92,15 +92,15 @@ func (r *receiver) write(ctx context.Context, generation string, entries []entry
 	}
 }
 
-// DeleteBelowVersion implements store.Writer.
+// DeleteBelowVersion implements target.Writer.
 func (r *receiver) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
 	_, err := r.send(ctx, request{Generation: generation, DeleteOlder: &version})
 	return err
 }
 
-// TryWrite implements store.Writer. It sends doc as a dry run, which the receiver may reject but
+// TryWrite implements target.Writer. It sends doc as a dry run, which the receiver may reject but
 // must not store. If doc has no body, the request is empty, and tests only the URL and the token.
-func (r *receiver) TryWrite(ctx context.Context, doc store.Document) error {
+func (r *receiver) TryWrite(ctx context.Context, doc target.Document) error {
 	entries := []entry{}
 	if doc.Body != nil {
 		e, err := documentToEntry(doc)

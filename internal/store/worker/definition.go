@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
@@ -65,7 +66,7 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 	d.Hash = hex.EncodeToString(hash[:8])
 	o.Definition = d
 	if len(o.Embed) > 0 {
-		o.Target.Embedder, err = embedding.New(o.Target.ForEmbedder(), o.Embed)
+		o.Target.Embedder, err = embedding.New(store.ForEmbedder(o.Target), o.Embed)
 	}
 	return err
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -32,7 +33,7 @@ type Store struct {
 
 	Definition record.Definition
 	Documents  source.Documents
-	Target     store.Target // built from Store.Target
+	Target     target.Target // built from Store.Target
 
 	set *Set
 }

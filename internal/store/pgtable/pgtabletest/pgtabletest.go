@@ -15,8 +15,8 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -36,63 +36,63 @@ func CopyTableToTargetAndVerify(t *testing.T, loader source.Loader, keys *route.
 	t.Helper()
 	ctx, q := t.Context(), source.Query{Table: table, Exact: true}
 	_, name := source.SplitName(table)
-	target, err := pgtable.New(pgtable.Config{
+	dest, err := pgtable.New(pgtable.Config{
 		URL: conn.Config().ConnString(), Table: "copy." + name, Keys: keys,
 		Columns: func(ctx context.Context) ([]source.ResultColumn, error) { return loader.ResultColumns(ctx, q) },
 	}, "types")
 	must(t, err)
-	defer func() { must(t, target.Writer.(io.Closer).Close()) }()
-	_, fault := kafkasync.FaultOf(target.Writer.TryWrite(ctx, store.Document{}))
+	defer func() { must(t, dest.Writer.(io.Closer).Close()) }()
+	_, fault := kafkasync.FaultOf(dest.Writer.TryWrite(ctx, target.Document{}))
 	_, sql, _ := strings.Cut(fault.Fix, "\n")
 	_, err = conn.Exec(ctx, sql)
 	must(t, err)
-	must(t, target.Marker.Create(ctx, generation, store.Owner{}))
+	must(t, dest.Marker.Create(ctx, generation, target.Owner{}))
 
 	docs, want := loadAllDocuments(t, loader.NewDocumentReader(q)), map[string]uint64{}
-	rejected, err := target.Writer.Write(ctx, generation, docs)
+	rejected, err := dest.Writer.Write(ctx, generation, docs)
 	must(t, err)
 	inspect(rejected)
 	for _, d := range docs {
 		if rejected[d.ID] == nil {
-			want[d.ID] = store.Hash(d.Body)
+			want[d.ID] = target.Hash(d.Body)
 		}
 	}
 	ids := slices.Sorted(maps.Keys(want))
-	if got, err := target.Reader.DocumentHashes(ctx, generation, ids); err != nil || !maps.Equal(got, want) {
+	if got, err := dest.Reader.DocumentHashes(ctx, generation, ids); err != nil || !maps.Equal(got, want) {
 		t.Errorf("%s: got the hashes %v and %v, want %v", table, got, err, want)
 	}
-	if got := listDocumentIDs(t, target.Reader); !slices.Equal(got, ids) {
+	if got := listDocumentIDs(t, dest.Reader); !slices.Equal(got, ids) {
 		t.Errorf("%s: got the IDs %.100q, want %.100q", table, got, ids)
 	}
 	// Empty the versions table. The rows then look as if another program had inserted them, so
 	// DeleteBelowVersion must compute their document IDs from their primary keys.
 	_, err = conn.Exec(ctx, "TRUNCATE "+route.BookkeepingTableNamePrefix("copy", name)+"_versions")
 	must(t, err)
-	must(t, target.Writer.DeleteBelowVersion(ctx, generation, 2))
-	if got := listDocumentIDs(t, target.Reader); len(got) > 0 {
+	must(t, dest.Writer.DeleteBelowVersion(ctx, generation, 2))
+	if got := listDocumentIDs(t, dest.Reader); len(got) > 0 {
 		t.Errorf("%s: got the IDs %.100q after deleting all rows", table, got)
 	}
 }
 
-func loadAllDocuments(t *testing.T, documents source.Documents) []store.Document {
+func loadAllDocuments(t *testing.T, documents source.Documents) []target.Document {
 	t.Helper()
 	const maxRows = 10_000
 	ids, _, err := documents.Keys(t.Context(), "", maxRows)
 	must(t, err)
-	docs := make([]store.Document, len(ids))
+	docs := make([]target.Document, len(ids))
 	must(t, documents.Load(t.Context(), ids, func(i int, fields []source.Field, err error) error {
-		if docs[i] = (store.Document{ID: ids[i], Version: 1}); err == nil {
+		if docs[i] = (target.Document{ID: ids[i], Version: 1}); err == nil {
 			docs[i].Body, err = route.AppendDocument(nil, fields, route.Encoding{}, nil)
 		}
 		return err
 	}))
-	if len(docs) == 0 || slices.ContainsFunc(docs, func(d store.Document) bool { return d.Body == nil }) {
+	if len(docs) == 0 || slices.ContainsFunc(docs, func(d target.Document) bool { return d.Body == nil }) {
 		t.Fatalf("got no document for some of the keys %.100q", ids)
 	}
 	return docs
 }
 
-func listDocumentIDs(t *testing.T, reader store.Reader) (all []string) {
+func listDocumentIDs(t *testing.T, reader target.Reader) (all []string) {
 	t.Helper()
 	for after := ""; ; {
 		ids, next, err := reader.List(t.Context(), generation, math.MaxInt64, after)

@@ -1,14 +1,13 @@
-package store
+// Package target is the contract between a store and the system that holds its documents, such as
+// a search index. An adapter for such a system needs no other package of the store.
+package target
 
 import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"os"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/kafkasync/kafkasync"
 )
@@ -71,38 +70,6 @@ type DataLossDetector interface {
 	// CheckAndRaiseDataLossCounter returns ErrDataLost if the generation's counter is missing or
 	// lower than least. Otherwise it raises the counter to next.
 	CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error
-}
-
-// Owner identifies the store that has created a generation. A target keeps it as JSON beside the
-// documents. It is zero for a generation that an earlier release has created.
-type Owner struct {
-	Installation string `json:"installation"` // random, and kept in the Raft state
-	Store        string `json:"store"`
-	Ephemeral    bool   `json:"ephemeral,omitempty"` // the installation is a 'run --ephemeral'
-}
-
-// IsKnownToDifferFrom reports whether both owners are known, and differ.
-func (o Owner) IsKnownToDifferFrom(other Owner) bool {
-	return o != other && o != Owner{} && other != Owner{}
-}
-
-// Ownership describes an existing generation on the destination server, and which
-// store of which kafkasync installation it belongs to.
-type Ownership struct {
-	Generation string // "" for the rows of another program, which the initial load would delete
-	Owner      Owner
-	Served     bool // applications see the generation
-}
-
-// OwnerRegistry records in the target which store each generation belongs to, so that two stores or
-// two kafkasync clusters do not overwrite each other's documents.
-type OwnerRegistry interface {
-	// ListOwners lists the generations that any kafkasync cluster has created in the target, with
-	// their owners. It omits the generations and keys of other programs.
-	ListOwners(ctx context.Context) ([]Ownership, error)
-	// SetOwnerIfUnset labels a generation as belonging to the given store, unless the generation
-	// already has such a label.
-	SetOwnerIfUnset(ctx context.Context, generation string, owner Owner) error
 }
 
 // Reader reads back what a target holds.
@@ -192,51 +159,38 @@ type Switcher interface {
 	Remove(ctx context.Context, generation string) error
 }
 
-// ErrDataLost means that a target has lost data that was written to it. The store then starts a
-// reindex.
-var ErrDataLost = errors.New("the store's documents were deleted or restored from a backup")
-
-// UnavailableError means that the part of a target that holds some documents is down, such as one
-// shard. The store postpones these documents, and sends the others of the request again.
-type UnavailableError struct {
-	IDs map[string]bool
-	Err error // of the first document
+// Queue is a target that receives messages instead of documents, such as a Redis stream. The
+// application reads the queue and loads the rows itself, so the store runs no query.
+//
+// The target's Writer appends one entry per message, in order, even for a deleted row. Document.ID
+// is the message's key, and Document.Body is its value. A truncate of the table arrives as a call
+// of Writer.DeleteBelowVersion. Requests to remove stale documents after a backfill are not
+// forwarded.
+type Queue interface {
+	// Trim deletes the queue entries that all of the application's readers have read, and returns
+	// warnings about those readers. Every process calls Trim every second. It may return
+	// ErrDataLost if the queue's data was deleted.
+	Trim(ctx context.Context, generation string) ([]kafkasync.Fault, error)
 }
 
-func (e *UnavailableError) Error() string { return e.Err.Error() }
-
-func (e *UnavailableError) Unwrap() error { return e.Err }
-
-// Add adds a document, and the error that the target has returned for it.
-func (e *UnavailableError) Add(id string, err error) {
-	if e.IDs == nil {
-		e.IDs, e.Err = map[string]bool{}, err
-	}
-	e.IDs[id] = true
+// FitChecker is a Writer whose schema the user manages, so that a migration of the source or the
+// target can make the two diverge.
+type FitChecker interface {
+	// CheckFit compares the target with the query in the config file. It changes nothing.
+	CheckFit(ctx context.Context) (Fit, error)
 }
 
-// OrNil returns e, or nil if it has no documents.
-func (e *UnavailableError) OrNil() error {
-	if len(e.IDs) == 0 {
-		return nil
-	}
-	return e
+// Fit is the result of a FitChecker. Both fields are nil if all is well.
+type Fit struct {
+	// Mismatch says why writes fail or change values. Writer.TryWrite fails for the same reason.
+	Mismatch *kafkasync.Fault
+	// Hazard says how the target can harm the application, although writes work.
+	Hazard *kafkasync.Fault
 }
 
-// Document is a document to write or delete.
-type Document struct {
-	ID      string // the key of the row's messages
-	Version int64  // above 0 and below 2^54
-	Body    []byte // a single-line JSON object; nil deletes the document
-
-	// Vectors has one embedding for each entry under 'embed' in the store's config. Only an
-	// Embedder sets Vectors and VectorState.
-	Vectors     []Vector
-	VectorState VectorState
-}
-
-// Hash returns the hash of a document's body. It is never 0.
-func Hash(body []byte) uint64 { return xxhash.Sum64(body) | 1 }
+// Writers is how many writes a store runs at once: four bulk writes and a small one. With so many
+// connections to a target, an edit waits for no bulk write.
+const Writers = 5
 
 // ClientTLSConfig returns a client TLS config that trusts the system's certificates and those in
 // the file ca, which may be "".

@@ -1,0 +1,97 @@
+package target
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// ErrDataLost means that a target has lost data that was written to it. The store then starts a
+// reindex.
+var ErrDataLost = errors.New("the store's documents were deleted or restored from a backup")
+
+// UnavailableError means that the part of a target that holds some documents is down, such as one
+// shard. The store postpones these documents, and sends the others of the request again.
+type UnavailableError struct {
+	IDs map[string]bool
+	Err error // of the first document
+}
+
+func (e *UnavailableError) Error() string { return e.Err.Error() }
+
+func (e *UnavailableError) Unwrap() error { return e.Err }
+
+// Add adds a document, and the error that the target has returned for it.
+func (e *UnavailableError) Add(id string, err error) {
+	if e.IDs == nil {
+		e.IDs, e.Err = map[string]bool{}, err
+	}
+	e.IDs[id] = true
+}
+
+// OrNil returns e, or nil if it has no documents.
+func (e *UnavailableError) OrNil() error {
+	if len(e.IDs) == 0 {
+		return nil
+	}
+	return e
+}
+
+// AliasConflictError is a Switcher's error if another index holds an alias that a generation
+// should have. The other fields are those of record.AliasConflict.
+type AliasConflictError struct {
+	*kafkasync.Fault
+
+	Effect    string
+	Displaced bool
+	// Resolve moves the alias atomically. Only Switcher.Watch sets it.
+	Resolve func(ctx context.Context) error
+}
+
+// Unwrap returns the Fault.
+func (e AliasConflictError) Unwrap() error { return e.Fault }
+
+// ErrQueryColumns marks an error of a target that the query or the source database has caused.
+var ErrQueryColumns = errors.New("reading the columns of the query")
+
+// FixReindexing is the remedy for an error that the running reindex will resolve.
+const FixReindexing = record.FixReindexing
+
+// OverloadError means that the target asks for fewer or smaller requests.
+type OverloadError struct {
+	Err   error
+	Pause time.Duration
+}
+
+func (e OverloadError) Error() string { return e.Err.Error() }
+
+func (e OverloadError) Unwrap() error { return e.Err }
+
+// minOverloadPause and maxOverloadPause bound the pause that Retry-After asks for.
+const minOverloadPause, maxOverloadPause = time.Second, 5 * time.Minute
+
+// WithHTTPStatus returns err, the error for a response. If the status is 429 or 503, the result
+// makes the store pause its writes. header may be nil.
+func WithHTTPStatus(err error, status int, header http.Header) error {
+	if err == nil || status != http.StatusTooManyRequests && status != http.StatusServiceUnavailable {
+		return err
+	}
+	return OverloadError{err, max(RetryAfter(header, maxOverloadPause), minOverloadPause)}
+}
+
+// RetryAfter returns the delay that a response asks for, up to limit.
+func RetryAfter(header http.Header, limit time.Duration) time.Duration {
+	value := header.Get("Retry-After")
+	if at, err := http.ParseTime(value); err == nil {
+		return min(time.Until(at), limit)
+	}
+	if seconds, err := strconv.ParseFloat(value, 64); err == nil && seconds > 0 {
+		return time.Duration(min(seconds, limit.Seconds()) * float64(time.Second))
+	}
+	return 0
+}
