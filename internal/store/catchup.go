@@ -17,10 +17,10 @@ func (gen *generation) serveCatchUpRequest(ctx context.Context, answer *record.A
 	if known != answer.Record.Served || answer.CatchUp == 0 || answer.CatchUp == gen.store.caughtUp.Load() {
 		return nil
 	}
-	if err := gen.handler.awaitMessagesHandled(ctx); err != nil {
+	if err := gen.AwaitHandled(ctx); err != nil {
 		return err
 	}
-	if err := gen.reader.makeWritesSearchable(ctx); err != nil {
+	if err := gen.view().Refresh(ctx); err != nil {
 		return err
 	}
 	// 'store wait' waits for pending vectors only while the embedding provider is available.
@@ -51,7 +51,7 @@ func (gen *generation) drainTopicForShutdown(ctx context.Context, answer *record
 	if known != answer.Record.Served || answer.Drain == 0 || answer.Drain == gen.store.drained.Load() {
 		return nil
 	}
-	if err := gen.handler.awaitMessagesHandled(ctx); err != nil {
+	if err := gen.AwaitHandled(ctx); err != nil {
 		return err
 	}
 	gen.store.drained.Store(answer.Drain)
@@ -59,18 +59,18 @@ func (gen *generation) drainTopicForShutdown(ctx context.Context, answer *record
 	return err
 }
 
-// awaitMessagesHandled waits until the messages that are now in the topic have been handled. If
+// AwaitHandled waits until the messages that are now in the topic have been handled. If
 // this process consumes all non-empty partitions, it watches its own consumer's progress. Otherwise
 // it waits for the consumer group's committed offsets, which is slower.
-func (h *handler) awaitMessagesHandled(ctx context.Context) error {
-	endOffsets, err := h.gen.store.cfg.Client.Ends(ctx, h.group)
+func (gen *generation) AwaitHandled(ctx context.Context) error {
+	endOffsets, err := gen.store.cfg.Client.Ends(ctx, gen.group)
 	if err != nil || len(endOffsets) == 0 {
-		return h.awaitConsumerGroupCaughtUp(ctx) // this call retries, or returns a clearer error
+		return gen.AwaitCommitted(ctx) // this call retries, or returns a clearer error
 	}
 	foreign := false
 	err = wait.Until(ctx, func() (bool, error) {
 		var own []consumer.PartitionStatus
-		if c := h.consumer.Load(); c != nil {
+		if c := gen.consumer.Load(); c != nil {
 			own = c.Status().Partitions
 		}
 		var behind bool
@@ -78,7 +78,7 @@ func (h *handler) awaitMessagesHandled(ctx context.Context) error {
 		return !behind || foreign, nil
 	})
 	if err == nil && foreign {
-		return h.awaitConsumerGroupCaughtUp(ctx)
+		return gen.AwaitCommitted(ctx)
 	}
 	return err
 }
@@ -101,4 +101,10 @@ func compareWithEndOffsets(endOffsets []rdkafka.PartitionOffsets, assigned []con
 		}
 	}
 	return behind, needsBarrier
+}
+
+// AwaitCommitted waits until the consumer group of this generation, across all
+// processes, has handled every message that is now in the topic.
+func (gen *generation) AwaitCommitted(ctx context.Context) error {
+	return gen.store.cfg.Client.Barrier(ctx, gen.group)
 }

@@ -15,7 +15,7 @@ const cleanupTask = "delete old fills"
 func cleanupWarning(err error) kafkasync.Fault {
 	doing, fault := kafkasync.FaultOf(err)
 	return kafkasync.Fault{
-		What: truncateText(doing+fault.Summary(), maxErrorBytes), Risk: "the old index takes disk space; searches use the new index",
+		What: record.Truncate(doing+fault.Summary(), record.MaxErrorBytes), Risk: "the old index takes disk space; searches use the new index",
 		Fix: cmp.Or(fault.Fix, "wait: the store keeps trying"),
 	}
 }

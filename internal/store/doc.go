@@ -9,6 +9,10 @@
 // not talk to each other: a task reads the last response, and changes the state by sending a
 // record.Event.
 //
+// This package runs the life cycle of generations, and connects their parts: package apply turns
+// messages into writes, package compare finds the differences that no message announces, and both
+// use package write. Package target is the contract for the system that holds the documents.
+//
 // A new generation is Record.Next, and goes through these stages:
 //
 //  1. Planned: a process checks that the target belongs to no other store, and creates the index.
@@ -30,7 +34,7 @@
 //   - MoreRefused: over 100 documents were rejected. Only 100 are listed and retried. Once those
 //     succeed, a backfill resends all rows, which clears the field.
 //   - Passes: a change has no Kafka message, so the whole target must be compared with the query.
-//     See pass.go.
+//     See package compare.
 //   - Drift: a background comparison has found stale documents that no change explains. Comparisons
 //     then run more often, until they have found none for an hour.
 //   - Adopt: an operator has run 'store adopt', which lifts the delete guard. A

@@ -12,8 +12,10 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/compare"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -46,12 +48,12 @@ func (s *Store) serveExplainRequests(ctx context.Context) {
 		found, err := s.explain(ctx, request)
 		if text, _ := json.Marshal(found); len(text) > maxExplanationBytes {
 			found.Query, found.Stored, found.Omitted = nil, nil, true
-			found.Fields, found.Detail = mergeExamples(found.Fields), truncateText(found.Detail, maxErrorBytes)
+			found.Fields, found.Detail = compare.Examples(found.Fields), record.Truncate(found.Detail, record.MaxErrorBytes)
 		}
 		response := &record.ExplainResponse{Request: request.Request, Explanation: found}
 		if err != nil {
 			doing, fault := kafkasync.FaultOf(err)
-			response.Fault = &kafkasync.Fault{What: truncateText(doing+fault.Summary(), maxErrorBytes), Fix: fault.Fix}
+			response.Fault = &kafkasync.Fault{What: record.Truncate(doing+fault.Summary(), record.MaxErrorBytes), Fix: fault.Fix}
 		}
 		_, _ = s.sendStatusToLeader(ctx, record.Report{Explained: response}) // the command then times out
 	}
@@ -117,7 +119,7 @@ func (gen *generation) repairExplained(ctx context.Context, found *record.Explan
 	if found.Repaired = !stuck && after.Reason != record.ReasonRejected; after.Reason == record.ReasonRejected {
 		found.Reason, found.Detail = after.Reason, after.Detail
 	}
-	return cmp.Or(err, gen.reader.makeWritesSearchable(ctx))
+	return cmp.Or(err, gen.view().Refresh(ctx))
 }
 
 // explainQuery runs the query for one ID. It takes no writer slot, because a stalled target may
@@ -127,7 +129,7 @@ func (gen *generation) explainQuery(ctx context.Context, id string) (record.Expl
 	if gen.def.Queue {
 		return found, errors.New("the store forwards row ids, so it has no documents")
 	}
-	rejected, _, err := gen.loader.loadDocumentBodies(ctx, docs, maxBytes)
+	rejected, _, err := gen.loader.LoadBodies(ctx, docs, write.MaxBytes)
 	switch {
 	case err != nil:
 		return found, fmt.Errorf("running the store's query: %w", err)
@@ -161,7 +163,7 @@ func (gen *generation) explain(ctx context.Context, id string) (record.Explanati
 			return found, fmt.Errorf("reading the stored document: %w", err)
 		}
 	}
-	switch why := rejectionReasons(gen.cachedRaftState())[id]; {
+	switch why := gen.cachedRaftState().Rejections()[id]; {
 	case found.Reason == record.ReasonRejected:
 	case why != "":
 		found.Reason, found.Detail = record.ReasonRejected, why
@@ -171,7 +173,7 @@ func (gen *generation) explain(ctx context.Context, id string) (record.Explanati
 		found.Reason = record.ReasonDrift
 	case found.Compared && found.Query != nil:
 		found.Reason = record.ReasonCurrent
-		pending, err := gen.vectors.listDocsAwaitingEmbedding(ctx, maxKeys)
+		pending, err := gen.vectors.listDocsAwaitingEmbedding(ctx, write.MaxKeys)
 		if slices.Contains(pending, id) {
 			found.Reason = record.ReasonVector
 		} else if total := gen.vectors.pendingVectors.Load(); total > int64(len(pending)) {
@@ -185,18 +187,16 @@ func (gen *generation) explain(ctx context.Context, id string) (record.Explanati
 // compareStored adds the stored document and its differences to found. It reports whether the
 // target knows that another program has changed the document.
 func (gen *generation) compareStored(ctx context.Context, found *record.Explanation) (edited bool, err error) {
-	ids := []string{found.ID}
-	states, err := gen.reader.readDocumentStates(ctx, ids)
+	found.Differs, edited, err = compare.Document(ctx, gen.view(), found.ID, found.Query)
 	if err != nil {
 		return false, err
 	}
-	pair := comparison{want: stateOfLoadedDocument(&target.Document{Body: found.Query}, nil), got: states[found.ID]}
-	found.Compared, found.Differs, edited = true, pair.want != pair.got, pair.changedByOtherProgram()
+	found.Compared = true
 	getter, ok := gen.target.Reader.(target.Getter)
 	if !ok {
 		return edited, nil
 	}
-	docs, err := getter.Get(ctx, gen.name, ids)
+	docs, err := getter.Get(ctx, gen.name, []string{found.ID})
 	if err != nil || len(docs) == 0 || docs[0].Body == nil {
 		return edited || len(docs) > 0, err
 	}

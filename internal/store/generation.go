@@ -3,7 +3,6 @@ package store
 import (
 	"cmp"
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,8 +10,11 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/apply"
+	"github.com/kafkasync/kafkasync/internal/store/compare"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -30,31 +32,58 @@ type generation struct {
 	target target.Target
 	cancel context.CancelFunc
 
-	loader   *loader
-	reader   *targetReader
-	handler  *handler
-	vectors  *vectorizer
-	limiter  *writeLimiter
-	failures failures
+	loader     *write.Loader
+	writer     *write.Writer
+	handler    *apply.Handler
+	reconciler *compare.Reconciler
+	verifier   *compare.Verifier
+	vectors    *vectorizer
+
+	group    consumer.Config
+	consumer atomic.Pointer[consumer.Consumer] // nil while not consuming
 
 	requesting wait.Mutex // see requestReindex
 
 	// Tasks keep their own state. These are their results, for the status report.
-	documentCount  atomic.Int64                   // documents in the target; -1 if unknown
-	counts         *pace.Account                  // see checkForDataLoss
-	checked        atomic.Int64                   // documents checked by the running verification
-	backfilled     atomic.Int64                   // see record.Progress.Backfilled
-	mapping        atomic.Pointer[mappingCheck]   // the latest result; nil before the first
-	replicaFailure atomic.Pointer[replicaFailure] // nil while the read replica works
+	documentCount atomic.Int64                 // documents in the target; -1 if unknown
+	counts        *pace.Account                // see checkForDataLoss
+	mapping       atomic.Pointer[mappingCheck] // the latest result; nil before the first
 
 	aliasConflict atomic.Pointer[record.AliasConflict] // see checkAlias
 }
 
+// newGeneration connects the parts of a generation.
 func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *generation {
-	gen := &generation{counts: pace.NewAccount(pace.ScanShare), store: s, name: known.Name, def: known.Definition, target: s.cfg.Target, cancel: end, limiter: newWriteLimiter()}
-	gen.loader, gen.reader = newLoader(s, known), &targetReader{gen.target.Reader, gen.name}
-	gen.handler, gen.vectors = &handler{gen: gen, group: s.consumerConfig(known)}, &vectorizer{gen: gen}
+	gen := &generation{
+		store: s, name: known.Name, def: known.Definition, target: s.cfg.Target, cancel: end,
+		group: s.consumerConfig(known), counts: pace.NewAccount(pace.ScanShare),
+	}
+	gen.vectors = &vectorizer{gen: gen}
 	gen.documentCount.Store(-1)
+	d, leader := gen.def, storeLeader{s}
+	if d.Hash == s.cfg.Definition.Hash { // a leader of an earlier release drops the field
+		d.Document = s.cfg.Definition.Document
+	}
+	mayRun := func() error { return s.whyQueryMustNotRun(d.Query) }
+	writing := &write.Config{
+		Generation: gen.name, Definition: d, Encoding: s.cfg.Encoding, ReplicaLoads: s.cfg.ReplicaLoads,
+		Embeds: gen.vectors.embeddingSettings(), Target: gen.target, Leader: leader, MayRun: mayRun,
+		Slots: s.slots, Memory: &s.cfg.Memory.documents, Meter: &s.meter, Written: &s.written, Logger: s.cfg.Logger,
+	}
+	gen.loader = write.NewLoader(writing, s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query}))
+	gen.writer = write.NewWriter(writing, gen.loader)
+	gen.handler = apply.New(apply.Config{
+		Generation: gen.name, Definition: d, Queue: gen.target.Queue != nil, WriteOnly: gen.target.Reader == nil,
+		Loader: gen.loader, Writer: gen.writer, Leader: leader, Slots: s.slots, SmallSlot: s.smallSlot,
+		Memory: &s.cfg.Memory.ids, Meter: &s.meter, Repeats: s.cfg.Budgets.repeats, Clock: &s.leaderClock,
+		OnLag: s.wakeTasks.Broadcast, Logger: s.cfg.Logger,
+	})
+	scanning := &compare.Config{
+		Generation: gen.name, Target: gen.target, Loader: gen.loader, Writer: gen.writer, Leader: leader, Backlog: gen,
+		Pacers: s.pacers, Meter: &s.meter, MayRun: mayRun, CatchUp: s.cfg.CatchUp, LossDelay: checkInterval + time.Second,
+		OnRetry: func() { s.setLastError("reconcile "+gen.name, nil) }, Logger: s.cfg.Logger,
+	}
+	gen.reconciler, gen.verifier = compare.NewReconciler(scanning), compare.NewVerifier(scanning)
 	return gen
 }
 
@@ -62,6 +91,13 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 // is the leader's response to this process's last status report, and known is the state of the
 // generation in that response.
 type step func(ctx context.Context, answer *record.Answer, known *record.Generation) error
+
+// charged returns a step whose database time is added to an account.
+func (gen *generation) charged(to write.Account, do step) step {
+	return func(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+		return do(gen.store.meter.Charging(ctx, to), answer, known)
+	}
+}
 
 // task describes a background goroutine that calls a list of functions in order, again and again.
 type task struct {
@@ -76,16 +112,14 @@ type task struct {
 // of its own.
 func (gen *generation) backgroundTasks() []task {
 	fill, watch, analyze := &filler{gen: gen}, &monitor{gen: gen}, &analyzer{gen: gen}
-	reconcile, verify := &reconciler{gen: gen}, &verifyTask{gen: gen}
-	m, cost := &gen.store.meter, &gen.store.meter.cost
 	tasks := []task{
-		{"load", afterReport, false, []step{fill.createPlannedGeneration, m.charged(&cost.Changes, fill.retryRejectedDocuments), m.charged(&cost.Loads, fill.sweepStaleDocsAndGoLive)}},
-		{"consume", afterReport, true, []step{gen.handler.consume}},
-		{"read ahead", afterReport, true, []step{gen.handler.tailSmallTxnsWhileLagging}},
+		{"load", afterReport, false, []step{fill.createPlannedGeneration, gen.charged(write.Changes, fill.retryRejectedDocuments), gen.charged(write.Loads, fill.sweepStaleDocsAndGoLive)}},
+		{"consume", afterReport, true, []step{gen.consume}},
+		{"read ahead", afterReport, true, []step{gen.tailSmallTxnsWhileLagging}},
 		{"monitor", checkInterval, true, []step{watch.delayChecksWhileIdle, gen.checkForDataLoss, gen.surveyWhileLost, watch.reconcileAfterExternalChange, watch.claimIfUnowned, watch.checkAlias, watch.checkMappingFitsQuery}},
 		{"analyze", afterReport, false, []step{analyze.refreshDependencies, analyze.replaceBrokenQuery}},
-		{"reconcile", afterReport, false, []step{m.charged(&cost.Passes, reconcile.reconcileTargetWithQuery)}},
-		{"verify", afterReport, false, []step{m.charged(&cost.Passes, verify.verifyTargetAgainstQuery)}},
+		{"reconcile", afterReport, false, []step{gen.charged(write.Passes, gen.reconciler.RunDue)}},
+		{"verify", afterReport, false, []step{gen.charged(write.Passes, gen.verifier.RunDue)}},
 		{"catch up", afterReport, false, []step{gen.drainTopicForShutdown, gen.serveCatchUpRequest}},
 	}
 	if gen.target.Queue != nil {
@@ -115,70 +149,51 @@ func (gen *generation) runBackgroundTasks(ctx context.Context) {
 // cachedRaftState returns the Raft state of this generation, as last received from the leader. It
 // returns a zero value if a reindex has replaced the generation.
 func (gen *generation) cachedRaftState() *record.Generation {
-	return gen.store.cachedRaftState(gen.name)
+	return gen.store.answer.Load().StateOf(gen.name)
 }
 
-func (s *Store) cachedRaftState(generation string) *record.Generation {
-	return cmp.Or(s.answer.Load().Record.Generation(generation), &record.Generation{})
-}
+func (gen *generation) view() target.View { return gen.target.View(gen.name) }
 
 // progress returns the lag and the document counts of this generation for the status report, and
 // the error that blocks its Kafka consumer, if any.
-func (gen *generation) progress() (record.Progress, error) {
-	p := record.Progress{Documents: gen.documentCount.Load(), Checked: gen.checked.Load(), PendingVectors: gen.vectors.pendingVectors.Load()}
-	if estimator, ok := gen.loader.documents.(source.CostEstimator); ok {
-		p.DocumentCost = estimator.DocumentCost()
-	}
-	p.Backfilled, p.Alias = gen.backfilled.Load(), gen.aliasConflict.Load()
-	c := gen.handler.consumer.Load()
-	if c == nil {
-		return p, nil
-	}
-	status := c.Status()
-	err := status.Err
-	for _, one := range status.Partitions {
-		err = cmp.Or(err, one.Failing)
-	}
-	gen.handler.inFlight.Range(func(partition, message any) bool {
-		if slices.ContainsFunc(status.Partitions, func(one consumer.PartitionStatus) bool { return one.Partition == partition }) {
-			m := message.(unfinished)
-			p.Behind, p.Unfinished = max(p.Behind, time.Since(m.since)), min(cmp.Or(p.Unfinished, m.seq), m.seq)
-		} else {
-			gen.handler.inFlight.Delete(partition) // reassigned to another process
+func (gen *generation) progress() (p record.Progress, err error) {
+	if c := gen.consumer.Load(); c != nil {
+		status := c.Status()
+		p, err = gen.handler.Progress(status.Partitions), status.Err
+		for _, one := range status.Partitions {
+			err = cmp.Or(err, one.Failing)
 		}
-		return true
-	})
-	if p.Behind > 0 {
-		p.Bottleneck = gen.store.meter.bottleneck()
 	}
+	p.Documents, p.Checked, p.PendingVectors = gen.documentCount.Load(), gen.verifier.Checked(), gen.vectors.pendingVectors.Load()
+	p.DocumentCost, p.Backfilled, p.Alias = gen.loader.DocumentCost(), gen.handler.Backfilled(), gen.aliasConflict.Load()
 	return p, err
 }
 
 // rewriteDocuments loads documents from the database and writes them to the target, for a retry or
 // a repair. It reserves a document version, because no Kafka message supplies one.
 func (gen *generation) rewriteDocuments(ctx context.Context, ids []string) error {
-	version, err := gen.reserveDocumentVersion(ctx)
+	version, err := gen.ReserveVersion(ctx)
 	if err != nil {
 		return err
 	}
-	return gen.write(ctx, newDocumentsWithVersion(ids, version))
+	return gen.writer.Write(ctx, target.NewDocuments(ids, version))
 }
 
-// reserveDocumentVersion returns a version for documents that are loaded after the call. It is
+// ReserveVersion returns a version for documents that are loaded after the call. It is
 // higher than every version in the target, and lower than that of every later change.
 //
 // It also waits until the messages with lower versions are handled, and so their transactions are
 // visible. A transaction can reach Kafka before queries see it, as while a synchronous standby is
 // down. The caller could otherwise load the old row and write it with the higher version, and the
 // target would ignore the write of the new row.
-func (gen *generation) reserveDocumentVersion(ctx context.Context) (int64, error) {
+func (gen *generation) ReserveVersion(ctx context.Context) (int64, error) {
 	for {
 		answer, err := gen.store.sendStatusToLeader(ctx, record.Report{Number: true})
 		switch {
 		case err != nil:
 			return 0, err
 		case answer.Seq > 0:
-			return 2 * answer.Seq, gen.handler.awaitMessagesHandled(ctx)
+			return 2 * answer.Seq, gen.AwaitHandled(ctx)
 		case !wait.For(ctx, record.ReportEvery): // the pipeline is down; its status says why
 			return 0, context.Cause(ctx)
 		}

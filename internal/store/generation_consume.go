@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -17,65 +19,78 @@ import (
 const standaloneAfter = 2 * record.ProcessTimeout
 
 // consume reads the table's topic until ctx ends, or the consumer must change its mode.
-func (h *handler) consume(ctx context.Context, _ *record.Answer, known *record.Generation) error {
+func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *record.Generation) error {
 	// Do not consume in the stages Planned and Created, because the group's initial offsets are not
 	// set yet. Also, a process that cannot run the query must not take partitions from the other
 	// processes.
-	if known.Stage == record.Planned || known.Stage == record.Created || h.gen.store.whyQueryMustNotRun(h.gen.def.Query) != nil || h.gen.store.hasHandedOver() {
+	if known.Stage == record.Planned || known.Stage == record.Created || gen.store.whyQueryMustNotRun(gen.def.Query) != nil || gen.store.hasHandedOver() {
 		return nil
 	}
-	lags, err := h.gen.store.cfg.Client.Lag(ctx, h.group)
+	lags, err := gen.store.cfg.Client.Lag(ctx, gen.group)
 	if lags == nil && err != nil {
 		return err
 	}
 	if len(lags) > 0 && !slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Done >= 0 }) {
-		if err := h.gen.requestReindex(ctx, "Kafka no longer has the store's committed offsets"); err != nil {
+		if err := gen.requestReindex(ctx, "Kafka no longer has the store's committed offsets"); err != nil {
 			return err
 		}
 	}
-	cfg := h.group.WithDelivery(group.Delivery{Cursors: true, Deduplicate: h.gen.target.Queue != nil})
+	cfg := gen.group.WithDelivery(group.Delivery{Cursors: true, Deduplicate: gen.target.Queue != nil})
 	cfg.OnGap = func(ctx context.Context, gap consumer.Gap) error {
 		if gap.From == gap.To { // Kafka lost the messages; the pipeline resends all rows
 			return nil
 		}
-		return h.gen.requestReindex(ctx, "Kafka deleted messages before the store had read them")
+		return gen.requestReindex(ctx, "Kafka deleted messages before the store had read them")
 	}
-	standalone := h.gen.store.answer.Load().Processes == 1
-	c, err := h.gen.store.cfg.Client.NewConsumer(cfg, standalone)
+	standalone := gen.store.answer.Load().Processes == 1
+	c, err := gen.store.cfg.Client.NewConsumer(cfg, standalone)
 	if err != nil {
 		return err
 	}
 	// From now on, errors come from the consumer's status.
-	h.gen.store.setLastError("consume "+h.gen.name, nil)
-	h.gen.store.cfg.Logger.InfoContext(ctx, "the store is following changes to its table", "table", h.gen.def.Table, "fill", h.gen.name, "standalone", standalone)
-	h.inFlight.Clear() // another process may have finished those messages
-	h.consumer.Store(c)
-	defer h.consumer.Store(nil)
+	gen.store.setLastError("consume "+gen.name, nil)
+	gen.store.cfg.Logger.InfoContext(ctx, "the store is following changes to its table", "table", gen.def.Table, "fill", gen.name, "standalone", standalone)
+	gen.handler.ForgetProgress()
+	gen.consumer.Store(c)
+	defer gen.consumer.Store(nil)
 	consuming, stop := context.WithCancel(ctx)
 	defer stop()
 	handling, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
 	go func() {
 		defer stop()
-		if h.gen.store.awaitConsumerModeChange(consuming, standalone); h.gen.store.hasHandedOver() {
+		if gen.store.awaitConsumerModeChange(consuming, standalone); gen.store.hasHandedOver() {
 			stop()
 			abandon() // the batches cannot finish, so do not wait for them
 		}
 	}()
-	if err := c.Run(consuming, h.until(handling)); consuming.Err() == nil {
+	if err := c.Run(consuming, gen.until(handling)); consuming.Err() == nil {
 		return err
 	}
 	return nil
 }
 
 // until returns a handler whose calls are canceled when handling ends.
-func (h *handler) until(handling context.Context) consumer.Handler {
+func (gen *generation) until(handling context.Context) consumer.Handler {
 	return consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(handling, cancel)()
-		return h.Handle(ctx, batch)
+		return gen.Handle(ctx, batch)
 	})
+}
+
+// Handle implements consumer.Handler.
+func (gen *generation) Handle(ctx context.Context, batch []kafkasync.Message) error {
+	err := gen.handler.Apply(ctx, group.CursorOf(ctx), batch)
+	return cmp.Or(gen.reindexOnDataLoss(ctx, err), err) // the batch is retried either way
+}
+
+func (gen *generation) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
+	cfg := &gen.store.cfg
+	options := tail.Options{Brokers: cfg.Brokers, Properties: cfg.Kafka, Token: cfg.Token, Topic: gen.def.Topic}
+	gen.handler.Tail(ctx, cfg.Client.Tail, options, gen.group.Name)
+	return nil
 }
 
 // awaitConsumerModeChange blocks until the consumer must restart in the other mode, the process

@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/internal/store/write"
 )
 
 // retryInterval is how often rejected documents are retried, in case the mapping was fixed.
@@ -60,7 +61,7 @@ func (f *filler) sweepStaleDocsAndGoLive(ctx context.Context, answer *record.Ans
 	if f.gen.target.Reader == nil && !known.Resending && known.Passes.MustPostponeSweep() {
 		return nil
 	}
-	if err := f.gen.handler.awaitConsumerGroupCaughtUp(ctx); err != nil {
+	if err := f.gen.AwaitCommitted(ctx); err != nil {
 		return err
 	}
 	if known.Sweep > known.Swept {
@@ -91,7 +92,7 @@ func (f *filler) sweepStaleDocuments(ctx context.Context, version int64) error {
 	if f.gen.target.Reader == nil {
 		return f.sweepStaleDocsByVersion(ctx, version)
 	}
-	return f.gen.reader.listIDsBelowVersion(ctx, version, func(ids []string) error { return f.gen.write(ctx, newDocumentsWithVersion(ids, version)) })
+	return f.gen.view().ListBelow(ctx, version, func(ids []string) error { return f.gen.writer.Write(ctx, target.NewDocuments(ids, version)) })
 }
 
 // sweepStaleDocsByVersion deletes all documents with a lower version than the backfill's, in a
@@ -149,7 +150,7 @@ func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 			return err
 		}
 	}
-	if err := f.gen.store.commitEventViaLeader(ctx, record.Event{Generation: f.gen.name, Served: true, LoadWork: time.Duration(f.gen.loader.loadDuration.Load())}); err != nil {
+	if err := f.gen.store.commitEventViaLeader(ctx, record.Event{Generation: f.gen.name, Served: true, LoadWork: f.gen.loader.Work()}); err != nil {
 		return err
 	}
 	f.gen.store.cfg.Logger.InfoContext(ctx, "the store is fully loaded", "table", f.gen.def.Table, "fill", f.gen.name)
@@ -192,4 +193,14 @@ func (f *filler) retryRejectedDocuments(ctx context.Context, answer *record.Answ
 		return err
 	}
 	return f.gen.store.commitEventViaLeader(ctx, record.Event{Generation: f.gen.name, Retried: true})
+}
+
+// retryFailingDocuments rewrites the documents that were rejected because each write failed.
+func (f *filler) retryFailingDocuments(ctx context.Context, known *record.Generation) error {
+	ids := write.FailingIDs(known)
+	if len(ids) == 0 || time.Since(f.retriedAt) < write.FailingFor {
+		return nil
+	}
+	defer func() { f.retriedAt = time.Now() }()
+	return f.gen.rewriteDocuments(ctx, ids)
 }

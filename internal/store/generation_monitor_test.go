@@ -9,15 +9,17 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/memtest"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// fakeSearchEngine adds a Switch, a Mapper and a ListCursorCloser to a passFixture.
+// fakeSearchEngine adds a Switch, a Mapper and a ListCursorCloser to a fixture.
 type fakeSearchEngine struct {
-	*passFixture
+	*fixture
 	target.Switcher
 
 	watched []string
@@ -26,9 +28,8 @@ type fakeSearchEngine struct {
 }
 
 func newFakeSearchEngine(t *testing.T, rows int) *fakeSearchEngine {
-	e := &fakeSearchEngine{passFixture: newPassFixture(t, rows)}
+	e := &fakeSearchEngine{fixture: newFixture(t, rows)}
 	e.generation.target = target.Target{Writer: e, Reader: e, Switch: e, Mapper: e}
-	e.generation.reader.Reader = e.generation.target.Reader
 	e.generation.store.generations[e.generation.name] = e.generation
 	return e
 }
@@ -50,7 +51,7 @@ func (e *fakeSearchEngine) CheckMapping(context.Context) ([]kafkasync.Finding, e
 
 func TestCheckAlias_SkipsIndexThatIsStillLoading(t *testing.T) {
 	e := newFakeSearchEngine(t, 0)
-	answer := &record.Answer{InCharge: true, Record: record.Record{Served: e.record.Served, Next: &record.Generation{Name: "next"}}}
+	answer := &record.Answer{InCharge: true, Record: record.Record{Served: e.Record.Served, Next: &record.Generation{Name: "next"}}}
 	if err := (&monitor{gen: e.generation}).checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
 		t.Errorf("got %v for a fill that is not served, want no error", err)
 	}
@@ -75,9 +76,9 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 }
 
 func TestListDocumentIDs_ReleasesCursorOfUnfinishedListing(t *testing.T) {
-	e, failed := newFakeSearchEngine(t, maxKeys+1), errors.New("the database is away")
-	err := e.generation.reader.listIDsBelowVersion(t.Context(), 10, func([]string) error { return failed })
-	if !errors.Is(err, failed) || !slices.Equal(e.ended, []string{key(maxKeys - 1)}) {
+	e, failed := newFakeSearchEngine(t, write.MaxKeys+1), errors.New("the database is away")
+	err := e.generation.view().ListBelow(t.Context(), 10, func([]string) error { return failed })
+	if !errors.Is(err, failed) || !slices.Equal(e.ended, []string{memtest.Key(write.MaxKeys - 1)}) {
 		t.Errorf("got %v and ended %q, want the error and one listing ended", err, e.ended)
 	}
 }

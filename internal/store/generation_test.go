@@ -1,12 +1,26 @@
 package store
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/dev/memtest"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
 
 func TestRewriteDocuments_WaitsForInvisibleCommit(t *testing.T) {
-	withPassFixture(t, 1, func(t *testing.T, r *passFixture) {
-		r.barrier = func() { r.setRows(0, 1, "new") } // the consumer waits until the commit is visible
-		if err := r.generation.rewriteDocuments(t.Context(), []string{key(0)}); err != nil || string(r.docs[key(0)].Body) != string(body("new")) {
-			t.Errorf("got %s and %v, want the committed row", r.docs[key(0)].Body, err)
+	withFixture(t, 1, func(t *testing.T, r *fixture) {
+		r.barrier = func() { r.SetRows(0, 1, "new") } // the consumer waits until the commit is visible
+		if err := r.generation.rewriteDocuments(t.Context(), []string{memtest.Key(0)}); err != nil || string(r.Docs[memtest.Key(0)].Body) != string(memtest.Body("new")) {
+			t.Errorf("got %s and %v, want the committed row", r.Docs[memtest.Key(0)].Body, err)
 		}
 	})
+}
+
+func TestFailingDocument_IsRetriedBeforeOtherRejectedOnes(t *testing.T) {
+	s := newWriteFixture(map[string]string{"1": "one", "2": "two"})
+	s.record.Next.Refused = []record.Rejection{{ID: "1", Why: "every write of the document fails: 500"}, {ID: "2", Why: "ugly"}}
+	if err := (&filler{gen: s.generation}).retryRejectedDocuments(t.Context(), &record.Answer{}, s.record.Next); err != nil {
+		t.Fatal(err)
+	}
+	s.requireDocuments(t, `1={"name":"one"}@200`)
 }

@@ -82,3 +82,20 @@ func (s *Store) isIdle(last *record.Answer) bool {
 	s.populateStatusReport(&now)
 	return now.Ready && now.LastError == nil && reflect.DeepEqual(&now, s.reported.Load())
 }
+
+// storeLeader is the Store's connection to the cluster's leader, as the parts of a generation see it.
+type storeLeader struct{ store *Store }
+
+func (l storeLeader) CachedState() *record.Answer { return l.store.answer.Load() }
+
+func (l storeLeader) Send(ctx context.Context, e record.Event) error {
+	return l.store.commitEventViaLeader(ctx, e)
+}
+
+func (l storeLeader) Poll(ctx context.Context) (*record.Answer, error) {
+	return l.store.sendStatusToLeader(ctx, record.Report{})
+}
+
+func (l storeLeader) Await(ctx context.Context, met func(*record.Answer) bool) error {
+	return l.store.awaitAnswer(ctx, met)
+}

@@ -44,9 +44,3 @@ func KafkaClient() Client {
 		},
 	}
 }
-
-// awaitConsumerGroupCaughtUp waits until the consumer group of this generation, across all
-// processes, has handled every message that is now in the topic.
-func (h *handler) awaitConsumerGroupCaughtUp(ctx context.Context) error {
-	return h.gen.store.cfg.Client.Barrier(ctx, h.group)
-}

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/write"
 )
 
 // awaitAnswer blocks until the leader's latest answer meets a condition.
@@ -17,11 +18,6 @@ func (s *Store) awaitAnswer(ctx context.Context, met func(*record.Answer) bool) 
 		}
 	}
 	return nil
-}
-
-// awaitThrottle blocks while the pipeline's throttle holds bulk work.
-func (s *Store) awaitThrottle(ctx context.Context) error {
-	return s.awaitAnswer(ctx, func(a *record.Answer) bool { return !a.Throttled })
 }
 
 // runChecksUnlessPaused runs the tasks that belong to no generation, and stops them for a pause.
@@ -41,7 +37,7 @@ func (s *Store) runChecksUntilPaused(ctx context.Context) {
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	counting := s.meter.charging(ctx, &s.meter.cost.Loads)
+	counting := s.meter.Charging(ctx, write.Loads)
 	tasks.Go(func() { s.repeatTask(ctx, "test target", checkQueryInterval, s.probeTarget) })
 	tasks.Go(func() { s.repeatTask(ctx, "examine query", checkQueryInterval, s.checkQuery) })
 	tasks.Go(func() { s.repeatTask(ctx, "hand over", afterReport, (&handover{store: s}).check) })

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -109,7 +110,7 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 	switch {
 	case err == nil:
 	case ctx.Err() == nil && (known.Trace == nil || len(known.Trace.Tables) == 0):
-		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{truncateText(fmt.Sprintf("%v: %v", ErrUnknownTables, err), maxReasonBytes)}})
+		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{record.Truncate(fmt.Sprintf("%v: %v", ErrUnknownTables, err), record.MaxReasonBytes)}})
 	case awaited:
 		return fmt.Errorf("analyzing the store's query: %w", err)
 	default:
@@ -140,4 +141,41 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 		_, _ = s.sendStatusToLeader(ctx, record.Report{})
 	}
 	return nil
+}
+
+// recheckTarget notices the migrations of either side that affect a FitChecker. It requests a pass
+// if the target has changed, and keeps the Fit for the status report.
+func (a *analyzer) recheckTarget(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	s := a.gen.store
+	checker, ok := a.gen.target.Writer.(target.FitChecker)
+	if !ok || a.gen.def.Hash != s.cfg.Definition.Hash { // probeTarget checks a changed query
+		return nil
+	}
+	// Watch comes first, because it makes grants that CheckFit would report as missing.
+	watchErr := (&monitor{gen: a.gen}).reconcileAfterExternalChange(ctx, answer, known)
+	fit, err := checker.CheckFit(ctx)
+	if err != nil {
+		return err
+	}
+	s.fit.Store(&fit)
+	if fit.Mismatch != nil && !errors.Is(watchErr, target.ErrDataLost) { // it explains the other errors
+		return nil
+	}
+	return watchErr
+}
+
+// currentFit returns the latest result of recheckTarget, which only the process in charge renews.
+func (s *Store) currentFit() target.Fit {
+	if !s.answer.Load().InCharge {
+		return target.Fit{}
+	}
+	return *cmp.Or(s.fit.Load(), &target.Fit{})
+}
+
+// addFit adds f to a status report. Any other error stays, because it is more recent.
+func addFit(r *record.Report, f target.Fit) {
+	r.Mismatch, r.LastError = f.Mismatch, cmp.Or(r.LastError, f.Mismatch)
+	if f.Hazard != nil {
+		r.Warnings = append(r.Warnings, *f.Hazard)
+	}
 }

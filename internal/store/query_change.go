@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/store/compare"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
@@ -111,24 +112,6 @@ func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.G
 	return record.NewDeleteGuardError(s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
 }
 
-// countDocuments counts the documents that d's query returns. It reads page by page, and stops
-// early once it has counted at least max(stopAt, 1) documents.
-func (s *Store) countDocuments(ctx context.Context, d record.Definition, stopAt int64) (n int64, err error) {
-	pace := newScanPacer(1)
-	counter := scan{generation: newGeneration(s, &record.Generation{Definition: d}, nil), pacer: func() *pacer { return pace }}
-	for cursor := ""; ; {
-		page := counter.loadPage(ctx, cursor)
-		for _, p := range page.comparisons {
-			if p.want.exists && p.want.hash != rejectedHash {
-				n++
-			}
-		}
-		if cursor = page.next; page.err != nil || cursor == "" || n >= max(stopAt, 1) {
-			return n, page.err
-		}
-	}
-}
-
 // documentFieldNames returns the sorted field names of a definition's documents.
 func (s *Store) documentFieldNames(ctx context.Context, d *record.Definition) ([]string, error) {
 	columns, err := s.cfg.Columns(ctx, source.Query{Table: d.Table, SQL: d.Query})
@@ -167,4 +150,9 @@ func (a *analyzer) replaceBrokenQuery(ctx context.Context, answer *record.Answer
 	s.cfg.Logger.InfoContext(ctx, "the previous query fails, so the new query updates the live index until the reindex is complete",
 		"fill", a.gen.name)
 	return s.commitEventViaLeader(ctx, record.Event{Generation: a.gen.name, TakeOver: own.Hash})
+}
+
+// countDocuments counts the documents that d's query returns, up to about stopAt.
+func (s *Store) countDocuments(ctx context.Context, d record.Definition, stopAt int64) (int64, error) {
+	return compare.Count(ctx, newGeneration(s, &record.Generation{Definition: d}, nil).loader, storeLeader{s}, stopAt)
 }

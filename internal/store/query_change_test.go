@@ -13,7 +13,7 @@ import (
 )
 
 // nextReport sends a report, and returns the report that would follow.
-func (r *passFixture) nextReport() (report record.Report) {
+func (r *fixture) nextReport() (report record.Report) {
 	r.t.Helper()
 	if _, err := r.generation.store.sendStatusToLeader(r.t.Context(), record.Report{}); err != nil {
 		r.t.Fatal(err)
@@ -36,15 +36,15 @@ func TestQueryChange_IsBlockedIfItWouldEmptyTarget(t *testing.T) {
 		"http, as few as ever":  {http: true, before: 100, after: 100},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withPassFixture(t, 3000, func(t *testing.T, r *passFixture) {
-				changed, s := newPassFixture(t, 3000), r.generation.store
-				r.setRows(0, 3000-test.before, "hidden")
+			withFixture(t, 3000, func(t *testing.T, r *fixture) {
+				changed, s := newFixture(t, 3000), r.generation.store
+				r.SetRows(0, 3000-test.before, "hidden")
 				// The documents are at the end of the table, where sampling would miss them.
-				changed.setRows(0, 3000-test.after, "hidden")
-				r.record.Rows, s.targetOK = 3000, true
+				changed.SetRows(0, 3000-test.after, "hidden")
+				r.Record.Rows, s.targetOK = 3000, true
 				s.cfg.Definition.Query, s.cfg.Definition.Hash, s.cfg.Definition.InPlace = "new", "new", true
-				r.record.Served.Definition.Hash = "former"
-				s.cfg.Documents = func(q source.Query) source.Documents { return map[string]*passFixture{"": r, "new": changed}[q.SQL] }
+				r.Record.Served.Definition.Hash = "former"
+				s.cfg.Documents = func(q source.Query) source.Documents { return map[string]*fixture{"": r, "new": changed}[q.SQL] }
 				if test.http {
 					s.cfg.Target.Reader = nil
 				}
@@ -56,12 +56,12 @@ func TestQueryChange_IsBlockedIfItWouldEmptyTarget(t *testing.T) {
 				if got := r.nextReport(); got.Ready == test.held || got.Shrinks != test.held || strings.Contains(fmt.Sprint(err), "store adopt") != test.held {
 					t.Fatalf("got %v and %+v, want held: %t", err, got, test.held)
 				}
-				r.record.Adopted = "new"
+				r.Record.Adopted = "new"
 				if got := r.nextReport(); !got.Ready || s.blockDestructiveQueryChange(t.Context()) != nil {
 					t.Errorf("got %+v after the order, want a process that is ready", got)
 				}
-				if r.record.StartReindexIfNeeded(s.cfg.Definition, time.Now()); r.record.Adopted != "" || !r.record.Next.Adopt {
-					t.Errorf("got %+v, want that the order counts for one fill", r.record)
+				if r.Record.StartReindexIfNeeded(s.cfg.Definition, time.Now()); r.Record.Adopted != "" || !r.Record.Next.Adopt {
+					t.Errorf("got %+v, want that the order counts for one fill", r.Record)
 				}
 			})
 		})
@@ -70,7 +70,7 @@ func TestQueryChange_IsBlockedIfItWouldEmptyTarget(t *testing.T) {
 
 func TestReindex_LiveIndexUsesNewQueryWhenOldQueryFails(t *testing.T) {
 	for fields, want := range map[string]string{"name id": "new", "id title": ""} {
-		r, migrated := newPassFixture(t, 0), false
+		r, migrated := newFixture(t, 0), false
 		s := r.generation.store
 		s.cfg.Columns = func(_ context.Context, q source.Query) ([]source.ResultColumn, error) {
 			switch {
@@ -84,13 +84,13 @@ func TestReindex_LiveIndexUsesNewQueryWhenOldQueryFails(t *testing.T) {
 		}
 		step := func(want string) {
 			t.Helper()
-			if err := r.run(t.Context(), (&analyzer{gen: r.generation}).replaceBrokenQuery); err != nil || r.record.Served.Definition.Query != want {
-				t.Errorf("%s: got %v and %+v, want the query %q", fields, err, r.record.Served, want)
+			if err := r.run(t.Context(), (&analyzer{gen: r.generation}).replaceBrokenQuery); err != nil || r.Record.Served.Definition.Query != want {
+				t.Errorf("%s: got %v and %+v, want the query %q", fields, err, r.Record.Served, want)
 			}
 		}
 		step("")
 		s.cfg.Definition.Query, s.cfg.Definition.Hash = "new", "new"
-		r.record.StartReindexIfNeeded(s.cfg.Definition, time.Now())
+		r.Record.StartReindexIfNeeded(s.cfg.Definition, time.Now())
 		step("")
 		migrated = true
 		step(want)

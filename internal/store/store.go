@@ -16,8 +16,10 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/compare"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -69,15 +71,12 @@ type Config struct {
 
 // Store runs one entry of the config file's stores section.
 type Store struct {
-	cfg    Config
-	loaded atomic.Pointer[loadedConfig]
-	// writers is a semaphore with one token for each batch that is being loaded or written.
-	writers         chan struct{}
-	smallTxnWriter  chan struct{} // one more token, reserved for small transactions
-	pacer           *pacer        // throttles reconciliation to Config.PassShare
-	backgroundPacer *pacer        // throttles background reconciliation; nil if that is off
-	meter           meter
-	checking        atomic.Bool // runChecksUntilPaused is running
+	cfg              Config
+	loaded           atomic.Pointer[loadedConfig]
+	slots, smallSlot write.Slots // see apply.Config
+	pacers           *compare.Pacers
+	meter            write.Meter
+	checking         atomic.Bool // runChecksUntilPaused is running
 
 	reporting   wait.Mutex                    // serializes reports, so answers stay in order
 	answer      atomic.Pointer[record.Answer] // the leader's latest answer; read-only
@@ -117,13 +116,10 @@ const (
 
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
-	cfg.Memory = cmp.Or(cfg.Memory, &Memory{})
-	s := &Store{cfg: cfg, writers: make(chan struct{}, max(maxWriters, cfg.Connections)), generations: map[string]*generation{}, lastErrors: map[string]error{}, queryErr: errNotAnalyzed}
-	s.pacer = newScanPacer(cmp.Or(cfg.PassShare, record.DefaultReconcileShare))
-	if cfg.Budgets != nil && cfg.Budgets.background != nil {
-		s.backgroundPacer = &pacer{account: cfg.Budgets.background.NewAccount(), burst: backgroundBurst, background: true}
-	}
-	s.smallTxnWriter, s.stopped = make(chan struct{}, 1), map[string]chan struct{}{}
+	cfg.Memory, cfg.Budgets = cmp.Or(cfg.Memory, &Memory{}), cmp.Or(cfg.Budgets, NewBudgets(Limits{}))
+	s := &Store{cfg: cfg, slots: make(write.Slots, max(write.MaxWriters, cfg.Connections)), generations: map[string]*generation{}, lastErrors: map[string]error{}, queryErr: errNotAnalyzed}
+	s.pacers = cfg.Budgets.scans.NewPacers(cmp.Or(cfg.PassShare, record.DefaultReconcileShare))
+	s.smallSlot, s.stopped = make(write.Slots, 1), map[string]chan struct{}{}
 	s.RecordConfigReload(cfg.Siblings)
 	s.answer.Store(&record.Answer{})
 	s.reach.Store(&record.Reach{})
@@ -242,7 +238,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
 	r.Analyzed, r.Started = new(s.analyzed.Load()), s.loaded.Load().at
 	r.Written, r.CaughtUp, r.Drained, r.Derives = s.written.Load(), s.caughtUp.Load(), s.drained.Load(), s.cfg.Trace != nil
-	r.Cost, r.Paused = s.meter.total(), new(s.hasPausedLocked())
+	r.Cost, r.Paused = s.meter.Total(), new(s.hasPausedLocked())
 	if embedder := s.cfg.Target.Embedder; embedder != nil {
 		r.Embedded = embedder.Counts()
 	}
@@ -250,7 +246,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	for _, name := range slices.Sorted(maps.Keys(s.generations)) {
 		progress, err := s.generations[name].progress()
 		r.Generations[name] = progress
-		r.Warnings = slices.Concat(r.Warnings, s.generations[name].aliasWarnings(), s.generations[name].replicaWarnings(), s.generations[name].vectors.costWarnings())
+		r.Warnings = slices.Concat(r.Warnings, s.generations[name].aliasWarnings(), s.generations[name].loader.ReplicaWarnings(), s.generations[name].vectors.costWarnings())
 		if check := s.generations[name].mapping.Load(); check != nil {
 			r.Warnings = append(r.Warnings, check.warnings...)
 		}
@@ -285,13 +281,10 @@ func (s *Store) populateStatusReport(r *record.Report) {
 		_, r.Held = errors.AsType[record.NeedsApprovalError](lastError)
 		_, r.Foreign = errors.AsType[ownershipConflictError](lastError)
 		doing, fault := kafkasync.FaultOf(lastError)
-		r.LastError = &kafkasync.Fault{What: truncateText(doing+fault.Summary(), maxErrorBytes), Risk: fault.Risk, Fix: fault.Fix}
+		r.LastError = &kafkasync.Fault{What: record.Truncate(doing+fault.Summary(), record.MaxErrorBytes), Risk: fault.Risk, Fix: fault.Fix}
 	}
 	addFit(r, s.currentFit())
 }
-
-// maxErrorBytes limits the length of a reported error.
-const maxErrorBytes = 2000
 
 // startAndStopGenerationWorkers runs a set of goroutines for each generation that the store's Raft
 // state lists: the live generation, and the one being built. It skips a generation that was created

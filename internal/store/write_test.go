@@ -21,6 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -132,7 +133,7 @@ func (s *writeFixture) TryWrite(context.Context, target.Document) error { return
 
 func (s *writeFixture) handle(t *testing.T, batch ...kafkasync.Message) {
 	t.Helper()
-	if err := s.generation.handler.Handle(t.Context(), batch); err != nil {
+	if err := s.generation.Handle(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -146,10 +147,6 @@ func (s *writeFixture) requireDocuments(t *testing.T, want string) {
 	if got := strings.Join(all, " "); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
-}
-
-func message(key string, op kafkasync.Op, seq int64) kafkasync.Message {
-	return kafkasync.Message{Pipeline: "shop", Table: "public.t", Key: []byte(key), Op: op, Seq: seq}
 }
 
 func TestHandleMessages_WritesCurrentRowRegardlessOfMessageOp(t *testing.T) {
@@ -205,7 +202,7 @@ func TestHandleMessages_FailsIfLeaderCannotRecordResult(t *testing.T) {
 	for name, m := range map[string]kafkasync.Message{"a refusal": message("2", 'u', 10), "a sweep": sweep} {
 		s := newWriteFixture(map[string]string{"1": "one", "2": "ugly"})
 		s.leaderErr = errors.New("no node answers")
-		if err := s.generation.handler.Handle(t.Context(), []kafkasync.Message{m}); !errors.Is(err, s.leaderErr) {
+		if err := s.generation.Handle(t.Context(), []kafkasync.Message{m}); !errors.Is(err, s.leaderErr) {
 			t.Errorf("%s: got %v, want %v", name, err, s.leaderErr)
 		}
 		s.leaderErr = nil
@@ -224,12 +221,12 @@ func TestLoad_SplitsLargeBatches(t *testing.T) {
 		batch = append(batch, message(strconv.Itoa(id), 'r', 10))
 	}
 	s.handle(t, batch...)
-	if len(s.docs) != len(batch) || s.largest > maxBytes {
-		t.Errorf("got %d documents and %d bytes at once, want all, and %d at most", len(s.docs), s.largest, maxBytes)
+	if len(s.docs) != len(batch) || s.largest > write.MaxBytes {
+		t.Errorf("got %d documents and %d bytes at once, want all, and %d at most", len(s.docs), s.largest, write.MaxBytes)
 	}
-	s.rows["7"] = strings.Repeat("x", 2*maxBytes)
+	s.rows["7"] = strings.Repeat("x", 2*write.MaxBytes)
 	s.handle(t, batch...)
-	if len(s.docs["7"].Body) < 2*maxBytes {
+	if len(s.docs["7"].Body) < 2*write.MaxBytes {
 		t.Errorf("got %d bytes, want a document that is larger than the limit to be written alone", len(s.docs["7"].Body))
 	}
 }
@@ -237,8 +234,8 @@ func TestLoad_SplitsLargeBatches(t *testing.T) {
 func TestHandleMessages_FailsWithoutWritingIfDatabaseReadTookTooLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newWriteFixture(map[string]string{"1": "one"})
-		s.loading = maxLoadToWriteDelay + time.Second
-		if err := s.generation.handler.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
+		s.loading = write.MaxLoadToWriteDelay + time.Second
+		if err := s.generation.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
 			t.Error("got no error, want that the batch comes again")
 		}
 		s.requireDocuments(t, "")
@@ -259,7 +256,7 @@ func TestLoad_SlowRowsDoNotBlockOtherRows(t *testing.T) {
 			t.Fatalf("got %d documents and the refused %v, want all but seven slow ones and an ugly one", len(s.docs), rejected)
 		}
 		s.rows["999"] = "row"
-		s.generation.loader.docsPerLoad.Store(maxKeys)
+		s.generation = newGeneration(s.generation.store, s.record.Next, func() {}) // loads large parts again
 		if err := (&filler{gen: s.generation}).retryRejectedDocuments(t.Context(), &record.Answer{Now: time.Now().Add(retryInterval)}, s.record.Next); err != nil || len(s.docs) != 993 {
 			t.Errorf("got %v and %d documents, want the one that is ugly no more", err, len(s.docs))
 		}
@@ -321,7 +318,7 @@ func TestRun_PausesWritesWhileLeaderIsUnreachable(t *testing.T) {
 func TestHandleMessages_RequestsReindexAfterDataLoss(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one"})
 	s.failing = fmt.Errorf("writing: %w", target.ErrDataLost)
-	if err := s.generation.handler.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
+	if err := s.generation.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
 		t.Errorf("got %v and %+v, want an error and an outdated fill", err, s.record.Next)
 	}
 }
@@ -332,13 +329,13 @@ func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 	store := s.generation.store
 	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return found, nil }
 	batch := []kafkasync.Message{message("1", 'u', 10)}
-	if err := errors.Join(store.checkQuery(t.Context()), s.generation.handler.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+	if err := errors.Join(store.checkQuery(t.Context()), s.generation.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v, want the reason from both", err)
 	}
 	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) {
 		return nil, fmt.Errorf("%w: timeout", ErrUnknownTables)
 	}
-	if err := errors.Join(store.checkQuery(t.Context()), s.generation.handler.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+	if err := errors.Join(store.checkQuery(t.Context()), s.generation.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v while the database does not answer, want the reason from before", err)
 	}
 	s.requireDocuments(t, "")
@@ -389,4 +386,8 @@ func TestRepeatTask_LogsOnceWhenFailingTaskSucceedsAgain(t *testing.T) {
 			t.Errorf("got %s, want the end of the outage once", &log)
 		}
 	})
+}
+
+func message(key string, op kafkasync.Op, seq int64) kafkasync.Message {
+	return kafkasync.Message{Pipeline: "shop", Table: "public.t", Key: []byte(key), Op: op, Seq: seq}
 }

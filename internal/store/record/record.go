@@ -190,6 +190,15 @@ type Rejection struct {
 // rejected, the cause is the query or the mapping rather than individual rows.
 const MaxListedRejections = 100
 
+// Rejections returns the reason for each listed rejection, by document ID.
+func (gen *Generation) Rejections() map[string]string {
+	reasons := make(map[string]string, len(gen.Refused))
+	for _, r := range gen.Refused {
+		reasons[r.ID] = r.Why
+	}
+	return reasons
+}
+
 // ActiveGenerations returns the live generation and the one that is loading, if they exist,
 // oldest first.
 func (r *Record) ActiveGenerations() (all []*Generation) {

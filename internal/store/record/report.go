@@ -1,6 +1,8 @@
 package record
 
 import (
+	"cmp"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -257,4 +259,20 @@ func (a *Answer) IsStoreIdle() bool {
 	}
 	due := gen.Sweep != gen.Swept || gen.Outdated != "" || gen.Trace == nil || gen.RepairedStaleDocsRecently(a.Now)
 	return !due && (gen.Passes.Current == nil || gen.Passes.Current.IsRoutineDriftCheck())
+}
+
+// StateOf returns the state of a generation, or a zero value if a reindex has replaced it.
+func (a *Answer) StateOf(generation string) *Generation {
+	return cmp.Or(a.Record.Generation(generation), &Generation{})
+}
+
+// MaxErrorBytes limits the length of a reported error, and MaxReasonBytes that of a stored text.
+const MaxErrorBytes, MaxReasonBytes = 2000, 300
+
+// Truncate cuts text to at most maxLength bytes of valid UTF-8.
+func Truncate(text string, maxLength int) string {
+	if len(text) > maxLength {
+		text = text[:maxLength-len("...")] + "..."
+	}
+	return strings.ToValidUTF8(text, "")
 }

@@ -38,3 +38,21 @@ func (d *Document) ContentHashForTarget() uint64 {
 	}
 	return Hash(d.Body)
 }
+
+// NewDocuments returns documents that are yet to be loaded.
+func NewDocuments(ids []string, version int64) []Document {
+	docs := make([]Document, len(ids))
+	for i, id := range ids {
+		docs[i] = Document{ID: id, Version: version}
+	}
+	return docs
+}
+
+// IDs returns the IDs of docs.
+func IDs(docs []Document) []string {
+	ids := make([]string, len(docs))
+	for i := range docs {
+		ids[i] = docs[i].ID
+	}
+	return ids
+}

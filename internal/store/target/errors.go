@@ -95,3 +95,11 @@ func RetryAfter(header http.Header, limit time.Duration) time.Duration {
 	}
 	return 0
 }
+
+// UnavailableIDs returns the documents of an UnavailableError; nil for any other error.
+func UnavailableIDs(err error) map[string]bool {
+	if down, ok := errors.AsType[*UnavailableError](err); ok {
+		return down.IDs
+	}
+	return nil
+}

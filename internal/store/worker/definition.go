@@ -11,10 +11,10 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
+	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -66,7 +66,7 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 	d.Hash = hex.EncodeToString(hash[:8])
 	o.Definition = d
 	if len(o.Embed) > 0 {
-		o.Target.Embedder, err = embedding.New(store.ForEmbedder(o.Target), o.Embed)
+		o.Target.Embedder, err = embedding.New(write.ForEmbedder(o.Target), o.Embed)
 	}
 	return err
 }

@@ -1,0 +1,106 @@
+// Package apply turns the messages of a table's topic into writes. It merges a backlog, lets edits
+// overtake it, combines small batches, and slows down the documents that keep changing.
+package apply
+
+import (
+	"cmp"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/internal/store/write"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Sizes.
+const (
+	// A transaction or batch is small, and likely a user's edit, if it has at most maxSmall
+	// documents in a partition. It is combined with others, overtakes, and uses the primary.
+	maxSmall = pace.Small
+	// maxCombined bounds a write of several small batches.
+	maxCombined = pace.Combined
+)
+
+// Lag.
+const (
+	maxEditWait = overtake.MaxWait
+	// maxMergeTime is how long a backlog is read before its documents are written.
+	maxMergeTime = 10 * time.Second
+	// fetchPollInterval is how often a handler that reads on checks for fetched messages.
+	fetchPollInterval = 5 * time.Millisecond
+)
+
+// Repeats.
+const (
+	// maxRepeatPause is how long the changes of a repeated document may collect.
+	maxRepeatPause = 2 * time.Second
+	// repeatBurst is the database time that repeated documents may take before the first pause.
+	repeatBurst = 250 * time.Millisecond
+)
+
+// Config holds what the Handler of one generation needs.
+type Config struct {
+	Generation string
+	Definition record.Definition
+	Queue      bool // the target takes messages: see target.Queue
+	WriteOnly  bool // the target has no Reader
+	Loader     *write.Loader
+	Writer     *write.Writer
+	Leader     target.Leader
+
+	Slots     write.Slots // those of Loader
+	SmallSlot write.Slots // one more, reserved for small transactions
+	Memory    *write.Pool // for the IDs of merged backlogs
+	Meter     *write.Meter
+	Repeats   *pace.Budget  // nil if repeats are not limited
+	Clock     *source.Clock // the leader's
+	OnLag     func()        // is called when Tail has work
+	Logger    *slog.Logger
+}
+
+func (c *Config) state() *record.Generation { return c.Leader.CachedState().StateOf(c.Generation) }
+
+// New returns a handler; it starts nothing.
+func New(cfg Config) *Handler { return &Handler{cfg: cfg} }
+
+// Progress returns the lag of the given partitions, and forgets that of all others.
+func (h *Handler) Progress(assigned []consumer.PartitionStatus) (p record.Progress) {
+	h.inFlight.Range(func(partition, message any) bool {
+		if slices.ContainsFunc(assigned, func(one consumer.PartitionStatus) bool { return one.Partition == partition }) {
+			m := message.(unfinished)
+			p.Behind, p.Unfinished = max(p.Behind, time.Since(m.since)), min(cmp.Or(p.Unfinished, m.seq), m.seq)
+		} else {
+			h.inFlight.Delete(partition) // reassigned to another process
+		}
+		return true
+	})
+	if p.Behind > 0 {
+		p.Bottleneck = h.cfg.Meter.Bottleneck()
+	}
+	return p
+}
+
+// ForgetProgress is for a new consumer: another process may have finished the old one's messages.
+func (h *Handler) ForgetProgress() { h.inFlight.Clear() }
+
+// Backfilled returns how many messages of backfills the handler has applied.
+func (h *Handler) Backfilled() int64 { return h.backfilled.Load() }
+
+// committedAt returns a message's commit time by this process's clock. A message from the WAL or
+// binlog has the database's time; a message from a backfill or a lookup has the leader's.
+func (h *Handler) committedAt(m *kafkasync.Message) time.Time {
+	offset := h.cfg.Clock.Offset()
+	if m.Pos != "" {
+		offset += h.cfg.Leader.CachedState().ClockOffset
+	}
+	return m.Committed.Add(-offset)
+}
+
+// dueAt returns the time from which a message counts as lag, by this process's clock.
+func (h *Handler) dueAt(m *kafkasync.Message) time.Time { return h.committedAt(m).Add(m.Delayed) }

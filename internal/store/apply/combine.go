@@ -1,0 +1,129 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/write"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// combiner holds the small writes that wait for a writer slot. The first to get a slot takes the
+// others along, so that they share one visibility check, one load and one request.
+type combiner struct {
+	mu      sync.Mutex
+	waiting []*smallWrite
+}
+
+// takeFunc returns at most maxSmall documents, and the commits that must be visible first.
+type takeFunc func() ([]*pendingDoc, []source.Commit)
+
+type smallWrite struct {
+	take takeFunc
+	wake func()
+	in   *combinedWrite // nil until it is taken; guarded by combiner.mu
+}
+
+type combinedWrite struct {
+	work
+	abort func()
+	done  chan struct{}
+	err   error // set before done is closed
+}
+
+// errWriteAlone means that a combined write was given up, perhaps because of another partition.
+var errWriteAlone = errors.New("the documents cannot be written together with others")
+
+// writeCombined writes the documents that take returns when a slot is free: one of writers, which
+// may be nil, or the one reserved for small transactions. It gives up if waiting ends before that.
+// If ctx ends, as when the partition is revoked, it aborts the write and waits for its end.
+func (h *Handler) writeCombined(ctx, waiting context.Context, writers write.Slots, take takeFunc) error {
+	waiting, wake := context.WithCancel(waiting)
+	defer wake()
+	own := &smallWrite{take: take, wake: wake}
+	h.combiner.add(own)
+	var reserved write.Slots
+	if h.isReadByApplications() {
+		reserved = h.cfg.SmallSlot
+	}
+	release, err := wait.Acquire(waiting, writers, reserved)
+	if err == nil {
+		writing, abort := context.WithCancel(ctx)
+		if c := h.combiner.combine(own, abort); c != nil {
+			c.err = h.writeIfVisible(writing, &c.work)
+			close(c.done)
+		}
+		abort()
+		release()
+	}
+	c := h.combiner.remove(own)
+	if c == nil {
+		return err
+	}
+	defer context.AfterFunc(ctx, c.abort)()
+	<-c.done
+	return c.err
+}
+
+func (h *Handler) writeIfVisible(ctx context.Context, w *work) error {
+	load := func(ctx context.Context) error {
+		_, err := h.loadAndWrite(ctx, h.cfg.Loader, h.cfg.Writer.WriteLoaded, w.docs)
+		return err
+	}
+	err := h.cfg.Loader.IfVisible(ctx, w.commits, load)
+	if errors.Is(err, source.ErrNotVisible) {
+		visible, cancel := context.WithTimeout(ctx, maxEditWait)
+		defer cancel()
+		if err := h.cfg.Loader.AwaitVisible(visible, w.commits); err != nil {
+			return errors.Join(errWriteAlone, err)
+		}
+		err = load(ctx)
+	}
+	if err != nil && ctx.Err() != nil {
+		return errWriteAlone
+	}
+	return err
+}
+
+func (c *combiner) add(s *smallWrite) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.waiting = append(c.waiting, s)
+}
+
+// remove returns the write that has taken s, or nil.
+func (c *combiner) remove(s *smallWrite) *combinedWrite {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.waiting = slices.DeleteFunc(c.waiting, func(other *smallWrite) bool { return other == s })
+	return s.in
+}
+
+// combine takes first and the waiting writes that fit. It returns nil if first is already taken.
+func (c *combiner) combine(first *smallWrite, abort func()) *combinedWrite {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if first.in != nil {
+		return nil
+	}
+	all := &combinedWrite{abort: abort, done: make(chan struct{})}
+	for _, s := range append([]*smallWrite{first}, c.waiting...) {
+		if s.in != nil || len(all.docs)+maxSmall > maxCombined {
+			continue
+		}
+		docs, commits := s.take()
+		for _, d := range docs {
+			if same := all.byID[d.id]; same != nil { // the topic has gained partitions
+				same.version = max(same.version, d.version)
+			} else {
+				all.insert(new(*d))
+			}
+		}
+		s.in, all.commits = all, append(all.commits, commits...)
+		s.wake()
+	}
+	return all
+}

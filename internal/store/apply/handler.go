@@ -1,0 +1,228 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/internal/store/write"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Handler applies the messages of one generation.
+type Handler struct {
+	cfg        Config
+	backfilled atomic.Int64
+	// inFlight maps each partition to its oldest unfinished message.
+	inFlight sync.Map
+	// truncating lets only one TRUNCATE message be applied at a time. Every partition delivers a
+	// copy of the message, and only the first copy has many documents to delete.
+	truncating sync.Mutex
+	smallTxns  overtake.Queues
+	combiner   combiner
+	recent     overtake.Recent
+	repeats    atomic.Pointer[pace.Account] // see repeatAccount
+}
+
+// Apply applies a batch of one partition, and the backlog behind it. The row's current state, not
+// the message's operation, decides whether a document is written or deleted. After an error, the
+// caller must repeat the call with the same cursor.
+func (h *Handler) Apply(ctx context.Context, cursor *group.Cursor, batch []kafkasync.Message) error {
+	apply, account := h.applyBatch, write.Changes
+	if h.cfg.Queue {
+		apply = h.forwardMessagesToQueueTarget
+	}
+	if isBackfill(batch) {
+		account = write.Loads
+	}
+	if err := apply(h.cfg.Meter.Charging(ctx, account), cursor, batch); err != nil {
+		return err
+	}
+	h.inFlight.Delete(batch[0].Partition)
+	return nil
+}
+
+func countBackfilled(batch []kafkasync.Message) (n int) {
+	for i := range batch {
+		if batch[i].Op == kafkasync.Refreshed {
+			n++
+		}
+	}
+	return n
+}
+
+func isBackfill(batch []kafkasync.Message) bool { return 2*countBackfilled(batch) > len(batch) }
+
+// applyBatch applies a batch and the messages that it merges into the batch. A retry continues
+// where the last attempt has failed.
+func (h *Handler) applyBatch(ctx context.Context, cursor *group.Cursor, batch []kafkasync.Message) error {
+	w, retry := cursor.State.(*work)
+	if !retry {
+		w = &work{Handler: h, cursor: cursor, partition: batch[0].Partition, offset: batch[0].Offset}
+		cursor.State = w
+		w.add(batch)
+		h.inFlight.Store(w.partition, h.newUnfinished(&batch[0]))
+	}
+	w.retry, w.began = retry, time.Now()
+	if err := h.cfg.Writer.LongPause(); err != nil {
+		return err
+	}
+	if err := h.collectRepeats(ctx, w, batch); err != nil {
+		return err
+	}
+	if err := h.mergeBacklog(ctx, w, batch); err != nil {
+		return err
+	}
+	if err := h.writePending(ctx, w); err != nil {
+		return err
+	}
+	if w.truncate > 0 { // the documents of later messages have higher versions, and survive
+		h.truncating.Lock()
+		err := h.cfg.Writer.Truncate(ctx, w.truncate)
+		h.truncating.Unlock()
+		if err != nil {
+			return fmt.Errorf("deleting the documents of the truncated table %s: %w", h.cfg.Definition.Table, err)
+		}
+	}
+	if w.sweep > h.cfg.state().Sweep || w.reconcileReason != "" {
+		return h.cfg.Leader.Send(ctx, record.Event{Generation: h.cfg.Generation, Sweep: w.sweep, RequestPass: w.reconcileReason})
+	}
+	return nil
+}
+
+// mergeBacklog adds the partition's backlog to w, so that all changes of a document cost one write.
+// A retry also adds the newer messages, which then do not wait for a failing document.
+func (h *Handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.Message) error {
+	lag := w.cursor.Lag()
+	if w.lag = lag + int64(len(batch)); lag == 0 || lag <= maxSmall && !w.retry {
+		return nil
+	}
+	defer h.startOvertaking(ctx, w, nil)()
+	memory := h.cfg.Memory
+	memory.Release(w.reserved)
+	limit, backfill := memory.Take(), isBackfill(batch)
+	defer func() {
+		w.reserved = w.size
+		memory.Release(limit - w.size)
+	}()
+	for fetched := time.Now(); lag > 0 && w.size < limit && time.Since(w.began) < maxMergeTime; lag = min(lag, w.cursor.Lag()) {
+		if backfill && len(w.docs) >= write.MaxKeys/2 { // a backfill repeats no document
+			break
+		}
+		if len(w.commits) >= write.MaxKeys {
+			if err := h.cfg.Loader.AwaitVisible(ctx, w.commits); err != nil {
+				return err
+			}
+			w.commits = nil
+		}
+		if more := w.cursor.Next(); len(more) > 0 {
+			w.add(more)
+			lag, fetched, backfill = lag-int64(len(more)), time.Now(), isBackfill(more)
+		} else if backfill || time.Since(fetched) > maxEditWait || !wait.For(ctx, fetchPollInterval) {
+			break
+		}
+	}
+	return nil
+}
+
+// writePending writes all documents of w: first those that have not failed, oldest first.
+func (h *Handler) writePending(ctx context.Context, w *work) error {
+	if len(w.docs) > 0 && len(w.docs) <= maxSmall && !w.retry {
+		if err := h.writeSmall(ctx, w, w.docs); !errors.Is(err, errWriteAlone) {
+			return err
+		}
+	}
+	if err := h.cfg.Loader.AwaitVisible(ctx, w.commitsToAwait()); err != nil {
+		return err
+	}
+	for len(w.byID) > 0 {
+		untried := len(w.docs)
+		// Once unavailable documents are set aside, the others need not wait for the next attempt.
+		if err := h.writeAlone(ctx, w, w.nextDocs()); err != nil && (target.UnavailableIDs(err) == nil || len(w.docs) == untried) {
+			return err
+		}
+		if len(w.byID) > 0 && w.isStopping() {
+			return group.ErrStopped
+		}
+	}
+	return nil
+}
+
+// writeSmall writes a few documents of w together with those of other partitions.
+func (h *Handler) writeSmall(ctx context.Context, w *work, docs []*pendingDoc) error {
+	if slices.ContainsFunc(docs, func(d *pendingDoc) bool { return h.cfg.Writer.IsFailing(d.id) }) {
+		return errWriteAlone
+	}
+	defer h.startOvertaking(ctx, w, docs)()
+	err := h.writeCombined(ctx, ctx, h.cfg.Slots, func() ([]*pendingDoc, []source.Commit) { return docs, w.commitsToAwait() })
+	if err == nil {
+		w.commits = nil
+		w.finish(docs, nil)
+	} else if target.UnavailableIDs(err) != nil {
+		w.finish(nil, unavailableAmong(docs, err))
+		return errWriteAlone
+	} else if _, ok := errors.AsType[write.UnwrittenError](err); ok {
+		w.finish(nil, docs)
+	}
+	return err
+}
+
+// writeAlone loads and writes documents of w whose commits are visible.
+//
+// While they wait for a writer slot, any newer small transaction may overtake them. Afterwards,
+// only the changes of other documents may.
+func (h *Handler) writeAlone(ctx context.Context, w *work, docs []*pendingDoc) error {
+	stop := h.startOvertaking(ctx, w, nil)
+	release, err := wait.Acquire(ctx, h.cfg.Slots, nil)
+	stop()
+	if err != nil {
+		return err
+	}
+	defer h.startOvertaking(ctx, w, docs)()
+	defer release()
+	send := h.cfg.Writer.WriteLoaded
+	if len(w.docs) == 0 {
+		send = h.cfg.Writer.WriteSuspects
+	}
+	from := h.cfg.Loader.ForBatch(ctx, len(docs))
+	defer h.cfg.Loader.LearnFrom(from)
+	done, err := h.loadAndWrite(ctx, from, send, docs)
+	unwritten, _ := errors.AsType[write.UnwrittenError](err)
+	w.finish(docs[:done], slices.Concat(docs[done:done+unwritten.Suspects], unavailableAmong(docs[done:], err)))
+	return err
+}
+
+type sendFunc func(ctx context.Context, loaded []target.Document, rejected map[string]error) error
+
+// loadAndWrite returns how many of the first documents are done. The caller holds a writer slot.
+func (h *Handler) loadAndWrite(ctx context.Context, from *write.Loader, send sendFunc, pending []*pendingDoc) (done int, _ error) {
+	docs := make([]target.Document, len(pending))
+	for i, d := range pending {
+		docs[i] = target.Document{ID: d.id, Version: d.version}
+	}
+	ctx, elapsed := source.WithStopwatch(ctx)
+	var began time.Duration
+	err := from.LoadInSlot(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
+		h.chargeRepeats(pending[done:done+len(loaded)], elapsed()-began)
+		err := send(ctx, loaded, rejected)
+		began = elapsed()
+		if err == nil {
+			done += len(loaded)
+		} else if unwritten, ok := errors.AsType[write.UnwrittenError](err); ok {
+			done += unwritten.Done
+		}
+		return err
+	})
+	return done, err
+}

@@ -1,0 +1,247 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/consumer/consumertest"
+	"github.com/kafkasync/kafkasync/internal/dev/memtest"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/internal/store/write"
+)
+
+// consumerFixture is a fixture whose handler gets its messages from a consumer, in partition 1.
+type consumerFixture struct {
+	*fixture
+
+	kafka    *consumertest.Kafka
+	messages int64
+
+	respondMu sync.Mutex
+	respond   func([]target.Document) error // decides whether a request succeeds
+}
+
+func withConsumer(t *testing.T, rows int, test func(*consumerFixture)) {
+	r := &consumerFixture{respond: func([]target.Document) error { return nil }}
+	cfg := consumer.Config{Topics: []string{"t"}, BatchSize: 200, RetryMax: 5 * time.Second, Logger: slog.New(slog.DiscardHandler)}
+	handle := func(ctx context.Context, batch []kafkasync.Message) error {
+		return r.Handle(ctx, batch)
+	}
+	consumertest.Run(t, cfg.WithDelivery(group.Delivery{Cursors: true}), consumer.HandlerFunc(handle), func(k *consumertest.Kafka) {
+		r.fixture, r.kafka = newFixture(t, rows), k
+		r.writing.Target.Writer = r
+		test(r)
+	})
+}
+
+func (r *consumerFixture) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
+	r.respondMu.Lock()
+	respond := r.respond
+	r.respondMu.Unlock()
+	if err := respond(docs); err != nil {
+		return nil, err
+	}
+	return r.fixture.Write(ctx, generation, docs)
+}
+
+func (r *consumerFixture) respondWith(respond func([]target.Document) error) {
+	r.respondMu.Lock()
+	defer r.respondMu.Unlock()
+	r.respond = respond
+}
+
+// change sets a row in a transaction of its own, and returns the message to publish.
+func (r *consumerFixture) change(i int, row string) kafkasync.Message {
+	r.SetRows(i, i+1, row)
+	m := singleRowMessage(i, r.messages)
+	m.Topic, m.Partition, m.Value = "t", 1, []byte("{}")
+	r.messages++
+	return m
+}
+
+// update changes the rows in [from, to) to each of the values in turn.
+func (r *consumerFixture) update(from, to int, values ...string) {
+	var all []kafkasync.Message
+	for _, row := range values {
+		for i := from; i < to; i++ {
+			all = append(all, r.change(i, row))
+		}
+	}
+	r.kafka.Publish(all...)
+}
+
+// whileStopped makes a backlog of the messages that publish publishes.
+func (r *consumerFixture) whileStopped(publish func()) {
+	r.kafka.Stop()
+	publish()
+	r.kafka.Restart()
+}
+
+func (r *consumerFixture) wantCurrent() {
+	r.t.Helper()
+	ids, documents := r.handler.cfg.Memory.Used(), r.writing.Memory.Used()
+	if r.kafka.WantCommitted("t", 1, r.messages); r.CountDifferences() > 0 || ids != 0 || documents != 0 {
+		r.t.Errorf("got %d stale documents, and %d and %d bytes in use; want none", r.CountDifferences(), ids, documents)
+	}
+}
+
+// requestSize returns how many documents the next request may have. It stores none.
+func (r *consumerFixture) requestSize() (n int) {
+	r.respondMu.Lock()
+	previous := r.respond
+	r.respondMu.Unlock()
+	defer r.respondWith(previous)
+	r.respondWith(func(docs []target.Document) error { n = len(docs); return target.ErrDataLost })
+	_, _ = r.handler.cfg.Writer.Append(context.Background(), make([]target.Document, write.MaxKeys)) // fails on purpose
+	return n
+}
+
+func hasDocument(docs []target.Document, i int) bool {
+	return slices.Contains(target.IDs(docs), memtest.Key(i))
+}
+
+func TestBacklog_WritesEachDocumentOnceAndAwaitsAllCommits(t *testing.T) {
+	withConsumer(t, 12500, func(r *consumerFixture) {
+		r.whileStopped(func() { r.update(0, 12500, "a", "b", "c") })
+		r.kafka.Pass(time.Second)
+		if r.wantCurrent(); r.Writes != 12500 || len(r.Awaited) != 3*12500 || r.Docs[memtest.Key(0)].Version != 2*(10+2*12500) {
+			t.Errorf("got %d writes, %d awaited commits and the version %d", r.Writes, len(r.Awaited), r.Docs[memtest.Key(0)].Version)
+		}
+	})
+}
+
+func TestBacklog_CommitsOnlyWhatIsWritten(t *testing.T) {
+	for name, want := range map[string]int64{"updates": 2000, "a truncate first": 0} {
+		t.Run(name, func(t *testing.T) {
+			withConsumer(t, 5000, func(r *consumerFixture) {
+				r.Loading = time.Second
+				var all []kafkasync.Message
+				for i := range 10000 {
+					all = append(all, r.change(i%5000, "new"))
+				}
+				if want == 0 {
+					all[0].Op, all[0].Key = kafkasync.Truncated, nil
+				}
+				r.whileStopped(func() { r.kafka.Publish(all...) })
+				r.kafka.Pass(1500 * time.Millisecond)
+				r.kafka.Restart()
+				r.kafka.WantCommitted("t", 1, want)
+				r.kafka.Pass(time.Minute)
+				r.wantCurrent()
+			})
+		})
+	}
+}
+
+func TestRateLimit_KeepsRequestsLargeAndHonorsRetryAfter(t *testing.T) {
+	for _, every := range []time.Duration{time.Second, time.Minute} {
+		withConsumer(t, 5000, func(r *consumerFixture) {
+			var accepted, refused time.Time
+			r.respondWith(func([]target.Document) error {
+				if time.Since(refused) < every {
+					t.Errorf("got a request %s after a Retry-After of %s", time.Since(refused), every)
+				}
+				if time.Since(accepted) >= every {
+					accepted = time.Now()
+					return nil
+				}
+				refused = time.Now()
+				return target.WithHTTPStatus(errors.New("429"), http.StatusTooManyRequests, http.Header{"Retry-After": {fmt.Sprint(every.Seconds())}})
+			})
+			r.update(0, 1, "edit")
+			r.update(1, 3, "edit")
+			r.update(3, 5000, "new")
+			r.kafka.Pass(8 * every)
+			if r.wantCurrent(); r.Writes != 5000 {
+				t.Errorf("got %d writes, want each of 5000 documents once", r.Writes)
+			}
+		})
+	}
+}
+
+func TestFailingDocument_IsNamedAndHoldsUpNoOther(t *testing.T) {
+	withConsumer(t, 3000, func(r *consumerFixture) {
+		r.respondWith(func(docs []target.Document) error {
+			if hasDocument(docs, 442) {
+				return errors.New("500")
+			}
+			return nil
+		})
+		r.whileStopped(func() { r.update(0, 3000, "new") })
+		r.kafka.Pass(time.Minute)
+		r.kafka.WantCommitted("t", 1, 400)
+		if status := fmt.Sprint(r.kafka.Status().Partitions); r.CountDifferences() != 1 || !strings.Contains(status, memtest.Key(442)) {
+			t.Errorf("got %d stale documents and %s, want one, which is named", r.CountDifferences(), status)
+		}
+		for i := range write.MaxStrikes {
+			r.update(i, i+1, "edit")
+			r.kafka.Pass(6 * time.Second)
+		}
+		r.kafka.WantCommitted("t", 1, r.messages)
+		if got := r.handler.cfg.state().Refused; len(got) != 1 || got[0].ID != memtest.Key(442) || r.requestSize() < write.MaxKeys/2 {
+			t.Errorf("got %v and requests of %d, want the document rejected, and large requests", got, r.requestSize())
+		}
+		r.respondWith(func([]target.Document) error { return nil })
+		err := r.handler.cfg.Writer.Write(context.Background(), target.NewDocuments(write.FailingIDs(r.handler.cfg.state()), 1<<20))
+		if r.wantCurrent(); err != nil || len(r.handler.cfg.state().Refused) > 0 {
+			t.Errorf("got %v and %v after the cause has ended", err, r.handler.cfg.state().Refused)
+		}
+	})
+}
+
+func TestOutage_RejectsNothing(t *testing.T) {
+	for name, respond := range map[string]func([]target.Document) error{
+		"all requests fail": func([]target.Document) error { return errors.New("500") },
+		"a shard is down": func(docs []target.Document) error {
+			if hasDocument(docs, 0) {
+				return target.WithHTTPStatus(errors.New("503"), http.StatusServiceUnavailable, nil)
+			}
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withConsumer(t, 10, func(r *consumerFixture) {
+				r.respondWith(respond)
+				for i := range 10 {
+					r.update(i, i+1, "new")
+					r.kafka.Pass(20 * time.Second)
+					_ = r.handler.cfg.Writer.Write(context.Background(), []target.Document{{ID: memtest.Key(9), Version: 2}}) // another partition
+				}
+				r.kafka.WantCommitted("t", 1, 0)
+				r.respondWith(func([]target.Document) error { return nil })
+				r.kafka.Pass(10 * time.Second)
+				r.wantCurrent()
+			})
+		})
+	}
+}
+
+func TestLockedRow_DelaysNoEdit(t *testing.T) {
+	withConsumer(t, 20, func(r *consumerFixture) {
+		r.respondWith(func(docs []target.Document) error {
+			if hasDocument(docs, 0) && wait.For(context.Background(), 10*time.Second) {
+				return errors.New("lock timeout")
+			}
+			return nil
+		})
+		r.update(0, 1, "new")
+		for i := 1; i < 20; i++ {
+			r.handler.smallTxns.Add(&r.kafka.Publish(r.change(i, "edit"))[0])
+			if r.kafka.Pass(2 * time.Second); r.CountDifferences() != 1 {
+				t.Errorf("edit %d waits for the locked row", i)
+			}
+		}
+	})
+}

@@ -1,0 +1,140 @@
+package compare
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/write"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	// While a 'store wait' command waits for a reconciliation, the reconciliation runs at full
+	// speed for the duration waitBurst. It is then throttled to the fraction waitShare of the time.
+	waitShare, waitBurst = 0.5, 5 * time.Second
+	// backgroundBurst is how long a background reconciliation may work before its first pause, so
+	// that a small store is reconciled without any pause.
+	backgroundBurst = time.Second
+	// startInterval is the minimum time between the starts of two stores' background
+	// reconciliations. After a restart, all of them are due at once.
+	startInterval = 250 * time.Millisecond
+	// maxPause caps the pause between two pages, so that the search engine's scroll does not
+	// expire.
+	maxPause = 5 * time.Minute
+	// maxCountedFailureTime caps the duration that is counted for a failed query. The pause after a
+	// query is a multiple of its duration, so an outage of minutes would suspend passes for hours.
+	maxCountedFailureTime = time.Second
+)
+
+// Budgets limit the database time of the scans of one pipeline's stores in a process.
+type Budgets struct {
+	background *pace.Budget // nil if background passes are off
+	waits      *pacer       // for the passes that 'store wait' needs
+	repairs    *pacer       // nil if their rate is not limited
+
+	mu        sync.Mutex
+	nextStart time.Time // of a background pass
+}
+
+// NewBudgets returns budgets. A backgroundShare of 0 disables background passes. repairRate is in
+// rows per second, and 0 means unlimited.
+func NewBudgets(backgroundShare float64, repairRate int) *Budgets {
+	b := &Budgets{waits: newScanPacer(waitShare)}
+	b.waits.burst = waitBurst
+	if backgroundShare > 0 {
+		b.background = pace.NewBudget(backgroundShare)
+	}
+	if repairRate > 0 {
+		b.repairs = &pacer{account: pace.NewAccount(1), rate: repairRate}
+	}
+	return b
+}
+
+// Pacers throttle the passes of one store, with one pacer for each record.Pace.
+type Pacers struct {
+	*Budgets
+
+	store   *pacer
+	routine *pacer // nil if background passes are off
+}
+
+// NewPacers returns the pacers of a store whose reconcile_share is share.
+func (b *Budgets) NewPacers(share float64) *Pacers {
+	p := &Pacers{Budgets: b, store: newScanPacer(share)}
+	if b.background != nil {
+		p.routine = &pacer{account: b.background.NewAccount(), burst: backgroundBurst, background: true}
+	}
+	return p
+}
+
+// staggerScanStart sleeps as needed to keep the starts of two table scans startInterval apart.
+// It returns false if ctx ends first.
+func (b *Budgets) staggerScanStart(ctx context.Context) bool {
+	b.mu.Lock()
+	pause := max(0, time.Until(b.nextStart))
+	b.nextStart = time.Now().Add(pause + startInterval)
+	b.mu.Unlock()
+	return wait.For(ctx, pause)
+}
+
+// pacer throttles a table scan by pausing between its queries.
+type pacer struct {
+	account *pace.Account
+	rate    int           // if set, rows per second are limited instead of time
+	burst   time.Duration // the debt up to which steps run without a pause
+	// background is set for routine background reconciliation. Its requests to the target also
+	// count against the time budget; other scans count only their database queries.
+	background bool
+	roundTrip  atomic.Int64 // to the target; see measureRoundTrip
+}
+
+// newScanPacer returns a throttle that lets one scan spend the given fraction of the time in
+// queries, regardless of other scans.
+func newScanPacer(timeFraction float64) *pacer {
+	return &pacer{account: pace.NewAccount(timeFraction)}
+}
+
+// isAtFullSpeed reports whether the scan's queries follow each other without a noticeable pause.
+func (p *pacer) isAtFullSpeed() bool { return p.rate == 0 && p.account.Share() >= waitShare }
+
+// awaitTurn sleeps until the throttle allows the scan's next query, for at most maxPause.
+func (p *pacer) awaitTurn(ctx context.Context) error {
+	for deadline := time.Now().Add(maxPause); ; { // other scans' queries can prolong the pause
+		pause := min(p.account.Pause(p.burst), time.Until(deadline))
+		if pause < time.Millisecond || !wait.For(ctx, pause) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+type scanQuery func(context.Context) (rows int, err error)
+
+// runPaced waits until the throttle allows a query, runs the query, and returns its duration.
+func (p *pacer) runPaced(ctx context.Context, step scanQuery) (time.Duration, error) {
+	if err := p.awaitTurn(ctx); err != nil {
+		return 0, err
+	}
+	return p.runWithoutPause(ctx, step)
+}
+
+// runWithoutPause runs a query without pausing first, and returns its duration. The query still
+// counts against the throttle, so it lengthens the scan's next pause.
+func (p *pacer) runWithoutPause(ctx context.Context, step scanQuery) (time.Duration, error) {
+	began := time.Now()
+	ctx, elapsed := source.WithStopwatch(ctx)
+	rows, err := step(ctx)
+	took := min(elapsed(), write.MaxCountedQueryTime)
+	if err != nil {
+		took = min(took, maxCountedFailureTime)
+	}
+	cost := took
+	if p.rate > 0 {
+		cost = pace.AtRate(rows, float64(p.rate))
+	}
+	p.account.ChargeSince(began, cost)
+	return took, err
+}

@@ -1,0 +1,263 @@
+package compare
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+const (
+	// repairInterval is how long a reconciliation collects mismatched documents before it repairs
+	// them.
+	repairInterval = 5 * time.Second
+	// saveInterval is how often a reconciliation saves its cursor in Raft, so that it can resume
+	// after a restart.
+	saveInterval = time.Minute
+)
+
+// reconciliation is one reconciliation run, or pass: it compares all documents in the target with
+// the query, and writes every document that differs. Unlike 'store verify', it does not assume that
+// a Kafka message follows when a row changes. See record.Policy for the kinds of passes.
+type reconciliation struct {
+	scan
+
+	stored      record.ReconciliationRun // the record when this process started or resumed the pass
+	progress    record.PassProgress
+	guard       record.DeleteGuard // includes deletes that are not reported yet
+	targetCount int64              // documents in the target; recounted before each repair
+	drift       *record.Drift      // includes this pass's findings; nil if there are none
+	audit       audit
+
+	suspects map[string]comparison // the documents that seemed to differ
+	// blockedDeletes is the set of documents whose deletion the delete guard has blocked, so
+	// that progress.Held counts each only once. It has at most maxSuspects entries.
+	blockedDeletes      map[string]bool
+	repairedAt, savedAt time.Time
+	unthrottled         *pacer
+}
+
+// Reconciler runs the passes of a generation.
+type Reconciler struct {
+	cfg            *Config
+	reconciliation *reconciliation // nil between passes
+}
+
+// NewReconciler returns a reconciler; it starts nothing.
+func NewReconciler(cfg *Config) *Reconciler { return &Reconciler{cfg: cfg} }
+
+// RunDue starts the reconciliation pass that is due, or resumes the current one.
+// For a target that cannot be read back, the leader runs the passes instead.
+func (r *Reconciler) RunDue(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	mayRun := r.cfg.MayRun() == nil // the store reports why not
+	if known != answer.Record.Served || r.cfg.Target.Reader == nil || !known.Phase().AllowsPasses() || !mayRun {
+		return nil
+	}
+	passes := &known.Passes
+	hurried := passes.Requested != nil && answer.Hurry >= passes.CurrentOrNextRunID()
+	// Start no reconciliation right after the embedded broker has started, so that the changes made
+	// during the downtime are applied at full speed.
+	if answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.MinReconciliationPause && !passes.Repair && answer.Hurry < passes.CurrentOrNextRunID() {
+		return nil
+	}
+	if passes.Current == nil && !hurried && !passes.IsRunDue(answer.Now) && !r.mayStartBackgroundReconcile(ctx, answer) {
+		return nil
+	}
+	err := r.startOrResumeReconciliation(ctx, passes)
+	if errors.Is(err, errScanSuperseded) {
+		r.reconciliation = nil
+	} else if err != nil {
+		return fmt.Errorf("reconciling: %w", err)
+	}
+	return nil
+}
+
+// mayStartBackgroundReconcile reports whether a background reconciliation is due and fits into the
+// store's share of database time. It may sleep briefly, to stagger the starts of a pipeline's
+// stores. A store that has recently repaired stale documents is exempt from that share, and does
+// not sleep.
+func (r *Reconciler) mayStartBackgroundReconcile(ctx context.Context, answer *record.Answer) bool {
+	pace := r.cfg.Pacers.routine
+	if pace == nil || !answer.Background || !answer.Record.IsBackgroundReconciliationDue(answer.Now) {
+		return false
+	}
+	return answer.Record.Served.RepairedStaleDocsRecently(answer.Now) || pace.account.Pause(0) == 0 && r.cfg.Pacers.staggerScanStart(ctx)
+}
+
+func (r *Reconciler) startOrResumeReconciliation(ctx context.Context, passes *record.ReconciliationState) error {
+	began := time.Now()
+	count, err := r.cfg.Target.Reader.Count(ctx, r.cfg.Generation)
+	if err != nil {
+		return err
+	}
+	counting := time.Since(began)
+	if passes.Current == nil {
+		if err := r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: &record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Documents: count}}); err != nil {
+			return err
+		}
+		if passes = &r.cfg.state().Passes; passes.Current == nil { // the leader runs an earlier release
+			return errScanSuperseded
+		}
+		r.reconciliation = nil
+	}
+	current := passes.Current
+	if r.reconciliation == nil || r.reconciliation.isAbortedOrReassigned() {
+		// Abort an interrupted reconciliation instead of resuming it in two cases.
+		//
+		// The first is a background reconciliation, if those are now disabled.
+		//
+		// The second is a reconciliation whose table scan is complete. Its remaining phase, listing
+		// the target's IDs, starts over after each restart. With frequent deployments, a large
+		// store might never finish that phase, and so never scan its table again.
+		if current.Walked || current.IsRoutineDriftCheck() && r.cfg.Pacers.routine == nil {
+			end := &record.ReconciliationEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
+			return r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: end, RequestPass: current.Why})
+		}
+		r.reconciliation = newReconciliation(r.cfg, passes, count)
+	}
+	r.reconciliation.recordTimeSpentOnTarget(time.Now().Add(-counting), 0)
+	if err := runScan(ctx, r.cfg.Leader, r.reconciliation.compareAndRepairAllDocuments, r.reconciliation.isAbortedOrReassigned); err != nil {
+		return err
+	}
+	r.reconciliation = nil
+	return nil
+}
+
+func newReconciliation(cfg *Config, passes *record.ReconciliationState, count int64) *reconciliation {
+	current, now := passes.Current, time.Now()
+	p := &reconciliation{
+		scan: scan{cfg: cfg, cursor: current.Cursor}, stored: *current, progress: current.PassProgress, guard: passes.Guard,
+		suspects: map[string]comparison{}, blockedDeletes: map[string]bool{}, repairedAt: now, savedAt: now, unthrottled: newScanPacer(1),
+	}
+	p.pacer, p.guard.Peak = p.currentPacer, max(p.guard.Peak, count)
+	p.work.Store(int64(current.Work))
+	p.replica.mayWait = func() bool { return p.policy().AwaitsReplica }
+	p.audit = newAudit(cfg.Leader.CachedState().Record.Verification, current)
+	return p
+}
+
+func (p *reconciliation) policy() record.Policy {
+	return p.cfg.Leader.CachedState().PolicyOf(p.cfg.state(), &p.stored)
+}
+
+func (p *reconciliation) currentPacer() *pacer {
+	pacers := p.cfg.Pacers
+	switch p.policy().Pace {
+	case record.PaceRepair:
+		return cmp.Or(pacers.repairs, p.unthrottled)
+	case record.PaceWait:
+		return pacers.waits
+	case record.PaceBackground:
+		return pacers.routine
+	case record.PaceStore:
+	}
+	return pacers.store
+}
+
+// isAbortedOrReassigned reports whether this process must stop the reconciliation, because the
+// leader has aborted it or has assigned the store's singleton tasks to another process.
+func (p *reconciliation) isAbortedOrReassigned() bool {
+	current := p.cfg.state().Passes.Current
+	return !p.cfg.Leader.CachedState().InCharge || current == nil || current.ID != p.stored.ID || !current.Began.Equal(p.stored.Began)
+}
+
+func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error {
+	// Clear the error of the previous attempt now, and not when this attempt ends. A background
+	// reconciliation is throttled so much that it can take hours, and the status would show the old
+	// error all that time.
+	if p.policy().Routine {
+		p.cfg.OnRetry()
+	}
+	if err := p.cfg.Loader.AwaitVisible(ctx, p.stored.CommitsToAwait()); err != nil {
+		return err
+	}
+	// If a change has triggered this reconciliation, first wait for the writes in flight. A
+	// consumer may have loaded a document before the change, and not written it yet. That stale
+	// write could land after the table scan has found the document correct. Periodic
+	// reconciliations need not wait, because their next run repairs such a document.
+	if p.policy().AwaitsWrites {
+		if err := p.cfg.Backlog.AwaitHandled(ctx); err != nil {
+			return err
+		}
+	}
+	if err := p.scanTable(ctx, func(pairs map[string]comparison) error { return p.collectMismatches(ctx, pairs) }); err != nil {
+		return err
+	}
+	if err := p.recheckAndRepairMismatches(ctx); err != nil {
+		return err
+	}
+	// The next phase lists all IDs in the target. Saving the progress costs a Raft write, so save
+	// it first only if the store is large, and the listing will take long, or if there are stale
+	// documents to report.
+	if p.progress.Checked > maxSuspects || p.drift != nil {
+		if err := p.saveProgress(ctx, false); err != nil {
+			return err
+		}
+	}
+	if err := p.findOrphanedDocuments(ctx, func(pairs map[string]comparison) error { return p.collectMismatches(ctx, pairs) }); err != nil {
+		return err
+	}
+	if err := p.recheckAndRepairMismatches(ctx); err != nil {
+		return err
+	}
+	if r := &p.progress; r.Written+r.Deleted > 0 {
+		p.cfg.Logger.DebugContext(ctx, "a reconciliation pass has ended", "checked", r.Checked, "written", r.Written, "deleted", r.Deleted)
+	}
+	return p.saveProgress(ctx, true)
+}
+
+// collectMismatches collects the documents of a page that seem to differ from the query. The steps
+// that can fail come first, so that a retried page is not counted twice.
+func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string]comparison) error {
+	if p.isAbortedOrReassigned() {
+		return errScanSuperseded
+	}
+	if len(p.suspects) >= maxSuspects || time.Since(p.repairedAt) >= repairInterval {
+		if err := p.recheckAndRepairMismatches(ctx); err != nil {
+			return err
+		}
+		if time.Since(p.savedAt) >= saveInterval { // everything before the cursor is repaired
+			if err := p.saveProgress(ctx, false); err != nil {
+				return err
+			}
+		}
+	}
+	listed := p.cfg.state().Rejections() // retryRejectedDocuments handles these
+	for id, one := range pairs {
+		if one.want.exists && !p.tableScanned {
+			p.progress.Checked++
+		}
+		// Background reconciliation ignores documents that other programs have written; the weekly
+		// verification handles them. The exception is a target with a Watcher, to which only this
+		// store is meant to write.
+		leave := one.changedByOtherProgram() && p.policy().Routine && p.cfg.Target.Watcher == nil
+		if _, isRejected := listed[id]; one.want != one.got && !isRejected {
+			repairs := !p.blockedDeletes[id] && !leave
+			if p.audit.add(id, one, repairs); repairs {
+				p.suspects[id] = one
+			}
+		}
+	}
+	return nil
+}
+
+func (p *reconciliation) saveProgress(ctx context.Context, ended bool) error {
+	if err := p.audit.checkRepairs(ctx, &p.scan); err != nil {
+		return err
+	}
+	progress := p.progress
+	progress.Cursor, progress.Walked, progress.Work = p.cursor, p.tableScanned, time.Duration(p.work.Load())
+	event := &record.ReconciliationEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}
+	e := record.Event{Generation: p.cfg.Generation, Pass: event, Drift: p.drift}
+	if ended {
+		e.Supersedes = p.audit.verification
+	}
+	err := p.cfg.Leader.Send(ctx, e)
+	if err == nil {
+		p.savedAt = time.Now()
+	}
+	return err
+}

@@ -1,0 +1,193 @@
+package write
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/bisect"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// MaxLoadToWriteDelay is the longest allowed time between loading and writing a document. A target
+// keeps the version of a deleted document only for a while, so a process that was frozen for longer
+// could resurrect the document.
+const MaxLoadToWriteDelay = time.Minute
+
+// Loader loads the documents of one generation from one database server.
+type Loader struct {
+	cfg       *Config
+	documents source.Documents
+
+	docsPerLoad  atomic.Int64 // estimate of how many fit into MaxBytes
+	loadDuration atomic.Int64
+	// These are shared with the loaders for the read replica.
+	docBytes       *atomic.Int64                   // the average size in the last load
+	replicaFailure *atomic.Pointer[ReplicaFailure] // nil while the replica works
+}
+
+// NewLoader returns a loader that reads the primary through documents.
+func NewLoader(cfg *Config, documents source.Documents) *Loader {
+	l := &Loader{cfg: cfg, documents: documents, docBytes: new(atomic.Int64), replicaFailure: new(atomic.Pointer[ReplicaFailure])}
+	l.docsPerLoad.Store(MaxKeys)
+	return l
+}
+
+// from returns a loader of the same documents from another server.
+func (l *Loader) from(documents source.Documents) *Loader {
+	other := &Loader{cfg: l.cfg, documents: documents, docBytes: l.docBytes, replicaFailure: l.replicaFailure}
+	other.docsPerLoad.Store(l.docsPerLoad.Load())
+	return other
+}
+
+// Keys returns up to limit of the table's keys after the cursor: see source.Documents.
+func (l *Loader) Keys(ctx context.Context, cursor string, limit int) (keys []string, next string, _ error) {
+	return l.documents.Keys(ctx, cursor, limit)
+}
+
+// AwaitVisible waits until queries see the commits.
+func (l *Loader) AwaitVisible(ctx context.Context, commits []source.Commit) error {
+	defer l.cfg.Meter.waitFor(record.OnCommit)()
+	return l.documents.AwaitVisible(ctx, commits)
+}
+
+// IfVisible saves the round trip of AwaitVisible: see source.IfVisible.
+func (l *Loader) IfVisible(ctx context.Context, commits []source.Commit, load func(context.Context) error) error {
+	return source.IfVisible(ctx, l.documents, commits, load)
+}
+
+// Work returns the time spent on loads: see record.Generation.LoadWork.
+func (l *Loader) Work() time.Duration { return time.Duration(l.loadDuration.Load()) }
+
+// DocumentCost returns the database time of one document; 0 if unknown.
+func (l *Loader) DocumentCost() time.Duration {
+	if estimator, ok := l.documents.(source.CostEstimator); ok {
+		return estimator.DocumentCost()
+	}
+	return 0
+}
+
+// Load loads docs in parts, and calls use for each part. A body is nil if the query
+// does not return the document. rejected holds the errors of documents that could not be built. The
+// bodies are valid only during the call.
+func (l *Loader) Load(ctx context.Context, docs []target.Document, use func(loaded []target.Document, rejected map[string]error) error) error {
+	if len(docs) == 0 {
+		return nil
+	}
+	release, err := wait.Acquire(ctx, l.cfg.Slots, nil)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return l.LoadInSlot(ctx, docs, use)
+}
+
+// LoadInSlot is like Load, for a caller that already holds a slot of
+// the writer semaphore.
+func (l *Loader) LoadInSlot(ctx context.Context, docs []target.Document, use func(loaded []target.Document, rejected map[string]error) error) error {
+	if err := l.cfg.MayRun(); err != nil {
+		return err
+	}
+	listed := l.cfg.state().Rejections()
+	for maxDocs := l.docsPerLoad.Load(); len(docs) > 0; {
+		done, err := l.loadPart(ctx, nextChunkToLoad(docs, int(maxDocs), listed), &maxDocs, use)
+		if err != nil {
+			return err
+		}
+		docs = docs[done:]
+	}
+	return nil
+}
+
+// loadPart loads and uses the first documents of part, as many as the process has memory for. It
+// returns how many are done, and adapts maxDocs.
+func (l *Loader) loadPart(ctx context.Context, part []target.Document, maxDocs *int64, use func([]target.Document, map[string]error) error) (done int, _ error) {
+	memory := l.cfg.Memory
+	limit, began := memory.Take(), time.Now()
+	part = part[:min(len(part), max(1, limit*3/4/max(1, int(l.docBytes.Load()))))]
+	rejected, size, err := l.LoadBodies(ctx, part, limit)
+	memory.Release(limit - size)
+	defer memory.Release(size)
+	l.docBytes.Store(int64(size / len(part)))
+	// Use the wall clock: the monotonic clock stops while the machine is suspended.
+	age := time.Now().Round(0).Sub(began)
+	l.loadDuration.Add(int64(min(age, MaxCountedQueryTime)))
+	switch {
+	case errors.Is(err, errBatchTooLarge), err == nil && age > MaxLoadToWriteDelay && len(part) > 1:
+		// The part was too large for memory, or took so long to load that its documents may be
+		// stale. Retry with half as many documents.
+		*maxDocs = int64(len(part) / 2)
+		l.docsPerLoad.Store(*maxDocs)
+		return 0, nil
+	case err != nil:
+		return 0, err
+	case age > MaxLoadToWriteDelay:
+		return 0, fmt.Errorf("a document was read from the database %s ago and may be stale, so it will be reloaded before it is written",
+			age.Round(time.Second))
+	case len(part) == int(*maxDocs) && size < limit/4:
+		*maxDocs = min(MaxKeys, 2**maxDocs)
+		l.docsPerLoad.Store(*maxDocs)
+	}
+	err = use(part, rejected)
+	if unwritten, ok := errors.AsType[UnwrittenError](err); ok && errors.Is(err, ErrSlowTarget) {
+		return unwritten.Done, nil
+	}
+	return len(part), err
+}
+
+// nextChunkToLoad returns a copy of the documents to load with the next SQL statement. A previously
+// rejected document is loaded alone, because its query may time out again. In a shared statement,
+// that would fail the other documents too, and repeated timeouts would be blamed on the whole
+// query.
+func nextChunkToLoad(docs []target.Document, maxDocs int, rejectedBefore map[string]string) []target.Document {
+	docs = docs[:min(len(docs), maxDocs)]
+	for i := range docs {
+		if _, rejected := rejectedBefore[docs[i].ID]; rejected {
+			return slices.Clone(docs[:max(i, 1)])
+		}
+	}
+	return slices.Clone(docs)
+}
+
+// errBatchTooLarge means that documents must be loaded in smaller parts.
+var errBatchTooLarge = errors.New("the batch of documents is too large to load in one query")
+
+// LoadBodies sets the bodies of docs, and returns their size.
+func (l *Loader) LoadBodies(ctx context.Context, docs []target.Document, limit int) (rejected map[string]error, size int, err error) {
+	rejected = map[string]error{}
+	defer l.cfg.Meter.waitFor(record.OnDatabase)()
+	var scratch []byte
+	set := func(d *target.Document, fields []source.Field, why error) error {
+		if why == nil {
+			fields, why = route.DocumentFields(fields, l.cfg.Definition.Document)
+		}
+		if why == nil {
+			scratch, why = route.AppendDocument(scratch[:0], fields, l.cfg.Encoding, l.cfg.Definition.Booleans)
+		}
+		if why != nil {
+			rejected[d.ID] = why
+			return nil //nolint:nilerr // a rejected document does not block the others
+		}
+		if size += len(scratch); size > limit && len(docs) > 1 {
+			return errBatchTooLarge
+		}
+		d.Body = slices.Clone(scratch)
+		delete(rejected, d.ID)
+		return nil
+	}
+	// A panic would crash this process, and then every process that receives the same messages.
+	err = bisect.Run(docs, func(part []target.Document) error {
+		return l.documents.Load(ctx, target.IDs(part), func(i int, fields []source.Field, why error) error { return set(&part[i], fields, why) })
+	}, bisect.IsPanic, func(d target.Document, err error) {
+		bug, _ := errors.AsType[*bisect.PanicError](err)
+		rejected[d.ID] = fmt.Errorf("kafkasync cannot process the document because of a bug: %v", bug.Value)
+	})
+	return rejected, size, err
+}

@@ -1,0 +1,170 @@
+package write
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
+)
+
+// Writer writes the documents of one generation.
+type Writer struct {
+	cfg      *Config
+	loader   *Loader
+	limiter  *writeLimiter
+	failures failures
+}
+
+// NewWriter returns a writer for the documents of loader.
+func NewWriter(cfg *Config, loader *Loader) *Writer {
+	return &Writer{cfg: cfg, loader: loader, limiter: newWriteLimiter()}
+}
+
+// Write loads and writes documents, and deletes those that the query does not return. A rejected
+// document is recorded in Raft, and does not block the others.
+func (w *Writer) Write(ctx context.Context, docs []target.Document) error {
+	return w.loader.Load(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
+		return w.WriteLoaded(ctx, loaded, rejected)
+	})
+}
+
+// WriteLoaded writes the documents that loaded successfully, and adds those that the
+// target rejects to rejected.
+func (w *Writer) WriteLoaded(ctx context.Context, loaded []target.Document, rejected map[string]error) error {
+	return w.write(ctx, loaded, rejected, false)
+}
+
+// WriteSuspects is like WriteLoaded, for documents that have failed before. Another failure leaves
+// the size of requests alone, or the search for one bad document would slow down the whole store.
+func (w *Writer) WriteSuspects(ctx context.Context, loaded []target.Document, rejected map[string]error) error {
+	return w.write(ctx, loaded, rejected, true)
+}
+
+func (w *Writer) write(ctx context.Context, loaded []target.Document, rejected map[string]error, suspects bool) error {
+	toWrite := loaded
+	if len(rejected) > 0 {
+		toWrite = slices.DeleteFunc(slices.Clone(loaded), func(d target.Document) bool { return rejected[d.ID] != nil })
+	}
+	done := w.cfg.Meter.waitFor(record.OnTarget)
+	toWrite = w.dropRedundantWrites(ctx, toWrite)
+	done()
+	indexOf := func(d target.Document) int { return slices.Index(target.IDs(loaded), d.ID) }
+	for began := time.Now().Round(0); len(toWrite) > 0; { // the wall clock, as in the loader
+		n, err := 0, ErrSlowTarget
+		if time.Since(began) <= MaxLoadToWriteDelay/2 {
+			n, err = w.writeRequest(ctx, toWrite, rejected, suspects)
+		}
+		if err != nil {
+			unwritten := UnwrittenError{error: err, Done: indexOf(toWrite[0])}
+			if n > 0 && mayBeCausedByDocument(ctx, err) {
+				unwritten.Suspects = indexOf(toWrite[n-1]) + 1 - unwritten.Done
+			}
+			return cmp.Or(w.reportRejections(ctx, loaded[:unwritten.Done], rejected), error(unwritten))
+		}
+		toWrite = toWrite[n:]
+	}
+	return w.reportRejections(ctx, loaded, rejected)
+}
+
+// writeRequest writes the first n documents, and adds those that the target rejects to rejected.
+func (w *Writer) writeRequest(ctx context.Context, docs []target.Document, rejected map[string]error, suspects bool) (n int, _ error) {
+	n, rejectedByTarget, err := w.limiter.writeNext(ctx, docs, w.writeToTarget, suspects)
+	if n == 1 && mayBeCausedByDocument(ctx, err) {
+		return n, w.blame(docs[0].ID, err, rejected)
+	}
+	if err == nil {
+		w.failures.recordSuccess(docs[:n], rejectedByTarget)
+		maps.Copy(rejected, rejectedByTarget)
+		w.cfg.Written.Add(uint64(n - len(rejectedByTarget)))
+	}
+	return n, err
+}
+
+// writeToTarget sends one request. If the generation has vector fields, it embeds them first.
+func (w *Writer) writeToTarget(ctx context.Context, docs []target.Document) (refused map[string]error, err error) {
+	c := w.cfg
+	if len(c.Embeds) > 0 {
+		ctx, done := c.Meter.embedding(ctx)
+		defer done()
+		return c.Target.Embedder.EmbedAndWrite(ctx, c.Leader, c.Generation, c.Embeds, docs)
+	}
+	defer c.Meter.waitFor(record.OnTarget)()
+	return c.Target.Writer.Write(ctx, c.Generation, docs)
+}
+
+// Append sends the first n entries to a target.Queue in one request. It keeps their order.
+func (w *Writer) Append(ctx context.Context, entries []target.Document) (n int, _ error) {
+	n, _, err := w.limiter.writeNext(ctx, entries, w.writeToTarget, false)
+	if err != nil {
+		return 0, err
+	}
+	w.cfg.Written.Add(uint64(n))
+	return n, nil
+}
+
+// Truncate deletes all documents with a lower version.
+func (w *Writer) Truncate(ctx context.Context, version int64) error {
+	return w.cfg.Target.Writer.DeleteBelowVersion(ctx, w.cfg.Generation, version)
+}
+
+// LongPause returns the cause of a pause that a write would not wait for, or nil.
+func (w *Writer) LongPause() error {
+	if resumeAt, overload := w.limiter.pause(); time.Until(resumeAt) > overloadWindow {
+		return overload
+	}
+	return nil
+}
+
+// UnwrittenError says how far a failed write of loaded documents has come.
+type UnwrittenError struct {
+	error
+
+	Done     int // so many of the first documents are written or rejected
+	Suspects int // so many of the next may have caused the error
+}
+
+func (e UnwrittenError) Unwrap() error { return e.error }
+
+// ErrSlowTarget means that writing the first documents took so long that the others may be stale.
+var ErrSlowTarget = errors.New("the target is slow, so the remaining documents are loaded again")
+
+// reportRejections tells the leader which documents are newly rejected, and which are no longer
+// rejected.
+func (w *Writer) reportRejections(ctx context.Context, docs []target.Document, rejected map[string]error) error {
+	known := w.cfg.state()
+	if len(rejected) == 0 && len(known.Refused) == 0 {
+		return nil
+	}
+	before := known.Rejections()
+	e, room := record.Event{Generation: w.cfg.Generation}, record.MaxListedRejections-len(known.Refused)
+	for i := range docs {
+		id := docs[i].ID
+		was, listed := before[id]
+		if rejected[id] == nil {
+			if listed {
+				e.Accepted = append(e.Accepted, id)
+			}
+			continue
+		}
+		switch why := record.Truncate(rejected[id].Error(), record.MaxReasonBytes); {
+		case listed && why == was:
+		case listed, len(e.Refused) < room:
+			e.Refused = append(e.Refused, record.Rejection{ID: id, Why: why})
+		default:
+			e.MoreRefused = !known.MoreRefused
+		}
+	}
+	if len(e.Refused) == 0 && len(e.Accepted) == 0 && !e.MoreRefused {
+		return nil
+	}
+	if len(e.Refused) > 0 {
+		w.cfg.Logger.WarnContext(ctx, "documents "+
+			"were rejected", "fill", w.cfg.Generation, "count", len(rejected), "id", e.Refused[0].ID, "why", e.Refused[0].Why)
+	}
+	return w.cfg.Leader.Send(ctx, e)
+}
