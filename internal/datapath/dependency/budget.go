@@ -16,19 +16,33 @@ const (
 	maxChargedLookup = time.Second
 )
 
-// isOverdrawn reports whether the repeats of a store's table have used up their part of burst.
-func (d *deferredRows) isOverdrawn(e *tableDependency, burst time.Duration) bool {
-	return e.usage.repeats.Pause(burst/time.Duration(max(1, d.budget.Debtors()))) > 0
+// lane is a kind of repeat. Each lane of each table of each store has its own debt and its own
+// deferred rows, so that it holds up no other.
+type lane uint64
+
+const (
+	smallLane lane = iota
+	touchLane      // the update has probably changed nothing that the store reads
+	largeLane      // the row has many documents
+	lanes
+)
+
+// turnsOf returns the key in deferredRows.lastSeq, which all tables of a generation share.
+func (n lane) turnsOf(e *tableDependency) setID { return setID{lookupID{Group: e.id.Group}, n} }
+
+// isOverdrawn reports whether the repeats of a lane have used up their part of burst.
+func (d *deferredRows) isOverdrawn(e *tableDependency, n lane, burst time.Duration) bool {
+	return e.usage.repeats[n].Pause(burst/time.Duration(max(1, d.budget.Debtors()))) > 0
 }
 
 // mustDefer reports whether a repeat has to wait. A large one is left to the worker for deferred
 // rows even if its turn has come, so that it holds up no first change.
-func (d *deferredRows) mustDefer(e *tableDependency, load StoreLoad, large bool) bool {
+func (d *deferredRows) mustDefer(e *tableDependency, load StoreLoad, n lane) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	// New repeats must not take every turn of a slow store from the deferred rows.
-	queued := d.sets[e.id] != nil && !load.Throttled
-	return d.enabled.Load() && (large || queued || load.Backlog > 0 || d.isOverdrawn(e, repeatBurst/2))
+	queued := d.sets[setID{e.id, n}] != nil && !load.Throttled
+	return d.enabled.Load() && (n == largeLane || queued || load.Backlog > 0 || d.isOverdrawn(e, n, repeatBurst/2))
 }
 
 // charge takes from the budget the time of a repeat's lookup, and of loading its documents.
@@ -41,9 +55,12 @@ func (d *deferredRows) charge(l *lookup, load StoreLoad) {
 	if !l.edge.lookup.Scans {
 		took = min(took, maxChargedLookup)
 	}
-	l.edge.usage.repeats.Charge(took + loads)
+	if l.isLarge() {
+		l.lane = largeLane
+	}
+	l.edge.usage.repeats[l.lane].Charge(took + loads)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	group := l.edge.id.Group
-	d.lastSeq[group] = max(d.lastSeq[group], l.lastSeq)
+	sent := l.lane.turnsOf(l.edge)
+	d.lastSeq[sent] = max(d.lastSeq[sent], l.lastSeq)
 }

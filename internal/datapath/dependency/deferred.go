@@ -41,6 +41,11 @@ func newLookupID(e *tableDependency) lookupID {
 	return lookupID{Group: e.gen.Group, Table: e.table, Hash: binary.BigEndian.Uint64(hash[:])}
 }
 
+type setID struct {
+	lookupID
+	lane // not stored
+}
+
 // deferredRows holds the changed rows whose lookups wait for the pipeline's budget, or for their
 // store. Further changes of such a row cost nothing.
 type deferredRows struct {
@@ -49,16 +54,16 @@ type deferredRows struct {
 	changed wait.Signal
 
 	mu      sync.Mutex
-	sets    map[lookupID]*deferredSet
+	sets    map[setID]*deferredSet
 	bytes   int
-	dirty   bool             // the rows differ from those in Raft
-	unsaved []*job           // they hold the checkpoint until Raft has their rows
-	lastSeq map[string]int64 // by group, of the messages of its last repeat
+	dirty   bool            // the rows differ from those in Raft
+	unsaved []*job          // they hold the checkpoint until Raft has their rows
+	lastSeq map[setID]int64 // of the messages of the last repeat: see turnsOf
 }
 
-// deferredSet holds the deferred rows of one lookup.
+// deferredSet holds the deferred rows of one lookup and lane.
 type deferredSet struct {
-	id   lookupID
+	id   setID
 	rows []*deferredRow // oldest first; a row stays until its messages are published
 	// waiting lacks the rows that are being looked up. If such a row changes, the lookup may miss
 	// that change, so the row is added a second time.
@@ -78,13 +83,13 @@ type deferredRow struct {
 }
 
 // add defers a job's rows. If they do not fit, it evicts the largest set, and retry reports whether
-// that set belongs to another lookup.
-func (d *deferredRows) add(j *job) (added, retry bool) {
+// that set is another one.
+func (d *deferredRows) add(j *job, laneOf func(row string) lane) (added, retry bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	defer d.changed.Broadcast()
-	id := j.group.edge.id
 	for _, values := range slices.Sorted(maps.Keys(j.rows)) {
+		id := setID{j.group.edge.id, laneOf(values)}
 		if !d.addRow(id, values, j.column, j.created) {
 			return false, d.evictLargest(id, len(values)) != id
 		}
@@ -94,7 +99,7 @@ func (d *deferredRows) add(j *job) (added, retry bool) {
 }
 
 // evictLargest evicts the set that would be the largest if the given one grew by some bytes.
-func (d *deferredRows) evictLargest(growing lookupID, bytes int) lookupID {
+func (d *deferredRows) evictLargest(growing setID, bytes int) setID {
 	largest := cmp.Or(d.sets[growing], &deferredSet{id: growing})
 	bytes += largest.bytes
 	for _, s := range d.sets {
@@ -106,7 +111,7 @@ func (d *deferredRows) evictLargest(growing lookupID, bytes int) lookupID {
 	return largest.id
 }
 
-func (d *deferredRows) addRow(id lookupID, values, column string, changed time.Time) bool {
+func (d *deferredRows) addRow(id setID, values, column string, changed time.Time) bool {
 	s := d.sets[id]
 	if s == nil {
 		s = &deferredSet{id: id, waiting: map[string]*deferredRow{}, batch: 1}

@@ -47,10 +47,10 @@ func (d *deferredRows) restore(encoded string) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.sets, d.lastSeq, d.bytes, d.unsaved = map[lookupID]*deferredSet{}, map[string]int64{}, 0, nil
+	d.sets, d.lastSeq, d.bytes, d.unsaved = map[setID]*deferredSet{}, map[setID]int64{}, 0, nil
 	for _, s := range saved {
 		for _, row := range s.Rows {
-			d.addRow(s.lookupID, string(row), s.Column, s.Changed) // they fitted when they were saved
+			d.addRow(setID{lookupID: s.lookupID}, string(row), s.Column, s.Changed) // they fitted when they were saved
 		}
 	}
 	for _, s := range d.sets {
@@ -100,7 +100,7 @@ func (d *deferredRows) snapshot() (sets []savedSet, jobs []*job, dirty bool) {
 		return nil, jobs, false
 	}
 	for id, s := range d.sets {
-		saved := savedSet{lookupID: id, Column: s.column, Changed: oldestChange(s.rows)}
+		saved := savedSet{lookupID: id.lookupID, Column: s.column, Changed: oldestChange(s.rows)}
 		for _, row := range s.rows {
 			saved.Rows = append(saved.Rows, []byte(row.values))
 		}

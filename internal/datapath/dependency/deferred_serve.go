@@ -60,7 +60,7 @@ func (d *deferredRows) isEvicted(s *deferredSet) bool {
 
 // serveSet looks up the oldest rows of a set, and reports whether it was their turn.
 func (w *worker) serveSet(ctx context.Context, s *deferredSet, tracked *trackedGenerations) (bool, error) {
-	e := tracked.byLookup[s.id]
+	e := tracked.byLookup[s.id.lookupID]
 	if e == nil {
 		return true, w.abandonSet(ctx, s, tracked, "the query that finds the documents of deferred rows of "+s.id.Table+" has changed")
 	}
@@ -110,12 +110,12 @@ func (d *deferredRows) nextLookups(s *deferredSet, e *tableDependency, load Stor
 	}
 	// Only a backlog that includes the previous repeat counts. Otherwise a store that always lags a
 	// little would never get these rows.
-	lags := load.Backlog > 0 && load.Backlog <= d.lastSeq[s.id.Group]
+	lags := load.Backlog > 0 && load.Backlog <= d.lastSeq[s.id.turnsOf(e)]
 	switch released = n > 0; {
 	case load.Paused, load.Throttled, now.Before(s.readyAt):
 		return nil, false
 	case released:
-	case lags, d.isOverdrawn(e, repeatBurst):
+	case lags, d.isOverdrawn(e, s.id.lane, repeatBurst):
 		return nil, false
 	case e.lookup.Scans: // one row costs as much as many
 		n = maxRows
@@ -123,9 +123,9 @@ func (d *deferredRows) nextLookups(s *deferredSet, e *tableDependency, load Stor
 		n = s.batch
 	}
 	// With the time of the change, the messages and their delay copies would look like a backlog.
-	last := lookup{edge: e, changed: now, deadline: now.Add(maxWait), publishAll: true}
+	last := lookup{edge: e, lane: s.id.lane, changed: now, deadline: now.Add(maxWait), publishAll: true}
 	busy := last
-	busy.skipDelay = !released && !e.lookup.Scans && d.isOverdrawn(e, repeatBurst/2)
+	busy.skipDelay = !released && !e.lookup.Scans && d.isOverdrawn(e, s.id.lane, repeatBurst/2)
 	for i, values := range s.take(n) {
 		l := &last
 		if busy.skipDelay && s.rows[i].repeats >= busyRepeats {

@@ -302,6 +302,73 @@ func TestRepeats_DoNotWaitForDebtOfAnotherStore(t *testing.T) {
 	})
 }
 
+func TestRepeats_OfSmallRowDoNotWaitForLargeRow(t *testing.T) {
+	for name, load := range map[string]dependency.StoreLoad{"its debt": {}, "its backlog": {Backlog: 1}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newTrackerFixture(t)
+				r.load, r.finds = load, map[string]int{"1": 20_000}
+				r.load.DocumentCost = time.Millisecond // a turn takes 800 seconds of the budget
+				r.start()
+				for range 300 {
+					r.rename(1, time.Second)
+				}
+				r.with(func() {
+					if len(r.sent) != 40_000 {
+						t.Errorf("got %d messages for the large row, want those of its first change and one repeat", len(r.sent))
+					}
+					r.sent = nil
+				})
+				r.rename(2, time.Second)
+				r.rename(1, 0)
+				r.rename(2, time.Second)
+				r.has("messages", &r.sent, "102 for a", "102 for a")
+			})
+		})
+	}
+}
+
+func TestEdit_IsNoRepeatOfUpdateWithUnknownOldValues(t *testing.T) {
+	for name, vacuum := range map[string]bool{"after a start": false, "after a VACUUM": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, table := newTrackerFixture(t), withDefaultIdentity(categories)
+				r.deferRow()
+				for n, values := range []string{"2 0 0 0", "2 0 0 1", "2 0 1 1", "2 0 2 1"} { // touches, then edits
+					if vacuum && n >= 2 {
+						table = withDefaultIdentity(categories)
+					}
+					r.change(table, kafkasync.Updated, "", values, values)
+					r.pass(time.Second)
+				}
+				r.has("messages of the first touch and the first edit", &r.sent, "102 for a", "102 for a")
+			})
+		})
+	}
+}
+
+func TestFirstTouches_StayWithinBudgetAndHoldUpNoEdit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, table := newTrackerFixture(t), withDefaultIdentity(categories)
+		r.load.DocumentCost = 2 * time.Second // a turn takes 80 seconds of the budget
+		r.start()
+		for id := range 20 {
+			r.change(tableOf(products), kafkasync.Updated, "", "1 0 0 1", fmt.Sprint(id))
+			r.change(table, kafkasync.Updated, "", fmt.Sprint(id, " 0 0 1"), fmt.Sprint(id))
+			r.pass(time.Second)
+		}
+		for _, edit := range []string{"5 0 1 1", "5 0 2 1", "99 0 1 0"} {
+			r.change(table, kafkasync.Updated, "", edit, edit)
+			r.pass(time.Second)
+		}
+		r.has("messages of one touch and all edits", &r.sent, "100 for a", "105 for a", "105 for a", "1099 for a")
+		r.pass(30 * time.Minute)
+		if r.stop(); len(r.sent) != 23 {
+			t.Errorf("got the messages %q, want one for each touch too", r.sent)
+		}
+	})
+}
+
 func TestRepeats_IncludeSkippedRowsAfterVacuum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, table := newTrackerFixture(t), withDefaultIdentity(categories)

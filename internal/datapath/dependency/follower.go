@@ -36,6 +36,7 @@ type trackedTable struct {
 	edges  []*tableDependency
 	rootOf []*usage // of the generations that have a document for each row
 	memory *tableMemory
+	commit source.Commit // of the last change; only the publisher uses it
 }
 
 // joinColumns returns the columns whose values find the documents of a changed row, sorted.
@@ -58,6 +59,7 @@ func (g *trackedGenerations) table(name string) *trackedTable {
 type trackedGeneration struct {
 	Generation
 
+	root               *trackedTable
 	reconciliationJobs jobGroup
 	// These build the messages for the affected documents. There are two because a builder is not
 	// safe for concurrent use. streamBuilder is for keys found in the changed row, and
@@ -152,8 +154,8 @@ func (t *Tracker) buildTrackedGenerations(ctx context.Context, generations []Gen
 				made.describeFailed = true
 			}
 		}
-		root := made.table(f.Table)
-		root.rootOf = append(root.rootOf, t.usageOf(f.Store, f.Table))
+		f.root = made.table(f.Table)
+		f.root.rootOf = append(f.root.rootOf, t.usageOf(f.Store, f.Table))
 		for _, e := range edges {
 			e.gen, e.usage, e.scans = f, t.usageOf(f.Store, e.table), pace.NewAccount(pace.ScanShare)
 			e.lookupJobs, e.repeatJobs = jobGroup{gen: f, edge: e}, jobGroup{gen: f, edge: e, repeats: true}
@@ -276,6 +278,7 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 	if table == nil {
 		return dst
 	}
+	table.commit = commitOf(c)
 	for _, u := range table.rootOf {
 		u.updates.Add(1)
 	}
@@ -294,7 +297,7 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 		switch {
 		case !changed && remembered != nil && e.lookup != nil && !e.lookup.Direct:
 			e.readJoinColumns(c, remembered)
-			t.queue.addSkippedRow(e, e.now)
+			t.queue.addSkippedRow(e, e.now, e.layout.checksum(c))
 		case !changed:
 		case c.Op == kafkasync.Truncated:
 			t.queue.addReconciliation(e.gen, commitOf(c), e.table, "was truncated")
@@ -329,7 +332,11 @@ func (t *Tracker) appendOrQueueAffectedDocuments(dst []kafkasync.Message, buf *r
 		t.queue.addReconciliation(e.gen, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
 			"affected documents")
 	case !e.lookup.Direct:
-		t.queue.addChangedRow(e, commitOf(c), inputs, c.Op == kafkasync.Updated && e.column == "")
+		var d doubt
+		if c.Op == kafkasync.Updated && e.column == "" {
+			d = doubt{e.layout.checksum(c), e.table != e.gen.Table && e.gen.root.commit == commitOf(c)}
+		}
+		t.queue.addChangedRow(e, commitOf(c), inputs, d)
 	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Null }):
 		// A NULL refers to no document, because keys are never NULL.
 	default:

@@ -88,7 +88,7 @@ type queue struct {
 	last    uint64 // the highest id so far
 	bytes   int
 	packed  []byte         // scratch buffer
-	seen    recent[uint64] // by lookup and row, the jobGroup.commits of its first recent change
+	seen    recent[uint64] // by lookup, row and kind: see changedRow
 	rotated time.Time
 }
 
@@ -102,9 +102,8 @@ func (q *queue) reset() {
 }
 
 // addChangedRow queues a changed row, so that the worker queries the documents that the row
-// affects. inputs holds the row's values for the query's parameters. uncertain means that an
-// update may have changed only columns that the store does not read.
-func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs []source.Value, uncertain bool) {
+// affects. inputs holds the row's values for the query's parameters.
+func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs []source.Value, d doubt) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l := &e.lookupJobs
@@ -124,7 +123,7 @@ func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs [
 	}
 	l.commitRows++
 	q.packed = encodeRow(q.packed[:0], inputs)
-	if q.isRepeat(l, uncertain) {
+	if q.isRepeat(l, d) {
 		l = &e.repeatJobs
 	}
 	if l.open == nil || len(l.open.rows) >= maxRows || len(l.open.commits) >= maxCommits {
@@ -242,10 +241,6 @@ func (q *queue) markLarge(j *job) error {
 		return nil
 	}
 	j.large = true
-	for row := range j.rows {
-		q.packed = append(q.packed[:0], row...)
-		q.seen.put(q.seenKey(j.group.edge, largeRow), 0, 0)
-	}
 	if slices.ContainsFunc(q.jobs, func(other *job) bool { return other != j && other.state == running && other.isBulk() }) {
 		return errBulkRuns
 	}

@@ -3,6 +3,7 @@ package dependency
 import (
 	"bytes"
 	"encoding/binary"
+	"hash/crc32"
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
@@ -76,6 +77,18 @@ func (l *columnLayout) watchedColumnChanged(c *source.Change, remembered []sourc
 		}
 	}
 	return "", changed || c.Concealed
+}
+
+// checksum sums up the new values that the store's query reads, and is never 0. It only decides
+// whether a lookup may be deferred, so a collision loses nothing.
+func (l *columnLayout) checksum(c *source.Change) uint64 {
+	var sum uint32
+	for _, column := range l.reads {
+		if column >= 0 {
+			sum = crc32.Update(sum+1, crc32.IEEETable, c.New[column].Bytes)
+		}
+	}
+	return uint64(sum) + 1
 }
 
 // isFilteredOut reports whether a row certainly fails one of the query's constant conditions, both

@@ -17,12 +17,15 @@ type Usage struct {
 type usage struct {
 	updates    atomic.Uint64
 	lookupTime atomic.Int64
-	// Each table of each store has its own debt, so that a large repeat holds up no other.
-	repeats *pace.Account
+	repeats    [lanes]*pace.Account
 }
 
 func (t *Tracker) usageOf(store, table string) *usage {
-	u, _ := t.usage.LoadOrStore([2]string{store, table}, &usage{repeats: t.deferred.budget.NewAccount()})
+	fresh := &usage{}
+	for i := range fresh.repeats {
+		fresh.repeats[i] = t.deferred.budget.NewAccount()
+	}
+	u, _ := t.usage.LoadOrStore([2]string{store, table}, fresh)
 	return u.(*usage)
 }
 

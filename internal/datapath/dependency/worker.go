@@ -127,7 +127,7 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 func (w *worker) deferJob(ctx context.Context, j *job) error {
 	e := j.group.edge
 	w.queue.update(func() { j.state, e.repeatJobs.collectUntil = handedOver, time.Now().Add(saveInterval/2) })
-	added, retry := w.deferred.add(j)
+	added, retry := w.deferred.add(j, func(row string) lane { return w.queue.laneOfRow(e, row) })
 	if added {
 		return nil
 	}
@@ -184,13 +184,16 @@ func (w *worker) runJob(ctx context.Context, j *job) error {
 }
 
 func (w *worker) mustDefer(j *job, load StoreLoad) bool {
-	return load.Paused || j.group.repeats && w.deferred.mustDefer(j.group.edge, load, w.queue.mayBeLarge(j))
+	return load.Paused || j.group.repeats && w.deferred.mustDefer(j.group.edge, load, w.queue.laneOfJob(j))
 }
 
 // lookUp runs a job's lookup, and charges it.
 func (w *worker) lookUp(ctx context.Context, j *job, load StoreLoad) error {
 	e := j.group.edge
 	l := &lookup{edge: e, rows: slices.Sorted(maps.Keys(j.rows)), changed: j.commits[0].At, deadline: j.deadline(), publishAll: j.publishAlone}
+	if j.group.repeats {
+		l.lane = w.queue.laneOfJob(j)
+	}
 	l.onLarge = func() error {
 		if load.Throttled && w.deferred.enabled.Load() {
 			return errDeferred
@@ -212,6 +215,7 @@ func (w *worker) lookUp(ctx context.Context, j *job, load StoreLoad) error {
 // lookup is one run of the query for the documents that some changed rows affect.
 type lookup struct {
 	edge       *tableDependency
+	lane       lane      // of a repeat
 	rows       []string  // encoded by encodeRow
 	changed    time.Time // for the messages
 	deadline   time.Time
@@ -225,6 +229,9 @@ type lookup struct {
 	lastSeq   int64 // of the published messages
 	owesDelay bool  // delay messages were skipped
 }
+
+// isLarge reports whether the rows have many documents each. A lookup does not say which row has.
+func (l *lookup) isLarge() bool { return l.found > pace.Combined*len(l.rows) }
 
 // runLookupQuery runs a lookup, and publishes a message for each affected document.
 func (w *worker) runLookupQuery(ctx context.Context, l *lookup) error {
@@ -242,7 +249,11 @@ func (w *worker) runLookupQuery(ctx context.Context, l *lookup) error {
 	e := l.edge
 	err := w.finder.Find(limited, e.gen.Table, e.lookup, rows, func(keys [][]source.Value) error {
 		defer func(since time.Time) { l.took -= time.Since(since) }(time.Now())
-		if l.found += len(keys); l.found > pace.Combined && l.onLarge != nil {
+		l.found += len(keys)
+		if l.isLarge() { // the rows may change again before the lookup ends
+			w.queue.recordSize(l)
+		}
+		if l.found > pace.Combined && l.onLarge != nil {
 			if err := l.onLarge(); err != nil {
 				return err
 			}
@@ -250,6 +261,9 @@ func (w *worker) runLookupQuery(ctx context.Context, l *lookup) error {
 		e.usage.updates.Add(uint64(len(keys)))
 		return w.publishKeys(ctx, l, keys)
 	})
+	if err == nil {
+		w.queue.recordSize(l)
+	}
 	l.took += elapsed()
 	e.usage.lookupTime.Add(int64(l.took))
 	return err
