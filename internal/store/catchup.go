@@ -37,7 +37,7 @@ func (gen *generation) serveCatchUpRequest(ctx context.Context, answer *record.A
 	gen.store.caughtUp.Store(answer.CatchUp)
 	// Tell the leader at once that 'store wait' may return. An error can be ignored, because every
 	// later status report repeats this information.
-	_, _ = gen.store.sendStatusToLeader(ctx, record.Report{})
+	_, _ = gen.leader.Poll(ctx)
 	return nil
 }
 
@@ -55,7 +55,7 @@ func (gen *generation) drainTopicForShutdown(ctx context.Context, answer *record
 		return err
 	}
 	gen.store.drained.Store(answer.Drain)
-	_, err := gen.store.sendStatusToLeader(ctx, record.Report{})
+	_, err := gen.leader.Poll(ctx)
 	return err
 }
 

@@ -23,7 +23,7 @@ func cleanupWarning(err error) kafkasync.Fault {
 // removeReplacedGenerations deletes the old generations after a reindex, and removes their names
 // from the Raft state.
 func (s *Store) removeReplacedGenerations(ctx context.Context) error {
-	answer := s.answer.Load()
+	answer := s.leader.CachedState()
 	// Do nothing while an in-place reindex is planned but has not started. The data in the target
 	// is still tagged with the old generation's name, so that name must stay in the Raft state. If
 	// the target records no owner, only that name proves that the data belongs to this store (see
@@ -40,7 +40,7 @@ func (s *Store) removeReplacedGenerations(ctx context.Context) error {
 				return fmt.Errorf("deleting an old index of the store (fill %s): %w", name, err)
 			}
 		}
-		if err := s.commitEventViaLeader(ctx, record.Event{Generation: name, Removed: true}); err != nil {
+		if err := s.leader.Send(ctx, record.Event{Generation: name, Removed: true}); err != nil {
 			return err
 		}
 	}

@@ -44,7 +44,7 @@ func (s *Store) serveExplainRequests(ctx context.Context) {
 		request = *a.Explain
 		return true
 	}
-	for s.awaitAnswer(ctx, isNew) == nil {
+	for s.leader.Await(ctx, isNew) == nil {
 		found, err := s.explain(ctx, request)
 		if text, _ := json.Marshal(found); len(text) > maxExplanationBytes {
 			found.Query, found.Stored, found.Omitted = nil, nil, true
@@ -55,14 +55,14 @@ func (s *Store) serveExplainRequests(ctx context.Context) {
 			doing, fault := kafkasync.FaultOf(err)
 			response.Fault = &kafkasync.Fault{What: record.Truncate(doing+fault.Summary(), record.MaxErrorBytes), Fix: fault.Fix}
 		}
-		_, _ = s.sendStatusToLeader(ctx, record.Report{Explained: response}) // the command then times out
+		_, _ = s.leader.report(ctx, record.Report{Explained: response}) // the command then times out
 	}
 }
 
 func (s *Store) explain(ctx context.Context, request record.ExplainRequest) (record.Explanation, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, record.ExplainTimeout, fmt.Errorf("timed out after %s", record.ExplainTimeout))
 	defer cancel()
-	state := &s.answer.Load().Record
+	state := &s.leader.CachedState().Record
 	known := cmp.Or(state.Served, state.Next)
 	if known == nil || known.Stage == record.Planned || known.Definition.Place != s.cfg.Definition.Place {
 		if request.Repair {

@@ -9,7 +9,6 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/dev/memtest"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
-	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -43,7 +42,7 @@ func withFixture(t *testing.T, rows int, test func(*testing.T, *fixture)) {
 
 // run calls a task of the generation once, with the leader's response to a new report.
 func (r *fixture) run(ctx context.Context, do step) error {
-	answer, err := r.generation.store.sendStatusToLeader(ctx, record.Report{})
+	answer, err := r.generation.store.leader.Poll(ctx)
 	if err != nil {
 		return err
 	}

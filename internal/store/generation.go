@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +28,8 @@ import (
 // charge.
 type generation struct {
 	store  *Store
+	leader *leaderLink
+	log    *slog.Logger
 	name   string
 	def    record.Definition
 	target target.Target
@@ -55,12 +58,12 @@ type generation struct {
 // newGeneration connects the parts of a generation.
 func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *generation {
 	gen := &generation{
-		store: s, name: known.Name, def: known.Definition, target: s.cfg.Target, cancel: end,
+		store: s, leader: s.leader, log: s.cfg.Logger, name: known.Name, def: known.Definition, target: s.cfg.Target, cancel: end,
 		group: s.consumerConfig(known), counts: pace.NewAccount(pace.ScanShare),
 	}
 	gen.vectors = &vectorizer{gen: gen}
 	gen.documentCount.Store(-1)
-	d, leader := gen.def, storeLeader{s}
+	d, leader := gen.def, s.leader
 	if d.Hash == s.cfg.Definition.Hash { // a leader of an earlier release drops the field
 		d.Document = s.cfg.Definition.Document
 	}
@@ -75,8 +78,8 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 	gen.handler = apply.New(apply.Config{
 		Generation: gen.name, Definition: d, Queue: gen.target.Queue != nil, WriteOnly: gen.target.Reader == nil,
 		Loader: gen.loader, Writer: gen.writer, Leader: leader, Slots: s.slots, SmallSlot: s.smallSlot,
-		Memory: &s.cfg.Memory.ids, Meter: &s.meter, Repeats: s.cfg.Budgets.repeats, Clock: &s.leaderClock,
-		OnLag: s.wakeTasks.Broadcast, Logger: s.cfg.Logger,
+		Memory: &s.cfg.Memory.ids, Meter: &s.meter, Repeats: s.cfg.Budgets.repeats, Clock: &s.leader.clock,
+		OnLag: s.leader.wakeTasks.Broadcast, Logger: s.cfg.Logger,
 	})
 	scanning := &compare.Config{
 		Generation: gen.name, Target: gen.target, Loader: gen.loader, Writer: gen.writer, Leader: leader, Backlog: gen,
@@ -135,7 +138,7 @@ func (gen *generation) runBackgroundTasks(ctx context.Context) {
 		running.Go(func() {
 			gen.store.repeatTask(ctx, t.name+" "+gen.name, t.every, func(ctx context.Context) (err error) {
 				for _, do := range t.steps { // a failing step does not block the next step
-					answer := gen.store.answer.Load()
+					answer := gen.leader.CachedState()
 					if known := answer.Record.Generation(gen.name); known != nil && (t.allProcesses || answer.InCharge) {
 						err = cmp.Or(err, gen.reindexOnDataLoss(ctx, do(ctx, answer, known)))
 					}
@@ -149,7 +152,7 @@ func (gen *generation) runBackgroundTasks(ctx context.Context) {
 // cachedRaftState returns the Raft state of this generation, as last received from the leader. It
 // returns a zero value if a reindex has replaced the generation.
 func (gen *generation) cachedRaftState() *record.Generation {
-	return gen.store.answer.Load().StateOf(gen.name)
+	return gen.leader.CachedState().StateOf(gen.name)
 }
 
 func (gen *generation) view() target.View { return gen.target.View(gen.name) }
@@ -188,7 +191,7 @@ func (gen *generation) rewriteDocuments(ctx context.Context, ids []string) error
 // target would ignore the write of the new row.
 func (gen *generation) ReserveVersion(ctx context.Context) (int64, error) {
 	for {
-		answer, err := gen.store.sendStatusToLeader(ctx, record.Report{Number: true})
+		answer, err := gen.leader.report(ctx, record.Report{Number: true})
 		switch {
 		case err != nil:
 			return 0, err

@@ -42,14 +42,14 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 		}
 		return gen.requestReindex(ctx, "Kafka deleted messages before the store had read them")
 	}
-	standalone := gen.store.answer.Load().Processes == 1
+	standalone := gen.leader.CachedState().Processes == 1
 	c, err := gen.store.cfg.Client.NewConsumer(cfg, standalone)
 	if err != nil {
 		return err
 	}
 	// From now on, errors come from the consumer's status.
 	gen.store.setLastError("consume "+gen.name, nil)
-	gen.store.cfg.Logger.InfoContext(ctx, "the store is following changes to its table", "table", gen.def.Table, "fill", gen.name, "standalone", standalone)
+	gen.log.InfoContext(ctx, "the store is following changes to its table", "table", gen.def.Table, "fill", gen.name, "standalone", standalone)
 	gen.handler.ForgetProgress()
 	gen.consumer.Store(c)
 	defer gen.consumer.Store(nil)
@@ -102,19 +102,11 @@ func (gen *generation) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.
 // messages, as after a session timeout. Document versions make that harmless.
 func (s *Store) awaitConsumerModeChange(ctx context.Context, standalone bool) {
 	lastShared := time.Now()
-	for {
-		reported := s.wakeTasks.Next()
-		alone := s.answer.Load().Processes == 1
+	_ = s.leader.Await(ctx, func(a *record.Answer) bool { // fails only when ctx ends
+		alone := a.Processes == 1
 		if !alone {
 			lastShared = time.Now()
 		}
-		if standalone && !alone || !standalone && time.Since(lastShared) > standaloneAfter || s.hasHandedOver() {
-			return
-		}
-		select {
-		case <-reported:
-		case <-ctx.Done():
-			return
-		}
-	}
+		return standalone && !alone || !standalone && time.Since(lastShared) > standaloneAfter || s.hasHandedOver()
+	})
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -38,7 +40,7 @@ func (f *filler) createPlannedGeneration(ctx context.Context, answer *record.Ans
 	if err := f.gen.vectors.announceCost(ctx, &answer.Record); err != nil {
 		return err
 	}
-	return f.gen.store.commitEventViaLeader(ctx, record.Event{Generation: f.gen.name, Created: true})
+	return f.gen.leader.Send(ctx, record.Event{Generation: f.gen.name, Created: true})
 }
 
 // sweepStaleDocsAndGoLive finishes a backfill: it removes the documents whose rows no longer
@@ -68,7 +70,7 @@ func (f *filler) sweepStaleDocsAndGoLive(ctx context.Context, answer *record.Ans
 		if err := f.sweepStaleDocuments(ctx, 2*known.Sweep); err != nil {
 			return fmt.Errorf("searching for documents whose rows were deleted: %w", err)
 		}
-		if err := f.gen.store.commitEventViaLeader(ctx, record.Event{Generation: f.gen.name, Swept: known.Sweep}); err != nil {
+		if err := f.gen.leader.Send(ctx, record.Event{Generation: f.gen.name, Swept: known.Sweep}); err != nil {
 			return err
 		}
 	}
@@ -76,7 +78,7 @@ func (f *filler) sweepStaleDocsAndGoLive(ctx context.Context, answer *record.Ans
 	// meanwhile, and its stale documents must be purged first. The state shows every such backfill:
 	// a consumer reports a backfill's end before it commits the offset, and all offsets are
 	// committed by now.
-	answer, err := f.gen.store.sendStatusToLeader(ctx, record.Report{})
+	answer, err := f.gen.leader.Poll(ctx)
 	if err != nil {
 		return err
 	}
@@ -101,7 +103,7 @@ func (f *filler) sweepStaleDocuments(ctx context.Context, version int64) error {
 // A rejected document keeps its old version, so it is deleted too. A broken query could thus empty
 // the target, so the sweep waits while more than record.MaxListedRejections documents are rejected.
 func (f *filler) sweepStaleDocsByVersion(ctx context.Context, version int64) error {
-	answer, err := f.gen.store.sendStatusToLeader(ctx, record.Report{}) // fetches the rejections of all processes
+	answer, err := f.gen.leader.Poll(ctx) // fetches the rejections of all processes
 	if err != nil {
 		return err
 	}
@@ -150,10 +152,10 @@ func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 			return err
 		}
 	}
-	if err := f.gen.store.commitEventViaLeader(ctx, record.Event{Generation: f.gen.name, Served: true, LoadWork: f.gen.loader.Work()}); err != nil {
+	if err := f.gen.leader.Send(ctx, record.Event{Generation: f.gen.name, Served: true, LoadWork: f.gen.loader.Work()}); err != nil {
 		return err
 	}
-	f.gen.store.cfg.Logger.InfoContext(ctx, "the store is fully loaded", "table", f.gen.def.Table, "fill", f.gen.name)
+	f.gen.log.InfoContext(ctx, "the store is fully loaded", "table", f.gen.def.Table, "fill", f.gen.name)
 	return nil
 }
 
@@ -185,14 +187,10 @@ func (f *filler) retryRejectedDocuments(ctx context.Context, answer *record.Answ
 	if len(known.Refused) == 0 || answer.Now.Sub(known.Retried) < retryInterval {
 		return f.retryFailingDocuments(ctx, known)
 	}
-	var ids []string
-	for _, r := range known.Refused {
-		ids = append(ids, r.ID)
-	}
-	if err := f.gen.rewriteDocuments(ctx, ids); err != nil {
+	if err := f.gen.rewriteDocuments(ctx, slices.Sorted(maps.Keys(known.Rejections()))); err != nil {
 		return err
 	}
-	return f.gen.store.commitEventViaLeader(ctx, record.Event{Generation: f.gen.name, Retried: true})
+	return f.gen.leader.Send(ctx, record.Event{Generation: f.gen.name, Retried: true})
 }
 
 // retryFailingDocuments rewrites the documents that were rejected because each write failed.

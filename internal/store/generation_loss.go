@@ -30,11 +30,11 @@ func (gen *generation) requestReindex(ctx context.Context, why string) error {
 		event.Presence, _ = gen.survey(ctx, known) // the loss must be recorded anyway
 	}
 	if event.Presence == record.OnSome {
-		gen.store.cfg.Logger.WarnContext(ctx, "the target's address alternates between servers", "fill", gen.name)
+		gen.log.WarnContext(ctx, "the target's address alternates between servers", "fill", gen.name)
 	} else {
-		gen.store.cfg.Logger.WarnContext(ctx, "reindexing the store", "fill", gen.name, "why", why)
+		gen.log.WarnContext(ctx, "reindexing the store", "fill", gen.name, "why", why)
 	}
-	return gen.store.commitEventViaLeader(ctx, event)
+	return gen.leader.Send(ctx, event)
 }
 
 // survey checks for data loss over several new connections, which may reach different servers.
@@ -66,7 +66,7 @@ func (gen *generation) surveyWhileLost(ctx context.Context, answer *record.Answe
 	if err != nil || seen == known.Presence && seen != record.OnSome {
 		return err
 	}
-	return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Presence: seen})
+	return gen.leader.Send(ctx, record.Event{Generation: gen.name, Presence: seen})
 }
 
 // requireOnAllServers returns ErrDataLost if a reindex has reached only some of the servers behind

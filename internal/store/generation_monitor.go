@@ -44,19 +44,11 @@ func (m *monitor) delayChecksWhileIdle(ctx context.Context, _ *record.Answer, _ 
 		m.monitored = true
 		return nil
 	}
-	timer := time.NewTimer(wait.ClockAlignedPause(rest))
-	defer timer.Stop()
+	resting, cancel := context.WithTimeout(ctx, wait.ClockAlignedPause(rest))
+	defer cancel()
 	written := s.written.Load()
-	for step := s.wakeTasks.Next(); s.written.Load() == written && s.isIdle(s.answer.Load()); step = s.wakeTasks.Next() {
-		select {
-		case <-step:
-		case <-timer.C:
-			return nil
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	return nil
+	_ = s.leader.Await(resting, func(a *record.Answer) bool { return s.written.Load() != written || !s.isIdle(a) }) // or the rest is over
+	return context.Cause(ctx)
 }
 
 // checkForDataLoss returns ErrDataLost if the target was emptied or restored from a backup. It
@@ -76,7 +68,7 @@ func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answ
 			return err
 		}
 		if next > known.Mark {
-			if err := gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Mark: next}); err != nil {
+			if err := gen.leader.Send(ctx, record.Event{Generation: gen.name, Mark: next}); err != nil {
 				return err
 			}
 		}
@@ -117,7 +109,7 @@ func (m *monitor) reconcileAfterExternalChange(ctx context.Context, answer *reco
 		if err := m.gen.vectors.announceCost(ctx, &answer.Record); err != nil {
 			return err
 		}
-		return m.gen.store.commitEventViaLeader(ctx, record.Event{Generation: m.gen.name, RequestPass: why})
+		return m.gen.leader.Send(ctx, record.Event{Generation: m.gen.name, RequestPass: why})
 	})
 }
 
@@ -175,7 +167,7 @@ func (m *monitor) checkAlias(ctx context.Context, answer *record.Answer, known *
 		m.gen.aliasConflict.Store(nil)
 	}
 	if known.AdoptAlias != "" { // used or obsolete; a later rollback must not be undone
-		if err := m.gen.store.commitEventViaLeader(ctx, record.Event{Generation: m.gen.name, AliasAdopted: known.AdoptAlias}); err != nil {
+		if err := m.gen.leader.Send(ctx, record.Event{Generation: m.gen.name, AliasAdopted: known.AdoptAlias}); err != nil {
 			return err
 		}
 	}
@@ -206,7 +198,7 @@ func (gen *generation) trimConsumedQueueEntries(ctx context.Context, _ *record.A
 	defer gen.store.mu.Unlock()
 	for _, w := range warnings {
 		if !slices.Contains(gen.store.queueWarnings, w) {
-			gen.store.cfg.Logger.WarnContext(ctx, "the store's consumers may have stale data", "err", &w)
+			gen.log.WarnContext(ctx, "the store's consumers may have stale data", "err", &w)
 		}
 	}
 	gen.store.queueWarnings = warnings

@@ -98,12 +98,12 @@ func TestDataLossCheck_RunsLessOftenWithManyIdleStores(t *testing.T) {
 				s := New(Config{Siblings: make([]string, test.stores)})
 				s.targetOK, s.queryErr = true, nil
 				served := &record.Generation{Stage: record.Sent, Trace: &source.Trace{}, Followed: "none"}
-				s.answer.Store(&record.Answer{Record: record.Record{Served: served}})
+				s.leader.answer.Store(&record.Answer{Record: record.Record{Served: served}})
 				var status record.Report
 				s.populateStatusReport(&status)
-				s.reported.Store(&status)
+				s.leader.reported.Store(&status)
 				if test.writes > 0 {
-					time.AfterFunc(test.writes, func() { s.written.Add(1); s.wakeTasks.Broadcast() })
+					time.AfterFunc(test.writes, func() { s.written.Add(1); s.leader.wakeTasks.Broadcast() })
 				}
 				watch, began := &monitor{gen: &generation{store: s}}, time.Now()
 				for _, want := range []time.Duration{0, test.want} { // the first check is never postponed

@@ -38,7 +38,7 @@ type handover struct {
 }
 
 func (h *handover) check(ctx context.Context) error {
-	s, before := h.store, h.store.answer.Load()
+	s, before := h.store, h.store.leader.CachedState()
 	failedBefore := h.state.Stalled && !h.state.Reaches
 	h.state.Stalled = h.isStalled() && before.Processes > 1 || h.state.HandedOver != nil
 	if !h.state.Stalled && !before.PeerStalled {
@@ -51,7 +51,7 @@ func (h *handover) check(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return nil //nolint:nilerr // the store is paused or stopped
 	}
-	now, peerReaches := time.Now(), s.answer.Load().PeerReaches
+	now, peerReaches := time.Now(), s.leader.CachedState().PeerReaches
 	if h.state.Reaches = err == nil; err != nil {
 		h.failedAt = now
 	}
@@ -75,7 +75,7 @@ func (h *handover) check(ctx context.Context) error {
 // isStalled reports whether the process has work or an error, and has written nothing since the
 // previous check.
 func (h *handover) isStalled() bool {
-	r := h.store.reported.Load()
+	r := h.store.leader.reported.Load()
 	if r == nil {
 		return false
 	}
@@ -131,7 +131,7 @@ func (h *handover) takeBackIfDue(ctx context.Context, now time.Time) {
 // publish passes the state to the next report, and to the consumers.
 func (h *handover) publish() {
 	if state := h.state; state != *h.store.reach.Swap(&state) {
-		h.store.wakeTasks.Broadcast()
+		h.store.leader.wakeTasks.Broadcast()
 	}
 }
 

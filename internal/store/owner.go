@@ -21,7 +21,7 @@ func (e ownershipConflictError) Unwrap() error { return e.Fault }
 
 // isEphemeral reports whether the store runs under 'run --ephemeral', which keeps no
 // state between runs. The delete guard does not apply to such a run.
-func (s *Store) isEphemeral() bool { return s.answer.Load().Ephemeral }
+func (s *Store) isEphemeral() bool { return s.leader.CachedState().Ephemeral }
 
 // ownerIdentity returns the label with which this store marks its generations as its own. The label
 // is zero if the leader runs an earlier release, which sends no installation ID.
@@ -124,7 +124,7 @@ func (f *filler) removeEphemeralGenerations(ctx context.Context, indexes []targe
 			continue
 		}
 		if err := f.gen.target.Switch.Remove(ctx, c.Generation); err != nil { // the next generation tries again
-			f.gen.store.cfg.Logger.WarnContext(ctx, "the index of an ephemeral run could not be deleted", "fill", c.Generation, "err", err)
+			f.gen.log.WarnContext(ctx, "the index of an ephemeral run could not be deleted", "fill", c.Generation, "err", err)
 		}
 	}
 }

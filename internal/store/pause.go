@@ -8,23 +8,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/write"
 )
 
-// awaitAnswer blocks until the leader's latest answer meets a condition.
-func (s *Store) awaitAnswer(ctx context.Context, met func(*record.Answer) bool) error {
-	for next := s.wakeTasks.Next(); !met(s.answer.Load()); next = s.wakeTasks.Next() {
-		select {
-		case <-next:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	return nil
-}
-
 // runChecksUnlessPaused runs the tasks that belong to no generation, and stops them for a pause.
 // They start only after the leader's first answer, because a pause outlasts a restart.
 func (s *Store) runChecksUnlessPaused(ctx context.Context) {
 	active := func(a *record.Answer) bool { return !a.Now.IsZero() && !a.Record.IsPaused() }
-	for ctx.Err() == nil && s.awaitAnswer(ctx, active) == nil {
+	for ctx.Err() == nil && s.leader.Await(ctx, active) == nil {
 		s.runChecksUntilPaused(ctx)
 	}
 }
@@ -43,10 +31,10 @@ func (s *Store) runChecksUntilPaused(ctx context.Context) {
 	tasks.Go(func() { s.repeatTask(ctx, "hand over", afterReport, (&handover{store: s}).check) })
 	tasks.Go(func() { s.repeatTask(ctx, cleanupTask, afterReport, s.removeReplacedGenerations) })
 	tasks.Go(func() { s.repeatTask(counting, "count new query", afterReport, s.blockDestructiveQueryChange) })
-	_ = s.awaitAnswer(ctx, func(a *record.Answer) bool { return a.Record.IsPaused() }) // fails only when ctx ends
+	_ = s.leader.Await(ctx, func(a *record.Answer) bool { return a.Record.IsPaused() }) // fails only when ctx ends
 }
 
 // hasPausedLocked reports whether all work has ended for a pause. The caller holds s.mu.
 func (s *Store) hasPausedLocked() bool {
-	return s.answer.Load().Record.IsPaused() && len(s.stopped) == 0 && !s.checking.Load()
+	return s.leader.CachedState().Record.IsPaused() && len(s.stopped) == 0 && !s.checking.Load()
 }

@@ -25,7 +25,7 @@ var errNotAnalyzed = errors.New("the query has not been analyzed yet")
 // the query.
 func (s *Store) checkQuery(ctx context.Context) error {
 	found, err := s.cfg.CheckQuery(ctx)
-	defer s.wakeTasks.Broadcast() // the tasks that load documents wait for the result
+	defer s.leader.wakeTasks.Broadcast() // the tasks that load documents wait for the result
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -69,7 +69,7 @@ func (s *Store) whyQueryMustNotRun(query string) error {
 	// Skip the wait for checkQuery if the broker is embedded and the live generation was built from
 	// the same definition. The stores are checked one at a time, so after a restart that wait can
 	// take seconds. With the embedded broker, no other process can apply changes meanwhile.
-	known := &s.answer.Load().Record
+	known := &s.leader.CachedState().Record
 	if errors.Is(s.queryErr, errNotAnalyzed) && known.Broker != "" && known.Served != nil && known.Served.Definition.Hash == s.cfg.Definition.Hash {
 		return nil
 	}
@@ -118,7 +118,7 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 		return nil // the stored dependencies stay; checkQuery warns about the error
 	}
 	if !record.SameQueryDependencies(known.Trace, trace) {
-		if err := s.commitEventViaLeader(ctx, record.Event{Generation: a.gen.name, Trace: trace}); err != nil {
+		if err := s.leader.Send(ctx, record.Event{Generation: a.gen.name, Trace: trace}); err != nil {
 			a.analyzedAt = time.Time{}
 			return err
 		}
@@ -138,7 +138,7 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 		s.analyzed.Store(answer.Analyze)
 		// The error can be ignored, because every later status report also tells the leader that
 		// this analysis is done.
-		_, _ = s.sendStatusToLeader(ctx, record.Report{})
+		_, _ = s.leader.Poll(ctx)
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (a *analyzer) recheckTarget(ctx context.Context, answer *record.Answer, kno
 
 // currentFit returns the latest result of recheckTarget, which only the process in charge renews.
 func (s *Store) currentFit() target.Fit {
-	if !s.answer.Load().InCharge {
+	if !s.leader.CachedState().InCharge {
 		return target.Fit{}
 	}
 	return *cmp.Or(s.fit.Load(), &target.Fit{})

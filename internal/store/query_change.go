@@ -40,7 +40,7 @@ func (s *Store) findGenerationToBeOverwritten(known *record.Record) *record.Gene
 // query. wouldDeleteMost is set if the query is blocked because it would delete more than half of
 // the documents. The caller holds s.mu.
 func (s *Store) mayReindexWithNewQuery() (allowed, wouldDeleteMost bool) {
-	answer := s.answer.Load()
+	answer := s.leader.CachedState()
 	if s.cfg.Definition.InPlace && answer.Now.IsZero() { // the record is not known yet
 		return false, false
 	}
@@ -60,7 +60,7 @@ func (s *Store) mayReindexWithNewQuery() (allowed, wouldDeleteMost bool) {
 // this function counts the new query's results beforehand. If it returns an error, the previous
 // query keeps the target up to date.
 func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
-	known := &s.answer.Load().Record
+	known := &s.leader.CachedState().Record
 	if err := s.checkEmbeddingModelChange(known); err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func (a *analyzer) replaceBrokenQuery(ctx context.Context, answer *record.Answer
 	var queryError *source.QueryError
 	switch {
 	case err == nil && known.Fields == nil:
-		return s.commitEventViaLeader(ctx, record.Event{Generation: a.gen.name, Fields: fields})
+		return s.leader.Send(ctx, record.Event{Generation: a.gen.name, Fields: fields})
 	case !errors.As(err, &queryError):
 		return err
 	case !replaced || s.whyQueryMustNotRun(own.Query) != nil:
@@ -149,10 +149,10 @@ func (a *analyzer) replaceBrokenQuery(ctx context.Context, answer *record.Answer
 	}
 	s.cfg.Logger.InfoContext(ctx, "the previous query fails, so the new query updates the live index until the reindex is complete",
 		"fill", a.gen.name)
-	return s.commitEventViaLeader(ctx, record.Event{Generation: a.gen.name, TakeOver: own.Hash})
+	return s.leader.Send(ctx, record.Event{Generation: a.gen.name, TakeOver: own.Hash})
 }
 
 // countDocuments counts the documents that d's query returns, up to about stopAt.
 func (s *Store) countDocuments(ctx context.Context, d record.Definition, stopAt int64) (int64, error) {
-	return compare.Count(ctx, newGeneration(s, &record.Generation{Definition: d}, nil).loader, storeLeader{s}, stopAt)
+	return compare.Count(ctx, newGeneration(s, &record.Generation{Definition: d}, nil).loader, s.leader, stopAt)
 }

@@ -15,7 +15,7 @@ import (
 // nextReport sends a report, and returns the report that would follow.
 func (r *fixture) nextReport() (report record.Report) {
 	r.t.Helper()
-	if _, err := r.generation.store.sendStatusToLeader(r.t.Context(), record.Report{}); err != nil {
+	if _, err := r.generation.store.leader.report(r.t.Context(), record.Report{}); err != nil {
 		r.t.Fatal(err)
 	}
 	r.generation.store.populateStatusReport(&report)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -78,18 +77,15 @@ type Store struct {
 	meter            write.Meter
 	checking         atomic.Bool // runChecksUntilPaused is running
 
-	reporting   wait.Mutex                    // serializes reports, so answers stay in order
-	answer      atomic.Pointer[record.Answer] // the leader's latest answer; read-only
-	written     atomic.Uint64                 // see record.Report.Written
-	caughtUp    atomic.Int64                  // see record.Report.CaughtUp
-	drained     atomic.Int64                  // see record.Report.Drained
-	analyzed    atomic.Int64                  // see record.Report.Analyzed
-	reported    atomic.Pointer[record.Report] // the status in the last successful report
-	analysisDue atomic.Int64                  // the next refreshDependencies, in Unix nanoseconds
-	fit         atomic.Pointer[target.Fit]    // see recheckTarget
-	reach       atomic.Pointer[record.Reach]  // see handover
-	leaderClock source.Clock
-	wakeTasks   wait.Signal // wakes the tasks that run afterReport
+	leader *leaderLink
+
+	written     atomic.Uint64                // see record.Report.Written
+	caughtUp    atomic.Int64                 // see record.Report.CaughtUp
+	drained     atomic.Int64                 // see record.Report.Drained
+	analyzed    atomic.Int64                 // see record.Report.Analyzed
+	analysisDue atomic.Int64                 // the next refreshDependencies, in Unix nanoseconds
+	fit         atomic.Pointer[target.Fit]   // see recheckTarget
+	reach       atomic.Pointer[record.Reach] // see handover
 
 	mu               sync.Mutex
 	generations      map[string]*generation   // the running generations, by name
@@ -121,7 +117,8 @@ func New(cfg Config) *Store {
 	s.pacers = cfg.Budgets.scans.NewPacers(cmp.Or(cfg.PassShare, record.DefaultReconcileShare))
 	s.smallSlot, s.stopped = make(write.Slots, 1), map[string]chan struct{}{}
 	s.RecordConfigReload(cfg.Siblings)
-	s.answer.Store(&record.Answer{})
+	s.leader = &leaderLink{exchange: cfg.Report, addStatus: s.populateStatusReport}
+	s.leader.answer.Store(&record.Answer{})
 	s.reach.Store(&record.Reach{})
 	return s
 }
@@ -135,15 +132,15 @@ func (s *Store) Run(ctx context.Context) error {
 	tasks.Go(func() { s.serveExplainRequests(ctx) })
 	var reported time.Time // when the leader last counted this process as alive
 	s.repeatTask(ctx, "report", time.Millisecond, func(ctx context.Context) error {
-		answer, err := s.sendStatusToLeader(ctx, record.Report{})
+		answer, err := s.leader.Poll(ctx)
 		if err != nil && s.cfg.Target.Marker == nil && time.Since(reported) > record.ProcessTimeout {
 			// The leader considers this process dead, and may start a reindex with another query. A
 			// target that cannot fence old writers (Target.Marker is nil) would accept the
 			// documents of both queries, so stop writing.
-			s.answer.Store(&record.Answer{})
+			s.leader.answer.Store(&record.Answer{})
 		}
-		s.startAndStopGenerationWorkers(ctx, &tasks) // also after an error: commitEventViaLeader may have updated the answer
-		if s.wakeTasks.Broadcast(); err == nil {
+		s.startAndStopGenerationWorkers(ctx, &tasks) // also after an error: Send may have updated the answer
+		if s.leader.wakeTasks.Broadcast(); err == nil {
 			reported = s.awaitNextReport(ctx, answer)
 		}
 		return err
@@ -157,7 +154,7 @@ func (s *Store) repeatTask(ctx context.Context, task string, every time.Duration
 	defer s.setLastError(task, nil)
 	failing := false
 	for attempts := (wait.Attempts{}); ; {
-		began, step := time.Now(), s.wakeTasks.Next()
+		began, step := time.Now(), s.leader.wakeTasks.Next()
 		err := run(ctx)
 		pause := wait.ClockAlignedPause(every)
 		if ctx.Err() != nil {
@@ -201,32 +198,6 @@ func (s *Store) setLastError(task string, err error) {
 		return
 	}
 	s.lastErrors[task] = err
-}
-
-// commitEventViaLeader asks the leader to change the store's replicated state, such as to note that
-// a generation was created. It returns once the change is committed in Raft.
-func (s *Store) commitEventViaLeader(ctx context.Context, e record.Event) error {
-	_, err := s.sendStatusToLeader(ctx, record.Report{Event: &e})
-	return err
-}
-
-// sendStatusToLeader adds this process's status to r, sends r to the leader, and keeps the answer.
-func (s *Store) sendStatusToLeader(ctx context.Context, r record.Report) (*record.Answer, error) {
-	s.reporting.Lock()
-	defer s.reporting.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
-	defer cancel()
-	s.populateStatusReport(&r)
-	asked := time.Now()
-	answer, err := s.cfg.Report(ctx, &r)
-	if err != nil {
-		return nil, fmt.Errorf("reporting the store's status to the nodes: %w", err)
-	}
-	s.leaderClock.Observe(asked, cmp.Or(answer.Now, asked), time.Now())
-	r.Event, r.Number, r.Explained = nil, false, nil
-	s.reported.Store(&r)
-	s.answer.Store(&answer)
-	return &answer, nil
 }
 
 func (s *Store) populateStatusReport(r *record.Report) {
@@ -293,7 +264,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 func (s *Store) startAndStopGenerationWorkers(ctx context.Context, tasks *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	known := &s.answer.Load().Record
+	known := &s.leader.CachedState().Record
 	for name, gen := range s.generations {
 		// The query of a running generation changes if replaceBrokenQuery has replaced it. The loop
 		// below then starts the generation again with the new query.

@@ -51,7 +51,7 @@ func (v *vectorizer) checkEmbeddingProviders(ctx context.Context, answer *record
 	if known != answer.Record.NewestGeneration() {
 		return nil
 	}
-	return v.gen.target.Embedder.CheckProvidersAndSaveUsage(ctx, storeLeader{v.gen.store})
+	return v.gen.target.Embedder.CheckProvidersAndSaveUsage(ctx, v.gen.leader)
 }
 
 // listDocsAwaitingEmbedding returns the IDs of up to limit documents whose embeddings are not
@@ -113,7 +113,7 @@ func (v *vectorizer) hasDocsAwaitingEmbedding(ctx context.Context) (bool, error)
 
 func (v *vectorizer) isEmbeddingAPIAvailable() bool {
 	embeds := v.embeddingSettings()
-	return len(embeds) > 0 && v.gen.target.Embedder.CanEmbedNow(storeLeader{v.gen.store}, embeds)
+	return len(embeds) > 0 && v.gen.target.Embedder.CanEmbedNow(v.gen.leader, embeds)
 }
 
 // embedPendingDocuments rewrites the documents whose embeddings are not computed yet. They are
@@ -121,7 +121,7 @@ func (v *vectorizer) isEmbeddingAPIAvailable() bool {
 func (v *vectorizer) embedPendingDocuments(ctx context.Context, _ *record.Answer, known *record.Generation) error {
 	// Reserving a version waits for the store's backlog, so a version serves while it is of use.
 	var version int64
-	for known.Stage == record.Sent && v.pendingVectors.Load() > 0 && v.isEmbeddingAPIAvailable() && v.gen.store.answer.Load().InCharge {
+	for known.Stage == record.Sent && v.pendingVectors.Load() > 0 && v.isEmbeddingAPIAvailable() && v.gen.leader.CachedState().InCharge {
 		if version == 0 {
 			var err error
 			if version, err = v.gen.ReserveVersion(ctx); err != nil {
@@ -199,7 +199,7 @@ func (v *vectorizer) announceCost(ctx context.Context, known *record.Record) err
 			return fmt.Errorf(doing, err)
 		}
 		if w := cost.Warning(e.To, len(keys), rows); w != nil {
-			gen.store.cfg.Logger.WarnContext(ctx, "most texts will be sent to the embedding provider", "fill", gen.name, "why", w.What)
+			gen.log.WarnContext(ctx, "most texts will be sent to the embedding provider", "fill", gen.name, "why", w.What)
 			warnings = append(warnings, *w)
 		}
 	}
@@ -209,7 +209,7 @@ func (v *vectorizer) announceCost(ctx context.Context, known *record.Record) err
 
 // costWarnings returns the warnings of announceCost while the generation is being loaded.
 func (v *vectorizer) costWarnings() []kafkasync.Fault {
-	if next, all := v.gen.store.answer.Load().Record.Next, v.announced.Load(); all != nil && next != nil && next.Name == v.gen.name {
+	if next, all := v.gen.leader.CachedState().Record.Next, v.announced.Load(); all != nil && next != nil && next.Name == v.gen.name {
 		return *all
 	}
 	return nil

@@ -52,7 +52,7 @@ func newWriteFixture(rows map[string]string) *writeFixture {
 			return record.Answer{Record: s.record, Seq: 100}, s.leaderErr
 		},
 	})
-	store.answer.Store(&record.Answer{Record: s.record})
+	store.leader.answer.Store(&record.Answer{Record: s.record})
 	store.queryErr = nil
 	store.cfg.Client.Ends = func(context.Context, consumer.Config) ([]rdkafka.PartitionOffsets, error) { return nil, nil }
 	store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
@@ -292,7 +292,7 @@ func TestRun_PausesWritesWhileLeaderIsUnreachable(t *testing.T) {
 		s, cut := newWriteFixture(nil), atomic.Bool{}
 		store := s.generation.store
 		store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return nil, nil }
-		store.cfg.Report = func(context.Context, *record.Report) (record.Answer, error) {
+		store.leader.exchange = func(context.Context, *record.Report) (record.Answer, error) {
 			if cut.Load() {
 				return record.Answer{}, errors.New("the token is refused")
 			}

@@ -1,12 +1,16 @@
 package store
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"reflect"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 const (
@@ -20,6 +24,59 @@ const (
 	// is clamped between loadReportInterval and record.ReportEvery.
 	loadReportIntervalPerStore = 10 * time.Millisecond
 )
+
+// leaderLink is a store's connection to the cluster's leader. It implements compare.Leader.
+type leaderLink struct {
+	exchange  func(context.Context, *record.Report) (record.Answer, error) // see Config.Report
+	addStatus func(*record.Report)
+
+	reporting wait.Mutex                    // serializes reports, so answers stay in order
+	answer    atomic.Pointer[record.Answer] // the latest one; read-only
+	reported  atomic.Pointer[record.Report] // the status in the last successful report
+	clock     source.Clock                  // the leader's
+	wakeTasks wait.Signal                   // wakes Await, and the tasks that run afterReport
+}
+
+// report adds this process's status to r, sends r to the leader, and keeps the answer.
+func (l *leaderLink) report(ctx context.Context, r record.Report) (*record.Answer, error) {
+	l.reporting.Lock()
+	defer l.reporting.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+	l.addStatus(&r)
+	asked := time.Now()
+	answer, err := l.exchange(ctx, &r)
+	if err != nil {
+		return nil, fmt.Errorf("reporting the store's status to the nodes: %w", err)
+	}
+	l.clock.Observe(asked, cmp.Or(answer.Now, asked), time.Now())
+	r.Event, r.Number, r.Explained = nil, false, nil
+	l.reported.Store(&r)
+	l.answer.Store(&answer)
+	return &answer, nil
+}
+
+func (l *leaderLink) CachedState() *record.Answer { return l.answer.Load() }
+
+func (l *leaderLink) Send(ctx context.Context, e record.Event) error {
+	_, err := l.report(ctx, record.Report{Event: &e})
+	return err
+}
+
+func (l *leaderLink) Poll(ctx context.Context) (*record.Answer, error) {
+	return l.report(ctx, record.Report{})
+}
+
+func (l *leaderLink) Await(ctx context.Context, met func(*record.Answer) bool) error {
+	for next := l.wakeTasks.Next(); !met(l.answer.Load()); next = l.wakeTasks.Next() {
+		select {
+		case <-next:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
 
 // loadedConfig describes the process's latest config file.
 type loadedConfig struct {
@@ -80,22 +137,5 @@ func (s *Store) isIdle(last *record.Answer) bool {
 	}
 	var now record.Report
 	s.populateStatusReport(&now)
-	return now.Ready && now.LastError == nil && reflect.DeepEqual(&now, s.reported.Load())
-}
-
-// storeLeader is the Store's connection to the cluster's leader, as the parts of a generation see it.
-type storeLeader struct{ store *Store }
-
-func (l storeLeader) CachedState() *record.Answer { return l.store.answer.Load() }
-
-func (l storeLeader) Send(ctx context.Context, e record.Event) error {
-	return l.store.commitEventViaLeader(ctx, e)
-}
-
-func (l storeLeader) Poll(ctx context.Context) (*record.Answer, error) {
-	return l.store.sendStatusToLeader(ctx, record.Report{})
-}
-
-func (l storeLeader) Await(ctx context.Context, met func(*record.Answer) bool) error {
-	return l.store.awaitAnswer(ctx, met)
+	return now.Ready && now.LastError == nil && reflect.DeepEqual(&now, s.leader.reported.Load())
 }
