@@ -155,7 +155,7 @@ func (gen *generation) cachedRaftState() *record.Generation {
 	return gen.leader.CachedState().StateOf(gen.name)
 }
 
-func (gen *generation) view() target.View { return gen.target.View(gen.name) }
+func (gen *generation) view() target.View { return target.NewView(gen.target.Reader, gen.name) }
 
 // progress returns the lag and the document counts of this generation for the status report, and
 // the error that blocks its Kafka consumer, if any.

@@ -81,15 +81,11 @@ func (s *Leader) StoreStateChanged() <-chan struct{} { return s.changed.Next() }
 // the request is stored in Raft. The comparison does not start until queries can see the given
 // transaction.
 func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, txn source.Commit) error {
-	h, _ := s.storeStateAndLiveReports(gen.Store, nil)
-	h.recordMu.Lock()
-	defer h.recordMu.Unlock()
-	_, err := s.updateStoreRaftState(ctx, gen.Store, func(known *record.Record) {
+	return s.lockAndUpdateStoreRaftState(ctx, gen.Store, func(known *record.Record) {
 		if same := known.Generation(gen.Name); same != nil {
 			same.RequestReconciliation(why, txn)
 		}
 	})
-	return err
 }
 
 // dropUnsupportedDependencies discards the reported query dependencies (e.Trace) while any node

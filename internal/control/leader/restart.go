@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -41,14 +42,11 @@ func (s *Leader) pipelineEpoch(pipeline string) uint64 {
 
 // forEachStore calls do for all stores concurrently, so that Raft batches their writes.
 func (s *Leader) forEachStore(do func(name string) error) error {
-	records := s.records.Stores()
+	names := slices.Collect(maps.Keys(s.records.Stores()))
 	var running sync.WaitGroup
-	errs := make([]error, len(records))
-	i := 0
-	for name := range records {
-		err := &errs[i]
-		running.Go(func() { *err = do(name) })
-		i++
+	errs := make([]error, len(names))
+	for i, name := range names {
+		running.Go(func() { errs[i] = do(name) })
 	}
 	running.Wait()
 	return errors.Join(errs...)

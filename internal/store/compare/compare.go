@@ -54,7 +54,7 @@ type Backlog interface {
 
 func (c *Config) state() *record.Generation { return c.Leader.CachedState().StateOf(c.Generation) }
 
-func (c *Config) view() target.View { return c.Target.View(c.Generation) }
+func (c *Config) view() target.View { return target.NewView(c.Target.Reader, c.Generation) }
 
 // runScan runs a pass or verification, and returns errScanSuperseded as soon as it is superseded.
 // That also interrupts a throttling pause, which can last minutes.
@@ -77,19 +77,23 @@ func runScan(ctx context.Context, leader Leader, run func(context.Context) error
 
 // Count counts the documents that a loader's query returns on the primary. It reads page by page,
 // and stops early once it has counted at least max(stopAt, 1) documents.
-func Count(ctx context.Context, loader *write.Loader, leader Leader, stopAt int64) (n int64, _ error) {
+func Count(ctx context.Context, loader *write.Loader, leader Leader, stopAt int64) (int64, error) {
 	pace := newScanPacer(1)
 	counter := scan{cfg: &Config{Loader: loader, Leader: leader}, pacer: func() *pacer { return pace }}
-	for cursor := ""; ; {
-		page := counter.loadPage(ctx, cursor)
+	return counter.countOnPrimary(ctx, stopAt, func(d documentState) bool { return d.exists && d.hash != rejectedHash })
+}
+
+func (s *scan) countOnPrimary(ctx context.Context, stopAt int64, counts func(documentState) bool) (n int64, _ error) {
+	for page := (tablePage{}); ; {
+		cursor := page.next
+		err := s.runThrottledQuery(ctx, func(ctx context.Context) (int, error) { return page.load(ctx, s.cfg.Loader, cursor) })
 		for _, p := range page.comparisons {
-			if p.want.exists && p.want.hash != rejectedHash {
+			if counts(p.want) {
 				n++
 			}
 		}
-		cursor = page.next
-		if page.err != nil || cursor == "" || n >= max(stopAt, 1) {
-			return n, page.err
+		if err != nil || page.next == "" || n >= max(stopAt, 1) {
+			return n, err
 		}
 	}
 }

@@ -3,6 +3,7 @@ package compare
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -89,7 +90,7 @@ func (p *reconciliation) recountDocumentsOnPrimary(ctx context.Context) error {
 	if !p.tableScanned || !p.replica.used {
 		return nil
 	}
-	var deletes, count int64
+	var deletes int64
 	for _, one := range p.suspects {
 		if !one.want.exists {
 			deletes++
@@ -98,17 +99,9 @@ func (p *reconciliation) recountDocumentsOnPrimary(ctx context.Context) error {
 	if deletes == 0 || p.passesDeleteGuard(deletes, 0) {
 		return nil
 	}
-	for page, first := (tablePage{}), true; first || page.next != ""; first = false {
-		cursor := page.next
-		if err := p.runThrottledQuery(ctx, func(ctx context.Context) (int, error) { return page.load(ctx, p.cfg.Loader, cursor) }); err != nil {
-			return err
-		}
-		for _, one := range page.comparisons {
-			if one.want.exists {
-				count++
-			}
-		}
+	count, err := p.countOnPrimary(ctx, math.MaxInt64, func(d documentState) bool { return d.exists })
+	if err == nil {
+		p.progress.Checked, p.replica.used = count, false
 	}
-	p.progress.Checked, p.replica.used = count, false
-	return nil
+	return err
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -80,9 +79,8 @@ func (p *plan) countStoredChunks(ctx context.Context, docs []target.Document) (m
 	if !ok || !p.hasChunks {
 		return most, nil
 	}
-	ids := slicesx.Map(docs, func(d target.Document) string { return d.ID })
 	for _, generation := range p.sources {
-		counts, err := counter.CountChunks(ctx, generation, ids)
+		counts, err := counter.CountChunks(ctx, generation, target.IDs(docs))
 		if err != nil && !errors.Is(err, target.ErrDataLost) { // the write reports the loss
 			return nil, fmt.Errorf("counting the stored chunks: %w", err)
 		}

@@ -153,10 +153,7 @@ func (x *Index) DocumentHashes(ctx context.Context, generation string, ids []str
 		return hashes, err
 	}
 	stored, err := x.DocumentVersions(ctx, generation, ids)
-	for id, one := range stored {
-		hashes[id] = one.Hash
-	}
-	return hashes, err
+	return target.HashesOf(stored), err
 }
 
 // ListHashes implements target.HashLister. It does not fetch _id. That is a stored field, and

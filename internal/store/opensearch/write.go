@@ -206,19 +206,8 @@ func (x *Index) itemError(generation string, item *bulkItem) error {
 // the given version. The deletes use that version as their external version, so that a delayed
 // older write cannot bring a document back.
 func (x *Index) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
-	for after := ""; ; {
-		ids, next, err := x.List(ctx, generation, version, after)
-		if err != nil {
-			return err
-		}
-		docs := make([]target.Document, len(ids))
-		for i, id := range ids {
-			docs[i] = target.Document{ID: id, Version: version}
-		}
-		if _, err := x.Write(ctx, generation, docs); err != nil || next == "" {
-			x.CloseListCursor(ctx, next)
-			return err
-		}
-		after = next
-	}
+	return target.NewView(x, generation).ListBelow(ctx, version, func(ids []string) error {
+		_, err := x.Write(ctx, generation, target.NewDocuments(ids, version))
+		return err
+	})
 }

@@ -48,7 +48,7 @@ func (t *tableTarget) readRows(ctx context.Context, ids []string, withValues boo
 	if err != nil {
 		return t.wrapWithRemedy("reading", err)
 	}
-	return t.wrapWithRemedy("reading", t.runIsolatingBadRows(ctx, l, newDeletes(ids, 0), func(l *columnLayout, docs []target.Document) error {
+	return t.wrapWithRemedy("reading", t.runIsolatingBadRows(ctx, l, target.NewDocuments(ids, 0), func(l *columnLayout, docs []target.Document) error {
 		keys, err := t.keyArgs(l, docs)
 		if err != nil {
 			return err
@@ -92,11 +92,7 @@ func (t *tableTarget) DocumentVersions(ctx context.Context, _ string, ids []stri
 // DocumentHashes implements target.Reader.
 func (t *tableTarget) DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
 	all, err := t.DocumentVersions(ctx, generation, ids)
-	hashes := make(map[string]uint64, len(all))
-	for id, one := range all {
-		hashes[id] = one.Hash
-	}
-	return hashes, err
+	return target.HashesOf(all), err
 }
 
 // Get implements target.Getter. The bodies lack the key columns.

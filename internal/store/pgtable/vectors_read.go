@@ -71,7 +71,7 @@ func (t *tableTarget) lookUp(ctx context.Context, generation string, ids []strin
 	if err != nil {
 		return err
 	}
-	return t.runIsolatingBadRows(ctx, l, newDeletes(ids, 0), func(l *columnLayout, docs []target.Document) error {
+	return t.runIsolatingBadRows(ctx, l, target.NewDocuments(ids, 0), func(l *columnLayout, docs []target.Document) error {
 		keys, err := t.keyArgs(l, docs)
 		sql := subquery(l)
 		if err != nil || sql == "" {

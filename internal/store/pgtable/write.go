@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -314,21 +313,11 @@ func (t *tableTarget) DeleteBelowVersion(ctx context.Context, generation string,
 	if err != nil {
 		return t.wrapWithRemedy("deleting stale rows from", err)
 	}
-	for after := ""; ; {
-		ids, next, err := t.List(ctx, generation, version, after)
-		if err != nil {
-			return err
-		}
-		rejected, err := t.Write(ctx, generation, newDeletes(ids, version-1))
+	return target.NewView(t, generation).ListBelow(ctx, version, func(ids []string) error {
+		rejected, err := t.Write(ctx, generation, target.NewDocuments(ids, version-1))
 		for id, why := range rejected {
 			return t.wrapWithRemedy("deleting the row "+id+" from", why)
 		}
-		if after = next; err != nil || next == "" {
-			return err
-		}
-	}
-}
-
-func newDeletes(ids []string, version int64) []target.Document {
-	return slicesx.Map(ids, func(id string) target.Document { return target.Document{ID: id, Version: version} })
+		return err
+	})
 }

@@ -212,10 +212,7 @@ func (r *Record) ActiveGenerations() (all []*Generation) {
 
 // NewestGeneration returns the generation that started last, or nil.
 func (r *Record) NewestGeneration() *Generation {
-	if r.Next != nil {
-		return r.Next
-	}
-	return r.Served
+	return cmp.Or(r.Next, r.Served)
 }
 
 // Generation returns the active generation with the given name, or nil.

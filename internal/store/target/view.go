@@ -12,8 +12,8 @@ type View struct {
 	generation string
 }
 
-// View returns the view of a generation.
-func (t *Target) View(generation string) View { return View{t.Reader, generation} }
+// NewView returns the view of a generation.
+func NewView(reader Reader, generation string) View { return View{reader, generation} }
 
 // MatchHashes returns the documents whose hash in the target equals their entry in
 // want, which is keyed by ID. It is cheap, but sees the target only as of its last refresh. The
@@ -76,9 +76,14 @@ func (v View) Hashes(ctx context.Context, ids []string) (map[string]uint64, erro
 		return v.reader.DocumentHashes(ctx, v.generation, ids)
 	}
 	versions, err := reader.DocumentVersions(ctx, v.generation, ids)
-	hashes := make(map[string]uint64, len(versions))
-	for id, one := range versions {
+	return HashesOf(versions), err
+}
+
+// HashesOf returns the hashes of stored documents, by ID.
+func HashesOf(stored map[string]Stored) map[string]uint64 {
+	hashes := make(map[string]uint64, len(stored))
+	for id, one := range stored {
 		hashes[id] = one.Hash
 	}
-	return hashes, err
+	return hashes
 }

@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -101,12 +100,12 @@ type Opened struct {
 
 // Find returns the kind of target with the given name.
 func Find(name string) (Kind, bool) {
-	all := All()
-	at := slices.IndexFunc(all, func(k Kind) bool { return k.Name == name })
-	if at < 0 {
-		return Kind{}, false
+	for _, k := range All() {
+		if k.Name == name {
+			return k, true
+		}
 	}
-	return all[at], true
+	return Kind{}, false
 }
 
 // Names returns the names of all targets.

@@ -43,7 +43,7 @@ func (w *Writer) dropRedundantWrites(ctx context.Context, docs []target.Document
 	if len(candidates) == 0 {
 		return docs
 	}
-	stored, err := w.cfg.Target.View(w.cfg.Generation).MatchHashes(ctx, candidates)
+	stored, err := target.NewView(w.cfg.Target.Reader, w.cfg.Generation).MatchHashes(ctx, candidates)
 	if err != nil {
 		return docs
 	}
