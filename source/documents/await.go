@@ -19,17 +19,14 @@ type Visibility struct {
 	Lacked  []source.Commit // the commits that are unknown to the server
 }
 
-type guardKey struct{}
+// Guards reports whether the database can check commits along with a statement: see source.Guard.
+func (l *Loader[C]) Guards() bool { return l.db.Guards }
 
-// Guard implements source.Guard.
-func (l *Loader[C]) Guard(ctx context.Context, commits []source.Commit) (context.Context, bool) {
-	return context.WithValue(ctx, guardKey{}, commits), l.db.Guards
-}
-
-// Guarded returns the commits that a statement under ctx must check.
-func Guarded(ctx context.Context) []source.Commit {
-	commits, _ := ctx.Value(guardKey{}).([]source.Commit)
-	return commits
+// Guarded implements source.Guard.
+func (d *documents[C]) Guarded(commits []source.Commit) (source.Documents, bool) {
+	guarded := *d
+	guarded.guard = commits
+	return &guarded, d.Guards()
 }
 
 // AwaitVisible implements source.Documents. After a failover, the Loader switches servers at the

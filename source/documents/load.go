@@ -40,8 +40,8 @@ type Statement interface {
 	// Run runs the query for the given keys. For each result row, it calls the callback with the
 	// index of the row's key in keys. The keys must match exactly (see ValuesHaveSameText). Run
 	// returns a RowError if a single row may have caused the failure and the connection is still
-	// usable.
-	Run(ctx context.Context, keys []Key, found func(n int, fields []source.Field)) error
+	// usable. For guard, see source.Guard.
+	Run(ctx context.Context, keys []Key, guard []source.Commit, found func(n int, fields []source.Field)) error
 	// Renew replaces the plan, with far fewer round trips than Conn.Prepare. It returns ErrOutdated
 	// if the table's key or the query's columns may have changed.
 	Renew(ctx context.Context) error
@@ -99,6 +99,7 @@ type documents[C Conn] struct {
 	query    source.Query
 	maxBatch *pace.Size // keys per statement; less than maxKeys after a timeout
 	cost     *costSamples
+	guard    []source.Commit // see Guarded
 	// checkCaughtUp fails unless a connection's read replica has caught up with the primary. It is
 	// nil on the primary.
 	checkCaughtUp func(context.Context, C) error
@@ -262,11 +263,11 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 		}
 		keys, indexes = append(keys, key), append(indexes, i)
 	}
-	if len(keys) == 0 && len(Guarded(ctx)) > 0 {
+	if len(keys) == 0 && len(l.guard) > 0 {
 		return source.ErrNotVisible // no statement would check the commits
 	}
 	if sql := statement.MainTableFilter().KeysSQL; sql != "" && len(keys) > 0 {
-		if keys, indexes, err = k.dropKeysWithoutRow(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes); err != nil {
+		if keys, indexes, err = k.dropKeysWithoutRow(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes, l.guard); err != nil {
 			return err
 		}
 	}
@@ -274,7 +275,7 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 		return nil
 	}
 	seen := make([]bool, len(keys))
-	return statement.Run(ctx, keys, func(n int, fields []source.Field) {
+	return statement.Run(ctx, keys, l.guard, func(n int, fields []source.Field) {
 		if seen[n] {
 			l.emitDocument(indexes[n], nil, errMultipleRows)
 			return
@@ -290,13 +291,13 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 // The documents are loaded by a separate query, which may see a different snapshot. That is safe:
 // if a row is inserted or deleted in between, its change message causes the document to be loaded
 // again.
-func (k *pooledConn[C]) dropKeysWithoutRow(ctx context.Context, q source.Query, keys []Key, keyIndexes []int) ([]Key, []int, error) {
+func (k *pooledConn[C]) dropKeysWithoutRow(ctx context.Context, q source.Query, keys []Key, keyIndexes []int, guard []source.Commit) ([]Key, []int, error) {
 	statement, err := k.cachedStatement(ctx, q)
 	if err != nil {
 		return nil, nil, err
 	}
 	exists := make([]bool, len(keys))
-	err = statement.Run(ctx, keys, func(n int, _ []source.Field) { exists[n] = true })
+	err = statement.Run(ctx, keys, guard, func(n int, _ []source.Field) { exists[n] = true })
 	kept := 0
 	for n := range keys {
 		if exists[n] {

@@ -55,7 +55,7 @@ type Database[C Conn] struct {
 	// Watch returns a function that checks whether the given transactions are visible to other
 	// sessions yet. Watch returns nil if the database can check none of the transactions.
 	Watch func(commits []source.Commit) VisibilityCheck[C]
-	// Guards is set if loads and lookups check the commits that Guarded returns.
+	// Guards is set if loads and lookups check the commits that they are given.
 	Guards bool
 	// Explain wraps an error with the context that an operator needs.
 	Explain  func(error) error

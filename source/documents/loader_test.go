@@ -39,7 +39,7 @@ func (s *fakeDatabase) OverriddenSettings(context.Context) ([]OverriddenSetting,
 }
 func (s *fakeDatabase) Set(context.Context, string, string) error { return nil }
 
-func (s *fakeDatabase) Run(ctx context.Context, keys []Key, found func(int, []source.Field)) error {
+func (s *fakeDatabase) Run(ctx context.Context, keys []Key, _ []source.Commit, found func(int, []source.Field)) error {
 	if err := s.run(ctx, keys); err != nil {
 		return err
 	}

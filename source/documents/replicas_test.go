@@ -153,8 +153,8 @@ func (p replicaPair) commitWithoutReplica(t *testing.T) source.Position {
 	}
 	wantWaiting(t, d, commits)
 	p.wantGuarded(t, d, commits, false)
-	loadBadKey := func(ctx context.Context) error { return d.Load(ctx, []string{"no number"}, nil) }
-	if err := source.IfVisible(t.Context(), d, commits, loadBadKey); !errors.Is(err, source.ErrNotVisible) {
+	loadBadKey := func(d source.Documents) error { return d.Load(t.Context(), []string{"no number"}, nil) }
+	if err := source.IfVisible(d, commits, loadBadKey); !errors.Is(err, source.ErrNotVisible) {
 		t.Errorf("got %v from a load that needs no statement, want ErrNotVisible", err)
 	}
 	if p.kind == mysql.MariaDB {
@@ -189,15 +189,15 @@ func (p replicaPair) wantGuarded(t *testing.T, d source.Documents, commits []sou
 	finder := p.source(t, route.Encoding{}, nil).(source.Tracer).NewAffectedDocumentFinder(func() source.Position { return "" })
 	defer finder.Close(t.Context())
 	var loaded, found string
-	loadErr := source.IfVisible(t.Context(), d, commits, func(ctx context.Context) error {
-		return d.Load(ctx, []string{"1"}, func(_ int, fields []source.Field, refused error) error {
+	loadErr := source.IfVisible(d, commits, func(d source.Documents) error {
+		return d.Load(t.Context(), []string{"1"}, func(_ int, fields []source.Field, refused error) error {
 			loaded = string(fields[1].Value.Bytes)
 			return refused
 		})
 	})
-	findErr := source.IfVisible(t.Context(), finder, commits, func(ctx context.Context) error {
+	findErr := source.IfVisible(finder, commits, func(finder source.Finder) error {
 		lookup := &source.Lookup{Inputs: []string{"id"}, Types: []string{"int"}, SQL: "SELECT v FROM t", KeyColumns: 1}
-		return finder.Find(ctx, p.table("t"), lookup, [][]source.Value{{{Kind: source.Null}}}, func(keys [][]source.Value) error {
+		return finder.Find(t.Context(), p.table("t"), lookup, [][]source.Value{{{Kind: source.Null}}}, func(keys [][]source.Value) error {
 			found = string(keys[len(keys)-1][0].Bytes)
 			return nil
 		})

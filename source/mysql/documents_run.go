@@ -55,7 +55,7 @@ func fieldNames(columns []mysql.Field) []string {
 }
 
 // Run implements documents.Statement.
-func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found func(int, []source.Field)) error {
+func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, _ []source.Commit, found func(int, []source.Field)) error {
 	sql, err := s.sqlForKeys(keys)
 	if err != nil {
 		return err

@@ -7,7 +7,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/documents"
 )
 
 // execGuarded runs the statements that add queues, in one round trip. It checks the commits first,
@@ -40,9 +39,9 @@ func showsCommits(result *pgconn.Result, commits []source.Commit) bool {
 	return err == nil && !v.Running && len(v.Lacked) == 0
 }
 
-// queryGuarded is execGuarded for one statement, and the commits that ctx guards.
-func (c *documentConn) queryGuarded(ctx context.Context, sql string, params [][]byte) *pgconn.Result {
-	results, err := c.execGuarded(ctx, documents.Guarded(ctx), func(b *pgconn.Batch) { b.ExecParams(sql, params, nil, nil, nil) })
+// queryGuarded is execGuarded for one statement.
+func (c *documentConn) queryGuarded(ctx context.Context, commits []source.Commit, sql string, params [][]byte) *pgconn.Result {
+	results, err := c.execGuarded(ctx, commits, func(b *pgconn.Batch) { b.ExecParams(sql, params, nil, nil, nil) })
 	if err != nil {
 		return &pgconn.Result{Err: err}
 	}

@@ -78,7 +78,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 		return nil, s.classifyError(err)
 	}
 	// Run the statement once with no keys, because the server checks privileges only at execution.
-	if err := s.Run(ctx, nil, nil); err != nil {
+	if err := s.Run(ctx, nil, nil, nil); err != nil {
 		if failed, ok := errors.AsType[*documents.RowError](err); ok && !failed.Slow { // no rows were read
 			return nil, documents.InvalidQueryFault(s.spec, -1, failed.Err)
 		}
@@ -231,14 +231,10 @@ func (s *documentStatement) KeyKinds() []source.Kind { return s.kinds }
 // Run implements documents.Statement. It executes two prepared statements: the first fails if the
 // query's columns have changed, and the second loads the documents. They share one round trip and
 // one transaction, so no ALTER TABLE can come between them.
-func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found func(int, []source.Field)) error {
+func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, commits []source.Commit, found func(int, []source.Field)) error {
 	arrays := make([][]byte, len(s.key))
 	for i := range arrays {
 		arrays[i] = encodeTextArray(keys, i)
-	}
-	var commits []source.Commit
-	if len(keys) > 0 { // otherwise the statement is being prepared
-		commits = documents.Guarded(ctx)
 	}
 	results, err := s.c.execGuarded(ctx, commits, func(batch *pgconn.Batch) {
 		batch.ExecPrepared(s.name+shapeSuffix, nil, nil, nil)

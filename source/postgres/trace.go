@@ -279,7 +279,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 	}
 	params = append(params, append([]byte{}, page.After...)) // nil would be NULL
 	sql := affectedDocumentKeysSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, len(page.Rows), fmt.Sprintf("$%d", len(params)))
-	result := c.queryGuarded(ctx, sql, params)
+	result := c.queryGuarded(ctx, page.Guard, sql, params)
 	if result.Err != nil {
 		if err = classifyLookupError(result.Err); !errors.Is(err, source.ErrLookupFailed) {
 			err = classifyError(err, "looking up documents of "+page.Table)

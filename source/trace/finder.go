@@ -24,7 +24,8 @@ type Page struct {
 	Table  string
 	Lookup *source.Lookup
 	Rows   [][]source.Value
-	After  string // the cursor of the last key of the previous page; "" for the first
+	After  string          // the cursor of the last key of the previous page; "" for the first
+	Guard  []source.Commit // see source.Guard
 }
 
 // Conn is a connection that runs lookups.
@@ -49,7 +50,16 @@ func (f *LookupError) Unwrap() []error { return []error{source.ErrLookupFailed, 
 
 // Finder implements source.Finder: it finds the documents that changed rows affect, using the
 // database connections of a document loader.
-type Finder[C Conn] struct{ *documents.Loader[C] }
+type Finder[C Conn] struct {
+	*documents.Loader[C]
+
+	guard []source.Commit
+}
+
+// Guarded implements source.Guard.
+func (f Finder[C]) Guarded(commits []source.Commit) (source.Finder, bool) {
+	return Finder[C]{f.Loader, commits}, f.Guards()
+}
 
 // Find implements source.Finder.
 func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, rows [][]source.Value, found func([][]source.Value) error) error {
@@ -60,7 +70,7 @@ func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, row
 	for maxRows := maxBatchRows; len(rows) > 0; {
 		n := countRowsInNextBatch(rows, maxRows)
 		var failure *LookupError
-		switch err := f.findAllPages(ctx, Page{Table: table, Lookup: l, Rows: rows[:n]}, found); {
+		switch err := f.findAllPages(ctx, Page{Table: table, Lookup: l, Rows: rows[:n], Guard: f.guard}, found); {
 		case err == nil:
 			rows = rows[n:]
 		case errors.As(err, &failure) && failure.Slow && n > 1 && maxRows == maxBatchRows:

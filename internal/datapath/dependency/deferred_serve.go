@@ -75,7 +75,7 @@ func (w *worker) serveSet(ctx context.Context, s *deferredSet, tracked *trackedG
 	var again []string
 	rows, found := 0, 0
 	for _, l := range lookups {
-		switch err := w.runLookupQuery(ctx, l); {
+		switch err := w.runLookupQuery(ctx, w.finder, l); {
 		case err == nil:
 		case ctx.Err() != nil:
 			return true, context.Cause(ctx)

@@ -162,7 +162,7 @@ func (w *worker) runJob(ctx context.Context, j *job) error {
 	e := j.group.edge
 	// A scan or a bulk lookup is too costly to run in vain.
 	if load := w.records.StoreLoad(&e.gen.Generation); !w.mustDefer(j, load) && !e.lookup.Scans && !j.isBulk() {
-		err := source.IfVisible(ctx, w.finder, j.commits, func(ctx context.Context) error { return w.lookUp(ctx, j, load) })
+		err := source.IfVisible(w.finder, j.commits, func(f source.Finder) error { return w.lookUp(ctx, f, j, load) })
 		if !errors.Is(err, source.ErrNotVisible) {
 			return err
 		}
@@ -180,7 +180,7 @@ func (w *worker) runJob(ctx context.Context, j *job) error {
 	if w.mustDefer(j, load) {
 		return errDeferred
 	}
-	return w.lookUp(ctx, j, load)
+	return w.lookUp(ctx, w.finder, j, load)
 }
 
 func (w *worker) mustDefer(j *job, load StoreLoad) bool {
@@ -188,7 +188,7 @@ func (w *worker) mustDefer(j *job, load StoreLoad) bool {
 }
 
 // lookUp runs a job's lookup, and charges it.
-func (w *worker) lookUp(ctx context.Context, j *job, load StoreLoad) error {
+func (w *worker) lookUp(ctx context.Context, finder source.Finder, j *job, load StoreLoad) error {
 	e := j.group.edge
 	l := &lookup{edge: e, rows: slices.Sorted(maps.Keys(j.rows)), changed: j.commits[0].At, deadline: j.deadline(), publishAll: j.publishAlone}
 	if j.group.repeats {
@@ -200,7 +200,7 @@ func (w *worker) lookUp(ctx context.Context, j *job, load StoreLoad) error {
 		}
 		return w.queue.markLarge(j)
 	}
-	err := w.runLookupQuery(ctx, l)
+	err := w.runLookupQuery(ctx, finder, l)
 	if err == nil && j.group.repeats {
 		w.deferred.charge(l, load)
 	}
@@ -234,7 +234,7 @@ type lookup struct {
 func (l *lookup) isLarge() bool { return l.found > pace.Combined*len(l.rows) }
 
 // runLookupQuery runs a lookup, and publishes a message for each affected document.
-func (w *worker) runLookupQuery(ctx context.Context, l *lookup) error {
+func (w *worker) runLookupQuery(ctx context.Context, finder source.Finder, l *lookup) error {
 	w.buf.Reset()
 	w.messages = w.messages[:0]
 	rows := make([][]source.Value, len(l.rows))
@@ -247,7 +247,7 @@ func (w *worker) runLookupQuery(ctx context.Context, l *lookup) error {
 	defer cancel()
 	limited, elapsed := source.WithStopwatch(limited)
 	e := l.edge
-	err := w.finder.Find(limited, e.gen.Table, e.lookup, rows, func(keys [][]source.Value) error {
+	err := finder.Find(limited, e.gen.Table, e.lookup, rows, func(keys [][]source.Value) error {
 		defer func(since time.Time) { l.took -= time.Since(since) }(time.Now())
 		l.found += len(keys)
 		if l.isLarge() { // the rows may change again before the lookup ends

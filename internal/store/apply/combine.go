@@ -69,18 +69,18 @@ func (h *Handler) writeCombined(ctx, waiting context.Context, writers write.Slot
 }
 
 func (h *Handler) writeIfVisible(ctx context.Context, w *work) error {
-	load := func(ctx context.Context) error {
-		_, err := h.loadAndWrite(ctx, h.cfg.Loader, h.cfg.Writer.WriteLoaded, w.docs)
+	load := func(from *write.Loader) error {
+		_, err := h.loadAndWrite(ctx, from, h.cfg.Writer.WriteLoaded, w.docs)
 		return err
 	}
-	err := h.cfg.Loader.IfVisible(ctx, w.commits, load)
+	err := h.cfg.Loader.IfVisible(w.commits, load)
 	if errors.Is(err, source.ErrNotVisible) {
 		visible, cancel := context.WithTimeout(ctx, maxEditWait)
 		defer cancel()
 		if err := h.cfg.Loader.AwaitVisible(visible, w.commits); err != nil {
 			return errors.Join(errWriteAlone, err)
 		}
-		err = load(ctx)
+		err = load(h.cfg.Loader)
 	}
 	if err != nil && ctx.Err() != nil {
 		return errWriteAlone

@@ -196,7 +196,6 @@ func (h *Handler) writeAlone(ctx context.Context, w *work, docs []*pendingDoc) e
 		send = h.cfg.Writer.WriteSuspects
 	}
 	from := h.cfg.Loader.ForBatch(ctx, len(docs))
-	defer h.cfg.Loader.LearnFrom(from)
 	done, err := h.loadAndWrite(ctx, from, send, docs)
 	unwritten, _ := errors.AsType[write.UnwrittenError](err)
 	w.finish(docs[:done], slices.Concat(docs[done:done+unwritten.Suspects], unavailableAmong(docs[done:], err)))

@@ -26,25 +26,27 @@ type Loader struct {
 	cfg       *Config
 	documents source.Documents
 
-	docsPerLoad  atomic.Int64 // estimate of how many fit into MaxBytes
-	loadDuration atomic.Int64
-	// These are shared with the loaders for the read replica.
-	docBytes       *atomic.Int64                   // the average size in the last load
-	replicaFailure *atomic.Pointer[ReplicaFailure] // nil while the replica works
+	*measurements
+}
+
+// measurements are shared by the loaders of a generation.
+type measurements struct {
+	docsPerLoad    atomic.Int64 // estimate of how many fit into MaxBytes
+	docBytes       atomic.Int64 // the average size in the last load
+	loadDuration   atomic.Int64
+	replicaFailure atomic.Pointer[ReplicaFailure] // nil while the replica works
 }
 
 // NewLoader returns a loader that reads the primary through documents.
 func NewLoader(cfg *Config, documents source.Documents) *Loader {
-	l := &Loader{cfg: cfg, documents: documents, docBytes: new(atomic.Int64), replicaFailure: new(atomic.Pointer[ReplicaFailure])}
+	l := &Loader{cfg: cfg, documents: documents, measurements: &measurements{}}
 	l.docsPerLoad.Store(MaxKeys)
 	return l
 }
 
 // from returns a loader of the same documents from another server.
 func (l *Loader) from(documents source.Documents) *Loader {
-	other := &Loader{cfg: l.cfg, documents: documents, docBytes: l.docBytes, replicaFailure: l.replicaFailure}
-	other.docsPerLoad.Store(l.docsPerLoad.Load())
-	return other
+	return &Loader{l.cfg, documents, l.measurements}
 }
 
 // Keys returns up to limit of the table's keys after the cursor: see source.Documents.
@@ -59,8 +61,8 @@ func (l *Loader) AwaitVisible(ctx context.Context, commits []source.Commit) erro
 }
 
 // IfVisible saves the round trip of AwaitVisible: see source.IfVisible.
-func (l *Loader) IfVisible(ctx context.Context, commits []source.Commit, load func(context.Context) error) error {
-	return source.IfVisible(ctx, l.documents, commits, load)
+func (l *Loader) IfVisible(commits []source.Commit, load func(*Loader) error) error {
+	return source.IfVisible(l.documents, commits, func(guarded source.Documents) error { return load(l.from(guarded)) })
 }
 
 // Work returns the time spent on loads: see record.Generation.LoadWork.

@@ -40,14 +40,6 @@ func (l *Loader) ForBatch(ctx context.Context, n int) *Loader {
 	return l.from(&confirmedReplica{Documents: replica, primary: l})
 }
 
-// LearnFrom keeps the measurements of a loader that ForBatch has returned.
-func (l *Loader) LearnFrom(other *Loader) {
-	if other != l {
-		l.docsPerLoad.Store(other.docsPerLoad.Load())
-		l.loadDuration.Add(other.loadDuration.Load())
-	}
-}
-
 // confirmedReplica loads documents from a replica, and the ones that it does not return from the
 // primary. A replication filter therefore cannot delete or reject a document.
 type confirmedReplica struct {
