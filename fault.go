@@ -1,6 +1,7 @@
 package kafkasync
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 )
@@ -35,7 +36,11 @@ func (c Class) String() string {
 type Fault struct { //nolint:errname // a term of the domain: it is data for an operator first, an error second
 	Class Class  `json:"-"`
 	What  string `json:"what"` // "the replication slot kafkasync_shop does not exist"
-	Risk  string `json:"risk"` // which data may be lost; "" if none
+	// Operation and Cause are parts of What: what was being done, such as "opening the log", and why
+	// that has failed, without a library's error. Each is "" if What has no such separate part.
+	Operation string `json:"operation,omitempty"`
+	Cause     string `json:"cause,omitempty"`
+	Risk      string `json:"risk"` // which data may be lost; "" if none
 	// Fix is a command, or what to change in the config file; "" if nothing needs to be done.
 	Fix string `json:"fix"`
 	Err error  `json:"-"` // the error of the server or the library; may be nil
@@ -80,6 +85,22 @@ func FaultOf(err error) (doing string, f Fault) {
 		}
 	}
 	return "", Fault{Class: ClassOf(err), What: err.Error(), Unreachable: Unreachable(err)}
+}
+
+// Flatten returns err as a Fault that can be sent or stored as JSON: What has the whole text.
+func Flatten(err error) Fault {
+	doing, f := FaultOf(err)
+	flat := Fault{What: doing + f.Summary(), Cause: cmp.Or(f.Cause, f.What), Risk: f.Risk, Fix: f.Fix}
+	if inner := errors.Unwrap(err); inner != nil && !errors.As(err, new(*Fault)) {
+		if prefix, wraps := strings.CutSuffix(flat.What, ": "+inner.Error()); wraps {
+			doing, flat.Cause = prefix, inner.Error()
+		}
+	}
+	flat.Operation = strings.TrimSuffix(doing+f.Operation, ": ")
+	if flat.Cause == flat.What || !strings.Contains(flat.What, flat.Cause) { // What may have been reworded
+		flat.Cause = ""
+	}
+	return flat
 }
 
 // ClassOf returns the class of the first Fault in err's chain; Retry if there is none.

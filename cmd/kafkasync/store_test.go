@@ -2,7 +2,8 @@ package main_test
 
 import (
 	"encoding/json"
-	"errors"
+	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -19,7 +20,7 @@ func TestStoreVerify_PrintsSuggestedRemedyForTransientError(t *testing.T) {
 		var answer any = api.Result{Done: true, Verification: 1}
 		if r.URL.Path == "/api/status" {
 			if inspections.Add(1) <= 2 {
-				store.LastError = api.LastErrorOf(errors.New("verifying: unexpected EOF"))
+				store.LastError = api.LastErrorOf(fmt.Errorf("verifying: %w", io.ErrUnexpectedEOF))
 			} else {
 				store.Verification.Ended = fixedNow()
 			}

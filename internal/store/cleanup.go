@@ -13,11 +13,9 @@ import (
 const cleanupTask = "delete old fills"
 
 func cleanupWarning(err error) kafkasync.Fault {
-	doing, fault := kafkasync.FaultOf(err)
-	return kafkasync.Fault{
-		What: record.Truncate(doing+fault.Summary(), record.MaxErrorBytes), Risk: "the old index takes disk space; searches use the new index",
-		Fix: cmp.Or(fault.Fix, "wait: the store keeps trying"),
-	}
+	fault := *record.FaultFor(err)
+	fault.Risk, fault.Fix = "the old index takes disk space; searches use the new index", cmp.Or(fault.Fix, "wait: the store keeps trying")
+	return fault
 }
 
 // removeReplacedGenerations deletes the old generations after a reindex, and removes their names

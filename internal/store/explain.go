@@ -11,7 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/compare"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -52,8 +51,8 @@ func (s *Store) serveExplainRequests(ctx context.Context) {
 		}
 		response := &record.ExplainResponse{Request: request.Request, Explanation: found}
 		if err != nil {
-			doing, fault := kafkasync.FaultOf(err)
-			response.Fault = &kafkasync.Fault{What: record.Truncate(doing+fault.Summary(), record.MaxErrorBytes), Fix: fault.Fix}
+			response.Fault = record.FaultFor(err)
+			response.Fault.Risk = ""
 		}
 		_, _ = s.leader.report(ctx, record.Report{Explained: response}) // the command then times out
 	}

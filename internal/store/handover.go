@@ -108,9 +108,8 @@ func (h *handover) handOver(ctx context.Context, now time.Time, why error) {
 	if h.hold = min(2*h.hold, maxHold); h.hold == 0 || now.Sub(h.handedOverAt) > resetHoldAfter {
 		h.hold = minHold
 	}
-	doing, cause := kafkasync.FaultOf(why)
 	h.handedOverAt, h.state.HandedOver = now, &kafkasync.Fault{
-		What: record.Truncate("process "+h.store.cfg.Process+" has handed its work to the other processes: "+doing+cause.Summary(), record.MaxErrorBytes),
+		What: record.Truncate("process "+h.store.cfg.Process+" has handed its work to the other processes: "+kafkasync.Flatten(why).What, record.MaxErrorBytes),
 		Fix:  "check that process's network and credentials; it takes work again by itself",
 	}
 	h.store.cfg.Logger.WarnContext(ctx, "this process hands its work to the store's other processes, which reach the database and the target", "err", why)

@@ -251,8 +251,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	} else if lastError != nil {
 		_, r.Held = errors.AsType[record.NeedsApprovalError](lastError)
 		_, r.Foreign = errors.AsType[ownershipConflictError](lastError)
-		doing, fault := kafkasync.FaultOf(lastError)
-		r.LastError = &kafkasync.Fault{What: record.Truncate(doing+fault.Summary(), record.MaxErrorBytes), Risk: fault.Risk, Fix: fault.Fix}
+		r.LastError = record.FaultFor(lastError)
 	}
 	addFit(r, s.currentFit())
 }

@@ -64,6 +64,7 @@ func (r *Replica[C]) labelAsReplicaError(err error) error {
 	doing, fault := kafkasync.FaultOf(err)
 	rename := strings.NewReplacer(".url", ".read_url")
 	fault.What, fault.Fix = "read_url: "+rename.Replace(doing+fault.What), rename.Replace(fault.Fix)
+	fault.Operation, fault.Cause = "", "" // the headline must name the replica
 	return &fault
 }
 

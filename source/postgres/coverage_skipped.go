@@ -255,11 +255,10 @@ func (o *skippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name
 // is the decoding error, and refused is the query's error.
 func cannotSkipRowFault(why, refused error) error {
 	doing, fault := kafkasync.FaultOf(why)
-	fault.What = doing + fault.What
 	if _, read := kafkasync.FaultOf(refused); read.Fix != "" && read.Fix != fault.Fix {
 		fault.Fix += "; or make the table readable, so that a backfill can resend it: " + read.Fix
 	}
-	return &fault
+	return fmt.Errorf("%s%w", doing, &fault)
 }
 
 // probeTableRead reads one row of a table, as a backfill does.

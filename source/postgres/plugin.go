@@ -211,14 +211,16 @@ func (s *stream) explainIfServerCannotSendTx(err error) error {
 	if hasConcurrentDDLDecodingBug(s.serverVersion) && isAllocationOver1GBError(pg) {
 		// Stop instead of retrying: each attempt is expensive for the server, and fails until
 		// Postgres is upgraded to a release without this bug.
+		const cause = "the server cannot decode the WAL, most likely because of a Postgres bug that is triggered by " +
+			"a schema change while other transactions are open"
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, Fix: fixDDLDecodingBug, Err: oneLineError{pg},
 			Risk: "the server's disk space: no changes are lost, but WAL accumulates until this is fixed",
-			What: doing + "the server cannot decode the WAL, most likely because of a Postgres bug that is triggered by " +
-				"a schema change while other transactions are open",
+			What: doing + cause, Cause: cause,
 		}
 	}
-	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + "a changed row " + whyServerCannotSendRow(pg), Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLineError{pg}}
+	cause := "a changed row " + whyServerCannotSendRow(pg)
+	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + cause, Cause: cause, Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLineError{pg}}
 	if !s.decoder.Open {
 		return source.WrapInLostError(fault)
 	}

@@ -156,7 +156,8 @@ func errorIfServerSkippedChanges(m *pgproto3.NoticeResponse) error {
 		return nil
 	}
 	fault := walOlderThanPublicationFault()
-	fault.What, fault.Err = "reading the WAL: "+fault.What, fmt.Errorf("%s: %s", m.Severity, m.Message)
+	fault.Operation, fault.Cause = "reading the WAL", fault.What
+	fault.What, fault.Err = fault.Operation+": "+fault.Cause, fmt.Errorf("%s: %s", m.Severity, m.Message)
 	return source.WrapInLostError(fault)
 }
 

@@ -1,6 +1,10 @@
 package api
 
-import "github.com/kafkasync/kafkasync"
+import (
+	"cmp"
+
+	"github.com/kafkasync/kafkasync"
+)
 
 // LastError is the current error of a component, as text and in structured form.
 type LastError struct {
@@ -14,14 +18,13 @@ func LastErrorOf(err error) LastError {
 	if err == nil {
 		return LastError{}
 	}
-	doing, fault := kafkasync.FaultOf(err)
-	return LastError{Error: err.Error(), Fault: &kafkasync.Fault{What: doing + fault.Summary(), Risk: fault.Risk, Fix: fault.Fix}}
+	return LastError{Error: err.Error(), Fault: new(kafkasync.Flatten(err))}
 }
 
 // WithPrefix returns the error with a prefix that says where it occurred, such as "node a: ".
 func (t LastError) WithPrefix(prefix string) LastError {
 	fault := t.AsFault()
-	fault.What = prefix + fault.What
+	fault.What, fault.Cause = prefix+fault.What, cmp.Or(fault.Cause, fault.What)
 	return LastError{Error: prefix + t.Error, Fault: &fault}
 }
 

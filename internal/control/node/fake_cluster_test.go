@@ -202,7 +202,10 @@ func TestStatus_FollowerReportsWholeCluster(t *testing.T) {
 		want := []api.Node{
 			{ID: "a", Address: "a:7480", Raft: "a:7400", Role: "leader", Reachable: true},
 			{ID: "b", Address: "b:7480", Raft: "b:7400", Role: "follower", Reachable: true},
-			{ID: "c", Raft: "c:7400", Role: "follower", LastError: lastError("it does not respond: nothing is listening at c:7400", "", "start the node: kafkasync run --node c; if the node is running, check why it is unreachable at c:7400")},
+			{ID: "c", Raft: "c:7400", Role: "follower", LastError: api.LastErrorOf(&kafkasync.Fault{
+				What: "it does not respond", Err: errors.New("nothing is listening at c:7400"),
+				Fix: "start the node: kafkasync run --node c; if the node is running, check why it is unreachable at c:7400",
+			})},
 		}
 		if !reflect.DeepEqual(got.Cluster.Nodes, want) {
 			t.Errorf("node %s: got the nodes %+v, want %+v", id, got.Cluster.Nodes, want)

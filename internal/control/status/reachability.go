@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -129,15 +130,17 @@ func (r *Collector) unreachableServersFault(state raftstate.Status, s pipeline.S
 		return nil
 	}
 	var whats, fixes []string
+	var cause string
 	for _, server := range []ProbeResult{found.Kafka, found.databaseProbeResult(s.Name)} {
 		if fault := server.AsFault(); server.Unreachable {
 			whats, fixes = append(whats, fault.What), append(fixes, fault.Fix)
+			cause = cmp.Or(cause, fault.Cause, fault.What)
 		}
 	}
 	if len(whats) == 0 {
 		return nil
 	}
-	fault := &kafkasync.Fault{What: strings.Join(whats, "; and "), Fix: strings.Join(slices.DeleteFunc(fixes, func(fix string) bool { return fix == "" }), "; and ")}
+	fault := &kafkasync.Fault{What: strings.Join(whats, "; and "), Cause: cause, Fix: strings.Join(slices.DeleteFunc(fixes, func(fix string) bool { return fix == "" }), "; and ")}
 	if len(state.Nodes) > 1 {
 		fault.What = fmt.Sprintf("node %s: %s", state.ID, fault.What)
 	}

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
@@ -39,6 +40,7 @@ func (h *handlers) statusFor(r *http.Request) api.Status {
 		s := &status.Stores[i]
 		if fault := s.AsFault(); quotedResponse.MatchString(fault.What) {
 			fault.What = quotedResponse.ReplaceAllString(fault.What, "$1")
+			fault.Operation, fault.Cause = keptIn(fault.What, fault.Operation), keptIn(fault.What, fault.Cause)
 			s.LastError = api.LastErrorOf(&fault)
 		}
 		s.Throttle, s.Refused = redactThrottle(s.Throttle), slices.Clone(s.Refused)
@@ -47,6 +49,14 @@ func (h *handlers) statusFor(r *http.Request) api.Status {
 		}
 	}
 	return status
+}
+
+// keptIn returns what is left of a part of an error in its redacted text.
+func keptIn(redacted, part string) string {
+	if part = quotedResponse.ReplaceAllString(part, "$1"); strings.Contains(redacted, part) {
+		return part
+	}
+	return ""
 }
 
 func redactThrottle(t *api.Throttle) *api.Throttle {

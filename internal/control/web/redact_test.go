@@ -1,6 +1,8 @@
 package web_test
 
 import (
+	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -13,8 +15,8 @@ import (
 
 func TestRejectionReasons_NeedToken(t *testing.T) {
 	stores := exampleStores()
-	stores[1].LastError = lastError("the receiver responds with 500 Internal Server Error: 12.50 is out of range", "")
-	stores[0].LastError = lastError(`the search engine cannot write the document "a: b" to p-1: 500 12.50 is out of range`, "")
+	stores[1].LastError = api.LastErrorOf(fmt.Errorf("sending: %w", errors.New("the receiver responds with 500 Internal Server Error: 12.50 is out of range")))
+	stores[0].LastError = api.LastErrorOf(fmt.Errorf(`the search engine cannot write the document "a: b" to p-1: %w`, errors.New("500 12.50 is out of range")))
 	stores[0].Throttle = &api.Throttle{Why: "the throttle query fails: 12.50 is out of range"}
 	status := api.Status{Stores: stores, Pipelines: []api.Pipeline{{Name: "shop", Throttle: stores[0].Throttle}}}
 	url := start(t, web.Config{Token: "s3cret"}, &reporter{status: status}, prometheus.NewRegistry())

@@ -105,7 +105,7 @@ func (b *Backfill) resetProgress() {
 func (b *Backfill) SetFault(f *kafkasync.Fault) {
 	b.Error, b.Fault = "", nil
 	if f != nil {
-		b.Error, b.Fault = f.Error(), &kafkasync.Fault{What: f.Summary(), Risk: f.Risk, Fix: f.Fix}
+		b.Error, b.Fault = f.Error(), new(kafkasync.Flatten(f))
 	}
 }
 

@@ -221,25 +221,25 @@ func (c *client) wrapRequestError(doing string, err error) error {
 		return nil
 	}
 	f := &kafkasync.Fault{
-		Class: kafkasync.Retry, What: fmt.Sprintf("%s: the schema registry at %s does not respond", doing, c.url), Err: err,
+		Class: kafkasync.Retry, What: fmt.Sprintf("the schema registry at %s does not respond", c.url), Err: err,
 		Fix: "start the registry, or correct registry.url; the changes stay in the WAL or binlog until the registry responds",
 	}
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
-		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: the certificate of the schema registry at %s is not trusted", doing, c.url)
+		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("the certificate of the schema registry at %s is not trusted", c.url)
 		f.Fix = "set registry.ca to a file with the CA certificate, and use the certificate's host name in registry.url"
 	}
 	switch status := httpStatusOf(err); status {
 	case 0:
-		return f
+		return fmt.Errorf("%s: %w", doing, f)
 	case http.StatusUnauthorized, http.StatusForbidden:
-		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: the schema registry at %s rejects the credentials", doing, c.url)
+		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("the schema registry at %s rejects the credentials", c.url)
 		f.Fix = "correct registry.username and registry.password, or registry.token; the user must be allowed to read and write the subject"
 	case http.StatusNotFound, http.StatusMethodNotAllowed:
-		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: there is no schema registry at %s", doing, c.url)
+		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("there is no schema registry at %s", c.url)
 		f.Fix = "correct registry.url; Apicurio's URL ends with /apis/ccompat/v7 or /apis/ccompat/v6"
 	default:
-		f.What, f.Fix = fmt.Sprintf("%s: the schema registry at %s returned an error", doing, c.url), "check the schema registry's log"
+		f.What, f.Fix = fmt.Sprintf("the schema registry at %s returned an error", c.url), "check the schema registry's log"
 	}
 	f.Err = shortenHTTPError(err)
-	return f
+	return fmt.Errorf("%s: %w", doing, f)
 }

@@ -122,12 +122,12 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 		parsed.Error.Reason = throttledReason
 	}
 	f := &engineError{response.StatusCode, parsed.Error}
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: f, Fix: c.suggestFix(f)}
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Operation: doing, Cause: f.Error(), Err: f, Fix: c.suggestFix(f)}
 	switch {
 	case f.cause.Type == indexNotFound:
 		return target.ErrDataLost
 	case f.status == http.StatusUnauthorized:
-		fault.What = "the search engine rejects the credentials"
+		fault.What, fault.Operation, fault.Cause = "the search engine rejects the credentials", "", ""
 	case f.status < http.StatusBadRequest:
 		fault.Fix = "redirects are not followed: set the store's url to the engine's own address"
 		if to, err := response.Location(); err == nil {

@@ -45,7 +45,7 @@ func (t *tableTarget) CheckFit(ctx context.Context) (target.Fit, error) {
 	_, fit, err := t.inspect(ctx, nil)
 	for _, fault := range []*kafkasync.Fault{fit.Mismatch, fit.Hazard} {
 		if fault != nil {
-			fault.What = "checking the target table " + t.cfg.Table + ": " + fault.What
+			*fault = kafkasync.Flatten(t.wrapWithRemedy("checking", fault))
 		}
 	}
 	return fit, t.wrapWithRemedy("checking", err)

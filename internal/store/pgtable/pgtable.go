@@ -200,7 +200,8 @@ func (t *tableTarget) wrapWithRemedy(doing string, err error) error {
 	if err == nil {
 		return nil
 	}
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing + " the target table " + t.cfg.Table, Err: err}
+	doing += " the target table " + t.cfg.Table
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Operation: doing, Cause: err.Error(), Err: err}
 	switch sqlState(err) {
 	case missingPrivilege:
 		fault.Fix = "run 'kafkasync check', which prints the missing grants; row security must also allow all rows for the store's role"

@@ -276,3 +276,10 @@ func Truncate(text string, maxLength int) string {
 	}
 	return strings.ToValidUTF8(text, "")
 }
+
+// FaultFor returns an error as a report carries it.
+func FaultFor(err error) *kafkasync.Fault {
+	f := kafkasync.Flatten(err)
+	f.What, f.Operation, f.Cause = Truncate(f.What, MaxErrorBytes), Truncate(f.Operation, MaxErrorBytes), Truncate(f.Cause, MaxErrorBytes)
+	return &f
+}

@@ -147,7 +147,8 @@ func (t *keyspace) wrapWithRemedy(doing string, err error) error {
 	if err == nil {
 		return nil
 	}
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing + " Redis at " + t.client.Options().Addr, Err: err}
+	doing += " Redis at " + t.client.Options().Addr
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Operation: doing, Cause: err.Error(), Err: err}
 	// Before Redis 7, an error inside a script has its code in the middle of the message.
 	contains := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })

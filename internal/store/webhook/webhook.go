@@ -105,8 +105,11 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 	}
 	response, err := r.client.Do(request)
 	if err != nil {
-		fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: stripURLFromError(err), Unreachable: true, Fix: "start the receiver, " +
-			"or correct the store's url in the config file"}
+		cause := stripURLFromError(err)
+		fault := &kafkasync.Fault{
+			Class: kafkasync.Wait, What: doing, Operation: doing, Cause: cause.Error(), Err: cause, Unreachable: true,
+			Fix: "start the receiver, or correct the store's url in the config file",
+		}
 		if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 			fault.Unreachable, fault.Fix = false, "set the store's ca to the path of a file with the CA certificate"
 		}

@@ -83,8 +83,7 @@ func (w *Writer) blame(id string, err error, rejected map[string]error) error {
 		rejected[id] = errors.New(why)
 	// If many documents fail, a part of the target is down.
 	case one.strikes >= MaxStrikes && time.Since(one.since) >= FailingFor && len(known.Refused) < record.MaxListedRejections/2:
-		doing, fault := kafkasync.FaultOf(err)
-		rejected[id] = errors.New(failingReason + doing + fault.Summary())
+		rejected[id] = errors.New(failingReason + kafkasync.Flatten(err).What)
 	case one.strikes > 0 || one.times > 1 && !kafkasync.Unreachable(err):
 		return fmt.Errorf("writing the document %q: %w", id, err)
 	default:

@@ -153,10 +153,10 @@ func (l *Loader) ReplicaWarnings() []kafkasync.Fault {
 	if failure == nil || time.Since(failure.at) > ReplicaWarningTTL {
 		return nil
 	}
-	doing, fault := kafkasync.FaultOf(failure.err)
-	what := "background passes are waiting for the read replica, and other passes read the primary: " + doing + fault.Summary()
+	fault := kafkasync.Flatten(failure.err)
+	what := "background passes are waiting for the read replica, and other passes read the primary: " + fault.What
 	if failure.IsLasting() {
-		what = "the read replica cannot be used, so all passes read the primary: " + doing + fault.Summary()
+		what = "the read replica cannot be used, so all passes read the primary: " + fault.What
 	}
 	if l.cfg.ReplicaLoads {
 		what += "; bulk loads also read the primary"

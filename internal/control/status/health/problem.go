@@ -26,68 +26,28 @@ type Problem struct {
 // headlinePrefix followed by the cause of the error.
 func problemFromLastError(t api.LastError, component, headlinePrefix string) Problem {
 	fault := t.AsFault()
-	cause, detail := splitCauseAndDetail(fault.What, fault.Fix != "" || fault.Risk != "")
-	return Problem{What: headlinePrefix + cause, Detail: detail, Risk: fault.Risk, Fix: fault.Fix, who: component, cause: cause}
+	cause, failed := firstClause(cmp.Or(fault.Cause, fault.What)), ""
+	if fault.Operation != "" && fault.Fix == "" && fault.Risk == "" { // the cause is a library's error
+		cause, _, _ = strings.Cut(fault.Operation, ": ")
+		failed = " failed"
+	}
+	before, after, _ := strings.Cut(fault.What, cause)
+	detail := strings.Trim(before+strings.TrimLeft(after, ": "), ": ")
+	return Problem{What: headlinePrefix + cause + failed, Detail: detail, Risk: fault.Risk, Fix: fault.Fix, who: component, cause: cause + failed}
 }
 
-// splitCauseAndDetail splits an error message into its cause and the details. The message is a
-// chain: the node ("node a: "), the operation ("opening the log: "), a Fault's What text, and a
-// library's error. The function parses text because earlier releases, stored backfills and store
-// processes pass errors on as one string.
-//
-// explained is true if the message includes a Fault's What text. Otherwise, if the message names an
-// operation, the cause is "<operation> failed".
-func splitCauseAndDetail(text string, explained bool) (cause, detail string) {
-	parts := splitErrorChain(text)
-	from := 0
-	for from < len(parts)-1 && (isNodeIDErrorPrefix(parts[from]) || explained && startsWithGerund(parts[from])) {
-		from++
-	}
-	to := from + 1
-	if to < len(parts) && startsWithGerund(parts[from]) {
-		cause = parts[from] + " failed"
-		return cause, strings.Join(slices.Delete(parts, from, to), errorSeparator)
-	}
-	for to < len(parts) && len(strings.Fields(strings.Join(parts[from:to], errorSeparator))) < 3 { // "ERROR" or "dial tcp" is too short for a cause
-		to++
-	}
-	cause = strings.Join(parts[from:to], errorSeparator)
-	return cause, strings.Join(slices.Delete(parts, from, to), errorSeparator)
-}
-
-// errorSeparator separates the parts of an error message.
-const errorSeparator = ": "
-
-// splitErrorChain splits an error message at its colons, except those in parentheses or quotes and
-// those that follow a config key.
-func splitErrorChain(text string) (parts []string) {
-	goesOn := func(part string) bool {
-		last := part[strings.LastIndexByte(part, ' ')+1:]
-		return strings.Count(part, "(") > strings.Count(part, ")") || strings.Count(part, `"`)%2 == 1 ||
-			!startsWithGerund(part) && slices.Contains([]string{"changed", "publish", "stores", "touches"}, last)
-	}
-	for piece := range strings.SplitSeq(text, errorSeparator) {
-		if last := len(parts) - 1; last >= 0 && goesOn(parts[last]) {
-			parts[last] += errorSeparator + piece
-		} else {
-			parts = append(parts, piece)
+// firstClause shortens a cause for a headline. It cuts at the first colon that is not in
+// parentheses or quotes, and does not follow a config key.
+func firstClause(text string) (clause string) {
+	for piece := range strings.SplitAfterSeq(text, ": ") {
+		clause += piece
+		words := strings.Fields(clause) // "ERROR" or "dial tcp" is too short for a cause
+		if len(words) >= 3 && strings.Count(clause, "(") <= strings.Count(clause, ")") && strings.Count(clause, `"`)%2 == 0 &&
+			!slices.Contains([]string{"changed:", "publish:", "stores:", "touches:"}, words[len(words)-1]) {
+			break
 		}
 	}
-	return parts
-}
-
-func isNodeIDErrorPrefix(part string) bool {
-	return strings.HasPrefix(part, "node ") && strings.Count(part, " ") == 1
-}
-
-// startsWithGerund reports whether a part of an error message describes an operation, such as
-// "opening the log". Such a part starts with a word that ends in -ing. A table name can end in -ing
-// too, as in "billing has no key", so the word does not count if a verb such as "has" follows.
-func startsWithGerund(part string) bool {
-	first, rest, _ := strings.Cut(part, " ")
-	second, _, _ := strings.Cut(rest, " ")
-	return strings.HasSuffix(first, "ing") && !strings.HasSuffix(first, "thing") && !strings.Contains(first, ".") &&
-		!slices.Contains([]string{"is", "has", "was", "does", "cannot"}, second)
+	return strings.TrimSuffix(clause, ": ")
 }
 
 // mergeByCause merges problems with the same cause into the first of them. For example, a Kafka

@@ -1,6 +1,7 @@
 package health_test
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -37,22 +38,39 @@ func kafkaAway() api.Status {
 }
 
 func TestEvaluate_PutsRootCauseInHeadlineAndRestOfErrorInDetail(t *testing.T) {
-	for _, tt := range []struct{ what, fix, headline, detail string }{
-		{"Kafka at k:9092 is unreachable: " + driversWords, "start it", "Kafka at k:9092 is unreachable", driversWords},
+	fault := func(what string) error { return &kafkasync.Fault{What: what, Fix: "mend it"} }
+	during := func(operation string, err error) error { return fmt.Errorf("%s: %w", operation, err) }
+	of, refused := api.LastErrorOf, &kafkasync.Fault{What: "the server refuses the password of role cdc: it is wrong", Err: errors.New("FATAL"), Fix: "set it"}
+	for _, tt := range []struct {
+		err              api.LastError
+		headline, detail string
+	}{
+		{of(unreachable("", driversWords)), "Kafka at 127.0.0.1:25036 is unreachable", driversWords},
 		{
-			"node a: opening the log: connecting: the server refuses the password of role cdc: it is wrong: FATAL", "set it",
+			of(during("opening the log", during("connecting", refused))).WithPrefix("node a: "),
 			"the server refuses the password of role cdc", "node a: opening the log: connecting: it is wrong: FATAL",
 		},
-		{"reading the log: read tcp 10.0.0.1:5432: connection reset", "", "reading the log failed", "read tcp 10.0.0.1:5432: connection reset"},
-		{"ERROR: out of memory: 53200", "", "ERROR: out of memory", "53200"},
-		{"something is wrong in the file: line 3", "mend it", "something is wrong in the file", "line 3"},
-		{"billing has no key: none is unique", "add one", "billing has no key", "none is unique"},
-		{`choosing columns: t has no column "a: b", which its rule (match: t) needs: 42703`, "mend it", `t has no column "a: b", which its rule (match: t) needs`, "choosing columns: 42703"},
-		{"something is wrong under stores: in the file", "mend it", "something is wrong under stores: in the file", ""},
-		{"inspecting the tables of touches: t has publish: false: no", "mend it", "t has publish: false", "inspecting the tables of touches: no"},
-		{"closing", "", "closing", ""},
+		{of(during("reading the log", errors.New("read tcp 10.0.0.1:5432: connection reset"))), "reading the log failed", "read tcp 10.0.0.1:5432: connection reset"},
+		{of(errors.New("ERROR: out of memory: 53200")), "ERROR: out of memory", "53200"},
+		{of(fault("something is wrong in the file: line 3")), "something is wrong in the file", "line 3"},
+		{of(fault("billing lacks a key: none is unique")), "billing lacks a key", "none is unique"},
+		{of(during("the first step of the load", fault("the table is gone"))), "the table is gone", "the first step of the load"},
+		{
+			of(during("choosing columns", fault(`t has no column "a: b", which its rule (match: t) needs: 42703`))),
+			`t has no column "a: b", which its rule (match: t) needs`, "choosing columns: 42703",
+		},
+		{of(fault("something is wrong under stores: in the file")), "something is wrong under stores: in the file", ""},
+		{of(during("inspecting the tables of touches", fault("t has publish: false: no"))), "t has publish: false", "inspecting the tables of touches: no"},
+		{of(errors.New("closing")), "closing", ""},
+		// Earlier releases send neither the operation nor the cause.
+		{api.LastError{Error: "x", Fault: &kafkasync.Fault{What: "opening the log: the slot is gone", Fix: "recover"}}, "opening the log", "the slot is gone"},
+		{api.LastError{Error: "the slot is gone: 42704"}, "the slot is gone", "42704"},
 	} {
-		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: lastError(tt.what, "", tt.fix)}}}
+		var sent api.LastError
+		if text, err := json.Marshal(tt.err); err != nil || json.Unmarshal(text, &sent) != nil {
+			t.Fatalf("got %s and %v, want JSON", text, err)
+		}
+		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: sent}}}
 		if got := health.Evaluate(&s, time.Now()); got.Text != "Pipeline shop is waiting: "+tt.headline || got.Problems[0].Detail != tt.detail {
 			t.Errorf("got %q and %q, want %q and %q", got.Text, got.Problems[0].Detail, tt.headline, tt.detail)
 		}
@@ -74,7 +92,7 @@ func TestEvaluate_MergesProblemsWithSameCause(t *testing.T) {
 func TestHealth_MergesPipelineAndTableErrorsAboutTheSameMissingColumn(t *testing.T) {
 	const what, fix = `t has no column "a", which its rule (match: t) needs`, "correct the rule; or wait\nthen: kafkasync pipeline resume shop"
 	s := api.Status{Pipelines: []api.Pipeline{{
-		Name: "shop", State: "stopped", LastError: lastError("choosing the columns of t: "+what, "", fix),
+		Name: "shop", State: "stopped", LastError: api.LastErrorOf(fmt.Errorf("choosing the columns of t: %w", &kafkasync.Fault{What: what, Fix: fix})),
 		Uncovered: []api.UncapturedTable{api.NewUncapturedTable("t", &kafkasync.Fault{What: what, Fix: "correct the rule"})},
 	}}}
 	if got := health.Evaluate(&s, time.Now()).Problems; len(got) != 1 || got[0].What != "Pipeline shop has stopped: "+what || got[0].Fix != fix {
