@@ -115,7 +115,8 @@ func (gen *generation) repairExplained(ctx context.Context, found *record.Explan
 	after, err := gen.explain(ctx, found.ID)
 	// If the document still differs, the write has failed only if neither side has changed.
 	stuck := after.Differs && bytes.Equal(after.Stored, found.Stored) && bytes.Equal(after.Query, found.Query)
-	if found.Repaired = !stuck && after.Reason != record.ReasonRejected; after.Reason == record.ReasonRejected {
+	found.Repaired = !stuck && after.Reason != record.ReasonRejected
+	if after.Reason == record.ReasonRejected {
 		found.Reason, found.Detail = after.Reason, after.Detail
 	}
 	return cmp.Or(err, gen.view().Refresh(ctx))

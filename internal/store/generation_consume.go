@@ -59,7 +59,8 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 	defer abandon()
 	go func() {
 		defer stop()
-		if gen.store.awaitConsumerModeChange(consuming, standalone); gen.store.hasHandedOver() {
+		gen.store.awaitConsumerModeChange(consuming, standalone)
+		if gen.store.hasHandedOver() {
 			stop()
 			abandon() // the batches cannot finish, so do not wait for them
 		}

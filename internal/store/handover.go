@@ -52,7 +52,8 @@ func (h *handover) check(ctx context.Context) error {
 		return nil //nolint:nilerr // the store is paused or stopped
 	}
 	now, peerReaches := time.Now(), s.leader.CachedState().PeerReaches
-	if h.state.Reaches = err == nil; err != nil {
+	h.state.Reaches = err == nil
+	if err != nil {
 		h.failedAt = now
 	}
 	if peerReaches {
@@ -66,7 +67,8 @@ func (h *handover) check(ctx context.Context) error {
 	case err != nil && h.state.Stalled && failedBefore && before.PeerReaches && peerReaches && now.After(h.earliest):
 		h.handOver(ctx, now, err)
 	}
-	if h.publish(); err == nil {
+	h.publish()
+	if err == nil {
 		wait.For(ctx, probeTimeout)
 	}
 	return nil

@@ -48,7 +48,8 @@ func (s *Store) checkQuery(ctx context.Context) error {
 		case kafkasync.SeverityError:
 			s.queryErr = &fault
 		case kafkasync.SeverityWarning:
-			if s.warnings = append(s.warnings, fault); !slices.Contains(before, fault) {
+			s.warnings = append(s.warnings, fault)
+			if !slices.Contains(before, fault) {
 				s.cfg.Logger.WarnContext(ctx, "the store's query has a problem that can make updates slow or documents stale", "err", &fault)
 			}
 		case kafkasync.SeverityOK:

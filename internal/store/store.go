@@ -140,7 +140,8 @@ func (s *Store) Run(ctx context.Context) error {
 			s.leader.answer.Store(&record.Answer{})
 		}
 		s.startAndStopGenerationWorkers(ctx, &tasks) // also after an error: Send may have updated the answer
-		if s.leader.wakeTasks.Broadcast(); err == nil {
+		s.leader.wakeTasks.Broadcast()
+		if err == nil {
 			reported = s.awaitNextReport(ctx, answer)
 		}
 		return err

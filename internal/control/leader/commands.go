@@ -127,7 +127,8 @@ func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 	}
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
 		for _, gen := range r.ActiveGenerations() {
-			if gen.Retried = (time.Time{}); gen.MoreRefused {
+			gen.Retried = (time.Time{})
+			if gen.MoreRefused {
 				gen.Refused = nil
 			}
 		}

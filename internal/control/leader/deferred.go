@@ -18,7 +18,8 @@ func (s *Leader) StoreLoad(gen *dependency.Generation) (load dependency.StoreLoa
 	_, live := s.storeStateAndLiveReports(gen.Store, nil)
 	for i := range live {
 		p := live[i].Generations[gen.Name]
-		if load.DocumentCost = max(load.DocumentCost, p.DocumentCost); p.Behind >= backlogLag && p.Unfinished > 0 {
+		load.DocumentCost = max(load.DocumentCost, p.DocumentCost)
+		if p.Behind >= backlogLag && p.Unfinished > 0 {
 			load.Backlog = min(cmp.Or(load.Backlog, p.Unfinished), p.Unfinished)
 		}
 	}

@@ -103,7 +103,8 @@ func (s *Leader) dropUnsupportedDependencies(ctx context.Context, name string, e
 	}
 	replies := cluster.PollNodes[cluster.SelfReport](ctx, s.records, cluster.OtherNodeIDs(s.records.Status()), cluster.AskSelfReport, nil)
 	if older := cluster.OutdatedNodesFault(raftstate.DependenciesSince, "dependencies", replies); older != nil {
-		if e.Trace = nil; !gen.HasStartedLoading() {
+		e.Trace = nil
+		if !gen.HasStartedLoading() {
 			e.Regular = &older.What
 		}
 	}

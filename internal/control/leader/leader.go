@@ -274,7 +274,8 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	s.mu.Lock()
 	answer.Explain, answer.Throttled = h.explain.request, s.throttles[m.Name].Why != ""
 	answer.News, answer.CatchUp, answer.Drain, answer.Analyze = h.revision, h.waits.catchUp, h.waits.drain, h.waits.analyze
-	if answer.Hurry = h.waits.lastAwaitedReconciliationID(answer.Record.Served); r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
+	answer.Hurry = h.waits.lastAwaitedReconciliationID(answer.Record.Served)
+	if r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
 		h.waits.traced = time.Now()
 	}
 	s.mu.Unlock()

@@ -89,7 +89,8 @@ func (s *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error
 	}
 	for name, text := range s.records.Stores() {
 		known, _ := decodeStoreRaftState(text) // the status shows the error
-		if delete(places, name); known.Served == nil && known.Next != nil && known.Next.Definition.Pipeline == pipeline {
+		delete(places, name)
+		if known.Served == nil && known.Next != nil && known.Next.Definition.Pipeline == pipeline {
 			places[name] = known.Next.Definition.Place
 		}
 	}

@@ -51,7 +51,8 @@ func (s *Leader) Pause(ctx context.Context, o api.PauseStore) (api.Result, error
 			return nil
 		}
 		return s.lockAndUpdateStoreRaftState(ctx, name, func(r *record.Record) {
-			if r.Paused = cmp.Or(r.Paused, now); o.Resume {
+			r.Paused = cmp.Or(r.Paused, now)
+			if o.Resume {
 				r.Paused = time.Time{}
 			}
 		})

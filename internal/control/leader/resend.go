@@ -137,7 +137,8 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 		event.Progress.Held = d.known.Rows - b.Rows
 	}
 	return d.updateGenerationState(ctx, gen.Name, func(stored *record.Record, gen *record.Generation) {
-		if gen.Passes.Apply(event, now); event.Progress.Held == 0 {
+		gen.Passes.Apply(event, now)
+		if event.Progress.Held == 0 {
 			stored.Rows = b.Rows
 		}
 	})

@@ -124,7 +124,8 @@ func (w *catchUpWaiter) runSharedPhase(ctx context.Context, lastStart *time.Time
 		defer w.mu.Unlock()
 		return lastStart.After(notBefore)
 	}
-	if w.step = ""; covered() {
+	w.step = ""
+	if covered() {
 		return nil
 	}
 	select {

@@ -57,7 +57,8 @@ func (w *catchUpWaiter) awaitReconciliation(ctx context.Context, m *supervisor.P
 		}
 		if id = cmp.Or(id, w.requestedReconciliationID()); id == 0 {
 			why, always := w.whyReconciliationIsNeeded(gen, m)
-			if w.skipped = ""; why == "" {
+			w.skipped = ""
+			if why == "" {
 				return true, nil
 			}
 			if w.request.Strict || w.expectsQuickReconciliation(known) {
@@ -139,7 +140,8 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun b
 		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
 			hurried = w.state.lastAwaitedReconciliationID(gen)
 		}
-		if covers = w.state.publishPhaseBegan; len(w.upstream.stores) > 0 {
+		covers = w.state.publishPhaseBegan
+		if len(w.upstream.stores) > 0 {
 			covers = w.called // the upstream stores may lack later commits
 		}
 		w.mu.Unlock()
@@ -152,7 +154,8 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun b
 		if needsNewRun || p.Current == nil && p.Requested == nil {
 			gen.RequestReconciliation("'kafkasync store wait' needs all changes", source.Commit{})
 		}
-		if id = p.CurrentOrNextRunID(); p.Current != nil && p.Requested != nil {
+		id = p.CurrentOrNextRunID()
+		if p.Current != nil && p.Requested != nil {
 			id++
 		}
 		// Mark the reconciliation as urgent before the request is saved. Otherwise a store process

@@ -105,7 +105,8 @@ func (h *Handler) applyBatch(ctx context.Context, cursor *group.Cursor, batch []
 // A retry also adds the newer messages, which then do not wait for a failing document.
 func (h *Handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.Message) error {
 	lag := w.cursor.Lag()
-	if w.lag = lag + int64(len(batch)); lag == 0 || lag <= maxSmall && !w.retry {
+	w.lag = lag + int64(len(batch))
+	if lag == 0 || lag <= maxSmall && !w.retry {
 		return nil
 	}
 	defer h.startOvertaking(ctx, w, nil)()

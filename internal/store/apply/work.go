@@ -68,7 +68,8 @@ func (w *work) add(messages []kafkasync.Message) {
 			continue
 		}
 		if m.Op == kafkasync.Truncated {
-			if w.truncate = max(w.truncate, consumer.Version(m)); w.cfg.state().QueryReadsChildTables() {
+			w.truncate = max(w.truncate, consumer.Version(m))
+			if w.cfg.state().QueryReadsChildTables() {
 				w.reconcileReason = m.Table + " was truncated, and its inheriting tables may still have rows"
 			}
 			continue
@@ -93,7 +94,8 @@ func (w *work) add(messages []kafkasync.Message) {
 			d = &pendingDoc{id: string(m.Key), from: from}
 			w.insert(d)
 		}
-		if d.version = max(d.version, consumer.Version(m)); m.Op == kafkasync.Refreshed {
+		d.version = max(d.version, consumer.Version(m))
+		if m.Op == kafkasync.Refreshed {
 			d.backfilled++
 		}
 	}
@@ -140,7 +142,8 @@ func (w *work) finish(written, suspects []*pendingDoc) {
 		gone[d] = true
 	}
 	isGone := func(d *pendingDoc) bool { return gone[d] }
-	if w.docs = slices.DeleteFunc(w.docs, isGone); len(w.failed) > 0 {
+	w.docs = slices.DeleteFunc(w.docs, isGone)
+	if len(w.failed) > 0 {
 		if w.failed[0] = slices.DeleteFunc(w.failed[0], isGone); len(w.failed[0]) == 0 {
 			w.failed = w.failed[1:]
 		}

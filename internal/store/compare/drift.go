@@ -35,7 +35,8 @@ func (p *reconciliation) findDriftedDocuments(ctx context.Context) (found drift,
 		return found, err
 	}
 	for id, one := range found.documents {
-		if p.suspects[id] = one; one.want == one.got || one.changedByOtherProgram() {
+		p.suspects[id] = one
+		if one.want == one.got || one.changedByOtherProgram() {
 			delete(found.documents, id)
 			if one.want == one.got || p.cfg.Target.Watcher == nil {
 				delete(p.suspects, id)
@@ -87,8 +88,10 @@ func (p *reconciliation) staleDocumentsAreExpected() bool {
 func (p *reconciliation) readVersions(ctx context.Context, documents map[string]comparison) (map[string]int64, error) {
 	versions := map[string]int64{}
 	return versions, p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d target.Document) {
-		if versions[d.ID] = d.Version; d.Body == nil {
-			if delete(documents, d.ID); p.cfg.Target.Watcher == nil {
+		versions[d.ID] = d.Version
+		if d.Body == nil {
+			delete(documents, d.ID)
+			if p.cfg.Target.Watcher == nil {
 				delete(p.suspects, d.ID)
 			}
 		}

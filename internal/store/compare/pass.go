@@ -236,7 +236,8 @@ func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string
 		leave := one.changedByOtherProgram() && p.policy().Routine && p.cfg.Target.Watcher == nil
 		if _, isRejected := listed[id]; one.want != one.got && !isRejected {
 			repairs := !p.blockedDeletes[id] && !leave
-			if p.audit.add(id, one, repairs); repairs {
+			p.audit.add(id, one, repairs)
+			if repairs {
 				p.suspects[id] = one
 			}
 		}

@@ -63,7 +63,8 @@ func (f *failures) recordFailure(id string) failure {
 	defer f.mu.Unlock()
 	one, known := f.byID[id]
 	if !known {
-		if one.since = time.Now(); f.byID == nil || len(f.byID) >= MaxKeys {
+		one.since = time.Now()
+		if f.byID == nil || len(f.byID) >= MaxKeys {
 			f.byID = map[string]failure{}
 		}
 	} else if one.stored != f.stored {

@@ -90,7 +90,8 @@ func (l *writeLimiter) send(ctx context.Context, docs []target.Document, send wr
 	case overloaded:
 		l.overload, l.resumeAt = err, time.Now().Add(max(overload.Pause, time.Until(l.resumeAt)))
 	case err == nil && time.Since(began) < slowRequest:
-		if l.size.Grow(n); n >= l.accepted {
+		l.size.Grow(n)
+		if n >= l.accepted {
 			l.accepted, l.acceptedAt = n, time.Now()
 		}
 	case n > l.accepted && !suspects && mayBeCausedByDocument(ctx, err):
