@@ -103,8 +103,8 @@ func compareWithEndOffsets(endOffsets []rdkafka.PartitionOffsets, assigned []con
 	return behind, needsBarrier
 }
 
-// AwaitCommitted waits until the consumer group of this generation, across all
-// processes, has handled every message that is now in the topic.
+// AwaitCommitted waits until the consumer group of this generation, across all processes, has
+// handled every message that is now in the topic.
 func (gen *generation) AwaitCommitted(ctx context.Context) error {
 	return gen.store.cfg.Client.Barrier(ctx, gen.group)
 }

@@ -234,7 +234,7 @@ func TestLoad_SplitsLargeBatches(t *testing.T) {
 func TestHandleMessages_FailsWithoutWritingIfDatabaseReadTookTooLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newWriteFixture(map[string]string{"1": "one"})
-		s.loading = write.MaxLoadToWriteDelay + time.Second
+		s.loading = target.MaxLoadToWriteDelay + time.Second
 		if err := s.generation.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
 			t.Error("got no error, want that the batch comes again")
 		}

@@ -28,11 +28,9 @@ func (s *Leader) LongPollStore(ctx context.Context, o api.StoreLongPoll) (api.Re
 	}
 	announced := h.revisionChanged.Next()
 	s.mu.Unlock()
-	timeout := time.NewTimer(wait.ClockAlignedPause(min(o.Timeout, record.ReportEvery)))
-	defer timeout.Stop()
 	select {
 	case <-announced:
-	case <-timeout.C:
+	case <-time.After(wait.ClockAlignedPause(min(o.Timeout, record.ReportEvery))):
 	case <-ctx.Done():
 	}
 	return api.Result{}, nil

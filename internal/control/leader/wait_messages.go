@@ -118,16 +118,12 @@ func (w *catchUpWaiter) reportOfProcessInCharge(known *record.Record) *record.Re
 // it records whether the pipeline now tracks the query's tables. Otherwise 'store wait' would have
 // to wait until the next status report records that.
 func (w *catchUpWaiter) updateLiveGenerationRecord(ctx context.Context, edit func(*record.Generation)) error {
-	h, _ := w.storeStateAndLiveReports(w.name, nil)
-	h.recordMu.Lock()
-	defer h.recordMu.Unlock()
-	_, err := w.updateStoreRaftState(ctx, w.name, func(known *record.Record) {
+	return w.lockAndUpdateStoreRaftState(ctx, w.name, func(known *record.Record) {
 		w.updateTrackedDependencies(w.name, known)
 		if gen := known.Generation(w.served.Name); gen != nil {
 			edit(gen)
 		}
 	})
-	return err
 }
 
 // awaitCheckpointAtLogEnd waits until the pipeline's checkpoint is past the current end of the WAL

@@ -1,5 +1,8 @@
 // Package apply turns the messages of a table's topic into writes. It merges a backlog, lets edits
 // overtake it, combines small batches, and slows down the documents that keep changing.
+//
+// A transaction or batch is small, and likely a user's edit, if it has at most pace.Small documents
+// in a partition. It is combined with others, overtakes, and uses the primary.
 package apply
 
 import (
@@ -10,7 +13,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -18,26 +20,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Sizes.
 const (
-	// A transaction or batch is small, and likely a user's edit, if it has at most maxSmall
-	// documents in a partition. It is combined with others, overtakes, and uses the primary.
-	maxSmall = pace.Small
-	// maxCombined bounds a write of several small batches.
-	maxCombined = pace.Combined
-)
-
-// Lag.
-const (
-	maxEditWait = overtake.MaxWait
 	// maxMergeTime is how long a backlog is read before its documents are written.
 	maxMergeTime = 10 * time.Second
 	// fetchPollInterval is how often a handler that reads on checks for fetched messages.
 	fetchPollInterval = 5 * time.Millisecond
-)
-
-// Repeats.
-const (
 	// maxRepeatPause is how long the changes of a repeated document may collect.
 	maxRepeatPause = 2 * time.Second
 	// repeatBurst is the database time that repeated documents may take before the first pause.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
@@ -18,7 +20,7 @@ type combiner struct {
 	waiting []*smallWrite
 }
 
-// takeFunc returns at most maxSmall documents, and the commits that must be visible first.
+// takeFunc returns at most pace.Small documents, and the commits that must be visible first.
 type takeFunc func() ([]*pendingDoc, []source.Commit)
 
 type smallWrite struct {
@@ -75,7 +77,7 @@ func (h *Handler) writeIfVisible(ctx context.Context, w *work) error {
 	}
 	err := h.cfg.Loader.IfVisible(w.commits, load)
 	if errors.Is(err, source.ErrNotVisible) {
-		visible, cancel := context.WithTimeout(ctx, maxEditWait)
+		visible, cancel := context.WithTimeout(ctx, overtake.MaxWait)
 		defer cancel()
 		if err := h.cfg.Loader.AwaitVisible(visible, w.commits); err != nil {
 			return errors.Join(errWriteAlone, err)
@@ -111,7 +113,7 @@ func (c *combiner) combine(first *smallWrite, abort func()) *combinedWrite {
 	}
 	all := &combinedWrite{abort: abort, done: make(chan struct{})}
 	for _, s := range append([]*smallWrite{first}, c.waiting...) {
-		if s.in != nil || len(all.docs)+maxSmall > maxCombined {
+		if s.in != nil || len(all.docs)+pace.Small > pace.Combined {
 			continue
 		}
 		docs, commits := s.take()

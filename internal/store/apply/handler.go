@@ -106,7 +106,7 @@ func (h *Handler) applyBatch(ctx context.Context, cursor *group.Cursor, batch []
 func (h *Handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.Message) error {
 	lag := w.cursor.Lag()
 	w.lag = lag + int64(len(batch))
-	if lag == 0 || lag <= maxSmall && !w.retry {
+	if lag == 0 || lag <= pace.Small && !w.retry {
 		return nil
 	}
 	defer h.startOvertaking(ctx, w, nil)()
@@ -130,7 +130,7 @@ func (h *Handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.M
 		if more := w.cursor.Next(); len(more) > 0 {
 			w.add(more)
 			lag, fetched, backfill = lag-int64(len(more)), time.Now(), isBackfill(more)
-		} else if backfill || time.Since(fetched) > maxEditWait || !wait.For(ctx, fetchPollInterval) {
+		} else if backfill || time.Since(fetched) > overtake.MaxWait || !wait.For(ctx, fetchPollInterval) {
 			break
 		}
 	}
@@ -139,7 +139,7 @@ func (h *Handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.M
 
 // writePending writes all documents of w: first those that have not failed, oldest first.
 func (h *Handler) writePending(ctx context.Context, w *work) error {
-	if len(w.docs) > 0 && len(w.docs) <= maxSmall && !w.retry {
+	if len(w.docs) > 0 && len(w.docs) <= pace.Small && !w.retry {
 		if err := h.writeSmall(ctx, w, w.docs); !errors.Is(err, errWriteAlone) {
 			return err
 		}

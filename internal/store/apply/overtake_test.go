@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/memtest"
 	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
@@ -101,7 +102,7 @@ func TestConsumerLag_SmallTransactionOvertakesWaitingBatch(t *testing.T) {
 	}{
 		"the batch has the same document": {bulkMessages(overtake.MinBacklog), singleRowMessage(7, 5000)},
 		"the edit is part of the batch":   {append(bulkMessages(overtake.MinBacklog), singleRowMessage(900, overtake.MinBacklog)), singleRowMessage(900, overtake.MinBacklog)},
-		"the batch is the backlog's last": {bulkMessages(maxSmall + 1), singleRowMessage(900, 5000)},
+		"the batch is the backlog's last": {bulkMessages(pace.Small + 1), singleRowMessage(900, 5000)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, 1000, func(t *testing.T, r *fixture) {

@@ -39,7 +39,7 @@ func (h *Handler) markRepeats(w *work, added []*pendingDoc, messages []kafkasync
 // reading: further repeats join them in one load, and other documents are written at once.
 func (h *Handler) collectRepeats(ctx context.Context, w *work, batch []kafkasync.Message) error {
 	account := h.repeatAccount()
-	if account == nil || w.retry || len(w.docs) > maxSmall {
+	if account == nil || w.retry || len(w.docs) > pace.Small {
 		return nil
 	}
 	h.markRepeats(w, w.docs, batch)
@@ -47,7 +47,7 @@ func (h *Handler) collectRepeats(ctx context.Context, w *work, batch []kafkasync
 	// With a backlog, the changes have collected already, and a pause would add to the lag.
 	for time.Now().Before(until) && len(w.docs) < write.MaxKeys && !overtake.IsBacklog(w.cursor.Lag()) && !w.endsWithDeletes() && !w.isStopping() {
 		edits := slices.DeleteFunc(slices.Clone(w.docs), func(d *pendingDoc) bool { return d.repeat })
-		if len(edits) == len(w.docs) || len(edits) > maxSmall {
+		if len(edits) == len(w.docs) || len(edits) > pace.Small {
 			break
 		}
 		if len(edits) == 0 {

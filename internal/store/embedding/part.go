@@ -61,7 +61,7 @@ func (p *part) add(doc target.Document, texts [][]*text) {
 
 // embedAndWriteToTarget gets a vector for each text in the part's documents, and then writes the
 // documents to the target. loadedAt is when they were read from the database; the write fails if
-// that is more than maxLoadToWriteDelay ago.
+// that is more than target.MaxLoadToWriteDelay ago.
 func (p *part) embedAndWriteToTarget(ctx context.Context, c writeContext, loadedAt time.Time) error {
 	if err := p.reuseVectors(ctx); err != nil {
 		return err
@@ -76,7 +76,7 @@ func (p *part) embedAndWriteToTarget(ctx context.Context, c writeContext, loaded
 		return err
 	}
 	// Use the wall clock: the monotonic clock stops while the machine is suspended.
-	if age := time.Now().Round(0).Sub(loadedAt); age > maxLoadToWriteDelay {
+	if age := time.Now().Round(0).Sub(loadedAt); age > target.MaxLoadToWriteDelay {
 		return fmt.Errorf("documents have waited %s for their vectors and may be stale, so they will be reloaded", age.Round(time.Second))
 	}
 	if p.size > DefaultConcurrency*maxPartBytes {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -139,8 +140,12 @@ func (p *provider) recordOutage(err error) {
 func (p *provider) sendWithinLimits(ctx context.Context, c writeContext, texts []*text) error {
 	size := sizeOf(texts)
 	tokens := EstimateTokens(Probe) + size.tokens
-	release, ok := acquireSlot(ctx, p.slots, p.smallWriteSlot, c.isSmallWrite)
-	if !ok {
+	var reserved chan struct{}
+	if c.isSmallWrite { // so that it does not wait behind bulk writes
+		reserved = p.smallWriteSlot
+	}
+	release, err := wait.Acquire(ctx, p.slots, reserved)
+	if err != nil {
 		return errSendDeadline
 	}
 	defer release()
@@ -208,21 +213,4 @@ func (p *provider) checkAvailability(ctx context.Context, leader target.Leader) 
 		}
 	}
 	return cmp.Or(p.limits.reportSpentTokens(ctx, leader), p.limits.whyCannotEmbed(leader))
-}
-
-// acquireSlot takes a slot of the shared semaphore. A write of only a few documents may take a
-// slot of the reserved semaphore instead, so that it does not wait behind bulk writes. ok is false
-// if ctx ends first.
-func acquireSlot(ctx context.Context, shared, reserved chan struct{}, isSmallWrite bool) (release func(), ok bool) {
-	if !isSmallWrite {
-		reserved = nil
-	}
-	select {
-	case shared <- struct{}{}:
-		return func() { <-shared }, true
-	case reserved <- struct{}{}:
-		return func() { <-reserved }, true
-	case <-ctx.Done():
-		return nil, false
-	}
 }

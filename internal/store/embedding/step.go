@@ -18,12 +18,9 @@ import (
 
 const (
 	// requestWindow is how long a write may keep starting requests to the embedding API.
-	// requestWindow plus requestTimeout must be less than maxLoadToWriteDelay, so that the
+	// requestWindow plus requestTimeout must be less than target.MaxLoadToWriteDelay, so that the
 	// documents can still be written after the last request.
 	requestWindow = 20 * time.Second
-	// maxLoadToWriteDelay is the longest allowed time between loading a document and writing it. A
-	// later write could resurrect a deleted document. Package store has the same limit.
-	maxLoadToWriteDelay = time.Minute
 	// maxReservedTexts bounds a request in the slot for edits, which must soon be free again.
 	maxReservedTexts = 10
 	// maxPartBytes bounds the size of the vectors in one part of a write.
@@ -123,12 +120,12 @@ func (s *Embedder) EmbedAndWrite(ctx context.Context, leader target.Leader, gene
 	refused, total := map[string]error{}, 0
 	err := s.newPlan(&leader.CachedState().Record, generation, embeds).forEachPart(ctx, docs, func(p *part) error {
 		// An edit does not wait for memory. The store runs only a few writes at once.
-		release, ok := func() {}, true
+		release, err := func() {}, error(nil)
 		if total += p.size; !c.isSmallWrite || total > maxPartBytes {
-			release, ok = s.reserveMemory(ctx, p.size)
+			release, err = s.reserveMemory(ctx, p.size)
 		}
-		if !ok {
-			return context.Cause(ctx)
+		if err != nil {
+			return err
 		}
 		if err := firstErr.Load(); err != nil {
 			release()
@@ -152,11 +149,10 @@ func (s *Embedder) EmbedAndWrite(ctx context.Context, leader target.Leader, gene
 	return refused, cmp.Or(err, context.Cause(ctx))
 }
 
-// reserveMemory takes the slots for size bytes of vectors, or all slots if they are too few. ok is
-// false if ctx ends first.
-func (s *Embedder) reserveMemory(ctx context.Context, size int) (release func(), ok bool) {
+// reserveMemory takes the slots for size bytes of vectors, or all slots if they are too few.
+func (s *Embedder) reserveMemory(ctx context.Context, size int) (release func(), _ error) {
 	if size <= maxPartBytes {
-		return acquireSlot(ctx, s.partSlots, nil, false)
+		return wait.Acquire(ctx, s.partSlots, nil)
 	}
 	s.gathering.Lock()
 	defer s.gathering.Unlock()
@@ -167,12 +163,10 @@ func (s *Embedder) reserveMemory(ctx context.Context, size int) (release func(),
 		}
 	}
 	for ; held < cap(s.partSlots) && held*maxPartBytes < size; held++ {
-		select {
-		case s.partSlots <- struct{}{}:
-		case <-ctx.Done():
+		if _, err := wait.Acquire(ctx, s.partSlots, nil); err != nil {
 			release()
-			return nil, false
+			return nil, err
 		}
 	}
-	return release, true
+	return release, nil
 }

@@ -239,7 +239,7 @@ func TestWrite_LimitsMemoryUsedForVectors(t *testing.T) {
 func TestWrite_FailsIfDocumentsWereLoadedTooLongAgo(t *testing.T) {
 	withFixture(t, Config{Concurrency: 1}, func(t *testing.T, f *fixture) {
 		f.step.partSlots <- struct{}{}
-		time.AfterFunc(2*maxLoadToWriteDelay, func() { <-f.step.partSlots })
+		time.AfterFunc(2*target.MaxLoadToWriteDelay, func() { <-f.step.partSlots })
 		if _, err := f.step.EmbedAndWrite(t.Context(), f, "", f.record.Next.Definition.Embeds, documents(pace.Small+1, "cup", 1)); err == nil || len(f.generations) > 0 {
 			t.Errorf("got %v and %d fills, want an error and no write", err, len(f.generations))
 		}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -38,14 +37,6 @@ func (t *tableTarget) readGenerationRow(ctx context.Context, conn *session) (gen
 	return generation, err
 }
 
-func encodeOwnerAsJSON(owner target.Owner) string {
-	if owner == (target.Owner{}) {
-		return ""
-	}
-	text, _ := json.Marshal(owner) // never fails for strings and booleans
-	return string(text)
-}
-
 // requireCurrentGeneration returns an error unless the caller's generation is the one stored in the
 // database. Generation names sort by start time. If the stored one is older, the database has lost
 // data; if it is newer, the caller is outdated.
@@ -56,12 +47,7 @@ func (t *tableTarget) requireCurrentGeneration(callerLoad, storedLoad string) er
 	case storedLoad < callerLoad:
 		return t.dataLostError()
 	}
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait,
-		What:  fmt.Sprintf("the table belongs to a newer reindex (fill %s); this process is still writing for an older reindex (fill %s)", storedLoad, callerLoad),
-		Fix: "if a new config file is being rolled out, wait; otherwise two stores probably share the table: " +
-			"give each store its own table, and run 'kafkasync store rebuild'",
-	}
+	return target.NewerGenerationError("the table belongs", storedLoad, callerLoad, "share the table: give each store its own table")
 }
 
 func (t *tableTarget) dataLostError() error {
@@ -87,7 +73,7 @@ func (t *tableTarget) Create(ctx context.Context, generation string, owner targe
 		}
 		return conn.Exec(ctx, "INSERT INTO "+t.generationTableName()+` AS f SELECT $1, $2, $3, 0, 0, $4, $5 FROM pg_advisory_xact_lock($6::bigint)
 			ON CONFLICT (target) DO UPDATE SET name = $2, owner = $3, mark = 0, columns = $4, identity = $5 WHERE f.name < $2`,
-			t.table, generation, encodeOwnerAsJSON(owner), l.generation.Columns, identity, t.lockID)
+			t.table, generation, owner.JSON(), l.generation.Columns, identity, t.lockID)
 	})
 	switch {
 	case err != nil:
@@ -151,7 +137,7 @@ func (t *tableTarget) ListOwners(ctx context.Context) (claims []target.Ownership
 // SetOwnerIfUnset implements target.OwnerRegistry. It records the table's owner, unless one is
 // recorded already.
 func (t *tableTarget) SetOwnerIfUnset(ctx context.Context, generation string, owner target.Owner) error {
-	err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET owner = $2 WHERE name = $1 AND owner = ''", generation, encodeOwnerAsJSON(owner))
+	err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET owner = $2 WHERE name = $1 AND owner = ''", generation, owner.JSON())
 	if sqlState(err) == undefinedTable { // CheckAndRaiseDataLossCounter reports the loss
 		return nil
 	}

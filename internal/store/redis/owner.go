@@ -19,8 +19,7 @@ func FormatOwnerField(generation string, owner target.Owner) string {
 	if owner == (target.Owner{}) {
 		return ""
 	}
-	text, _ := json.Marshal(owner) // never fails for strings and booleans
-	return generation + " " + string(text)
+	return generation + " " + owner.JSON()
 }
 
 // OwnerCheckLua is the Lua prelude of a script that creates a generation. Generations are named

@@ -9,7 +9,6 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -170,14 +169,8 @@ func (t *keyspace) runScript(ctx context.Context, doing, script, generation stri
 	// The script has returned the name of another initial load or reindex. Names are timestamps, so
 	// a greater name means that a newer reindex has replaced the caller's.
 	if other, _ := result.(string); other > generation {
-		return 0, &kafkasync.Fault{
-			Class: kafkasync.Wait,
-			What: fmt.Sprintf("the keys %s* in Redis at %s belong to a newer reindex (fill %s); "+
-				"this process is still writing for an older reindex (fill %s)",
-				t.prefix, t.client.Options().Addr, other, generation),
-			Fix: "if a new config file is being rolled out, wait; otherwise two stores probably share this prefix: " +
-				"give each store its own prefix, and run 'kafkasync store rebuild'",
-		}
+		keys := fmt.Sprintf("the keys %s* in Redis at %s belong", t.prefix, t.client.Options().Addr)
+		return 0, target.NewerGenerationError(keys, other, generation, "share this prefix: give each store its own prefix")
 	}
 	return 0, t.dataLostError()
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -100,13 +99,7 @@ func (s *streams) runScript(ctx context.Context, doing, script, generation strin
 	}
 	where := fmt.Sprintf("the stream %s in Redis at %s", s.streamKey(s.cfg.Stream), s.server.Options().Addr)
 	if other, _ := result.(string); other > generation { // newer generations have higher names
-		return 0, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("%s belongs to a newer reindex (fill %s); "+
-				"this process is still writing for an older reindex (fill %s)",
-				where, other, generation),
-			Fix: "if a new config file is being rolled out, wait; otherwise two stores probably write to this stream: " +
-				"give each store its own stream or namespace, and run 'kafkasync store rebuild'",
-		}
+		return 0, target.NewerGenerationError(where+" belongs", other, generation, "write to this stream: give each store its own stream or namespace")
 	}
 	return 0, fmt.Errorf("checking %s: %w", where, target.ErrDataLost)
 }

@@ -1,6 +1,10 @@
 package target
 
-import "github.com/cespare/xxhash/v2"
+import (
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+)
 
 // Document is a document to write or delete.
 type Document struct {
@@ -56,3 +60,8 @@ func IDs(docs []Document) []string {
 	}
 	return ids
 }
+
+// MaxLoadToWriteDelay is the longest allowed time between loading and writing a document. A target
+// keeps the version of a deleted document only for a while, so a process that was frozen for longer
+// could resurrect the document.
+const MaxLoadToWriteDelay = time.Minute

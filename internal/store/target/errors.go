@@ -3,6 +3,7 @@ package target
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"strconv"
 	"time"
@@ -102,4 +103,14 @@ func UnavailableIDs(err error) map[string]bool {
 		return down.IDs
 	}
 	return nil
+}
+
+// NewerGenerationError is the error of a write that a newer generation has fenced off. subject
+// begins the sentence, as in "the table belongs". advice says how two stores may share the target.
+func NewerGenerationError(subject, newer, own, advice string) error {
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  fmt.Sprintf("%s to a newer reindex (fill %s); this process is still writing for an older reindex (fill %s)", subject, newer, own),
+		Fix:   "if a new config file is being rolled out, wait; otherwise two stores probably " + advice + ", and run 'kafkasync store rebuild'",
+	}
 }

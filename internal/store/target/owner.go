@@ -2,6 +2,7 @@ package target
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 
 	"github.com/kafkasync/kafkasync"
@@ -66,4 +67,13 @@ func (c Ownership) OwnershipConflictFault(place string, to Owner) *kafkasync.Fau
 			"or delete the other owner's indexes or keys, and restart"
 	}
 	return fault
+}
+
+// JSON returns the owner as a target keeps it; "" for the zero Owner.
+func (o Owner) JSON() string {
+	if o == (Owner{}) {
+		return ""
+	}
+	text, _ := json.Marshal(o) // never fails for strings and booleans
+	return string(text)
 }

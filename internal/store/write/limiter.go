@@ -44,7 +44,7 @@ type writeFunc func(context.Context, []target.Document) (rejected map[string]err
 // writeNext sends the first n documents in one request. It retries only once, after a short pause
 // for an overload. Otherwise the caller loads the documents again, because they may be stale.
 func (l *writeLimiter) writeNext(ctx context.Context, docs []target.Document, send writeFunc, suspects bool) (n int, rejected map[string]error, err error) {
-	queued, cancel := context.WithTimeoutCause(ctx, MaxLoadToWriteDelay/2, errTargetBusy)
+	queued, cancel := context.WithTimeoutCause(ctx, target.MaxLoadToWriteDelay/2, errTargetBusy)
 	defer cancel()
 	if resumeAt, _ := l.pause(); time.Since(resumeAt) >= overloadWindow {
 		if n, rejected, err = l.send(ctx, docs, send, suspects); !isOverload(err) {

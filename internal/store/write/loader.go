@@ -16,11 +16,6 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// MaxLoadToWriteDelay is the longest allowed time between loading and writing a document. A target
-// keeps the version of a deleted document only for a while, so a process that was frozen for longer
-// could resurrect the document.
-const MaxLoadToWriteDelay = time.Minute
-
 // Loader loads the documents of one generation from one database server.
 type Loader struct {
 	cfg       *Config
@@ -122,7 +117,7 @@ func (l *Loader) loadPart(ctx context.Context, part []target.Document, maxDocs *
 	age := time.Now().Round(0).Sub(began)
 	l.loadDuration.Add(int64(min(age, MaxCountedQueryTime)))
 	switch {
-	case errors.Is(err, errBatchTooLarge), err == nil && age > MaxLoadToWriteDelay && len(part) > 1:
+	case errors.Is(err, errBatchTooLarge), err == nil && age > target.MaxLoadToWriteDelay && len(part) > 1:
 		// The part was too large for memory, or took so long to load that its documents may be
 		// stale. Retry with half as many documents.
 		*maxDocs = int64(len(part) / 2)
@@ -130,7 +125,7 @@ func (l *Loader) loadPart(ctx context.Context, part []target.Document, maxDocs *
 		return 0, nil
 	case err != nil:
 		return 0, err
-	case age > MaxLoadToWriteDelay:
+	case age > target.MaxLoadToWriteDelay:
 		return 0, fmt.Errorf("a document was read from the database %s ago and may be stale, so it will be reloaded before it is written",
 			age.Round(time.Second))
 	case len(part) == int(*maxDocs) && size < limit/4:

@@ -56,7 +56,7 @@ func (w *Writer) write(ctx context.Context, loaded []target.Document, rejected m
 	indexOf := func(d target.Document) int { return slices.Index(target.IDs(loaded), d.ID) }
 	for began := time.Now().Round(0); len(toWrite) > 0; { // the wall clock, as in the loader
 		n, err := 0, ErrSlowTarget
-		if time.Since(began) <= MaxLoadToWriteDelay/2 {
+		if time.Since(began) <= target.MaxLoadToWriteDelay/2 {
 			n, err = w.writeRequest(ctx, toWrite, rejected, suspects)
 		}
 		if err != nil {
