@@ -7,12 +7,14 @@ package apply
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -91,3 +93,41 @@ func (h *Handler) committedAt(m *kafkasync.Message) time.Time {
 
 // dueAt returns the time from which a message counts as lag, by this process's clock.
 func (h *Handler) dueAt(m *kafkasync.Message) time.Time { return h.committedAt(m).Add(m.Delayed) }
+
+// forwarded counts the entries that the attempts at a batch have appended.
+type forwarded int
+
+func (forwarded) Release() {}
+
+// forwardMessagesToQueueTarget appends the table's messages to a target that is a message queue,
+// such as a Redis stream, without loading their rows. A retry continues at the failed request.
+func (h *Handler) forwardMessagesToQueueTarget(ctx context.Context, cursor *group.Cursor, batch []kafkasync.Message) error {
+	h.inFlight.Store(batch[0].Partition, h.newUnfinished(&batch[0]))
+	docs, truncate := make([]target.Document, 0, len(batch)), int64(0)
+	for i := range batch {
+		switch m := &batch[i]; {
+		case m.Table != h.cfg.Definition.Table || m.Pipeline != h.cfg.Definition.Pipeline:
+			// Skip another table's message: several tables may share the topic.
+		case m.Op == kafkasync.Truncated:
+			truncate = max(truncate, consumer.Version(m))
+		case m.Value != nil: // skips tombstones, which follow their delete messages
+			docs = append(docs, target.Document{ID: string(m.Key), Version: consumer.Version(m), Body: m.Value})
+		}
+	}
+	done, _ := cursor.State.(forwarded)
+	if truncate > 0 && done == 0 {
+		if err := h.cfg.Writer.Truncate(ctx, truncate); err != nil {
+			return err
+		}
+	}
+	for int(done) < len(docs) {
+		n, err := h.cfg.Writer.Append(ctx, docs[done:])
+		if err != nil {
+			return err
+		}
+		done += forwarded(n)
+		cursor.State = done
+	}
+	h.backfilled.Add(int64(countBackfilled(batch)))
+	return nil
+}

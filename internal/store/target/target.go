@@ -6,8 +6,11 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 
 	"github.com/kafkasync/kafkasync"
 )
@@ -210,4 +213,156 @@ func ClientTLSConfig(ca string) (*tls.Config, error) {
 		return nil, fmt.Errorf("reading the CA certificates: %s contains no certificate in PEM format", ca)
 	}
 	return cfg, nil
+}
+
+// View reads one generation, in the cheapest way that the target supports.
+type View struct {
+	reader     Reader // nil for a write-only target
+	generation string
+}
+
+// NewView returns the view of a generation.
+func NewView(reader Reader, generation string) View { return View{reader, generation} }
+
+// MatchHashes returns the documents whose hash in the target equals their entry in
+// want, which is keyed by ID. It is cheap, but sees the target only as of its last refresh. The
+// caller must look up the documents that it does not return.
+//
+// The target returns hashes without IDs. A hash identifies its document, because the body contains
+// the key. If two documents have the same hash nevertheless, both are omitted.
+func (v View) MatchHashes(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
+	equal := make(map[string]Stored, len(want))
+	lister, ok := v.reader.(HashLister)
+	if !ok {
+		return equal, nil
+	}
+	ids := make(map[uint64]string, len(want))
+	for id, hash := range want {
+		if _, twice := ids[hash]; twice {
+			id = ""
+		}
+		ids[hash] = id
+	}
+	listed, err := lister.ListHashes(ctx, v.generation, slices.Collect(maps.Keys(want)))
+	for _, one := range listed {
+		if id := ids[one.Hash]; id != "" {
+			equal[id] = one
+		}
+	}
+	return equal, err
+}
+
+// Refresh refreshes the index, if the target has such an operation.
+func (v View) Refresh(ctx context.Context) error {
+	if index, ok := v.reader.(Refresher); ok {
+		return index.Refresh(ctx, v.generation)
+	}
+	return nil
+}
+
+// ListBelow passes the IDs of all documents with a lower version than the given one to
+// the callback, page by page.
+func (v View) ListBelow(ctx context.Context, below int64, each func(ids []string) error) error {
+	for after := ""; ; {
+		ids, next, err := v.reader.List(ctx, v.generation, below, after)
+		if err != nil {
+			return err
+		}
+		if err := each(ids); err != nil || next == "" {
+			if reader, ok := v.reader.(ListCursorCloser); ok && next != "" {
+				reader.CloseListCursor(ctx, next)
+			}
+			return err
+		}
+		after = next
+	}
+}
+
+// Hashes returns the hash of each listed document that exists. It sees every acknowledged write.
+func (v View) Hashes(ctx context.Context, ids []string) (map[string]uint64, error) {
+	reader, ok := v.reader.(VersionReader)
+	if !ok {
+		return v.reader.DocumentHashes(ctx, v.generation, ids)
+	}
+	versions, err := reader.DocumentVersions(ctx, v.generation, ids)
+	return HashesOf(versions), err
+}
+
+// HashesOf returns the hashes of stored documents, by ID.
+func HashesOf(stored map[string]Stored) map[string]uint64 {
+	hashes := make(map[string]uint64, len(stored))
+	for id, one := range stored {
+		hashes[id] = one.Hash
+	}
+	return hashes
+}
+
+// Owner identifies the store that has created a generation. A target keeps it as JSON beside the
+// documents. It is zero for a generation that an earlier release has created.
+type Owner struct {
+	Installation string `json:"installation"` // random, and kept in the Raft state
+	Store        string `json:"store"`
+	Ephemeral    bool   `json:"ephemeral,omitempty"` // the installation is a 'run --ephemeral'
+}
+
+// IsKnownToDifferFrom reports whether both owners are known, and differ.
+func (o Owner) IsKnownToDifferFrom(other Owner) bool {
+	return o != other && o != Owner{} && other != Owner{}
+}
+
+// Ownership describes an existing generation on the destination server, and which
+// store of which kafkasync installation it belongs to.
+type Ownership struct {
+	Generation string // "" for the rows of another program, which the initial load would delete
+	Owner      Owner
+	Served     bool // applications see the generation
+}
+
+// OwnerRegistry records in the target which store each generation belongs to, so that two stores or
+// two kafkasync clusters do not overwrite each other's documents.
+type OwnerRegistry interface {
+	// ListOwners lists the generations that any kafkasync cluster has created in the target, with
+	// their owners. It omits the generations and keys of other programs.
+	ListOwners(ctx context.Context) ([]Ownership, error)
+	// SetOwnerIfUnset labels a generation as belonging to the given store, unless the generation
+	// already has such a label.
+	SetOwnerIfUnset(ctx context.Context, generation string, owner Owner) error
+}
+
+// OwnershipConflictFault returns the error for a store whose target already belongs to c.Owner.
+// `place` names the target, and `to` is the store that wanted to write to it.
+func (c Ownership) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
+	whose := fmt.Sprintf("store %s of another kafkasync installation", c.Owner.Store)
+	switch c.Owner.Installation {
+	case "":
+		whose = "another store or kafkasync installation"
+	case to.Installation:
+		whose = "store " + c.Owner.Store
+	}
+	fault := &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  fmt.Sprintf("the target (%s) belongs to %s (fill %s), so this store does not write to the target", place, whose, c.Generation),
+		Risk:  "applications get the other owner's documents",
+		Fix: "give the store its own index, table, prefix or stream in the config file\n" +
+			"only if this store should replace the other owner, as after losing data_dir: kafkasync store adopt " + to.Store,
+	}
+	if c.Generation == "" {
+		fault.What = fmt.Sprintf("the target (%s) has rows that kafkasync has not written, so this store does not write to the target", place)
+		fault.Risk = "the store would overwrite or delete all of these rows"
+		fault.Fix = "empty the table, or set the store's postgres.table to another table\n" +
+			"only if the store should replace these rows: kafkasync store adopt " + to.Store
+	} else if to.Ephemeral {
+		fault.Fix = "an ephemeral run never replaces a normal run's documents: give the store its own index or prefix; " +
+			"or delete the other owner's indexes or keys, and restart"
+	}
+	return fault
+}
+
+// JSON returns the owner as a target keeps it; "" for the zero Owner.
+func (o Owner) JSON() string {
+	if o == (Owner{}) {
+		return ""
+	}
+	text, _ := json.Marshal(o) // never fails for strings and booleans
+	return string(text)
 }
