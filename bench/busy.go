@@ -52,8 +52,8 @@ func (o *busyOptions) validate() error {
 const busyHeader = `
 A store of %d products beside a busy application, for %s each.
 
-| case | initial load, s | transactions/s | documents written | database CPU, %% of a core | stalest document, s | an edit, p50 ms | p99 ms | current after, s | then a seller of 10%% renamed, s | then half of all rows updated, s |
-|---|---|---|---|---|---|---|---|---|---|---|
+| case | initial load, s | transactions/s | documents written | database CPU, %% of a core | stalest document, s | an edit, p50 ms | p99 ms | through a small seller, p50 ms | worst ms | current after, s | then a seller of 10%% renamed, s | then half of all rows updated, s |
+|---|---|---|---|---|---|---|---|---|---|---|---|---|
 `
 
 // compareBusyCases runs each case once, and returns the report.

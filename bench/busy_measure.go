@@ -21,6 +21,7 @@ import (
 type busyFigures struct {
 	transactions atomic.Int64
 	edits        []time.Duration
+	joined       []time.Duration // those of edits that were made to a seller
 	stalest      time.Duration
 	cpu          time.Duration
 	samples      []soakSample
@@ -61,8 +62,13 @@ func (r *busyRun) measure(ctx context.Context) (string, error) {
 	if r.seller > 0 {
 		stalest = fmt.Sprintf("%.0f", f.stalest.Seconds())
 	}
-	return fmt.Sprintf("%.0f | %d | %.0f | %s | %.0f | %.0f", float64(f.transactions.Load())/o.lasts.Seconds(), after-before, 100*f.cpu.Seconds()/o.lasts.Seconds(),
-		stalest, milliseconds(percentile(f.edits, 50)), milliseconds(percentile(f.edits, 99))), err
+	joined := " | "
+	if len(f.joined) > 0 {
+		slices.Sort(f.joined)
+		joined = fmt.Sprintf("%.0f | %.0f", milliseconds(percentile(f.joined, 50)), milliseconds(slices.Max(f.joined)))
+	}
+	return fmt.Sprintf("%.0f | %d | %.0f | %s | %.0f | %.0f | %s", float64(f.transactions.Load())/o.lasts.Seconds(), after-before, 100*f.cpu.Seconds()/o.lasts.Seconds(),
+		stalest, milliseconds(percentile(f.edits, 50)), milliseconds(percentile(f.edits, 99)), joined), err
 }
 
 type busyTask func(context.Context, *pgx.Conn, *busyFigures) error
@@ -138,11 +144,18 @@ func (r *busyRun) editAndWatch(ctx context.Context, conn *pgx.Conn, f *busyFigur
 	type edit struct {
 		text      string
 		committed time.Time
+		joined    bool
 	}
 	pending := map[int]edit{}
+	record := func(e edit) {
+		f.edits = append(f.edits, time.Since(e.committed))
+		if e.joined {
+			f.joined = append(f.joined, time.Since(e.committed))
+		}
+	}
 	defer func() {
 		for _, e := range pending {
-			f.edits = append(f.edits, time.Since(e.committed))
+			record(e)
 		}
 	}()
 	for n, next := 0, time.Now(); ; {
@@ -153,7 +166,7 @@ func (r *busyRun) editAndWatch(ctx context.Context, conn *pgx.Conn, f *busyFigur
 			if err != nil {
 				return fmt.Errorf("editing: %w", err)
 			}
-			pending[id] = edit{text, cmp.Or(pending[id].committed, time.Now())}
+			pending[id] = edit{text, cmp.Or(pending[id].committed, time.Now()), r.editsSeller(n)}
 		}
 		// A read of an unrefreshed document slows the engine down, so many are polled less often.
 		if err := sleep(ctx, min(200*time.Millisecond, time.Duration(max(1, len(pending)))*10*time.Millisecond)); err != nil {
@@ -168,7 +181,7 @@ func (r *busyRun) editAndWatch(ctx context.Context, conn *pgx.Conn, f *busyFigur
 		}
 		for _, d := range docs {
 			if e, ok := pending[d.ID]; ok && (d.Name == e.text || d.Seller == e.text) {
-				f.edits = append(f.edits, time.Since(e.committed))
+				record(e)
 				delete(pending, d.ID)
 			}
 		}
@@ -177,6 +190,10 @@ func (r *busyRun) editAndWatch(ctx context.Context, conn *pgx.Conn, f *busyFigur
 
 const productOfSeller = "SELECT max(id + 0) FROM products WHERE seller_id = $1"
 
+// editsSeller reports whether the nth edit changes a seller. Such edits are also reported apart,
+// because the median of all edits would hide that half of them are slow.
+func (r *busyRun) editsSeller(n int) bool { return n%2 == 0 && r.tables[0] == "products" }
+
 // edit makes the nth edit, and returns the ID of a document that shows it.
 func (r *busyRun) edit(ctx context.Context, conn *pgx.Conn, n int, text string) (id int, err error) {
 	seller := 2 + n%(busySellers(r.products)/2-2)
@@ -184,7 +201,7 @@ func (r *busyRun) edit(ctx context.Context, conn *pgx.Conn, n int, text string) 
 		return 0, err
 	}
 	table, row := r.tables[0], id
-	if n%2 == 0 && table == "products" {
+	if r.editsSeller(n) {
 		table, row = "sellers", seller
 	}
 	_, err = conn.Exec(ctx, "UPDATE "+table+" SET name = $1 WHERE id = $2", text, row)
