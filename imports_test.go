@@ -178,7 +178,7 @@ func mayImport() map[string][]string {
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route"},
 		"internal/store":            {".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/pace", "internal/lib/redial", "internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
-		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/chunk", "internal/lib/slicesx", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
+		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
 		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target"},
 
 		// The other targets of a store, and the test suite that all must pass.
@@ -307,6 +307,10 @@ func TestCheckImports_DetectsViolations(t *testing.T) {
 func TestAllowedImports_RespectArchitectureLayers(t *testing.T) {
 	table := mayImport()
 	adapters := []string{"source/postgres", "source/mysql", "sink/kafka", "raftstate"}
+	parts := []string{"internal/store/write", "internal/store/apply", "internal/store/compare"}
+	isTarget := func(pkg string) bool { // all that the list of targets opens
+		return strings.HasPrefix(pkg, "internal/store/") && pkg != "internal/store/target" && slices.Contains(table["internal/store/targets"], pkg)
+	}
 	for pkg, allowed := range table {
 		for _, a := range allowed {
 			switch {
@@ -318,6 +322,10 @@ func TestAllowedImports_RespectArchitectureLayers(t *testing.T) {
 				t.Errorf("%s may import internal/control/node, want only programs to know everyone", pkg)
 			case strings.HasPrefix(pkg, "consumer") && (strings.Contains(a, "raft") || strings.Contains(a, "hashicorp") || strings.Contains(a, "jackc") || strings.Contains(a, "mysql")):
 				t.Errorf("consumer may import %s, want no Raft and no database driver in an application", a)
+			case isTarget(pkg) && strings.HasPrefix(a, "internal/store") && a != "internal/store/target" && !isTarget(a):
+				t.Errorf("the target %s may import %s, want only the contract, internal/store/target", pkg, a)
+			case slices.Contains(parts, pkg) && (a == "internal/store" || isTarget(a) || slices.Contains(parts[1:], a)):
+				t.Errorf("the part %s may import %s, want neither the store, a target, nor another part but write", pkg, a)
 			}
 		}
 	}

@@ -30,7 +30,7 @@
 //   - Outdated: the target has lost data, or an operator has run 'store rebuild'. The field is
 //     never cleared, and a reindex replaces the generation.
 //   - Resending: the embedded Kafka broker has restarted, and may have lost messages. The field is
-//     cleared once the index has recovered: see leader/restart.go.
+//     cleared once the index has recovered: see control/leader.
 //   - MoreRefused: over 100 documents were rejected. Only 100 are listed and retried. Once those
 //     succeed, a backfill resends all rows, which clears the field.
 //   - Passes: a change has no Kafka message, so the whole target must be compared with the query.

@@ -95,7 +95,7 @@ type analyzer struct {
 
 // refreshDependencies determines which tables the query reads, and reports them to the leader. It
 // does so periodically, and for each 'store wait' command. The leader makes the pipeline track
-// those tables: see leader/dependencies.go.
+// those tables: see control/leader/dependencies.go.
 func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	s, age := a.gen.store, time.Since(a.analyzedAt)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
