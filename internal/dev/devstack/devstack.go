@@ -37,12 +37,13 @@ const (
 	ComponentKcat      Component = "kcat"      // a command-line client for Kafka
 	ComponentPgBouncer Component = "pgbouncer" // the connection pooler
 	// ComponentMySQL is Debian's newest MySQL, unpacked into the cache directory.
-	ComponentMySQL   Component = "mysql"
-	ComponentMariaDB Component = "mariadb" // version 10.11 from Debian 12, unpacked like MySQL
-	ComponentIPRoute Component = "iproute" // ip and ss
-	ComponentRsync   Component = "rsync"   // for Galera's state transfer
-	ComponentSystemd Component = "systemd" // for systemd-analyze; no service is started
-	ComponentRedis   Component = "redis"   // Debian's package of the server
+	ComponentMySQL    Component = "mysql"
+	ComponentMariaDB  Component = "mariadb" // version 10.11 from Debian 12, unpacked like MySQL
+	ComponentIPRoute  Component = "iproute" // ip and ss
+	ComponentNftables Component = "nftables"
+	ComponentRsync    Component = "rsync"   // for Galera's state transfer
+	ComponentSystemd  Component = "systemd" // for systemd-analyze; no service is started
+	ComponentRedis    Component = "redis"   // Debian's package of the server
 	// ComponentRuby includes Rails, Puma, the ActiveRecord drivers and the C library of the rdkafka
 	// gem.
 	ComponentRuby Component = "ruby"
@@ -76,6 +77,7 @@ func installers() map[Component]installer {
 		ComponentRegistry:   {isRegistryInstalled, installRegistry},
 		ComponentKcat:       aptInstaller("kcat", "kcat"),
 		ComponentIPRoute:    aptInstaller("ip", "iproute2"),
+		ComponentNftables:   aptInstaller("nft", "nftables"),
 		ComponentRsync:      aptInstaller("rsync", "rsync"),
 		ComponentSystemd:    aptInstaller("systemd-analyze", "systemd"),
 		ComponentPgBouncer:  aptServerInstaller(pgBouncerInstalled, "pgbouncer"),

@@ -1,0 +1,334 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sys/unix"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+)
+
+// zones is a cluster whose three nodes, two store processes and servers each have a host. Packets
+// between them can vanish without a reset, which no proxy can imitate.
+type zones struct {
+	*dbMachines
+
+	db      *dbMember
+	blocked string // counts the sessions of a client IP that are blocked in a write
+	hosts   map[string]*lanHost
+	nodes   *testCluster
+	stores  map[string]process
+	brokers string
+	cache   *goredis.Client
+	prefix  string // of the topics and keys
+	n       int    // the last value written to the items
+}
+
+const zoneRows = 24 // some in each partition
+
+// Prints the pause that each fault causes. Every limit here is far above the pause, and below the
+// time for which the fault would last by itself.
+func TestClusters_Zones(t *testing.T) {
+	tier.Set(t, tier.Clusters)
+	for _, kind := range []struct {
+		name  string
+		start func(*zones) (source string)
+	}{{"postgres", (*zones).startPostgres}, {"mysql", (*zones).startMySQL}} {
+		t.Run(kind.name, func(t *testing.T) {
+			z := newZones(t)
+			z.begin(kind.start(z))
+			for _, fault := range []struct {
+				name string
+				run  func() time.Duration
+			}{
+				{"the leader loses the database", z.leaderLosesDatabase},
+				{"a store process loses the database", func() time.Duration { return z.storeLoses("s1", "db") }},
+				{"a store process loses the target", func() time.Duration { return z.storeLoses("s2", "redis") }},
+				{"the leader's path to the database drops large packets", z.leaderLosesLargePackets},
+				{"the leader vanishes in a large transaction", z.leaderVanishesInLargeTransaction},
+				{"the leader vanishes with a message in flight", z.leaderVanishesWithMessageInFlight},
+				{"a store process vanishes during a load, and its lock stays for", z.storeVanishesDuringLoad},
+			} {
+				z.heal()
+				z.awaitAllWell()
+				t.Logf("PAUSE %s: %s: %.1f s", kind.name, fault.name, fault.run().Seconds())
+			}
+		})
+	}
+}
+
+func newZones(t *testing.T) *zones {
+	t.Helper()
+	binary(t, plain) // the compiler would make the cluster miss its timeouts
+	devtest.InstallComponents(t, devstack.ComponentKafka, devstack.ComponentNftables)
+	z := &zones{dbMachines: &dbMachines{t: t, lan: newLAN(t)}, hosts: map[string]*lanHost{}, stores: map[string]process{}, prefix: devtest.Topic(t)}
+	for _, name := range []string{"a", "b", "c", "s1", "s2", "db", "kafka", "redis"} {
+		z.hosts[name] = z.lan.add("to-" + name)
+	}
+	z.nft("add table bridge zones; add chain bridge zones lost { type filter hook forward priority 0; }")
+	front := z.hosts["kafka"].ip + ":9092"
+	broker, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{Fronts: []string{front}})
+	must(t, err)
+	t.Cleanup(func() { must(t, broker.Close()) })
+	z.hosts["kafka"].forward(t, front, broker.BrokerAddrForProxy(front))
+	z.hosts["redis"].forward(t, z.hosts["redis"].ip+":6379", devtest.Redis(t).Addr())
+	z.brokers, z.cache = broker.Brokers(), goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
+	t.Cleanup(func() { z.cache.Close() })
+	return z
+}
+
+// forward makes a server on the loopback interface appear at an address of the host.
+func (h *lanHost) forward(t *testing.T, address, server string) {
+	t.Helper()
+	namespace, err := os.Open("/proc/" + h.pid + "/ns/net")
+	must(t, err)
+	defer namespace.Close()
+	var listener net.Listener
+	listening := make(chan error)
+	go func() {
+		runtime.LockOSThread() // never unlocked, so the thread ends with the goroutine
+		err := unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET)
+		if err == nil {
+			listener, err = new(net.ListenConfig).Listen(t.Context(), "tcp", address)
+		}
+		listening <- err
+	}()
+	must(t, <-listening)
+	t.Cleanup(func() { listener.Close() })
+	go func() {
+		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
+			go relay(t.Context(), client, server)
+		}
+	}()
+}
+
+func relay(ctx context.Context, client net.Conn, server string) {
+	defer client.Close()
+	upstream, err := new(net.Dialer).DialContext(ctx, "tcp", server)
+	if err != nil {
+		return
+	}
+	defer upstream.Close()
+	defer context.AfterFunc(ctx, func() { upstream.Close() })()
+	go func() {
+		_, _ = io.Copy(upstream, client) // the server sees any error as the end of its input
+		_ = upstream.(*net.TCPConn).CloseWrite()
+	}()
+	_, _ = io.Copy(client, upstream) // likewise for the client
+}
+
+func (z *zones) startPostgres() string {
+	devtest.InstallComponents(z.t, devstack.PostgresComponent("15"))
+	bin, err := devstack.PostgresBinDir("15")
+	must(z.t, err)
+	z.db = &dbMember{lanHost: z.hosts["db"], dial: dialPostgres}
+	z.db.start(z.t, "sh", "-c", `"$0/initdb" -N -D data -U postgres -A trust -E UTF8 --locale=C && echo host all all samenet trust >> data/pg_hba.conf &&
+		exec "$0/postgres" -D data -h "$1" -k "" -c wal_level=logical -c fsync=off -c dynamic_shared_memory_type=sysv`, bin, z.db.ip)
+	z.blocked = "SELECT count(*) FROM pg_stat_activity WHERE client_addr = '%s' AND wait_event = 'ClientWrite'"
+	return fmt.Sprintf("{postgres: {url: 'postgres://postgres@%s/postgres'}}", z.db.ip)
+}
+
+func (z *zones) startMySQL() string {
+	devtest.InstallComponents(z.t, devstack.ComponentMySQL)
+	z.db = &dbMember{lanHost: z.hosts["db"], dial: dialMySQL}
+	daemon, err := devstack.PrepareMySQL(z.t.Context(), devstack.ComponentMySQL, z.db.dir)
+	must(z.t, err)
+	z.members = []*dbMember{z.db}
+	server := &binlogCluster{z.dbMachines, "mysql", map[*dbMember]devstack.MySQLDaemon{z.db: daemon}}
+	server.configure(z.db, 1, "", "gtid_mode = ON\nenforce_gtid_consistency = ON\nloose_mysqlx = OFF\n")
+	server.start(z.db)
+	z.blocked = "SELECT COUNT(*) FROM information_schema.processlist WHERE host LIKE '%s:%%' AND command <> 'Sleep' AND time > 1"
+	return server.source()
+}
+
+func (z *zones) exec(statements ...string) [][]string {
+	z.t.Helper()
+	rows, err := z.db.query(z.t.Context(), statements...)
+	must(z.t, err)
+	return rows
+}
+
+// begin creates the tables, and starts the nodes and the store processes.
+func (z *zones) begin(source string) {
+	t := z.t
+	z.await(func(ctx context.Context) error { return z.db.expect(ctx, "SELECT 1", "1") })
+	z.exec("CREATE SCHEMA shop", "CREATE TABLE shop.items (id INT PRIMARY KEY, n INT NOT NULL)", "CREATE TABLE shop.wide (id INT PRIMARY KEY, n INT NOT NULL)",
+		"CREATE TABLE shop.bulk (id INT PRIMARY KEY, pad TEXT)")
+	for id := range zoneRows {
+		z.exec(fmt.Sprintf("INSERT INTO shop.items VALUES (%d, 0)", id), fmt.Sprintf("INSERT INTO shop.wide VALUES (%d, 0)", id))
+	}
+	var list []string
+	for _, id := range nodeIDs {
+		list = append(list, fmt.Sprintf("{id: %s, raft: '%s:7400', http: '%[2]s:7480'}", id, z.hosts[id].ip))
+	}
+	config := fmt.Sprintf(`http: {token: %s}
+cluster: {nodes: [%s]}
+kafka: {brokers: ['%s:9092'], topics: {partitions: 4}}
+pipelines:
+- name: shop
+  source: %s
+  tables:
+  - {match: shop.items, topic: %[5]s, payload: [id, n], delay: 0}
+  - {match: shop.*, delay: 0}
+stores:
+- {name: cache, table: shop.items, query: 'SELECT id, n FROM shop.items', redis: {url: 'redis://%[6]s', prefix: '%[5]s:'}}
+- {name: wide, table: shop.wide, query: "SELECT id, repeat('x', n) AS body FROM shop.wide", redis: {url: 'redis://%[6]s', prefix: '%[5]s-wide:'}}
+`, operatorToken, strings.Join(list, ", "), z.hosts["kafka"].ip, source, z.prefix, z.hosts["redis"].ip)
+	z.nodes = &testCluster{sites: map[string]*site{}, nodes: map[string]*node{}}
+	run := func(name string, args ...string) (process, *site) {
+		h := z.hosts[name]
+		s := &site{binary: binary(t, plain), dir: h.dir, http: h.ip + ":7480", file: h.write(t, "kafkasync.yaml", config+"data_dir: "+filepath.Join(h.dir, "data"))}
+		line := slices.Concat([]string{"--target", h.pid, "--net", s.binary}, args, []string{"-c", s.file})
+		return launch(t, name, exec.CommandContext(context.WithoutCancel(t.Context()), "nsenter", line...)), s
+	}
+	for _, id := range nodeIDs {
+		p, s := run(id, "run", "--node", id)
+		z.nodes.sites[id], z.nodes.nodes[id] = s, &node{p, s}
+	}
+	z.nodes.awaitHealthy(t)
+	for _, name := range []string{"s1", "s2"} {
+		z.stores[name], _ = run(name, "stores")
+	}
+}
+
+func (z *zones) nft(script string) {
+	z.t.Helper()
+	if out, err := exec.CommandContext(z.t.Context(), "nsenter", "--target", z.lan.bridge.pid, "--net", "nft", script).CombinedOutput(); err != nil {
+		z.t.Fatalf("nft %s: %v: %s", script, err, out)
+	}
+}
+
+// sever drops the packets that meet a condition between a host and the others, in both directions.
+// The test still reaches every host.
+func (z *zones) sever(name, condition string, others ...string) {
+	z.t.Helper()
+	script := ""
+	for _, other := range others {
+		script += fmt.Sprintf("add rule bridge zones lost ip saddr %[1]s ip daddr %[2]s %[3]s drop; add rule bridge zones lost ip saddr %[2]s ip daddr %[1]s %[3]s drop;",
+			z.hosts[name].ip, z.hosts[other].ip, condition)
+	}
+	z.nft(script)
+}
+
+func (z *zones) vanish(name string) {
+	z.sever(name, "", "a", "b", "c", "s1", "s2", "db", "kafka", "redis")
+}
+func (z *zones) heal() { z.nft("flush chain bridge zones lost") }
+
+func (z *zones) status() string {
+	out, errs, _ := z.nodes.any().command(z.t, "status")
+	return out + errs
+}
+
+// awaitAllWell waits until both store processes have partitions of both stores.
+func (z *zones) awaitAllWell() {
+	z.t.Helper()
+	z.nodes.awaitHealthy(z.t)
+	eventually(z.t, 3*time.Minute, func() string {
+		sleep(z.t, time.Second)
+		if status, err := z.nodes.any().status(z.t.Context()); err != nil || len(status.Stores) != 2 || status.Stores[0].Processes+status.Stores[1].Processes != 4 {
+			return fmt.Sprintf("got the stores %+v and %v, want two processes for each", status.Stores, err)
+		}
+		return contains("status", z.status(), "All is well")
+	})
+	sleep(z.t, 7*time.Second) // for the rebalance, which status does not show
+	z.awaitChange(time.Now())
+}
+
+// awaitChange updates all items, and returns how long after began the store has them.
+func (z *zones) awaitChange(began time.Time) time.Duration {
+	z.t.Helper()
+	z.n++
+	z.exec(fmt.Sprint("UPDATE shop.items SET n = ", z.n))
+	eventually(z.t, 90*time.Second, func() string {
+		for id := range zoneRows {
+			got, err := z.cache.Get(z.t.Context(), fmt.Sprint(z.prefix, ":", id)).Result()
+			if want := fmt.Sprintf(`{"id":%d,"n":%d}`, id, z.n); got != want {
+				return fmt.Sprintf("got the document %s and %v, want %s", got, err, want)
+			}
+		}
+		return ""
+	})
+	return time.Since(began)
+}
+
+func (z *zones) leaderLosesDatabase() time.Duration {
+	z.sever(z.nodes.leader(z.t), "", "db")
+	return z.awaitChange(time.Now())
+}
+
+func (z *zones) storeLoses(name, server string) time.Duration {
+	z.sever(name, "", server)
+	pause := z.awaitChange(time.Now())
+	eventually(z.t, 30*time.Second, func() string {
+		return contains("status", z.status(), fmt.Sprintf("/%d/", z.stores[name].PID()), "handed")
+	})
+	return pause
+}
+
+func (z *zones) leaderLosesLargePackets() time.Duration {
+	z.sever(z.nodes.leader(z.t), "ip length > 1400", "db")
+	began := time.Now()
+	z.exec("INSERT INTO shop.bulk VALUES (-1, repeat('x', 1800))") // too short to be compressed
+	return z.awaitChange(began)
+}
+
+func (z *zones) leaderVanishesInLargeTransaction() time.Duration {
+	leader := z.nodes.leader(z.t)
+	z.exec(fmt.Sprintf("INSERT INTO shop.bulk SELECT (a.id * %[1]d + b.id) * %[1]d + c.id, repeat('x', 1500) FROM shop.items a, shop.items b, shop.items c", zoneRows))
+	z.vanish(leader)
+	return z.awaitChange(time.Now())
+}
+
+// The old leader's socket holds an update that must not arrive behind the newer ones.
+func (z *zones) leaderVanishesWithMessageInFlight() time.Duration {
+	leader := z.nodes.leader(z.t)
+	z.sever(leader, "", "kafka")
+	z.exec("UPDATE shop.items SET n = -1")
+	sleep(z.t, 500*time.Millisecond)
+	z.vanish(leader)
+	pause := z.awaitChange(time.Now())
+	sleep(z.t, 10*time.Second) // twice the time for which a deposed leader may deliver
+	before := endOffsets(z.t, z.brokers, z.prefix)
+	z.heal()
+	eventually(z.t, 2*time.Minute, func() string {
+		out, err := exec.CommandContext(z.t.Context(), "nsenter", "--target", z.hosts[leader].pid, "--net", "ss", "-Htn", "state", "fin-wait-1").CombinedOutput()
+		if err != nil || len(out) > 0 {
+			return fmt.Sprintf("got closed sockets that still send, or the error %v:\n%s", err, out)
+		}
+		return ""
+	})
+	sleep(z.t, time.Second) // for the broker to append what has arrived
+	readBetween(z.t, z.brokers, before, endOffsets(z.t, z.brokers, z.prefix), func(r *kgo.Record) {
+		z.t.Errorf("got the record %s from the deposed leader, want none", r.Value)
+	})
+	return pause
+}
+
+func (z *zones) storeVanishesDuringLoad() time.Duration {
+	blocked := func() bool { return z.exec(fmt.Sprintf(z.blocked, z.hosts["s1"].ip))[0][0] != "0" }
+	// A quota lets the connection open, and the query start. The rest of the result is lost.
+	z.nft(fmt.Sprintf("add rule bridge zones lost ip saddr %s ip daddr %s quota over 300 kbytes drop", z.db.ip, z.hosts["s1"].ip))
+	z.exec("UPDATE shop.wide SET n = 2000000")
+	devtest.Until(z.t, time.Minute, "the database is blocked in a write to s1", blocked)
+	z.vanish("s1")
+	began := time.Now()
+	z.stores["s1"].kill(z.t)
+	devtest.Until(z.t, 45*time.Second, "the database has ended the session", func() bool { sleep(z.t, 200*time.Millisecond); return !blocked() })
+	return time.Since(began)
+}
