@@ -1,6 +1,7 @@
 package devstack
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +32,7 @@ type searchEngine struct {
 	home     string // contains bin and config
 	jvm      string // the conda-forge environment that provides its Java
 	settings string // in addition to the common settings
+	cluster  string // the settings of a cluster's node; "" for a single node
 }
 
 func openSearchEngine() searchEngine {
@@ -82,7 +84,7 @@ func installOpenSearch(ctx context.Context, log io.Writer) error {
 	return nil
 }
 
-// OpenSearch is a single-node search engine without authentication. StartElasticsearch returns one
+// OpenSearch is a node of a search engine without authentication. StartElasticsearch returns one
 // that runs Elasticsearch.
 type OpenSearch struct {
 	*serverInstance
@@ -90,6 +92,8 @@ type OpenSearch struct {
 	cache  string // what searchEngineInstallDir returns
 	java   string // JVM options
 	port   int
+
+	transport int // the port for the other nodes
 }
 
 // StartOpenSearch starts a server and returns once it answers. ctx limits only the start; the
@@ -103,6 +107,17 @@ func StartOpenSearchWithJVMOptions(ctx context.Context, jvmOptions string) (*Ope
 	return openSearchEngine().start(ctx, jvmOptions)
 }
 
+// StartOpenSearchNode starts a node of a cluster. The first node, whose manager is nil, is the only
+// cluster manager.
+func StartOpenSearchNode(ctx context.Context, manager *OpenSearch) (*OpenSearch, error) {
+	e := openSearchEngine()
+	e.cluster = "node.name: manager\ncluster.initial_cluster_manager_nodes: [manager]\ndiscovery.seed_hosts: []\n"
+	if manager != nil {
+		e.cluster = fmt.Sprintf("node.roles: [data]\ndiscovery.seed_hosts: [%q]\n", loopbackHostPort(manager.transport))
+	}
+	return e.start(ctx, quickStartSearchJVMOptions)
+}
+
 func (e searchEngine) start(ctx context.Context, java string) (*OpenSearch, error) {
 	cache, err := searchEngineInstallDir()
 	if err != nil || !e.installed() {
@@ -114,8 +129,8 @@ func (e searchEngine) start(ctx context.Context, java string) (*OpenSearch, erro
 	}
 	s := &OpenSearch{serverInstance: inst, engine: e, cache: cache, java: java}
 	if err := startWithFreePorts(ctx, 2, func(ports []int) error {
-		s.port = ports[0]
-		if err := s.configure(ctx, ports[1]); err != nil {
+		s.port, s.transport = ports[0], ports[1]
+		if err := s.configure(ctx); err != nil {
 			return err
 		}
 		return s.Start(ctx)
@@ -127,7 +142,7 @@ func (e searchEngine) start(ctx context.Context, java string) (*OpenSearch, erro
 
 // configure copies the package's config files, and points all of the server's paths into the
 // instance's directory.
-func (s *OpenSearch) configure(ctx context.Context, transport int) error {
+func (s *OpenSearch) configure(ctx context.Context) error {
 	file := func(name string) string { return filepath.Join(s.dir, name) }
 	if err := os.RemoveAll(file("config")); err != nil {
 		return fmt.Errorf("configuring %s: %w", s.name, err)
@@ -135,8 +150,9 @@ func (s *OpenSearch) configure(ctx context.Context, transport int) error {
 	if err := runProgram(ctx, "", "cp", "-r", filepath.Join(s.cache, s.engine.home, "config"), file("config")); err != nil {
 		return err
 	}
-	settings := fmt.Sprintf("discovery.type: single-node\nnetwork.host: 127.0.0.1\nhttp.port: %d\ntransport.port: %d\npath.data: %s\npath.logs: %s\n"+
-		"cluster.routing.allocation.disk.threshold_enabled: false\n", s.port, transport, file("data"), file("logs")) + s.engine.settings
+	settings := fmt.Sprintf("network.host: 127.0.0.1\nhttp.port: %d\ntransport.port: %d\npath.data: %s\npath.logs: %s\n"+
+		"cluster.routing.allocation.disk.threshold_enabled: false\n", s.port, s.transport, file("data"), file("logs")) + s.engine.settings
+	settings += cmp.Or(s.engine.cluster, "discovery.type: single-node\n")
 	java, err := os.ReadFile(file("config/jvm.options"))
 	if err != nil {
 		return fmt.Errorf("configuring %s: %w", s.name, err)
