@@ -48,7 +48,13 @@ func TestClusters_Zones(t *testing.T) {
 	for _, kind := range []struct {
 		name  string
 		start func(*zones) (source string)
-	}{{"postgres", (*zones).startPostgres}, {"mysql", (*zones).startMySQL}} {
+	}{
+		{"postgres", (*zones).startPostgres},
+		{"mysql", func(z *zones) string {
+			return z.startMySQL(devstack.ComponentMySQL, "gtid_mode = ON\nenforce_gtid_consistency = ON\nloose_mysqlx = OFF\n")
+		}},
+		{"mariadb", func(z *zones) string { return z.startMySQL(devstack.ComponentMariaDB, "binlog_format = ROW\n") }},
+	} {
 		t.Run(kind.name, func(t *testing.T) {
 			z := newZones(t)
 			z.begin(kind.start(z))
@@ -143,14 +149,14 @@ func (z *zones) startPostgres() string {
 	return fmt.Sprintf("{postgres: {url: 'postgres://postgres@%s/postgres'}}", z.db.ip)
 }
 
-func (z *zones) startMySQL() string {
-	devtest.InstallComponents(z.t, devstack.ComponentMySQL)
+func (z *zones) startMySQL(flavour devstack.Component, settings string) string {
+	devtest.InstallComponents(z.t, flavour)
 	z.db = &dbMember{lanHost: z.hosts["db"], dial: dialMySQL}
-	daemon, err := devstack.PrepareMySQL(z.t.Context(), devstack.ComponentMySQL, z.db.dir)
+	daemon, err := devstack.PrepareMySQL(z.t.Context(), flavour, z.db.dir)
 	must(z.t, err)
 	z.members = []*dbMember{z.db}
-	server := &binlogCluster{z.dbMachines, "mysql", map[*dbMember]devstack.MySQLDaemon{z.db: daemon}}
-	server.configure(z.db, 1, "", "gtid_mode = ON\nenforce_gtid_consistency = ON\nloose_mysqlx = OFF\n")
+	server := &binlogCluster{z.dbMachines, string(flavour), map[*dbMember]devstack.MySQLDaemon{z.db: daemon}}
+	server.configure(z.db, 1, "", settings)
 	server.start(z.db)
 	z.blocked = "SELECT COUNT(*) FROM information_schema.processlist WHERE host LIKE '%s:%%' AND command <> 'Sleep' AND time > 1"
 	return server.source()
@@ -228,6 +234,7 @@ func (z *zones) sever(name, condition string, others ...string) {
 func (z *zones) vanish(name string) {
 	z.sever(name, "", "a", "b", "c", "s1", "s2", "db", "kafka", "redis")
 }
+
 func (z *zones) heal() { z.nft("flush chain bridge zones lost") }
 
 func (z *zones) status() string {
