@@ -1,5 +1,5 @@
-# kafkasync: `make` lists the targets. Needs Go, gcc (librdkafka is linked with cgo), and micromamba
-# for the tests' OpenSearch. Everything else is installed on first use.
+# kafkasync: `make` lists the targets. Needs Go and gcc (librdkafka is linked with cgo); test-all
+# and the longer runs also need micromamba. Everything else is installed on first use.
 SHELL       := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 CACHE       := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kafkasync
@@ -20,8 +20,6 @@ LIMIT       := 15m
 # The tiers of internal/dev/tier that make test runs beside the unit tests.
 TIERS       ?= smoke
 ifndef PACKAGES
-# The tests cannot install micromamba, and would miss it only after minutes of compiling.
-NO_MAMBA    := $(if $(wildcard $(CACHE)/opensearch-*)$(shell command -v micromamba),,yes)
 # These packages start no goroutine, so the race detector can find nothing in them, and makes their
 # parsers ten times slower.
 SEQUENTIAL  := $(if $(RACE),./source/mysql/rows ./source/trace ./config ./source/mysql/ddl ./source/sqltree .)
@@ -70,7 +68,6 @@ demo: build ## The whole system on this machine, in a minute or two
 	bin/kafkasync demo
 
 test: ## The unit tests and a smoke test of each real server; TIERS=integration,outage,delivery selects others, RACE=-race adds the race detector
-	$(if $(NO_MAMBA),$(error the tests install OpenSearch with micromamba, which is missing: see https://mamba.readthedocs.io. 'make short' needs no servers))
 	go build $(RACE) -ldflags='-s -w' -o bin/servers ./internal/dev/devstack/servers
 	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) bin/servers -share $(SHARED) $(MAKE) --no-print-directory -k -j 2 test-e2e test-others
 

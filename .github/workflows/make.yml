@@ -28,7 +28,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with: {persist-credentials: false, fetch-depth: 0} # the upgrade test builds an earlier release from the history
-      - uses: mamba-org/setup-micromamba@v3 # for OpenSearch and some versions of Postgres
+      - uses: mamba-org/setup-micromamba@v3 # for linters, and some versions of Postgres and MySQL
         with: {init-shell: none}
       - uses: actions/cache@v6
         with:

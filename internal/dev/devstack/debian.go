@@ -48,6 +48,32 @@ func (t unpackedPackageDir) dynamicLoader() (path, libs string, err error) {
 	return path, t.filePath(filepath.Join("usr/lib", triplet)) + ":" + t.filePath(filepath.Join("lib", triplet)), nil
 }
 
+// wrapPrograms replaces each program in the subdirectory bin with a script that runs it with the
+// unpacked dynamic loader and libraries. The scripts refer to dir, where the tree will be moved.
+// They are needed where programs start each other, or find their files by argv[0].
+func (t unpackedPackageDir) wrapPrograms(bin, dir string) error {
+	loader, libs, err := t.dynamicLoader()
+	if err != nil {
+		return err
+	}
+	programs := filepath.Join(filepath.Dir(bin), "programs")
+	if err := errors.Join(os.Rename(t.filePath(bin), t.filePath(programs)), os.Mkdir(t.filePath(bin), 0o755)); err != nil {
+		return fmt.Errorf("making room for the scripts that start the programs: %w", err)
+	}
+	found, err := os.ReadDir(t.filePath(programs))
+	if err != nil {
+		return fmt.Errorf("listing the programs: %w", err)
+	}
+	for _, f := range found {
+		script := fmt.Sprintf("#!/bin/sh\nexec '%s' --library-path '%s' --argv0 \"$0\" '%s' \"$@\"\n", loader, libs, t.filePath(filepath.Join(programs, f.Name())))
+		script = strings.ReplaceAll(script, t.root, dir)
+		if err := os.WriteFile(t.filePath(filepath.Join(bin, f.Name())), []byte(script), 0o755); err != nil { //nolint:gosec // another user runs it
+			return fmt.Errorf("writing the script that starts %s: %w", f.Name(), err)
+		}
+	}
+	return nil
+}
+
 // filePath returns the path of an unpacked file.
 func (t unpackedPackageDir) filePath(name string) string { return filepath.Join(t.root, name) }
 

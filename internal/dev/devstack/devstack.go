@@ -48,7 +48,7 @@ const (
 	// gem.
 	ComponentRuby Component = "ruby"
 
-	// ComponentOpenSearch comes from conda-forge. For Elasticsearch, see ElasticsearchComponent.
+	// ComponentOpenSearch comes from Maven Central. For Elasticsearch, see ElasticsearchComponent.
 	ComponentOpenSearch Component = "opensearch"
 	ComponentRegistry   Component = "registry" // Apicurio, a schema registry, from Maven
 
@@ -73,7 +73,7 @@ func installers() map[Component]installer {
 		ComponentMariaDB:    {flavourMariaDB().installed, flavourMariaDB().install},
 		ComponentPrometheus: {prometheusInstalled, installPrometheus},
 		ComponentRuby:       {rubyInstalled, installRuby},
-		ComponentOpenSearch: {openSearchEngine().installed, installOpenSearch},
+		ComponentOpenSearch: {openSearchEngine().installed, openSearchEngine().install},
 		ComponentRegistry:   {isRegistryInstalled, installRegistry},
 		ComponentKcat:       aptInstaller("kcat", "kcat"),
 		ComponentIPRoute:    aptInstaller("ip", "iproute2"),
@@ -87,8 +87,7 @@ func installers() map[Component]installer {
 		all[PostgresComponent(r.version)] = installer{r.isInstalled, r.install}
 	}
 	for version := range elasticsearchReleases() {
-		install := func(ctx context.Context, log io.Writer) error { return installElasticsearch(ctx, log, version) }
-		all[ElasticsearchComponent(version)] = installer{elasticsearchEngine(version).installed, install}
+		all[ElasticsearchComponent(version)] = installer{elasticsearchEngine(version).installed, elasticsearchEngine(version).install}
 	}
 	return all
 }

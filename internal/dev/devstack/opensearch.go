@@ -23,21 +23,25 @@ const (
 	quickStartSearchJVMOptions = "-Xms512m -Xmx512m -XX:TieredStopAtLevel=1"
 )
 
-// searchEngine holds the differences between OpenSearch and Elasticsearch. Its directories are
-// relative to searchEngineInstallDir.
+// searchEngine holds the differences between OpenSearch and Elasticsearch.
 type searchEngine struct {
-	name     string // in lower case, also the name of its program and of its config file
+	name     string
 	prefix   string // the prefix of its environment variables
-	dirName  string // the installation directory; exists only once installed
-	home     string // contains bin and config
-	jvm      string // the conda-forge environment that provides its Java
+	release  string
 	settings string // in addition to the common settings
 	cluster  string // the settings of a cluster's node; "" for a single node
 }
 
 func openSearchEngine() searchEngine {
-	const dirName = "opensearch-" + openSearchVersion
-	return searchEngine{name: "OpenSearch", prefix: "OPENSEARCH", dirName: dirName, home: filepath.Join(dirName, "libexec", "opensearch"), jvm: dirName}
+	return searchEngine{name: "OpenSearch", prefix: "OPENSEARCH", release: openSearchVersion}
+}
+
+// program is also the name of the engine's config file and Maven artifact.
+func (e searchEngine) program() string { return strings.ToLower(e.name) }
+
+// home returns the directory with bin and config, which exists only once installed.
+func (e searchEngine) home(cache string) string {
+	return filepath.Join(cache, "maven-"+e.program()+"-"+e.release)
 }
 
 // searchEngineInstallDir returns the directory in which the search engines are installed. For root,
@@ -63,25 +67,34 @@ func createSearchEngineInstallDir() (string, error) {
 
 func (e searchEngine) installed() bool {
 	cache, err := searchEngineInstallDir()
-	return err == nil && exists(filepath.Join(cache, e.dirName))
+	return err == nil && exists(e.home(cache))
 }
 
-// installOpenSearch installs conda-forge's OpenSearch package, which includes Java.
-func installOpenSearch(ctx context.Context, log io.Writer) error {
+// install installs the distribution that both projects publish for plugin tests, and its Java.
+func (e searchEngine) install(ctx context.Context, log io.Writer) error {
 	cache, err := createSearchEngineInstallDir()
 	if err != nil {
 		return err
 	}
-	dir := filepath.Join(cache, openSearchEngine().dirName)
-	logInstalling(log, "OpenSearch %s (740 MB) into %s", openSearchVersion, dir)
-	if err := installFromConda(ctx, dir, "opensearch="+openSearchVersion); err != nil {
+	if err := installMaven(ctx, log); err != nil {
 		return err
 	}
-	// the server requires this directory, which the package lacks
-	if err := os.MkdirAll(filepath.Join(dir, "libexec", "opensearch", "plugins"), 0o755); err != nil {
-		return fmt.Errorf("creating the folder of the plugins: %w", err)
+	if java := filepath.Join(cache, searchJava); !exists(java) {
+		if err := installSearchJava(ctx, log, java); err != nil {
+			return err
+		}
 	}
-	return nil
+	logInstalling(log, "%s %s (Maven, up to 194 MB) into %s", e.name, e.release, e.home(cache))
+	return createDirAtomically(e.home(cache), func(work, staged string) error {
+		if err := runProgram(ctx, work, "mvn", "-q", "-B", "dependency:unpack", "-DoutputDirectory="+work,
+			fmt.Sprintf("-Dartifact=org.%s.distribution.integ-test-zip:%[1]s:%s:zip", e.program(), e.release)); err != nil {
+			return err
+		}
+		if err := os.Rename(filepath.Join(work, e.program()+"-"+e.release), staged); err != nil {
+			return fmt.Errorf("unpacking %s: %w", e.name, err)
+		}
+		return makeWorldReadable(ctx, staged)
+	})
 }
 
 // OpenSearch is a node of a search engine without authentication. StartElasticsearch returns one
@@ -147,7 +160,7 @@ func (s *OpenSearch) configure(ctx context.Context) error {
 	if err := os.RemoveAll(file("config")); err != nil {
 		return fmt.Errorf("configuring %s: %w", s.name, err)
 	}
-	if err := runProgram(ctx, "", "cp", "-r", filepath.Join(s.cache, s.engine.home, "config"), file("config")); err != nil {
+	if err := runProgram(ctx, "", "cp", "-r", filepath.Join(s.engine.home(s.cache), "config"), file("config")); err != nil {
 		return err
 	}
 	settings := fmt.Sprintf("network.host: 127.0.0.1\nhttp.port: %d\ntransport.port: %d\npath.data: %s\npath.logs: %s\n"+
@@ -158,7 +171,7 @@ func (s *OpenSearch) configure(ctx context.Context) error {
 		return fmt.Errorf("configuring %s: %w", s.name, err)
 	}
 	options := strings.NewReplacer("logs/gc.log", file("logs/gc.log"), "logs/hs_err", file("logs/hs_err"), "-XX:HeapDumpPath=data", "-XX:HeapDumpPath="+file("data")).Replace(string(java))
-	err = errors.Join(os.WriteFile(file("config/"+strings.ToLower(s.name)+".yml"), []byte(settings), 0o644), os.WriteFile(file("config/jvm.options"), []byte(options), 0o644),
+	err = errors.Join(os.WriteFile(file("config/"+s.engine.program()+".yml"), []byte(settings), 0o644), os.WriteFile(file("config/jvm.options"), []byte(options), 0o644),
 		os.MkdirAll(file("data"), 0o755), os.MkdirAll(file("logs"), 0o755), os.MkdirAll(file("tmp"), 0o755))
 	if err != nil {
 		return fmt.Errorf("configuring %s: %w", s.name, err)
@@ -174,9 +187,11 @@ func (s *OpenSearch) Start(ctx context.Context) error {
 	e := s.engine
 	c := command{line: []string{
 		"env", "HOME=" + s.dir, e.prefix + "_PATH_CONF=" + filepath.Join(s.dir, "config"), e.prefix + "_JAVA_OPTS=" + s.java,
+		// Java's default, jspawnhelper, would start without the unpacked C library.
+		"JDK_JAVA_OPTIONS=-Djdk.lang.Process.launchMechanism=VFORK",
 		// without this, each start would leave a directory behind in the system's temp directory
 		e.prefix + "_TMPDIR=" + filepath.Join(s.dir, "tmp"),
-		e.prefix + "_JAVA_HOME=" + filepath.Join(s.cache, e.jvm, "lib", "jvm"), filepath.Join(s.cache, e.home, "bin", strings.ToLower(e.name)),
+		e.prefix + "_JAVA_HOME=" + filepath.Join(s.cache, searchJava), filepath.Join(e.home(s.cache), "bin", e.program()),
 	}}
 	if os.Geteuid() == 0 {
 		c.user = &syscall.Credential{Uid: nobody, Gid: nobody}

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 )
 
@@ -187,37 +186,11 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 		if err := packages.unpack(ctx, work, staged); err != nil {
 			return err
 		}
-		if err := r.wrapBinariesInShellScripts(unpackedPackageDir{staged}, unpackedPackageDir{dir}); err != nil {
+		if err := (unpackedPackageDir{staged}).wrapPrograms(r.relativeBinDir(), dir); err != nil {
 			return err
 		}
 		return makeWorldReadable(ctx, staged)
 	})
-}
-
-// wrapBinariesInShellScripts replaces each Postgres program in tree with a script that runs it with
-// the unpacked dynamic loader and libraries. The scripts refer to dir, where tree will be moved.
-// They are needed because Postgres programs start each other, and find their files by argv[0].
-func (r postgresRelease) wrapBinariesInShellScripts(tree, dir unpackedPackageDir) error {
-	loader, libs, err := tree.dynamicLoader()
-	if err != nil {
-		return err
-	}
-	bin, programs := r.relativeBinDir(), filepath.Join(filepath.Dir(r.relativeBinDir()), "programs")
-	if err := errors.Join(os.Rename(tree.filePath(bin), tree.filePath(programs)), os.Mkdir(tree.filePath(bin), 0o755)); err != nil {
-		return fmt.Errorf("making room for the scripts that start the programs: %w", err)
-	}
-	found, err := os.ReadDir(tree.filePath(programs))
-	if err != nil {
-		return fmt.Errorf("listing the programs: %w", err)
-	}
-	for _, f := range found {
-		script := fmt.Sprintf("#!/bin/sh\nexec '%s' --library-path '%s' --argv0 \"$0\" '%s' \"$@\"\n", loader, libs, tree.filePath(filepath.Join(programs, f.Name())))
-		script = strings.ReplaceAll(script, tree.root, dir.root)
-		if err := os.WriteFile(tree.filePath(filepath.Join(bin, f.Name())), []byte(script), 0o755); err != nil { //nolint:gosec // user postgres runs it
-			return fmt.Errorf("writing the script that starts %s: %w", f.Name(), err)
-		}
-	}
-	return nil
 }
 
 // installFromConda installs conda-forge packages into dir+".conda", and then makes dir a symlink to
