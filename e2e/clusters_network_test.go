@@ -3,16 +3,20 @@ package e2e_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
@@ -156,4 +160,43 @@ func (h *lanHost) write(t testing.TB, name, text string) string {
 		t.Fatal(err)
 	}
 	return path
+}
+
+// forward makes a server on the loopback interface appear at an address of the host.
+func (h *lanHost) forward(t *testing.T, address, server string) {
+	t.Helper()
+	// The thread must return to our namespace, and not end: Pdeathsig would kill what it has started.
+	enter := func(pid string) {
+		namespace, err := os.Open("/proc/" + pid + "/ns/net")
+		must(t, err)
+		defer namespace.Close()
+		must(t, unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET))
+	}
+	runtime.LockOSThread()
+	enter(h.pid)
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", address)
+	enter(strconv.Itoa(os.Getppid()))
+	runtime.UnlockOSThread()
+	must(t, err)
+	t.Cleanup(func() { listener.Close() })
+	go func() {
+		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
+			go relay(t.Context(), client, server)
+		}
+	}()
+}
+
+func relay(ctx context.Context, client net.Conn, server string) {
+	defer client.Close()
+	upstream, err := new(net.Dialer).DialContext(ctx, "tcp", server)
+	if err != nil {
+		return
+	}
+	defer upstream.Close()
+	defer context.AfterFunc(ctx, func() { upstream.Close() })()
+	go func() {
+		_, _ = io.Copy(upstream, client) // the server sees any error as the end of its input
+		_ = upstream.(*net.TCPConn).CloseWrite()
+	}()
+	_, _ = io.Copy(client, upstream) // likewise for the client
 }

@@ -3,12 +3,8 @@ package e2e_test
 import (
 	"context"
 	"fmt"
-	"io"
-	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -16,7 +12,6 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"golang.org/x/sys/unix"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
@@ -96,46 +91,6 @@ func newZones(t *testing.T) *zones {
 	z.brokers, z.cache = broker.Brokers(), goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
 	t.Cleanup(func() { z.cache.Close() })
 	return z
-}
-
-// forward makes a server on the loopback interface appear at an address of the host.
-func (h *lanHost) forward(t *testing.T, address, server string) {
-	t.Helper()
-	namespace, err := os.Open("/proc/" + h.pid + "/ns/net")
-	must(t, err)
-	defer namespace.Close()
-	var listener net.Listener
-	listening := make(chan error)
-	go func() {
-		runtime.LockOSThread() // never unlocked, so the thread ends with the goroutine
-		err := unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET)
-		if err == nil {
-			listener, err = new(net.ListenConfig).Listen(t.Context(), "tcp", address)
-		}
-		listening <- err
-	}()
-	must(t, <-listening)
-	t.Cleanup(func() { listener.Close() })
-	go func() {
-		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
-			go relay(t.Context(), client, server)
-		}
-	}()
-}
-
-func relay(ctx context.Context, client net.Conn, server string) {
-	defer client.Close()
-	upstream, err := new(net.Dialer).DialContext(ctx, "tcp", server)
-	if err != nil {
-		return
-	}
-	defer upstream.Close()
-	defer context.AfterFunc(ctx, func() { upstream.Close() })()
-	go func() {
-		_, _ = io.Copy(upstream, client) // the server sees any error as the end of its input
-		_ = upstream.(*net.TCPConn).CloseWrite()
-	}()
-	_, _ = io.Copy(client, upstream) // likewise for the client
 }
 
 func (z *zones) startPostgres() string {
