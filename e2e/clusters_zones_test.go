@@ -69,6 +69,7 @@ func TestClusters_Zones(t *testing.T) {
 				z.awaitAllWell()
 				t.Logf("PAUSE %s: %s: %.1f s", kind.name, fault.name, fault.run().Seconds())
 			}
+			z.nodes.logWarnings(t) // a pause is longer if an earlier handover's holding time still lasts
 		})
 	}
 }
@@ -160,6 +161,7 @@ stores:
 	for _, id := range nodeIDs {
 		p, s := run(id, "run", "--node", id)
 		z.nodes.sites[id], z.nodes.nodes[id] = s, &node{p, s}
+		z.nodes.ran = append(z.nodes.ran, z.nodes.nodes[id])
 	}
 	z.nodes.awaitHealthy(t)
 	for _, name := range []string{"s1", "s2"} {
