@@ -22,7 +22,7 @@ func TestStatus_CombinesNodeReportsOnDelayedMessages(t *testing.T) {
 	})
 	want := []api.Delay{
 		{Topic: "x", DelayMS: 5, Waiting: 7, Lost: 42, Acknowledged: 1},
-		{Topic: "y", DelayMS: 5, Waiting: 3, NextDue: &due, LateSeconds: 1, LastError: lastError("node a: no", "", "")},
+		{Topic: "y", DelayMS: 5, Waiting: 3, NextDue: &due, LateSeconds: 1, LastError: lastError("no", "", "").WithPrefix("node a: ")},
 		{Topic: "x", DelayMS: 9},
 	}
 	if !reflect.DeepEqual(got, want) {
