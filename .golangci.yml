@@ -101,6 +101,7 @@ linters:
             - github.com/kafkasync/kafkasync/internal/datapath/route$
             - github.com/kafkasync/kafkasync/internal/lib/histogram$
             - github.com/kafkasync/kafkasync/internal/lib/glob$
+            - github.com/kafkasync/kafkasync/internal/lib/slicesx$
             - github.com/kafkasync/kafkasync/internal/lib/wait$
         source-adapters:
           files: ["${config-path}/source/*/**", "!$test"]

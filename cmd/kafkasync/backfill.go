@@ -240,7 +240,7 @@ func watchBackfills(ctx context.Context, node *client.Client, out io.Writer, asJ
 	for ; ; wait.For(ctx, watchInterval) {
 		answer, err := node.Status(ctx)
 		if ctx.Err() != nil {
-			return nil // interrupted, which ends --watch and not the backfill
+			return nil //nolint:nilerr // interrupted, which ends --watch and not the backfill
 		}
 		if err != nil {
 			return err
