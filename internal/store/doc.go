@@ -4,10 +4,10 @@
 //
 // A generation is one complete set of the documents, such as one index, built by the initial load
 // or by a reindex. The cluster's leader keeps the state of each generation in Raft (package
-// record). Each store process periodically sends its status to the leader (see report.go), gets that
-// state in response, and runs background tasks for each generation (see backgroundTasks). Tasks do
-// not talk to each other: a task reads the last response, and changes the state by sending a
-// record.Event.
+// record). Each store process periodically sends its status to the leader (see report.go), gets
+// that state in response, and runs background tasks for each generation (see backgroundTasks).
+// Tasks do not talk to each other: a task reads the last response, and changes the state by sending
+// a record.Event.
 //
 // This package runs the life cycle of generations, and connects their parts: package apply turns
 // messages into writes, package compare finds the differences that no message announces, and both

@@ -115,7 +115,7 @@ func (t *tableTarget) exec(ctx context.Context, sql string, args ...any) error {
 }
 
 // ListOwners implements target.OwnerRegistry. It returns which store and installation own the
-// tableTarget table. A table that has rows but no kafkasync metadata counts as another program's.
+// target table. A table that has rows but no kafkasync metadata counts as another program's.
 func (t *tableTarget) ListOwners(ctx context.Context) (claims []target.Ownership, err error) {
 	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		// Check for rows first, and read the metadata second. In the other order, an initial load

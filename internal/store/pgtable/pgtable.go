@@ -61,8 +61,8 @@ const (
 // because a pooler may give the backend to the application next.
 type session = postgres.Session
 
-// tableTarget reads and writes a store's documents in a Postgres table. It implements the interfaces in
-// target.Target.
+// tableTarget reads and writes a store's documents in a Postgres table. It implements the
+// interfaces in target.Target.
 type tableTarget struct {
 	cfg       Config
 	connector *postgres.Connector

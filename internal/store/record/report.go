@@ -266,8 +266,11 @@ func (a *Answer) StateOf(generation string) *Generation {
 	return cmp.Or(a.Record.Generation(generation), &Generation{})
 }
 
-// MaxErrorBytes limits the length of a reported error, and MaxReasonBytes that of a stored text.
-const MaxErrorBytes, MaxReasonBytes = 2000, 300
+// The longest texts in a report.
+const (
+	MaxErrorBytes  = 2000
+	MaxReasonBytes = 300 // of a text that is stored
+)
 
 // Truncate cuts text to at most maxLength bytes of valid UTF-8.
 func Truncate(text string, maxLength int) string {

@@ -98,8 +98,8 @@ func (t *keyspace) Count(ctx context.Context, _ string) (int64, error) {
 	return n, t.wrapWithRemedy("counting the documents in", err)
 }
 
-// Get implements target.Getter. If the sorted set has a document's version but the document's key is
-// missing, another program has deleted the key.
+// Get implements target.Getter. If the sorted set has a document's version but the document's key
+// is missing, another program has deleted the key.
 func (t *keyspace) Get(ctx context.Context, _ string, ids []string) (docs []target.Document, err error) {
 	err = t.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {
 		text, _ := score.(string)

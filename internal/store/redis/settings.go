@@ -45,8 +45,9 @@ func (t *keyspace) checkSettings(ctx context.Context) (evictions, error) {
 }
 
 // evictionScript returns 1 if Redis may have evicted documents of the generation. It keeps
-// "GENERATION RUN COUNT" in the field evictions, to outlast a restart. COUNT is "lost" after a loss.
-// A full Redis may refuse that write. ARGV[2] to ARGV[5] are the fields of the type evictions.
+// "GENERATION RUN COUNT" in the field evictions, to outlast a restart. COUNT is "lost" after a
+// loss. A full Redis may refuse that write. ARGV[2] to ARGV[5] are the fields of the type
+// evictions.
 //
 // If the count has changed under a policy that evicts nothing, the policy was different in between.
 const evictionScript = generationPrelude + `

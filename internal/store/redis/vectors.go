@@ -79,8 +79,8 @@ func (t *keyspace) Vectors(ctx context.Context, _ string, ids, fields []string) 
 	})
 }
 
-// ListDocsAwaitingEmbedding implements target.VectorReader. It returns the IDs of up to limit random
-// documents whose embedding vectors still have to be computed, and the total number of such
+// ListDocsAwaitingEmbedding implements target.VectorReader. It returns the IDs of up to limit
+// random documents whose embedding vectors still have to be computed, and the total number of such
 // documents.
 func (t *keyspace) ListDocsAwaitingEmbedding(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
 	total, err = t.client.SCard(ctx, t.pendingVectorsKey()).Result()

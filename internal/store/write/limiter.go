@@ -121,7 +121,8 @@ const (
 	// MaxStrikes and FailingFor say when a document is rejected: it has failed alone for so long,
 	// and so often although the target has stored another document since the failure before. In an
 	// outage, it stores none. The cause may pass, as a row lock does, so the document is retried.
-	MaxStrikes, FailingFor = 4, 30 * time.Second
+	MaxStrikes = 4
+	FailingFor = 30 * time.Second
 	// failingReason begins the reason of such a rejection.
 	failingReason = "every write of the document fails: "
 )

@@ -19,7 +19,8 @@ import (
 const (
 	// MaxKeys and MaxBytes bound the documents that are loaded and written at once. A single
 	// document may exceed MaxBytes.
-	MaxKeys, MaxBytes = 1000, 4 << 20
+	MaxKeys  = 1000
+	MaxBytes = 4 << 20
 	// MaxWriters is how many such writes a store runs at once, besides one small write.
 	MaxWriters = target.Writers - 1
 	// MaxCountedQueryTime caps the duration that is counted for one query. A longer query was
