@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// MaxKeys and MaxBytes bound the documents that are loaded and written at once. A single
-	// document may exceed MaxBytes.
-	MaxKeys  = 1000
+	// MaxKeys bounds the number of documents that are loaded and written at once.
+	MaxKeys = 1000
+	// MaxBytes bounds their size. A single document may exceed it.
 	MaxBytes = 4 << 20
 	// MaxWriters is how many such writes a store runs at once, besides one small write.
 	MaxWriters = target.Writers - 1
