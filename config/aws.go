@@ -2,6 +2,7 @@ package config
 
 import (
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
+	"github.com/kafkasync/kafkasync/internal/lib/dburl"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -19,9 +20,9 @@ func (o *yamlMapping) readAWSRegion() (t scalarValue, ok bool) {
 
 // readRDSRegion returns the region for RDS IAM tokens, or "". password is the source's `password`
 // setting.
-func (o *yamlMapping) readRDSRegion(db databaseURL, password string) string {
+func (o *yamlMapping) readRDSRegion(db dburl.URL, password string) string {
 	t, ok := o.readAWSRegion()
-	if ok && (db.hasPassword || password != "") {
+	if ok && (db.Password() != "" || password != "") {
 		o.r.reportProblem(t.at, o.path+" has both a password and "+awsRegionKey, "remove the password: IAM authentication uses a "+
 			"generated token instead")
 	}

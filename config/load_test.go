@@ -212,25 +212,29 @@ pipelines:
 	}
 }
 
-// The configuration must accept exactly those URLs that the source accepts.
+// The source must accept each URL that the configuration accepts, after its translation.
 func TestParse_AcceptsSameMySQLURLsAsBinlogReader(t *testing.T) {
 	for url, want := range map[string]bool{
 		"mysql://cdc@db": true,
-		"mariadb://cdc:p%2Fq@db1:1,[::1]:3306,db3/?tls=required": true,
-		"mysql://cdc@db/?ssl-ca=x":                               false,
-		"mysql://cdc@db/?tls=off":                                false,
-		"mysql://cdc@db/?tls=required&tls=required":              false,
-		"mysql://cdc@db/?tls=":                                   false,
-		"mysql://cdc@db/?charset=utf8":                           false,
-		"mysql://cdc@db:0/":                                      false,
-		"mysql://cdc@db,/":                                       false,
-		"mysql://@db/":                                           false,
-		"mysql://db/":                                            false,
-		"http://cdc@db/":                                         false,
+		"mariadb://cdc:p%2Fq@db1:1,[::1]:3306,db3/?tls=required":   true,
+		"mysql://cdc@db/?tls=required&ssl-ca=x":                    false,
+		"jdbc:mysql://db/shop?user=c@c&password=a/b?c&useSSL=true": true,
+		"mysql://cdc@db/?tls=off":                                  false,
+		"mysql://cdc@db/?tls=required&tls=required":                false,
+		"mysql://cdc@db/?tls=":                                     false,
+		"mysql://cdc@db/?socket=x":                                 false,
+		"mysql://cdc@db:0/":                                        false,
+		"mysql://cdc@db,/":                                         false,
+		"mysql://@db/":                                             false,
+		"mysql://db/":                                              false,
+		"http://cdc@db/":                                           false,
 	} {
-		_, err := config.Parse("f", []byte(strings.Replace(minimal, `postgres: {url: "postgres://cdc@db/shop"}`, `mysql: {url: "`+url+`"}`, 1)), env())
+		c, err := config.Parse("f", []byte(strings.Replace(minimal, `postgres: {url: "postgres://cdc@db/shop"}`, `mysql: {url: "`+url+`"}`, 1)), env())
 		if got := err == nil; got != want {
 			t.Errorf("%s: the file: got %v, want it taken: %v", url, err, want)
+		}
+		if err == nil {
+			url = c.Pipelines[0].MySQL.URL
 		}
 		if err := (mysql.Config{Flavour: mysql.MySQL, URL: url, ServerID: 1}).Validate(); (err == nil) != want {
 			t.Errorf("%s: the source: got %v, want it taken: %v", url, err, want)

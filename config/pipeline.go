@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/dburl"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
@@ -131,11 +132,11 @@ func (r *reader) readSource(p *yamlMapping, name scalarValue, clusterName string
 }
 
 func (r *reader) reserveReplicationSlot(f field, c *Pipeline, taken *usedReplicationIDs) {
-	db, fault := parsePostgresURL(c.Postgres.URL)
-	if fault != "" {
+	db, err := parseSourceURL(c.Postgres.URL, dburl.Postgres)
+	if err != nil {
 		return
 	}
-	slot := strings.ToLower(db.hosts) + " " + c.Postgres.Slot
+	slot := strings.ToLower(db.Hosts()) + " " + c.Postgres.Slot
 	if before, ok := taken.slots[slot]; ok && before != c.Name {
 		r.reportConflict(f.key, "two pipelines use the same replication slot on the same server", "give each pipeline its own slot, or omit slot to use the default name")
 	}

@@ -132,13 +132,11 @@ func TestProblems_NeverLeakSecrets(t *testing.T) {
 
 func TestParse_ErrorNamesUnknownURLParameterUnlessItMayBeSecret(t *testing.T) {
 	for url, named := range map[string]string{
-		"mysql://cdc@db/?tls=required&charset=utf8":    "charset",
-		"mysql://cdc:one@db/?pool=5&timeout=two":       "pool",
-		"mysql://cdc@db/?password=one&two=three":       "password",
+		"mysql://cdc@db/?tls=required&socket=x":        "socket",
+		"mysql://cdc:one@db/?pool=5&flags=two":         "flags",
+		"mysql://cdc@db/?password=one&two=three":       "",
+		"mysql://cdc@db/?password=one&sslcipher=three": "sslcipher",
 		"mysql://cdc:o@ne?two=three@db/":               "",
-		"mysql://cdc@db/?two":                          "",
-		"mysql://cdc@db/?two&charset=utf8":             "",
-		"mysql://cdc@db/?tls=required&t%77o=1&three=1": "",
 	} {
 		_, err := config.Parse("f", []byte("kafka: {brokers: [a:9092]}\npipelines: [{name: a, source: {mysql: {url: \""+url+"\"}}, tables: [{match: a.b}]}]"), env())
 		want := "has an unknown parameter: the supported parameters are tls"

@@ -124,13 +124,7 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 			names[t.value] = true
 		}
 		one.Pipeline = r.readStorePipelineName(s, c)
-		s.requireKey("table", "name the table, such as table: public.products; the store has one document per row of that table")
-		if t, ok := s.readString("table"); ok {
-			one.Table = t.value
-			if !strings.Contains(t.value, ".") {
-				r.reportProblem(t.at, fmt.Sprintf("the table %s has no schema", t.quoted), "write schema.table, such as public."+t.value)
-			}
-		}
+		one.Table = r.readStoreTable(s, c, one.Pipeline)
 		if t, ok := s.readString("query"); ok {
 			one.Query, one.QueryAt = t.value, r.filePositionOf(t)
 		}
@@ -145,6 +139,22 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 		}
 		c.Stores = append(c.Stores, one)
 	}
+}
+
+// readStoreTable returns a store's root table, with its schema.
+func (r *reader) readStoreTable(s *yamlMapping, c *Config, pipeline string) string {
+	s.requireKey("table", "name the table, such as table: public.products; the store has one document per row of that table")
+	t, ok := s.readString("table")
+	if !ok || strings.Contains(t.value, ".") {
+		return t.value
+	}
+	for _, p := range c.Pipelines {
+		if database := p.DefaultDatabase(); p.Name == pipeline && database != "" {
+			return source.FullName(database, route.UnquoteTableName(t.value))
+		}
+	}
+	r.reportProblem(t.at, fmt.Sprintf("the table %s has no schema", t.quoted), "write schema.table, such as public."+t.value)
+	return t.value
 }
 
 func (r *reader) readDocumentColumn(s *yamlMapping, one *Store) {
@@ -279,6 +289,13 @@ func (r *reader) readStoreTargetSetting(o *yamlMapping, key targets.Key, into *t
 		t, ok := o.readString(key.Name)
 		if !ok {
 			return
+		}
+		if key.Translate != nil {
+			var err error
+			if t.value, err = key.Translate(t.value); err != nil {
+				r.reportProblem(t.at, f.path+" "+err.Error(), key.Fix)
+				return
+			}
 		}
 		into.Set(key.Name, t.value)
 		if key.Check == nil {

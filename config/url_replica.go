@@ -2,39 +2,32 @@ package config
 
 import (
 	"cmp"
-	"net/url"
 	"slices"
-	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/dburl"
 )
 
 // readReplicaURL reads the URL of a source's read replica, and returns it with its password. The
 // replica inherits the password and the parameters of the primary, so omitting the TLS parameters
 // does not weaken TLS. password is the source's `password` setting.
-func (o *yamlMapping) readReplicaURL(primary databaseURL, password, region, formatHint string, parse func(string) (databaseURL, string)) (readURL, readPassword string) {
-	t, ok := o.readString("read_url")
+func (o *yamlMapping) readReplicaURL(primary dburl.URL, password, region, kind string) (readURL, readPassword string) {
+	replica, ok := o.readSourceURL("read_url", kind)
 	if !ok {
 		return "", ""
 	}
-	replica, fault := parse(t.value)
-	switch {
-	case fault != "":
-		o.r.reportProblem(t.at, "the URL "+fault, formatHint)
-	case replica.hasPassword && region != "":
+	if replica.Password() != "" && region != "" {
+		t, _ := o.readString("read_url")
 		o.r.reportProblem(t.at, "read_url has a password, but "+awsRegionKey+" is set", "remove the password: IAM authentication uses a generated token instead")
 	}
-	inherited := url.Values{}
-	for name, values := range primary.query {
+	heir := replica
+	for _, p := range primary.Params {
 		own := []string{"host", "port", "user", "password", "dbname", "target_session_attrs"}
-		if !replica.query.Has(name) && !slices.Contains(own, name) {
-			inherited[name] = values
+		if !replica.Has(p.Name) && !slices.Contains(own, p.Name) {
+			heir.Params = append(heir.Params, p)
 		}
 	}
-	base, query, _ := strings.Cut(t.value, "?")
-	// libpq does not decode + as a space.
-	query = strings.Trim(query+"&"+strings.ReplaceAll(inherited.Encode(), "+", "%20"), "&")
-	readURL = strings.TrimSuffix(base+"?"+query, "?")
-	if _, conflict := parse(readURL); conflict != "" { // such as the primary's ssl-ca with tls=required
-		readURL = t.value
+	if heir.Validate() != nil { // such as the primary's ssl-ca with tls=required
+		heir = replica
 	}
-	return readURL, cmp.Or(replica.secret, password, primary.secret)
+	return heir.Text(), cmp.Or(replica.Password(), password, primary.Password())
 }

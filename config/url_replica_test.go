@@ -13,7 +13,7 @@ func TestParse_ReplicaURLInheritsPrimaryPasswordAndParameters(t *testing.T) {
 	for source, want := range map[string]string{
 		"postgres: {url: 'postgres://cdc@db/shop', password: Za1}": " ",
 		"postgres: {url: 'postgres://cdc@db/shop?sslmode=verify-full&options=-c%20a&target_session_attrs=primary', password: Za1, " +
-			"read_url: 'postgres://cdc@r/shop'}": "postgres://cdc@r/shop?options=-c%20a&sslmode=verify-full Za1",
+			"read_url: 'postgres://cdc@r/shop'}": "postgres://cdc@r/shop?sslmode=verify-full&options=-c%20a Za1",
 		"postgres: {url: 'postgres://cdc:Za%31@db/shop?sslmode=verify-full&sslrootcert=ca', " +
 			"read_url: 'postgres://cdc@r/shop?sslmode=verify-ca'}": "postgres://cdc@r/shop?sslmode=verify-ca&sslrootcert=ca Za1",
 		"mariadb: {url: 'mysql://cdc@db/?tls=required', password: Za1, read_url: 'mysql://ro:Zb1@r/'}":         "mysql://ro:Zb1@r/?tls=required Zb1",

@@ -15,7 +15,7 @@ pipelines:
     source: {mysql: {url: "mysql://db:3306/"}}
     tables: [{match: a.three}]
   - name: database
-    source: {mysql: {url: "mysql://cdc@db2/shop"}}
+    source: {mysql: {url: "mysql://cdc@db2/shop/x"}}
     tables: [{match: a.four}]
   - name: characters
     source: {mysql: {url: "mysql://cdc:hunter2@secret/x@db/"}}
@@ -45,7 +45,7 @@ pipelines:
     source: {mysql: {url: "mysql://cdc@db6/?tls=required&ssl-cert=cdc.pem"}}
     tables: [{match: a.twelve}]
   - name: parameter
-    source: {mysql: {url: "mysql://cdc@db7/?charset=utf8"}}
+    source: {mysql: {url: "mysql://cdc@db7/?socket=/tmp/s"}}
     tables: [{match: a.thirteen}]
   - name: again
     source: {mysql: {url: "mysql://cdc@db8/?tls=required&tls=disabled"}}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/url"
 	"os"
 	"regexp"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/dburl"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
@@ -177,76 +177,57 @@ func (d *configDraft) lookupEnv(name string) (string, bool) {
 	return os.LookupEnv(name)
 }
 
-// setDatabase converts an application's database URL for the config file: it removes the password
-// and, for MySQL, the database name.
+// setDatabase translates an application's database URL for the config file, and removes its
+// password. A password that is a ${...} reference goes into the config file as it is. A literal
+// password is only kept in memory.
 func (d *configDraft) setDatabase(address string) error {
 	known := address
 	if name, ok := strings.CutPrefix(address, "${"); ok {
 		known = os.Getenv(strings.TrimSuffix(name, "}"))
 	}
-	scheme, rest, _ := strings.Cut(known, "://")
-	kinds := map[string]string{"postgres": "postgres", "postgresql": "postgres", "mysql": "mysql", "mysql2": "mysql", "mariadb": "mariadb"}
-	if d.Kind = kinds[scheme]; d.Kind == "" {
+	db, err := dburl.Parse(known)
+	switch {
+	case errors.Is(err, dburl.ErrScheme):
 		return usageErrorf("--database needs a URL that starts with postgres://, mysql:// or mariadb://")
+	case err != nil:
+		return usageErrorf("the URL of --database %w", err)
 	}
-	if known != address {
+	if d.Kind = db.Kind; d.Kind != dburl.Postgres {
+		d.database = db.Database()
+	}
+	switch password := db.Password(); {
+	case known != address:
 		d.URL = address
 		return nil
+	case isLiteral(address, dburl.Unescape(db.Get("sslpassword"))):
+		return usageErrorf("--database contains an sslpassword, which would be written to the config file: " +
+			"put the password into an environment variable, and refer to it with 'sslpassword=${SSL_PASSWORD}'")
+	case isLiteral(address, password):
+		d.literalPassword = password
+	default:
+		d.Password = password
 	}
-	rest, query, _ := strings.Cut(rest, "?")
-	if at := strings.LastIndex(rest, "@"); at >= 0 {
-		user, password, _ := strings.Cut(rest[:at], ":")
-		d.setPasswordFromURL(password, url.PathUnescape)
-		rest = user + rest[at:]
-	}
-	if d.Kind != "postgres" {
-		rest, d.database, _ = strings.Cut(rest, "/")
-		rest += "/"
-	}
-	query, err := d.extractPasswordParam(query)
-	if err != nil {
-		return err
-	}
-	if query != "" {
-		rest += "?" + query
-	}
-	d.URL = d.Kind + "://" + rest
+	d.URL = db.WithoutPassword().Text()
 	return nil
 }
 
-// setPasswordFromURL stores the password that was part of a database URL. A reference such as
-// ${NAME} goes into the config file as it is. A literal password is only kept in memory.
-func (d *configDraft) setPasswordFromURL(text string, unescape func(string) (string, error)) {
-	if strings.HasPrefix(text, "${") {
-		d.Password = text
-		return
-	}
-	d.literalPassword = text
-	if plain, err := unescape(text); err == nil {
-		d.literalPassword = plain
-	}
+// isLiteral reports whether a decoded password from address is set, and is no ${...} reference.
+func isLiteral(address, password string) bool {
+	return password != "" && (!strings.HasPrefix(password, "${") || !strings.Contains(address, password))
 }
 
-// extractPasswordParam moves the password parameter of a URL's query string into d, and returns the
-// rest of the query string.
-func (d *configDraft) extractPasswordParam(query string) (string, error) {
-	var left []string
-	for one := range strings.SplitSeq(query, "&") {
-		name, value, _ := strings.Cut(one, "=")
-		if plain, err := url.QueryUnescape(name); err == nil {
-			name = plain
-		}
-		switch {
-		case name == "password":
-			d.setPasswordFromURL(value, url.QueryUnescape)
-		case name == "sslpassword" && !strings.HasPrefix(value, "${"):
-			return "", usageErrorf("--database contains an sslpassword, which would be written to the config file: " +
-				"put the password into an environment variable, and refer to it with 'sslpassword=${SSL_PASSWORD}'")
-		default:
-			left = append(left, one)
-		}
+// urlPassword matches a URL with a literal password, as opposed to a ${...} reference.
+var urlPassword = regexp.MustCompile(`^[a-z]+://[^/@:]*:([^$/@]|\$[^{])[^/]*@`)
+
+// holdsPassword reports whether a URL has a literal password. A database URL that cannot be parsed
+// may have one.
+func holdsPassword(address string) bool {
+	db, err := dburl.Parse(address)
+	if db.Kind == "" {
+		return urlPassword.MatchString(address)
 	}
-	return strings.Join(left, "&"), nil
+	return isLiteral(address, db.Password()) || isLiteral(address, dburl.Unescape(db.Get("sslpassword"))) ||
+		err != nil && (urlPassword.MatchString(address) || strings.Contains(strings.ToLower(address), "password"))
 }
 
 // parseKafkaProperties reads the values of --kafka-config.
@@ -273,14 +254,6 @@ var invalidNameChars = regexp.MustCompile(`[^a-z0-9]+`)
 func pipelineName(database string) string {
 	name := strings.Trim(invalidNameChars.ReplaceAllString(strings.ToLower(database), "_"), "_")
 	return cmp.Or(name[:min(len(name), 40)], "main")
-}
-
-// databaseOf returns the database name of a valid Postgres URL.
-func databaseOf(address string) string {
-	address, _, _ = strings.Cut(address, "?")
-	_, address, _ = strings.Cut(address, "://")
-	_, name, _ := strings.Cut(address, "/")
-	return name
 }
 
 // joinFirstFewNames joins the first few names, and counts the rest.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/dburl"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
 
@@ -127,12 +128,11 @@ func (i *Init) commandLine() string {
 	var database configDraft
 	if database.setDatabase(i.URL) != nil {
 		database.URL = "" // omit an unparsable URL, which may contain a password
-	} else if database.Kind != "postgres" && !strings.HasPrefix(database.URL, "${") {
-		address, parameters, _ := strings.Cut(database.URL, "?")
-		database.URL = strings.TrimSuffix(address+database.database+"?"+parameters, "?")
+	} else if db, _ := dburl.Parse(database.URL); db.Validate() != nil && !strings.Contains(database.URL, "${") {
+		database.URL = "" // so may an invalid one
 	}
 	store := i.Store
-	if _, url, _ := strings.Cut(store, "="); urlPassword.MatchString(url) {
+	if _, url, _ := strings.Cut(store, "="); holdsPassword(url) {
 		store = ""
 	}
 	embed := i.Embed

@@ -83,7 +83,7 @@ func (i *Init) findMatchingStore(cfg *config.Config, s *draftStore) *config.Stor
 		// compare both forms.
 		url := known.Target.TextSetting("url")
 		if (known.Table == s.Table || table == s.Table) && cmp.Or(i.Pipeline, known.Pipeline) == known.Pipeline &&
-			known.Target.Kind == s.Target && (url == s.URL || url == os.ExpandEnv(s.URL)) &&
+			known.Target.Kind == s.Target && (url == s.URL || url == s.targetURL()) &&
 			(s.Embed == nil || len(known.Embed) > 0 && (s.Embed.ChunkSize == 0 || known.Embed[0].Chunk.Size > 0)) && (s.Index == "" || s.Index == known.Target.TextSetting("index")) &&
 			slices.Equal(strings.Fields(known.Query), strings.Fields(s.Query)) {
 			return known

@@ -6,7 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"regexp"
+	"os"
 	"slices"
 	"strings"
 
@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/dburl"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/store/query"
@@ -34,9 +35,6 @@ type draftStore struct {
 	queryFile string
 }
 
-// urlPassword matches a URL with a literal password, as opposed to a ${...} reference.
-var urlPassword = regexp.MustCompile(`^[a-z]+://[^/@:]*:([^$/@]|\$[^{])[^/]*@`)
-
 // parseStoreFlags reads the flags for a store; it returns nil without them.
 func (i *Init) parseStoreFlags() (*draftStore, error) {
 	if i.Store == "" && i.Table == "" && i.QueryFile == "" && i.Index == "" && i.Embed+i.EmbedModel == "" && !i.EmbedChunks {
@@ -48,7 +46,7 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 	switch {
 	case !known || s.URL == "":
 		return nil, usageErrorf("--store is missing or invalid: expected one of %s=URL", strings.Join(targets.Names(), "=URL, "))
-	case urlPassword.MatchString(s.URL):
+	case holdsPassword(s.URL):
 		return nil, usageErrorf("--store contains a password, which would be written to the config file: "+
 			"put the password into an environment variable, and refer to it with '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
 	case s.Table == "":
@@ -68,6 +66,15 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 		}
 	}
 	return s, nil
+}
+
+// targetURL returns the URL as the config parser will read it.
+func (s *draftStore) targetURL() string {
+	address := os.ExpandEnv(s.URL)
+	if db, err := dburl.Parse(address); err == nil {
+		return db.Text()
+	}
+	return address
 }
 
 // qualifyTableAndDeriveName qualifies the store's table name with its schema, and names the store
@@ -276,7 +283,7 @@ func (i *Init) choosePipeline(cfg *config.Config, s *draftStore) (config.Pipelin
 		return config.Pipeline{}, usageErrorf("cannot tell which pipeline in %s the store belongs to: use --pipeline %s",
 			i.File, strings.Join(names, " or "))
 	}
-	p, schema := cfg.Pipelines[at], ""
+	p, schema := cfg.Pipelines[at], cfg.Pipelines[at].DefaultDatabase()
 	if len(names) > 1 {
 		s.Pipeline = p.Name
 	}

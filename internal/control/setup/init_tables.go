@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/dburl"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -45,7 +46,8 @@ func (d *configDraft) tryListTables(ctx context.Context) (catalog, error) {
 	}
 	p := cfg.Pipelines[0]
 	if d.Pipeline == "" && d.Kind == "postgres" {
-		d.Pipeline = pipelineName(databaseOf(p.Postgres.URL))
+		db, _ := dburl.Parse(p.Postgres.URL) // the config parser has accepted it
+		d.Pipeline = pipelineName(db.Database())
 	}
 	router, err := route.New(p.Name, p.Rules, p.Encoding)
 	if err != nil {

@@ -3,7 +3,6 @@ package setup
 import (
 	"context"
 	"log/slog"
-	"os"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
@@ -19,7 +18,7 @@ func (s *draftStore) checkDestinationTable(ctx context.Context, cfg config.Confi
 		return nil
 	}
 	target := targets.Config{Kind: s.Target}
-	target.Set("url", os.ExpandEnv(s.URL))
+	target.Set("url", s.targetURL())
 	target.Set("table", targets.StarterSchema+"."+s.Name)
 	cfg.Stores = []config.Store{{Name: s.Name, Pipeline: p.Name, Table: s.Table, Query: s.Query, Target: target, Embed: s.Embed.embeddingConfigs()}}
 	opened, err := worker.Open(&cfg, slog.New(slog.DiscardHandler))

@@ -87,7 +87,12 @@ func TestInit_RemovesPasswordFromURL(t *testing.T) {
 		"postgres://cdc@db/shop?p%61ssword=hunter2&sslmode=require":   {"postgres://cdc@db/shop?sslmode=require", "hunter2"},
 		"postgres://cdc@db/shop?password=${SHOP}&sslpassword=${CERT}": {"postgres://cdc@db/shop?sslpassword=${CERT}", "${SHOP}"},
 		"postgres://cdc:${SHOP}@db/shop":                              {"postgres://cdc@db/shop", "${SHOP}"},
-		"mysql://cdc:hunter2@db/shop?tls=required":                    {"mysql://cdc@db/?tls=required", "hunter2"},
+		"mysql://cdc:hunter2@db/shop?tls=required":                    {"mysql://cdc@db/shop?tls=required", "hunter2"},
+		"mysql2://cdc:hun/t@r2@db/shop?pool=5":                        {"mysql://cdc@db/shop", "hun/t@r2"},
+		"jdbc:mariadb://db/shop?user=cdc&password=hunter2":            {"mariadb://cdc@db/shop", "hunter2"},
+		"jdbc:mysql://db/shop?user=cdc&password=${file:/run/p}":       {"mysql://cdc@db/shop", "${file:/run/p}"},
+		"host=${DB} user=cdc password='hunter 2' dbname=shop":         {"postgres://cdc@${DB}/shop", "hunter 2"},
+		"postgres://cdc:hun?ter2@db/shop":                             {"postgres://cdc@db/shop", "hun?ter2"},
 	} {
 		written, password, err := setup.InitialURL(address)
 		if err != nil || written != want[0] || password != want[1] {
@@ -96,6 +101,18 @@ func TestInit_RemovesPasswordFromURL(t *testing.T) {
 	}
 	if _, _, err := setup.InitialURL("postgres://cdc@db/shop?sslkey=k&sslpassword=hunter2"); err == nil || strings.Contains(err.Error(), "hunter2") {
 		t.Errorf("got %v, want the passphrase of the key refused, and not shown", err)
+	}
+}
+
+func TestInit_RefusesPasswordInStoreURLOfAnySpelling(t *testing.T) {
+	for _, address := range []string{
+		"postgresql+psycopg://w:hunter2@db/shop", "postgres://w@db/shop?password=hunter2", "host=db user=w password=hunter2",
+		"jdbc:postgresql://db/shop?user=w&password=hunter2&sslfactory=mine",
+	} {
+		i := setup.Init{File: filepath.Join(t.TempDir(), "f"), Store: "postgres=" + address, Table: "products"}
+		if _, err := i.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "contains a password") || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%s: got %v, want the password refused, and not shown", address, err)
+		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
+	"github.com/kafkasync/kafkasync/internal/lib/dburl"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
@@ -131,10 +132,17 @@ func checkAWSRegion(path, name, quoted string) (what, fix string) {
 const StarterSchema = "search"
 
 func postgresTargetKind() Kind {
+	url := urlConfigKey("postgres://writer@db/shop", "postgres://", "postgresql://", "")
+	url.Translate = func(value string) (string, error) {
+		if db, err := dburl.Parse(value); db.Kind == dburl.Postgres {
+			return db.Text(), err
+		}
+		return value, nil // Check refuses it
+	}
 	return Kind{
 		Name: "postgres", Purpose: "a table in a Postgres database",
 		Keys: []Key{
-			urlConfigKey("postgres://writer@db/shop", "postgres://", "postgresql://", ""),
+			url,
 			{Name: "table", Required: true, Fix: tableFix, Check: checkTableName},
 			{Name: "password", Type: Secret},
 			{Name: "aws_iam_region", Check: checkAWSRegion},

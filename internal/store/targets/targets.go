@@ -79,6 +79,9 @@ type Key struct {
 	Fix      string // advice if the key is missing, or a List is malformed
 	ListFix  string // advice if a Text is given as a list; optional
 	Max      int    // of a Number; 0: no limit
+	// Translate turns another program's spelling of a Text value into the target's own, before
+	// Check. It may be nil. Its error follows the key's path in a sentence, and holds no secret.
+	Translate func(value string) (string, error)
 	// Check validates a Text value. It returns a description of the problem and a suggested remedy,
 	// or two empty strings if the value is valid. path is the key's path in the config file, and
 	// quoted is the value in a form that is safe to show.

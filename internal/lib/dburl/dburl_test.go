@@ -1,0 +1,125 @@
+package dburl_test
+
+import (
+	"cmp"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync/internal/lib/dburl"
+)
+
+// translations maps a spelling to its translation. "" means that it stays as it is.
+func translations() map[string]string {
+	return map[string]string{
+		"postgresql://c%40c:p+w@[::1]:5433,h2/shop?sslmode=allow&options=-c%20a&connect_timeout=3&application_name=x": "",
+		"postgres://cdc@/shop?host=/run/postgresql&statement_timeout=5&search_path=a":                                 "",
+		"postgres://cdc:a?b@db/shop?ssl=true&sslrootcert=ca&channel_binding=require":                                  "",
+		"mariadb://cdc@db1:1,db2/?tls=verify-ca&ssl-ca=ca&ssl-cert=c&ssl-key=k":                                       "",
+		"mysql://cdc@db/shop": "",
+
+		"postgresql+asyncpg://cdc@db/shop?ssl=require":                              "postgres://cdc@db/shop?sslmode=require",
+		"postgis://cdc@db/shop?pool=5&encoding=unicode&prepared_statements=false":   "postgres://cdc@db/shop",
+		"postgres://cdc@db/shop?schema=public&pgbouncer=true&connection_limit=1":    "postgres://cdc@db/shop",
+		"postgres://cdc@db/shop?sslmode=require&sslaccept=strict&schema=app":        "postgres://cdc@db/shop?search_path=app&sslmode=verify-full",
+		"postgres://cdc@db/shop?sslmode=no-verify":                                  "postgres://cdc@db/shop?sslmode=require",
+		"jdbc:postgresql://db/shop?user=cdc&password=a+b=&ssl":                      "postgres://db/shop?user=cdc&password=a%20b%3D&sslmode=verify-full",
+		"jdbc:postgresql://db/shop?user=cdc&ssl=true&sslmode=require":               "postgres://db/shop?user=cdc&sslmode=require",
+		"jdbc:postgresql://a,b/shop?user=cdc&targetServerType=preferSecondary":      "postgres://a,b/shop?user=cdc&target_session_attrs=prefer-standby",
+		"host=a,::1 port=5433 user=c@c dbname = shop password='it\\'s &' pool=5":    "postgres://c%40c@a:5433,[::1]:5433/shop?password=it's%20%26",
+		"host=/run/postgresql user=cdc dbname=shop sslmode=verify-ca":               "postgres://cdc@%2Frun%2Fpostgresql/shop?sslmode=verify-ca",
+		"port=5433 user=cdc dbname=shop":                                            "postgres://cdc@/shop?port=5433",
+		"mysql://cdc@db/shop?ssl-mode=REQUIRED":                                     "mysql://cdc@db/shop?tls=required",
+		"mysql2://cdc@db/shop?encoding=utf8mb4&pool=5&reconnect=true&sslca=ca":      "mysql://cdc@db/shop?ssl-ca=ca&tls=verify-full",
+		"trilogy://cdc@db?ssl_mode=verify_ca&ssl_ca=ca":                             "mysql://cdc@db/?ssl-ca=ca&tls=verify-ca",
+		"mysql+pymysql://cdc@db/shop?ssl_verify_cert=true&ssl_verify_identity=true": "mysql://cdc@db/shop?tls=verify-full",
+		`mysql://cdc@db/shop?ssl={"rejectUnauthorized":true}`:                       "mysql://cdc@db/shop?tls=verify-full",
+		"jdbc:mysql://db/shop?user=c@c&password=a/b&useSSL=false&serverTimezone=Z":  "mysql://c%40c:a%2Fb@db/shop?tls=disabled",
+		"jdbc:mysql://db/shop?user=cdc&useSSL=true&verifyServerCertificate=true":    "mysql://cdc@db/shop?tls=verify-ca",
+		"jdbc:mariadb://db/shop?user=cdc&useSsl=true":                               "mariadb://cdc@db/shop?tls=verify-full",
+		"jdbc:mariadb://db/shop?user=cdc&useSsl=true&trustServerCertificate=true":   "mariadb://cdc@db/shop?tls=required",
+		"cdc:p@s/s@tcp(db:3307)/shop?parseTime=true&tls=true":                       "mysql://cdc:p%40s%2Fs@db:3307/shop?tls=verify-full",
+	}
+}
+
+func parse(text string) (dburl.URL, error) {
+	u, err := dburl.Parse(text)
+	return u, cmp.Or(err, u.Validate())
+}
+
+func TestParse_TranslatesSpellings(t *testing.T) {
+	for text, want := range translations() {
+		if u, err := parse(text); err != nil || u.Text() != cmp.Or(want, text) {
+			t.Errorf("%s: got %s and %v, want %s", text, u.Text(), err, cmp.Or(want, text))
+		}
+	}
+}
+
+func TestParse_RefusesUntranslatableTLSParameterByName(t *testing.T) {
+	for text, want := range map[string]string{
+		"jdbc:mysql://db/?user=c&password=p&trustCertificateKeyStoreUrl=file:x": "trustCertificateKeyStoreUrl",
+		"jdbc:mysql://db/?user=c&enabledTLSProtocols=TLSv1.3":                   "enabledTLSProtocols",
+		"jdbc:mysql://db/?user=c&useSSL=false&requireSSL=true":                  "disables TLS with useSSL, but needs TLS for requireSSL",
+		"jdbc:postgresql://db/shop?user=c&sslfactory=com.example.Mine":          "sslfactory",
+		"postgres://c@db/shop?sslmode=disable&sslaccept=strict":                 "sslmode",
+		"mysql2://c@db/?sslcipher=x":                                            "sslcipher",
+		"mysql2://c@db/?ssl_mode=required&sslca=ca":                             "ssl-ca",
+		"mysql://c@db/?ssl=Amazon%20RDS":                                        "value of ssl",
+		"mysql://c@db/?tls=custom&useSSL=true":                                  "invalid tls",
+		"mysql+ssl://c@db/":                                                     "does not start with",
+	} {
+		if _, err := parse(text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", text, err, want)
+		}
+	}
+}
+
+func FuzzParseIsIdempotent(f *testing.F) {
+	for text := range translations() {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		u, err := parse(text)
+		if err != nil {
+			return
+		}
+		if again, err := parse(u.Text()); err != nil || again.Password() != u.Password() || again.Database() != u.Database() {
+			t.Errorf("%q became %q, and then %q with %v", text, u.Text(), again.Text(), err)
+		}
+	})
+}
+
+// Any password must reach the driver unchanged, and leave no trace in the URL without it.
+func FuzzParseKeepsPassword(f *testing.F) {
+	for _, password := range []string{"plain", `a b'c\d`, "a@b/c?d#e&f=g+h%20;", "größe:"} {
+		f.Add(password)
+	}
+	f.Fuzz(func(t *testing.T, password string) {
+		if password == "" || strings.ContainsAny(password, "\x00\n") {
+			return
+		}
+		encoded := strings.ReplaceAll(url.QueryEscape(password), "+", "%20")
+		for _, text := range []string{
+			"postgis://cdc:" + encoded + "@db/shop", "jdbc:postgresql://db/shop?password=" + url.QueryEscape(password) + "&username=cdc",
+			"host=db password='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(password) + "' user=cdc dbname=shop",
+			"jdbc:mysql://db/shop?user=cdc&password=" + encoded, "cdc:" + password + "@tcp(db)/shop",
+		} {
+			if strings.HasPrefix(text, "cdc:") && strings.Contains(password, "://") || strings.HasPrefix(text, "cdc://") {
+				continue // reads as a scheme
+			}
+			u, err := parse(text)
+			bare := u.WithoutPassword().Text()
+			if err != nil || u.Password() != password || !strings.HasSuffix(bare, "://cdc@db/shop") && bare != "postgres://db/shop?user=cdc" {
+				t.Fatalf("%q: got the password %q, the rest %q, and %v", text, u.Password(), bare, err)
+			}
+			if u.Kind != dburl.Postgres {
+				continue
+			}
+			if cfg, err := pgconn.ParseConfig(u.Text()); err != nil || cfg.Password != password {
+				t.Errorf("%q: the driver reads another password from %q: %v", text, u.Text(), err)
+			}
+		}
+	})
+}
