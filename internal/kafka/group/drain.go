@@ -6,7 +6,7 @@ import "time"
 const slowAfter = time.Second
 
 // Drain brings partitions to a stop within AssignmentConfig.Grace. They can only be released
-// together, so while some are slow, the others resume their d.work. They stop again when the slow
+// together, so while some are slow, the others resume their work. They stop again when the slow
 // ones are done, and at the latest for the last sixth of the time.
 type Drain[P any] struct {
 	Deadline time.Time
