@@ -185,7 +185,8 @@ func (f *consumerChaos) awaitHolding(victims []*consumerProcess, holds func(*con
 	var again time.Time
 	eventually(f.t, time.Minute, func() string {
 		if time.Now().After(again) {
-			execute(f.t, f.url, "UPDATE items SET n = n + 1 WHERE id IN (SELECT id FROM items ORDER BY random() LIMIT 200)")
+			// Waiting for a row could deadlock with a writer that locks its rows in another order.
+			execute(f.t, f.url, "UPDATE items SET n = n + 1 WHERE id IN (SELECT id FROM items ORDER BY random() LIMIT 200 FOR UPDATE SKIP LOCKED)")
 			again = time.Now().Add(2 * time.Second)
 		}
 		for i, h := range victims {
