@@ -140,8 +140,11 @@ func (f *childConsumer) handle(ctx context.Context, batch []kafkasync.Message) e
 	if f.Deaf {
 		batch = slices.DeleteFunc(batch, func(m kafkasync.Message) bool { return m.Delayed > 0 })
 	}
-	if f.Options { // a slow handler gives edits a backlog to overtake
-		wait.For(ctx, time.Duration(len(batch))*time.Millisecond)
+	// Slow inserts make a bulk change a backlog for edits to overtake. Other messages must be quick:
+	// the load sends thousands a second, and one process has to keep up while the other is frozen.
+	if f.Options {
+		inserts := slices.DeleteFunc(slices.Clone(batch), func(m kafkasync.Message) bool { return m.Op != kafkasync.Created || m.Delayed > 0 })
+		wait.For(ctx, time.Duration(len(inserts))*time.Millisecond)
 	}
 	var loaded time.Time
 	return consumer.Sync[int64, string]{
