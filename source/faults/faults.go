@@ -30,7 +30,10 @@ func WithPipelineName(err error, pipeline string) error {
 	if !errors.As(err, &fault) {
 		return err
 	}
-	fault.Fix = InsertPipelineName(fault.Fix, pipeline)
+	// A fault of another package may be a context's cause, which other goroutines are reading.
+	if fix := InsertPipelineName(fault.Fix, pipeline); fix != fault.Fix {
+		fault.Fix = fix
+	}
 	if text := InsertPipelineName(err.Error(), pipeline); text != err.Error() {
 		return &namedError{err, text}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 
 	"github.com/kafkasync/kafkasync"
@@ -47,4 +48,19 @@ func TestWithPipelineName_ReplacesPlaceholderInSuggestedRemedy(t *testing.T) {
 	if !errors.Is(err, fault) || fault.Fix != "kafkasync recover shop" || err.Error() != "opening: gone; to fix: kafkasync recover shop" {
 		t.Errorf("got %v, want it with the name", err)
 	}
+}
+
+// The end of a lease cancels a context with one fault, which every goroutine of the pipeline gets.
+// The race detector fails this test if WithPipelineName writes to it.
+func TestWithPipelineName_DoesNotWriteToSharedFault(t *testing.T) {
+	shared := &kafkasync.Fault{What: "the lease has ended", Fix: "wait"}
+	var users sync.WaitGroup
+	for range 2 {
+		users.Go(func() {
+			if got := faults.WithPipelineName(shared, "shop"); !errors.Is(got, shared) || shared.Fix != "wait" {
+				t.Errorf("got %v, want the fault unchanged", got)
+			}
+		})
+	}
+	users.Wait()
 }
