@@ -178,7 +178,7 @@ func (h *lanHost) forward(t *testing.T, address, server string) {
 	enter(strconv.Itoa(os.Getppid()))
 	runtime.UnlockOSThread()
 	must(t, err)
-	t.Cleanup(func() { listener.Close() })
+	t.Cleanup(func() { noError(t, listener.Close()) })
 	go func() {
 		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
 			go relay(t.Context(), client, server)

@@ -90,7 +90,7 @@ func newZones(t *testing.T) *zones {
 	z.hosts["kafka"].forward(t, front, broker.BrokerAddrForProxy(front))
 	z.hosts["redis"].forward(t, z.hosts["redis"].ip+":6379", devtest.Redis(t).Addr())
 	z.brokers, z.cache = broker.Brokers(), goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
-	t.Cleanup(func() { z.cache.Close() })
+	t.Cleanup(func() { noError(t, z.cache.Close()) })
 	return z
 }
 
@@ -180,12 +180,12 @@ func (z *zones) nft(script string) {
 // The test still reaches every host.
 func (z *zones) sever(name, condition string, others ...string) {
 	z.t.Helper()
-	script := ""
+	var script strings.Builder
 	for _, other := range others {
-		script += fmt.Sprintf("add rule bridge zones lost ip saddr %[1]s ip daddr %[2]s %[3]s drop; add rule bridge zones lost ip saddr %[2]s ip daddr %[1]s %[3]s drop;",
+		fmt.Fprintf(&script, "add rule bridge zones lost ip saddr %[1]s ip daddr %[2]s %[3]s drop; add rule bridge zones lost ip saddr %[2]s ip daddr %[1]s %[3]s drop;",
 			z.hosts[name].ip, z.hosts[other].ip, condition)
 	}
-	z.nft(script)
+	z.nft(script.String())
 }
 
 func (z *zones) vanish(name string) {

@@ -350,7 +350,3 @@ func TestPeerRequest_UnknownKindIsRejected(t *testing.T) {
 		}
 	}
 }
-
-func lastError(what, risk, fix string) api.LastError {
-	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
-}
