@@ -106,7 +106,8 @@ func RunBusyCaller(t *testing.T, h Harness) {
 
 	go next()
 	w.commitTransactions(t, Tx{{Kind: Insert, Row: ItemRow(-2, "small")}})
-	if len(returned) > 0 {
+	const waiting = 2 // the bulk insert's last row, and this one; they fill a small batch
+	if waiting < h.MaxChanges && len(returned) > 0 {
 		t.Fatal("Next has returned a partial batch to a busy caller")
 	}
 	close(busy)
