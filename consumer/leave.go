@@ -24,8 +24,8 @@ func (m *groupMember) leaveGroup(ctx context.Context) {
 }
 
 // awaitHandlers waits up to Config.Drain for the handlers to return. It keeps polling, so that the
-// process stays in the group, but answers no rebalance. At a shutdown, the other partitions go on
-// beside a slow batch (see group.Drain). Their errors are left for the next owner to find.
+// process stays in the group, but answers no rebalance. At a shutdown, the other partitions
+// continue beside a slow batch (see group.Drain). Their errors are left for the next owner to find.
 func (m *groupMember) awaitHandlers(ctx context.Context) {
 	m.polls, m.noResume = nil, ctx.Err() == nil || m.cfg.delivery.Cursors
 	partitions := slices.AppendSeq(slices.Collect(maps.Values(m.Partitions)), maps.Values(m.lingering))

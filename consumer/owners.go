@@ -60,8 +60,8 @@ func (m *groupMember) findUnowned(ctx context.Context, last ownerWatch, found []
 	return next, unowned
 }
 
-// checkAllAreRead shows a missing topic or an unowned partition in the status, and mends the
-// latter.
+// checkAllAreRead shows a missing topic or an unowned partition in the status, and rejoins the
+// group for the latter.
 func (m *groupMember) checkAllAreRead(ctx context.Context, s offsetPoll) error {
 	unowned := slices.DeleteFunc(s.unowned, func(at rdkafka.PartitionKey) bool { return m.Partitions[at] != nil })
 	if len(unowned) == 0 || m.IsRebalancing() {

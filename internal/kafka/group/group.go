@@ -95,7 +95,7 @@ type Offsets interface {
 	OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (int64, error)
 }
 
-// Client is a Member that can also diagnose and mend stalled partitions.
+// Client is a Member that can also diagnose stalled partitions, and force a rebalance.
 type Client interface {
 	Member
 	PartitionOwnership
