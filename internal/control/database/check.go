@@ -11,6 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/datapath/schema"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql"
+	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
 // CheckOptions holds the inputs of Check that do not come from the pipeline's config.
@@ -18,20 +20,21 @@ type CheckOptions struct {
 	// Checkpoint asks a running node for the pipeline's position, which is "" before the first
 	// checkpoint. It is nil if no node is running.
 	Checkpoint func(context.Context) (source.Position, error)
-
-	pipeline, application string
-	nodes                 int
-	pipelines, slots      []string // the names of all configured pipelines, and of their slots
-	backfill              bool     // whether backfills may run
 }
 
 // Check runs the preflight checks of `kafkasync check` on a pipeline's database.
-func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel source.Selector, o CheckOptions) []kafkasync.Finding {
-	o.pipeline, o.application, o.nodes = p.Name, applicationName(cfg, p.Name), max(1, len(cfg.Cluster.Nodes))
-	o.pipelines, o.slots = PipelineNames(cfg), configuredSlotNames(cfg)
-	o.backfill = backfill.AutoStartMode(p.Backfill.Mode) != backfill.Off
-	kind := engineOf(cfg, p)
-	return slices.Concat(kind.check(ctx, sel, o), checkTouchRules(ctx, kind, sel, o), checkReplica(ctx, cfg, p), checkThrottle(ctx, cfg, p))
+func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel source.Selector, o CheckOptions) (found []kafkasync.Finding) {
+	backfills := backfill.AutoStartMode(p.Backfill.Mode) != backfill.Off
+	if p.MySQL.Flavour == "" {
+		found = postgres.Check(ctx, p.Postgres, sel, postgres.CheckOptions{
+			Pipeline: p.Name, Checkpoint: o.Checkpoint, Pipelines: PipelineNames(cfg), Slots: configuredSlotNames(cfg), Backfill: backfills,
+		})
+	} else {
+		found = mysql.Check(ctx, p.MySQL, sel, mysql.CheckOptions{
+			Pipeline: p.Name, Application: applicationName(cfg, p.Name), Nodes: max(1, len(cfg.Cluster.Nodes)), Checkpoint: o.Checkpoint, Backfill: backfills,
+		})
+	}
+	return slices.Concat(found, checkTouchRules(ctx, cfg, p, sel), checkReplica(ctx, cfg, p), checkThrottle(ctx, cfg, p))
 }
 
 // touchSelector is a table selector that has touch rules. These
@@ -45,12 +48,12 @@ type touchSelector interface {
 
 // checkTouchRules checks the touch rules against the table
 // definitions.
-func checkTouchRules(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
+func checkTouchRules(ctx context.Context, cfg *config.Config, p config.Pipeline, sel source.Selector) []kafkasync.Finding {
 	rules, ok := sel.(touchSelector)
 	if !ok || !rules.HasTouchRules() {
 		return nil
 	}
-	db, err := kind.open(openOptions{Pipeline: o.pipeline, Application: o.application, Selector: sel, Logger: slog.New(slog.DiscardHandler)})
+	db, err := open(cfg, p, openOptions{Application: applicationName(cfg, p.Name), Selector: sel, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return nil // reported by the database's own checks
 	}
@@ -81,7 +84,7 @@ func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, ro
 	tables = slices.DeleteFunc(tables, func(table string) bool { return !router.UsesSchemaRegistry(table) })
 	// Errors from opening the database or describing its tables are ignored here, because Check
 	// reports them.
-	db, err := engineOf(cfg, p).open(openOptions{Pipeline: p.Name, Application: applicationName(cfg, p.Name), Selector: router, Logger: quiet})
+	db, err := open(cfg, p, openOptions{Application: applicationName(cfg, p.Name), Selector: router, Logger: quiet})
 	if err != nil || len(tables) == 0 {
 		return registry.Check(ctx, nil)
 	}

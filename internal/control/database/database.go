@@ -3,11 +3,9 @@
 package database
 
 import (
-	"context"
 	"log/slog"
 	"path/filepath"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -30,16 +28,8 @@ type Source interface {
 	Tables() []string
 }
 
-// engine opens and checks one configured database. It is implemented for Postgres and MySQL.
-type engine interface {
-	open(o openOptions) (Source, error)
-	check(ctx context.Context, sel source.Selector, o CheckOptions) []kafkasync.Finding
-	hasSlots() bool // whether the server retains WAL through replication slots
-}
-
 // openOptions holds the inputs of a source that do not come from its config.
 type openOptions struct {
-	Pipeline    string
 	Application string // the name under which the server lists our connections
 	Node        string
 	Selector    source.Selector
@@ -48,27 +38,33 @@ type openOptions struct {
 	Skips       bool     // skip unreadable changes and backfill their table, instead of stopping
 }
 
-// engineOf returns the engine for the database of a pipeline. It is the only place that tells the
-// kinds of databases apart.
-func engineOf(cfg *config.Config, p config.Pipeline) engine {
+// open returns the source of a pipeline, without connecting.
+func open(cfg *config.Config, p config.Pipeline, o openOptions) (Source, error) {
 	dir := filepath.Join(cfg.DataDir, cfg.NodeID)
-	if p.MySQL.Flavour != "" {
-		return mysqlEngine{p.MySQL, cfg.NodeNumber(), dir}
+	if p.MySQL.Flavour == "" {
+		return postgres.New(p.Postgres, postgres.Options{
+			Pipeline: p.Name, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, TempDir: dir, Slots: o.Slots, Skips: o.Skips,
+		})
 	}
-	return postgresEngine{p.Postgres, dir}
+	// Each node has its own server ID, because two nodes read the binlog at the same time during a
+	// failover.
+	p.MySQL.ServerID += uint32(cfg.NodeNumber())
+	return mysql.New(p.MySQL, mysql.Options{
+		Pipeline: p.Name, Application: o.Application, Selector: o.Selector, Logger: o.Logger, TempDir: dir, Skips: o.Skips,
+	})
 }
 
 // New returns the source of a pipeline for this node, without connecting. If skipUndecodable is
 // set, the source skips changes that it cannot decode and records them as missed; otherwise the
 // pipeline stops at such a change.
 func New(cfg *config.Config, p config.Pipeline, sel source.Selector, skipUndecodable bool, log *slog.Logger) (Source, error) {
-	return engineOf(cfg, p).open(openOptions{
-		Pipeline: p.Name, Application: applicationName(cfg, p.Name), Node: cfg.NodeID, Selector: sel, Logger: log, Slots: configuredSlotNames(cfg), Skips: skipUndecodable,
+	return open(cfg, p, openOptions{
+		Application: applicationName(cfg, p.Name), Node: cfg.NodeID, Selector: sel, Logger: log, Slots: configuredSlotNames(cfg), Skips: skipUndecodable,
 	})
 }
 
 // HasSlots reports whether the database of a pipeline has replication slots.
-func HasSlots(cfg *config.Config, p config.Pipeline) bool { return engineOf(cfg, p).hasSlots() }
+func HasSlots(p config.Pipeline) bool { return p.MySQL.Flavour == "" }
 
 // Loader loads the documents of a pipeline's stores, and derives the dependencies of their queries.
 type Loader struct {
@@ -78,7 +74,7 @@ type Loader struct {
 
 // NewLoader returns the document loader for a pipeline's stores, without connecting.
 func NewLoader(cfg *config.Config, p config.Pipeline, sel source.Selector, checkpoint func() source.Position, log *slog.Logger) (Loader, error) {
-	db, err := engineOf(cfg, p).open(openOptions{Pipeline: p.Name, Application: applicationName(cfg, p.Name) + " stores", Node: "stores", Selector: sel, Logger: log})
+	db, err := open(cfg, p, openOptions{Application: applicationName(cfg, p.Name) + " stores", Node: "stores", Selector: sel, Logger: log})
 	if err != nil {
 		return Loader{}, err
 	}
@@ -104,53 +100,11 @@ func applicationName(cfg *config.Config, pipeline string) string {
 	return "kafkasync " + cfg.Name + "/" + pipeline
 }
 
-type postgresEngine struct {
-	cfg postgres.Config
-	dir string // the node's data directory, for temporary files
-}
-
-func (e postgresEngine) open(o openOptions) (Source, error) {
-	return postgres.New(e.cfg, postgres.Options{
-		Pipeline: o.Pipeline, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, TempDir: e.dir, Slots: o.Slots, Skips: o.Skips,
-	})
-}
-
-func (e postgresEngine) check(ctx context.Context, sel source.Selector, o CheckOptions) []kafkasync.Finding {
-	return postgres.Check(ctx, e.cfg, sel, postgres.CheckOptions{
-		Pipeline: o.pipeline, Checkpoint: o.Checkpoint, Pipelines: o.pipelines, Slots: o.slots, Backfill: o.backfill,
-	})
-}
-
-func (postgresEngine) hasSlots() bool { return true }
-
 // DropSlotAndPublicationSQL returns the statements that drop a pipeline's replication slot and
 // publication. It returns none if lastPosition is not a Postgres position.
 func DropSlotAndPublicationSQL(pipeline string, lastPosition source.Position) []string {
 	return postgres.CleanupStatements(pipeline, lastPosition)
 }
-
-type mysqlEngine struct {
-	cfg    mysql.Config
-	number int    // the node's index in the cluster
-	dir    string // the node's data directory, for temporary files
-}
-
-// open creates the MySQL source with a server ID that is unique to this node, because two nodes
-// read the binlog at the same time during a failover.
-func (e mysqlEngine) open(o openOptions) (Source, error) {
-	e.cfg.ServerID += uint32(e.number)
-	return mysql.New(e.cfg, mysql.Options{
-		Pipeline: o.Pipeline, Application: o.Application, Selector: o.Selector, Logger: o.Logger, TempDir: e.dir, Skips: o.Skips,
-	})
-}
-
-func (e mysqlEngine) check(ctx context.Context, sel source.Selector, o CheckOptions) []kafkasync.Finding {
-	return mysql.Check(ctx, e.cfg, sel, mysql.CheckOptions{
-		Pipeline: o.pipeline, Application: o.application, Nodes: o.nodes, Checkpoint: o.Checkpoint, Backfill: o.backfill,
-	})
-}
-
-func (mysqlEngine) hasSlots() bool { return false }
 
 // PipelineNames returns the names of the configured pipelines.
 func PipelineNames(cfg *config.Config) []string {

@@ -3,6 +3,7 @@ package database
 import (
 	"log/slog"
 	"path/filepath"
+	"reflect"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/config"
@@ -11,26 +12,24 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
-func TestEngine_ChosenByPipelineConfig(t *testing.T) {
+func TestNew_ChoosesSourceByPipelineConfig(t *testing.T) {
 	cfg := &config.Config{Name: "sync", NodeID: "c", DataDir: "data", Cluster: config.Cluster{Nodes: []config.Node{{ID: "a"}, {ID: "b"}, {ID: "c"}}}}
 	rules, err := route.New("shop", []route.Rule{{Match: "shop.*", Topic: "{table}"}}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := openOptions{Pipeline: "shop", Application: applicationName(cfg, "shop"), Node: "c", Selector: rules, Logger: slog.New(slog.DiscardHandler)}
-	kind := engineOf(cfg, config.Pipeline{Postgres: postgres.Config{URL: "postgres://cdc@db/shop", Slot: "s", Publication: "p"}})
-	if s, err := kind.open(o); err != nil || !kind.hasSlots() {
-		t.Errorf("got %v, slots %t, want a Postgres", err, kind.hasSlots())
+	p := config.Pipeline{Name: "shop", Postgres: postgres.Config{URL: "postgres://cdc@db/shop", Slot: "s", Publication: "p"}}
+	if s, err := New(cfg, p, rules, false, slog.New(slog.DiscardHandler)); err != nil || !HasSlots(p) {
+		t.Errorf("got %v, slots %t, want a Postgres", err, HasSlots(p))
 	} else if _, ok := s.(*postgres.Source); !ok {
 		t.Errorf("got %T, want a Postgres", s)
 	}
-	kind = engineOf(cfg, config.Pipeline{MySQL: mysql.Config{Flavour: mysql.MariaDB, URL: "mysql://cdc@db/", ServerID: 7400}})
-	if of, _ := kind.(mysqlEngine); of.dir != filepath.Join("data", "c") {
-		t.Errorf("got the folder %q, want that of the node", of.dir)
-	}
-	if s, err := kind.open(o); err != nil || kind.hasSlots() {
-		t.Errorf("got %v, slots %t, want a MariaDB without slots", err, kind.hasSlots())
+	p = config.Pipeline{Name: "shop", MySQL: mysql.Config{Flavour: mysql.MariaDB, URL: "mysql://cdc@db/", ServerID: 7400}}
+	if s, err := New(cfg, p, rules, false, slog.New(slog.DiscardHandler)); err != nil || HasSlots(p) {
+		t.Errorf("got %v, slots %t, want a MariaDB without slots", err, HasSlots(p))
 	} else if _, ok := s.(*mysql.Source); !ok {
 		t.Errorf("got %T, want a MySQL's", s)
+	} else if dir := reflect.ValueOf(s).Elem().FieldByName("tempDir").String(); dir != filepath.Join("data", "c") {
+		t.Errorf("got the folder %q, want that of the node", dir)
 	}
 }

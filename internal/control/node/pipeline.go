@@ -83,7 +83,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		supervised.Recovery = &supervisor.Recovery{After: n.deps.Timing.RecoverAfter, ReachKafka: n.deps.ReachKafka}
 	}
 	return supervisor.Pipeline{
-		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(n.cfg, p), Backfills: stored, Outlet: outlet, SlowedBy: n.slowedBy(producers.Health),
+		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(p), Backfills: stored, Outlet: outlet, SlowedBy: n.slowedBy(producers.Health),
 		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: n.newTableMatcher(p.Name, router), RefusedSchemas: formats.rejectedSchemas,
 		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.SaveQueuedReconciliationsNow(); pipe.RequestCheckpoint() },
 	}, nil
@@ -105,7 +105,7 @@ func (n *Node) withLeftoverStateCleanup(
 	if n.cfg.Embedded {
 		run = withStaleOffsetsCleared(run)
 	}
-	if n.cfg.Ephemeral && database.HasSlots(n.cfg, p) {
+	if n.cfg.Ephemeral && database.HasSlots(p) {
 		slot := &ephemeralSlot{source: db, log: log}
 		n.slots, run = append(n.slots, slot), slot.withStaleSlotDropped(run)
 	}
