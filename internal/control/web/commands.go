@@ -122,14 +122,5 @@ func errorResponseOf(err error) api.Failure {
 func (h *handlers) writeCommandResponse(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	body, err := marshalIndented(v)
-	if err != nil {
-		h.writeInternalError(w, "encoding the response", err)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(code)
-	if _, err := w.Write(body); err != nil {
-		h.log.Debug("could not respond to an HTTP request", "err", err)
-	}
+	h.writeJSON(w, code, v)
 }

@@ -57,7 +57,8 @@ func (h *handlers) requireWriteToken(next http.Handler) http.Handler {
 		case h.cfg.Token == "":
 			http.Error(w, "the admin API is disabled: http.token is not set in this node's config file", http.StatusForbidden)
 		case !hasToken(r, h.cfg.Token):
-			writeUnauthorized(w, "this endpoint requires the value of http.token as a bearer token")
+			w.Header().Set("WWW-Authenticate", `Bearer realm="kafkasync"`)
+			http.Error(w, "this endpoint requires the value of http.token as a bearer token", http.StatusUnauthorized)
 		default:
 			next.ServeHTTP(w, r)
 		}
@@ -84,11 +85,6 @@ func (h *handlers) requireReadToken(next http.Handler) http.Handler {
 	})
 }
 
-func writeUnauthorized(w http.ResponseWriter, text string) {
-	w.Header().Set("WWW-Authenticate", `Bearer realm="kafkasync"`)
-	http.Error(w, text, http.StatusUnauthorized)
-}
-
 // hasToken reports whether the request carries the token as a bearer token.
 func hasToken(r *http.Request, token string) bool {
 	scheme, got, _ := strings.Cut(r.Header.Get("Authorization"), " ")
@@ -106,7 +102,7 @@ func tokensEqual(got, token string) bool {
 }
 
 func (h *handlers) healthz(w http.ResponseWriter, _ *http.Request) {
-	h.write(w, "text/plain; charset=utf-8", []byte("ok\n"))
+	h.write(w, http.StatusOK, "text/plain; charset=utf-8", []byte("ok\n"))
 }
 
 func (h *handlers) readyz(w http.ResponseWriter, _ *http.Request) {
@@ -114,33 +110,27 @@ func (h *handlers) readyz(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "not ready: "+err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	h.write(w, "text/plain; charset=utf-8", []byte("ready\n"))
+	h.write(w, http.StatusOK, "text/plain; charset=utf-8", []byte("ready\n"))
 }
 
 func (h *handlers) serveStatus(w http.ResponseWriter, r *http.Request) {
-	h.writeJSON(w, h.statusFor(r))
+	h.writeJSON(w, http.StatusOK, h.statusFor(r))
 }
 
 func (h *handlers) serveBackfills(w http.ResponseWriter, r *http.Request) {
-	h.writeJSON(w, api.EmptyIfNil(h.statusFor(r).Backfills))
+	h.writeJSON(w, http.StatusOK, api.EmptyIfNil(h.statusFor(r).Backfills))
 }
 
-func (h *handlers) writeJSON(w http.ResponseWriter, v any) {
-	body, err := marshalIndented(v)
-	if err != nil {
-		h.writeInternalError(w, "encoding the response", err)
-		return
-	}
-	h.write(w, "application/json", body)
-}
-
-func marshalIndented(v any) ([]byte, error) {
+func (h *handlers) writeJSON(w http.ResponseWriter, code int, v any) {
 	var body bytes.Buffer
 	enc := json.NewEncoder(&body)
 	enc.SetEscapeHTML(false) // read by people and jq, not inside HTML
 	enc.SetIndent("", "  ")
-	err := enc.Encode(v)
-	return body.Bytes(), err
+	if err := enc.Encode(v); err != nil {
+		h.writeInternalError(w, "encoding the response", err)
+		return
+	}
+	h.write(w, code, "application/json", body.Bytes())
 }
 
 func (h *handlers) serveOverview(w http.ResponseWriter, r *http.Request) {
@@ -155,21 +145,23 @@ func (h *handlers) serveTablesPage(w http.ResponseWriter, r *http.Request) {
 	h.writeHTML(w, "tables", newTablesPage(&status, r.URL.Query(), time.Now()))
 }
 
+// writeHTML renders one of the templates: "overview", "store" or "tables".
 func (h *handlers) writeHTML(w http.ResponseWriter, template string, data any) {
-	body, err := h.page.render(template, data)
-	if err != nil {
+	var body bytes.Buffer
+	if err := h.page.template.ExecuteTemplate(&body, template, data); err != nil {
 		h.writeInternalError(w, "rendering the status page", err)
 		return
 	}
 	w.Header().Set("Content-Security-Policy", h.page.policy)
 	w.Header().Set("Referrer-Policy", "no-referrer")
-	h.write(w, "text/html; charset=utf-8", body)
+	h.write(w, http.StatusOK, "text/html; charset=utf-8", body.Bytes())
 }
 
 // write sends a complete response. A failure means that the client has disconnected, so it is
 // logged only at debug level.
-func (h *handlers) write(w http.ResponseWriter, contentType string, body []byte) {
+func (h *handlers) write(w http.ResponseWriter, code int, contentType string, body []byte) {
 	w.Header().Set("Content-Type", contentType)
+	w.WriteHeader(code)
 	if _, err := w.Write(body); err != nil {
 		h.log.Debug("could not respond to an HTTP request", "err", err)
 	}

@@ -2,6 +2,7 @@ package web
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -21,12 +22,6 @@ type Metrics struct {
 	delays          func() []api.DelayMetrics
 
 	raftCommit prometheus.Histogram
-
-	leader, streaming, paused, lagBytes, lagSeconds *prometheus.Desc
-	gapsOpen, retained, backfills                   *prometheus.Desc
-	changes, published, restarts                    *prometheus.Desc
-	publish, commitToPublish                        *prometheus.Desc
-	delay                                           delayMetrics
 }
 
 // NewMetrics returns the Prometheus collector; the caller registers it. Every scrape calls the four
@@ -40,12 +35,6 @@ type Metrics struct {
 func NewMetrics(
 	leads func() bool, pipelines func() []pipeline.Snapshot, figures func() map[string]api.PipelineMetrics, delays func() []api.DelayMetrics,
 ) *Metrics {
-	desc := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc("kafkasync_"+name, help, labels, nil)
-	}
-	perPipeline := func(name, help string, labels ...string) *prometheus.Desc {
-		return desc("pipeline_"+name, help, append([]string{"pipeline"}, labels...)...)
-	}
 	return &Metrics{
 		isLeader:        leads,
 		pipelines:       pipelines,
@@ -56,84 +45,71 @@ func NewMetrics(
 			Help:    "Time to commit a Raft command to a quorum of nodes.",
 			Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 		}),
-		leader:    desc("leader", "1 if this node is the leader, otherwise 0."),
-		streaming: perPipeline("streaming", "1 if the pipeline is reading the WAL or binlog, otherwise 0."),
-		paused:    perPipeline("paused", "1 if an operator has paused the pipeline, otherwise 0. All nodes report the same value."),
-		lagBytes:  perPipeline("lag_bytes", "Bytes of WAL or binlog that the pipeline has not published yet; absent while unknown."),
-		lagSeconds: perPipeline("lag_seconds", "Age of the oldest unpublished change. "+
-			"While the pipeline cannot read the WAL or binlog, this is the time since it was last caught up. Only the leader reports it."),
-		gapsOpen: perPipeline("gaps_open", "Number of open gaps. A gap is a range of a table's changes that were not published to Kafka."),
-		retained: perPipeline("slot_retained_bytes", "Bytes of WAL that the server retains for the pipeline's replication slot."),
-		backfills: perPipeline("backfills", "Unfinished backfills, by state: running, waiting for an operator, or paused. "+
-			"Recurring backfills (the refresh setting) that run normally are not counted.", "state"),
-		changes:         perPipeline("changes_total", "Changes published; op=r counts the rows that backfills have published.", "table", "op"),
-		published:       perPipeline("published_total", "Messages published.", "topic"),
-		restarts:        perPipeline("restarts_total", "Pipeline restarts.", "cause"),
-		publish:         perPipeline("publish_seconds", "Time from handing a batch to Kafka until the whole batch was acknowledged."),
-		commitToPublish: perPipeline("commit_to_publish_seconds", "Time from a change's commit until Kafka had acknowledged it."),
-		delay:           newDelayMetrics(),
 	}
 }
 
 // ObserveRaftCommit records how long a command took to be stored by a quorum.
 func (m *Metrics) ObserveRaftCommit(took time.Duration) { m.raftCommit.Observe(took.Seconds()) }
 
-// Describe sends the description of every metric.
-func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
-	m.raftCommit.Describe(ch)
-	m.delay.describe(ch)
-	for _, d := range []*prometheus.Desc{
-		m.leader, m.streaming, m.paused, m.lagBytes, m.lagSeconds, m.gapsOpen, m.retained, m.backfills,
-		m.changes, m.published, m.restarts, m.publish, m.commitToPublish,
-	} {
-		ch <- d
-	}
-}
+// Describe sends nothing, because each metric is described where it is collected.
+func (*Metrics) Describe(chan<- *prometheus.Desc) {}
 
 // Collect sends the current value of every metric.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	m.raftCommit.Collect(ch)
-	sendMetric(ch, m.leader, prometheus.GaugeValue, boolToFloat(m.isLeader()))
+	out := samples{ch: ch}
+	out.gauge("leader", boolToFloat(m.isLeader()), "1 if this node is the leader, otherwise 0.")
 	figures := m.pipelineMetrics()
 	for _, p := range m.pipelines() {
-		m.collectPipeline(ch, &p)
-		f := figures[p.Name]
-		sendMetric(ch, m.paused, prometheus.GaugeValue, boolToFloat(f.Paused), p.Name)
-		sendMetric(ch, m.gapsOpen, prometheus.GaugeValue, float64(f.GapsOpen), p.Name)
-		sendMetric(ch, m.retained, prometheus.GaugeValue, float64(f.RetainedBytes), p.Name)
-		sendMetric(ch, m.backfills, prometheus.GaugeValue, float64(f.Backfills.Running), p.Name, "running")
-		sendMetric(ch, m.backfills, prometheus.GaugeValue, float64(f.Backfills.Waiting), p.Name, "waiting")
-		sendMetric(ch, m.backfills, prometheus.GaugeValue, float64(f.Backfills.Paused), p.Name, "paused")
+		collectPipeline(out.with("pipeline", p.Name), &p, figures[p.Name])
 	}
 	for name, f := range figures {
 		if f.Removed { // nothing reads its slot, which may fill a disk
-			sendMetric(ch, m.streaming, prometheus.GaugeValue, 0, name)
+			collectStreaming(out.with("pipeline", name), false)
 		}
 	}
 	for _, d := range m.delays() {
-		m.delay.collect(ch, &d)
+		// The label is in milliseconds, like the message header "delay" and the consumer group's name.
+		collectDelay(out.with("topic", d.Topic).with("delay", strconv.FormatInt(d.Delay.Milliseconds(), 10)), &d)
 	}
 }
 
-func (m *Metrics) collectPipeline(ch chan<- prometheus.Metric, p *pipeline.Snapshot) {
-	sendMetric(ch, m.streaming, prometheus.GaugeValue, boolToFloat(p.State == pipeline.Streaming), p.Name)
-	if p.LagBytes >= 0 { // an unknown lag is left out, because 0 would mean that there is none
-		sendMetric(ch, m.lagBytes, prometheus.GaugeValue, float64(p.LagBytes), p.Name)
-	}
-	if p.LagSeconds >= 0 {
-		sendMetric(ch, m.lagSeconds, prometheus.GaugeValue, p.LagSeconds, p.Name)
+func collectStreaming(out samples, streaming bool) {
+	out.gauge("pipeline_streaming", boolToFloat(streaming), "1 if the pipeline is reading the WAL or binlog, otherwise 0.")
+}
+
+func collectPipeline(out samples, p *pipeline.Snapshot, f api.PipelineMetrics) {
+	collectStreaming(out, p.State == pipeline.Streaming)
+	out.gauge("pipeline_paused", boolToFloat(f.Paused), "1 if an operator has paused the pipeline, otherwise 0. All nodes report the same value.")
+	out.gaugeIfKnown("pipeline_lag_bytes", float64(p.LagBytes), "Bytes of WAL or binlog that the pipeline has not published yet; absent while unknown.")
+	out.gaugeIfKnown("pipeline_lag_seconds", p.LagSeconds, "Age of the oldest unpublished change. "+
+		"While the pipeline cannot read the WAL or binlog, this is the time since it was last caught up. Only the leader reports it.")
+	out.gauge("pipeline_gaps_open", float64(f.GapsOpen), "Number of open gaps. A gap is a range of a table's changes that were not published to Kafka.")
+	out.gauge("pipeline_slot_retained_bytes", float64(f.RetainedBytes), "Bytes of WAL that the server retains for the pipeline's replication slot.")
+	for state, n := range map[string]int{"running": f.Backfills.Running, "waiting": f.Backfills.Waiting, "paused": f.Backfills.Paused} {
+		out.with("state", state).gauge("pipeline_backfills", float64(n), "Unfinished backfills, by state: running, waiting for an operator, or paused. "+
+			"Recurring backfills (the refresh setting) that run normally are not counted.")
 	}
 	for at, n := range p.Changes {
-		sendMetric(ch, m.changes, prometheus.CounterValue, float64(n), p.Name, at.Table, at.Op.String())
+		out.with("table", at.Table).with("op", at.Op.String()).counter("pipeline_changes_total", float64(n),
+			"Changes published; op=r counts the rows that backfills have published.")
 	}
 	for topic, n := range p.Published {
-		sendMetric(ch, m.published, prometheus.CounterValue, float64(n), p.Name, topic)
+		out.with("topic", topic).counter("pipeline_published_total", float64(n), "Messages published.")
 	}
 	for cause, n := range p.Restarts {
-		sendMetric(ch, m.restarts, prometheus.CounterValue, float64(n), p.Name, cause)
+		out.with("cause", cause).counter("pipeline_restarts_total", float64(n), "Pipeline restarts.")
 	}
-	sendHistogram(ch, m.publish, p.PublishSeconds, p.Name)
-	sendHistogram(ch, m.commitToPublish, p.CommitToPublishSeconds, p.Name)
+	out.histogram("pipeline_publish_seconds", p.PublishSeconds, "Time from handing a batch to Kafka until the whole batch was acknowledged.")
+	out.histogram("pipeline_commit_to_publish_seconds", p.CommitToPublishSeconds, "Time from a change's commit until Kafka had acknowledged it.")
+}
+
+func collectDelay(out samples, d *api.DelayMetrics) {
+	out.counter("delayer_resent_total", float64(d.Resent), "Delay messages sent. A delay message repeats an earlier message after a delay.")
+	out.counter("delayer_collapsed_total", float64(d.Collapsed), "Delay messages skipped because a newer one was sent for the same row.")
+	out.counter("delayer_lost_total", float64(d.Lost), "Delay messages that were lost before they could be sent.")
+	out.gaugeIfKnown("delayer_waiting", float64(d.Waiting), "Upper bound on the number of delay messages that are waiting to be sent.")
+	out.histogram("delayer_late_seconds", d.Late, "Time from when a delay message was due until it was re-sent.")
 }
 
 func boolToFloat(yes bool) float64 {
@@ -143,19 +119,35 @@ func boolToFloat(yes bool) float64 {
 	return 0
 }
 
-// sendMetric sends a metric to ch. If the metric cannot be created, it sends an invalid metric,
-// which fails the whole scrape. A failed scrape gets noticed, but a missing metric does not.
-func sendMetric(ch chan<- prometheus.Metric, d *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
-	metric, err := prometheus.NewConstMetric(d, kind, value, labels...)
-	if err != nil {
-		metric = prometheus.NewInvalidMetric(d, err)
-	}
-	ch <- metric
+// samples sends metrics with the same labels to a scrape.
+type samples struct {
+	ch             chan<- prometheus.Metric
+	labels, values []string
 }
 
-func sendHistogram(ch chan<- prometheus.Metric, d *prometheus.Desc, h histogram.Histogram, labels ...string) {
+// with returns a copy that has one more label.
+func (s samples) with(label, value string) samples {
+	return samples{s.ch, append(slices.Clip(s.labels), label), append(slices.Clip(s.values), value)}
+}
+
+func (s samples) counter(name string, value float64, help string) {
+	s.send(prometheus.NewConstMetric(s.describe(name, help), prometheus.CounterValue, value, s.values...))
+}
+
+func (s samples) gauge(name string, value float64, help string) {
+	s.send(prometheus.NewConstMetric(s.describe(name, help), prometheus.GaugeValue, value, s.values...))
+}
+
+// gaugeIfKnown leaves out a negative (unknown) value, because 0 would look like a measurement.
+func (s samples) gaugeIfKnown(name string, value float64, help string) {
+	if value >= 0 {
+		s.gauge(name, value, help)
+	}
+}
+
+func (s samples) histogram(name string, h histogram.Histogram, help string) {
 	if len(h.Counts) != len(h.Bounds)+1 {
-		ch <- prometheus.NewInvalidMetric(d, fmt.Errorf("invalid histogram: %d bucket bounds, but %d bucket counts", len(h.Bounds), len(h.Counts)))
+		s.send(nil, fmt.Errorf("invalid histogram %s: %d bucket bounds, but %d bucket counts", name, len(h.Bounds), len(h.Counts)))
 		return
 	}
 	cumulative, sum := make(map[float64]uint64, len(h.Bounds)), uint64(0)
@@ -163,45 +155,18 @@ func sendHistogram(ch chan<- prometheus.Metric, d *prometheus.Desc, h histogram.
 		sum += h.Counts[i]
 		cumulative[bound] = sum
 	}
-	metric, err := prometheus.NewConstHistogram(d, h.Count, h.Sum, cumulative, labels...)
+	s.send(prometheus.NewConstHistogram(s.describe(name, help), h.Count, h.Sum, cumulative, s.values...))
+}
+
+func (s samples) describe(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc("kafkasync_"+name, help, s.labels, nil)
+}
+
+// send sends a metric. If the metric could not be created, it sends an invalid metric, which fails
+// the whole scrape. A failed scrape gets noticed, but a missing metric does not.
+func (s samples) send(metric prometheus.Metric, err error) {
 	if err != nil {
-		metric = prometheus.NewInvalidMetric(d, err)
+		metric = prometheus.NewInvalidMetric(prometheus.NewInvalidDesc(err), err)
 	}
-	ch <- metric
-}
-
-// delayMetrics holds the descriptions of the metrics about messages that are re-sent after a delay.
-type delayMetrics struct {
-	resent, collapsed, lost, waiting, late *prometheus.Desc
-}
-
-func newDelayMetrics() delayMetrics {
-	desc := func(name, help string) *prometheus.Desc {
-		return prometheus.NewDesc("kafkasync_delayer_"+name, help, []string{"topic", "delay"}, nil)
-	}
-	return delayMetrics{
-		resent:    desc("resent_total", "Delay messages sent. A delay message repeats an earlier message after a delay."),
-		collapsed: desc("collapsed_total", "Delay messages skipped because a newer one was sent for the same row."),
-		lost:      desc("lost_total", "Delay messages that were lost before they could be sent."),
-		waiting:   desc("waiting", "Upper bound on the number of delay messages that are waiting to be sent."),
-		late:      desc("late_seconds", "Time from when a delay message was due until it was re-sent."),
-	}
-}
-
-func (m *delayMetrics) describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.resent, m.collapsed, m.lost, m.waiting, m.late} {
-		ch <- d
-	}
-}
-
-func (m *delayMetrics) collect(ch chan<- prometheus.Metric, d *api.DelayMetrics) {
-	// The label is in milliseconds, like the message header "delay" and the consumer group's name.
-	delay := strconv.FormatInt(d.Delay.Milliseconds(), 10)
-	sendMetric(ch, m.resent, prometheus.CounterValue, float64(d.Resent), d.Topic, delay)
-	sendMetric(ch, m.collapsed, prometheus.CounterValue, float64(d.Collapsed), d.Topic, delay)
-	sendMetric(ch, m.lost, prometheus.CounterValue, float64(d.Lost), d.Topic, delay)
-	if d.Waiting >= 0 {
-		sendMetric(ch, m.waiting, prometheus.GaugeValue, float64(d.Waiting), d.Topic, delay)
-	}
-	sendHistogram(ch, m.late, d.Late, d.Topic, delay)
+	s.ch <- metric
 }

@@ -1,7 +1,6 @@
 package web
 
 import (
-	"bytes"
 	"crypto/sha256"
 	_ "embed"
 	"encoding/base64"
@@ -36,7 +35,7 @@ type page struct {
 func newPage() (*page, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"size": human.Size, "seconds": human.Seconds, "span": human.Duration, "grouped": human.WithCommas[int64], "count": human.Pluralize, "joined": human.ListUpTo,
-		"steps": newRemedyParser().splitIntoSteps,
+		"steps": splitIntoSteps,
 	}).Parse(pageHTML)
 	if err != nil {
 		return nil, fmt.Errorf("parsing the status page: %w", err)
@@ -69,13 +68,4 @@ func newPageLayout(s *api.Status, now time.Time) pageLayout {
 	f := pageLayout{Cluster: s.Cluster, Verdict: health.Evaluate(s, now), CSS: template.CSS(pageCSS), JS: template.JS(pageJS)}
 	f.Title = f.Verdict.Text + " · kafkasync"
 	return f
-}
-
-// render executes one of the templates: "overview", "store" or "tables".
-func (p *page) render(name string, data any) ([]byte, error) {
-	var out bytes.Buffer
-	if err := p.template.ExecuteTemplate(&out, name, data); err != nil {
-		return nil, fmt.Errorf("executing the template %s: %w", name, err)
-	}
-	return out.Bytes(), nil
 }

@@ -18,29 +18,23 @@ type span struct {
 	Quoted bool // shown as inline code
 }
 
-// remedyParser finds the commands and SQL statements in an error's suggested remedy (fix), which is
-// plain text for a terminal, without markup.
-type remedyParser struct {
-	statement, command, quoted, nextCase *regexp.Regexp
-}
-
-func newRemedyParser() remedyParser {
-	return remedyParser{
-		// In a line of the remedy text, an SQL statement runs from its keyword to the end of the
-		// line. The line must end with a semicolon, or with a semicolon and an SQL comment.
-		statement: regexp.MustCompile(`(^|[:,;] (?:or )?)((?:ALTER|ANALYZE|CALL|CREATE|DROP|FLUSH|GRANT|REVOKE|SELECT|SET) (?:.*?; *-- .*|.*;))$`),
-		// A shell command starts at the beginning of the text or after ": ". It runs to the end of
-		// the text, or to a remark in parentheses.
-		command:  regexp.MustCompile(`(^|: )((?:kafkasync|kafka-[a-z-]+\.sh) [^(#]*?(?: # .*)?)( \(.*)?$`),
-		quoted:   regexp.MustCompile("['`](kafkasync [^'`]*)['`]"),
-		nextCase: regexp.MustCompile(`; ((?:or|if|else|otherwise|then)\b)`),
-	}
-}
+// These patterns find the commands and SQL statements in an error's suggested remedy (fix), which
+// is plain text for a terminal, without markup.
+var (
+	// In a line of the remedy text, an SQL statement runs from its keyword to the end of the
+	// line. The line must end with a semicolon, or with a semicolon and an SQL comment.
+	sqlStatement = regexp.MustCompile(`(^|[:,;] (?:or )?)((?:ALTER|ANALYZE|CALL|CREATE|DROP|FLUSH|GRANT|REVOKE|SELECT|SET) (?:.*?; *-- .*|.*;))$`)
+	// A shell command starts at the beginning of the text or after ": ". It runs to the end of
+	// the text, or to a remark in parentheses.
+	shellCommand  = regexp.MustCompile(`(^|: )((?:kafkasync|kafka-[a-z-]+\.sh) [^(#]*?(?: # .*)?)( \(.*)?$`)
+	quotedCommand = regexp.MustCompile("['`](kafkasync [^'`]*)['`]")
+	nextCase      = regexp.MustCompile(`; ((?:or|if|else|otherwise|then)\b)`)
+)
 
 // splitIntoSteps splits an error's suggested remedy into sentences and code blocks for the status
 // page. Each clause that starts with a word such as "or", "if" or "then" becomes its own step, and
 // so do commands and SQL statements that the user can paste.
-func (r remedyParser) splitIntoSteps(fix string) (all []step) {
+func splitIntoSteps(fix string) (all []step) {
 	paste := func(text string) {
 		if last := len(all) - 1; last >= 0 && all[last].Paste != "" {
 			all[last].Paste += "\n" + text
@@ -50,7 +44,7 @@ func (r remedyParser) splitIntoSteps(fix string) (all []step) {
 	}
 	say := func(text string) {
 		if text = strings.TrimSpace(text); text != "" {
-			all = append(all, step{Prose: r.splitAtCommands(text)})
+			all = append(all, step{Prose: splitAtCommands(text)})
 		}
 	}
 	for line := range strings.SplitSeq(fix, "\n") {
@@ -60,11 +54,11 @@ func (r remedyParser) splitIntoSteps(fix string) (all []step) {
 			continue
 		}
 		statement := ""
-		if at := r.statement.FindStringSubmatchIndex(line); at != nil {
+		if at := sqlStatement.FindStringSubmatchIndex(line); at != nil {
 			line, statement = line[:at[3]], line[at[4]:]
 		}
-		for clause := range strings.SplitSeq(r.nextCase.ReplaceAllString(line, "\n$1"), "\n") {
-			at := r.command.FindStringSubmatchIndex(clause)
+		for clause := range strings.SplitSeq(nextCase.ReplaceAllString(line, "\n$1"), "\n") {
+			at := shellCommand.FindStringSubmatchIndex(clause)
 			if at == nil || isProse(clause[at[4]:at[5]]) {
 				say(clause)
 				continue
@@ -81,9 +75,9 @@ func (r remedyParser) splitIntoSteps(fix string) (all []step) {
 }
 
 // splitAtCommands splits a sentence at the commands that it quotes.
-func (r remedyParser) splitAtCommands(sentence string) (all []span) {
+func splitAtCommands(sentence string) (all []span) {
 	from := 0
-	for _, at := range r.quoted.FindAllStringSubmatchIndex(sentence, -1) {
+	for _, at := range quotedCommand.FindAllStringSubmatchIndex(sentence, -1) {
 		all = append(all, span{Text: sentence[from:at[0]]}, span{Text: sentence[at[2]:at[3]], Quoted: true})
 		from = at[1]
 	}

@@ -25,7 +25,7 @@ type overview struct {
 	Idle      int // consumers that are not listed
 	Delays    []delayView
 	Nodes     []nodeView
-	Gaps      []gapView
+	Gaps      []health.GapSum
 	Repairs   []health.RepairSum
 
 	ConsumersKnown bool
@@ -62,12 +62,6 @@ type nodeView struct {
 	Behind string
 }
 
-// gapView is a group of gaps (missed changes) that were recorded together.
-type gapView struct {
-	Pipeline, Cause, Tables string
-	Closing                 bool
-}
-
 func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) *overview {
 	o := &overview{pageLayout: newPageLayout(s, now), ConsumersKnown: s.ConsumersKnown}
 	o.Live = true
@@ -98,7 +92,7 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 	for _, n := range s.Cluster.Nodes {
 		o.Nodes = append(o.Nodes, nodeView{n, health.FormatRaftLag(n, s.Cluster.Leader)})
 	}
-	o.Gaps, o.Repairs = groupGapsByCause(s.Gaps), health.SummarizeRepairs(s.Repairs)
+	o.Gaps, o.Repairs = health.SummarizeGaps(s.Gaps), health.SummarizeRepairs(s.Repairs)
 	return o
 }
 
@@ -113,35 +107,4 @@ func (o *overview) addConsumers(s *api.Status) {
 		}
 		o.Consumers = append(o.Consumers, shown)
 	}
-}
-
-func groupGapsByCause(all []api.Gap) (groups []gapView) {
-	type kind struct {
-		pipeline, cause string
-		closing         bool
-	}
-	type kindAndTable struct {
-		kind  kind
-		table string
-	}
-	tables, listed := map[kind][]string{}, map[kindAndTable]bool{}
-	var kinds []kind
-	for _, g := range all {
-		if g.IsInitialSnapshot() || g.ShouldListAsProblem() {
-			continue
-		}
-		k := kind{g.Pipeline, g.Cause, g.Closing}
-		if tables[k] == nil {
-			kinds = append(kinds, k)
-		}
-		// A table may have several ranges of missed changes, but is listed once.
-		if entry := (kindAndTable{k, g.Table}); !listed[entry] {
-			listed[entry] = true
-			tables[k] = append(tables[k], g.Table)
-		}
-	}
-	for _, k := range kinds {
-		groups = append(groups, gapView{k.pipeline, k.cause, human.ListUpTo(tables[k], 3), k.closing})
-	}
-	return groups
 }

@@ -42,7 +42,7 @@ func exampleStores() []api.Store {
 func TestStores_AppearInPageAndMetrics(t *testing.T) {
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}, Stores: exampleStores()}
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(web.NewStoreMetrics(exampleStores))
+	registry.MustRegister(web.StoreMetrics(exampleStores))
 	url := start(t, web.Config{Token: "s3cret"}, &reporter{status: status}, registry)
 	page := ask(t, http.MethodGet, url+"/", "Bearer s3cret").body
 	for _, want := range []string{

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
 // RepairSum aggregates a pipeline's repairs (backfills after missed changes) that have the same
@@ -20,20 +21,42 @@ type RepairSum struct {
 // SummarizeRepairs groups repairs by pipeline, cause and state, and keeps their order. If a table
 // has several repairs, its rows are counted only once, because one backfill performed them all.
 func SummarizeRepairs(all []api.Repair) (sums []RepairSum) {
-	for _, r := range all {
-		at := slices.IndexFunc(sums, func(s RepairSum) bool { return s.Pipeline == r.Pipeline && s.Cause == r.Cause && s.State == r.State })
-		if at < 0 {
-			at = len(sums)
-			sums = append(sums, RepairSum{Pipeline: r.Pipeline, Cause: r.Cause, State: r.State})
+	for _, group := range groupBy(all, func(r *api.Repair) ([3]string, bool) { return [3]string{r.Pipeline, r.Cause, r.State}, true }) {
+		s := RepairSum{Pipeline: group[0].Pipeline, Cause: group[0].Cause, State: group[0].State}
+		for _, r := range slices.CompactFunc(group, func(a, b *api.Repair) bool { return a.Table == b.Table }) {
+			s.Tables, s.Rows = append(s.Tables, r.Table), s.Rows+r.Rows
+			if r.Ended.After(s.Ended) {
+				s.Ended = r.Ended
+			}
 		}
-		s := &sums[at]
-		if last := len(s.Tables) - 1; last >= 0 && s.Tables[last] == r.Table {
-			continue
-		}
-		s.Tables, s.Rows = append(s.Tables, r.Table), s.Rows+r.Rows
-		if r.Ended.After(s.Ended) {
-			s.Ended = r.Ended
-		}
+		sums = append(sums, s)
 	}
 	return sums
+}
+
+// GapSum is a group of gaps (missed changes) that were recorded together.
+type GapSum struct {
+	Pipeline, Cause, Tables string
+	Closing                 bool
+}
+
+// SummarizeGaps groups the gaps that are neither an initial snapshot nor listed as a problem.
+func SummarizeGaps(all []api.Gap) (sums []GapSum) {
+	for _, gaps := range groupBy(all, func(g *api.Gap) (GapSum, bool) {
+		return GapSum{Pipeline: g.Pipeline, Cause: g.Cause, Closing: g.Closing}, !g.IsInitialSnapshot() && !g.ShouldListAsProblem()
+	}) {
+		sums = append(sums, GapSum{gaps[0].Pipeline, gaps[0].Cause, human.ListUpTo(distinctTables(gaps), 3), gaps[0].Closing})
+	}
+	return sums
+}
+
+// distinctTables lists each table once, although a table may have several gaps.
+func distinctTables(gaps []*api.Gap) (tables []string) {
+	listed := map[string]bool{}
+	for _, g := range gaps {
+		if !listed[g.Table] {
+			listed[g.Table], tables = true, append(tables, g.Table)
+		}
+	}
+	return tables
 }

@@ -43,15 +43,8 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 		pipelineErrorProblems(s), nodeProblems(s), serverProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s),
 		backfillProblems(s, now), allStoreProblems(s), unrepairedGapProblems(s), delayProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
 	)
-	slices.SortStableFunc(found, func(a, b Problem) int {
-		switch {
-		case a.Grave == b.Grave:
-			return 0
-		case a.Grave:
-			return -1
-		}
-		return 1
-	})
+	grave := slices.DeleteFunc(slices.Clone(found), func(p Problem) bool { return !p.Grave })
+	found = append(grave, slices.DeleteFunc(found, func(p Problem) bool { return p.Grave })...)
 	v := Verdict{Problems: mergeByCause(found)}
 	if len(found) > 0 {
 		v.Text = found[0].What
@@ -109,15 +102,6 @@ func pendingBackfillsText(s *api.Status) string {
 		}
 	}
 	return text
-}
-
-// cutLast is strings.Cut around the last sep.
-func cutLast(s, sep string) (before, after string) {
-	at := strings.LastIndex(s, sep)
-	if at < 0 {
-		return s, ""
-	}
-	return s[:at], s[at+len(sep):]
 }
 
 // groupBy groups elements by the key that kindOf returns, in order of first appearance. It skips

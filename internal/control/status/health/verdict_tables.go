@@ -88,10 +88,13 @@ func joinFixes(fixes []string) string {
 	}
 	listed := different[:min(len(different), maxFixes)]
 	before := listed[:len(listed)-1]
-	_, last := cutLast(listed[len(before)], remark)
-	if !slices.ContainsFunc(before, func(fix string) bool { return !strings.HasSuffix(fix, remark+last) }) {
+	last, ending := listed[len(before)], remark
+	if at := strings.LastIndex(last, remark); at >= 0 {
+		ending = last[at:]
+	}
+	if !slices.ContainsFunc(before, func(fix string) bool { return !strings.HasSuffix(fix, ending) }) {
 		for i := range before {
-			before[i] = strings.TrimSuffix(before[i], remark+last)
+			before[i] = strings.TrimSuffix(before[i], ending)
 		}
 	}
 	text := strings.Join(listed, "\n")
@@ -165,11 +168,11 @@ func formatDismissCommands(all []*api.Backfill) string {
 // as one problem per pipeline and cause.
 func unrepairedGapProblems(s *api.Status) (found []Problem) {
 	for _, gaps := range groupBy(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.ShouldListAsProblem() }) {
-		first, tables := gaps[0], map[string]bool{}
+		first, tables := gaps[0], distinctTables(gaps)
 		var fixes []string
 		var all []api.Gap
 		for _, g := range gaps {
-			tables[g.Table], fixes, all = true, append(fixes, g.Fix), append(all, *g)
+			fixes, all = append(fixes, g.Fix), append(all, *g)
 		}
 		what := first.Table
 		if len(tables) > 1 {
