@@ -174,8 +174,8 @@ func TestDocs_ListEveryMetric(t *testing.T) {
 	const web, typeLine = "internal/control/web/", `(?m)^# TYPE (\w+)`
 	want := slices.Concat(names(web+"testdata/metrics.txt", typeLine), names(web+"testdata/metrics_stores.txt", typeLine))
 	// The stores of those tests have no tables.
-	for _, name := range names(web+"stores.go", `byTable\("(\w+)"`) {
-		want = append(want, "kafkasync_store_"+name)
+	for _, name := range names(web+"stores.go", `table\.\w+\("(\w+)"`) {
+		want = append(want, "kafkasync_"+name)
 	}
 	slices.Sort(want)
 	if got := names("docs/reference/metrics.md", "(?m)^\\| `(kafkasync_\\w+)`"); !slices.Equal(got, want) {
