@@ -61,7 +61,7 @@ func (s *replicaFixture) either(postgres, others string) string {
 func (s *replicaFixture) wantCheck(text string) {
 	s.t.Helper()
 	if out, _, _ := s.command(s.t, "check"); contains("check", oneLine(out), "S40", text) != "" {
-		s.t.Errorf("got this result of check, want %q:\n%s", text, out)
+		s.t.Errorf("got %q from check, want %q:\n%s", regexp.MustCompile("S40.*").FindString(out), text, out)
 	}
 }
 

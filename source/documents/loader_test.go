@@ -3,6 +3,7 @@ package documents
 import (
 	"context"
 	"errors"
+	"os"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -192,6 +193,30 @@ func TestAwaitVisible_NeverGivesUpOnCommitThatIsLoggedButNotYetVisible(t *testin
 		l := (&fakeDatabase{answer: func([]source.Commit) Visibility { return Visibility{Running: true} }}).loader(t)
 		if err := l.AwaitVisible(ctx, []source.Commit{{Xid: 7}}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want that it waits to the end", err)
+		}
+	})
+}
+
+func TestReaderOnReplica_ReportsRefusalIfDeadlineEndsNextDial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, dials := &fakeDatabase{}, 0
+		db := s.loader(t).db
+		db.Replica = &Replica[*fakeDatabase]{
+			Connect: func(context.Context) (*fakeDatabase, error) {
+				if dials++; dials > 1 {
+					return nil, os.ErrDeadlineExceeded
+				}
+				return s, nil
+			},
+			Mark: func(*fakeDatabase, context.Context) (source.Position, error) { return "1", nil },
+			Replayed: func(*fakeDatabase, context.Context, source.Position) (source.Position, bool, error) {
+				return "2", true, nil
+			},
+			Contains: func(*fakeDatabase, context.Context, source.Position) (bool, error) { return false, nil },
+		}
+		reader := New(db, func() source.Position { return "" }).NewDocumentReader(source.Query{}).(source.Replicated)
+		if _, err := reader.ReaderOnReplica(t.Context(), 5*time.Second); !errors.Is(err, errDiverged) {
+			t.Errorf("got %v, want %v", err, errDiverged)
 		}
 	})
 }

@@ -98,9 +98,10 @@ func (d replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duratio
 		switch {
 		case err == nil:
 			return &documents[C]{Loader: d.replica, query: d.query, maxBatch: pace.NewSize(maxKeys), cost: d.cost, checkCaughtUp: admit}, nil
-		case refusal != nil && limited.Err() != nil:
+		case isReplicaBehindOrDiverged(err):
+		case refusal != nil: // a dial reports the deadline itself, possibly before limited ends
 			return nil, d.replica.db.Explain(refusal)
-		case !isReplicaBehindOrDiverged(err):
+		default:
 			return nil, err
 		}
 	}
