@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
 // The endpoints that are not nodes.
@@ -38,6 +40,7 @@ type proxiedConn struct {
 	client, server *net.TCPConn
 	// bytes forwarded; updated only when a direction is interrupted or ends
 	forth, back atomic.Int64
+	stopped     atomic.Int32 // directions that are stalled or have ended
 }
 
 // newFaultyNetwork returns a network that closes its connections when the test ends.
@@ -85,6 +88,22 @@ func (l *faultyNetwork) silence(ways ...[2]string) {
 			one.interrupt(time.Unix(1, 0))
 		}
 	}
+}
+
+// awaitSilence waits until the cuts have taken effect. A read that silence has interrupted still
+// succeeds if data arrives before its goroutine runs.
+func (l *faultyNetwork) awaitSilence(t *testing.T) {
+	t.Helper()
+	devtest.Until(t, time.Minute, "the cut connections are stalled", func() bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		for one := range l.open {
+			if l.silent(one.from, one.to) && one.stopped.Load() < 2 {
+				return false
+			}
+		}
+		return true
+	})
 }
 
 // heal ends all cuts, and delivers the data that has waited.
@@ -162,9 +181,10 @@ func (c *proxiedConn) carry() {
 // pump forwards one direction. The kernel splices between the sockets, so a large transaction costs
 // almost no CPU, and an interrupted read leaves no data undelivered.
 func (c *proxiedConn) pump(to, from *net.TCPConn, carried *atomic.Int64) {
-	for {
+	for ; ; c.stopped.Add(-1) {
 		n, err := io.Copy(to, from)
 		carried.Add(n)
+		c.stopped.Add(1)
 		switch {
 		case err == nil:
 			_ = to.CloseWrite() // fails only if the peer is gone

@@ -105,7 +105,10 @@ func (h *hostName) pointAt(servers ...string) { h.servers.Store(&servers) }
 // endEra returns the name of the connections that were opened since the last call.
 func (h *hostName) endEra() string { return strconv.FormatInt(h.era.Add(1)-1, 10) }
 
-func (h *hostName) silenceOpenConns() { h.network.silence([2]string{h.endEra(), toDatabase}) }
+func (h *hostName) silenceOpenConns(t *testing.T) {
+	h.network.silence([2]string{h.endEra(), toDatabase})
+	h.network.awaitSilence(t)
+}
 
 func (l *faultyNetwork) resetAll() {
 	l.mu.Lock()
@@ -151,7 +154,7 @@ func (l *poolLink) alternate() {
 }
 
 func (l *poolLink) silence() {
-	l.silenceOpenConns()
+	l.silenceOpenConns(l.t)
 	l.awaitWorking(l.t.Context())
 }
 
