@@ -12,6 +12,7 @@ import (
 // batch holds the messages from one read of a partition that have not been handled successfully
 // yet.
 type batch struct {
+	handler          Handler
 	pending          []kafkasync.Message // deduplicated by row, in order
 	mergedFrom       map[int64]int64     // by offset, the oldest offset that a message has replaced
 	undecodable      []undecodable

@@ -114,7 +114,7 @@ const (
 // calls it first and returns its error. While one Run is active, another returns ErrRunning at
 // once.
 func (c *Consumer) Run(ctx context.Context, h Handler) (err error) {
-	if h == nil {
+	if h == nil && c.cfg.delivery.Handle == nil {
 		return errors.New("consumer: the handler passed to Run is nil")
 	}
 	if c.active.Swap(true) {

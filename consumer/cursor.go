@@ -14,13 +14,16 @@ func (c Config) WithDelivery(d group.Delivery) Config {
 	return c
 }
 
-// withCursor returns the context for the handler calls of b. release follows the last call.
-func (w *worker) withCursor(ctx context.Context, p *partition, b *batch) (_ context.Context, release func()) {
-	if !w.cfg.delivery.Cursors {
-		return ctx, func() {}
+// handlerFor returns the handler for all attempts at b. release follows the last attempt.
+func (w *worker) handlerFor(p *partition, b *batch) (_ Handler, release func()) {
+	if w.cfg.delivery.Handle == nil {
+		return w.handler, func() {}
 	}
 	c := &group.Cursor{Backlog: &backlog{p: p, b: b, client: w.client}, Stop: p.stop}
-	return group.WithCursor(ctx, c), func() {
+	handle := func(ctx context.Context, batch []kafkasync.Message) error {
+		return w.cfg.delivery.Handle(ctx, c, batch)
+	}
+	return HandlerFunc(handle), func() {
 		if c.State != nil {
 			c.State.Release()
 		}

@@ -27,7 +27,7 @@ func (m *groupMember) leaveGroup(ctx context.Context) {
 // process stays in the group, but answers no rebalance. At a shutdown, the other partitions
 // continue beside a slow batch (see group.Drain). Their errors are left for the next owner to find.
 func (m *groupMember) awaitHandlers(ctx context.Context) {
-	m.polls, m.noResume = nil, ctx.Err() == nil || m.cfg.delivery.Cursors
+	m.polls, m.noResume = nil, ctx.Err() == nil || m.cfg.delivery.Handle != nil
 	partitions := slices.AppendSeq(slices.Collect(maps.Values(m.Partitions)), maps.Values(m.lingering))
 	for drain := m.NewDrain(partitions); drain.Continue(); _ = m.handlePendingEvents(ctx) {
 		if !m.noResume {
@@ -55,7 +55,7 @@ func (m *groupMember) awaitHandlers(ctx context.Context) {
 // resumePartition undoes stopWorker. It is the callback group.AssignmentConfig.Resume.
 func (m *groupMember) resumePartition(p *partition) {
 	// What a handler has read through its cursor is gone once its worker has stopped.
-	if !m.noResume && p.gap == nil && p.readingStoppedError() == nil && (p.unfinished == nil || !m.cfg.delivery.Cursors) {
+	if !m.noResume && p.gap == nil && p.readingStoppedError() == nil && (p.unfinished == nil || m.cfg.delivery.Handle == nil) {
 		p.stop = make(chan struct{})
 	}
 }

@@ -90,7 +90,7 @@ func (w *worker) handleEarly(ctx context.Context, p *partition, messages []kafka
 			return err
 		}
 	}
-	early := batch{pending: messages}
+	early := &batch{handler: w.handler, pending: messages}
 	early.deduplicateByRow(new(group.NewMessageIndexByRow()))
-	return w.callHandler(ctx, p, &p.earlyStartedAt, early.pending)
+	return w.callHandler(ctx, p, &p.earlyStartedAt, early)
 }

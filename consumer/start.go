@@ -208,7 +208,7 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 		p := &partition{
 			PartitionKey: f.Key(), meta: b.meta, assignedAt: time.Now(), stop: make(chan struct{}), gap: b.gap, onGapCalledAt: last.onGapCalledAt,
 			decode: decoder{topic: f.Topic, partition: f.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign}, rows: group.NewMessageIndexByRow(), buffers: m.buffers,
-			stored: stored, awaitsCommits: m.cfg.Primary != nil, skipDeduplication: m.cfg.LoadOffset != nil || m.cfg.delivery.Cursors && !m.cfg.delivery.Deduplicate,
+			stored: stored, awaitsCommits: m.cfg.Primary != nil, skipDeduplication: m.cfg.LoadOffset != nil || m.cfg.delivery.Handle != nil && !m.cfg.delivery.Deduplicate,
 		}
 		p.done.Store(b.offset)
 		positions, partitions = append(positions, rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: b.offset}), append(partitions, p)

@@ -48,8 +48,9 @@ func (w *worker) notifyExit(p *partition) {
 
 // retryUntilDone retries a batch until it is done. It returns false if the worker must stop first.
 func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) bool {
-	ctx, release := w.withCursor(ctx, p, b)
+	handler, release := w.handlerFor(p, b)
 	defer release()
+	b.handler = handler
 	for n := 1; ; n++ {
 		before := len(b.pending)
 		err := w.attemptBatch(ctx, p, b)
@@ -123,7 +124,7 @@ func (w *worker) handleInOrder(ctx context.Context, p *partition, b *batch) erro
 	b.commits = nil
 	defer w.startOvertaking(ctx, p, ahead, b.pending)()
 	defer release()
-	return w.callHandler(ctx, p, &p.handlerStartedAt, b.pending)
+	return w.callHandler(ctx, p, &p.handlerStartedAt, b)
 }
 
 // stuckAfter is how long a handler call may run before the log and the status report it.
@@ -131,13 +132,13 @@ const stuckAfter = time.Minute
 
 // callHandler calls the handler, keeps the start of the call in startedAt, and warns if the call
 // takes longer than stuckAfter.
-func (w *worker) callHandler(ctx context.Context, p *partition, startedAt *atomic.Pointer[time.Time], messages []kafkasync.Message) error {
+func (w *worker) callHandler(ctx context.Context, p *partition, startedAt *atomic.Pointer[time.Time], b *batch) error {
 	began := time.Now()
 	startedAt.Store(&began)
 	defer startedAt.Store(nil)
 	offset := p.done.Load()
-	if len(messages) > 0 {
-		offset = messages[0].Offset
+	if len(b.pending) > 0 {
+		offset = b.pending[0].Offset
 	}
 	warning := time.AfterFunc(stuckAfter, func() {
 		if since := startedAt.Load(); since == nil || time.Since(*since) < stuckAfter {
@@ -150,5 +151,5 @@ func (w *worker) callHandler(ctx context.Context, p *partition, startedAt *atomi
 	defer w.status.update(func(s *status) {
 		s.totals.Calls, s.totals.CallTime = s.totals.Calls+1, s.totals.CallTime+time.Since(began)
 	})
-	return w.handler.Handle(ctx, append([]kafkasync.Message{}, messages...)) // it may sort or modify its batch
+	return b.handler.Handle(ctx, append([]kafkasync.Message{}, b.pending...)) // it may sort or modify its batch
 }

@@ -36,7 +36,9 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 			return err
 		}
 	}
-	cfg := gen.group.WithDelivery(group.Delivery{Cursors: true, Deduplicate: gen.target.Queue != nil})
+	handling, abandon := context.WithCancel(context.WithoutCancel(ctx))
+	defer abandon()
+	cfg := gen.group.WithDelivery(group.Delivery{Handle: gen.until(handling), Deduplicate: gen.target.Queue != nil})
 	cfg.OnGap = func(ctx context.Context, gap consumer.Gap) error {
 		if gap.From == gap.To { // Kafka lost the messages; the pipeline resends all rows
 			return nil
@@ -56,8 +58,6 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 	defer gen.consumer.Store(nil)
 	consuming, stop := context.WithCancel(ctx)
 	defer stop()
-	handling, abandon := context.WithCancel(context.WithoutCancel(ctx))
-	defer abandon()
 	go func() {
 		defer stop()
 		gen.store.awaitConsumerModeChange(consuming, standalone)
@@ -66,26 +66,21 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 			abandon() // the batches cannot finish, so do not wait for them
 		}
 	}()
-	if err := c.Run(consuming, gen.until(handling)); consuming.Err() == nil {
+	if err := c.Run(consuming, nil); consuming.Err() == nil {
 		return err
 	}
 	return nil
 }
 
 // until returns a handler whose calls are canceled when handling ends.
-func (gen *generation) until(handling context.Context) consumer.Handler {
-	return consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
+func (gen *generation) until(handling context.Context) func(context.Context, *group.Cursor, []kafkasync.Message) error {
+	return func(ctx context.Context, cursor *group.Cursor, batch []kafkasync.Message) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(handling, cancel)()
-		return gen.Handle(ctx, batch)
-	})
-}
-
-// Handle implements consumer.Handler.
-func (gen *generation) Handle(ctx context.Context, batch []kafkasync.Message) error {
-	err := gen.handler.Apply(ctx, group.CursorOf(ctx), batch)
-	return cmp.Or(gen.reindexOnDataLoss(ctx, err), err) // the batch is retried either way
+		err := gen.handler.Apply(ctx, cursor, batch)
+		return cmp.Or(gen.reindexOnDataLoss(ctx, err), err) // the batch is retried either way
+	}
 }
 
 func (gen *generation) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.Answer, _ *record.Generation) error {

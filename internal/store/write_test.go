@@ -17,6 +17,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -133,7 +134,7 @@ func (s *writeFixture) TryWrite(context.Context, target.Document) error { return
 
 func (s *writeFixture) handle(t *testing.T, batch ...kafkasync.Message) {
 	t.Helper()
-	if err := s.generation.Handle(t.Context(), batch); err != nil {
+	if err := s.generation.handleAlone(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -202,7 +203,7 @@ func TestHandleMessages_FailsIfLeaderCannotRecordResult(t *testing.T) {
 	for name, m := range map[string]kafkasync.Message{"a refusal": message("2", 'u', 10), "a sweep": sweep} {
 		s := newWriteFixture(map[string]string{"1": "one", "2": "ugly"})
 		s.leaderErr = errors.New("no node answers")
-		if err := s.generation.Handle(t.Context(), []kafkasync.Message{m}); !errors.Is(err, s.leaderErr) {
+		if err := s.generation.handleAlone(t.Context(), []kafkasync.Message{m}); !errors.Is(err, s.leaderErr) {
 			t.Errorf("%s: got %v, want %v", name, err, s.leaderErr)
 		}
 		s.leaderErr = nil
@@ -235,7 +236,7 @@ func TestHandleMessages_FailsWithoutWritingIfDatabaseReadTookTooLong(t *testing.
 	synctest.Test(t, func(t *testing.T) {
 		s := newWriteFixture(map[string]string{"1": "one"})
 		s.loading = target.MaxLoadToWriteDelay + time.Second
-		if err := s.generation.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
+		if err := s.generation.handleAlone(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
 			t.Error("got no error, want that the batch comes again")
 		}
 		s.requireDocuments(t, "")
@@ -318,7 +319,7 @@ func TestRun_PausesWritesWhileLeaderIsUnreachable(t *testing.T) {
 func TestHandleMessages_RequestsReindexAfterDataLoss(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one"})
 	s.failing = fmt.Errorf("writing: %w", target.ErrDataLost)
-	if err := s.generation.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
+	if err := s.generation.handleAlone(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
 		t.Errorf("got %v and %+v, want an error and an outdated fill", err, s.record.Next)
 	}
 }
@@ -329,13 +330,13 @@ func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 	store := s.generation.store
 	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return found, nil }
 	batch := []kafkasync.Message{message("1", 'u', 10)}
-	if err := errors.Join(store.checkQuery(t.Context()), s.generation.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+	if err := errors.Join(store.checkQuery(t.Context()), s.generation.handleAlone(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v, want the reason from both", err)
 	}
 	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) {
 		return nil, fmt.Errorf("%w: timeout", ErrUnknownTables)
 	}
-	if err := errors.Join(store.checkQuery(t.Context()), s.generation.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+	if err := errors.Join(store.checkQuery(t.Context()), s.generation.handleAlone(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v while the database does not answer, want the reason from before", err)
 	}
 	s.requireDocuments(t, "")
@@ -390,4 +391,9 @@ func TestRepeatTask_LogsOnceWhenFailingTaskSucceedsAgain(t *testing.T) {
 
 func message(key string, op kafkasync.Op, seq int64) kafkasync.Message {
 	return kafkasync.Message{Pipeline: "shop", Table: "public.t", Key: []byte(key), Op: op, Seq: seq}
+}
+
+// handleAlone handles a batch that has no backlog behind it.
+func (gen *generation) handleAlone(ctx context.Context, batch []kafkasync.Message) error {
+	return gen.until(ctx)(ctx, &group.Cursor{Backlog: memtest.NoBacklog{}}, batch)
 }

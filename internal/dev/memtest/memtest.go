@@ -269,3 +269,15 @@ func (w *World) List(_ context.Context, _ string, _ int64, after string) ([]stri
 func (w *World) Count(context.Context, string) (int64, error) {
 	return int64(len(w.ExistingIDs())), nil
 }
+
+// NoBacklog is a group.Backlog without messages.
+type NoBacklog struct{}
+
+// Lag returns 0.
+func (NoBacklog) Lag() int64 { return 0 }
+
+// Next returns nil.
+func (NoBacklog) Next() []kafkasync.Message { return nil }
+
+// MarkDone does nothing.
+func (NoBacklog) MarkDone(int64) {}

@@ -30,29 +30,9 @@ type Backlog interface {
 // ErrStopped means that a handler has left the rest of its batch to the partition's next owner.
 var ErrStopped = errors.New("the consumer is stopping")
 
-type cursorKey struct{}
-
-// WithCursor returns the context for the handler calls of one batch.
-func WithCursor(ctx context.Context, c *Cursor) context.Context {
-	return context.WithValue(ctx, cursorKey{}, c)
-}
-
-// CursorOf returns the cursor of a handler call, or else a cursor without a backlog.
-func CursorOf(ctx context.Context) *Cursor {
-	if c, ok := ctx.Value(cursorKey{}).(*Cursor); ok {
-		return c
-	}
-	return &Cursor{Backlog: noBacklog{}}
-}
-
-type noBacklog struct{}
-
-func (noBacklog) Lag() int64                { return 0 }
-func (noBacklog) Next() []kafkasync.Message { return nil }
-func (noBacklog) MarkDone(int64)            {}
-
-// Delivery selects what a consumer's handler gets.
+// Delivery is for a handler that merges messages itself.
 type Delivery struct {
-	Cursors     bool // batches come with a Cursor
-	Deduplicate bool // such batches are deduplicated, as those without a Cursor always are
+	// Handle, if set, is called instead of the consumer's handler.
+	Handle      func(ctx context.Context, c *Cursor, batch []kafkasync.Message) error
+	Deduplicate bool // its batches are deduplicated, as those of other handlers always are
 }

@@ -38,9 +38,9 @@ func withFixture(t *testing.T, rows int, test func(*testing.T, *fixture)) {
 	synctest.Test(t, func(t *testing.T) { test(t, newFixture(t, rows)) })
 }
 
-// Handle implements consumer.Handler.
+// Handle applies a batch that has no backlog behind it.
 func (r *fixture) Handle(ctx context.Context, batch []kafkasync.Message) error {
-	return r.handler.Apply(ctx, group.CursorOf(ctx), batch)
+	return r.handler.Apply(ctx, &group.Cursor{Backlog: memtest.NoBacklog{}}, batch)
 }
 
 func (r *fixture) handle(batch ...kafkasync.Message) {

@@ -67,12 +67,12 @@ func TestHandleMessages_RetryAppendsNoQueueEntryTwice(t *testing.T) {
 		batch[i], want[i] = message(memtest.Key(i), kafkasync.Updated, 5), memtest.Key(i)+"={}"
 		batch[i].Value = []byte("{}")
 	}
-	ctx := group.WithCursor(t.Context(), &group.Cursor{})
-	if err := s.Handle(ctx, batch); err == nil {
+	cursor := &group.Cursor{}
+	if err := s.handler.Apply(t.Context(), cursor, batch); err == nil {
 		t.Fatal("got no error from a full stream")
 	}
 	q.maxLength = 0
-	if err := s.Handle(ctx, batch); err != nil || !slices.Equal(q.got, want) {
+	if err := s.handler.Apply(t.Context(), cursor, batch); err != nil || !slices.Equal(q.got, want) {
 		t.Errorf("got %v and %d entries, want each of %d once, in order", err, len(q.got), len(want))
 	}
 }

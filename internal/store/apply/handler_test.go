@@ -36,10 +36,10 @@ type consumerFixture struct {
 func withConsumer(t *testing.T, rows int, test func(*consumerFixture)) {
 	r := &consumerFixture{respond: func([]target.Document) error { return nil }}
 	cfg := consumer.Config{Topics: []string{"t"}, BatchSize: 200, RetryMax: 5 * time.Second, Logger: slog.New(slog.DiscardHandler)}
-	handle := func(ctx context.Context, batch []kafkasync.Message) error {
-		return r.Handle(ctx, batch)
+	handle := func(ctx context.Context, cursor *group.Cursor, batch []kafkasync.Message) error {
+		return r.handler.Apply(ctx, cursor, batch)
 	}
-	consumertest.Run(t, cfg.WithDelivery(group.Delivery{Cursors: true}), consumer.HandlerFunc(handle), func(k *consumertest.Kafka) {
+	consumertest.Run(t, cfg.WithDelivery(group.Delivery{Handle: handle}), nil, func(k *consumertest.Kafka) {
 		r.fixture, r.kafka = newFixture(t, rows), k
 		r.writing.Target.Writer = r
 		test(r)
