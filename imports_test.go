@@ -175,8 +175,8 @@ func mayImport() map[string][]string {
 		// The parts of a store: writing, applying messages, comparing, and a fixture for their tests.
 		"internal/store/write":   {".", "internal/datapath/route", "internal/lib/bisect", "internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "source"},
 		"internal/store/apply":   {".", "consumer", "internal/kafka/group", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
-		"internal/store/compare": {"internal/lib/pace", "internal/lib/redial", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source", "github.com/cespare/xxhash/v2"},
-		"internal/dev/memtest":   {"internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
+		"internal/store/compare": {"internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source", "github.com/cespare/xxhash/v2"},
+		"internal/dev/memtest":   {".", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route"},

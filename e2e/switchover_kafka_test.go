@@ -43,14 +43,14 @@ func (l *routesLink) alternate() {
 }
 
 func (l *routesLink) silence() {
-	l.silenceOpenConns(l.t)
+	l.silenceOpenConns()
 	l.use()
 }
 
 // A broker's connections are kept while they work, so the old route has to end.
 func (l *routesLink) move() {
 	l.pointAt(l.next.address)
-	l.old.silenceOpenConns(l.t)
+	l.old.silenceOpenConns()
 	l.use()
 }
 

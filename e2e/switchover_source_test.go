@@ -105,7 +105,7 @@ func (l *sourceLink) alternate() {
 func (l *sourceLink) silence() {
 	// The node's own backfills end with its stream, which would hide that their connections hang.
 	pages, waiter := l.openBackfillReader(), l.openBackfillReader()
-	l.silenceOpenConns(l.t)
+	l.silenceOpenConns()
 	var calls sync.WaitGroup
 	ctx, cancel := context.WithTimeout(l.t.Context(), followLimit)
 	defer cancel()

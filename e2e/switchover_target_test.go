@@ -9,7 +9,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
-	"github.com/kafkasync/kafkasync/internal/lib/redial"
 )
 
 // cacheBehindName is a loaded store whose Redis address leads to old.
@@ -66,15 +65,22 @@ func TestStore_WaitsUntilTargetAddressSettles(t *testing.T) {
 	}
 }
 
-// alwaysFresh ends a pool's epoch before each use of a connection.
-type alwaysFresh struct{ context.Context } //nolint:containedctx // it is a context
+// alwaysFresh ends a table target's epoch while it waits for each connection.
+type alwaysFresh struct {
+	context.Context //nolint:containedctx // it is a context
 
-func (c alwaysFresh) Value(key any) any { return redial.Fresh(c.Context).Value(key) }
+	reconnect func()
+}
+
+func (c alwaysFresh) Done() <-chan struct{} {
+	c.reconnect()
+	return c.Context.Done()
+}
 
 func TestTableTarget_StartsReindexOnOneServer(t *testing.T) {
 	t.Parallel()
 	l := newTableLink(t).(*poolLink)
 	l.promote()
 	l.pointAt(l.old, l.next)
-	must(t, l.use(alwaysFresh{t.Context()}))
+	must(t, l.use(alwaysFresh{t.Context(), l.reconnect}))
 }

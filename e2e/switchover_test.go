@@ -27,7 +27,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
-	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
@@ -83,6 +82,7 @@ func TestConnections_FollowTheirAddress(t *testing.T) {
 
 // hostName stands in for a DNS name: it decides only where new connections go.
 type hostName struct {
+	t       *testing.T
 	address string
 	network *faultyNetwork
 	servers atomic.Pointer[[]string]
@@ -91,7 +91,7 @@ type hostName struct {
 }
 
 func newHostName(t *testing.T, server string) *hostName {
-	h := &hostName{address: devtest.FreeAddress(t), network: newFaultyNetwork(t)}
+	h := &hostName{t: t, address: devtest.FreeAddress(t), network: newFaultyNetwork(t)}
 	h.pointAt(server)
 	h.network.proxy(t, tcpProxy{
 		address: h.address, to: toDatabase, from: func(*net.TCPConn) string { return strconv.FormatInt(h.era.Load(), 10) },
@@ -105,9 +105,9 @@ func (h *hostName) pointAt(servers ...string) { h.servers.Store(&servers) }
 // endEra returns the name of the connections that were opened since the last call.
 func (h *hostName) endEra() string { return strconv.FormatInt(h.era.Add(1)-1, 10) }
 
-func (h *hostName) silenceOpenConns(t *testing.T) {
+func (h *hostName) silenceOpenConns() {
 	h.network.silence([2]string{h.endEra(), toDatabase})
-	h.network.awaitSilence(t)
+	h.network.awaitSilence(h.t)
 }
 
 func (l *faultyNetwork) resetAll() {
@@ -121,15 +121,15 @@ func (l *faultyNetwork) resetAll() {
 // poolLink is a client with a connection pool.
 type poolLink struct {
 	*hostName
-	t         *testing.T
 	old, next string
 	promote   func() // makes next usable
+	reconnect func() // nil if the client cannot be told to
 	use       func(context.Context) error
 	dest      target.Target // if the client is one
 }
 
 func newPoolLink(t *testing.T, old, next string) *poolLink {
-	return &poolLink{hostName: newHostName(t, old), t: t, old: old, next: next, promote: func() {}}
+	return &poolLink{hostName: newHostName(t, old), old: old, next: next, promote: func() {}}
 }
 
 func (l *poolLink) awaitWorking(ctx context.Context) {
@@ -144,9 +144,10 @@ func (l *poolLink) awaitWorking(ctx context.Context) {
 func (l *poolLink) alternate() {
 	l.awaitWorking(l.t.Context())
 	l.pointAt(l.old, l.next)
-	for range 4 {
+	for n := 0; n < 4 && l.reconnect != nil; n++ {
 		before := l.dials.Load()
-		if err := l.use(redial.Fresh(l.t.Context())); err != nil || l.dials.Load() == before {
+		l.reconnect()
+		if err := l.use(l.t.Context()); err != nil || l.dials.Load() == before {
 			l.t.Fatalf("got %v and %d connections, want success on a new connection", err, l.dials.Load()-before)
 		}
 	}
@@ -154,7 +155,7 @@ func (l *poolLink) alternate() {
 }
 
 func (l *poolLink) silence() {
-	l.silenceOpenConns(l.t)
+	l.silenceOpenConns()
 	l.awaitWorking(l.t.Context())
 }
 
@@ -173,6 +174,9 @@ func (l *poolLink) move() {
 func (l *poolLink) writeTo(dest target.Target, err error) link {
 	must(l.t, err)
 	l.dest = dest
+	if dest.Marker != nil {
+		l.reconnect = dest.Marker.Reconnect
+	}
 	l.t.Cleanup(func() { noError(l.t, dest.Writer.(io.Closer).Close()) })
 	l.use = func(ctx context.Context) error {
 		if dest.Marker == nil {
@@ -241,6 +245,7 @@ func newReplicaLink(t *testing.T) link {
 	must(t, err)
 	loader := db.NewLoader(func() source.Position { return "" })
 	t.Cleanup(func() { loader.Close(t.Context()) })
+	l.reconnect = loader.NewDocumentReader(source.Query{}).(source.Reconnector).Reconnect
 	l.use = func(ctx context.Context) error {
 		_, err := loader.NewDocumentReader(source.Query{Table: "public.products"}).(source.Replicated).ReaderOnReplica(ctx, time.Minute)
 		return err
@@ -280,6 +285,7 @@ func newSearchLink(t *testing.T) link {
 	l := newHTTPLink(t, emptyObject, "")
 	index, err := opensearch.New(opensearch.Config{URL: "http://" + l.address, Index: "products"}, "search")
 	must(t, err)
+	l.reconnect = index.Reconnect
 	l.use = func(ctx context.Context) error { return index.Refresh(ctx, "20261121-103000") }
 	return l
 }

@@ -126,6 +126,12 @@ type Documents interface {
 	Keys(ctx context.Context, cursor string, limit int) (keys []string, nextCursor string, err error)
 }
 
+// Reconnector is an optional interface of Documents.
+type Reconnector interface {
+	// Reconnect makes later calls use new connections.
+	Reconnect()
+}
+
 // CostEstimator is an optional interface of Documents.
 type CostEstimator interface {
 	// DocumentCost returns the database time that one of many documents takes to load; 0 if unknown.

@@ -96,7 +96,8 @@ func (gen *generation) checkCurrentServer(ctx context.Context, known *record.Gen
 	if gen.target.Marker == nil || known.Outdated != "" {
 		return nil
 	}
-	return gen.target.Marker.CheckAndRaiseDataLossCounter(redial.Fresh(ctx), gen.name, known.Mark, known.Mark)
+	gen.target.Marker.Reconnect()
+	return gen.target.Marker.CheckAndRaiseDataLossCounter(ctx, gen.name, known.Mark, known.Mark)
 }
 
 // reconcileAfterExternalChange requests a full comparison of the target with the query after a bulk
@@ -237,7 +238,8 @@ func (gen *generation) requestReindex(ctx context.Context, why string) error {
 func (gen *generation) survey(ctx context.Context, known *record.Generation) (seen record.Presence, err error) {
 	for n := 0; n < redial.Attempts && gen.target.Marker != nil; n++ {
 		found := record.OnAll
-		err := gen.target.Marker.CheckAndRaiseDataLossCounter(redial.Fresh(ctx), gen.name, known.Mark, known.Mark)
+		gen.target.Marker.Reconnect()
+		err := gen.target.Marker.CheckAndRaiseDataLossCounter(ctx, gen.name, known.Mark, known.Mark)
 		if errors.Is(err, target.ErrDataLost) {
 			found = record.OnNone
 		} else if err != nil {

@@ -29,6 +29,8 @@ func (c *claimedTarget) Create(_ context.Context, generation string, _ target.Ow
 	return nil
 }
 
+func (*claimedTarget) Reconnect() {}
+
 func (c *claimedTarget) Remove(_ context.Context, generation string) error {
 	c.did = append(c.did, "remove "+generation)
 	return nil

@@ -36,7 +36,7 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 	if ask == nil {
 		return nil
 	}
-	began, epoch := time.Now(), l.idle.Current(ctx)
+	began, epoch := time.Now(), l.idle.Current()
 	return l.commits.Await(ctx, func(ctx context.Context) (visibility.State, error) {
 		var answer Visibility
 		err := l.WithConn(ctx, func(ctx context.Context, c C) (err error) {

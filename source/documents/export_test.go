@@ -1,10 +1,8 @@
 package documents
 
-import "context"
-
 // ExpireStatements ends the lifetime of the last used connection's statements, and returns them.
 func (l *Loader[C]) ExpireStatements() (all []Statement) {
-	if k, epoch := l.idle.Take(context.Background()); k != nil {
+	if k, epoch := l.idle.Take(); k != nil {
 		defer l.idle.Put(k, epoch)
 		for q, p := range k.statements {
 			k.statements[q], all = prepared{Statement: p.Statement}, append(all, p.Statement)

@@ -116,6 +116,14 @@ func (l *Loader[C]) Close(ctx context.Context) {
 	l.idle.Clear()
 }
 
+// Reconnect implements source.Reconnector.
+func (l *Loader[C]) Reconnect() {
+	if l.replica != nil {
+		l.replica.Reconnect()
+	}
+	l.idle.Reconnect()
+}
+
 func (l *Loader[C]) isClosed() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -156,7 +164,7 @@ func (l *Loader[C]) withPooledConn(ctx context.Context, do func(context.Context,
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	k, epoch := l.idle.Take(ctx)
+	k, epoch := l.idle.Take()
 	if k == nil && l.isClosed() {
 		return errClosed
 	}

@@ -260,3 +260,5 @@ func (c *targetClient) Remove(_ context.Context, generation string) error {
 		return nil
 	})
 }
+
+func (*targetClient) Reconnect() {}

@@ -25,7 +25,7 @@ func NewTransport(template *http.Transport) *Transport {
 
 // RoundTrip implements http.RoundTripper.
 func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
-	transport, epoch := t.take(request.Context())
+	transport, epoch := t.take()
 	response, err := transport.RoundTrip(request)
 	if err != nil && !errors.Is(request.Context().Err(), context.Canceled) {
 		t.epochs.End(epoch)
@@ -33,10 +33,10 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	return response, err
 }
 
-func (t *Transport) take(ctx context.Context) (*http.Transport, uint64) {
+func (t *Transport) take() (*http.Transport, uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if epoch := t.epochs.Current(ctx); epoch != t.epoch {
+	if epoch := t.epochs.Current(); epoch != t.epoch {
 		t.current.CloseIdleConnections()
 		t.current, t.epoch = t.template.Clone(), epoch
 		t.current.IdleConnTimeout = MaxAge // closes the connections that are in use when the epoch ends
@@ -44,8 +44,10 @@ func (t *Transport) take(ctx context.Context) (*http.Transport, uint64) {
 	return t.current, t.epoch
 }
 
-// CloseIdleConnections is called by the method of http.Client with the same name.
+// CloseIdleConnections is called by the method of http.Client with the same name. The
+// connections in use are not reused either.
 func (t *Transport) CloseIdleConnections() {
+	t.epochs.Reconnect()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.current.CloseIdleConnections()

@@ -1,7 +1,6 @@
 package redial
 
 import (
-	"context"
 	"io"
 	"slices"
 	"sync"
@@ -18,12 +17,12 @@ type Idle[C io.Closer] struct {
 
 // Take returns the most recently used connection of the current epoch, or else the zero value. The
 // caller then opens a connection. Either way, it passes epoch to Put.
-func (p *Idle[C]) Take(ctx context.Context) (conn C, epoch uint64) {
+func (p *Idle[C]) Take() (conn C, epoch uint64) {
 	var expired []C
 	defer func() { closeAll(expired) }() // outside the lock
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if epoch = p.Current(ctx); epoch != p.epoch {
+	if epoch = p.Current(); epoch != p.epoch {
 		expired, p.conns, p.epoch = p.conns, nil, epoch
 	}
 	if n := len(p.conns); n > 0 {

@@ -6,7 +6,6 @@
 package redial
 
 import (
-	"context"
 	"sync"
 	"time"
 )
@@ -26,12 +25,11 @@ type Epoch struct {
 }
 
 // Current returns the number of the epoch, which is never 0. It begins a new epoch after MaxAge,
-// after End, or if ctx asks for one: see Fresh.
-func (e *Epoch) Current(ctx context.Context) uint64 {
+// End or Reconnect.
+func (e *Epoch) Current() uint64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	since, _ := ctx.Value(freshKey{}).(time.Time)
-	if now := time.Now(); e.began.IsZero() || e.began.Before(since) || !e.Ageless && now.Sub(e.began) >= MaxAge {
+	if now := time.Now(); e.began.IsZero() || !e.Ageless && now.Sub(e.began) >= MaxAge {
 		e.number, e.began = e.number+1, now
 	}
 	return e.number
@@ -47,9 +45,9 @@ func (e *Epoch) End(number uint64) {
 	}
 }
 
-type freshKey struct{}
-
-// Fresh returns a context under which pools use no connection that was opened before this call.
-func Fresh(ctx context.Context) context.Context {
-	return context.WithValue(ctx, freshKey{}, time.Now())
+// Reconnect ends the current epoch, so that no open connection is used again.
+func (e *Epoch) Reconnect() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.began = time.Time{}
 }

@@ -17,11 +17,11 @@ type fakeConn struct{ closed bool }
 func (c *fakeConn) Close() error { c.closed = true; return nil }
 
 func TestIdle_ReplacesAllConnectionsTogether(t *testing.T) {
-	for _, cause := range []string{"nothing", "age", "a timeout", "Fresh", "Clear"} {
+	for _, cause := range []string{"nothing", "age", "a timeout", "Reconnect", "Clear"} {
 		synctest.Test(t, func(t *testing.T) {
 			var pool Idle[*fakeConn]
 			idle, inUse, ctx := &fakeConn{}, &fakeConn{}, t.Context()
-			_, epoch := pool.Take(ctx)
+			_, epoch := pool.Take()
 			wait.For(ctx, MaxAge-time.Second)
 			pool.Put(idle, epoch)
 			switch cause {
@@ -29,18 +29,18 @@ func TestIdle_ReplacesAllConnectionsTogether(t *testing.T) {
 				wait.For(ctx, time.Second)
 			case "a timeout":
 				pool.End(epoch)
-			case "Fresh":
-				ctx = Fresh(ctx)
+			case "Reconnect":
+				pool.Reconnect()
 			case "Clear":
 				pool.Clear()
 			}
-			got, next := pool.Take(ctx)
+			got, next := pool.Take()
 			pool.Put(inUse, epoch)
 			want := cause != "nothing"
 			if (got == nil) != want || idle.closed != want || inUse.closed != want {
 				t.Errorf("after %s: got %v, and closed %v and %v, want replaced = %t", cause, got, idle, inUse, want)
 			}
-			if pool.End(epoch); want && pool.Current(ctx) != next {
+			if pool.End(epoch); want && pool.Current() != next {
 				t.Errorf("after %s: got another epoch, want the new connections kept", cause)
 			}
 		})

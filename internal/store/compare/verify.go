@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
-	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -77,8 +76,9 @@ func (t *Verifier) RunDue(ctx context.Context, answer *record.Answer, known *rec
 		t.checked.Store(0)
 	}
 	v := t.latest
-	if !v.result.Automatic {
-		ctx = redial.Fresh(ctx) // compare the servers that applications reach now
+	if !v.result.Automatic && t.cfg.Target.Marker != nil { // compare the servers that applications reach now
+		t.cfg.Loader.Reconnect()
+		t.cfg.Target.Marker.Reconnect()
 	}
 	switch err := runScan(ctx, v.cfg.Leader, v.run, v.isAbortedOrReassigned); {
 	case errors.Is(err, errScanSuperseded):

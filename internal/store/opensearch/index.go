@@ -52,6 +52,9 @@ func (x *Index) Target() target.Target {
 	return target.Target{Writer: x, Marker: x, Owners: x, Reader: x, Switch: x, Mapper: x}
 }
 
+// Reconnect implements target.DataLossDetector.
+func (x *Index) Reconnect() { x.client.http.CloseIdleConnections() }
+
 // indexName returns the name of the index that one initial load or reindex builds, such as
 // products-20261121-103000.
 func (x *Index) indexName(generation string) string { return x.client.cfg.indexPrefix() + generation }

@@ -116,6 +116,9 @@ func New(cfg Config, storeName string) (target.Target, error) {
 	return target.Target{Writer: t, Marker: t, Owners: t, Reader: t, Watcher: t}, nil
 }
 
+// Reconnect implements target.DataLossDetector.
+func (t *tableTarget) Reconnect() { t.idle.Reconnect() }
+
 // Close closes the idle connections.
 func (t *tableTarget) Close() error {
 	t.idle.Clear()
@@ -137,7 +140,7 @@ func (t *tableTarget) withConnTimeout(ctx context.Context, limit time.Duration, 
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	conn, epoch := t.idle.Take(ctx)
+	conn, epoch := t.idle.Take()
 	defer func() {
 		if conn != nil && !conn.IsClosed() {
 			t.idle.Put(conn, epoch)

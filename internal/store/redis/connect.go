@@ -12,10 +12,10 @@ import (
 )
 
 // newClient returns a client that follows its address to the current primary.
-func newClient(options *goredis.Options) *goredis.Client {
+func newClient(options *goredis.Options, epochs *redial.Epoch) *goredis.Client {
 	options.OnConnect = rejectReplica
 	client := goredis.NewClient(options)
-	client.AddHook(&redialHook{})
+	client.AddHook(&redialHook{epochs})
 	return client
 }
 
@@ -41,16 +41,16 @@ var (
 // one by one. So an expired connection refuses to write, which makes go-redis discard it, and the
 // hook repeats the command. Redis has not run it, unless it is part of a pipeline: pipelines must
 // be idempotent.
-type redialHook struct{ epochs redial.Epoch }
+type redialHook struct{ epochs *redial.Epoch }
 
 func (h *redialHook) DialHook(dial goredis.DialHook) goredis.DialHook {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		epoch := h.epochs.Current(ctx)
+		epoch := h.epochs.Current()
 		conn, err := dial(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
-		expiring := expiringConn{conn, func() bool { return h.epochs.Current(ctx) != epoch }}
+		expiring := expiringConn{conn, func() bool { return h.epochs.Current() != epoch }}
 		if raw, ok := conn.(syscall.Conn); ok { // with it, go-redis notices a closed idle connection
 			return struct {
 				expiringConn
@@ -63,18 +63,18 @@ func (h *redialHook) DialHook(dial goredis.DialHook) goredis.DialHook {
 
 func (h *redialHook) ProcessHook(send goredis.ProcessHook) goredis.ProcessHook {
 	return func(ctx context.Context, cmd goredis.Cmder) error {
-		return h.repeat(ctx, func() error { return send(ctx, cmd) })
+		return h.repeat(func() error { return send(ctx, cmd) })
 	}
 }
 
 func (h *redialHook) ProcessPipelineHook(send goredis.ProcessPipelineHook) goredis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []goredis.Cmder) error {
-		return h.repeat(ctx, func() error { return send(ctx, cmds) })
+		return h.repeat(func() error { return send(ctx, cmds) })
 	}
 }
 
-func (h *redialHook) repeat(ctx context.Context, send func() error) (err error) {
-	epoch := h.epochs.Current(ctx)
+func (h *redialHook) repeat(send func() error) (err error) {
+	epoch := h.epochs.Current()
 	for range connections + redial.Attempts {
 		if err = send(); !errors.Is(err, errExpired) && !errors.Is(err, errReplica) {
 			break

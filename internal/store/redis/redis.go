@@ -33,6 +33,7 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -62,6 +63,7 @@ var disableLogging = sync.OnceFunc(logging.Disable) //nolint:gochecknoglobals //
 // target.Target.
 type keyspace struct {
 	client *goredis.Client
+	epochs *redial.Epoch
 	prefix string
 
 	writeCounter writeCounter
@@ -78,7 +80,8 @@ func New(cfg Config) (target.Target, error) {
 		return target.Target{}, err
 	}
 	disableLogging()
-	t := &keyspace{client: newClient(options), prefix: cfg.Prefix}
+	epochs := &redial.Epoch{}
+	t := &keyspace{client: newClient(options, epochs), epochs: epochs, prefix: cfg.Prefix}
 	return target.Target{Writer: t, Marker: t, Owners: ownerRegistry{t, t.metadataHashKey()}, Reader: t, ReadBatchSize: readBatchSize}, nil
 }
 
@@ -109,6 +112,9 @@ func clientOptions(cfg Config) (*goredis.Options, error) {
 	options.Protocol, options.DisableIdentity = 2, true // needs no extra commands
 	return options, nil
 }
+
+// Reconnect implements target.DataLossDetector.
+func (t *keyspace) Reconnect() { t.epochs.Reconnect() }
 
 // Close closes the connections.
 func (t *keyspace) Close() error {

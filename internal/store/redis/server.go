@@ -27,6 +27,9 @@ func NewServer(cfg Config) (*Server, error) {
 	return &Server{t.client, t}, nil
 }
 
+// Reconnect makes later commands use new connections.
+func (s *Server) Reconnect() { s.keyspace.Reconnect() }
+
 // CheckUsable returns an error if Redis is unreachable, rejects writes, or may evict keys.
 func (s *Server) CheckUsable(ctx context.Context) error {
 	return s.keyspace.TryWrite(ctx, target.Document{})

@@ -119,6 +119,9 @@ func (s *streams) TryWrite(ctx context.Context, _ target.Document) error {
 	return s.server.CheckUsable(ctx)
 }
 
+// Reconnect implements target.DataLossDetector.
+func (s *streams) Reconnect() { s.server.Reconnect() }
+
 // Close closes the connections.
 func (s *streams) Close() error {
 	return s.server.WrapWithRemedy("closing the connections to", s.server.Close())

@@ -73,6 +73,8 @@ type DataLossDetector interface {
 	// CheckAndRaiseDataLossCounter returns ErrDataLost if the generation's counter is missing or
 	// lower than least. Otherwise it raises the counter to next.
 	CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error
+	// Reconnect makes the target's later calls use new connections, which may reach another server.
+	Reconnect()
 }
 
 // Reader reads back what a target holds.

@@ -60,6 +60,13 @@ func (l *Loader) IfVisible(commits []source.Commit, load func(*Loader) error) er
 	return source.IfVisible(l.documents, commits, func(guarded source.Documents) error { return load(l.from(guarded)) })
 }
 
+// Reconnect makes later loads use new connections.
+func (l *Loader) Reconnect() {
+	if pool, ok := l.documents.(source.Reconnector); ok {
+		pool.Reconnect()
+	}
+}
+
 // Work returns the time spent on loads: see record.Generation.LoadWork.
 func (l *Loader) Work() time.Duration { return time.Duration(l.loadDuration.Load()) }
 
