@@ -51,9 +51,6 @@ func (c *cache) claimTextIfNew(t *text, done <-chan struct{}) (f inFlightText, o
 	if f, ok := c.inFlight[t.source]; ok {
 		return f, false
 	}
-	if c.inFlight == nil {
-		c.inFlight = map[string]inFlightText{}
-	}
 	c.inFlight[t.source] = inFlightText{t, done}
 	return inFlightText{t, done}, true
 }

@@ -245,11 +245,9 @@ func (f *floats) UnmarshalJSON(text []byte) error {
 	if err := json.Unmarshal(text, &packed); err != nil {
 		return err
 	}
-	*f = make(floats, 0, len(packed)/4)
-	for ; len(packed) >= 4; packed = packed[4:] {
-		*f = append(*f, math.Float32frombits(binary.LittleEndian.Uint32(packed)))
-	}
-	return nil
+	*f = make(floats, len(packed)/4)
+	_, err := binary.Decode(packed, binary.LittleEndian, []float32(*f))
+	return err
 }
 
 // isValidVector reports whether a vector has a direction, without which no similarity is defined.

@@ -55,7 +55,7 @@ func New(dest target.Target, configs []Config) (*Embedder, error) {
 	if !ok {
 		return nil, errors.New("the target cannot store vectors and read them back")
 	}
-	s := &Embedder{writer: dest.Writer, reader: reader}
+	s := &Embedder{writer: dest.Writer, reader: reader, cache: cache{inFlight: map[string]inFlightText{}}}
 	concurrency := 0
 	for _, cfg := range configs {
 		p, err := newProvider(cfg, &s.counts)

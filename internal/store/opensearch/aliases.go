@@ -43,12 +43,6 @@ func (i *indexInfo) plannedAliases() aliasPlan {
 // aliasAction is an action of POST /_aliases.
 type aliasAction map[string]map[string]any
 
-func newAddAliasAction(index, alias string, definition map[string]any) aliasAction {
-	fields := map[string]any{"index": index, "alias": alias}
-	maps.Copy(fields, definition)
-	return aliasAction{"add": fields}
-}
-
 func newRemoveAliasAction(index, alias string) aliasAction {
 	if index == alias { // an index and an alias cannot share a name
 		return aliasAction{"remove_index": {"index": index}}
@@ -67,18 +61,14 @@ func (x *Index) updateAliases(ctx context.Context, actions []aliasAction) error 
 // postponeTemplateAliases removes the aliases that index templates have put on a new index.
 // It saves them in the index's _meta, so that MakeLive can add them back once the index is fully
 // loaded.
-func (x *Index) postponeTemplateAliases(ctx context.Context, generation string) error {
-	index, err := x.fetchIndexInfo(ctx, generation)
-	if err != nil {
-		return err
-	}
+func (x *Index) postponeTemplateAliases(ctx context.Context, index *indexInfo) error {
 	plan := index.plannedAliases()
 	if !plan.Unchecked { // Create was repeated, and the index may be served by now
 		return nil
 	}
 	var actions []aliasAction
 	for name, definition := range index.Aliases {
-		if name == x.writeAliasName(generation) {
+		if name == index.name+writeSuffix {
 			continue
 		}
 		actions = append(actions, newRemoveAliasAction(index.name, name))
@@ -196,7 +186,9 @@ func (x *Index) actionsToAddAliases(index *indexInfo, extraAliases aliases) (act
 	maps.Copy(all, extraAliases)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if _, has := index.Aliases[name]; !has {
-			actions = append(actions, newAddAliasAction(index.name, name, all[name]))
+			fields := map[string]any{"index": index.name, "alias": name}
+			maps.Copy(fields, all[name])
+			actions = append(actions, aliasAction{"add": fields})
 		}
 	}
 	return actions

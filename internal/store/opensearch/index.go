@@ -26,11 +26,11 @@ type Index struct {
 	store    string
 	settings []byte // see Settings
 
-	docValues atomic.Pointer[docValuesSupport] // cached for the index that was read last
-	anyShard  atomic.Bool                      // the engine rejects preference=_primary
-	metaMu    sync.Mutex                       // serializes _meta updates, which replace all keys
-	uuids     sync.Map                         // of the indexes, by generation, as first seen
-	aliasMu   sync.Mutex                       // serializes alias updates
+	docValues sync.Map    // the result of hasDocValues, by generation
+	anyShard  atomic.Bool // the engine rejects preference=_primary
+	metaMu    sync.Mutex  // serializes _meta updates, which replace all keys
+	uuids     sync.Map    // of the indexes, by generation, as first seen
+	aliasMu   sync.Mutex  // serializes alias updates
 	outage    shardOutage
 }
 
@@ -103,21 +103,25 @@ func (x *Index) Create(ctx context.Context, generation string, owner target.Owne
 	ensureChildObject(mappings, "_meta")[aliasesKey] = plan
 	body["aliases"] = aliases{x.writeAliasName(generation): {}}
 	switch err := x.createIndex(ctx, generation, body); {
-	case hasErrorType(err, "resource_already_exists_exception"):
-		if err := x.requireOwner(ctx, generation, owner); err != nil {
-			return err
-		}
-		fallthrough
-	case err == nil:
-		if err := x.postponeTemplateAliases(ctx, generation); err != nil {
-			return err
-		}
-		return x.recordShards(ctx, generation)
+	case err == nil, hasErrorType(err, "resource_already_exists_exception"):
 	case httpStatusOf(err) == http.StatusBadRequest:
 		return x.indexCreationError(err)
 	default:
 		return err
 	}
+	index, err := x.fetchIndexInfo(ctx, generation)
+	if err != nil {
+		return err
+	}
+	// Another store or installation may have created the index, which is named after the second in
+	// which its load began. The error makes the store start a reindex under a new name.
+	if index.owner().IsKnownToDifferFrom(owner) {
+		return target.ErrDataLost
+	}
+	if err := x.postponeTemplateAliases(ctx, index); err != nil {
+		return err
+	}
+	return x.recordShards(ctx, generation)
 }
 
 // createIndex creates the index, and raises its gc_deletes setting from a minute to an hour.

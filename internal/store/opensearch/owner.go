@@ -57,14 +57,3 @@ func (x *Index) SetOwnerIfUnset(ctx context.Context, generation string, owner ta
 	}
 	return x.putMeta(ctx, index, ownerKey, owner)
 }
-
-// requireOwner checks that an existing index was not created by another store or installation. That
-// can happen because an index is named after the second in which its load began. The error is then
-// target.ErrDataLost, which makes the store start a reindex under a new name.
-func (x *Index) requireOwner(ctx context.Context, generation string, owner target.Owner) error {
-	index, err := x.fetchIndexInfo(ctx, generation)
-	if err == nil && index.owner().IsKnownToDifferFrom(owner) {
-		return target.ErrDataLost
-	}
-	return err
-}

@@ -17,7 +17,7 @@ func TestReads_RejectPartialResults(t *testing.T) {
 		`{"_shards":{"total":4,"successful":1,"failed":0}}`,
 	} {
 		x := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) { return http.StatusOK, answer })
-		x.docValues.Store(&docValuesSupport{"1", true})
+		x.docValues.Store("1", true)
 		_, count := x.Count(t.Context(), "1")
 		_, _, list := x.List(t.Context(), "1", 5, "scroll")
 		_, hashes := x.DocumentHashes(t.Context(), "1", []string{"7"})
@@ -40,7 +40,7 @@ func TestDocumentHashSearch_UsesPrimaryShardsIfEngineSupportsIt(t *testing.T) {
 			}
 			return http.StatusOK, `{"hits":{"hits":[{"_id":"7"}]}}`
 		})
-		x.docValues.Store(&docValuesSupport{"1", true})
+		x.docValues.Store("1", true)
 		for range 3 {
 			if hashes, err := x.DocumentHashes(t.Context(), "1", []string{"7"}); err != nil || len(hashes) != 1 {
 				t.Fatalf("got %v, %v, want one hash", hashes, err)

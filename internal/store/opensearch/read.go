@@ -167,25 +167,20 @@ func (x *Index) ListHashes(ctx context.Context, generation string, ids []string)
 	return stored, err
 }
 
-// docValuesSupport caches whether one index has doc values for kafkasync.h, the field with each
+// hasDocValues reports whether an index has doc values for kafkasync.h, the field with each
 // document's content hash. Indexes that earlier releases created have none.
-type docValuesSupport struct {
-	generation string
-	present    bool
-}
-
 func (x *Index) hasDocValues(ctx context.Context, generation string) (bool, error) {
-	if known := x.docValues.Load(); known != nil && known.generation == generation {
-		return known.present, nil
+	if present, known := x.docValues.Load(generation); known {
+		return present.(bool), nil
 	}
 	index, err := x.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return false, err
 	}
 	enabled := index.Mappings.Properties["kafkasync"].Properties["h"].DocValues
-	known := &docValuesSupport{generation, enabled == nil || *enabled}
-	x.docValues.Store(known)
-	return known.present, nil
+	present := enabled == nil || *enabled
+	x.docValues.Store(generation, present)
+	return present, nil
 }
 
 // parseVersionAndHash returns a document's version and content hash. kafkasync stores

@@ -126,11 +126,11 @@ func (t *tableTarget) reloadLayoutAfter(ctx context.Context, write func(context.
 	return l, nil
 }
 
-// cachedLayout returns the cached columns and SQL statements for the target table, and loads them
-// on first use. The periodic check for data loss (CheckAndRaiseDataLossCounter) reloads them every
-// few seconds.
-func (t *tableTarget) cachedLayout(ctx context.Context) (*columnLayout, error) {
-	if l := t.layout.Load(); l != nil {
+// cachedLayout returns the cached columns and SQL statements for the target table. It loads them on
+// first use, and for another generation, which has other columns; "" accepts any generation. The
+// periodic check for data loss (CheckAndRaiseDataLossCounter) reloads them every few seconds.
+func (t *tableTarget) cachedLayout(ctx context.Context, generation string) (*columnLayout, error) {
+	if l := t.layout.Load(); l != nil && (generation == "" || l.generation.Name == generation) {
 		return l, nil
 	}
 	return t.reloadLayout(ctx)

@@ -41,35 +41,46 @@ const readSQL = `SELECT d.n, coalesce(s.version, 0), CASE WHEN s.digest = t.dige
 	LEFT JOIN LATERAL (SELECT * FROM %s s WHERE s.key = %s AND s.hash IS NOT NULL OFFSET 0) s ON true
 	WHERE t.digest IS NOT NULL OR s.version IS NOT NULL`
 
-// readRows calls visit for every ID that has a row in the target table or an entry in the side
-// table of versions. After a retry, visit may be called twice for the same ID.
-func (t *tableTarget) readRows(ctx context.Context, ids []string, withValues bool, visit func(id string, l *columnLayout, row storedRow)) error {
-	l, err := t.cachedLayout(ctx)
+// queryByKey runs a query whose parameters are the keys of ids, unless the query is "". Its first
+// column is the position of a key, counted from 1. The other columns are scanned into dest before
+// each call of visit. After a retry, visit may be called twice for a row.
+func (t *tableTarget) queryByKey(ctx context.Context, generation string, ids []string, query func(*columnLayout) string, dest []any, visit func(id string, l *columnLayout)) error {
+	l, err := t.cachedLayout(ctx, generation)
 	if err != nil {
 		return t.wrapWithRemedy("reading", err)
 	}
 	return t.wrapWithRemedy("reading", t.runIsolatingBadRows(ctx, l, target.NewDocuments(ids, 0), func(l *columnLayout, docs []target.Document) error {
 		keys, err := t.keyArgs(l, docs)
-		if err != nil {
+		sql := query(l)
+		if err != nil || sql == "" {
 			return err
 		}
-		var texts string
-		if withValues {
-			texts = joinFormatted(l.values, columnAsTextSQL)
-		}
-		sql := fmt.Sprintf(readSQL, t.chunksIntactSQL(l), l.unnestKeysSQL(1), columnAliases(l.key), l.rowDigestSQL(tableColumnSQL), texts, t.table, l.joinOnKeySQL(), t.versionsTable(), l.keyAsTextSQL(documentColumnSQL))
 		return t.withConn(ctx, func(ctx context.Context, conn *session) error {
-			var n, hash int64
-			var row storedRow
-			rows := conn.Query(ctx, sql, keys...)
-			_, err := pgx.ForEachRow(rows, []any{&n, &row.Version, &hash, &row.exists, &row.values}, func() error {
-				row.Hash = uint64(hash)
-				visit(docs[n-1].ID, l, row)
+			var n int64
+			_, err := pgx.ForEachRow(conn.Query(ctx, sql, keys...), append([]any{&n}, dest...), func() error {
+				visit(docs[n-1].ID, l)
 				return nil
 			})
 			return err
 		})
 	}, func(target.Document, error) {})) // ignore an invalid key: no row can have it
+}
+
+// readRows calls visit for every ID that has a row in the target table or an entry in the side
+// table of versions.
+func (t *tableTarget) readRows(ctx context.Context, ids []string, withValues bool, visit func(id string, l *columnLayout, row storedRow)) error {
+	var hash int64
+	var row storedRow
+	return t.queryByKey(ctx, "", ids, func(l *columnLayout) string {
+		var texts string
+		if withValues {
+			texts = joinFormatted(l.values, columnAsTextSQL)
+		}
+		return fmt.Sprintf(readSQL, t.chunksIntactSQL(l), l.unnestKeysSQL(1), columnAliases(l.key), l.rowDigestSQL(tableColumnSQL), texts, t.table, l.joinOnKeySQL(), t.versionsTable(), l.keyAsTextSQL(documentColumnSQL))
+	}, []any{&row.Version, &hash, &row.exists, &row.values}, func(id string, l *columnLayout) {
+		row.Hash = uint64(hash)
+		visit(id, l, row)
+	})
 }
 
 // columnAsTextSQL returns an SQL expression that formats a column the way Postgres prints it.
@@ -128,7 +139,7 @@ func (t *tableTarget) List(ctx context.Context, _ string, belowVersion int64, pa
 	if err != nil {
 		return nil, "", t.wrapWithRemedy(doing, err)
 	}
-	l, err := t.cachedLayout(ctx)
+	l, err := t.cachedLayout(ctx, "")
 	if err != nil {
 		return nil, "", t.wrapWithRemedy(doing, err)
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -166,11 +167,7 @@ func (t *tableTarget) keyArgs(l *columnLayout, docs []target.Document) ([]any, e
 			arrays[k] = append(arrays[k], string(v.Bytes))
 		}
 	}
-	args := make([]any, len(arrays))
-	for k := range arrays {
-		args[k] = arrays[k]
-	}
-	return args, nil
+	return slicesx.Map(arrays, func(array []string) any { return array }), nil
 }
 
 // batchArgs returns the IDs, versions, hashes, bodies and keys of documents. A delete has no hash.
@@ -202,10 +199,7 @@ func (t *tableTarget) batchArgs(l *columnLayout, docs []target.Document) ([]any,
 
 // Write implements target.Writer.
 func (t *tableTarget) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
-	l, err := t.cachedLayout(ctx)
-	if err == nil && l.generation.Name != generation { // a new generation has other columns
-		l, err = t.reloadLayout(ctx)
-	}
+	l, err := t.cachedLayout(ctx, generation)
 	if at := slices.IndexFunc(docs, func(d target.Document) bool { return d.Body != nil }); err == nil && at >= 0 {
 		l, err = t.registerNewDocumentFields(ctx, l, generation, bodyWithVectors(&docs[at]))
 	}

@@ -70,17 +70,6 @@ func (p *ReconciliationState) CurrentDeleteGuard(now time.Time, documents int64)
 	return g
 }
 
-// ApproveHeldDeletes records an operator's consent to the deletes from the live generation that
-// the delete guard has blocked.
-func (r *Record) ApproveHeldDeletes(now time.Time) {
-	if p := &r.Served.Passes; p.Last != nil && p.Last.Backfill != 0 { // a write-only target
-		r.Rows = p.Last.Checked
-		p.resetDeleteGuard(now)
-	} else {
-		r.StartVerification(true, now) // repairs the generation, and then resets the counters
-	}
-}
-
 // resetDeleteGuard restarts the 24-hour count for the delete guard, and
 // forgets the deletes that the limit has blocked.
 func (p *ReconciliationState) resetDeleteGuard(now time.Time) {

@@ -74,7 +74,12 @@ func (r *Record) Approve(h Hold, now time.Time) {
 	case HoldQuery:
 		r.Adopted = h.Subject
 	case HoldDeletes:
-		r.ApproveHeldDeletes(now)
+		if p := &r.Served.Passes; p.Last != nil && p.Last.Backfill != 0 { // a write-only target
+			r.Rows = p.Last.Checked
+			p.resetDeleteGuard(now)
+		} else {
+			r.StartVerification(true, now) // repairs the generation, and then resets the counters
+		}
 	case HoldAlias:
 		r.Served.AdoptAlias = h.Subject
 	case HoldResend, HoldSweep, HoldSwitch:

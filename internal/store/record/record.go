@@ -201,13 +201,8 @@ func (gen *Generation) Rejections() map[string]string {
 
 // ActiveGenerations returns the live generation and the one that is loading, if they exist,
 // oldest first.
-func (r *Record) ActiveGenerations() (all []*Generation) {
-	for _, gen := range []*Generation{r.Served, r.Next} {
-		if gen != nil {
-			all = append(all, gen)
-		}
-	}
-	return all
+func (r *Record) ActiveGenerations() []*Generation {
+	return slices.DeleteFunc([]*Generation{r.Served, r.Next}, func(gen *Generation) bool { return gen == nil })
 }
 
 // NewestGeneration returns the generation that started last, or nil.

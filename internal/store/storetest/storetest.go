@@ -139,16 +139,13 @@ func (gen generation) requireDocuments(t *testing.T, docs ...target.Document) {
 func (gen generation) listIDsBelowVersion(t *testing.T, below int64, onPage func(ids []string)) []string {
 	t.Helper()
 	var all []string
-	for after := ""; ; {
-		ids, next, err := gen.Reader.List(t.Context(), gen.name, below, after)
-		must(t, err)
+	must(t, target.NewView(gen.Reader, gen.name).ListBelow(t.Context(), below, func(ids []string) error {
 		onPage(ids)
 		all = append(all, ids...)
-		if after = next; after == "" {
-			slices.Sort(all)
-			return slices.Compact(all)
-		}
-	}
+		return nil
+	}))
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // requireDataLossError checks the target's data loss counter (see target.DataLossDetector) against

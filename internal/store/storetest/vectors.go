@@ -42,9 +42,7 @@ func RunVectorTests(t *testing.T, dest target.Target, document func(id string, v
 
 func (gen generation) requireVectors(t *testing.T, docs []target.Document, pending ...string) {
 	t.Helper()
-	if refresher, ok := gen.Reader.(target.Refresher); ok {
-		must(t, refresher.Refresh(t.Context(), gen.name))
-	}
+	must(t, target.NewView(gen.Reader, gen.name).Refresh(t.Context()))
 	reader, all := gen.Reader.(target.VectorReader), []string{"1", "2", "3", "4"}
 	ids, total, err := reader.ListDocsAwaitingEmbedding(t.Context(), gen.name, 10)
 	if slices.Sort(ids); err != nil || !slices.Equal(ids, pending) || total != int64(len(pending)) {
@@ -113,9 +111,7 @@ func RunChunkTests(t *testing.T, dest target.Target) {
 
 func (gen generation) requireChunks(t *testing.T, docs []target.Document) {
 	t.Helper()
-	if refresher, ok := gen.Reader.(target.Refresher); ok {
-		must(t, refresher.Refresh(t.Context(), gen.name))
-	}
+	must(t, target.NewView(gen.Reader, gen.name).Refresh(t.Context()))
 	all := []string{"1", "2", "3", "4"}
 	hashes, err := gen.Reader.DocumentHashes(t.Context(), gen.name, all)
 	must(t, err)

@@ -94,11 +94,9 @@ func loadAllDocuments(t *testing.T, documents source.Documents) []target.Documen
 
 func listDocumentIDs(t *testing.T, reader target.Reader) (all []string) {
 	t.Helper()
-	for after := ""; ; {
-		ids, next, err := reader.List(t.Context(), generation, math.MaxInt64, after)
-		must(t, err)
-		if all, after = append(all, ids...), next; next == "" {
-			return slices.Sorted(slices.Values(all))
-		}
-	}
+	must(t, target.NewView(reader, generation).ListBelow(t.Context(), math.MaxInt64, func(ids []string) error {
+		all = append(all, ids...)
+		return nil
+	}))
+	return slices.Sorted(slices.Values(all))
 }
