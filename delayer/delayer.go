@@ -151,12 +151,11 @@ func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *groupMember)
 	batches, acked := make(chan *batch, 1), make(chan *batch, 1)
 	found := make(chan offsetPoll, 1)
 	m.batches, m.acked, m.offsetPolls = batches, acked, found
-	publish := &publisher{sink: out, wake: m.group.InterruptPoll}
 	polls := &offsetPoller{cfg: d.cfg, offsets: m.group, files: m.files, status: d.status, results: found, wake: m.group.InterruptPoll}
 
 	var wg sync.WaitGroup
 	var failed error // the publisher's error
-	wg.Go(func() { failed = publish.publishBatches(flight, batches, acked) })
+	wg.Go(func() { failed = publishBatches(flight, out, batches, acked, m.group.InterruptPoll) })
 	wg.Go(func() { polls.run(ctx) })
 	wg.Go(func() { // in wg, because InterruptPoll must not be called after the group is closed
 		<-ctx.Done()
@@ -193,32 +192,3 @@ func countPartitions(topics map[string]*kafkasync.Pair) int {
 	}
 	return sum
 }
-
-// These aliases remain only for compatibility with the first release. No function of this package
-// uses them.
-type (
-	// Group is a member of a Kafka consumer group.
-	//
-	// Deprecated: it is not needed to use a Delayer.
-	Group = group.Member
-	// Membership is an interface for subscribing to topics and receiving consumer group events.
-	//
-	// Deprecated: it is not needed to use a Delayer.
-	Membership = group.Subscriber
-	// Holder assigns and unassigns partitions, and commits their offsets.
-	//
-	// Deprecated: it is not needed to use a Delayer.
-	Holder = group.PartitionAssigner
-	// Feed is a reader of the records of one partition.
-	//
-	// Deprecated: it is not needed to use a Delayer.
-	Feed = group.PartitionReader
-	// Offsets is an interface for fetching partition offsets from the brokers.
-	//
-	// Deprecated: it is not needed to use a Delayer.
-	Offsets = group.Offsets
-	// Partition holds a partition's start, end and committed offsets.
-	//
-	// Deprecated: it is not needed to use a Delayer.
-	Partition = group.Partition
-)

@@ -268,23 +268,17 @@ func (m *groupMember) recycleChunk(c *messageChunk) {
 	}
 }
 
-// publisher publishes one batch at a time while the member continues reading.
-type publisher struct {
-	sink sink.Sink
-	wake func()
-}
-
-// publishBatches publishes batches until the channel is closed or publishing fails. Canceling ctx
-// aborts publishing.
-func (p *publisher) publishBatches(ctx context.Context, batches <-chan *batch, acked chan<- *batch) error {
-	defer p.wake()
+// publishBatches is the publisher: it publishes one batch at a time while the member continues
+// reading, until the channel is closed or publishing fails. Canceling ctx aborts publishing.
+func publishBatches(ctx context.Context, out sink.Sink, batches <-chan *batch, acked chan<- *batch, wake func()) error {
+	defer wake()
 	defer close(acked)
 	for b := range batches {
-		if err := p.sink.Publish(ctx, b.messages); err != nil {
+		if err := out.Publish(ctx, b.messages); err != nil {
 			return fmt.Errorf("publishing delay messages: %w", err)
 		}
 		acked <- b // never blocks: there is only one batch
-		p.wake()
+		wake()
 	}
 	return nil
 }
