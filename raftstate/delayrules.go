@@ -65,7 +65,7 @@ func (n *Node) saveDelayRules(ctx context.Context, c state.SetDelayRules) error 
 	// Apply all committed entries before comparing. Otherwise, if a node changes its rules from A
 	// to B and back to A, the comparison could still see the first A and skip the write, leaving B
 	// registered.
-	if err := n.barrier(ctx); err != nil {
+	if err := n.Barrier(ctx); err != nil {
 		return err
 	}
 	if slices.Equal(n.machine.delayRulesOfMember(c.Member), c.DelayRules) {

@@ -259,11 +259,9 @@ func (s *discovery) refreshMemberAddresses(ctx context.Context, r *raft.Raft) ([
 // otherNodes returns the other nodes whose address is known: the members, and those that the
 // configuration file lists.
 func (s *discovery) otherNodes(members []raft.Server) []Peer {
-	known := map[string]bool{s.cfg.ID: true}
 	var others []Peer
 	add := func(p Peer) {
-		if !known[p.ID+"@"+p.Address] && p.ID != s.cfg.ID {
-			known[p.ID+"@"+p.Address] = true
+		if p.ID != s.cfg.ID && !slices.Contains(others, p) {
 			others = append(others, p)
 		}
 	}

@@ -219,7 +219,7 @@ func (l *Lease) VerifyLease(ctx context.Context) error {
 	// Checking that this node is the leader is not enough. This node may have lost leadership,
 	// another leader may have granted a lease, and this node may have been reelected without having
 	// applied that grant yet. The barrier waits for all earlier entries.
-	if err := l.node.barrier(ctx); err != nil {
+	if err := l.node.Barrier(ctx); err != nil {
 		return fmt.Errorf("verifying the lease of pipeline %q: %w", l.pipeline, err)
 	}
 	if current := l.node.machine.epoch(l.pipeline); current != l.epoch {

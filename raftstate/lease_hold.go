@@ -108,7 +108,7 @@ func (n *Node) tryRegisterLeaseHolder(t *leadershipTerm) bool {
 // none yet. It first applies all committed entries, so that it cannot overlook an existing ID and
 // assign a second one.
 func (n *Node) acquireLease(ctx context.Context, t *leadershipTerm, pipeline string) (*Lease, error) {
-	if err := n.barrier(ctx); err != nil {
+	if err := n.Barrier(ctx); err != nil {
 		return nil, err
 	}
 	if n.machine.clusterID() == "" {

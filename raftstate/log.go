@@ -22,16 +22,6 @@ func newLogAdapter(log *slog.Logger) *logAdapter {
 	return &logAdapter{Logger: hclog.NewNullLogger(), log: log.With("component", "raft")}
 }
 
-func (b *logAdapter) Log(level hclog.Level, msg string, args ...any) {
-	switch level {
-	case hclog.Error:
-		b.Error(msg, args...)
-	case hclog.Trace, hclog.Off:
-	default:
-		b.Debug(msg, args...)
-	}
-}
-
 func (b *logAdapter) Trace(string, ...any)          {}
 func (b *logAdapter) Info(msg string, args ...any)  { b.Debug(msg, args...) }
 func (b *logAdapter) Warn(msg string, args ...any)  { b.Debug(msg, args...) }
@@ -53,8 +43,7 @@ func (b *logAdapter) With(args ...any) hclog.Logger {
 	return &logAdapter{Logger: b.Logger, log: b.log.With(formatHclogArgs(args)...)}
 }
 
-func (b *logAdapter) Named(string) hclog.Logger      { return b }
-func (b *logAdapter) ResetNamed(string) hclog.Logger { return b }
+func (b *logAdapter) Named(string) hclog.Logger { return b }
 
 // formatHclogArgs evaluates hclog.Format arguments, which slog does not support.
 func formatHclogArgs(args []any) []any {

@@ -15,7 +15,6 @@ func TestLogAdapter_LogsRaftErrorsAsWarningsAndHidesLowerLevels(t *testing.T) {
 	b = b.Named("snapshot").With("id", 7)
 	b.Info("entering leader state")
 	b.Warn("heartbeat timeout reached")
-	b.Log(hclog.Warn, "heartbeat timeout reached")
 	if out.Len() > 0 {
 		t.Errorf("got %q, want normal running to be quiet", out.String())
 	}

@@ -193,13 +193,13 @@ func (s snapshot) Release() {}
 // this node has applied it. If ctx ends first, or leadership is lost, c may still be stored.
 func (n *Node) propose(ctx context.Context, c state.Command) (state.PipelineState, error) {
 	data := state.Encode(c)
-	f, err := n.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future { return r.Apply(data, 0) })
+	var applied raft.ApplyFuture
+	err := n.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future {
+		applied = r.Apply(data, 0)
+		return applied
+	})
 	if err != nil {
 		return state.PipelineState{}, err
-	}
-	applied, ok := f.(raft.ApplyFuture)
-	if !ok {
-		return state.PipelineState{}, fmt.Errorf("applying command %d: Raft returned a future of the unexpected type %T", data[0], f)
 	}
 	out, ok := applied.Response().(outcome)
 	if !ok {
@@ -208,46 +208,33 @@ func (n *Node) propose(ctx context.Context, c state.Command) (state.PipelineStat
 	return out.record, out.err
 }
 
-// barrier returns once this node, as the leader, has applied all preceding log entries.
-func (n *Node) barrier(ctx context.Context) error {
-	_, err := n.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future { return r.Barrier(0) })
-	return err
+// Barrier returns once this node has applied all committed entries. Only the leader may call it.
+func (n *Node) Barrier(ctx context.Context) error {
+	return n.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future { return r.Barrier(0) })
 }
 
-// changeConfiguration makes one change to the Raft configuration and waits until a majority has
-// stored it.
-func (n *Node) changeConfiguration(ctx context.Context, step func(*raft.Raft) raft.Future) error {
-	_, err := n.awaitRaftOperation(ctx, step)
-	return err
-}
-
-// awaitRaftOperation starts a Raft operation and waits for it. A raft.Future takes no context, so a
-// separate goroutine waits for the future.
+// awaitRaftOperation starts a Raft operation and waits until a quorum has stored it. A raft.Future
+// takes no context, so a separate goroutine waits for the future.
 //
 // That goroutine ends when the quorum responds or the operation fails. If the quorum is lost, the
 // operation fails after the leader lease timeout. If the disk hangs, the operation fails after
 // Config.DiskTimeout, but only if another node could take over; otherwise the goroutine keeps
 // waiting.
-func (n *Node) awaitRaftOperation(ctx context.Context, start func(*raft.Raft) raft.Future) (raft.Future, error) {
+func (n *Node) awaitRaftOperation(ctx context.Context, start func(*raft.Raft) raft.Future) error {
 	r, err := n.acquireRaftForOperation()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	type answer struct {
-		future raft.Future
-		err    error
-	}
-	answered := make(chan answer, 1)
+	answered := make(chan error, 1)
 	go func() {
 		defer n.inflight.Done()
-		f := start(r)
-		answered <- answer{f, f.Error()}
+		answered <- start(r).Error()
 	}()
 	select {
 	case <-ctx.Done():
-		return nil, fmt.Errorf("waiting for a quorum to commit a Raft log entry (the entry may still be committed later): %w", context.Cause(ctx))
-	case a := <-answered:
-		return a.future, translateRaftError(a.err)
+		return fmt.Errorf("waiting for a quorum to commit a Raft log entry (the entry may still be committed later): %w", context.Cause(ctx))
+	case err := <-answered:
+		return translateRaftError(err)
 	}
 }
 

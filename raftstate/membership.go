@@ -24,25 +24,14 @@ const maintainInterval, maintainAloneInterval = 100 * time.Millisecond, 5 * time
 
 // membership changes the cluster's members. It is used on the leader only.
 type membership struct {
-	cfg              Config
-	caller           *peerClient
-	addressOverrides *addressOverrides
-	proposer         proposer
+	node *Node
 
 	mu sync.Mutex // held while the Raft configuration is being changed
 }
 
-// proposer submits changes to Raft. propose and changeConfiguration return once a quorum has stored
-// the change. raftIfRunning returns the Raft instance, or ErrStopped if the node has closed.
-type proposer interface {
-	raftIfRunning() (*raft.Raft, error)
-	propose(ctx context.Context, c state.Command) (state.PipelineState, error)
-	changeConfiguration(ctx context.Context, step func(*raft.Raft) raft.Future) error
-}
-
 // add allows a node to join: see Node.AddMember.
 func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
-	if m.cfg.Address == "" {
+	if m.node.cfg.Address == "" {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop,
 			What:  "this node is configured as a single node, so other nodes cannot reach it",
@@ -54,7 +43,7 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, member := range m.addressOverrides.membersWithCurrentAddresses(r) {
+	for _, member := range m.node.addressOverrides.membersWithCurrentAddresses(r) {
 		address, _ := splitAddress(member.Address)
 		switch {
 		case nodeIDOf(member.ID) == p.ID && address == p.Address:
@@ -63,7 +52,7 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 			return fmt.Errorf("node %q at %s is already a member", nodeIDOf(member.ID), address)
 		}
 	}
-	return m.proposer.changeConfiguration(ctx, func(r *raft.Raft) raft.Future {
+	return m.node.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future {
 		return r.AddNonvoter(serverID(p.ID, pendingDataDirID), serverAddress(p.Address, pendingDataDirID), 0, 0)
 	})
 }
@@ -83,7 +72,7 @@ func checkPeer(p Peer) error {
 func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	members := m.addressOverrides.membersWithCurrentAddresses(r)
+	members := m.node.addressOverrides.membersWithCurrentAddresses(r)
 	if !isMember(members, id) {
 		return ErrNotMember
 	}
@@ -92,14 +81,14 @@ func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error 
 	}
 	// Delete the node's delay rules before removing the node itself. In the opposite order, a
 	// retry after an interruption would fail with ErrNotMember, and the rules would stay forever.
-	if _, err := m.proposer.propose(ctx, state.SetDelayRules{Member: id}); err != nil {
+	if _, err := m.node.propose(ctx, state.SetDelayRules{Member: id}); err != nil {
 		return err
 	}
 	for _, member := range members {
 		if nodeIDOf(member.ID) != id {
 			continue
 		}
-		if err := m.proposer.changeConfiguration(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(member.ID, 0, 0) }); err != nil {
+		if err := m.node.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(member.ID, 0, 0) }); err != nil {
 			return err
 		}
 	}
@@ -112,11 +101,11 @@ func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error 
 func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Server, without string) error {
 	var others []Peer
 	for _, member := range members {
-		if address, _ := splitAddress(member.Address); member.Suffrage == raft.Voter && nodeIDOf(member.ID) != without && nodeIDOf(member.ID) != m.cfg.ID {
+		if address, _ := splitAddress(member.Address); member.Suffrage == raft.Voter && nodeIDOf(member.ID) != without && nodeIDOf(member.ID) != m.node.cfg.ID {
 			others = append(others, Peer{ID: nodeIDOf(member.ID), Address: address})
 		}
 	}
-	found := m.caller.pollNodes(ctx, others)
+	found := m.node.caller.pollNodes(ctx, others)
 	if reached, voters := len(found.replies)+1, len(others)+1; reached <= voters/2 {
 		return fmt.Errorf("the cluster would lose its quorum, because only %d of the %d remaining voting nodes can be reached: "+
 			"start the unreachable nodes first", reached, voters)
@@ -136,14 +125,14 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	members := m.addressOverrides.membersWithCurrentAddresses(r)
+	members := m.node.addressOverrides.membersWithCurrentAddresses(r)
 	if !isMember(members, id) {
 		return m.joinRefusedFault(ctx, id, address)
 	}
 	// Check that the joining node is reachable at the address that it gives, and that no other
 	// process runs under its node ID. A second process with the same ID would replace the first
 	// process, which has the node's data.
-	switch w, err := m.caller.fetchNodeInfo(ctx, address); {
+	switch w, err := m.node.caller.fetchNodeInfo(ctx, address); {
 	case err != nil:
 		return fmt.Errorf("node %q cannot be reached at %s: %w", id, address, err)
 	case w.id != id:
@@ -158,7 +147,7 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 		if nodeIDOf(member.ID) != id || member.ID == joining.ID || isAwaitingJoin(member) || at == address {
 			continue
 		}
-		if w, err := m.caller.fetchNodeInfo(ctx, at); err == nil && w.id == id && w.incarnation == old {
+		if w, err := m.node.caller.fetchNodeInfo(ctx, at); err == nil && w.id == id && w.incarnation == old {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,
 				What:  fmt.Sprintf("another node with the id %q is already running at %s", id, at),
@@ -167,14 +156,14 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 		}
 	}
 	if !slices.ContainsFunc(members, func(member raft.Server) bool { return member.ID == joining.ID && member.Address == joining.Address }) {
-		err := m.proposer.changeConfiguration(ctx, func(r *raft.Raft) raft.Future {
+		err := m.node.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future {
 			// For an existing voter, AddNonvoter only changes the address.
 			return r.AddNonvoter(joining.ID, joining.Address, 0, 0)
 		})
 		if err != nil {
 			return fmt.Errorf("admitting node %q: %w", id, err)
 		}
-		m.addressOverrides.forget(joining.Address)
+		m.node.addressOverrides.forget(joining.Address)
 	}
 	return m.removeStaleMembersOfNode(ctx, id, joining.ID)
 }
@@ -182,7 +171,7 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 // removeStaleMembersOfNode removes all Raft members of a node except the given one. The others
 // belong to the node's earlier data directories. m.mu must be held.
 func (m *membership) removeStaleMembersOfNode(ctx context.Context, id string, keep raft.ServerID) error {
-	r, err := m.proposer.raftIfRunning()
+	r, err := m.node.raftIfRunning()
 	if err != nil {
 		return err
 	}
@@ -190,7 +179,7 @@ func (m *membership) removeStaleMembersOfNode(ctx context.Context, id string, ke
 		if nodeIDOf(member.ID) != id || member.ID == keep {
 			continue
 		}
-		if err := m.proposer.changeConfiguration(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(member.ID, 0, 0) }); err != nil {
+		if err := m.node.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(member.ID, 0, 0) }); err != nil {
 			return fmt.Errorf("removing the previous membership of node %q: %w", id, err)
 		}
 	}
@@ -200,11 +189,11 @@ func (m *membership) removeStaleMembersOfNode(ctx context.Context, id string, ke
 // joinRefusedFault returns the Fault for a join request from a node that is not a member. If the
 // node has Raft data, the result is nodeRemovedFault. Otherwise it is foreignClusterFault.
 func (m *membership) joinRefusedFault(ctx context.Context, id, address string) error {
-	w, err := m.caller.fetchNodeInfo(ctx, address)
+	w, err := m.node.caller.fetchNodeInfo(ctx, address)
 	if err == nil && !w.empty && w.id == id {
 		return nodeRemovedFault(Peer{ID: id, Address: address})
 	}
-	return foreignClusterFault(Peer{ID: id, Address: address}, m.cfg.ID)
+	return foreignClusterFault(Peer{ID: id, Address: address}, m.node.cfg.ID)
 }
 
 // maintainWhileLeader runs for as long as this node is the leader. It promotes nonvoters that have
@@ -222,11 +211,11 @@ func (m *membership) maintainWhileLeader(ctx context.Context, r *raft.Raft, self
 			return
 		case <-time.After(pause):
 		}
-		if m.cfg.Address == "" {
+		if m.node.cfg.Address == "" {
 			pause = maintainAloneInterval
 		}
 		if err := m.promoteAndPruneMembers(ctx, r, self); err != nil {
-			m.cfg.Logger.Debug("managing cluster membership failed", "err", err)
+			m.node.cfg.Logger.Debug("managing cluster membership failed", "err", err)
 		}
 	}
 }
@@ -236,7 +225,7 @@ func (m *membership) maintainWhileLeader(ctx context.Context, r *raft.Raft, self
 func (m *membership) promoteAndPruneMembers(ctx context.Context, r *raft.Raft, self raft.Server) error {
 	// Poll before locking, so that an unresponsive node does not block other changes.
 	ready := m.caughtUpNonvoters(ctx, r)
-	ctx, cancel := context.WithTimeout(ctx, 4*m.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 4*m.node.cfg.ElectionTimeout)
 	defer cancel()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -252,7 +241,7 @@ func (m *membership) promoteAndPruneMembers(ctx context.Context, r *raft.Raft, s
 		case last.ID != member.ID || member.Suffrage == raft.Voter || !ready[member.ID]:
 			continue
 		}
-		if err := m.proposer.changeConfiguration(ctx, func(r *raft.Raft) raft.Future { return r.AddVoter(member.ID, address, 0, 0) }); err != nil {
+		if err := m.node.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future { return r.AddVoter(member.ID, address, 0, 0) }); err != nil {
 			return err
 		}
 	}
@@ -265,14 +254,14 @@ func (m *membership) promoteAndPruneMembers(ctx context.Context, r *raft.Raft, s
 func (m *membership) caughtUpNonvoters(ctx context.Context, r *raft.Raft) map[raft.ServerID]bool {
 	committed := r.CommitIndex()
 	var learners []Peer
-	for _, member := range m.addressOverrides.membersWithCurrentAddresses(r) {
+	for _, member := range m.node.addressOverrides.membersWithCurrentAddresses(r) {
 		if member.Suffrage != raft.Voter && !isAwaitingJoin(member) {
 			address, _ := splitAddress(member.Address)
 			learners = append(learners, Peer{ID: nodeIDOf(member.ID), Address: address})
 		}
 	}
 	ready := map[raft.ServerID]bool{}
-	for _, w := range m.caller.pollNodes(ctx, learners).replies {
+	for _, w := range m.node.caller.pollNodes(ctx, learners).replies {
 		ready[w.memberID()] = w.lastIndex >= committed
 	}
 	return ready

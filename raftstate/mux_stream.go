@@ -186,9 +186,15 @@ const (
 	rpcTimeout = 5 * time.Second
 )
 
+// closableTransport is a raft.Transport that can be closed.
+type closableTransport interface {
+	raft.Transport
+	raft.WithClose
+}
+
 // newTransport returns the Raft transport. A single node without an address gets an in-memory
 // loopback transport.
-func (n *Node) newTransport(s *storage, w *mux) raft.Transport {
+func (n *Node) newTransport(s *storage, w *mux) closableTransport {
 	if w == nil {
 		address, t := raft.NewInmemTransport(serverAddress(n.cfg.ID, s.incarnation))
 		t.Connect(address, t)
@@ -211,15 +217,4 @@ func newNetworkTransport(s raft.StreamLayer, log hclog.Logger) *raft.NetworkTran
 		Timeout:         rpcTimeout,
 		Logger:          log,
 	})
-}
-
-func closeTransport(t raft.Transport) error {
-	closer, ok := t.(raft.WithClose)
-	if !ok {
-		return nil
-	}
-	if err := closer.Close(); err != nil {
-		return fmt.Errorf("closing transport: %w", err)
-	}
-	return nil
 }

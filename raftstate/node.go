@@ -82,7 +82,7 @@ func New(cfg Config) (*Node, error) {
 		trackingEnded: make(chan struct{}),
 	}
 	n.caller = &peerClient{cfg: n.cfg, cluster: n.localClusterID}
-	n.membership = &membership{cfg: n.cfg, caller: n.caller, addressOverrides: &n.addressOverrides, proposer: n}
+	n.membership = &membership{node: n}
 	return n, nil
 }
 

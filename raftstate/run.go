@@ -96,7 +96,7 @@ func (n *Node) startRaft(ctx context.Context, s *storage, w *mux, disc *discover
 	rc, transport := n.cfg.raftConfig(s.incarnation), n.newTransport(s, w)
 	r, err := n.openRaft(s, rc, transport, first)
 	if err != nil {
-		return nil, nil, errors.Join(err, closeTransport(transport))
+		return nil, nil, errors.Join(err, transport.Close())
 	}
 	// Ignore ctx's cancellation, because disk writes must also time out during shutdown.
 	s.log.enableWriteTimeoutWhen(func() bool { return n.hasQuorumWithoutSelf(context.WithoutCancel(ctx), r) })

@@ -62,7 +62,8 @@ func (n *Node) Status() Status {
 	}
 	_, leader := r.LeaderWithID()
 	s.Leader = nodeIDOf(leader)
-	s.Role = roleName(r.State())
+	roles := map[raft.RaftState]string{raft.Leader: "leader", raft.Follower: "follower", raft.Candidate: "candidate", raft.Shutdown: "stopped"}
+	s.Role = roles[r.State()]
 	s.Applied = r.AppliedIndex() // read first, so that Applied <= Committed
 	s.Committed = r.CommitIndex()
 	s.Nodes = membersOf(n.addressOverrides.membersWithCurrentAddresses(r), leader)
@@ -120,31 +121,11 @@ func (n *Node) Ready() error {
 	if r.CommitIndex() == 0 {
 		return errors.New("catching up: waiting for the leader to commit a Raft log entry")
 	}
-	if left := unappliedEntries(r); left > maxBacklog {
-		return fmt.Errorf("catching up: %d Raft log entries to apply", left)
+	applied := r.AppliedIndex() // read first, so that applied <= committed
+	if committed := r.CommitIndex(); committed > applied+maxBacklog {
+		return fmt.Errorf("catching up: %d Raft log entries to apply", committed-applied)
 	}
 	return nil
-}
-
-func unappliedEntries(r *raft.Raft) uint64 {
-	applied := r.AppliedIndex() // read first, so that applied <= committed
-	if committed := r.CommitIndex(); committed > applied {
-		return committed - applied
-	}
-	return 0
-}
-
-func roleName(s raft.RaftState) string {
-	switch s {
-	case raft.Leader:
-		return "leader"
-	case raft.Candidate:
-		return "candidate"
-	case raft.Shutdown:
-		return "stopped"
-	default:
-		return "follower"
-	}
 }
 
 // leaderlessTimeouts is how many election timeouts a node waits without a leader before it queries

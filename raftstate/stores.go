@@ -26,7 +26,7 @@ func (n *Node) EncodedStoreState(name string) string {
 func (n *Node) UpdateStoreState(ctx context.Context, name string, change func(record string) (string, error)) error {
 	// Apply all committed entries first. Otherwise a newly elected leader could start from an
 	// outdated record, and so overwrite the previous leader's last update.
-	if err := n.barrier(ctx); err != nil {
+	if err := n.Barrier(ctx); err != nil {
 		return fmt.Errorf("reading the replicated state of store %s: %w", name, err)
 	}
 	changed, err := change(n.EncodedStoreState(name))
@@ -51,7 +51,7 @@ func (n *Node) OwnershipValue(key string) string {
 // no value. The call returns once a quorum has stored the new value. Only the leader may call it,
 // and calls for the same key must not overlap.
 func (n *Node) UpdateOwnershipValue(ctx context.Context, key string, change func(value string) string) error {
-	if err := n.barrier(ctx); err != nil {
+	if err := n.Barrier(ctx); err != nil {
 		return fmt.Errorf("reading the ownership of the stores' targets: %w", err)
 	}
 	if _, err := n.propose(ctx, state.OwnershipBucket().BuildPutCommand(key, change(n.OwnershipValue(key)))); err != nil {
@@ -66,6 +66,3 @@ func (n *Node) UpdateOwnershipValue(ctx context.Context, key string, change func
 func (n *Node) TopicOffsets(pipeline string) []string {
 	return bucketValue(n.machine, state.TopicOffsetsBucket(), pipeline)
 }
-
-// Barrier returns once this node has applied all committed entries. Only the leader may call it.
-func (n *Node) Barrier(ctx context.Context) error { return n.barrier(ctx) }

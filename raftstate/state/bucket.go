@@ -3,6 +3,8 @@ package state
 import (
 	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // PausesSince is the lowest feature level (see Level) at which a node keeps a paused pipeline
@@ -82,10 +84,10 @@ func TopicOffsetsBucket() Bucket[[]string] {
 }
 
 // TruncatesBucket holds the tables of each pipeline that were truncated in the last minutes.
-func TruncatesBucket() Bucket[[]string] {
-	return newSliceBucket("truncates/", func(table string) DelayRule { return DelayRule{Topics: " " + table} },
-		func(n DelayRule) string { return strings.TrimPrefix(n.Topics, " ") })
-}
+func TruncatesBucket() Bucket[[]string] { return newTextsBucket[string]("truncates/") }
+
+// HorizonsBucket holds, for each pipeline, the horizons of its checkpoint and its gaps.
+func HorizonsBucket() Bucket[[]source.Horizon] { return newTextsBucket[source.Horizon]("horizons/") }
 
 // StoreRecordsBucket holds the encoded state of each store (a query and the index or cache kept
 // equal to it), by store name.
@@ -98,6 +100,11 @@ func OwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
 
 // DeferredRowsBucket holds the deferred rows of each pipeline, in the format of package dependency.
 func DeferredRowsBucket() Bucket[string] { return newStringBucket("deferred/") }
+
+func newTextsBucket[T ~string](prefix string) Bucket[[]T] {
+	return newSliceBucket(prefix, func(text T) DelayRule { return DelayRule{Topics: " " + string(text)} },
+		func(n DelayRule) T { return T(strings.TrimPrefix(n.Topics, " ")) })
+}
 
 func newStringBucket(prefix string) Bucket[string] {
 	return Bucket[string]{

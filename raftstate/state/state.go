@@ -90,23 +90,17 @@ func (s *State) Apply(c Command) (PipelineState, error) {
 	case GrantLease:
 		return s.grantLease(c)
 	case Commit:
-		return s.commitPosition(c)
+		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
 	case ReserveSequenceNumbers:
-		return s.reserveSequenceNumbers(c)
+		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
 	case MarkDatabaseSetupStarted:
-		r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
-		if err != nil {
-			return r, err
-		}
-		r.Declared = true
-		s.pipelines[c.Pipeline] = r
-		return r, nil
+		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
 	case SetCapturedTables:
-		return s.setCapturedTables(c)
+		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
 	case SkipChanges:
-		return s.skipChanges(c)
+		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
 	case DropPipeline:
-		return s.dropPipeline(c)
+		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
 	case RegisterDelayedTopic:
 		return s.registerDelayedTopic(c)
 	case SetDelayRules:
@@ -157,52 +151,52 @@ func (s *State) grantLease(c GrantLease) (PipelineState, error) {
 	return r, nil
 }
 
-func (s *State) commitPosition(c Commit) (PipelineState, error) {
-	r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
+// updatePipeline applies a command of the holder of a pipeline's lease. change gets a copy of the
+// pipeline's state, which is kept unless change fails.
+func (s *State) updatePipeline(pipeline string, epoch uint64, change func(*PipelineState) error) (PipelineState, error) {
+	r, err := s.pipelineIfEpochIsCurrent(pipeline, epoch)
 	if err != nil {
 		return r, err
 	}
+	if err := change(&r); err != nil {
+		return r, err
+	}
+	s.pipelines[pipeline] = r
+	return r, nil
+}
+
+func (c Commit) applyTo(r *PipelineState) error {
 	if c.N <= r.N {
-		return r, fmt.Errorf("commit %d arrived after commit %d of epoch %d: %w", c.N, r.N, r.Epoch, ErrFenced)
+		return fmt.Errorf("commit %d arrived after commit %d of epoch %d: %w", c.N, r.N, r.Epoch, ErrFenced)
 	}
 	if c.Position == "" {
-		return r, fmt.Errorf("the commit has no position: %w", errRejected)
+		return fmt.Errorf("the commit has no position: %w", errRejected)
 	}
 	r.N, r.Position, r.Intact = c.N, c.Position, c.Intact
 	r.recordGapsForSkippedChanges()
-	s.pipelines[c.Pipeline] = r
-	return r, nil
+	return nil
 }
 
-func (s *State) reserveSequenceNumbers(c ReserveSequenceNumbers) (PipelineState, error) {
-	r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
-	if err != nil {
-		return r, err
-	}
+func (c ReserveSequenceNumbers) applyTo(r *PipelineState) error {
 	if c.Ceiling > seqLimit {
-		return r, fmt.Errorf("the highest reserved sequence number, %d, is above 2^53: %w", c.Ceiling, errRejected)
+		return fmt.Errorf("the highest reserved sequence number, %d, is above 2^53: %w", c.Ceiling, errRejected)
 	}
 	r.Ceiling = max(r.Ceiling, c.Ceiling)
-	s.pipelines[c.Pipeline] = r
-	return r, nil
+	return nil
 }
 
-func (s *State) setCapturedTables(c SetCapturedTables) (PipelineState, error) {
-	r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
-	if err != nil {
-		return r, err
-	}
+func (MarkDatabaseSetupStarted) applyTo(r *PipelineState) error {
+	r.Declared = true
+	return nil
+}
+
+func (c SetCapturedTables) applyTo(r *PipelineState) error {
 	r.replaceCapturedTables(c.Covered)
 	r.gaps = addGaps(r.gaps, c.Gaps...)
-	s.pipelines[c.Pipeline] = r
-	return r, nil
+	return nil
 }
 
-func (s *State) skipChanges(c SkipChanges) (PipelineState, error) {
-	r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
-	if err != nil {
-		return r, err
-	}
+func (c SkipChanges) applyTo(r *PipelineState) error {
 	if r.skipped == nil { // otherwise extend the earlier skipped range, which has no end yet
 		r.skipped = &skippedWALRange{from: r.Position, cause: c.Cause}
 	}
@@ -210,18 +204,12 @@ func (s *State) skipChanges(c SkipChanges) (PipelineState, error) {
 	if c.Position != "" {
 		r.recordGapsForSkippedChanges()
 	}
-	s.pipelines[c.Pipeline] = r
-	return r, nil
+	return nil
 }
 
-func (s *State) dropPipeline(c DropPipeline) (PipelineState, error) {
-	r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
-	if err != nil {
-		return r, err
-	}
-	r = PipelineState{Epoch: r.Epoch, holder: r.holder, N: r.N, Ceiling: r.Ceiling}
-	s.pipelines[c.Pipeline] = r
-	return r, nil
+func (DropPipeline) applyTo(r *PipelineState) error {
+	*r = PipelineState{Epoch: r.Epoch, holder: r.holder, N: r.N, Ceiling: r.Ceiling}
+	return nil
 }
 
 // pipelineIfEpochIsCurrent returns the pipeline's state, or ErrFenced if epoch is not the
