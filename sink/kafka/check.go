@@ -14,6 +14,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -271,7 +272,7 @@ func (a *topicAdmin) fetchTopicSettings(ctx context.Context, names []string) map
 		return nil
 	}
 	resources := slicesx.Map(names, func(name string) ck.ConfigResource { return ck.ConfigResource{Type: ck.ResourceTopic, Name: name} })
-	results, err := a.DescribeConfigs(ctx, resources, adminTimeoutOption(ctx))
+	results, err := a.DescribeConfigs(ctx, resources, rdkafka.TimeoutOption(ctx))
 	found := map[string]topicSettings{}
 	for _, name := range names {
 		found[name] = topicSettings{err: err}

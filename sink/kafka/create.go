@@ -132,7 +132,7 @@ func (a *topicAdmin) tryCreate(ctx context.Context, names []string, given map[st
 	failed := map[string]error{}
 	for some := range slices.Chunk(names, min(max(1, maxCreatedPartitions/a.cfg.partitions()), maxCreatedTopics)) {
 		specs := slicesx.Map(some, func(name string) ck.TopicSpecification { return a.topicSpec(name, given) })
-		results, err := a.CreateTopics(ctx, specs, ck.SetAdminValidateOnly(dryRun), adminTimeoutOption(ctx))
+		results, err := a.CreateTopics(ctx, specs, ck.SetAdminValidateOnly(dryRun), rdkafka.TimeoutOption(ctx))
 		for _, name := range some {
 			failed[name] = err
 		}

@@ -99,7 +99,7 @@ func (g *Groups) Topics(ctx context.Context, group string) ([]string, error) {
 	if err := g.open(); err != nil {
 		return nil, err
 	}
-	committed, err := g.groups.Committed(ctx, group)
+	committed, err := g.groups.CommittedWithMetadata(ctx, group)
 	if err != nil {
 		g.Close()
 		return nil, fmt.Errorf("fetching the offsets of group %s: %w", group, err)
@@ -140,16 +140,16 @@ func (g *Groups) find(ctx context.Context, topics map[string]bool, skip func(gro
 
 // fetchCommittedOffsets returns the offsets that each of the groups has committed for partitions of
 // the topics.
-func fetchCommittedOffsets(ctx context.Context, admin *rdkafka.GroupAdmin, groups []rdkafka.GroupListing, topics map[string]bool) ([]map[rdkafka.PartitionKey]int64, error) {
-	all, errs := make([]map[rdkafka.PartitionKey]int64, len(groups)), make([]error, len(groups))
+func fetchCommittedOffsets(ctx context.Context, admin *rdkafka.GroupAdmin, groups []rdkafka.GroupListing, topics map[string]bool) ([]map[rdkafka.PartitionKey]rdkafka.Position, error) {
+	all, errs := make([]map[rdkafka.PartitionKey]rdkafka.Position, len(groups)), make([]error, len(groups))
 	slots := make(chan struct{}, groupConcurrency)
 	var wg sync.WaitGroup
 	for i := range groups {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			all[i], errs[i] = admin.Committed(ctx, groups[i].Name)
-			maps.DeleteFunc(all[i], func(p rdkafka.PartitionKey, _ int64) bool { return !topics[p.Topic] })
+			all[i], errs[i] = admin.CommittedWithMetadata(ctx, groups[i].Name)
+			maps.DeleteFunc(all[i], func(p rdkafka.PartitionKey, _ rdkafka.Position) bool { return !topics[p.Topic] })
 			if rdkafka.IsCode(errs[i], ck.ErrGroupAuthorizationFailed, ck.ErrGroupIDNotFound) {
 				errs[i] = nil
 			}
@@ -167,7 +167,7 @@ func fetchCommittedOffsets(ctx context.Context, admin *rdkafka.GroupAdmin, group
 // computeLags returns each group's lag: the end offsets minus the committed offsets. Once a group
 // has committed an offset in a topic, all partitions of that topic count, as in `kafkasync consumer
 // lag`. A partition without a commit counts from its oldest available record.
-func (g *Groups) computeLags(ctx context.Context, groups []rdkafka.GroupListing, committed []map[rdkafka.PartitionKey]int64) ([]Group, error) {
+func (g *Groups) computeLags(ctx context.Context, groups []rdkafka.GroupListing, committed []map[rdkafka.PartitionKey]rdkafka.Position) ([]Group, error) {
 	var names []string
 	for _, of := range committed {
 		for p := range of {
@@ -199,7 +199,7 @@ func (g *Groups) computeLags(ctx context.Context, groups []rdkafka.GroupListing,
 		}
 		for _, p := range partitions {
 			if t := topics[p.Topic]; t != nil {
-				done := committed[i][p.Key()] // 0 if the group has not committed this partition
+				done := committed[i][p.Key()].Offset // 0 if the group has not committed this partition
 				t.Done += done
 				t.Next[p.Number], t.Ends[p.Number] = max(done, p.Begin), p.End
 				t.Behind += max(0, p.End-t.Next[p.Number])

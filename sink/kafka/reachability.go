@@ -91,7 +91,7 @@ func (s *Sink) brokerResponds(ctx context.Context, broker int) bool {
 	setting := ck.ConfigResource{Type: ck.ResourceBroker, Name: strconv.Itoa(broker), Config: []ck.ConfigEntry{
 		{Name: "message.max.bytes"}, {Name: strings.Repeat("x", 10_000)},
 	}}
-	_, err := s.admin.DescribeConfigs(ctx, []ck.ConfigResource{setting}, adminTimeoutOption(ctx))
+	_, err := s.admin.DescribeConfigs(ctx, []ck.ConfigResource{setting}, rdkafka.TimeoutOption(ctx))
 	return err == nil || ctx.Err() == nil && !isTransient(err)
 }
 

@@ -132,7 +132,7 @@ type description struct {
 // describeTopics describes each topic, in one request and without automatic topic creation.
 func (a *topicAdmin) describeTopics(ctx context.Context, names []string) []description {
 	result, err := a.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames(names),
-		ck.SetAdminOptionIncludeAuthorizedOperations(true), adminTimeoutOption(ctx))
+		ck.SetAdminOptionIncludeAuthorizedOperations(true), rdkafka.TimeoutOption(ctx))
 	found := map[string]description{}
 	for _, d := range result.TopicDescriptions {
 		found[d.Name] = description{d, nilIfNoError(d.Error)}
@@ -150,16 +150,6 @@ func nilIfNoError(err ck.Error) error {
 		return nil
 	}
 	return err
-}
-
-// adminTimeoutOption returns the option that applies ctx's deadline to a librdkafka request.
-// Without the option, an abandoned request would run for a minute, concurrently with its retries.
-func adminTimeoutOption(ctx context.Context) ck.AdminOptionRequestTimeout {
-	limit := maxAdminTimeout
-	if until, ok := ctx.Deadline(); ok {
-		limit = max(time.Millisecond, time.Until(until))
-	}
-	return ck.SetAdminRequestTimeout(limit)
 }
 
 // awaitPartitionCount returns the topic's partition count, once librdkafka knows it. Some

@@ -128,20 +128,7 @@ func parseGroupListings(result *C.rd_kafka_event_t) ([]GroupListing, error) {
 	return groups, nil
 }
 
-// Committed returns all offsets that a group has committed.
-func (a *GroupAdmin) Committed(ctx context.Context, group string) (map[PartitionKey]int64, error) {
-	commits, err := a.CommittedWithMetadata(ctx, group)
-	if err != nil {
-		return nil, err
-	}
-	offsets := make(map[PartitionKey]int64, len(commits))
-	for key, at := range commits {
-		offsets[key] = at.Offset
-	}
-	return offsets, nil
-}
-
-// CommittedWithMetadata is like Committed, but includes the metadata.
+// CommittedWithMetadata returns all offsets that a group has committed, with their metadata.
 func (a *GroupAdmin) CommittedWithMetadata(ctx context.Context, group string) (map[PartitionKey]Position, error) {
 	return askCoordinator(ctx, a, group, adminRequest[map[PartitionKey]Position]{
 		send: func(options *C.rd_kafka_AdminOptions_t, queue *C.rd_kafka_queue_t) {

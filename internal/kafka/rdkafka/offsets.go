@@ -306,7 +306,7 @@ func (o *Offsets) listWithoutRetry(ctx context.Context, partitions []PartitionOf
 }
 
 // TimeoutOption returns the option that applies ctx's deadline to a librdkafka request. Without
-// the option, the request may run for a minute.
+// the option, an abandoned request would run for a minute, concurrently with its retries.
 func TimeoutOption(ctx context.Context) ck.AdminOptionRequestTimeout {
 	return ck.SetAdminRequestTimeout(timeUntilDeadline(ctx))
 }

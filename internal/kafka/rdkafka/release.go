@@ -15,10 +15,8 @@ func CloseWithTimeout(free func()) {
 		defer close(freed)
 		free()
 	}()
-	timer := time.NewTimer(BlockingCallTimeout)
-	defer timer.Stop()
 	select {
 	case <-freed:
-	case <-timer.C:
+	case <-time.After(BlockingCallTimeout):
 	}
 }
