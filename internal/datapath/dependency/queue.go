@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -163,15 +164,8 @@ func (q *queue) startNewJob(l *jobGroup) *job {
 	q.last++
 	l.open = &job{id: q.last, group: l, created: time.Now()}
 	q.jobs = append(q.jobs, l.open)
-	q.wakeWorker()
+	wait.Notify(q.wake)
 	return l.open
-}
-
-func (q *queue) wakeWorker() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
 }
 
 // expediteReconciliations lets the worker write the queued requests for reconciling a generation
@@ -182,7 +176,7 @@ func (q *queue) expediteReconciliations() {
 	for _, j := range q.jobs {
 		if j.group.edge == nil {
 			j.group.readyAt = time.Time{}
-			q.wakeWorker()
+			wait.Notify(q.wake)
 		}
 	}
 }
@@ -219,7 +213,7 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 			}
 			j.state = running
 			if len(q.jobs) > 1 {
-				q.wakeWorker() // the other worker takes over the wait for the remaining jobs
+				wait.Notify(q.wake) // the other worker takes over the wait for the remaining jobs
 			}
 			return j, time.Time{}
 		}
@@ -244,7 +238,7 @@ func (q *queue) markLarge(j *job) error {
 	if slices.ContainsFunc(q.jobs, func(other *job) bool { return other != j && other.state == running && other.isBulk() }) {
 		return errBulkRuns
 	}
-	q.wakeWorker()
+	wait.Notify(q.wake)
 	return nil
 }
 
@@ -270,7 +264,7 @@ func (q *queue) retryIndividually(jobs []*job) {
 	for _, j := range jobs {
 		j.state, j.publishAlone = queued, true
 	}
-	q.wakeWorker()
+	wait.Notify(q.wake)
 }
 
 // finish removes completed jobs from the queue. It ignores jobs that are no longer queued.

@@ -190,9 +190,7 @@ func (t *Tracker) destinationTablesChanged(generations []Generation) bool {
 func WriteOnlyDestinationTables(rules *route.Router, targets []string, generations []Generation) []string {
 	return slices.DeleteFunc(slices.Clone(targets), func(table string) bool {
 		_, hasRule := rules.Rule(table)
-		return !hasRule || slices.ContainsFunc(generations, func(gen Generation) bool {
-			return gen.Table == table || gen.Trace != nil && slices.ContainsFunc(gen.Trace.Tables, func(d source.Dependency) bool { return d.Table == table })
-		})
+		return !hasRule || slices.ContainsFunc(generations, func(gen Generation) bool { return gen.readsTable(table) })
 	})
 }
 

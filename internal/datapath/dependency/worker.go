@@ -71,9 +71,7 @@ func (w *worker) run(ctx context.Context) error {
 func (w *worker) waitForNewJobOrDeadline(ctx context.Context, until time.Time) {
 	var due <-chan time.Time
 	if !until.IsZero() {
-		timer := time.NewTimer(time.Until(until))
-		defer timer.Stop()
-		due = timer.C
+		due = time.After(time.Until(until))
 	}
 	select {
 	case <-w.queue.wake:

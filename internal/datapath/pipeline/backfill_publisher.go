@@ -119,11 +119,12 @@ func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Me
 }
 
 func (o *BackfillPublisher) publishSkippingDeletedRows(ctx context.Context, messages []kafkasync.Message) error {
-	if err := o.tombstones.lock(ctx); err != nil {
+	unlock, err := wait.Acquire(ctx, o.tombstones.locked, nil)
+	if err != nil {
 		return err
 	}
-	defer o.tombstones.unlock()
-	messages, err := o.tombstones.dropDeletedRows(messages, time.Now())
+	defer unlock()
+	messages, err = o.tombstones.dropDeletedRows(messages, time.Now())
 	if err != nil || len(messages) == 0 {
 		return err
 	}

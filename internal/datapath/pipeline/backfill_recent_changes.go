@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 const (
@@ -54,17 +55,6 @@ func newRecentTombstones() *recentTombstones {
 	return &recentTombstones{locked: make(chan struct{}, 1), topics: map[string]time.Time{}}
 }
 
-func (g *recentTombstones) lock(ctx context.Context) error {
-	select {
-	case g.locked <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-func (g *recentTombstones) unlock() { <-g.locked }
-
 // recordBeforePublishing records which rows the messages delete or reinsert, and must be called
 // before the messages are published. If there are such rows and a backfill is publishing, it waits
 // for that publish to end, so that a tombstone reaches Kafka after the backfill's copy of the row.
@@ -77,10 +67,11 @@ func (g *recentTombstones) recordBeforePublishing(ctx context.Context, messages 
 	if first == len(messages) {
 		return nil
 	}
-	if err := g.lock(ctx); err != nil {
+	unlock, err := wait.Acquire(ctx, g.locked, nil)
+	if err != nil {
 		return err
 	}
-	defer g.unlock()
+	defer unlock()
 	g.add(messages[first:], now)
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // Queues holds each partition's newest small transactions while the consumer lags, so that
@@ -86,10 +87,7 @@ func (q *Queues) Add(m *kafkasync.Message) {
 		rank = rankSmall
 	}
 	l.push(rank, &edit)
-	select {
-	case l.arrived <- struct{}{}:
-	default:
-	}
+	wait.Notify(l.arrived)
 }
 
 // push queues a message. A full queue drops its oldest.
