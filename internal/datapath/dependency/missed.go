@@ -43,8 +43,8 @@ func (t *Tracker) QueueLookups(rows []source.Change) (done func() bool) {
 			}
 			t.queue.addMissedRows(e, encoded)
 		}
-		last := t.queue.lastJobID()
-		done = func() bool { return t.queue.jobsAreDoneUpTo(last) }
+		last := t.queue.LastQueuedJobID()
+		done = func() bool { return t.queue.JobsDoneUpTo(last) }
 	}
 	return done
 }

@@ -168,9 +168,10 @@ func (q *queue) startNewJob(l *jobGroup) *job {
 	return l.open
 }
 
-// expediteReconciliations lets the worker write the queued requests for reconciling a generation
-// to Raft at once, without the usual pause between two requests.
-func (q *queue) expediteReconciliations() {
+// SaveQueuedReconciliationsNow tells the worker to write all queued reconciliation requests to Raft
+// without the usual pause. This lets the checkpoint advance sooner. A request in memory would be
+// lost in a crash, so the checkpoint cannot pass the row change that caused an unsaved request.
+func (q *queue) SaveQueuedReconciliationsNow() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, j := range q.jobs {
@@ -307,19 +308,25 @@ func (q *queue) closeOpenJob(newest *job) *job {
 	return newest
 }
 
-func (q *queue) lastJobID() uint64 {
+// LastQueuedJobID implements pipeline.Dependents.
+func (q *queue) LastQueuedJobID() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.last
 }
 
-func (q *queue) jobsAreDoneUpTo(jobID uint64) bool {
+// JobsDoneUpTo implements pipeline.Dependents. It reports whether all work that was queued when
+// LastQueuedJobID returned jobID has finished.
+func (q *queue) JobsDoneUpTo(jobID uint64) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.jobs) == 0 || q.jobs[0].id > jobID
 }
 
-func (q *queue) oldestJobAge() time.Duration {
+// OldestQueuedChangeAge returns how long the oldest queued change has been waiting, or 0 if there
+// is none. A change waits until its affected documents are published, or until a reconciliation is
+// requested instead.
+func (q *queue) OldestQueuedChangeAge() time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.jobs) == 0 {

@@ -69,8 +69,9 @@ type Config struct {
 // Tracker maps the row changes of one pipeline to the store documents that they affect. It
 // implements pipeline.Dependents, and is reused when the pipeline restarts.
 type Tracker struct {
+	*queue
+
 	cfg      Config
-	queue    *queue
 	deferred *deferredRows
 	usage    sync.Map                           // *usage, by store and table
 	tracked  atomic.Pointer[trackedGenerations] // nil before the first run
@@ -362,20 +363,3 @@ func (t *Tracker) TablesTrackedForGeneration(consumerGroup string) (*source.Trac
 	}
 	return nil, time.Time{}
 }
-
-// LastQueuedJobID implements pipeline.Dependents.
-func (t *Tracker) LastQueuedJobID() uint64 { return t.queue.lastJobID() }
-
-// JobsDoneUpTo implements pipeline.Dependents. It reports whether all work that was queued when
-// LastQueuedJobID returned jobID has finished.
-func (t *Tracker) JobsDoneUpTo(jobID uint64) bool { return t.queue.jobsAreDoneUpTo(jobID) }
-
-// OldestQueuedChangeAge returns how long the oldest queued change has been waiting, or 0 if there
-// is none. A change waits until its affected documents are published, or until a reconciliation is
-// requested instead.
-func (t *Tracker) OldestQueuedChangeAge() time.Duration { return t.queue.oldestJobAge() }
-
-// SaveQueuedReconciliationsNow tells the worker to write all queued reconciliation requests to Raft
-// without the usual pause. This lets the checkpoint advance sooner. A request in memory would be
-// lost in a crash, so the checkpoint cannot pass the row change that caused an unsaved request.
-func (t *Tracker) SaveQueuedReconciliationsNow() { t.queue.expediteReconciliations() }

@@ -164,16 +164,19 @@ func (w *UpdateMessageBuilder) AppendUpdateForKey(dst []kafkasync.Message, buf *
 			w.row[i].Kind = kind
 		}
 	}
+	return w.plan.appendUpdateOnce(dst, buf, trigger, w.row)
+}
+
+// appendUpdateOnce appends an update message for a row that trigger affects, unless trigger's
+// transaction already has a message for that row.
+func (p *tableMessageLayout) appendUpdateOnce(dst []kafkasync.Message, buf *Buffer, trigger *source.Change, row []source.Value) ([]kafkasync.Message, error) {
 	at := len(buf.bytes)
-	dst, err := w.plan.appendRowMessage(dst, buf, trigger, kafkasync.Updated, w.row, nil)
-	if err != nil {
-		return dst, err
-	}
-	if last := len(dst) - 1; !buf.sentRows.addIfNew(&dst[last]) {
+	dst, err := p.appendRowMessage(dst, buf, trigger, kafkasync.Updated, row, nil)
+	if last := len(dst) - 1; err == nil && !buf.sentRows.addIfNew(&dst[last]) {
 		buf.bytes = buf.bytes[:at]
 		return dst[:last], nil
 	}
-	return dst, nil
+	return dst, err
 }
 
 // keyAndPayloadColumns returns the columns of the key, followed by the other columns of the

@@ -137,19 +137,11 @@ func (t *touchRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf 
 			t.row[i].Kind = from.kind
 		}
 	}
-	at := len(buf.bytes)
-	dst, err := t.direct.appendRowMessage(dst, buf, c, kafkasync.Updated, t.row, nil)
-	if err != nil {
-		return dst, err
-	}
-	if t.chained {
+	dst, err := t.direct.appendUpdateOnce(dst, buf, c, t.row)
+	if err == nil && t.chained {
 		t.addTouchQuery(buf, row, fallback, true)
 	}
-	if last := len(dst) - 1; !buf.sentRows.addIfNew(&dst[last]) {
-		buf.bytes = buf.bytes[:at]
-		return dst[:last], nil
-	}
-	return dst, nil
+	return dst, err
 }
 
 // addTouchQuery adds a query to buf that selects the rows of t.table that a changed
