@@ -129,8 +129,7 @@ func leaderAddress(found pollResult) string {
 	for _, r := range found.replies {
 		for _, m := range r.members {
 			if string(m.ID) == r.leader {
-				address, _ := splitAddress(m.Address)
-				return address
+				return peerOf(m).Address
 			}
 		}
 	}

@@ -55,6 +55,12 @@ func splitAddress(address raft.ServerAddress) (hostPort, incarnation string) {
 	return hostPort, incarnation
 }
 
+// peerOf returns the node ID and the host:port of a member.
+func peerOf(member raft.Server) Peer {
+	address, _ := splitAddress(member.Address)
+	return Peer{ID: nodeIDOf(member.ID), Address: address}
+}
+
 func isAwaitingJoin(s raft.Server) bool {
 	_, incarnation := splitAddress(s.Address)
 	return incarnation == pendingDataDirID

@@ -29,30 +29,19 @@ const bootstrapWaitTimeouts = 4
 // discovery finds the node's cluster when the data directory is empty, and whenever no leader has
 // been known for a long time.
 type discovery struct {
-	cfg              Config
-	caller           *peerClient
-	storage          *storage
-	addressOverrides *addressOverrides
-	address          string // this node's advertised address
-	processID        string // see Node.process
+	node    *Node
+	storage *storage
+	address string // this node's advertised address
 
 	// seen holds each node's latest reply since the leader was lost. A node with an empty data
 	// directory exits when it finds that a majority of the nodes have lost their data. Keeping its
 	// last reply lets this node continue to report that loss.
 	seen map[Peer]nodeInfo
-
-	admitted     <-chan struct{} // see Node.admitted
-	staleCallers <-chan string   // see Node.staleCallers
-	fatal        <-chan error    // delivers the error that stops the node
-	setWaiting   func(error)     // see Node.setNotParticipatingReason
 }
 
 // newDiscovery must be called after the node's storage and mux have been opened.
 func newDiscovery(n *Node, s *storage) *discovery {
-	return &discovery{
-		cfg: n.cfg, caller: n.caller, storage: s, addressOverrides: &n.addressOverrides, address: n.address(), processID: n.processID, seen: map[Peer]nodeInfo{},
-		admitted: n.admitted, staleCallers: n.staleCallers, fatal: n.fatal, setWaiting: n.setNotParticipatingReason,
-	}
+	return &discovery{node: n, storage: s, address: n.address(), seen: map[Peer]nodeInfo{}}
 }
 
 // joinOrBootstrap makes a node with an empty data directory join the existing cluster, and returns
@@ -71,18 +60,18 @@ func newDiscovery(n *Node, s *storage) *discovery {
 // only if all other nodes are still empty. Otherwise some of their entries may have been
 // acknowledged: see requireMajorityHasData.
 func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, error) {
-	self := raft.Server{ID: serverID(s.cfg.ID, s.storage.incarnation), Address: serverAddress(s.address, s.storage.incarnation)}
-	if len(s.cfg.Peers) == 0 {
+	self := raft.Server{ID: serverID(s.node.cfg.ID, s.storage.incarnation), Address: serverAddress(s.address, s.storage.incarnation)}
+	if len(s.node.cfg.Peers) == 0 {
 		return raft.Configuration{Servers: []raft.Server{self}}, nil
 	}
-	if len(s.cfg.Peers) == 1 {
+	if len(s.node.cfg.Peers) == 1 {
 		if err := s.checkNoExistingCluster(ctx); err != nil {
 			return raft.Configuration{}, err
 		}
 	}
-	f := clusterFormation{first: s.cfg.Peers[0].ID == s.cfg.ID, address: s.address, self: nodeInfo{id: s.cfg.ID, incarnation: s.storage.incarnation, empty: true, configuredPeers: s.cfg.Peers}}
+	f := clusterFormation{first: s.node.cfg.Peers[0].ID == s.node.cfg.ID, address: s.address, self: nodeInfo{id: s.node.cfg.ID, incarnation: s.storage.incarnation, empty: true, configuredPeers: s.node.cfg.Peers}}
 	for {
-		found := s.caller.pollNodes(ctx, s.otherNodes(nil))
+		found := s.node.caller.pollNodes(ctx, s.otherNodes(nil))
 		if f.mayBootstrap(found) {
 			servers := []raft.Server{self}
 			for _, r := range found.replies {
@@ -92,7 +81,7 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 			}
 			return raft.Configuration{Servers: servers}, nil
 		}
-		err := f.checkForConflictingPeers(found, time.Now(), leaderlessTimeouts*s.cfg.ElectionTimeout)
+		err := f.checkForConflictingPeers(found, time.Now(), leaderlessTimeouts*s.node.cfg.ElectionTimeout)
 		if err != nil {
 			return raft.Configuration{}, err
 		}
@@ -105,13 +94,13 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 				return raft.Configuration{}, err
 			}
 		}
-		s.setWaiting(errors.New(f.describeWaitReason(found, err)))
+		s.node.setNotParticipatingReason(errors.New(f.describeWaitReason(found, err)))
 		select {
 		case <-ctx.Done():
 			return raft.Configuration{}, context.Cause(ctx)
-		case <-s.admitted:
+		case <-s.node.admitted:
 			return raft.Configuration{}, nil
-		case err := <-s.fatal:
+		case err := <-s.node.fatal:
 			return raft.Configuration{}, err
 		case <-time.After(joinPollInterval):
 		}
@@ -128,11 +117,11 @@ func (s *discovery) checkNoExistingCluster(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case err := <-s.fatal:
+	case err := <-s.node.fatal:
 		return err
-	case member := <-s.staleCallers:
+	case member := <-s.node.staleCallers:
 		return dialedByUnknownClusterFault(member)
-	case <-time.After(bootstrapWaitTimeouts * s.cfg.ElectionTimeout):
+	case <-time.After(bootstrapWaitTimeouts * s.node.cfg.ElectionTimeout):
 		return nil
 	}
 }
@@ -140,8 +129,8 @@ func (s *discovery) checkNoExistingCluster(ctx context.Context) error {
 // askToJoin asks the leader to admit this node with its current incarnation (data directory ID) and
 // address, and stores the cluster's ID.
 func (s *discovery) askToJoin(ctx context.Context, leader string) error {
-	body := codec.PutString(codec.PutString(codec.PutString(nil, s.cfg.ID), s.storage.incarnation), s.address)
-	data, err := s.caller.call(ctx, leader, askJoin, body)
+	body := codec.PutString(codec.PutString(codec.PutString(nil, s.node.cfg.ID), s.storage.incarnation), s.address)
+	data, err := s.node.caller.call(ctx, leader, askJoin, body)
 	if err != nil {
 		return fmt.Errorf("joining the cluster: %w", err)
 	}
@@ -161,12 +150,12 @@ func (s *discovery) askToJoin(ctx context.Context, leader string) error {
 //   - A majority of the voters lost their data directories.
 //   - The leader is sending to a clone of this node.
 func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error {
-	every := s.cfg.ElectionTimeout
+	every := s.node.cfg.ElectionTimeout
 	silent, inspected := time.Now(), false
 	for wait.For(ctx, every) {
 		if _, leader := r.LeaderWithID(); leader != "" {
 			silent = time.Now()
-			s.setWaiting(nil)
+			s.node.setNotParticipatingReason(nil)
 			clear(s.seen)
 			// Refresh the members' addresses once, even though there is a leader. The next election
 			// needs the current addresses, and those in the Raft configuration may be stale.
@@ -203,7 +192,7 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 			return err
 		}
 		if err != nil {
-			s.setWaiting(fmt.Errorf("this node cannot follow the leader: %w", err))
+			s.node.setNotParticipatingReason(fmt.Errorf("this node cannot follow the leader: %w", err))
 		}
 		return nil
 	}
@@ -212,10 +201,10 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 	}
 	if err := requireMajorityHasData(members, slices.Collect(maps.Values(s.seen))); err != nil {
 		// Keep running, so that this node's data is preserved and its status shows the error.
-		s.setWaiting(err)
+		s.node.setNotParticipatingReason(err)
 		return nil
 	}
-	s.setWaiting(noLeaderError(found))
+	s.node.setNotParticipatingReason(noLeaderError(found))
 	return nil
 }
 
@@ -225,7 +214,7 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 // The check contacts every address known for this node, and asks for the process ID. It misses a
 // duplicate that runs an older release, which does not support that request.
 func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []raft.Server, found pollResult) error {
-	self, addresses := serverID(s.cfg.ID, s.storage.incarnation), map[string]bool{}
+	self, addresses := serverID(s.node.cfg.ID, s.storage.incarnation), map[string]bool{}
 	for _, r := range found.replies {
 		members = slices.Concat(members, r.members)
 	}
@@ -236,11 +225,11 @@ func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []ra
 	}
 	for address := range addresses {
 		asking, cancel := context.WithTimeout(ctx, peerDialTimeout)
-		data, err := s.caller.call(asking, address, askProcessID, nil)
+		data, err := s.node.caller.call(asking, address, askProcessID, nil)
 		cancel()
 		answer := &codec.Reader{Rest: data}
-		if member, process := answer.Text(), answer.Text(); err == nil && answer.CheckFullyDecoded() == nil && member == string(self) && process != s.processID {
-			return clonedDataDirFault(s.cfg.ID, address)
+		if member, process := answer.Text(), answer.Text(); err == nil && answer.CheckFullyDecoded() == nil && member == string(self) && process != s.node.processID {
+			return clonedDataDirFault(s.node.cfg.ID, address)
 		}
 	}
 	return nil
@@ -250,9 +239,9 @@ func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []ra
 // replies from nodes of other clusters.
 func (s *discovery) refreshMemberAddresses(ctx context.Context, r *raft.Raft) ([]raft.Server, pollResult) {
 	members := r.GetConfiguration().Configuration().Servers
-	found := s.caller.pollNodes(ctx, s.otherNodes(members))
+	found := s.node.caller.pollNodes(ctx, s.otherNodes(members))
 	found.replies = slices.DeleteFunc(found.replies, func(r reply) bool { return r.cluster != s.storage.clusterID() && !r.hasNoCluster() })
-	s.addressOverrides.updateFromPoll(members, found)
+	s.node.addressOverrides.updateFromPoll(members, found)
 	return members, found
 }
 
@@ -261,15 +250,14 @@ func (s *discovery) refreshMemberAddresses(ctx context.Context, r *raft.Raft) ([
 func (s *discovery) otherNodes(members []raft.Server) []Peer {
 	var others []Peer
 	add := func(p Peer) {
-		if p.ID != s.cfg.ID && !slices.Contains(others, p) {
+		if p.ID != s.node.cfg.ID && !slices.Contains(others, p) {
 			others = append(others, p)
 		}
 	}
 	for _, m := range members {
-		address, _ := splitAddress(m.Address)
-		add(Peer{ID: nodeIDOf(m.ID), Address: address})
+		add(peerOf(m))
 	}
-	for _, p := range s.cfg.Peers {
+	for _, p := range s.node.cfg.Peers {
 		add(p)
 	}
 	return others

@@ -18,9 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// maintainInterval is the interval at which the leader checks the members. A single node uses
-// maintainAloneInterval.
-const maintainInterval, maintainAloneInterval = 100 * time.Millisecond, 5 * time.Second
+// maintainInterval is the interval at which the leader checks the members.
+const maintainInterval = 100 * time.Millisecond
 
 // membership changes the cluster's members. It is used on the leader only.
 type membership struct {
@@ -44,12 +43,11 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, member := range m.node.addressOverrides.membersWithCurrentAddresses(r) {
-		address, _ := splitAddress(member.Address)
-		switch {
-		case nodeIDOf(member.ID) == p.ID && address == p.Address:
+		switch known := peerOf(member); {
+		case known == p:
 			return nil
-		case nodeIDOf(member.ID) == p.ID || address == p.Address:
-			return fmt.Errorf("node %q at %s is already a member", nodeIDOf(member.ID), address)
+		case known.ID == p.ID || known.Address == p.Address:
+			return fmt.Errorf("node %q at %s is already a member", known.ID, known.Address)
 		}
 	}
 	return m.node.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future {
@@ -101,8 +99,8 @@ func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error 
 func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Server, without string) error {
 	var others []Peer
 	for _, member := range members {
-		if address, _ := splitAddress(member.Address); member.Suffrage == raft.Voter && nodeIDOf(member.ID) != without && nodeIDOf(member.ID) != m.node.cfg.ID {
-			others = append(others, Peer{ID: nodeIDOf(member.ID), Address: address})
+		if p := peerOf(member); member.Suffrage == raft.Voter && p.ID != without && p.ID != m.node.cfg.ID {
+			others = append(others, p)
 		}
 	}
 	found := m.node.caller.pollNodes(ctx, others)
@@ -201,18 +199,11 @@ func (m *membership) joinRefusedFault(ctx context.Context, id, address string) e
 // previous leader left behind. A member becomes stale when its node rejoins with a new data
 // directory.
 func (m *membership) maintainWhileLeader(ctx context.Context, r *raft.Raft, self raft.Server, ended <-chan struct{}) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	for pause := maintainInterval; ; {
+	for {
 		select {
-		case <-ctx.Done():
-			return
 		case <-ended:
 			return
-		case <-time.After(pause):
-		}
-		if m.node.cfg.Address == "" {
-			pause = maintainAloneInterval
+		case <-time.After(maintainInterval):
 		}
 		if err := m.promoteAndPruneMembers(ctx, r, self); err != nil {
 			m.node.cfg.Logger.Debug("managing cluster membership failed", "err", err)
@@ -256,8 +247,7 @@ func (m *membership) caughtUpNonvoters(ctx context.Context, r *raft.Raft) map[ra
 	var learners []Peer
 	for _, member := range m.node.addressOverrides.membersWithCurrentAddresses(r) {
 		if member.Suffrage != raft.Voter && !isAwaitingJoin(member) {
-			address, _ := splitAddress(member.Address)
-			learners = append(learners, Peer{ID: nodeIDOf(member.ID), Address: address})
+			learners = append(learners, peerOf(member))
 		}
 	}
 	ready := map[raft.ServerID]bool{}

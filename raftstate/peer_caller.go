@@ -169,8 +169,7 @@ func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, 
 	if !ok {
 		return nil, fmt.Errorf("querying node %q: %w", id, ErrNotMember)
 	}
-	address, _ := splitAddress(m.Address)
-	answer, err := n.caller.call(ctx, address, askMember, payload)
+	answer, err := n.caller.call(ctx, peerOf(m).Address, askMember, payload)
 	if err != nil {
 		return nil, fmt.Errorf("querying node %q: %w", id, err)
 	}

@@ -139,8 +139,8 @@ func (n *Node) hasQuorumWithoutSelf(ctx context.Context, r *raft.Raft) bool {
 			continue
 		}
 		voters++
-		if address, _ := splitAddress(m.Address); m.ID != n.memberID() {
-			others = append(others, Peer{ID: nodeIDOf(m.ID), Address: address})
+		if m.ID != n.memberID() {
+			others = append(others, peerOf(m))
 		}
 	}
 	return len(others) > voters/2 && len(n.caller.pollNodes(ctx, others).replies) > voters/2

@@ -105,9 +105,8 @@ func (n *Node) transferToBestVoter(ctx context.Context, r *raft.Raft, to string)
 	var voters []Peer
 	servers := map[string]raft.Server{}
 	for _, m := range n.addressOverrides.membersWithCurrentAddresses(r) {
-		address, _ := splitAddress(m.Address)
 		if m.Suffrage == raft.Voter && m.ID != n.memberID() && (to == "" || to == nodeIDOf(m.ID)) {
-			voters = append(voters, Peer{ID: nodeIDOf(m.ID), Address: address})
+			voters = append(voters, peerOf(m))
 			servers[nodeIDOf(m.ID)] = m
 		}
 	}
