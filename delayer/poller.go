@@ -28,15 +28,6 @@ type offsetPoller struct {
 	lostBrokers group.LostBrokerDetector
 }
 
-// backlog describes the messages of a topic that have yet to be resent. See the exported type
-// Counts for the meaning of each field.
-type backlog struct {
-	waiting int64
-	next    time.Time
-	overdue time.Duration // negative if the next message is not due yet
-	settled bool
-}
-
 // run polls the offsets until ctx ends. A failed poll is only shown in the status; it does not make
 // the member leave the group.
 func (s *offsetPoller) run(ctx context.Context) {
@@ -60,32 +51,32 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 		return
 	}
 	s.lostBrokers = group.LostBrokerDetector{}
-	backlogs := make(map[string]backlog, len(topics))
+	backlogs := make(map[string]Counts, len(topics))
 	for _, topic := range topics {
-		backlogs[topic] = backlog{settled: true}
+		backlogs[topic] = Counts{Settled: true}
 	}
 	ends := make(map[rdkafka.PartitionKey]int64, len(partitions))
 	for _, p := range partitions {
 		b, key := backlogs[p.Topic], p.Key()
 		before, inspected := s.ends[key]
-		b.settled = b.settled && inspected && p.Committed >= before && !hasMessageToResend(p) && !p.Leaderless
+		b.Settled = b.Settled && inspected && p.Committed >= before && !hasMessageToResend(p) && !p.Leaderless
 		if !p.Leaderless {
 			ends[key] = p.End
 		}
 		if p.Committed < p.End { // End was fetched first, so the group may have passed it
-			b.waiting += max(0, p.End-chooseStartOffset(p, pairs[p.Topic], false).offset)
+			b.Waiting += max(0, p.End-chooseStartOffset(p, pairs[p.Topic], false).offset)
 		}
 		if n, ok := parseCommitMeta(p.Note); ok && p.Committed >= 0 && n.id == p.ID && n.next != 0 {
-			if at := time.UnixMilli(n.next); b.next.IsZero() || at.Before(b.next) {
-				b.next = at
+			if at := time.UnixMilli(n.next); b.NextDue.IsZero() || at.Before(b.NextDue) {
+				b.NextDue = at
 			}
 		}
 		backlogs[p.Topic] = b
 	}
 	now := time.UnixMilli(s.cfg.Clock.readNodeAndBrokerTime().broker)
 	for topic, b := range backlogs {
-		if !b.next.IsZero() {
-			b.overdue = now.Sub(b.next)
+		if !b.NextDue.IsZero() {
+			b.Overdue = now.Sub(b.NextDue) // negative if the next message is not due yet
 			backlogs[topic] = b
 		}
 	}

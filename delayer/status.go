@@ -135,13 +135,13 @@ func (s *Status) setPollError(err error) {
 
 // setPollResult stores the result of an offset poll: each topic's backlog, and the error for
 // leaderless partitions, if any. It drops the topics that are not in found.
-func (s *Status) setPollResult(found map[string]backlog, leaderless error) {
+func (s *Status) setPollResult(found map[string]Counts, leaderless error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pollErr, s.leaderless, s.polledAt = nil, leaderless, time.Now()
 	for topic, b := range found {
 		c := s.countsFor(topic)
-		c.Waiting, c.NextDue, c.Overdue, c.Settled = b.waiting, b.next, b.overdue, b.settled
+		c.Waiting, c.NextDue, c.Overdue, c.Settled = b.Waiting, b.NextDue, b.Overdue, b.Settled
 	}
 	maps.DeleteFunc(s.topics, func(topic string, _ *Counts) bool {
 		_, ok := found[topic]

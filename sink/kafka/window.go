@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -42,9 +43,7 @@ func (w *inFlightWindow) releaseAcked(records, bytes int64) {
 // fail keeps the first failure and wakes Publish.
 func (w *inFlightWindow) fail(err error) {
 	w.mu.Lock()
-	if w.failed == nil {
-		w.failed = err
-	}
+	w.failed = cmp.Or(w.failed, err)
 	w.mu.Unlock()
 	wait.Notify(w.wake)
 }
