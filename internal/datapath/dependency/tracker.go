@@ -352,12 +352,8 @@ func (t *Tracker) awaitQueryAnalysis(ctx context.Context, generations []Generati
 // the generation with the given consumer group, and since when. It returns nil if the pipeline is
 // not mapping changes to that generation's documents.
 func (t *Tracker) TablesTrackedForGeneration(consumerGroup string) (*source.Trace, time.Time) {
-	current := t.tracked.Load()
-	if current == nil || current.partial {
-		return nil, time.Time{}
-	}
-	for i := range current.generations {
-		if gen := &current.generations[i]; gen.Group == consumerGroup {
+	if current := t.tracked.Load(); current != nil && !current.partial {
+		if gen := current.byGroup[consumerGroup]; gen != nil {
 			return gen.Trace, current.builtAt
 		}
 	}

@@ -135,21 +135,13 @@ func (r *Router) NewUpdateMessageBuilder(table string, definition source.Descrip
 	if rule == nil || rule.Unpublished {
 		return nil, fmt.Errorf("preparing messages for table %s: no table rule publishes the table", table)
 	}
-	key, payload, err := rule.chooseKeyAndPayload(table, definition.Columns, definition.PrimaryKey)
+	p, payload, err := r.layoutFromDefinition(table, rule, definition)
 	if err != nil {
 		return nil, err
 	}
-	topic, err := r.topicNameWithoutReserving(table, rule)
-	if err != nil {
-		return nil, err
-	}
-	layout := &source.Table{Name: table, Columns: keyAndPayloadColumns(key, payload), PrimaryKey: definition.PrimaryKey}
-	w := &UpdateMessageBuilder{plan: r.buildMessageLayout(layout, rule, topic, key, payload), row: make([]source.Value, len(layout.Columns))}
-	w.plan.messageTemplate.For = consumer
-	for _, name := range key {
-		w.kinds = append(w.kinds, integerKindOf(definition.Forms[name]))
-	}
-	return w, w.plan.initEncoder(payload, definition.Types)
+	p.messageTemplate.For = consumer
+	kinds := slicesx.Map(p.key, func(i int) source.Kind { return integerKindOf(definition.Forms[p.table.Columns[i]]) })
+	return &UpdateMessageBuilder{plan: p, kinds: kinds, row: make([]source.Value, len(p.table.Columns))}, p.initEncoder(payload, definition.Types)
 }
 
 // AppendUpdateForKey appends an update message for the row with the given key. trigger is the
@@ -179,14 +171,22 @@ func (p *tableMessageLayout) appendUpdateOnce(dst []kafkasync.Message, buf *Buff
 	return dst, err
 }
 
-// keyAndPayloadColumns returns the columns of the key, followed by the other columns of the
-// payload.
-func keyAndPayloadColumns(key []string, payload []Column) []string {
+// layoutFromDefinition returns the message layout, without an encoder, for rows that have the
+// columns of the key, followed by the other columns of the payload. It reserves no topic.
+func (r *Router) layoutFromDefinition(table string, rule *rule, definition source.Description) (*tableMessageLayout, []Column, error) {
+	key, payload, err := rule.chooseKeyAndPayload(table, definition.Columns, definition.PrimaryKey)
+	if err != nil {
+		return nil, nil, err
+	}
+	topic, err := r.topicNameWithoutReserving(table, rule)
+	if err != nil {
+		return nil, nil, err
+	}
 	columns := slices.Clone(key)
 	for _, c := range payload {
 		columns = slicesx.AppendNew(columns, c.Source)
 	}
-	return columns
+	return r.buildMessageLayout(&source.Table{Name: table, Columns: columns, PrimaryKey: definition.PrimaryKey}, rule, topic, key, payload), payload, nil
 }
 
 // integerKindOf returns source.Int or source.BigInt for an integer column, and 0 for any other

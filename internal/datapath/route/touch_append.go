@@ -185,25 +185,18 @@ func (p *tableMessageLayout) buildTouchPlan(described *map[string]source.Descrip
 // unchanged.
 func (p *tableMessageLayout) prepareParentMessage(t *touchRulePlan, given *TouchRule, described map[string]source.Description) {
 	own, parent := described[p.table.Name], described[t.table]
-	rule := p.router.findRule(t.table)
-	key, payload, err := rule.chooseKeyAndPayload(t.table, parent.Columns, parent.PrimaryKey)
+	direct, payload, err := p.router.layoutFromDefinition(t.table, p.router.findRule(t.table), parent)
 	if err != nil {
 		return // the parent table cannot be published; the source reports why
-	}
-	topic, err := p.router.topicNameWithoutReserving(t.table, rule)
-	if err != nil {
-		return // as above
 	}
 	if why, _ := p.router.whyParentNeedsQuery(given, own, parent); why != "" {
 		return
 	}
-	table := &source.Table{Name: t.table, Columns: keyAndPayloadColumns(key, payload), PrimaryKey: parent.PrimaryKey}
 	var cells []parentColumnSource
-	for _, name := range table.Columns {
+	for _, name := range direct.table.Columns {
 		at := slices.IndexFunc(given.Columns, func(c Column) bool { return c.Name == name })
 		cells = append(cells, parentColumnSource{column: slices.Index(p.table.Columns, given.Columns[at].Source), kind: integerKindOf(parent.Forms[name])})
 	}
-	direct := p.router.buildMessageLayout(table, rule, topic, key, payload)
 	if direct.initEncoder(payload, parent.Types) != nil {
 		return // the touch backfill reports the error, and retries
 	}

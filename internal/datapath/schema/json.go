@@ -97,10 +97,7 @@ func appendJSONValue(dst []byte, base source.BaseType, v source.Value, enc route
 
 // appendJSONPropertyName appends the name of a property, with its colon.
 func appendJSONPropertyName(dst []byte, name string) []byte {
-	// The ok result can be ignored: encoding a text fails only for invalid UTF-8, and property
-	// names are valid UTF-8.
-	dst, _ = route.AppendJSON(dst, &source.Value{Kind: source.Text, Bytes: []byte(name)}, route.Encoding{})
-	return append(dst, ':')
+	return append(source.AppendJSONString(dst, name), ':')
 }
 
 // toCompactJSON returns a part of a schema as compact JSON, with the keys of maps sorted.
