@@ -77,7 +77,7 @@ func mayImport() map[string][]string {
 		"source/findings": {".", "source/faults", "internal/lib/human", "internal/lib/typo"},
 
 		// Shared by the sources: loading the documents of stores.
-		"source/documents": {".", "internal/lib/visibility", "internal/lib/redial", "internal/lib/pace", "source", "internal/lib/wait"},
+		"source/documents": {".", "internal/lib/visibility", "internal/lib/redial", "internal/lib/pace", "source", "internal/lib/wait", "source/sqltree"},
 
 		// Traces a changed row to the documents that it affects, and the SQL parser for that.
 		"source/sqltree": nil,

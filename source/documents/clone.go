@@ -8,13 +8,6 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// cloneDetector is a Conn that can tell a disk clone from its original, which no checkpoint can.
-type cloneDetector interface {
-	// IsCloneOf reports, without a query, whether the connection's server only looks like the one
-	// with the given source.ServerIdentifier.StreamServerID.
-	IsCloneOf(id string) bool
-}
-
 // FollowServer implements source.ServerFollower.
 func (l *Loader[C]) FollowServer(id string) { l.FollowStream(func() string { return id }) }
 
@@ -23,8 +16,7 @@ func (l *Loader[C]) FollowStream(serverID func() string) { l.server.Store(&serve
 
 func (l *Loader[C]) isOnClone(conn C) bool {
 	id := (*l.server.Load())()
-	detector, ok := any(conn).(cloneDetector)
-	return ok && id != "" && detector.IsCloneOf(id)
+	return id != "" && conn.IsCloneOf(id)
 }
 
 // connect opens a connection to the server that the pipeline reads.

@@ -38,6 +38,9 @@ type Conn interface {
 	source.Reader
 	// IsPrimaryFor reports whether the server is still the primary that the checkpoint refers to.
 	IsPrimaryFor(ctx context.Context, checkpoint source.Position) (bool, error)
+	// IsCloneOf reports, without a query, whether the server only looks like the one with the given
+	// StreamServerID. No checkpoint can tell a disk clone from its original.
+	IsCloneOf(id string) bool
 	// Prepare prepares the statement for a query, replacing any earlier statement for that query.
 	Prepare(ctx context.Context, q source.Query) (Statement, error)
 	// OverriddenSettings returns the session settings that can affect a result and differ from a
@@ -45,6 +48,8 @@ type Conn interface {
 	OverriddenSettings(ctx context.Context) ([]OverriddenSetting, error)
 	// Set changes a setting that OverriddenSettings has returned.
 	Set(ctx context.Context, name, value string) error
+	// QueryValue runs a statement for source.Pool.
+	QueryValue(ctx context.Context, sql string) (string, error)
 }
 
 // Database holds the database-specific functions that a Loader needs.

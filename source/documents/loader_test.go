@@ -38,7 +38,9 @@ func (s *fakeDatabase) Columns() []source.ResultColumn                          
 func (s *fakeDatabase) OverriddenSettings(context.Context) ([]OverriddenSetting, error) {
 	return nil, nil
 }
-func (s *fakeDatabase) Set(context.Context, string, string) error { return nil }
+func (s *fakeDatabase) Set(context.Context, string, string) error          { return nil }
+func (s *fakeDatabase) IsCloneOf(string) bool                              { return false }
+func (s *fakeDatabase) QueryValue(context.Context, string) (string, error) { return "", nil }
 
 func (s *fakeDatabase) Run(ctx context.Context, keys []Key, _ []source.Commit, found func(int, []source.Field)) error {
 	if err := s.run(ctx, keys); err != nil {

@@ -1,9 +1,6 @@
 package documents
 
-import (
-	"context"
-	"errors"
-)
+import "context"
 
 // SetMaxConns implements source.Pool.
 func (l *Loader[C]) SetMaxConns(n int) {
@@ -15,19 +12,10 @@ func (l *Loader[C]) SetMaxConns(n int) {
 	}
 }
 
-// valueQuerier is a Conn that supports source.Pool.QueryValue.
-type valueQuerier interface {
-	QueryValue(ctx context.Context, sql string) (string, error)
-}
-
 // QueryValue implements source.Pool.
 func (l *Loader[C]) QueryValue(ctx context.Context, sql string) (value string, err error) {
 	err = l.WithConn(ctx, func(ctx context.Context, c C) (err error) {
-		querier, ok := any(c).(valueQuerier)
-		if !ok {
-			return errors.ErrUnsupported
-		}
-		value, err = querier.QueryValue(ctx, sql)
+		value, err = c.QueryValue(ctx, sql)
 		return err
 	})
 	return value, err

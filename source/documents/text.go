@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
 // InvalidQueryFault returns the Fault for an invalid query. errOffset is the offset of the error in
@@ -63,7 +64,7 @@ func ParseQueryTemplate(q source.Query, syntax Syntax) (QueryTemplate, error) {
 	// t.pieces yet.
 	last, end, cut := "", 0, 0
 	for at := 0; at < len(sql); {
-		token, comment := syntax.nextToken(sql[at:])
+		token, comment := sqltree.Syntax{MySQL: syntax == MySQL}.NextToken(sql[at:])
 		switch n := len(open); {
 		case comment && strings.ReplaceAll(token, " ", "") == "/*ids*/":
 			if n == 0 || !open[n-1].list || open[n-1].inside < cut {
@@ -93,7 +94,7 @@ func ParseQueryTemplate(q source.Query, syntax Syntax) (QueryTemplate, error) {
 func (s Syntax) blankOutSelectOptions(sql string) string {
 	result, options := []byte(sql), false
 	for at := 0; at < len(sql) && s == MySQL; {
-		token, comment := s.nextToken(sql[at:])
+		token, comment := sqltree.Syntax{MySQL: true}.NextToken(sql[at:])
 		rest := sql[at+len(token):]
 		switch strings.ToLower(token) {
 		case "select":
@@ -113,72 +114,4 @@ func (s Syntax) blankOutSelectOptions(sql string) string {
 	return string(result)
 }
 
-var (
-	afterColumn = regexp.MustCompile(`^(?i)\s*(?:[.,]|as\b|from\b)`)
-	word        = regexp.MustCompile(`^[\w$\x{80}-\x{10ffff}]+`)
-	dollarTag   = regexp.MustCompile(`^\$(?:[\pL_][\pL\w]*)?\$`)
-)
-
-// nextToken returns the string, quoted name, comment, word or single character at the start of sql.
-func (s Syntax) nextToken(sql string) (token string, comment bool) {
-	mysql := s == MySQL
-	switch c := sql[0]; {
-	case mysql && c == '#', strings.HasPrefix(sql, "--") && (!mysql || len(sql) == 2 || sql[2] <= ' '):
-		return scanToDelimiter(sql, 1, "\n"), true
-	case strings.HasPrefix(sql, "/*") && mysql:
-		// The server executes /*! and /*M! comments, so they count as SQL.
-		return scanToDelimiter(sql, 2, "*/"), !strings.HasPrefix(sql, "/*!") && !strings.HasPrefix(sql, "/*M!")
-	case strings.HasPrefix(sql, "/*"):
-		return scanNestedBlockComment(sql), true
-	case c == '\'', c == '"':
-		return scanQuotedToken(sql, 0, mysql), false
-	case c == '`' && mysql:
-		return scanQuotedToken(sql, 0, false), false
-	case !mysql && (strings.HasPrefix(sql, "E'") || strings.HasPrefix(sql, "e'")):
-		return scanQuotedToken(sql, 1, true), false
-	case !mysql && dollarTag.MatchString(sql):
-		tag := dollarTag.FindString(sql)
-		return scanToDelimiter(sql, len(tag), tag), false
-	}
-	return sql[:max(1, len(word.FindString(sql)))], false
-}
-
-// scanToDelimiter searches sql[from:] for the delimiter `end`, and returns sql up to and
-// including the delimiter. It returns all of sql if the delimiter is not found.
-func scanToDelimiter(sql string, from int, end string) string {
-	if n := strings.Index(sql[from:], end); n >= 0 {
-		return sql[:from+n+len(end)]
-	}
-	return sql
-}
-
-// scanQuotedToken returns sql up to and including the quote that closes sql[openQuote]. If
-// backslashEscapes is set, a backslash escapes the next byte.
-func scanQuotedToken(sql string, openQuote int, backslashEscapes bool) string {
-	for i := openQuote + 1; i < len(sql); i++ {
-		switch {
-		case backslashEscapes && sql[i] == '\\', sql[i] == sql[openQuote] && i+1 < len(sql) && sql[i+1] == sql[openQuote]:
-			i++
-		case sql[i] == sql[openQuote]:
-			return sql[:i+1]
-		}
-	}
-	return sql
-}
-
-// scanNestedBlockComment returns the Postgres comment at the start of sql, including any nested
-// comments.
-func scanNestedBlockComment(sql string) string {
-	depth := 0
-	for i := 0; i+1 < len(sql); i++ {
-		switch sql[i : i+2] {
-		case "/*":
-			i, depth = i+1, depth+1
-		case "*/":
-			if i, depth = i+1, depth-1; depth == 0 {
-				return sql[:i+1]
-			}
-		}
-	}
-	return sql
-}
+var afterColumn = regexp.MustCompile(`^(?i)\s*(?:[.,]|as\b|from\b)`)

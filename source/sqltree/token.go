@@ -68,6 +68,20 @@ func Lex(text string, syntax Syntax) ([]Token, error) {
 	return top.Inner, err
 }
 
+// NextToken returns the token, comment or byte of white space at the start of text, which must not
+// be empty. Unlike Lex it accepts invalid SQL. An executable comment counts as a token.
+func (s Syntax) NextToken(text string) (token string, comment bool) {
+	l := &lexer{Syntax: s, text: text}
+	switch l.at = l.commentLen(text); l.at {
+	case 0:
+		_, _ = l.lexToken()
+		return text[:max(l.at, 1)], false
+	case -1:
+		l.at = len(text)
+	}
+	return text[:l.at], !l.isExecutableComment(text)
+}
+
 // lexUntilClosingBracket reads tokens up to the closing parenthesis or bracket, or to the end of
 // the text if closing is "".
 func (l *lexer) lexUntilClosingBracket(closing string, depth int) (Token, error) {
@@ -111,38 +125,44 @@ func (l *lexer) lexUntilClosingBracket(closing string, depth int) (Token, error)
 // /*ids*/, which marks the place for the list of document keys.
 func (l *lexer) skipSpaceAndComments(g *Token) error {
 	for l.at < len(l.text) {
-		switch rest := l.text[l.at:]; {
+		rest := l.text[l.at:]
+		switch n := l.commentLen(rest); {
 		case rest[0] <= ' ':
 			l.at++
-		case l.startsLineComment(rest):
-			end := strings.IndexAny(rest, map[bool]string{false: "\n\r", true: "\n"}[l.MySQL])
-			if end < 0 {
-				end = len(rest)
-			}
-			l.at += end
-		case l.MySQL && (strings.HasPrefix(rest, "/*!") || strings.HasPrefix(rest, "/*M!")):
+		case l.isExecutableComment(rest):
 			return errors.New("unsupported executable comment")
-		case strings.HasPrefix(rest, "/*"):
-			end := l.blockCommentLen(rest)
-			if end < 0 {
-				return errors.New("unterminated comment")
-			}
-			g.IDs = g.IDs || strings.ReplaceAll(rest[:end], " ", "") == "/*ids*/"
-			l.at += end
-		default:
+		case n < 0:
+			return errors.New("unterminated comment")
+		case n == 0:
 			return nil
+		default:
+			g.IDs = g.IDs || strings.ReplaceAll(rest[:n], " ", "") == "/*ids*/"
+			l.at += n
 		}
 	}
 	return nil
+}
+
+func (l *lexer) isExecutableComment(rest string) bool {
+	return l.MySQL && (strings.HasPrefix(rest, "/*!") || strings.HasPrefix(rest, "/*M!"))
 }
 
 func (l *lexer) startsLineComment(rest string) bool {
 	return l.MySQL && rest[0] == '#' || strings.HasPrefix(rest, "--") && (!l.MySQL || len(rest) == 2 || rest[2] <= ' ')
 }
 
-// blockCommentLen returns the length of the comment at the start of text, or -1 if it is
-// unterminated. Comments nest only on Postgres.
-func (l *lexer) blockCommentLen(text string) int {
+// commentLen returns the length of the comment at the start of text: 0 if there is none, and -1 if
+// it is unterminated. Comments nest only on Postgres.
+func (l *lexer) commentLen(text string) int {
+	if l.startsLineComment(text) {
+		if end := strings.IndexAny(text, map[bool]string{false: "\n\r", true: "\n"}[l.MySQL]); end >= 0 {
+			return end
+		}
+		return len(text)
+	}
+	if !strings.HasPrefix(text, "/*") {
+		return 0
+	}
 	depth := 1
 	for i := 2; i+1 < len(text); i++ {
 		switch {
