@@ -82,12 +82,9 @@ func (h *relation) primaryKey() []string {
 // replicaIdentityIndex returns the replica identity index, or nil if the replica identity is FULL,
 // NOTHING or unusable.
 func (h *relation) replicaIdentityIndex() *index {
-	for i, x := range h.Indexes {
-		if x.Usable && (h.Identity == 'd' && x.Primary || h.Identity == 'i' && x.ReplicaIdentity) {
-			return &h.Indexes[i]
-		}
-	}
-	return nil
+	return slicesx.Find(h.Indexes, func(x index) bool {
+		return x.Usable && (h.Identity == 'd' && x.Primary || h.Identity == 'i' && x.ReplicaIdentity)
+	})
 }
 
 // leafPartitionsOrSelf returns the relations that hold the rows of the table. It leaves out foreign
@@ -128,12 +125,7 @@ func (t *table) hasUsableReplicaIdentity() bool { return t.relationWithBadIdenti
 // relationWithBadIdentity returns the table or its first partition whose replica identity would
 // make UPDATE and DELETE fail once it is published, or nil.
 func (t *table) relationWithBadIdentity() *relation {
-	for _, h := range t.leafPartitionsOrSelf() {
-		if h.replicaIdentityProblem() != "" {
-			return &h
-		}
-	}
-	return nil
+	return slicesx.Find(t.leafPartitionsOrSelf(), func(h relation) bool { return h.replicaIdentityProblem() != "" })
 }
 
 // isUnlogged reports whether the table or one of its partitions is unlogged. The server refuses the
@@ -177,68 +169,54 @@ func listTables(ctx context.Context, conn *pgx.Conn, captures func(name string) 
 		return nil, classifyError(err, "listing the tables")
 	}
 	var found []table
-	at := map[uint32]int{} // index in found by OID of the root
-	var oids []uint32
 	for _, h := range heaps {
 		if captures(h.Name) {
-			at[h.OID] = len(found)
-			oids = append(oids, h.OID)
 			found = append(found, table{relation: h.relation})
 		}
 	}
-	leaves, err := queryTablesOrPartitions(ctx, conn, leavesSQL, oids)
+	leaves, err := queryPartitions(ctx, conn, tableOIDs(found)...)
 	if err != nil {
-		return nil, classifyError(err, "listing the partitions")
+		return nil, err
 	}
-	for _, l := range leaves {
-		t := &found[at[l.root]]
-		t.Leaves = append(t.Leaves, l.relation)
-		oids = append(oids, l.OID)
-	}
-	if err := loadColumnDefinitions(ctx, conn, found, at); err != nil {
-		return nil, classifyError(err, "listing the columns")
-	}
-	indexes, err := queryIndexes(ctx, conn, oids)
+	columns, err := queryColumns(ctx, conn, tableOIDs(found)...)
 	if err != nil {
-		return nil, classifyError(err, "listing the indexes")
+		return nil, err
+	}
+	indexes, err := queryIndexes(ctx, conn, tableOIDs(found)...)
+	if err != nil {
+		return nil, err
 	}
 	for i := range found {
 		t := &found[i]
-		t.Indexes = indexes[t.OID]
-		for j := range t.Leaves {
-			t.Leaves[j].Indexes = indexes[t.Leaves[j].OID]
-		}
+		t.Leaves, t.Columns, t.Indexes = leaves[t.OID], columns[t.OID], indexes[t.OID]
 	}
 	return found, nil
 }
 
 // loadColumnsAndIndexes adds the columns and indexes of a single table.
 func (t *table) loadColumnsAndIndexes(ctx context.Context, conn *pgx.Conn) error {
-	found := []table{*t}
-	if err := loadColumnDefinitions(ctx, conn, found, map[uint32]int{t.OID: 0}); err != nil {
-		return classifyError(err, "listing the columns")
-	}
-	indexes, err := queryIndexes(ctx, conn, []uint32{t.OID})
+	columns, err := queryColumns(ctx, conn, t.OID)
 	if err != nil {
-		return classifyError(err, "listing the indexes")
+		return err
 	}
-	*t = found[0]
-	t.Indexes = indexes[t.OID]
-	return nil
+	indexes, err := queryIndexes(ctx, conn, t.OID)
+	t.Columns, t.Indexes = columns[t.OID], indexes[t.OID]
+	return err
 }
 
-// loadPartitions adds the partitions of a single table, with their indexes.
-func (t *table) loadPartitions(ctx context.Context, conn *pgx.Conn) error {
-	leaves, err := queryTablesOrPartitions(ctx, conn, leavesSQL, []uint32{t.OID})
-	if err != nil {
-		return classifyError(err, "listing the partitions")
+// queryPartitions returns the partitions of tables, with their indexes, by the table's OID.
+func queryPartitions(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]relation, error) {
+	leaves, err := queryTablesOrPartitions(ctx, conn, leavesSQL, oids)
+	if err != nil || len(leaves) == 0 {
+		return nil, classifyError(err, "listing the partitions")
 	}
-	indexes, err := queryIndexes(ctx, conn, slicesx.Map(leaves, func(l relationWithRoot) uint32 { return l.OID }))
+	indexes, err := queryIndexes(ctx, conn, slicesx.Map(leaves, func(l relationWithRoot) uint32 { return l.OID })...)
+	found := map[uint32][]relation{}
 	for _, l := range leaves {
 		l.Indexes = indexes[l.OID]
-		t.Leaves = append(t.Leaves, l.relation)
+		found[l.root] = append(found[l.root], l.relation)
 	}
-	return classifyError(err, "listing the indexes")
+	return found, err
 }
 
 const relationColumnsSQL = `c.oid, n.nspname, c.relname, c.relkind::text, c.relpersistence::text,
@@ -321,19 +299,19 @@ const columnsSQL = `SELECT attrelid, attname, atttypid, format_type(atttypid, at
 	WHERE attrelid = ANY($1::oid[]) AND attnum > 0 AND NOT attisdropped
 	ORDER BY attrelid, attnum`
 
-func loadColumnDefinitions(ctx context.Context, conn *pgx.Conn, tables []table, indexByOID map[uint32]int) error {
-	rows, _ := conn.Query(ctx, columnsSQL, tableOIDs(tables)) // the rows have the error, too
+func queryColumns(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]attribute, error) {
+	rows, _ := conn.Query(ctx, columnsSQL, oids) // the rows have the error, too
+	found := map[uint32][]attribute{}
 	var oid uint32
 	var a attribute
 	var generated string
 	into := []any{&oid, &a.Name, &a.TypeOID, &a.TypeName, &a.NotNull, &generated, &a.Collation, &a.Folds, &a.Unvalidated}
 	_, err := pgx.ForEachRow(rows, into, func() error {
 		a.Generated = parseAttgenerated(generated)
-		t := &tables[indexByOID[oid]]
-		t.Columns = append(t.Columns, a)
+		found[oid] = append(found[oid], a)
 		return nil
 	})
-	return err
+	return found, classifyError(err, "listing the columns")
 }
 
 // indexesSQL lists the unique indexes of tables, except expression indexes. It omits INCLUDE
@@ -351,7 +329,7 @@ const indexesSQL = `SELECT i.indrelid, c.relname, k.columns, i.indisprimary, i.i
 	WHERE i.indrelid = ANY($1::oid[]) AND i.indisunique AND i.indexprs IS NULL
 	ORDER BY i.indrelid, c.relname`
 
-func queryIndexes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32][]index, error) {
+func queryIndexes(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]index, error) {
 	rows, _ := conn.Query(ctx, indexesSQL, oids) // the rows have the error, too
 	found := map[uint32][]index{}
 	var oid uint32
@@ -362,5 +340,5 @@ func queryIndexes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint3
 		x.Columns = nil // so that the next Scan does not overwrite the stored slice
 		return nil
 	})
-	return found, err
+	return found, classifyError(err, "listing the indexes")
 }

@@ -19,12 +19,9 @@ func (t *table) columnTypes(ctx context.Context, conn *pgx.Conn) (map[string]sou
 			made = append(made, oid)
 		}
 	}
-	var bases map[uint32]baseType
-	if len(made) > 0 {
-		var err error
-		if bases, err = baseTypes(ctx, conn, made); err != nil {
-			return nil, err
-		}
+	bases, err := baseTypes(ctx, conn, made)
+	if err != nil {
+		return nil, err
 	}
 	types := map[string]source.Type{}
 	for i := range t.Columns {

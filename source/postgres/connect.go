@@ -73,21 +73,6 @@ func login(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 	return c, nil
 }
 
-// connectReadOnly opens a read-only connection for user-supplied SQL, which may call functions.
-// Read-only mode is set after connecting: otherwise target_session_attrs=read-write would reject
-// every server.
-func connectReadOnly(ctx context.Context, settings *pgx.ConnConfig) (*pgx.Conn, error) {
-	conn, err := connect(ctx, settings)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := conn.Exec(ctx, "SET default_transaction_read_only = on"); err != nil {
-		closeConn(ctx, conn)
-		return nil, classifyError(err, "preparing to read rows")
-	}
-	return conn, nil
-}
-
 // reloadCertificates returns a copy of conn with the current contents of the URL's TLS files,
 // because certificates are renewed at run time. If a file cannot be read, for example during a
 // renewal, the copy keeps the files loaded at startup and reloadErr says why.
@@ -125,7 +110,8 @@ func withCertificateReloadError(err, reloadErr error) error {
 }
 
 // connectWalsender opens a replication connection. The caller ends it with closeConn.
-func connectWalsender(ctx context.Context, conn *pgconn.Config, doing string) (*pgconn.PgConn, error) {
+func connectWalsender(ctx context.Context, conn *pgconn.Config) (*pgconn.PgConn, error) {
+	const doing = "connecting for replication"
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn = conn.Copy()
@@ -137,7 +123,15 @@ func connectWalsender(ctx context.Context, conn *pgconn.Config, doing string) (*
 	}
 	// The connection is not read while Kafka is down, which the server would take for a dead client.
 	err = classifyError(c.Exec(ctx, "SET tcp_user_timeout = 0").Close(), doing)
-	if err = cmp.Or(err, reapplyStartupParamsIfProxied(ctx, c, conn.RuntimeParams)); err != nil {
+	err = cmp.Or(err, reapplyStartupParamsIfProxied(ctx, c, conn.RuntimeParams))
+	// A SQL_ASCII database can contain text that is not valid UTF-8. With client_encoding UTF8, the
+	// server would refuse to send a row with such text in any column, even one that we do not
+	// publish. So ask for the raw bytes. Then only a published column can fail, and the error names
+	// it.
+	if err == nil && c.ParameterStatus("server_encoding") == "SQL_ASCII" {
+		err = classifyError(c.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(), doing)
+	}
+	if err != nil {
 		closeConn(ctx, c)
 		return nil, err
 	}

@@ -21,7 +21,7 @@ type tableInventory struct {
 	// does not show.
 	schemaHash string
 
-	names, memberships map[string]int // indexes in entries
+	names, memberships map[string]*inventoryEntry // point into entries
 }
 
 // inventoryEntry is one user table, and whether it is in the publication, as seen by a catalog
@@ -72,12 +72,12 @@ func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string)
 	}
 	inv := tableInventory{
 		publication: p, entries: entries, schemaHash: shape,
-		names: make(map[string]int, len(entries)), memberships: map[string]int{},
+		names: make(map[string]*inventoryEntry, len(entries)), memberships: map[string]*inventoryEntry{},
 	}
 	for i, e := range entries {
-		inv.names[e.Name] = i
+		inv.names[e.Name] = &entries[i]
 		if e.Published {
-			inv.memberships[e.Membership] = i
+			inv.memberships[e.Membership] = &entries[i]
 		}
 	}
 	return inv, nil
@@ -144,23 +144,13 @@ func parseOIDFromCapturedTableID(id string) uint32 {
 // findIfStillInPublication returns the table whose publicationMembershipID is id. It returns nil if
 // the table was since dropped or unpublished, or the publication's options have changed.
 func (inv *tableInventory) findIfStillInPublication(id string) *inventoryEntry {
-	return inv.lookupEntry(inv.memberships, id)
+	return inv.memberships[id]
 }
 
 // byName returns the table of that name, or nil.
-func (inv *tableInventory) byName(name string) *inventoryEntry {
-	return inv.lookupEntry(inv.names, name)
-}
+func (inv *tableInventory) byName(name string) *inventoryEntry { return inv.names[name] }
 
 func (inv *tableInventory) hasTable(name string) bool { return inv.byName(name) != nil }
-
-func (inv *tableInventory) lookupEntry(indexByKey map[string]int, key string) *inventoryEntry {
-	i, ok := indexByKey[key]
-	if !ok {
-		return nil
-	}
-	return &inv.entries[i]
-}
 
 // endOfWAL returns the server's WAL insert position.
 func endOfWAL(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {

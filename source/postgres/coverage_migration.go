@@ -246,19 +246,13 @@ func wereRowsRewrittenSinceXID(ctx context.Context, conn *pgx.Conn, table string
 // A table is left out if all its partitions were truncated in one transaction. That is taken for a
 // TRUNCATE of the whole table, which is decoded normally. A table with only one partition is never
 // left out, because either kind of TRUNCATE looks the same there.
-func queryTruncatedPartitions(ctx context.Context, conn *pgx.Conn, changedOIDs []uint32, sinceLastPoll time.Duration) (map[uint32]bool, error) {
+func queryTruncatedPartitions(ctx context.Context, conn *pgx.Conn, changedOIDs []uint32, sinceLastPoll time.Duration) ([]uint32, error) {
 	rows, _ := conn.Query(ctx, `SELECT root FROM (
 			SELECT pg_partition_root(oid)::oid AS root, xmin::text AS changed, oid = ANY($1::oid[]) AND (reltuples < 0 OR
 				coalesce(greatest(pg_stat_get_last_analyze_time(oid), pg_stat_get_last_autoanalyze_time(oid)) > clock_timestamp() - $2::interval, false)) AS truncated
 			FROM pg_class WHERE relispartition AND relkind = 'r') part
 		GROUP BY root HAVING bool_or(truncated) AND NOT (bool_and(truncated) AND count(*) > 1 AND count(DISTINCT changed) = 1)`, changedOIDs, sinceLastPoll)
-	found := map[uint32]bool{}
-	var table uint32
-	_, err := pgx.ForEachRow(rows, []any{&table}, func() error {
-		found[table] = true
-		return nil
-	})
-	return found, err
+	return pgx.CollectRows(rows, pgx.RowTo[uint32])
 }
 
 // detectTableRewrites records a gap (missed changes) for each captured table that ALTER TABLE
@@ -297,7 +291,7 @@ func (ct *captureTracker) detectTableRewrites(ctx context.Context, conn *pgx.Con
 	return nil
 }
 
-func (ct *captureTracker) recordGapsForRewrites(ctx context.Context, conn *pgx.Conn, rewritten, truncated map[uint32]bool) error {
+func (ct *captureTracker) recordGapsForRewrites(ctx context.Context, conn *pgx.Conn, rewritten map[uint32]bool, truncated []uint32) error {
 	covered := ct.memory.CapturedTables()
 	var gaps []source.Gap
 	for _, c := range covered {
@@ -305,7 +299,7 @@ func (ct *captureTracker) recordGapsForRewrites(ctx context.Context, conn *pgx.C
 		switch table := parseOIDFromCapturedTableID(c.ID); {
 		case rewritten[table]:
 			gaps, err = ct.appendGapUnlessTableEmpty(ctx, conn, gaps, c, causeRewritten)
-		case truncated[table] && c.Until == "":
+		case slices.Contains(truncated, table) && c.Until == "":
 			// Record a gap even if the table is now empty, because consumers still hold its rows.
 			gaps, err = ct.appendGapToEndOfWAL(ctx, conn, gaps, c, causeTruncated)
 		}

@@ -183,18 +183,12 @@ var errStaleCache = errors.New("the pipeline must reconnect before the server se
 // hasWalsenderCacheBug reports whether a server of this version can keep omitting the changes of a
 // table that was just added to the publication (see invalidateWalsenderCache).
 func hasWalsenderCacheBug(version int) bool {
-	switch version / 10000 {
-	case 14:
-		return version < 140018
-	case 15:
-		return version < 150013
-	case 16:
-		return version < 160009
-	case 17:
-		return version < 170005
-	}
-	return false
+	return slices.ContainsFunc(may2025Releases(), func(fixed int) bool { return version/10000 == fixed/10000 && version < fixed })
 }
+
+// may2025Releases have fixed the bug of the walsender's cache, and introduced the one of
+// hasConcurrentDDLDecodingBug.
+func may2025Releases() []int { return []int{140018, 150013, 160009, 170005} }
 
 // capturedTableMembershipIDs returns the IDs of the captured tables' entries in the publication.
 // It omits tables whose capture is interrupted.
@@ -303,11 +297,8 @@ func queryOldestAndNewXID(ctx context.Context, conn *pgx.Conn) (oldestOpen, allo
 
 // emptySQL sums the sizes of a table and its partitions. Inheritance children are separate tables
 // and do not count.
-const emptySQL = `WITH RECURSIVE part (oid) AS (
-		SELECT $1::oid
-		UNION ALL
-		SELECT i.inhrelid FROM part p JOIN pg_class c ON c.oid = p.oid AND c.relkind = 'p' JOIN pg_inherits i ON i.inhparent = p.oid)
-	SELECT coalesce(sum(pg_relation_size(oid)), 0) = 0 FROM part`
+const emptySQL = partitionTreeSQL + `
+	SELECT coalesce(sum(pg_relation_size(oid)), 0) = 0 FROM tree`
 
 // isTableEmpty reports whether a table takes no space, so that it has never had a row or was
 // truncated. This query needs no SELECT privilege and is cheap. It returns false for a locked

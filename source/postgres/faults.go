@@ -122,10 +122,7 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 		// temporary. For example, pgoutput.so is missing for a moment during a package upgrade.
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "a file is missing on the server", Fix: "check the server's installation and the server log"}
 	}
-	if fault := faultForSQLState(pg.Code); fault.What != "" {
-		return &fault
-	}
-	return nil
+	return faultForSQLState(pg.Code)
 }
 
 // lostWALFault returns a Fault if err means that the slot's WAL is gone or undecodable, else nil.
@@ -195,58 +192,57 @@ func isAllocationOver1GBError(pg *pgconn.PgError) bool {
 	return strings.HasPrefix(pg.Message, "invalid memory alloc request size")
 }
 
-// faultForSQLState returns the Fault for an error that its SQLSTATE alone identifies, the zero
-// Fault if the code is not known.
-func faultForSQLState(code string) kafkasync.Fault {
+// faultForSQLState returns the Fault for an error that its SQLSTATE alone identifies, or nil.
+func faultForSQLState(code string) *kafkasync.Fault {
 	switch code {
 	case "08P01":
-		return kafkasync.Fault{
+		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the server does not support the replication protocol; is it a connection pooler?",
 			Fix: fixPooler,
 		}
 	case "0A000":
-		return kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not support this operation; is it a standby running Postgres 15 or earlier?", Fix: fixStandby}
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not support this operation; is it a standby running Postgres 15 or earlier?", Fix: fixStandby}
 	case "25006":
-		return kafkasync.Fault{Class: kafkasync.Wait, What: "the server is read-only", Fix: fixReadOnly}
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server is read-only", Fix: fixReadOnly}
 	case "42501":
-		return kafkasync.Fault{Class: kafkasync.Wait, What: "the role lacks a privilege", Fix: fixCheck}
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the role lacks a privilege", Fix: fixCheck}
 	case "53100":
-		return kafkasync.Fault{Class: kafkasync.Wait, What: "the server's disk is full", Fix: "free disk space on the database server"}
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's disk is full", Fix: "free disk space on the database server"}
 	case "53300":
-		return kafkasync.Fault{
+		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the server has no free connection or walsender",
 			Fix: "close unused connections, or raise max_connections or max_wal_senders and restart Postgres",
 		}
 	case "53400":
-		return kafkasync.Fault{
+		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "all replication slots are in use",
 			Fix: "drop an unused slot (SELECT slot_name, active FROM pg_replication_slots), or raise max_replication_slots and restart Postgres",
 		}
 	case "55006":
-		return kafkasync.Fault{
+		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the replication slot is in use by another process",
 			Fix: "no action is needed if a node was just replaced (the server releases the slot within " +
 				"wal_sender_timeout); otherwise stop the other process",
 		}
 	case "57014":
-		return kafkasync.Fault{What: "the server cancelled the statement"}
+		return &kafkasync.Fault{What: "the server cancelled the statement"}
 	case "57P01":
-		return kafkasync.Fault{What: "the server is shutting down, or an administrator terminated the connection"}
+		return &kafkasync.Fault{What: "the server is shutting down, or an administrator terminated the connection"}
 	case "57P02":
-		return kafkasync.Fault{What: "the server is restarting after a crash"}
+		return &kafkasync.Fault{What: "the server is restarting after a crash"}
 	case "57P03":
-		return kafkasync.Fault{What: "the server is not accepting connections yet"}
+		return &kafkasync.Fault{What: "the server is not accepting connections yet"}
 	}
 	switch code[:min(2, len(code))] { // the class of the code
 	case "08":
-		return kafkasync.Fault{What: "the connection to the server broke"}
+		return &kafkasync.Fault{What: "the connection to the server broke"}
 	case "28":
-		return kafkasync.Fault{
+		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the server rejects the credentials",
 			Fix: "correct the user in source.postgres.url, or the password in source.postgres.password",
 		}
 	}
-	return kafkasync.Fault{}
+	return nil
 }
 
 // faultForSQLState55000 distinguishes the causes of SQLSTATE 55000 (object not in

@@ -20,12 +20,8 @@ import (
 // PrepareFirstStart creates the publication, then the slot. The order matters: decoding reads the
 // catalog as of each change, so it would not find a publication created after the slot. Creating
 // the slot waits for all open transactions; check P27 lists them.
-func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (source.Position, error) {
-	at, err := s.prepareFirstStart(ctx, memory)
-	return at, s.withPipelineName(err)
-}
-
-func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineState) (source.Position, error) {
+func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (_ source.Position, err error) {
+	defer func() { err = s.withPipelineName(err) }()
 	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return "", err
@@ -341,27 +337,7 @@ func (s *Source) saveTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn,
 
 // connectReplication opens a replication connection. All of its bytes are read through w.
 func (s *Source) connectReplication(ctx context.Context, w *messageReader, application string) (*pgconn.PgConn, error) {
-	return openReplication(ctx, s.replicationConfig(w, application))
-}
-
-func openReplication(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, error) {
-	const doing = "connecting for replication"
-	conn, err := connectWalsender(ctx, cfg, doing)
-	if err != nil {
-		return nil, err
-	}
-	// A SQL_ASCII database can contain text that is not valid UTF-8. With client_encoding UTF8, the
-	// server would refuse to send a row with such text in any column, even one that we do not
-	// publish. So ask for the raw bytes. Then only a published column can fail, and the error names
-	// it.
-	if conn.ParameterStatus("server_encoding") == "SQL_ASCII" {
-		err = classifyError(conn.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(), doing)
-	}
-	if err != nil {
-		closeConn(ctx, conn)
-		return nil, err
-	}
-	return conn, nil
+	return connectWalsender(ctx, s.replicationConfig(w, application))
 }
 
 // identifySystem returns the server's system identifier, its timeline and the end of its WAL.

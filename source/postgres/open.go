@@ -86,7 +86,7 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Pipelin
 func (s *Source) connectReplicationTo(ctx context.Context, id identity, w *messageReader, application string) (*pgconn.PgConn, error) {
 	cfg := s.replicationConfig(w, application)
 	cfg.ValidateConnect = thenRequireServer(cfg.ValidateConnect, id.is)
-	return findServer(s.conn, func() (*pgconn.PgConn, error) { return openReplication(ctx, cfg) })
+	return findServer(s.conn, func() (*pgconn.PgConn, error) { return connectWalsender(ctx, cfg) })
 }
 
 // startReplication determines the start position, brings the publication up to date, and starts

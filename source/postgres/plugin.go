@@ -39,9 +39,6 @@ func (s *Source) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, pu
 			}
 		}
 	}
-	if len(userDefined) == 0 {
-		return true, nil
-	}
 	found, err := baseTypes(ctx, conn, userDefined)
 	if err != nil {
 		return false, err
@@ -112,8 +109,11 @@ const baseTypesSQL = `WITH RECURSIVE base (oid, at) AS (
 // baseTypes returns the base types of the given types. A type that was dropped, or has no binary
 // form, is missing in the result.
 func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]baseType, error) {
-	rows, _ := conn.Query(ctx, baseTypesSQL, oids) // ForEachRow returns the error
 	found := map[uint32]baseType{}
+	if len(oids) == 0 {
+		return found, nil
+	}
+	rows, _ := conn.Query(ctx, baseTypesSQL, oids) // ForEachRow returns the error
 	var oid uint32
 	var base baseType
 	_, err := pgx.ForEachRow(rows, []any{&oid, &base.oid, &base.textual}, func() error {
@@ -237,5 +237,5 @@ const fixDDLDecodingBug = "update Postgres to 14.19, 15.14, 16.10, 17.6 or later
 // invalidation messages up to 1 GB. An allocation then fails although no row is large (see
 // isAllocationOver1GBError).
 func hasConcurrentDDLDecodingBug(version int) bool {
-	return slices.Contains([]int{140018, 150013, 160009, 170005}, version)
+	return slices.Contains(may2025Releases(), version)
 }

@@ -35,7 +35,7 @@ type publication struct {
 	Schemas                          []string
 	Members                          []member
 
-	byTable map[uint32]int // indexes in Members
+	byTable map[uint32]*member // points into Members
 }
 
 // member is a table that was added to a publication by its name.
@@ -47,13 +47,7 @@ type member struct {
 }
 
 // member returns the membership of a table, or nil.
-func (p *publication) member(oid uint32) *member {
-	i, ok := p.byTable[oid]
-	if !ok {
-		return nil
-	}
-	return &p.Members[i]
-}
+func (p *publication) member(oid uint32) *member { return p.byTable[oid] }
 
 // includesTable reports whether the table is in the publication: by name, with its schema, or with
 // all tables.
@@ -102,7 +96,7 @@ func queryPublication(ctx context.Context, conn *pgx.Conn, name string) (*public
 	if err != nil {
 		return nil, err
 	}
-	p := &publication{Server: version, byTable: map[uint32]int{}}
+	p := &publication{Server: version, byTable: map[uint32]*member{}}
 	err = conn.QueryRow(ctx, publicationSQL, name).Scan(&p.OID, &p.Version, &p.Name, &p.Owned, &p.Made,
 		&p.Insert, &p.Update, &p.Delete, &p.Truncate, &p.ViaRoot, &p.AllTables, &p.Generated)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -123,7 +117,7 @@ func queryPublication(ctx context.Context, conn *pgx.Conn, name string) (*public
 		return m, err
 	})
 	for i, m := range p.Members {
-		p.byTable[m.Table] = i
+		p.byTable[m.Table] = &p.Members[i]
 	}
 	if err != nil || version < publicationSchemasVersion {
 		return p, err

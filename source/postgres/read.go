@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,7 +54,7 @@ func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 	// whose quoting assumes this setting.
 	settings.RuntimeParams["standard_conforming_strings"] = "on"
 	settings.RuntimeParams["lock_timeout"] = strconv.FormatInt(pageLockTimeout.Milliseconds(), 10)
-	conn, err := connectReadOnly(ctx, settings)
+	conn, err := connect(ctx, settings)
 	if err != nil {
 		return nil, err
 	}
@@ -63,9 +64,11 @@ func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 	const findOperators = `SELECT set_config('search_path', concat_ws(', ', nullif(current_setting('search_path'), ''), string_agg(DISTINCT quote_ident(n.nspname), ', ')), false)
 		FROM pg_extension e JOIN pg_namespace n ON n.oid = e.extnamespace
 		WHERE n.nspname <> ALL (current_schemas(true)) AND has_schema_privilege(n.oid, 'USAGE') HAVING count(*) > 0`
-	if _, err := conn.Exec(ctx, findOperators); err != nil {
+	// The user's SQL may call functions. As a startup parameter, read-only mode would make
+	// target_session_attrs=read-write reject every server.
+	if _, err := conn.Exec(ctx, "SET default_transaction_read_only = on; "+findOperators); err != nil {
 		closeConn(ctx, conn)
-		return nil, classifyError(err, "adding the schemas of extensions to search_path")
+		return nil, classifyError(err, "preparing to read rows")
 	}
 	return &pageReader{source: s, settings: settings, conn: conn}, nil
 }
@@ -146,13 +149,7 @@ func (p *pageReader) readPage(ctx context.Context, page source.Page, b *source.B
 	}
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
-	read := time.Now()
-	rows := p.conn.PgConn().ExecParams(ctx, sql, args, nil, nil, nil)
-	last, err := plan.scanRows(rows, b, read, &progress)
-	if _, closed := rows.Close(); err == nil {
-		err = closed
-	}
-	progress.Took = time.Since(read)
+	last, err := plan.fetchRows(ctx, p.conn, sql, args, b, &progress)
 	if err != nil {
 		return progress, plan.classifyReadError(err, page, p.conn.Config().User)
 	}
@@ -173,17 +170,19 @@ func (p *pageReader) BuildRowWithZeroKey(ctx context.Context, table string, b *s
 	if err != nil {
 		return err
 	}
-	rows := p.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil)
-	_, err = plan.scanRows(rows, b, time.Now(), &source.Progress{})
-	if _, closed := rows.Close(); err == nil {
-		err = closed
-	}
+	_, err = plan.fetchRows(ctx, p.conn, sql, nil, b, &source.Progress{})
 	return classifyError(err, "building a sample row of "+table)
 }
 
-// scanRows appends the rows that match the condition to b. It returns the key of the last row read,
-// whether or not that row matched.
-func (q *pagePlan) scanRows(rows *pgconn.ResultReader, b *source.Batch, read time.Time, progress *source.Progress) (last [][]byte, err error) {
+// fetchRows runs a query, and appends the rows that match the condition to b. It returns the key of
+// the last row read, whether or not that row matched.
+func (q *pagePlan) fetchRows(ctx context.Context, conn *pgx.Conn, sql string, args [][]byte, b *source.Batch, progress *source.Progress) (last [][]byte, err error) {
+	read := time.Now()
+	rows := conn.PgConn().ExecParams(ctx, sql, args, nil, nil, nil)
+	defer func() {
+		_, closed := rows.Close()
+		err, progress.Took = cmp.Or(err, closed), time.Since(read)
+	}()
 	var decoders []pgoutput.ValueDecoder
 	for rows.NextRow() {
 		if b.Size() >= source.MaxBatchBytes {

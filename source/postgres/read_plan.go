@@ -61,9 +61,11 @@ func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan
 	key := p.source.selector.Key(name, primary)
 	if t.Kind == 'p' && primary == nil && t.columnOrderOfUniqueIndex(key) == nil {
 		// Load the partitions only when needed, because there may be thousands.
-		if err := t.loadPartitions(ctx, p.conn); err != nil {
+		leaves, err := queryPartitions(ctx, p.conn, t.OID)
+		if err != nil {
 			return nil, err
 		}
+		t.Leaves = leaves[t.OID]
 	}
 	order := t.paginationColumns(key)
 	if order == nil {

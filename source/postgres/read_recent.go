@@ -79,13 +79,9 @@ func (p *pageReader) readRecentPage(ctx context.Context, page source.RecentPage,
 	end := min(at.End, at.Block+max(1, at.Span/plan.partitionsWithBlock(at.Block)))
 	sql := fmt.Sprintf("SELECT true, %s FROM %s WHERE ctid >= '(%d,%d)' AND ctid < '(%d,0)' AND %s AND (ctid, tableoid) > ('(%[3]d,%[4]d)'::tid, %[7]d::oid) "+
 		"ORDER BY ctid, tableoid LIMIT %d", strings.Join(slices.Concat(plan.wanted, plan.key), ", "), plan.quoted, at.Block, at.Offset, end, recent, at.Partition, page.Limit)
-	progress, read := source.Progress{Total: plan.total}, time.Now()
-	rows := p.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil)
-	last, err := plan.scanRows(rows, b, read, &progress)
-	if _, closed := rows.Close(); err == nil {
-		err = closed
-	}
-	if progress.Took = time.Since(read); err != nil {
+	progress := source.Progress{Total: plan.total}
+	last, err := plan.fetchRows(ctx, p.conn, sql, nil, b, &progress)
+	if err != nil {
 		return progress, err
 	}
 	next := heapCursor{Block: end, Span: min(2*at.Span, maxPageBlocks), End: at.End}

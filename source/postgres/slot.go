@@ -100,11 +100,6 @@ const slotSQL = `SELECT s.slot_name, coalesce(s.plugin, ''), coalesce(s.database
 // findSlot returns the slot of that name, or nil if there is none. The slot may belong to
 // another database or plugin.
 func findSlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, error) {
-	s, err := querySlot(ctx, conn, name)
-	return s, classifyError(err, "inspecting slot "+name)
-}
-
-func querySlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, error) {
 	s := &slotState{}
 	var inactive *time.Time
 	err := conn.QueryRow(ctx, slotSQL, name).Scan(&s.Name, &s.Plugin, &s.Database, &s.Temporary, &s.TwoPhase,
@@ -115,7 +110,7 @@ func querySlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, er
 		return nil, nil
 	}
 	if err != nil {
-		return nil, err
+		return nil, classifyError(err, "inspecting slot "+name)
 	}
 	if inactive != nil {
 		s.InactiveSince = *inactive

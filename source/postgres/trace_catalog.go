@@ -102,7 +102,9 @@ func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relatio
 	}
 	t := &table{relation: heaps[0].relation}
 	if err = t.loadColumnsAndIndexes(ctx, c.conn); err == nil && t.Kind == 'p' {
-		err = t.loadPartitions(ctx, c.conn)
+		var leaves map[uint32][]relation
+		leaves, err = queryPartitions(ctx, c.conn, t.OID)
+		t.Leaves = leaves[t.OID]
 	}
 	switch {
 	case t.isUnlogged():

@@ -4,40 +4,21 @@ import (
 	"context"
 	"errors"
 
-	"github.com/jackc/pgx/v5/pgtype"
-
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // TypeOf returns the type of a column, given the OID of its base type. precision and scale are
 // those of a numeric; 0 if it has none.
 func TypeOf(oid uint32, precision, scale int) source.Type {
-	base := source.TypeText
-	switch oid {
-	case pgtype.NumericOID:
+	switch t := slicesx.Find(builtinTypes(), func(t builtin) bool { return t.oid == oid }); {
+	case t == nil:
+		return source.Type{Base: source.TypeText}
+	case t.base == source.TypeDecimal:
 		return source.DecimalType(precision, scale)
-	case pgtype.Int2OID, pgtype.Int4OID, pgtype.OIDOID, pgtype.XIDOID, pgtype.CIDOID:
-		base = source.TypeInt
-	case pgtype.Int8OID:
-		base = source.TypeBigInt
-	case xid8OID:
-		base = source.TypeUnsigned
-	case pgtype.Float4OID, pgtype.Float8OID:
-		base = source.TypeFloat
-	case pgtype.BoolOID:
-		base = source.TypeBool
-	case pgtype.ByteaOID:
-		base = source.TypeBinary
-	case pgtype.DateOID:
-		base = source.TypeDate
-	case pgtype.TimeOID:
-		base = source.TypeTime
-	case pgtype.TimestampOID:
-		base = source.TypeLocalTimestamp
-	case pgtype.TimestamptzOID:
-		base = source.TypeTimestamp
+	default:
+		return source.Type{Base: t.base}
 	}
-	return source.Type{Base: base}
 }
 
 // typeOf returns the type of a column in the WAL. The WAL names a domain's base type, but not its

@@ -25,6 +25,7 @@ type codec struct {
 type builtin struct {
 	oid  uint32
 	name string
+	base source.BaseType
 	codec
 }
 
@@ -36,32 +37,32 @@ const xid8OID = 5069
 func builtinTypes() []builtin {
 	number, bigNumber, text := verbatimDecoder(source.Int), verbatimDecoder(source.BigInt), verbatimDecoder(source.Text)
 	return []builtin{
-		{pgtype.Int2OID, "int2", codec{number, decodeInt2}},
-		{pgtype.Int4OID, "int4", codec{number, decodeInt4}},
-		{pgtype.Int8OID, "int8", codec{bigNumber, decodeInt8}},
-		{pgtype.OIDOID, "oid", codec{number, decodeUint4}},
-		{pgtype.XIDOID, "xid", codec{number, decodeUint4}},
-		{pgtype.CIDOID, "cid", codec{number, decodeUint4}},
-		{xid8OID, "xid8", codec{bigNumber, decodeUint8}},
-		{pgtype.Float4OID, "float4", codec{floatTextDecoder(32), decodeFloat4}},
-		{pgtype.Float8OID, "float8", codec{floatTextDecoder(64), decodeFloat8}},
-		{pgtype.NumericOID, "numeric", codec{text, decodeNumeric}},
-		{pgtype.BoolOID, "bool", codec{decodeBoolText, decodeBool}},
-		{pgtype.TextOID, "text", codec{text, text}},
-		{pgtype.VarcharOID, "varchar", codec{text, text}},
-		{pgtype.BPCharOID, "bpchar", codec{text, text}},
-		{pgtype.NameOID, "name", codec{text, text}},
+		{pgtype.Int2OID, "int2", source.TypeInt, codec{number, decodeInt2}},
+		{pgtype.Int4OID, "int4", source.TypeInt, codec{number, decodeInt4}},
+		{pgtype.Int8OID, "int8", source.TypeBigInt, codec{bigNumber, decodeInt8}},
+		{pgtype.OIDOID, "oid", source.TypeInt, codec{number, decodeUint4}},
+		{pgtype.XIDOID, "xid", source.TypeInt, codec{number, decodeUint4}},
+		{pgtype.CIDOID, "cid", source.TypeInt, codec{number, decodeUint4}},
+		{xid8OID, "xid8", source.TypeUnsigned, codec{bigNumber, decodeUint8}},
+		{pgtype.Float4OID, "float4", source.TypeFloat, codec{floatTextDecoder(32), decodeFloat4}},
+		{pgtype.Float8OID, "float8", source.TypeFloat, codec{floatTextDecoder(64), decodeFloat8}},
+		{pgtype.NumericOID, "numeric", source.TypeDecimal, codec{text, decodeNumeric}},
+		{pgtype.BoolOID, "bool", source.TypeBool, codec{decodeBoolText, decodeBool}},
+		{pgtype.TextOID, "text", source.TypeText, codec{text, text}},
+		{pgtype.VarcharOID, "varchar", source.TypeText, codec{text, text}},
+		{pgtype.BPCharOID, "bpchar", source.TypeText, codec{text, text}},
+		{pgtype.NameOID, "name", source.TypeText, codec{text, text}},
 		// No binary decoder: only the server can convert a non-ASCII byte from its encoding.
-		{pgtype.QCharOID, "char", codec{decodeCharText, nil}},
-		{pgtype.UUIDOID, "uuid", codec{text, decodeUUID}},
-		{pgtype.ByteaOID, "bytea", codec{decodeByteaText, verbatimDecoder(source.Binary)}},
-		{pgtype.DateOID, "date", codec{text, decodeDate}},
-		{pgtype.TimeOID, "time", codec{text, decodeTime}},
-		{pgtype.TimetzOID, "timetz", codec{text, decodeTimetz}},
-		{pgtype.TimestampOID, "timestamp", codec{decodeTimestampText, decodeTimestamp}},
-		{pgtype.TimestamptzOID, "timestamptz", codec{decodeTimestampText, decodeTimestamptz}},
-		{pgtype.JSONOID, "json", codec{text, text}},
-		{pgtype.JSONBOID, "jsonb", codec{text, decodeJSONB}},
+		{pgtype.QCharOID, "char", source.TypeText, codec{decodeCharText, nil}},
+		{pgtype.UUIDOID, "uuid", source.TypeText, codec{text, decodeUUID}},
+		{pgtype.ByteaOID, "bytea", source.TypeBinary, codec{decodeByteaText, verbatimDecoder(source.Binary)}},
+		{pgtype.DateOID, "date", source.TypeDate, codec{text, decodeDate}},
+		{pgtype.TimeOID, "time", source.TypeTime, codec{text, decodeTime}},
+		{pgtype.TimetzOID, "timetz", source.TypeText, codec{text, decodeTimetz}},
+		{pgtype.TimestampOID, "timestamp", source.TypeLocalTimestamp, codec{decodeTimestampText, decodeTimestamp}},
+		{pgtype.TimestamptzOID, "timestamptz", source.TypeTimestamp, codec{decodeTimestampText, decodeTimestamptz}},
+		{pgtype.JSONOID, "json", source.TypeText, codec{text, text}},
+		{pgtype.JSONBOID, "jsonb", source.TypeText, codec{text, decodeJSONB}},
 	}
 }
 
