@@ -97,7 +97,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 	}
 	limit, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	switch err := c.source.validateSeek(limit, from); {
+	switch _, err := c.source.serverForSeek(limit, from); {
 	case isMissingPrivilege(err):
 		c.ErrorWithSQLFixf("M19", "the server sends its binlog only to users with this privilege", c.source.adviceToGrantReplication(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
 	case err != nil:

@@ -71,7 +71,7 @@ func (c *checker) checkTables() {
 		case strings.EqualFold(t.engine, "MEMORY"):
 			c.Warnf("M20", "a server restart empties the table, and the binlog records that only when the table is next used",
 				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quotedName()), "%s is kept in memory (ENGINE=%s)", t.fullName(), t.engine)
-		case t.engine != "" && !c.isTransactionalEngine(t.engine):
+		case t.engine != "" && !containsAny([]string{t.engine}, c.transactionalEngines):
 			c.Warnf("M20", "the engine is not transactional: if a statement fails partway, its changes are not rolled back, and are published",
 				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quotedName()), "%s uses the engine %s", t.fullName(), t.engine)
 		}
@@ -210,11 +210,6 @@ func (c *checker) checkKeyColumn(t *checkedTable, column *checkedColumn) {
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.quotedName(), quoteName(column.name), column.columnType, column.charset)+binary,
 			"the key column %q of %s has the collation %s, which is case-insensitive", column.name, t.fullName(), column.collation)
 	}
-}
-
-// isTransactionalEngine reports whether an engine of the server supports transactions.
-func (c *checker) isTransactionalEngine(engine string) bool {
-	return slices.ContainsFunc(c.transactionalEngines, func(name string) bool { return strings.EqualFold(name, engine) })
 }
 
 // preservesLetterCase reports whether the column stores a value as the client wrote it, including

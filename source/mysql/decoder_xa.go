@@ -193,7 +193,7 @@ func (dec *decoder) handleXAStatement(ctx context.Context, b *source.Batch, e *e
 // server logs the same event type for XA COMMIT ... ONE PHASE.
 func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *events.Event) error {
 	if dec.tx.onePhase != "" { // the previous batch was full
-		return dec.commitOnePhase(ctx, b, e, dec.tx.onePhase)
+		return dec.finishPreparedXA(ctx, b, e, dec.tx.onePhase, true)
 	}
 	xid := dec.tx.xid
 	if xid == "" || len(e.Body()) == 0 {
@@ -201,7 +201,7 @@ func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *eve
 	}
 	if e.Body()[0] != 0 { // one-phase commit
 		dec.tx.xid, dec.tx.onePhase = "", xid
-		return dec.commitOnePhase(ctx, b, e, xid)
+		return dec.finishPreparedXA(ctx, b, e, xid, true)
 	}
 	if dec.at.kind == kindMySQL {
 		// Add the GTID to the position only at XA COMMIT or XA ROLLBACK, so that a restart rereads
@@ -214,7 +214,7 @@ func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *eve
 	return dec.advancePosition(e)
 }
 
-// finishPreparedXA commits or rolls back a transaction that was prepared.
+// finishPreparedXA commits or rolls back an XA transaction whose events are buffered.
 func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *events.Event, xid string, commits bool) error {
 	branch, known := dec.prepared.byXID[xid]
 	if !known {
@@ -265,16 +265,6 @@ func (dec *decoder) addPurgedGTIDs(gone gtid.Set) bool {
 	dec.at.set, dec.moved = dec.at.set.Union(changed), true
 	dec.ended.file, dec.ended.offset = dec.file, dec.offset
 	return true
-}
-
-// commitOnePhase handles XA COMMIT ... ONE PHASE. It adds the transaction's buffered rows to the
-// batch, and ends the transaction.
-func (dec *decoder) commitOnePhase(ctx context.Context, b *source.Batch, e *events.Event, xid string) error {
-	if err := dec.replayXAEvents(ctx, b, dec.prepared.byXID[xid]); err != nil {
-		return err
-	}
-	dec.prepared.drop(xid)
-	return dec.endTransaction(e)
 }
 
 // replayXAEvents processes the buffered events as part of the committing transaction. If it returns

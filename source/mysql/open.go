@@ -89,12 +89,8 @@ func (s *Source) open(ctx context.Context, checkpoint position, memory source.Pi
 
 // PrepareFirstStart records the tables that are captured from now on, and returns the end of the
 // binlog. It creates nothing on the server.
-func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (source.Position, error) {
-	at, err := s.prepareFirstStart(ctx, memory)
-	return at, s.withPipelineName(err)
-}
-
-func (s *Source) prepareFirstStart(ctx context.Context, memory source.PipelineState) (source.Position, error) {
+func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (_ source.Position, err error) {
+	defer func() { err = s.withPipelineName(err) }()
 	c, err := s.connect(ctx)
 	if err != nil {
 		return "", err

@@ -29,11 +29,10 @@ type keyPart struct {
 // type that the server reports.
 func (k *keyPart) chooseLiteralFormat(f *mysql.Field) {
 	k.timestamp = f.Type == mysql.MYSQL_TYPE_TIMESTAMP
-	switch f.Type {
-	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG,
-		mysql.MYSQL_TYPE_BIT, mysql.MYSQL_TYPE_NEWDECIMAL, mysql.MYSQL_TYPE_FLOAT, mysql.MYSQL_TYPE_DOUBLE:
+	switch wireTypeOf(f) {
+	case sentInteger, sentDecimal, sentFloat, sentDouble:
 		k.quote = validateNumericLiteral
-	case mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_NEWDATE, mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP, mysql.MYSQL_TYPE_TIME:
+	case sentDate, sentTime, sentDatetime, sentTimestamp:
 		k.quote = quoteLiteral
 	default:
 		charset := rows.CharsetOf(uint64(f.Charset))

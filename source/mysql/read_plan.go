@@ -197,12 +197,32 @@ func (i *indexFacts) consistsOfColumns(key []string) bool {
 // loadTableFacts reads from the catalog how a table is defined.
 func (r *reader) loadTableFacts(ctx context.Context, table string) (*tableFacts, error) {
 	schema, name := source.SplitName(table)
-	f := &tableFacts{schema: schema, name: name}
-	found, err := r.queryTableFacts(ctx, "reading the definition of "+table, f)
-	if err != nil || found {
-		return f, err
+	f, operation, sql := &tableFacts{schema: schema, name: name}, "reading the definition of "+table, r.tableFactsSQL(schema, name)
+	rows, err := r.session.queryStrings(ctx, operation, sql[0])
+	if err != nil || len(rows) == 0 {
+		return nil, cmp.Or(err, r.invisibleTableFault(table))
 	}
-	return nil, r.invisibleTableFault(table)
+	if f.total, err = strconv.ParseInt(rows[0][0], 10, 64); err != nil {
+		return nil, fmt.Errorf("%s: %w", operation, err)
+	}
+	rows, err = r.session.queryStrings(ctx, operation, sql[1])
+	if err != nil {
+		return nil, err
+	}
+	for _, row := range rows {
+		c := columnFacts{name: row[0], dataType: strings.ToLower(row[1]), definition: row[2], rowEnd: row[3] == "1"}
+		if c.bytes, err = strconv.Atoi(row[4]); err != nil {
+			return nil, fmt.Errorf("%s: %w", operation, err)
+		}
+		if c.dataType == "enum" {
+			c.elements = ddl.StringLiterals(row[2])
+		}
+		f.columns = append(f.columns, c)
+	}
+	if err := f.loadUniqueIndexes(ctx, r.session, operation, sql[2]); err != nil || len(f.columns) == 0 {
+		return nil, cmp.Or(err, r.invisibleTableFault(table))
+	}
+	return f, nil
 }
 
 // tableFactsSQL returns the queries for a table's size, columns and unique indexes.
@@ -218,32 +238,6 @@ func (r *reader) tableFactsSQL(schema, table string) []string {
 			" COALESCE(CHARACTER_OCTET_LENGTH, 0) FROM information_schema.COLUMNS" + where + " ORDER BY ORDINAL_POSITION",
 		uniqueIndexesSQL(schema, table, ignored),
 	}
-}
-
-func (r *reader) queryTableFacts(ctx context.Context, operation string, f *tableFacts) (found bool, err error) {
-	sql := r.tableFactsSQL(f.schema, f.name)
-	rows, err := r.session.queryStrings(ctx, operation, sql[0])
-	if err != nil || len(rows) == 0 {
-		return false, err
-	}
-	if f.total, err = strconv.ParseInt(rows[0][0], 10, 64); err != nil {
-		return false, fmt.Errorf("%s: %w", operation, err)
-	}
-	rows, err = r.session.queryStrings(ctx, operation, sql[1])
-	if err != nil {
-		return false, err
-	}
-	for _, row := range rows {
-		c := columnFacts{name: row[0], dataType: strings.ToLower(row[1]), definition: row[2], rowEnd: row[3] == "1"}
-		if c.bytes, err = strconv.Atoi(row[4]); err != nil {
-			return false, fmt.Errorf("%s: %w", operation, err)
-		}
-		if c.dataType == "enum" {
-			c.elements = ddl.StringLiterals(row[2])
-		}
-		f.columns = append(f.columns, c)
-	}
-	return len(f.columns) > 0, f.loadUniqueIndexes(ctx, r.session, operation, sql[2])
 }
 
 // emptyPageSQL returns a statement with the columns and the index of a page, but no rows.

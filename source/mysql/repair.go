@@ -35,11 +35,6 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 	return !was.hasReached(at), nil
 }
 
-func (s *Source) validateSeek(ctx context.Context, at position) error {
-	_, err := s.serverForSeek(ctx, at)
-	return err
-}
-
 // serverForSeek returns the server that can send the binlog after a position.
 func (s *Source) serverForSeek(ctx context.Context, at position) (server, error) {
 	c, err := s.connectForResume(ctx, at)
@@ -126,7 +121,8 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
 	defer cancel()
 	if s.mariaDB() { // MariaDB reveals a purge only to a dump request
-		if err := s.catchUp.asRetryableIfCatchingUp(s.validateSeek(ctx, at)); err != nil {
+		_, err := s.serverForSeek(ctx, at)
+		if err := s.catchUp.asRetryableIfCatchingUp(err); err != nil {
 			return kept, s.withPipelineName(err)
 		}
 	}

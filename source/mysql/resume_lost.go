@@ -79,12 +79,8 @@ func (s *Source) recordLostBinlog(ctx context.Context, memory source.PipelineSta
 
 // RecoverFromLogLoss implements source.Repairable. Nothing has to be prepared: reading resumes at
 // the end of the binlog.
-func (s *Source) RecoverFromLogLoss(ctx context.Context, _, earlier source.Position, memory source.PipelineState) (source.Position, error) {
-	at, err := s.recoverFromLogLoss(ctx, earlier, memory)
-	return at, s.withPipelineName(err)
-}
-
-func (s *Source) recoverFromLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (source.Position, error) {
+func (s *Source) RecoverFromLogLoss(ctx context.Context, _, earlier source.Position, memory source.PipelineState) (_ source.Position, err error) {
+	defer func() { err = s.withPipelineName(err) }()
 	c, err := s.connectAfterLogLoss(ctx, earlier, memory)
 	if err != nil {
 		return "", err

@@ -88,7 +88,7 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 	for {
 		changes, pos := len(b.Changes), b.Pos
 		if err := s.addQueuedEventsToBatch(ctx, b); err != nil {
-			if err = s.source.withPipelineName(s.classifyDumpEnd(err)); !g.IsWaiting() {
+			if err = s.source.withPipelineName(err); !g.IsWaiting() {
 				return err
 			}
 			// A rollback may have removed changes.
@@ -161,10 +161,13 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 			return err
 		}
 	}
-	if ended != nil && len(b.Changes) == 0 && b.Pos == "" {
-		return endOfDump{ended}
+	switch {
+	case ended == nil || len(b.Changes) > 0 || b.Pos != "":
+		return nil
+	case errors.Is(ended, events.ErrClosed):
+		return ended
 	}
-	return nil
+	return s.source.classifyBinlogDumpError(s.dump, s.server, ended)
 }
 
 // addUnloggedGTIDsToPosition adds to the stream's position the transactions that the server has
@@ -244,21 +247,6 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 		s.catalog.close()
 	}
 	return nil, nil
-}
-
-// endOfDump wraps the server or connection error that ended the dump.
-type endOfDump struct{ err error } //nolint:errname // says where an error is from, it is not one of its own
-
-func (e endOfDump) Error() string { return e.err.Error() }
-func (e endOfDump) Unwrap() error { return e.err }
-
-// classifyDumpEnd converts an endOfDump to a fault. Other errors are returned unchanged.
-func (s *stream) classifyDumpEnd(err error) error {
-	var end endOfDump
-	if !errors.As(err, &end) || errors.Is(err, events.ErrClosed) {
-		return err
-	}
-	return s.source.classifyBinlogDumpError(s.dump, s.server, end.err)
 }
 
 // Behind implements source.LagReporter. It returns the lag in bytes of binlog, and when the stream
