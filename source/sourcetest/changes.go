@@ -26,9 +26,7 @@ func testChangesInCommitOrder(t *testing.T, h Harness) {
 	f.expectChanges(t, txs...)
 
 	// The stream must also return a transaction that is committed while it waits.
-	live := Tx{{Kind: Update, Row: ItemRow(2, "live")}}
-	w.commitTransactions(t, live)
-	f.expectChanges(t, live)
+	w.commitAndExpect(t, f, Tx{{Kind: Update, Row: ItemRow(2, "live")}})
 	f.close(t)
 	checkOnePositionPerTransaction(t, w, txs)
 }
@@ -161,14 +159,12 @@ func testNextClearsReusedBatch(t *testing.T, h Harness) {
 	first := Tx{{Kind: Insert, Row: ItemRow(1, "first")}, {Kind: Insert, Row: OrderLineRow(1, 1, "first")}}
 	second := Tx{{Kind: Delete, Row: ItemRow(1, "")}}
 	f := w.openStream(t, w.startPosition)
-	w.commitTransactions(t, first)
-	f.expectChanges(t, first)
+	w.commitAndExpect(t, f, first)
 
 	// Stream.Next must clear a reused batch completely, including values that the caller has set.
 	f.batch.Pos, f.batch.Behind = "stale", 99
 	f.batch.Changes = append(f.batch.Changes, source.Change{Place: "stale"})
-	w.commitTransactions(t, second)
-	f.expectChanges(t, second)
+	w.commitAndExpect(t, f, second)
 	if f.batch.Pos == "stale" || f.batch.Behind == 99 {
 		t.Fatalf("got position %q and %d bytes behind, want those of the new batch", f.batch.Pos, f.batch.Behind)
 	}

@@ -58,6 +58,13 @@ func (w fixture) commitTransactions(t *testing.T, txs ...Tx) {
 	}
 }
 
+// commitAndExpect commits a transaction, and expects its changes next on an open stream.
+func (w fixture) commitAndExpect(t *testing.T, f *streamReader, tx Tx) {
+	t.Helper()
+	w.db.Exec(t, tx)
+	f.expectChanges(t, tx)
+}
+
 // streamReader reads one stream.
 type streamReader struct {
 	stream source.Stream

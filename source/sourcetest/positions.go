@@ -73,8 +73,7 @@ func testReopenAtEveryPosition(t *testing.T, h Harness) {
 	at := []source.Position{w.startPosition}
 	f := w.openStream(t, w.startPosition)
 	for _, tx := range txs {
-		w.commitTransactions(t, tx)
-		f.expectChanges(t, tx)
+		w.commitAndExpect(t, f, tx)
 		at = append(at, f.pos)
 	}
 	f.close(t)
@@ -86,9 +85,7 @@ func testReopenAtEveryPosition(t *testing.T, h Harness) {
 	}
 	// A stream opened at the last position returns no changes until the next commit.
 	end := w.openStream(t, at[len(txs)])
-	last := Tx{{Kind: Insert, Row: ItemRow(4, "e")}}
-	w.commitTransactions(t, last)
-	end.expectChanges(t, last)
+	w.commitAndExpect(t, end, Tx{{Kind: Insert, Row: ItemRow(4, "e")}})
 }
 
 func testResendsUnconfirmedChanges(t *testing.T, h Harness) {
@@ -96,12 +93,10 @@ func testResendsUnconfirmedChanges(t *testing.T, h Harness) {
 	confirmed := Tx{{Kind: Insert, Row: ItemRow(1, "confirmed")}}
 	read := Tx{{Kind: Insert, Row: ItemRow(2, "only read")}, {Kind: Insert, Row: ItemRow(3, "only read")}}
 	f := w.openStream(t, w.startPosition)
-	w.commitTransactions(t, confirmed)
-	f.expectChanges(t, confirmed)
+	w.commitAndExpect(t, f, confirmed)
 	checkpoint := f.pos
 	f.confirm(t, checkpoint)
-	w.commitTransactions(t, read)
-	f.expectChanges(t, read)
+	w.commitAndExpect(t, f, read)
 	f.close(t)
 
 	w.openStream(t, checkpoint).expectChanges(t, read)
@@ -130,9 +125,7 @@ func testResumeAfterConfirm(t *testing.T, h Harness) {
 func testConfirmDuringNext(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	f := w.openStream(t, w.startPosition)
-	first := Tx{{Kind: Insert, Row: ItemRow(1, "first")}}
-	w.commitTransactions(t, first)
-	f.expectChanges(t, first)
+	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(1, "first")}})
 
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
@@ -147,9 +140,7 @@ func testConfirmDuringNext(t *testing.T, h Harness) {
 		}
 		confirmed <- err
 	}()
-	second := Tx{{Kind: Insert, Row: ItemRow(2, "second")}}
-	w.commitTransactions(t, second)
-	f.expectChanges(t, second)
+	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(2, "second")}})
 	if err := <-confirmed; err != nil {
 		t.Fatalf("Confirm beside Next: %v", err)
 	}
@@ -170,9 +161,7 @@ func testInvalidPositionRejected(t *testing.T, h Harness) {
 func testPositionAdvancesWhenIdle(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	f := w.openStream(t, w.startPosition)
-	first := Tx{{Kind: Insert, Row: ItemRow(1, "first")}}
-	w.commitTransactions(t, first)
-	f.expectChanges(t, first)
+	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(1, "first")}})
 	if h.IdleWithin > 0 {
 		ctx, cancel := context.WithTimeout(t.Context(), h.IdleWithin)
 		defer cancel()
@@ -195,7 +184,5 @@ func testPositionAdvancesWhenIdle(t *testing.T, h Harness) {
 	} else {
 		w.commitTransactions(t, Tx{{Kind: InsertUncaptured, Row: Row{Key: []int64{1}}}})
 	}
-	second := Tx{{Kind: Insert, Row: ItemRow(2, "second")}}
-	w.commitTransactions(t, second)
-	f.expectChanges(t, second)
+	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(2, "second")}})
 }

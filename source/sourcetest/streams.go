@@ -17,9 +17,7 @@ var errEnded = errors.New("the test has ended the context")
 func testNextHonorsCancel(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	f := w.openStream(t, w.startPosition)
-	first := Tx{{Kind: Insert, Row: ItemRow(1, "first")}}
-	w.commitTransactions(t, first)
-	f.expectChanges(t, first)
+	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(1, "first")}})
 
 	// Call Next in a loop until it fails, because it can also return just to report a new position.
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -64,9 +62,7 @@ func testStreamOutlivesContext(t *testing.T, h Harness) {
 	}
 	cancel()
 	f := &streamReader{stream: stream, prefix: h.Prefix}
-	tx := Tx{{Kind: Insert, Row: ItemRow(1, "after")}}
-	w.commitTransactions(t, tx)
-	f.expectChanges(t, tx)
+	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(1, "after")}})
 	f.confirm(t, f.pos)
 	f.close(t)
 }
@@ -74,9 +70,7 @@ func testStreamOutlivesContext(t *testing.T, h Harness) {
 func testStreamCanBeClosedTwice(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	f := w.openStream(t, w.startPosition)
-	tx := Tx{{Kind: Insert, Row: ItemRow(1, "first")}}
-	w.commitTransactions(t, tx)
-	f.expectChanges(t, tx)
+	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(1, "first")}})
 	f.close(t)
 	f.close(t)
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
