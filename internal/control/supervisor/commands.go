@@ -3,7 +3,6 @@ package supervisor
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -22,21 +21,6 @@ type command struct {
 	do       func(ctx context.Context, l *raftstate.Lease) error
 	deadline time.Time
 	done     chan error // receives the result, if the supervisor accepted the command
-}
-
-// run executes the command's function while holding the pipeline's lease, which holdLease acquires.
-// It gives up at the command's deadline.
-func (c *command) run(ctx context.Context, pipelineName string,
-	holdLease func(context.Context, string, func(context.Context, *raftstate.Lease) error) error,
-) error {
-	ctx, cancel := context.WithDeadlineCause(ctx, c.deadline, cluster.ErrTimeout)
-	defer cancel()
-	err := holdLease(ctx, pipelineName, c.do)
-	if err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-		// Add the cause, because libraries return only "context deadline exceeded".
-		return fmt.Errorf("%w: %w", context.Cause(ctx), err)
-	}
-	return err
 }
 
 // commandQueue hands commands to a supervisor, one at a time.

@@ -3,7 +3,6 @@ package supervisor
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -11,36 +10,29 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// pausedPipeline replaces the normal run while the pipeline is paused. It holds the lease, neither
-// reads nor publishes, and checks that the server retains the WAL or binlog for the next run.
-type pausedPipeline struct {
-	name   string
-	source source.Server
-	status *pipeline.Status
-	log    *slog.Logger
-}
-
 // withPauseHandling wraps run so that a paused pipeline only monitors its WAL or binlog, until
 // the resume command interrupts it. No node can miss a pause, because a lease is granted only after
 // all earlier Raft entries are applied.
-func withPauseHandling(r pausedPipeline, pausedSince func(pipeline string) time.Time, run func(context.Context, pipeline.Lease) error,
+func (s *Supervisor) withPauseHandling(pausedSince func(pipeline string) time.Time, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
-		since := pausedSince(r.name)
+		since := pausedSince(s.name)
 		if since.IsZero() {
 			return run(ctx, lease)
 		}
-		return r.monitorWALUntilResumed(ctx, lease, since)
+		return s.monitorWALUntilResumed(ctx, lease, since)
 	}
 }
 
-// monitorWALUntilResumed periodically checks that the database still has the WAL or binlog that the
-// paused pipeline will need. It returns a fatal error if that log is gone. Otherwise it returns
-// context.Cause(ctx) when ctx is canceled, for example by the resume command.
-func (r *pausedPipeline) monitorWALUntilResumed(ctx context.Context, lease pipeline.Lease, since time.Time) error {
-	r.status.RecordPaused(lease, time.Now(), pausedFault(r.name, since, ""))
-	r.log.InfoContext(ctx, "the pipeline is paused", "since", since, "fix", ResumeCommand(r.name))
-	guard := retentionGuard{source: r.source, log: r.log, fix: ResumeCommand(r.name)}
+// monitorWALUntilResumed holds the lease of a paused pipeline, and periodically checks that the
+// database still has the WAL or binlog that the next run will need. It returns a fatal error if that
+// log is gone. Otherwise it returns context.Cause(ctx) when ctx is canceled, for example by the
+// resume command.
+func (s *Supervisor) monitorWALUntilResumed(ctx context.Context, lease pipeline.Lease, since time.Time) error {
+	s.status.RecordPaused(lease, time.Now(), pausedFault(s.name, since, ""))
+	log := s.log.With("pipeline", s.name)
+	log.InfoContext(ctx, "the pipeline is paused", "since", since, "fix", ResumeCommand(s.name))
+	guard := retentionGuard{source: s.source, log: log, fix: ResumeCommand(s.name)}
 	return guard.pollRetainedWAL(ctx, lease, since, func(kept source.RetainedLog, err error) error {
 		risk := kept.Risk()
 		switch {
@@ -49,7 +41,7 @@ func (r *pausedPipeline) monitorWALUntilResumed(ctx context.Context, lease pipel
 		case err != nil:
 			risk = "unknown, because the pipeline's database cannot be queried: " + err.Error()
 		}
-		r.status.SetState(pipeline.Paused, pausedFault(r.name, since, risk))
+		s.status.SetState(pipeline.Paused, pausedFault(s.name, since, risk))
 		return nil
 	})
 }

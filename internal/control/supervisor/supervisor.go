@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -56,9 +57,8 @@ type Config struct {
 // New returns the supervisor of a pipeline.
 func New(cfg Config) *Supervisor {
 	log := cfg.Logger.With("pipeline", cfg.Name)
-	run := withRenameDetection(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
-	run = withPauseHandling(pausedPipeline{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
-	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.HoldLease, run: run, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
+	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.HoldLease, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
+	s.run = s.withPauseHandling(cfg.Raft.PausedSince, withRenameDetection(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run))
 	if cfg.Recovery != nil {
 		s.recovery = &autoRecovery{source: cfg.Source, kafka: cfg.Recovery.ReachKafka, grace: cfg.Recovery.After, status: cfg.Status, log: log}
 	}
@@ -205,7 +205,7 @@ func (s *Supervisor) awaitRestart(ctx context.Context, err error, pause time.Dur
 // executeCommand acquires the pipeline's lease for an admin command and executes the command. Only
 // one holder can have the lease, so the pipeline cannot be running at the same time.
 func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
-	err := cmd.run(ctx, s.name, s.holdLeaseForCommand)
+	err := s.runUnderLease(ctx, cmd)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", raftstate.ErrStopped, err)
 	}
@@ -220,15 +220,22 @@ func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 	cmd.done <- err
 }
 
-// holdLeaseForCommand acquires the lease for a command. A dropped pipeline accepts no
-// commands.
-func (s *Supervisor) holdLeaseForCommand(ctx context.Context, name string, fn func(context.Context, *raftstate.Lease) error) error {
-	return s.hold(ctx, name, func(ctx context.Context, l *raftstate.Lease) error {
-		if why := s.dropped.requireNotDropped(name, l); why != nil {
+// runUnderLease calls a command's function under a new lease, and gives up at the command's
+// deadline. A dropped pipeline accepts no commands.
+func (s *Supervisor) runUnderLease(ctx context.Context, cmd *command) error {
+	ctx, cancel := context.WithDeadlineCause(ctx, cmd.deadline, cluster.ErrTimeout)
+	defer cancel()
+	err := s.hold(ctx, s.name, func(ctx context.Context, l *raftstate.Lease) error {
+		if why := s.dropped.requireNotDropped(s.name, l); why != nil {
 			return why
 		}
-		return fn(ctx, l)
+		return cmd.do(ctx, l)
 	})
+	if err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		// Add the cause, because libraries return only "context deadline exceeded".
+		return fmt.Errorf("%w: %w", context.Cause(ctx), err)
+	}
+	return err
 }
 
 func (s *Supervisor) logRunError(ctx context.Context, err error) {
