@@ -96,8 +96,7 @@ func newBackfillListCmd() *cobra.Command {
 				return err
 			}
 			if r.asJSON {
-				// An empty list must be printed as [], not as null.
-				return writeJSON(cmd.OutOrStdout(), append([]api.Backfill{}, status.Backfills...))
+				return writeJSON(cmd.OutOrStdout(), api.EmptyIfNil(status.Backfills))
 			}
 			escapeNewlines(&status)
 			return writeBackfills(cmd.OutOrStdout(), &status, time.Now())

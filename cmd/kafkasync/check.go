@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/setup"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
@@ -83,8 +84,7 @@ func severityForDisplay(f *setup.Finding) kafkasync.Severity {
 func reportFindings(w io.Writer, findings []setup.Finding, asJSON bool) error {
 	sortFindings(findings, asJSON)
 	if asJSON {
-		// An empty list must be printed as [], not as null.
-		return exitErrorForFindings(findings, writeJSON(w, append([]setup.Finding{}, findings...)))
+		return exitErrorForFindings(findings, writeJSON(w, api.EmptyIfNil(findings)))
 	}
 	var text strings.Builder
 	appendFindings(&text, findings)

@@ -154,20 +154,10 @@ func keyAndValueForText(key, value []byte) (keyText, valueText string) {
 
 // operationName returns the display name of a message's operation, such as "created".
 func operationName(op kafkasync.Op) string {
-	switch op {
-	case kafkasync.Created:
-		return "created"
-	case kafkasync.Updated:
-		return "updated"
-	case kafkasync.Deleted:
-		return "deleted"
-	case kafkasync.Truncated:
-		return "truncated"
-	case kafkasync.Refreshed:
-		return "refreshed"
-	default:
-		return "-"
+	names := map[kafkasync.Op]string{
+		kafkasync.Created: "created", kafkasync.Updated: "updated", kafkasync.Deleted: "deleted", kafkasync.Truncated: "truncated", kafkasync.Refreshed: "refreshed",
 	}
+	return cmp.Or(names[op], "-")
 }
 
 // quoteIfUnprintable returns text unchanged if all of it is printable, and quoted otherwise, so

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
 func newMemberCmd() *cobra.Command {
@@ -39,8 +40,7 @@ role "awaited" was added but has not joined yet.`,
 				return err
 			}
 			if r.asJSON {
-				// An empty list must be printed as [], not as null.
-				return writeJSON(cmd.OutOrStdout(), append([]api.Node{}, answer.Status.Cluster.Nodes...))
+				return writeJSON(cmd.OutOrStdout(), api.EmptyIfNil(answer.Status.Cluster.Nodes))
 			}
 			return writeMembers(cmd.OutOrStdout(), answer.Status.Cluster)
 		}),
@@ -60,7 +60,11 @@ func writeMembers(w io.Writer, c api.Cluster) error {
 		fmt.Fprintf(&text, "\n%s\n", clusterSummary(c))
 	}
 	for _, n := range c.Nodes {
-		appendNodeError(&text, n)
+		if n.Error != "" {
+			fault := n.AsFault()
+			lines := append([]string{human.IndentAfterFirstLine("  ", withLabel("error", fault.What))}, riskAndFixLines(fault.Risk, fault.Fix)...)
+			fmt.Fprintf(&text, "\nnode %s\n  %s\n", n.ID, strings.Join(lines, "\n  "))
+		}
 	}
 	_, err := io.WriteString(w, text.String())
 	return err
@@ -120,12 +124,4 @@ leadership automatically.`,
 	}, (*nodeClientFlags).completeNodeIDs, func(args []string, dry bool) (path string, request any) {
 		return "/api/transfer", api.Transfer{To: strings.Join(args, ""), DryRun: dry}
 	})
-}
-
-// appendNodeError prints the error of a node, if it has one.
-func appendNodeError(text *strings.Builder, n api.Node) {
-	if n.Error != "" {
-		fmt.Fprintf(text, "\nnode %s\n", n.ID)
-		appendLastError(text, n.LastError)
-	}
 }

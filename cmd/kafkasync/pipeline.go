@@ -234,7 +234,7 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
   kafkasync recover shop --skip-to 7380012345678901234:1:0/16B3748 --accept-gap`,
 		Args: requireArgs("PIPELINE"),
 		PreRunE: func(*cobra.Command, []string) error {
-			if countSelectedRecoveryModes(request) != 1 {
+			if !request.HasOneMode() {
 				return usageErrorf("recover needs exactly one of the flags --new-slot, --adopt-slot or --skip-to")
 			}
 			if request.SkipTo != "" && !request.AcceptGap {
@@ -249,14 +249,4 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
 	flags.StringVar(&request.SkipTo, "skip-to", "", "skip ahead to `POSITION` in the WAL or binlog; requires --accept-gap")
 	flags.BoolVar(&request.AcceptGap, "accept-gap", false, "confirm that unpublished changes may be skipped")
 	return cmd
-}
-
-// countSelectedRecoveryModes returns how many recovery modes a request selects.
-func countSelectedRecoveryModes(request api.Recover) (ways int) {
-	for _, way := range []bool{request.NewSlot, request.AdoptSlot, request.SkipTo != ""} {
-		if way {
-			ways++
-		}
-	}
-	return ways
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
 	"github.com/kafkasync/kafkasync"
@@ -144,8 +143,8 @@ func (t *terminal) close() {
 // size returns the size of the terminal, or 80 by 24 if it is unknown.
 func (t *terminal) size() (columns, rows int) {
 	if file, ok := t.out.(*os.File); ok {
-		if size, err := unix.IoctlGetWinsize(int(file.Fd()), unix.TIOCGWINSZ); err == nil && size.Col > 0 && size.Row > 0 {
-			return int(size.Col), int(size.Row)
+		if columns, rows, err := term.GetSize(int(file.Fd())); err == nil && columns > 0 && rows > 0 {
+			return columns, rows
 		}
 	}
 	return 80, 24

@@ -178,13 +178,6 @@ func appendPipelineDetails(text *strings.Builder, s *api.Status, p *api.Pipeline
 	}
 }
 
-// appendLastError prints a component's last error, with its risk and fix.
-func appendLastError(text *strings.Builder, t api.LastError) {
-	fault := t.AsFault()
-	lines := append([]string{human.IndentAfterFirstLine("  ", withLabel("error", fault.What))}, riskAndFixLines(fault.Risk, fault.Fix)...)
-	fmt.Fprintf(text, "  %s\n", strings.Join(lines, "\n  "))
-}
-
 // maxListedTables is the maximum number of table names in each list of a pipeline's status.
 const maxListedTables = 100
 

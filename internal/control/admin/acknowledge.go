@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
@@ -13,17 +12,15 @@ import (
 // been resent after a delay). Each node counts its losses in memory, so all nodes are notified.
 func (op *Operator) acknowledgeLostMessages(ctx context.Context, _ api.Acknowledge) (api.Result, error) {
 	lost := op.Delays.AcknowledgeLostMessages()
-	var unreachable []string
-	for id, r := range cluster.PollNodes[uint64](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskAcknowledge, nil) {
-		if lost += r.Answer; r.Err != nil {
-			unreachable = append(unreachable, id)
-		}
+	replies := cluster.PollNodes[uint64](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskAcknowledge, nil)
+	for _, r := range replies {
+		lost += r.Answer
 	}
 	result := api.Result{Done: true, Text: "There are no lost delay messages to acknowledge."}
 	if lost > 0 {
 		result.Text = "The loss of " + human.Pluralize(int(lost), "delay message") + " is acknowledged."
 	}
-	if slices.Sort(unreachable); len(unreachable) > 0 {
+	if unreachable := cluster.SilentNodes(replies); len(unreachable) > 0 {
 		result.Text += " Losses on " + human.FormatNodeIDs(unreachable) + " will still be reported: " +
 			"a node that is unreachable or runs an older release cannot acknowledge its losses."
 	}

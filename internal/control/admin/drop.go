@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
@@ -105,14 +104,8 @@ func (op *Operator) MarkPipelineDropped(pipeline string) bool {
 // unreachable nodes to result.Text.
 func (op *Operator) deletePipelineFromRaft(ctx context.Context, pipeline string, l *raftstate.Lease, result *api.Result) error {
 	op.MarkPipelineDropped(pipeline)
-	var unreachable []string
-	for id, r := range cluster.PollNodes[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskDropped, pipeline) {
-		if r.Err != nil {
-			unreachable = append(unreachable, id)
-		}
-	}
-	if len(unreachable) > 0 {
-		slices.Sort(unreachable)
+	replies := cluster.PollNodes[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskDropped, pipeline)
+	if unreachable := cluster.SilentNodes(replies); len(unreachable) > 0 {
 		result.Text += fmt.Sprintf(" There was no response from %s. Remove the pipeline from every config file; "+
 			"otherwise a node that missed the drop starts the pipeline from scratch when it becomes the leader.", human.FormatNodeIDs(unreachable))
 	}

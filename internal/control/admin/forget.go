@@ -29,7 +29,11 @@ func (op *Operator) forgetTable(ctx context.Context, cmd api.ForgetTable) (api.R
 	if err := op.rejectIfPeerCapturesTable(ctx, cmd); err != nil {
 		return api.Result{}, err
 	}
-	result := api.Result{Done: !cmd.DryRun, Left: buildUnpublishTableSQL(m, cmd.Table)}
+	result := api.Result{Done: !cmd.DryRun}
+	// The operator has to remove the table from the publication; the command does not.
+	if statement := m.Source.UnpublishTableSQL(cmd.Table); statement != "" {
+		result.Left = []string{statement}
+	}
 	if cmd.DryRun {
 		result.Text = fmt.Sprintf("Pipeline %s will remove %s from its list of captured tables, "+
 			"together with the table's gaps (missed changes). If the table is captured again later, "+
@@ -81,13 +85,4 @@ func restoreShellStrippedQuotes(table string) string {
 		return source.FullName(source.SplitName(table))
 	}
 	return table
-}
-
-// buildUnpublishTableSQL returns the SQL statements that remove a forgotten table from the
-// publication. The operator has to run them; the forget command does not.
-func buildUnpublishTableSQL(m *supervisor.Pipeline, table string) []string {
-	if statement := m.Source.UnpublishTableSQL(table); statement != "" {
-		return []string{statement}
-	}
-	return nil
 }

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
@@ -67,20 +66,10 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 // pipeline if it became the leader. It returns the unreachable nodes. They do not block the pause,
 // because they may be down for the same maintenance.
 func (op *Operator) checkPauseSupport(ctx context.Context) (unreachable []string, err error) {
-	var older []string
-	for id, r := range cluster.PollNodes[cluster.SelfReport](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskSelfReport, nil) {
-		switch {
-		case r.Err != nil:
-			unreachable = append(unreachable, id)
-		case r.Answer.Level < raftstate.PausesSince:
-			older = append(older, id)
-		}
-	}
-	slices.Sort(unreachable)
-	slices.Sort(older)
-	if len(older) > 0 {
+	replies := cluster.PollNodes[cluster.SelfReport](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskSelfReport, nil)
+	if older := cluster.OutdatedNodes(raftstate.PausesSince, replies); len(older) > 0 {
 		return nil, api.Refuse(api.Unavailable, "the release on "+human.FormatNodeIDs(older)+" does not support pausing", "",
 			"upgrade "+human.FormatNodeIDs(older)+", so that all nodes run the same release")
 	}
-	return unreachable, nil
+	return cluster.SilentNodes(replies), nil
 }

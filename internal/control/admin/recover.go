@@ -64,14 +64,8 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 }
 
 func validateRecoverFlags(cmd api.Recover) error {
-	modes := 0
-	for _, chosen := range []bool{cmd.NewSlot, cmd.AdoptSlot, cmd.SkipTo != ""} {
-		if chosen {
-			modes++
-		}
-	}
 	switch {
-	case modes != 1:
+	case !cmd.HasOneMode():
 		return api.Refuse(api.Invalid, "recover needs exactly one of new_slot, adopt_slot and skip_to", "", "set exactly one of these fields")
 	case cmd.SkipTo != "" && !cmd.AcceptGap:
 		return api.Refuse(api.Invalid, "skip_to requires accept_gap, because it skips changes",

@@ -23,6 +23,14 @@ type Recover struct {
 	AcceptGap bool   `json:"accept_gap"`
 }
 
+// HasOneMode reports whether exactly one of NewSlot, AdoptSlot and SkipTo is set.
+func (o Recover) HasOneMode() bool {
+	if o.SkipTo != "" {
+		return !o.NewSlot && !o.AdoptSlot
+	}
+	return o.NewSlot != o.AdoptSlot
+}
+
 // SetPosition moves the position from which a pipeline reads.
 type SetPosition struct {
 	Pipeline string `json:"-"`

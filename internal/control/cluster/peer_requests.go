@@ -50,20 +50,14 @@ const (
 )
 
 // PeerRequest is a request from one node to another.
-type PeerRequest struct {
-	Kind string          `json:"kind"`
-	Body json.RawMessage `json:"body,omitempty"`
+type PeerRequest[B any] struct {
+	Kind string `json:"kind"`
+	Body B      `json:"body,omitempty"`
 }
 
 // SendRequest encodes a request, sends it by calling `via`, and decodes the response.
 func SendRequest[T any](ctx context.Context, via func(context.Context, []byte) ([]byte, error), kind string, body any) (answer T, err error) {
-	q := PeerRequest{Kind: kind}
-	if body != nil {
-		if q.Body, err = json.Marshal(body); err != nil {
-			return answer, fmt.Errorf("encoding a request of kind %s: %w", kind, err)
-		}
-	}
-	text, err := json.Marshal(q)
+	text, err := json.Marshal(PeerRequest[any]{Kind: kind, Body: body})
 	if err != nil {
 		return answer, fmt.Errorf("encoding a request of kind %s: %w", kind, err)
 	}
@@ -78,7 +72,7 @@ func SendRequest[T any](ctx context.Context, via func(context.Context, []byte) (
 }
 
 // HandleRequest decodes the body of a request, passes it to `do`, and encodes the response.
-func HandleRequest[Q, A any](q PeerRequest, do func(Q) (A, error)) ([]byte, error) {
+func HandleRequest[Q, A any](q PeerRequest[json.RawMessage], do func(Q) (A, error)) ([]byte, error) {
 	var body Q
 	if err := json.Unmarshal(q.Body, &body); err != nil {
 		return nil, fmt.Errorf("reading a request of kind %s: %w", q.Kind, err)
@@ -148,15 +142,20 @@ func PollNodesWithTimeout[T any](ctx context.Context, timeout time.Duration, p P
 	return replies
 }
 
+// SilentNodes returns the sorted IDs of the nodes whose request failed.
+func SilentNodes[T any](replies map[string]Reply[T]) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(replies)), func(id string) bool { return replies[id].Err == nil })
+}
+
+// OutdatedNodes returns the sorted IDs of the responding nodes below a feature level.
+func OutdatedNodes(level int, replies map[string]Reply[SelfReport]) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(replies)), func(id string) bool { return replies[id].Err != nil || replies[id].Answer.Level >= level })
+}
+
 // OutdatedNodesFault returns a Fault that names the responding nodes below the given feature level,
 // or nil if there are none. feature describes what they lack.
 func OutdatedNodesFault(level int, feature string, replies map[string]Reply[SelfReport]) *kafkasync.Fault {
-	var older []string
-	for _, id := range slices.Sorted(maps.Keys(replies)) {
-		if r := replies[id]; r.Err == nil && r.Answer.Level < level {
-			older = append(older, id)
-		}
-	}
+	older := OutdatedNodes(level, replies)
 	if len(older) == 0 {
 		return nil
 	}

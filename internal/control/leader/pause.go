@@ -82,9 +82,8 @@ func (s *Leader) checkPauseSupport(ctx context.Context, names []string) (caveat 
 	if fault != nil {
 		return "", &api.Refusal{Code: api.Unavailable, Fault: *fault}
 	}
-	maps.DeleteFunc(replies, func(_ string, r cluster.Reply[cluster.SelfReport]) bool { return r.Err == nil })
-	if len(replies) > 0 {
-		caveat = " There was no response from " + human.FormatNodeIDs(slices.Sorted(maps.Keys(replies))) + "; a leader on an older release would end the pause."
+	if silent := cluster.SilentNodes(replies); len(silent) > 0 {
+		caveat = " There was no response from " + human.FormatNodeIDs(silent) + "; a leader on an older release would end the pause."
 	}
 	return caveat, nil
 }

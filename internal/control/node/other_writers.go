@@ -7,7 +7,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
-	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
@@ -21,14 +20,6 @@ type sharedTopicCheck struct {
 
 	isNewPipeline bool // the pipeline has never run before
 	inspected     bool
-}
-
-// withNewPipelineDetection wraps run to record whether the pipeline has run before.
-func (o *sharedTopicCheck) withNewPipelineDetection(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
-	return func(ctx context.Context, lease pipeline.Lease) error {
-		o.isNewPipeline = lease.Position() == ""
-		return run(ctx, lease)
-	}
 }
 
 // warnOnceIfTopicsShared logs a warning if the latest messages in the tables' topics came from a

@@ -14,7 +14,7 @@ import (
 
 // handlePeerRequest handles a request from another node.
 func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, error) {
-	var q cluster.PeerRequest
+	var q cluster.PeerRequest[json.RawMessage]
 	if err := json.Unmarshal(payload, &q); err != nil {
 		return nil, fmt.Errorf("reading a request: %w", err)
 	}

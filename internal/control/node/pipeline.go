@@ -73,7 +73,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 	showBlockersInStatus(source, pipe.Status())
 	formats := &schemaRegistryCache{}
-	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withTopicMappingReset(router, writers.withNewPipelineDetection(pipe.Run)))
+	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withRunSetup(pipe.Run, router, writers))
 	run = n.withLeftoverStateCleanup(n.withThrottle(run, p, source, log), p, source, log)
 	supervised := supervisor.Config{
 		Name: p.Name, Raft: n.raft, Run: n.withDelayRulesSavedToRaft(run), Source: source, Status: pipe.Status(), Logger: n.log,
@@ -84,7 +84,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 	return supervisor.Pipeline{
 		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(p), Backfills: stored, Outlet: outlet, SlowedBy: n.slowedBy(producers.Health),
-		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: n.newTableMatcher(p.Name, router), RefusedSchemas: formats.rejectedSchemas,
+		Router: router, Captures: router.Captures, Mentions: n.newTableMatcher(p.Name, router), RefusedSchemas: formats.rejectedSchemas,
 		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.SaveQueuedReconciliationsNow(); pipe.RequestCheckpoint() },
 	}, nil
 }
@@ -125,11 +125,13 @@ func (n *Node) withDelayRulesSavedToRaft(run func(context.Context, pipeline.Leas
 	}
 }
 
-// withTopicMappingReset wraps run so that the router first forgets which table used which
-// topic in earlier runs, because tables may have been renamed or dropped since.
-func withTopicMappingReset(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+// withRunSetup wraps run with the steps that prepare the router and the shared-topic check.
+func withRunSetup(run func(context.Context, pipeline.Lease) error, router *route.Router, writers *sharedTopicCheck) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
+		// Forget which table used which topic, because tables may have been renamed or dropped since
+		// the last run.
 		router.ResetTopicReservations(func() []string { return cluster.TableNames(lease.CapturedTables()) })
+		writers.isNewPipeline = lease.Position() == ""
 		return run(ctx, lease)
 	}
 }

@@ -83,7 +83,7 @@ func (r *Collector) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	tasks.Go(func() { r.history.run(ctx) })
 	tasks.Go(func() { r.consumers.run(ctx) })
-	tasks.Go(func() { (&unusedTopicLogger{report: r, delayedTopics: r.Pairs, log: r.Logger}).run(ctx) })
+	tasks.Go(func() { r.watchUnusedTopics(ctx) })
 	if r.KafkaClusterID != nil {
 		tasks.Go(func() { r.watchKafkaCluster(ctx) })
 	}

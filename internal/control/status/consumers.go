@@ -155,7 +155,7 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 			covered, topics := cluster.CapturedTables(r.Peers.Status().Pipelines), map[string]bool{}
 			for _, m := range r.Pipelines {
 				// Ignore the error for a table without a topic: the pipeline already reports it.
-				found, _ := m.Topics(covered[m.Name])
+				found, _ := m.Router.Topics(covered[m.Name])
 				for _, t := range found {
 					topics[t.Name] = true
 				}

@@ -23,9 +23,9 @@ func mergeDelayReports(preferredNode string, all []nodeDelays) []api.Delay {
 		topic string
 		delay int64
 	}
-	slices.SortStableFunc(all, func(a, b nodeDelays) int {
-		return cmp.Compare(zeroIfTrue(a.node == preferredNode), zeroIfTrue(b.node == preferredNode))
-	})
+	if at := slices.IndexFunc(all, func(of nodeDelays) bool { return of.node == preferredNode }); at > 0 {
+		all = slices.Concat(all[at:at+1], all[:at], all[at+1:])
+	}
 	var merged []api.Delay
 	at := map[key]int{}
 	for _, of := range all {
@@ -49,11 +49,4 @@ func mergeDelayReports(preferredNode string, all []nodeDelays) []api.Delay {
 		}
 	}
 	return merged
-}
-
-func zeroIfTrue(first bool) int {
-	if first {
-		return 0
-	}
-	return 1
 }

@@ -2,12 +2,10 @@ package status
 
 import (
 	"context"
-	"log/slog"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -17,46 +15,35 @@ import (
 // unusedTopicsEvery is how often a node checks for unused topics.
 const unusedTopicsEvery = 5 * time.Second
 
-// unusedTopicLogger logs the topics to which no table is published any more, because the table was
+// watchUnusedTopics logs the topics to which no table is published any more, because the table was
 // renamed or dropped, or its rule now has another topic. Without the warning, nothing would explain
 // why a consumer of such a topic gets no more messages.
-type unusedTopicLogger struct {
-	report        *Collector
-	delayedTopics func() (pairs []kafkasync.Pair, changed <-chan struct{})
-	log           *slog.Logger
-	logged        []string // the topics that were logged and are still without a table
-}
-
-func (d *unusedTopicLogger) run(ctx context.Context) {
+func (r *Collector) watchUnusedTopics(ctx context.Context) {
+	var logged []string
 	for wait.For(ctx, wait.ClockAlignedPause(unusedTopicsEvery)) {
-		d.check(ctx)
+		logged = r.logUnusedTopics(ctx, logged)
 	}
 }
 
-// check logs each unused topic once. It finds only topics with a delay, because those
-// are the only topics that the Raft state keeps a list of.
-func (d *unusedTopicLogger) check(ctx context.Context) {
-	reached, known := d.report.publishedTopics(d.report.Peers.Status())
+// logUnusedTopics returns the unused topics, and logs those that are not in logged. It finds only
+// topics with a delay, because those are the only topics that the Raft state keeps a list of.
+func (r *Collector) logUnusedTopics(ctx context.Context, logged []string) (unused []string) {
+	reached, known := r.publishedTopics(r.Peers.Status())
 	if !known {
-		return
+		return logged
 	}
-	pairs, _ := d.delayedTopics()
-	var all, fresh []string
+	pairs, _ := r.Pairs()
 	for _, p := range pairs {
-		if reached[p.Topic] || slices.Contains(all, p.Topic) {
-			continue
-		}
-		all = append(all, p.Topic)
-		if !slices.Contains(d.logged, p.Topic) {
-			fresh = append(fresh, p.Topic)
+		if !reached[p.Topic] && !slices.Contains(unused, p.Topic) {
+			unused = append(unused, p.Topic)
 		}
 	}
-	d.logged = all
-	if len(fresh) > 0 {
-		d.log.WarnContext(ctx, "these topics no longer receive messages, because their table was renamed, "+
+	if fresh := slices.DeleteFunc(slices.Clone(unused), func(topic string) bool { return slices.Contains(logged, topic) }); len(fresh) > 0 {
+		r.Logger.WarnContext(ctx, "these topics no longer receive messages, because their table was renamed, "+
 			"dropped or routed to a different topic",
 			"topics", strings.Join(fresh, ", "))
 	}
+	return unused
 }
 
 // markUnusedTopics sets the Deserted flag on each entry whose topic no longer has a table published
@@ -89,10 +76,10 @@ func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]b
 		for _, table := range tables {
 			published[table] = true
 		}
-		found, _ := m.Topics(tables) // the pipeline itself fails if a table has no topic
+		found, _ := m.Router.Topics(tables) // the pipeline itself fails if a table has no topic
 		for _, t := range found {
 			// Skip a topic if none of its tables exists. If a rule names a table without wildcards,
-			// m.Topics returns the rule's topic even after the table has been dropped.
+			// Topics returns the rule's topic even after the table has been dropped.
 			if slices.ContainsFunc(t.Tables, func(name string) bool { return published[name] }) {
 				topics[t.Name] = true
 			}

@@ -14,9 +14,10 @@ import (
 func TestUnusedTopics_AreLoggedOnceAndFlaggedInStatus(t *testing.T) {
 	r, f := newLeader("public.lines", "public.products")
 	shop := &r.Pipelines[0]
-	d := unusedTopicLogger{report: r, log: r.Logger, delayedTopics: func() ([]kafkasync.Pair, <-chan struct{}) {
+	var unused []string
+	r.Pairs = func() ([]kafkasync.Pair, <-chan struct{}) {
 		return []kafkasync.Pair{{Topic: "lines", Delay: time.Minute}, {Topic: "products", Delay: time.Minute}, {Topic: "products", Delay: time.Hour}}, nil
-	}}
+	}
 	// inspections returns what the node logs in two checks, and the topics that its status marks.
 	inspections := func(rules ...route.Rule) (logged, shown string) {
 		t.Helper()
@@ -24,10 +25,10 @@ func TestUnusedTopics_AreLoggedOnceAndFlaggedInStatus(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		shop.Topics = router.Topics
+		shop.Router = router
 		f.log.Reset()
-		d.check(t.Context())
-		d.check(t.Context())
+		unused = r.logUnusedTopics(t.Context(), unused)
+		unused = r.logUnusedTopics(t.Context(), unused)
 		delays := []api.Delay{{Topic: "lines"}, {Topic: "products"}}
 		r.markUnusedTopics(delays, r.Peers.Status())
 		for _, one := range delays {

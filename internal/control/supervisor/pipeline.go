@@ -37,7 +37,6 @@ type Pipeline struct {
 	// Hurry makes the pipeline commit a checkpoint now, instead of at the next interval.
 	Hurry func()
 
-	Topics   func(tables []string) ([]route.Topic, error)
 	Captures func(table string) bool
 	// Mentions reports whether any rule matches the table, including a skip rule.
 	Mentions func(table string) bool
