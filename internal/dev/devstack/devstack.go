@@ -51,6 +51,8 @@ const (
 	// ComponentOpenSearch comes from Maven Central. For Elasticsearch, see ElasticsearchComponent.
 	ComponentOpenSearch Component = "opensearch"
 	ComponentRegistry   Component = "registry" // Apicurio, a schema registry, from Maven
+	// ComponentSecureOpenSearch is OpenSearch with its security plugin: see StartSecureSearch.
+	ComponentSecureOpenSearch Component = "opensearch-security"
 
 	ComponentPrometheus Component = "prometheus" // the server and promtool: see PrometheusProgramPath
 	// ComponentDebezium is Debezium's connectors, and Kafka Connect to run them: see
@@ -83,6 +85,7 @@ func installers() map[Component]installer {
 		ComponentPgBouncer:  aptServerInstaller(pgBouncerInstalled, "pgbouncer"),
 		ComponentRedis:      aptServerInstaller(func() bool { return isOnPath("redis-server") }, "redis-server"),
 	}
+	all[ComponentSecureOpenSearch] = installer{secureOpenSearchEngine().installed, secureOpenSearchEngine().install}
 	for _, r := range postgresReleases() {
 		all[PostgresComponent(r.version)] = installer{r.isInstalled, r.install}
 	}

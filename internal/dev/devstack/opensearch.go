@@ -30,6 +30,12 @@ type searchEngine struct {
 	release  string
 	settings string // in addition to the common settings
 	cluster  string // the settings of a cluster's node; "" for a single node
+	plugin   string // the Maven artifact of an OpenSearch plugin to install; optional
+
+	// files holds more config files, by their path in the config directory.
+	files map[string]string
+	// admin reaches an engine with TLS and authentication; nil for an engine without them.
+	admin http.RoundTripper
 }
 
 func openSearchEngine() searchEngine {
@@ -41,7 +47,7 @@ func (e searchEngine) program() string { return strings.ToLower(e.name) }
 
 // home returns the directory with bin and config, which exists only once installed.
 func (e searchEngine) home(cache string) string {
-	return filepath.Join(cache, "maven-"+e.program()+"-"+e.release)
+	return filepath.Join(cache, "maven-"+cmp.Or(e.plugin, e.program())+"-"+e.release)
 }
 
 // searchEngineInstallDir returns the directory in which the search engines are installed. For root,
@@ -86,19 +92,26 @@ func (e searchEngine) install(ctx context.Context, log io.Writer) error {
 	}
 	logInstalling(log, "%s %s (Maven, up to 194 MB) into %s", e.name, e.release, e.home(cache))
 	return createDirAtomically(e.home(cache), func(work, staged string) error {
-		if err := runProgram(ctx, work, "mvn", "-q", "-B", "dependency:unpack", "-DoutputDirectory="+work,
-			fmt.Sprintf("-Dartifact=org.%s.distribution.integ-test-zip:%[1]s:%s:zip", e.program(), e.release)); err != nil {
+		unpack := func(artifact, dir string) error {
+			return runProgram(ctx, work, "mvn", "-q", "-B", "dependency:unpack", "-DoutputDirectory="+dir, "-Dartifact="+artifact+":zip")
+		}
+		if err := unpack(fmt.Sprintf("org.%s.distribution.integ-test-zip:%[1]s:%s", e.program(), e.release), work); err != nil {
 			return err
 		}
 		if err := os.Rename(filepath.Join(work, e.program()+"-"+e.release), staged); err != nil {
 			return fmt.Errorf("unpacking %s: %w", e.name, err)
 		}
+		if e.plugin != "" {
+			if err := unpack(fmt.Sprintf("org.opensearch.plugin:%s:%s.0", e.plugin, e.release), filepath.Join(staged, "plugins", e.plugin)); err != nil {
+				return err
+			}
+		}
 		return makeWorldReadable(ctx, staged)
 	})
 }
 
-// OpenSearch is a node of a search engine without authentication. StartElasticsearch returns one
-// that runs Elasticsearch.
+// OpenSearch is a node of a search engine. StartElasticsearch returns one that runs Elasticsearch,
+// and StartSecureSearch one with TLS and authentication.
 type OpenSearch struct {
 	*serverInstance
 	engine searchEngine
@@ -173,6 +186,10 @@ func (s *OpenSearch) configure(ctx context.Context) error {
 	options := strings.NewReplacer("logs/gc.log", file("logs/gc.log"), "logs/hs_err", file("logs/hs_err"), "-XX:HeapDumpPath=data", "-XX:HeapDumpPath="+file("data")).Replace(string(java))
 	err = errors.Join(os.WriteFile(file("config/"+s.engine.program()+".yml"), []byte(settings), 0o644), os.WriteFile(file("config/jvm.options"), []byte(options), 0o644),
 		os.MkdirAll(file("data"), 0o755), os.MkdirAll(file("logs"), 0o755), os.MkdirAll(file("tmp"), 0o755))
+	for name, text := range s.engine.files {
+		path := file("config/" + name)
+		err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o600))
+	}
 	if err != nil {
 		return fmt.Errorf("configuring %s: %w", s.name, err)
 	}
@@ -209,7 +226,7 @@ func (s *OpenSearch) isReady(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
-	response, err := http.DefaultClient.Do(request)
+	response, err := (&http.Client{Transport: s.engine.admin}).Do(request)
 	if err != nil {
 		return false
 	}
@@ -217,7 +234,12 @@ func (s *OpenSearch) isReady(ctx context.Context) bool {
 }
 
 // URL returns the server's address; it stays the same after a restart.
-func (s *OpenSearch) URL() string { return "http://" + loopbackHostPort(s.port) }
+func (s *OpenSearch) URL() string {
+	if s.engine.admin != nil {
+		return "https://" + loopbackHostPort(s.port)
+	}
+	return "http://" + loopbackHostPort(s.port)
+}
 
 // Kill ends the server with SIGKILL. From Elasticsearch 8 on, a launcher runs the server as a child
 // process. Kill also kills that child, which would otherwise shut down cleanly and keep writing to

@@ -1,6 +1,7 @@
 package devstack
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -16,6 +17,7 @@ type RedisConfig struct {
 	Cluster  bool     // run as the only node of a Redis Cluster, with no slots assigned
 	Sentinel bool     // run as a Sentinel that monitors nothing
 	Options  []string // arguments of redis-server, such as "--requirepass", "secret"
+	Program  string   // the path of a compatible server to run instead, such as Valkey
 }
 
 // Redis is a Redis server. It writes its data to its directory only on SAVE.
@@ -29,7 +31,7 @@ type Redis struct {
 // StartRedis starts a server and returns once it listens. ctx limits only the start; the server
 // then runs until Close.
 func StartRedis(ctx context.Context, cfg RedisConfig) (*Redis, error) {
-	if !Installed(ComponentRedis) {
+	if cfg.Program == "" && !Installed(ComponentRedis) {
 		return nil, errors.New("this machine has no Redis: devstack.Install was not called")
 	}
 	inst, err := newServerInstance("Redis", "", "KILL")
@@ -67,7 +69,7 @@ func (r *Redis) Start(ctx context.Context) error {
 	if r.cfg.TLS {
 		listen = []string{"--port", "0", "--tls-port", strconv.Itoa(r.port), "--tls-cert-file", certFile, "--tls-key-file", keyFile, "--tls-auth-clients", "no"}
 	}
-	line := append([]string{"redis-server", "--bind", "127.0.0.1", "--dir", r.dir, "--save", ""}, listen...)
+	line := append([]string{cmp.Or(r.cfg.Program, "redis-server"), "--bind", "127.0.0.1", "--dir", r.dir, "--save", ""}, listen...)
 	if r.cfg.Cluster {
 		line = append(line, "--cluster-enabled", "yes", "--cluster-port", strconv.Itoa(r.bus))
 	}
