@@ -100,7 +100,7 @@ chaos: ## Three nodes under load and random faults for MINUTES=30; SEED=... repr
 chaos-consumers: ## An index and a cache fed by consumers that are killed, frozen and rebalanced for MINUTES=30; SEED=... reproduces a run
 	E2E_CONSUMERS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 30 ))m -run '^TestConsumers_CopiesEqualSourceTableDespiteFaults$$' ./e2e
 
-clusters: ## Three nodes follow Patroni, Galera and Group Replication through FAULTS=20 faults each, and lose zones and search nodes; SEED=... reproduces a run; RUN=... selects tests; needs root
+clusters: ## Three nodes follow Patroni, Galera and Group Replication through FAULTS=20 faults each, and lose zones and search nodes; a store runs against secured servers; SEED=... reproduces a run; RUN=... selects tests; needs root
 	TEST_TIERS=clusters E2E_CLUSTER_FAULTS=$(FAULTS) E2E_SEED=$(SEED) go test -count=1 -v -timeout 280m -run '^TestClusters_''$(RUN)' ./e2e
 
 page: ## The status page in Chromium, which has to be installed (apt-get install chromium): checks, and screenshots in .cache/page
