@@ -30,6 +30,8 @@ type ResultColumn struct {
 	// of digits, and is TypeUnknown. JSON is TypeUnknown too.
 	Type BaseType
 	Key  bool // part of the document's key
+	// Spatial is set for a geometry or geography, which a JSON document holds as encoded bytes.
+	Spatial bool
 
 	// The remaining fields are set only if the query asks for its values in Postgres's lossless
 	// text format (Query.Exact).

@@ -166,6 +166,7 @@ the result. kafkasync also verifies and repairs each store once a week, at a low
 			if err != nil {
 				return err
 			}
+			reportIfOnlyOrderDiffers(cmd, node, verified)
 			return writeVerification(cmd.OutOrStdout(), verified, r.asJSON)
 		}, "http.token"),
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
@@ -81,6 +82,21 @@ func (r *nodeClientFlags) explainDocument(cmd *cobra.Command, request api.Explai
 	return *result.Explanation, nil
 }
 
+// reportIfOnlyOrderDiffers explains the first example of a verification. A verification compares
+// hashes, so it cannot tell a stale document from one whose values are in a different order.
+func reportIfOnlyOrderDiffers(cmd *cobra.Command, node *client.Client, s *api.Store) {
+	v := s.Verification
+	if v.Repair || v.Different == 0 || len(v.Examples) == 0 {
+		return
+	}
+	result, err := node.Execute(cmd.Context(), storeAPIPath(s.Name, "explain"), api.ExplainDocument{Store: s.Name, ID: v.Examples[0]})
+	if found := result.Explanation; err == nil && found != nil && found.OrderOnly {
+		escapeNewlines(found)
+		cmd.PrintErrf("In the document %s, only the order within %s differs. A repair does not last if an aggregate in the query "+
+			"lacks an ORDER BY: see 'kafkasync check'.\n", found.ID, strings.Join(found.Fields, ", "))
+	}
+}
+
 func (r *nodeClientFlags) previewDocument(cmd *cobra.Command, request api.ExplainDocument) (record.Explanation, error) {
 	path, err := findConfigFile(cmd, r.file)
 	if err != nil {
@@ -99,7 +115,7 @@ func formatExplanation(found record.Explanation, request api.ExplainDocument) st
 	if len(found.Fields) > 0 {
 		text += "Fields that differ: " + strings.Join(found.Fields, ", ") + "\n"
 	}
-	if !request.Repair && (found.Reason == record.ReasonEdited || found.Reason == record.ReasonDrift || found.Reason == record.ReasonPass) {
+	if !request.Repair && (found.Reason == record.ReasonEdited || found.Reason == record.ReasonDrift && !found.OrderOnly || found.Reason == record.ReasonPass) {
 		request.Repair = true
 		text += "To fix: " + request.CommandLine() + "\n"
 	}

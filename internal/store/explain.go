@@ -214,6 +214,7 @@ func (gen *generation) compareStored(ctx context.Context, found *record.Explanat
 	if found.Differs && wanted != nil {
 		// A table, the only target with a Watcher, returns its rows without their key columns.
 		found.Fields = changedFields(wanted, stored, gen.target.Watcher != nil)
+		found.OrderOnly = record.DiffersOnlyInOrder(wanted, stored, found.Fields)
 	}
 	found.Stored, err = json.Marshal(stored)
 	return edited, err

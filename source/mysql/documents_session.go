@@ -69,7 +69,7 @@ func (c *documentConn) Set(ctx context.Context, name, value string) error {
 func (s *documentStatement) Columns() []source.ResultColumn {
 	columns := make([]source.ResultColumn, len(s.columns))
 	for i, f := range s.fields {
-		columns[i] = source.ResultColumn{Name: f.Name, Key: slices.Contains(s.keyIndexes, i)}
+		columns[i] = source.ResultColumn{Name: f.Name, Key: slices.Contains(s.keyIndexes, i), Spatial: !s.spec.Exact && s.columns[i].Type == mysql.MYSQL_TYPE_GEOMETRY}
 		if f.As != source.JSON {
 			columns[i].Type = resultType(&s.columns[i])
 		}

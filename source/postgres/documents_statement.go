@@ -214,6 +214,8 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 			field.As = source.JSON
 		case f.DataTypeOID == pgtype.NumericOID:
 			field.As = source.Decimal
+		case slices.Contains([]string{"geometry", "geography"}, types[i].Name[strings.LastIndexByte(types[i].Name, '.')+1:]):
+			result.Spatial = true
 		}
 		list, s.fields, s.decoders = append(list, column), append(s.fields, field), append(s.decoders, decoder)
 		s.columns = append(s.columns, result)

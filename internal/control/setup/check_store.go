@@ -79,7 +79,8 @@ func storeLagFindings(running *api.Status) (found []Finding) {
 func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (found []kafkasync.Finding) {
 	var trial target.Document
 	if !one.Definition.Queue {
-		found, trial = checkQuery(ctx, one)
+		at := slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == one.Pipeline })
+		found, trial = checkQuery(ctx, one, cfg.Pipelines[at].MySQL.Flavour)
 	}
 	found = append(found, checkEmbeddings(ctx, cfg, one, &trial)...)
 	found = append(found, checkTargetHazards(ctx, one)...)
@@ -111,7 +112,8 @@ func checkTargetHazards(ctx context.Context, one *worker.Store) []kafkasync.Find
 
 // checkQuery checks a store's query. If the query is valid and safe to run, it also loads sample
 // documents. The result `trial` is one of them, to be used for a test write to the target.
-func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial target.Document) {
+// flavour is "" for Postgres.
+func checkQuery(ctx context.Context, one *worker.Store, flavour string) (found []kafkasync.Finding, trial target.Document) {
 	if err := one.ValidateQuery(ctx); err != nil {
 		found = append(found, findingForQueryError(err, one.QueryAt))
 		found = append(found, diagnoseDeniedQuery(err, one.Router, source.Query{Table: one.Table, SQL: one.Query})...)
@@ -121,7 +123,12 @@ func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }) {
 		var f kafkasync.Finding
 		f, trial = checkSampleDocumentsAreStable(ctx, one)
-		if found = append(found, f); f.Severity != kafkasync.SeverityError {
+		unordered := query.DiagnoseAggregates(one.Query, flavour)
+		if f.Severity != kafkasync.SeverityOK || len(unordered) == 0 { // the sample would contradict the warning
+			found = append(found, f)
+		}
+		if f.Severity != kafkasync.SeverityError {
+			found = slices.Concat(found, unordered, checkSpatialColumns(ctx, one, flavour))
 			found = slices.Concat(found, checkSessionSettings(ctx, one), checkIndexMapping(ctx, one), checkValuesAreSearchable(ctx, one), checkUnusedColumns(ctx, one))
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -66,6 +67,28 @@ func textInBinaryColumnFinding(fields []string, isSearchIndex bool) kafkasync.Fi
 		f.Severity = kafkasync.SeverityWarning
 	}
 	return f
+}
+
+// checkSpatialColumns reports geometry columns, which documents hold as encoded bytes. As with text
+// in a binary column, that is a warning only for a search index.
+func checkSpatialColumns(ctx context.Context, one *worker.Store, flavour string) []kafkasync.Finding {
+	columns, _ := one.Columns(ctx) // ValidateQuery reports the error
+	var names []string
+	for _, c := range columns {
+		if c.Spatial {
+			names = append(names, c.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	f := okFinding("S22", "these fields come from geometry or geography columns: "+joinFirstFewNames(names))
+	f.Why = "documents hold their binary form, usually as hex digits, so a geo query does not find them"
+	f.Fix = "in the store's query, select " + query.AsGeoJSON("column", flavour) + " instead of the column"
+	if one.Target.Mapper != nil {
+		f.Severity, f.Fix = kafkasync.SeverityWarning, f.Fix+", and map the field as geo_shape in the settings file"
+	}
+	return []kafkasync.Finding{f}
 }
 
 // binaryInJSON matches a binary value in JSON that Postgres or MySQL has built.

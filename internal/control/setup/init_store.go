@@ -244,7 +244,7 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 	case err != nil:
 		return nil, err
 	default:
-		found = query.DiagnoseTableSyncModes(rules, q, trace)
+		found = append(query.DiagnoseTableSyncModes(rules, q, trace), query.DiagnoseAggregates(s.Query, p.MySQL.Flavour)...)
 	}
 	router, err := route.New(p.Name, p.Rules, p.Encoding)
 	if err != nil {

@@ -35,8 +35,10 @@ type Explanation struct {
 	Compared bool     `json:"compared"` // the target was read
 	Differs  bool     `json:"differs"`
 	Fields   []string `json:"fields,omitempty"` // those that differ, if both documents exist
-	Reason   Reason   `json:"reason"`
-	Detail   string   `json:"detail,omitempty"`
+	// OrderOnly is set if those fields hold the same values in a different order.
+	OrderOnly bool   `json:"order_only,omitempty"`
+	Reason    Reason `json:"reason"`
+	Detail    string `json:"detail,omitempty"`
 	// Repaired is set if a repair has succeeded. The other fields describe the state before it.
 	Repaired bool `json:"repaired"`
 }
@@ -78,6 +80,9 @@ func (e *Explanation) Summary() string {
 		ReasonEdited:     "Another program has written or deleted the document",
 		ReasonDrift:      "No pending change explains the difference, so another program has edited the document, or a change was missed",
 	}[e.Reason]
+	if e.OrderOnly && e.Reason == ReasonDrift {
+		text = "Only the order of values differs, so an aggregate in the query probably lacks an ORDER BY (see 'kafkasync check')"
+	}
 	if e.Detail != "" {
 		text += ": " + e.Detail
 	}
